@@ -2,11 +2,11 @@ import { callerOf } from "@lockstep/core"
 import type { ActorMethod } from "./actor-class.ts"
 
 /**
- * Whether a replica can identify callers.
+ * Whether a replica can trust the caller name in a client id.
  *
- * - `"named"`: client ids contain authenticated caller names, as in a signed group.
- * - `"anonymous"`: client ids prove nothing.
- * - `"unrestricted"`: like `"anonymous"`, but `allow` lists are ignored. For simulations.
+ * - `"named"`: each client id contains an authenticated caller name, because clients sign their requests.
+ * - `"anonymous"`: client ids are not authenticated, so methods with an `allow` list refuse every call.
+ * - `"unrestricted"`: client ids are not authenticated, and `allow` lists are ignored. Used by simulations.
  */
 export type CallerIdentityMode = "anonymous" | "named" | "unrestricted"
 

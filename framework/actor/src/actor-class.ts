@@ -15,11 +15,14 @@ export interface ActorDefinition {
   readonly onError: "keep" | "rollback"
   readonly idempotencyKeys: "per-caller" | "shared"
   /**
-   * False if the class uses an option added after `LEGACY_SEMANTICS_VERSION`. Such a class never runs under
-   * the legacy rules.
+   * Whether replicas may execute this class under the older execution rules (`LEGACY_SEMANTICS_VERSION`).
+   * False if the class uses an option that those rules do not know: `onError`, `idempotencyKeys` or `allow`.
    */
   readonly mayBeLegacy: boolean
-  /** Migrations by source version, ascending and without gaps from the oldest readable version. */
+  /**
+   * The state migrations, keyed by the version that each one upgrades from. The keys are consecutive and
+   * ascending, starting at the oldest version that the class can read.
+   */
   readonly migrations: ReadonlyMap<number, Migration>
   readonly members: ReadonlyMap<string, ActorMethod>
   /** Names of undecorated methods. Commands and queries may call them; clients may not. */
@@ -39,17 +42,21 @@ export interface ActorMethod {
   /** Names of the callers that may call the method. Undefined allows every caller. */
   readonly allow: ReadonlySet<string> | undefined
   /**
-   * Whether the last parameter receives the context. With schemas, this is the first parameter that has no
-   * schema.
+   * Whether the method's last parameter receives the `ActorContext` or an ordinary argument. If the method
+   * declares argument schemas, this describes the parameter that follows those with a schema.
    */
   readonly lastParameter: ParameterRole
   /** Number of declared parameters, including the context. */
   readonly parameters: number
-  /** Minimum number of arguments in a logged call, excluding a possible context parameter. */
+  /**
+   * Minimum number of arguments that a client must send. A last parameter that might receive the
+   * `ActorContext` is not counted.
+   */
   readonly argumentsMin: number
   /**
-   * The expected `typeof` of each primitive parameter, if the compiler emitted type metadata. A hint, not a
-   * contract.
+   * For each parameter, the expected `typeof` of its argument, taken from TypeScript's decorator metadata. An
+   * element is undefined if the parameter's type is not primitive. The array is empty if the compiler emitted
+   * no metadata.
    */
   readonly hints: ReadonlyArray<string | undefined>
   readonly implementation: (this: object, ...args: Array<unknown>) => unknown

@@ -55,13 +55,17 @@ export type Determinism = "guarded" | "checked"
 /** A method together with the in-memory actors of its type. Looked up once per batch. */
 export interface ResolvedMethod extends InvokedMethod {
   readonly residents: Map<string, ResidentActor>
-  /** Undefined if changes are not tracked for checkpoints. */
+  /**
+   * The actors of this type that a checkpoint still has to store. Undefined if the table does not track
+   * changes for checkpoints.
+   */
   readonly touched: TouchedActors | undefined
 }
 
 /**
- * Lets idle actors leave memory. `rowSource` reads them back; up to `bytesMax` of checkpointed actors stay in
- * memory.
+ * Options for evicting idle actors from memory once a checkpoint has stored them. `bytesMax` limits the
+ * memory of the checkpointed actors that stay loaded. `rowSource` reads an evicted actor back from the
+ * checkpoint.
  */
 export interface PassivationOptions {
   readonly rowSource: ActorRowSource
@@ -100,8 +104,8 @@ export class ActorTable {
   }
 
   /**
-   * Resolves the method that a batch names, or returns the refusal reason. `semantics` is the version of the
-   * execution rules for the batch's entry.
+   * Looks up a method by actor type and method name. Returns a refusal reason if either name is unknown.
+   * `semantics` is the version of the execution rules that applies to the log entry being executed.
    */
   find(
     type: string,
@@ -140,8 +144,9 @@ export class ActorTable {
   }
 
   /**
-   * Evicts actors over the memory limit once the checkpoint at `seq` is readable. Actors used since then
-   * stay.
+   * Evicts checkpointed actors from memory until they fit within the memory limit. Call this once the
+   * checkpoint at log position `seq` can be read. An actor that a command has used since that checkpoint is
+   * not evicted.
    */
   evictCheckpointed(seq: number): void {
     this.#passivation?.residents.evict(seq, (resident) => {
@@ -261,8 +266,8 @@ export class ActorTable {
   }
 
   /**
-   * Activates the actor with this key and marks it for the next checkpoint. Returns undefined if it does not
-   * exist.
+   * Loads the actor with this key, and records that the next checkpoint must store it. Returns undefined if
+   * the actor does not exist.
    */
   #load(target: ResolvedMethod, key: string, position: CommandPosition): ResidentActor | undefined {
     const resident = target.residents.get(key) ?? this.#readFromCheckpoint(target, key)

@@ -5,9 +5,11 @@ import { WrongBuild } from "./migration.ts"
 import { EncodedActor, type ActivatedActor, FrozenActor, encodeActorRow } from "./row.ts"
 
 /**
- * Activates an actor on a primary. The row may predate fields that were added without a version bump, if no
- * record of the old class existed to reject the build. Such fields get their initial values, also in the
- * returned `row`. Throws WrongBuild if a field appears to have been renamed.
+ * Decodes a stored actor (`row`) on a primary, and adds the fields that its class has gained since the row
+ * was written. Each added field gets its initial value, both in the instance and in the returned `row`.
+ *
+ * A build that adds fields without raising the class version is normally rejected, but that check needs a
+ * record of the old class, which may not exist. Throws WrongBuild if a field appears to have been renamed.
  */
 export function activateWithAddedFields(
   definition: ActorDefinition,
@@ -36,8 +38,9 @@ const DELETES_ANY = /\bdelete\s+this\s*\[|[(,=]\s*this\s*[,);\n]/
 const DELETES_FIELD = /\bdelete\s+this\.([\p{ID_Continue}$]+)(?![\p{ID_Continue}$.[])/gu
 
 /**
- * Returns the fields that have an initial value and that the class never deletes. A deleted field must not
- * reappear.
+ * Returns the names of the fields that every actor of the class must have: those with an initial value that
+ * the class's code never deletes. Fields that the code may delete are excluded, so that loading an actor does
+ * not bring a deleted field back.
  */
 function requiredFields(definition: ActorDefinition): ReadonlyArray<string> {
   const known = REQUIRED.get(definition)

@@ -41,7 +41,7 @@ export function argumentCountProblem(member: ActorMethod, args: ReadonlyArray<un
   return undefined
 }
 
-/** Whether the context must be appended to these validated arguments. */
+/** Whether the method expects an `ActorContext` parameter after these validated arguments. */
 export function takesContext(member: ActorMethod, args: ReadonlyArray<unknown>): boolean {
   return member.args === undefined ? args.length < member.parameters : member.lastParameter !== "argument"
 }

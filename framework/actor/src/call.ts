@@ -5,7 +5,10 @@ import type { CommandPosition } from "./context.ts"
 /** The actor key and encoded arguments of one command. */
 export interface IssuedCommand {
   readonly key: string
-  /** Returns a reader over the encoded arguments, which may be malformed. A rollback calls this again. */
+  /**
+   * Returns a new reader over the encoded arguments, which may be malformed. May be called more than once,
+   * because a rollback replays earlier commands.
+   */
   readArgs(): ByteReader
 }
 

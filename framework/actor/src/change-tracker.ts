@@ -13,11 +13,11 @@ import {
 /** The actors of one type that commands have run on and that need to be checkpointed. */
 export interface TouchedActors {
   readonly definition: ActorDefinition
-  /** Actors touched since the last `mark()`. */
+  /** The actors that commands have run on since the latest checkpoint started (see `ChangeTracker.mark`). */
   since: Array<ResidentActor>
   /**
-   * Actors touched before the last `mark()` whose rows the checkpoint has not taken yet. Consumed from the
-   * end.
+   * The actors that the checkpoint in progress must store but has not encoded yet. `ChangeTracker.take`
+   * removes them from the end of the array.
    */
   owed: Array<ResidentActor>
 }
@@ -31,7 +31,10 @@ export class ChangeTracker {
   readonly #types: ReadonlyMap<string, TouchedActors>
   readonly #onTaken: (resident: ResidentActor, bytes: number, seq: number) => void
   readonly #onUnsupported: (type: string, resident: ResidentActor, seq: number, problem: Unsupported) => void
-  /** Rows encoded early because a command needed the actor before the checkpoint took it. */
+  /**
+   * Actor states that were encoded ahead of time for the checkpoint in progress, because a command was about
+   * to run on an actor that the checkpoint had not stored yet.
+   */
   #saved: Array<ActorRow> = []
   #markedSeq = 0
 
@@ -51,7 +54,11 @@ export class ChangeTracker {
     return this.#types.get(type)
   }
 
-  /** Call before the first command that runs on this actor after the last `mark()`. */
+  /**
+   * Records that the next checkpoint must store this actor. If the checkpoint in progress still needs the
+   * actor, encodes its current state first. Call this before the first command that runs on the actor after
+   * each `mark()`.
+   */
   touch(touched: TouchedActors, resident: ResidentActor): void {
     if (resident.change === "owed") this.#saved.push(this.#rowOf(touched.definition, resident))
     resident.change = "touched"
@@ -59,9 +66,9 @@ export class ChangeTracker {
   }
 
   /**
-   * Replaces the actors touched since the last `mark()` by their encoded rows. Rows live outside the
-   * JavaScript heap, and the next checkpoint takes them unchanged. An actor whose state cannot be encoded
-   * stays active until that checkpoint.
+   * Frees heap memory: replaces each actor instance that was used since the latest checkpoint started with
+   * its encoded state. The encoded bytes live outside the JavaScript heap, and the next checkpoint stores
+   * them unchanged. An actor whose state cannot be encoded remains an instance.
    */
   deactivateTouched(): void {
     for (const { definition, since } of this.#types.values())
@@ -76,8 +83,8 @@ export class ChangeTracker {
   }
 
   /**
-   * Starts a checkpoint at `seq`: every actor touched so far now owes it a row. All rows of the previous
-   * checkpoint must have been taken.
+   * Starts a checkpoint at log position `seq`. The checkpoint must store every actor that was used since the
+   * previous checkpoint started. `take()` must already have returned all rows of the previous checkpoint.
    */
   mark(seq: number): void {
     invariant(this.owed === 0, "all rows of a checkpoint must be taken before the next checkpoint starts")
@@ -90,8 +97,8 @@ export class ChangeTracker {
   }
 
   /**
-   * Upper bound on the rows that the checkpoint has yet to take. A row encoded early counts twice until
-   * `take()` reaches its actor.
+   * Upper bound on the number of actor rows that `take()` has yet to return for the checkpoint in progress.
+   * The count may be too high, because an actor that was encoded ahead of time can be counted twice.
    */
   get owed(): number {
     let count = this.#saved.length
@@ -100,11 +107,12 @@ export class ChangeTracker {
   }
 
   /**
-   * Returns up to `countMax` rows for the current checkpoint.
+   * Returns the next rows (encoded actor states) of the checkpoint in progress, at most `countMax` of them.
    *
-   * An actor whose state cannot be restored exactly is replaced by its restorable form. An actor whose state
-   * is not plain data is frozen, and refuses every command after the marked position. All replicas do this
-   * identically.
+   * If decoding would not reproduce an actor's state exactly, for example because two fields share an object,
+   * the in-memory actor is replaced by what decoding would produce. If the state is not plain data at all,
+   * the actor is frozen: it refuses every command after the checkpoint's log position. All replicas make the
+   * same decisions.
    */
   take(countMax = Number.POSITIVE_INFINITY): ReadonlyArray<ActorRow> {
     const rows = this.#saved.splice(0, countMax)
@@ -151,15 +159,15 @@ function repair(definition: ActorDefinition, actor: object): object | undefined 
 }
 
 /**
- * Maximum number of values in a repaired actor. Copying nested shared objects can double the count at each
- * level.
+ * Maximum number of values in an actor state that `repair` will copy. A limit is needed because replacing
+ * shared objects with copies can double the state's size at each nesting level.
  */
 const REPAIRED_VALUES_MAX = 1_000_000
 const DEPTH_MAX = 64
 
 /**
- * Counts values, counting a shared object once per path. Returns Infinity if the value is cyclic or too deep
- * to encode.
+ * Returns the number of values nested in `value`, including itself. An object that is reachable by several
+ * paths counts once for each path. Returns Infinity if the value is cyclic or too deep to encode.
  */
 function countValues(value: unknown, known: Map<object, number>, depth: number): number {
   if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return 1

@@ -13,9 +13,10 @@ export type ActorClient<Instance> = {
 }
 
 /**
- * The client-side type of a method, including all overloads. A method whose signature needs no change keeps
- * its type parameters; otherwise they are replaced by their constraints. The last overload is added
- * explicitly, so that generic code also sees a function type.
+ * The type that an actor method has on the client: each overload loses its context parameter and returns a
+ * promise. If the declared signature already has that form, it is used as is and keeps its type parameters.
+ * Otherwise the type parameters are replaced by their constraints. The last overload is also added
+ * separately, so that generic code sees a function type.
  */
 type ClientMethod<Method> = Method extends (...args: infer Args) => infer Result
   ? false extends IsAsDeclared<Overloads<Method>[number]>
@@ -101,8 +102,9 @@ export function createClientMethods<Result>(
 }
 
 /**
- * Methods that JavaScript calls implicitly. A rejecting stub under these names would break `await`, JSON and
- * the like.
+ * Names of the methods that JavaScript calls implicitly, such as `then` and `toJSON`. An actor's client proxy
+ * gets no always-rejecting placeholder under these names, because that would break `await` and
+ * `JSON.stringify` on the proxy.
  */
 const IMPLICITLY_CALLED: ReadonlySet<string> = new Set([
   "then",
@@ -111,8 +113,9 @@ const IMPLICITLY_CALLED: ReadonlySet<string> = new Set([
 ])
 
 /**
- * Adds a non-enumerable method that rejects. Types cannot see decorators, so calls to undecorated methods
- * compile.
+ * Adds a non-enumerable client method that always rejects, in place of an actor method that has neither
+ * `@Command()` nor `@Query()`. TypeScript cannot tell which methods are decorated, so such a call compiles
+ * and needs a clear error at run time.
  */
 function addRejectingStub(methods: object, name: string, { type }: ActorDefinition): void {
   const value = (): Promise<never> =>

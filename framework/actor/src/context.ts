@@ -25,7 +25,8 @@ export interface ActorContext {
   /** The id of the client that issued the command. */
   readonly caller: string
   /**
-   * The caller's authenticated name in a signed group, as the manifest lists it; undefined in other groups.
+   * The caller's authenticated name, as listed in the deployment manifest. Undefined unless the group
+   * requires clients to sign their requests.
    */
   readonly callerName?: string | undefined
   /**
@@ -56,8 +57,8 @@ export interface CommandPosition {
 }
 
 /**
- * The `ActorContext` of a state machine replica. One instance serves all commands, so a command that ignores
- * it costs no allocation. Throws if it is used after the command has ended.
+ * The `ActorContext` that commands receive in state machine mode. One instance is reused for all commands, to
+ * avoid an allocation per command. Its members throw if they are used after the command has ended.
  */
 export class CommandContext implements ActorContext {
   #position: CommandPosition | undefined
@@ -84,8 +85,9 @@ export class CommandContext implements ActorContext {
   }
 
   /**
-   * A call that omits its last argument receives the context in its place. Throw rather than let it become a
-   * NaN in the state.
+   * Throws if the context is converted to a number or string. That happens when a caller omits the method's
+   * last argument, so that the parameter receives the context instead. Without this check, arithmetic on the
+   * parameter would put NaN into the actor's state.
    */
   [Symbol.toPrimitive](): never {
     throw new TypeError("the context of a command was used as a value: the call lacks an argument")

@@ -7,24 +7,31 @@ import type { ActorDefinition } from "./actor-class.ts"
  */
 export interface CrdtAdapter {
   /**
-   * Returns the actor for `row`, which may be encoded or already decoded, or a new actor if `row` is
-   * undefined. For `writer`, see `ExecutionRequest`. Throws WrongBuild if this build cannot read the row.
+   * Creates an actor instance from its stored state `row`, which may be encoded or already decoded. Creates a
+   * new actor if `row` is undefined. `writer` is the id under which this replica records its CRDT operations.
+   * Throws WrongBuild if this build cannot read the row.
    */
   activate(definition: ActorDefinition, row: Uint8Array | object | undefined, writer?: string): object
-  /** Called after each call, to record in-place changes to the values that the call read. */
+  /**
+   * Called after each method call on the actor. Detects values that the method read from the actor and then
+   * mutated in place, and records those mutations as changes.
+   */
   endCall?(actor: object, kind: "command" | "query"): void
   /**
    * Returns the encoded operations on the actor since activation, undefined if there are none, or
    * `Unsupported` if they cannot be encoded.
    */
   changesOf(actor: object): Uint8Array | Unsupported | undefined
-  /** Sets a savepoint. The returned function undoes later changes and returns a row to pass to `activate`. */
+  /**
+   * Records the actor's current state as a savepoint. Returns a function that undoes all later changes and
+   * returns the restored state, which the caller passes to `activate`.
+   */
   savepoint(actor: object): (() => object) | Unsupported
   /** Throws DefinitionError if the class has a field that this mode cannot replicate. */
   checkFields(definition: ActorDefinition): void
   /**
-   * Describes the stored type and default of a field with this initial value. Later builds must give the same
-   * description.
+   * Describes how a field with this initial value is stored: its CRDT type and default value. The
+   * descriptions from two builds are compared to detect an incompatible change to the field.
    */
   describeField?(initial: unknown): { readonly type: string; readonly default?: string }
   /** Throws WrongBuild if these stored actors show that a field of the class was renamed or retyped. */

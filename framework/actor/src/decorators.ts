@@ -30,8 +30,9 @@ export interface ReplicatedOptions<ClassMode extends Mode = Mode> {
    */
   readonly onError?: "keep" | "rollback"
   /**
-   * The scope of idempotency keys in a signed group. `"per-caller"`: a key belongs to the caller that used it
-   * first. `"shared"`: any caller that repeats the call gets the first result. Default: `"per-caller"`.
+   * Whether callers share idempotency keys. Applies only to groups that authenticate their callers.
+   * `"per-caller"`: a key belongs to the caller that used it first, and other callers are refused.
+   * `"shared"`: any caller that repeats the call gets the first result. Default: `"per-caller"`.
    */
   readonly idempotencyKeys?: "per-caller" | "shared"
 }
@@ -194,7 +195,10 @@ type CheckedMethod<Method extends (...args: Array<never>) => unknown, Args, Retu
 
 type CompileError<Found extends string> = [Found] extends [never] ? unknown : { [Text in Found]: never }
 
-/** Keeps the problem `Found` only if it is certain. A problem that depends on a type parameter is dropped. */
+/**
+ * Resolves to the error message `Found` if the method's signature is definitely invalid. Resolves to `never`
+ * if there is no error, or if the error depends on an unresolved type parameter.
+ */
 type DefiniteProblem<Found, Method> = {
   [Text in SignatureProblems]: IsNever<Found extends Text ? never : true, Found, NameOf<Method>> extends true
     ? Text
@@ -203,13 +207,17 @@ type DefiniteProblem<Found, Method> = {
 type NameOf<Method> = Method extends (...args: never) => unknown ? "method" : never
 
 /**
- * Whether `Value` is definitely `never`. False if `Source`, from which `Value` derives, depends on a type
- * parameter of a function that encloses the class.
+ * Resolves to `true` if `Value` is definitely `never`. `Source` is the type that `Value` was computed from.
+ * If `Source` depends on an unresolved type parameter, as in a class declared inside a generic function, the
+ * result is `false`.
  *
- * The compiler would normally defer such a conditional type and then reject the class. It does resolve a
- * comparison of two object types at once if they differ for every instantiation. To test that, it substitutes
- * a wildcard that is assignable even to `never`, which the inner conditional detects. `Key` is any string
- * known only at the use site; without it, the compiler resolves the type once for all uses.
+ * A plain conditional type would stay unresolved in that case, and the compiler would reject the decorated
+ * class. This type compares two object types instead. The compiler resolves such a comparison immediately if
+ * it fails for every type argument, which it tests by substituting a wildcard type that is assignable even to
+ * `never`. The inner conditional detects that wildcard and makes the comparison fail.
+ *
+ * `Key` can be any string type that is known only at the use site. Without `Key`, the compiler would evaluate
+ * this type once for all uses.
  */
 type IsNever<Value, Source, Key extends string> = {
   readonly [At in Key]: { readonly source: Source } extends { readonly source: never } ? "open" : Value
@@ -225,7 +233,10 @@ type SignatureProblems =
   | "the output of the schema in `returns` does not match the method's return type"
   | "the schema in `returns` does not accept the method's return type"
 
-/** The first of the `SignatureProblems` that applies, or `"none"`. */
+/**
+ * The compile error message for the first mismatch between a method's signature and its decorator's schemas,
+ * or `"none"` if they match.
+ */
 type SignatureProblem<
   Taken extends ReadonlyArray<unknown>,
   Result,
@@ -279,7 +290,10 @@ type AsynchronousMethods<Instance> = {
     : never
 }[keyof Instance & string]
 
-/** `never` if `Result` is a promise or a union that contains one. `any` does not count as a promise. */
+/**
+ * Resolves to `never` if `Result` is a promise or a union that contains one, and to `true` otherwise. `any`
+ * does not count as a promise.
+ */
 type NoPromise<Result> = Extract<Result, PromiseLike<unknown>> extends never ? true : never
 
 type Outputs<Args extends ReadonlyArray<StandardSchemaV1>> = {
@@ -289,8 +303,8 @@ type Inputs<Args extends ReadonlyArray<StandardSchemaV1>> = {
   -readonly [I in keyof Args]: Readable<StandardSchemaV1.InferInput<Args[I]>>
 }
 /**
- * A deeply readonly `Value`. Schemas only read their input, so a `Line[]` schema must accept a
- * `ReadonlyArray<Line>` parameter.
+ * A deeply readonly version of `Value`. Applied to a schema's input type: validation never mutates its input,
+ * so a schema for `Item[]` should also match a parameter of type `ReadonlyArray<Item>`.
  */
 type Readable<Value> = 0 extends 1 & Value
   ? Value

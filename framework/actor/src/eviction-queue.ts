@@ -4,8 +4,9 @@ import type { ResidentActor } from "./resident-actor.ts"
 export const RESIDENT_OVERHEAD_BYTES = 320
 
 /**
- * Tracks the in-memory actors that a checkpoint also stores, and their total size. Evicts the least recently
- * checkpointed first, which approximates least recently used.
+ * Chooses which actors to evict from memory. Holds the in-memory actors that have a copy in a checkpoint, and
+ * tracks their total size. The actor that was checkpointed longest ago is evicted first, which approximates
+ * LRU order.
  */
 export class EvictionQueue {
   readonly #bytesMax: number
@@ -26,8 +27,9 @@ export class EvictionQueue {
   }
 
   /**
-   * Evicts actors stored by the checkpoint at `seq` or earlier, until the total is within the limit.
-   * `tryEvict` removes an actor from memory, or returns false to keep it.
+   * Evicts actors until the total size of the queued actors is within the memory limit. Considers only actors
+   * that were stored by the checkpoint at log position `seq` or an earlier one. `tryEvict` removes an actor
+   * from memory, or returns false to keep it.
    */
   evict(seq: number, tryEvict: (resident: ResidentActor) => boolean): void {
     for (const resident of this.#queue) {

@@ -20,11 +20,11 @@ export interface ExecutionRequest {
    * Limit on the total size of outcomes, in bytes. Once it is reached, the remaining commands are postponed.
    */
   readonly room: number
-  /** With `"query"`, all changes to the actors are discarded. */
+  /** Whether the batch may change actors. If `"query"`, the executor discards all changes to the actors. */
   readonly kind: "command" | "query"
   /**
-   * In modes with concurrent writers, the id under which this replica records the commands' operations.
-   * Unique per replica and per incarnation of its disk.
+   * In modes where several replicas accept writes, the id that marks this replica as the author of the
+   * commands' CRDT operations. Each replica has its own id, and gets a new one if its disk is replaced.
    */
   readonly writer?: string | undefined
 }
@@ -37,8 +37,8 @@ export interface ActorToExecute {
   /** The actor's class version and canonical state. Undefined for a new actor. */
   readonly row: Uint8Array | undefined
   /**
-   * The row as the `CrdtAdapter` would decode it, if the replica already has that form. The execution may
-   * mutate it.
+   * In CRDT modes, the already decoded form of `row`, if the replica has it in memory. Saves decoding the row
+   * again. The executor may mutate this object.
    */
   readonly decoded?: object
 }
@@ -59,8 +59,8 @@ export interface ExecutionResult {
   /** The encoded outcomes, concatenated in command order. */
   readonly outcomes: Buffer
   /**
-   * For each of the request's `actors`: its new row (with a `CrdtAdapter`, its operations), or undefined if
-   * it is unchanged.
+   * The state changes, one element per actor in the request's `actors`. An element is the actor's new encoded
+   * state or, in CRDT modes, its encoded CRDT operations. It is undefined if the actor did not change.
    */
   readonly rows: ReadonlyArray<Uint8Array | undefined>
 }
@@ -73,10 +73,15 @@ export interface ExecutorOptions {
   readonly random: () => number
   readonly uuid: () => string
   readonly onUncaught: (uncaught: UncaughtError) => void
-  /** Default: `"anonymous"`. */
+  /**
+   * Whether client ids contain authenticated caller names. Default: `"anonymous"`, meaning that they do not.
+   */
   readonly callers?: CallerIdentityMode | undefined
   readonly observer?: CommandObserver
   readonly stopwatch?: Stopwatch
-  /** Set in modes that store actors as CRDTs rather than as plain fields. */
+  /**
+   * The adapter that loads CRDT actors and extracts their changes. Undefined in modes that store actors as
+   * plain fields.
+   */
   readonly state?: CrdtAdapter
 }

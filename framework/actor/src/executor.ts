@@ -46,9 +46,10 @@ const CACHE_BYTES_MAX = 64 * 1024 * 1024
 const CACHE_OVERHEAD_BYTES = 4096
 
 /**
- * Runs commands in modes where a single replica executes them. Commands may be asynchronous and do I/O. The
- * executor holds only a cache: each request supplies the actors' state. Errors in a command become outcomes
- * and are never thrown.
+ * Runs commands in replication modes where only one replica executes each command, such as primary-backup.
+ * Commands may be asynchronous and do I/O. The executor does not own actor state: each request supplies it,
+ * and the executor only caches decoded actors. An error in a command becomes that command's outcome and is
+ * never thrown.
  */
 export class Executor {
   readonly #options: ExecutorOptions
@@ -90,8 +91,8 @@ export class Executor {
   }
 
   /**
-   * Activates an actor, from the cache if its row matches. An actor that fails to activate is returned
-   * frozen.
+   * Returns an actor instance for `target`. Reuses the cached instance if its state equals the state in the
+   * request. If the actor cannot be loaded, returns a `FrozenActor`, which refuses every call.
    */
   #load(target: ActorToExecute, writer: string | undefined): LoadedActor {
     const { definitions, state } = this.#options
@@ -270,8 +271,9 @@ export class Executor {
   }
 
   /**
-   * Returns the actor's new row, if it changed. Discards changes made by a query, and state that cannot be
-   * encoded.
+   * Returns the actor's new encoded state after a batch, or undefined if there is nothing to store. If a
+   * query changed the actor, or the new state cannot be encoded, discards the changes and replaces the
+   * outcomes of the actor's calls with refusals.
    */
   #finishActor(
     execution: ExecutionRequest,
@@ -326,15 +328,15 @@ const NO_KEYS =
 /** A decoded actor, cached between executions. */
 interface CachedActor {
   /**
-   * The row that matches `instance`. Undefined during an execution, and after one that left the instance
-   * unusable.
+   * The encoded form of `instance`. Undefined while commands are running on the actor. Stays undefined if
+   * they leave an instance that must not be reused.
    */
   row: Uint8Array | undefined
   instance: object
   answers: IdempotencyCache | undefined
 }
 
-/** An execution in progress. */
+/** The progress of one `ExecutionRequest` while the executor runs its commands. */
 interface Job {
   readonly execution: ExecutionRequest
   readonly loadedActors: ReadonlyArray<LoadedActor>
@@ -354,9 +356,9 @@ interface RunningCommand {
   readonly type: string
   readonly member: ActorMethod
   readonly loaded: LoadedActor
-  /** Set if the call has an idempotency key. */
+  /** The call's idempotency key and related data. Undefined if the call has no idempotency key. */
   readonly keyed: IdempotentCall | undefined
-  /** Set if the class has `onError: "rollback"`. */
+  /** Restores the actor's state from before this command. Set only if the class has `onError: "rollback"`. */
   readonly restore: RestoreActor | undefined
   readonly context: ExecutorContext
   readonly outcomes: OutcomeBuffer
@@ -367,9 +369,12 @@ interface RunningCommand {
 interface LoadedActor {
   readonly definition: ActorDefinition | undefined
   actor: object | undefined
-  /** A call ran on the actor and was not rolled back. */
+  /** True if a command or query of this batch ran on the actor and was not rolled back. */
   hasRun?: boolean
-  /** A command left state to store. Queries and refused calls never create an actor. */
+  /**
+   * True if a command of this batch produced state that must be stored. Queries and refused calls do not set
+   * this flag, so they never create an actor.
+   */
   isWritten?: boolean
   answers: IdempotencyCache | undefined
   /** Idempotency keys used in this execution. */
@@ -413,8 +418,8 @@ function isSame(a: Uint8Array, b: Uint8Array): boolean {
 }
 
 /**
- * Whether both rows have the same class version (their first byte). Migration alters a row without any
- * command changing the actor.
+ * Whether two encoded actor states have the same class version, which is their first byte. If the versions
+ * differ, a migration changed the bytes, so the difference does not show that a call changed the actor.
  */
 function isOfVersion(row: Uint8Array, next: Uint8Array): boolean {
   return row[0] === next[0]

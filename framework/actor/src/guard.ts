@@ -29,9 +29,10 @@ export class Nondeterminism extends Error {
 }
 
 /**
- * Makes nondeterministic APIs throw while a command runs. The globals are patched in place, once per process,
- * and check one module variable, which costs other code about 10 ns per call. (AsyncLocalStorage costs 215
- * ns; a vm context makes Math 100× slower.)
+ * Makes nondeterministic APIs, such as `Date.now` and `Math.random`, throw while a command runs. The global
+ * functions are replaced by wrappers once per process. Each wrapper checks a module variable, which adds
+ * about 10 ns to calls outside commands. The alternatives are slower: AsyncLocalStorage adds 215 ns, and a vm
+ * context makes Math 100 times slower.
  */
 export const determinismGuard = {
   /** Patches the globals. Idempotent. */
@@ -47,7 +48,8 @@ export const determinismGuard = {
   },
 
   /**
-   * Ends the guarded section. Returns the command's first violation, even if the command caught the error.
+   * Stops guarding the current command. Returns the error for the command's first call to a nondeterministic
+   * API, even if the command caught that error. Returns undefined if there was no such call.
    */
   leave(): Nondeterminism | undefined {
     running = undefined
@@ -55,8 +57,8 @@ export const determinismGuard = {
   },
 
   /**
-   * Runs code whose violations are returned rather than charged to the running command. Other errors are
-   * rethrown.
+   * Calls `run`. If `run` uses a nondeterministic API, returns that error as `violation` instead of failing
+   * the current command. Other errors are rethrown.
    */
   tolerate<Result>(run: () => Result): {
     readonly result?: Result
@@ -85,8 +87,9 @@ export const determinismGuard = {
   },
 
   /**
-   * Runs code on the framework's behalf, such as the second run of a checked command. Methods passed to
-   * `admit` emit nothing meanwhile.
+   * Calls `run` with the output of exempted methods (see `admit`), such as tracing calls, suppressed. Used
+   * when the framework runs actor code for its own purposes, for example to run a command a second time as a
+   * determinism check.
    */
   silently<Result>(run: () => Result): Result {
     const before = isSilent
@@ -99,9 +102,10 @@ export const determinismGuard = {
   },
 
   /**
-   * Lets commands call these methods of an object or its class, although they use clocks or randomness. Their
-   * results must not influence the command. `instead` replaces each method during a command or `silently`;
-   * elsewhere the original runs. Idempotent.
+   * Exempts methods of `owner` from the guard, so that commands may call them even though they use clocks or
+   * randomness. Their results must not influence the command. During a command, and inside `silently`, a call
+   * goes to the handler `instead`. At other times the original method runs. Exempting a method twice has no
+   * further effect.
    */
   admit(owner: object, members: ReadonlyArray<string>, instead: ExemptCallHandler): void {
     for (const member of members) {
@@ -155,9 +159,15 @@ export function guardProcess(): void {
 export type ExemptCallHandler = (call: {
   readonly self: unknown
   readonly args: ReadonlyArray<unknown>
-  /** True if the call must emit nothing, for example during a rerun. */
+  /**
+   * True if the call must produce no output, such as a tracing span, for example because the command is being
+   * run a second time.
+   */
   readonly isSilent: boolean
-  /** Calls the original method with the guard suspended. Defaults to the same arguments. */
+  /**
+   * Calls the original method with the determinism guard suspended. If `args` is omitted, passes the
+   * arguments of the intercepted call.
+   */
   readonly original: (args?: ReadonlyArray<unknown>) => unknown
 }) => unknown
 
@@ -266,14 +276,14 @@ function forbidLocal(): void {
 }
 
 /**
- * Intl objects created outside a command with the machine's locale or time zone, each with the hint to show
- * if a command uses it.
+ * The Intl objects that were created outside a command and use the machine's locale or time zone. Maps each
+ * object to the advice for the error that is thrown if a command uses it.
  */
 const hostDependent = new WeakMap<object, string>()
 
 /**
- * Guards a method of an Intl object. A command may not call it if the object uses the machine's locale or
- * time zone, or to format the current time by omitting the date.
+ * Wraps a method of an Intl class so that it throws during a command in two cases: the Intl object uses the
+ * machine's locale or time zone, or the call omits the date and would therefore format the current time.
  */
 function forbidHostDependent(owner: object, name: string, member: string, isDates: boolean): void {
   const check = (self: unknown, args: ReadonlyArray<unknown>): void => {
@@ -419,8 +429,8 @@ function forbidReading(owner: object, name: string, members: ReadonlyArray<strin
 }
 
 /**
- * Wraps output-only methods so that they always run {@link unguarded}. The command gets no value back from
- * them.
+ * Wraps methods that only produce output, such as `console.log`, so that they run with the determinism guard
+ * suspended. This is safe because they return nothing to the command.
  */
 function allow(owner: object, members: ReadonlyArray<string>): void {
   for (const member of members)

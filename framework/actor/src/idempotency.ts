@@ -30,7 +30,10 @@ const KEYS_MAX = 1000
 const ANSWERS_BYTES_MAX = 1024 * 1024
 const ANSWER_BYTES_MAX = 64 * 1024
 
-/** The hidden row field that stores the cached outcomes. */
+/**
+ * The name of the field that holds the idempotency cache in an actor's encoded state. The actor's class never
+ * sees this field.
+ */
 const FIELD = "lockstep/answers"
 
 /** A command that carries an idempotency key, so that its caller can safely repeat it. */
@@ -38,8 +41,8 @@ export interface IdempotentCall {
   readonly args: Array<unknown>
   readonly key: string
   /**
-   * A digest of the method name and arguments. Truncated, because it only detects accidental key reuse and is
-   * stored per key.
+   * A digest of the method name and arguments, used to detect that a key was accidentally reused for a
+   * different call. Truncated to 16 characters, because one digest is stored for every key.
    */
   readonly digest: string
   /** The name of the caller that owns the key. Undefined if keys are shared or callers are anonymous. */
@@ -113,8 +116,9 @@ export class IdempotencyCache {
   }
 
   /**
-   * Returns the actor's fields plus the encoded cache. The cache comes first, because a release that is
-   * unaware of it appends new fields at the end.
+   * Returns an object with the actor's fields and one hidden field that holds the encoded cache. The hidden
+   * field comes first, to match the field order of older Lockstep releases: they treat it as an ordinary
+   * field and add any new fields after it.
    */
   fieldsWith(actor: object): object {
     // A primary encodes the row after every batch. An unchanged cache then costs only a byte copy.
@@ -123,8 +127,9 @@ export class IdempotencyCache {
   }
 
   /**
-   * Writes the cached outcome of a repeated call, or a refusal if the key belongs to another caller or call.
-   * Returns false if the key is unknown or expired, so the call must be executed.
+   * Looks up the call's idempotency key. If the same call was made before, writes its cached outcome and
+   * returns true. If the key was used by another caller or for a different call, writes a refusal and returns
+   * true. Returns false if the key is unknown or expired, in which case the call must be executed.
    */
   write(writer: ByteWriter, { key, digest: requestedDigest, owner }: IdempotentCall, nowMs: number): boolean {
     const answer = this.#all.get(key)
@@ -185,8 +190,9 @@ interface CachedOutcome {
 }
 
 /**
- * Key owners are stored as an extra, last entry under this key, which no call can use. A release that is
- * unaware of owners can therefore read the row and preserves them.
+ * The reserved key of an extra, last entry in the encoded cache, which records the caller that owns each
+ * idempotency key. No call can use the empty string as its key. Older Lockstep releases, which do not know
+ * about owners, treat this entry as an ordinary one and preserve it.
  */
 const OWNERS = ""
 

@@ -34,7 +34,10 @@ export interface UncaughtError {
 export class Invoker {
   readonly #context: CommandContext
   #running: InvokedMethod | undefined
-  /** Describes the running command. One closure is shared by all commands. */
+  /**
+   * Returns a description of the running command, for error messages. Defined once as a field, to avoid
+   * allocating a closure per command.
+   */
   readonly #where = (): string => {
     const { definition, member } = this.#running as InvokedMethod // only called during a command
     const { key, seq } = this.#context
@@ -155,7 +158,10 @@ function inSchema(): string {
   return "a schema"
 }
 
-/** Replaces the instance, so that the rest of an asynchronous command cannot change the actor later. */
+/**
+ * Replaces the actor's instance with a copy. Used after a command wrongly returned a promise: its pending
+ * code keeps the old instance, and so cannot change the actor's state later.
+ */
 function detach({ definition }: InvokedMethod, resident: ResidentActor): void {
   const state = encodedStateOf(resident.actor)
   if (!(state instanceof Unsupported)) resident.actor = actorFromState(definition, state)

@@ -23,7 +23,10 @@ export interface ClassVersions {
   readonly type: string
   readonly version: number
   readonly actorClass: new () => object
-  /** Migrations by source version, from the oldest readable version up to `version - 1`. */
+  /**
+   * The migrations, keyed by the version that each one upgrades from. The keys run from the oldest version
+   * that the class can read to `version - 1`.
+   */
   readonly migrations: ReadonlyMap<number, Migration>
 }
 
@@ -165,14 +168,17 @@ interface Bivariant {
   migrate(state: { readonly [field: string]: any }): { readonly [field: string]: CanonicalValue | Structure }
 }
 
-/** Any object other than a function or a promise. Admits values typed by an interface. */
+/**
+ * An object type that excludes functions and promises. Lets a migration return values whose type is an
+ * interface, which TypeScript would not accept as a `CanonicalValue`.
+ */
 type Structure = object & { readonly call?: never; readonly then?: never }
 
 type Fail = (problem: string, error?: unknown) => MigrationFailed
 
 /**
- * Runs one migration under the determinism guard. The result is encoded immediately, so no reference that the
- * migration retains is part of the state.
+ * Runs one migration under the determinism guard and returns the encoded result. Encoding immediately ensures
+ * that the migration cannot change the actor's state later through a reference that it kept.
  */
 function runMigration(
   migration: Migration,
@@ -230,7 +236,8 @@ function checkAndOrderFields(state: Buffer, fresh: object, fail: Fail): Buffer |
 }
 
 /**
- * Returns the error's name, which is the same on all replicas. Its message may differ between Node versions.
+ * Returns the error's name, for use in a failure reason that must be identical on all replicas. The error's
+ * message is not used, because it may differ between Node versions.
  */
 function nameOf(error: unknown): string {
   try {

@@ -2,9 +2,9 @@ import type { Runtime, Session } from "node:inspector"
 import type { ActorClass } from "./actor-class.ts"
 
 /**
- * Tracks mutable module-level state that actor classes can reach, such as a cache, a registry or a counter in
- * an object. A replica that starts later does not have this state, so a checked command is also run against
- * the initial state.
+ * Tracks mutable module-level variables that actor classes can reach, such as caches and registries. A
+ * command must not depend on them, because a freshly started replica would have their initial contents. To
+ * detect such a dependency, `"checked"` determinism reruns each command with these variables reset.
  */
 export class ModuleState {
   readonly #holders: ReadonlyArray<TrackedContainer>
@@ -103,7 +103,10 @@ function valueOf(scope: object, name: string): unknown {
   }
 }
 
-/** Collects containers recursively, since a module may nest its caches in one object. */
+/**
+ * Adds `value` to `held` if it is a Map, Set, array or plain object, and does the same for the values nested
+ * in it. Recursion is needed because a module may keep several caches inside one object.
+ */
 function gather(value: unknown, held: Set<Container>): void {
   if (held.size >= CONTAINERS_MAX || !isContainer(value) || held.has(value)) return
   held.add(value)

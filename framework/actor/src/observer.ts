@@ -14,7 +14,10 @@ export interface TracedCommand {
    * bypassed the log.
    */
   readonly orderedMs: number | undefined
-  /** Set in modes where one replica executes: `"command"` if the result is stored, `"query"` if not. */
+  /**
+   * Set only in modes where a single replica executes each call. `"command"` if the call's batch may change
+   * actors, `"query"` if it is read-only.
+   */
   readonly kind?: "command" | "query"
 }
 
@@ -22,12 +25,13 @@ export interface TracedCommand {
 export interface CommandObserver {
   begin(command: TracedCommand): CommandObservation
   /**
-   * Called before the batch at log position `seq` executes, whether or not it is traced. For `orderedMs`, see
-   * `TracedCommand`.
+   * Called before the batch at log position `seq` executes, even if the batch is not traced. `orderedMs` is
+   * the time at which the log stored the batch, in milliseconds since the Unix epoch.
    */
   batchBegins?(seq: number, orderedMs: number): void
   /**
-   * Called after a batch has executed, with its encoded outcomes and their count. The bytes may be retained.
+   * Called after a batch has executed, with its encoded outcomes and their count. The observer may keep
+   * `outcomes` without copying it.
    */
   batchEnds?(outcomes: Uint8Array, count: number): void
   /**
@@ -47,7 +51,10 @@ export interface CommandObservation {
   end(outcome: Uint8Array): void
 }
 
-/** Whether the traceparent's sampled flag is set. The root of the trace decides this once. */
+/**
+ * Whether the sampled flag is set in a W3C traceparent. The service that started the trace sets this flag,
+ * and replicas follow its decision.
+ */
 export function isSampled(trace: string): boolean {
   return (Number.parseInt(trace.slice(53, 55), 16) & 1) === 1
 }

@@ -62,8 +62,9 @@ export class OutcomeBuffer {
   }
 
   /**
-   * Appends the cached outcome, or a refusal, if the call's idempotency key was used before. Returns whether
-   * it was.
+   * Handles a call whose idempotency key was used before: appends the cached outcome, or a refusal if the key
+   * was used for a different call, and returns true. Returns false and appends nothing if the key is not in
+   * the cache.
    */
   repeated(answers: IdempotencyCache | undefined, call: IdempotentCall, nowMs: number): boolean {
     if (answers?.write(this.#writer, call, nowMs) !== true) return false
@@ -79,7 +80,10 @@ export class OutcomeBuffer {
     this.#ends.push(this.#writer.length)
   }
 
-  /** Rewrites the last outcome in a format that the client can read. */
+  /**
+   * Converts the most recently appended outcome to the older wire format, unless the client supports the
+   * current format.
+   */
   downgradeLast(): void {
     const start = this.#ends.at(-2) ?? 0
     if (isReturnedAt(this.#writer, start)) return
@@ -87,7 +91,10 @@ export class OutcomeBuffer {
     this.#ends[this.#ends.length - 1] = this.#writer.length
   }
 
-  /** Protects this command's outcome from `undo`. */
+  /**
+   * Marks the outcome of the command at `index` as final, so that a later `undo` does not replace it with a
+   * refusal.
+   */
   keep(index: number): void {
     this.#kept.add(index)
   }

@@ -18,7 +18,10 @@ export const RESULT_BYTES_MAX = 1024 * 1024
  */
 const WRITTEN_BYTES_MAX = 4 * RESULT_BYTES_MAX
 
-/** Writes a `ResultTooLarge` refusal. `"more"` means that encoding stopped before the size was known. */
+/**
+ * Writes a `ResultTooLarge` refusal. `size` is the result's size in bytes, or `"more"` if encoding was
+ * aborted before the full size was known.
+ */
 export function writeTooLarge(writer: ByteWriter, size: number | "more"): void {
   const bytes = size === "more" ? `more than ${WRITTEN_BYTES_MAX}` : size
   writeRefused(
@@ -74,8 +77,8 @@ export function writeThrown(writer: ByteWriter, error: unknown): "refusal" | "un
 }
 
 /**
- * Also matches by tag: a module with its own bundled or installed copy of Lockstep throws a different
- * ActorError class.
+ * Whether the error is an ActorError. Checks `_tag` as well as `instanceof`, because an actor module with its
+ * own copy of Lockstep throws instances of a different ActorError class.
  */
 function isActorError(error: unknown): error is ActorError {
   return (

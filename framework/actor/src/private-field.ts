@@ -30,8 +30,8 @@ function declaredIn(text: string): string | undefined {
 }
 
 /**
- * Also matches comments, strings and regular expressions, so that their contents are not mistaken for
- * declarations.
+ * Matches braces and private field declarations in a class's source code. Also matches comments, strings and
+ * regular expressions, so that their contents are not mistaken for declarations.
  */
 const TOKEN = new RegExp(
   [

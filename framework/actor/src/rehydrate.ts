@@ -8,8 +8,10 @@ import { ignoreRejection, isThenable } from "./promise.ts"
 // argument: the indexes of the arguments to rehydrate.
 
 /**
- * Converts class instances in the arguments to plain data, and appends the list of their indexes. Returns
- * undefined if a schema would not rebuild an equal instance, or if any other value cannot be encoded.
+ * Replaces the class instances in a call's arguments with plain data that can be sent. Appends one extra
+ * argument: the indexes of the converted arguments, from which replicas rebuild the instances by running
+ * their schemas. Returns undefined if a schema would not rebuild an equal instance, or if an argument cannot
+ * be encoded.
  */
 export function dehydrateArguments(
   schemas: ReadonlyArray<StandardSchemaV1>,
@@ -31,7 +33,8 @@ export function dehydrateArguments(
 }
 
 /**
- * Whether the call has an extra argument, after those with schemas, that lists the arguments to rehydrate.
+ * Whether `args` has an extra argument after the declared ones: the list of indexes of the arguments that
+ * must be converted from plain data back to class instances.
  */
 export function hasRehydrationList(schemas: ActorMethod["args"], args: ReadonlyArray<unknown>): boolean {
   const indexes = schemas && args[schemas.length]
@@ -45,8 +48,9 @@ export function hasRehydrationList(schemas: ActorMethod["args"], args: ReadonlyA
 }
 
 /**
- * Calls the method on the actor, rehydrating arguments and dehydrating the result. `args` holds the arguments
- * as sent, plus the context.
+ * Calls a method on the actor. First rebuilds the class instances that the client sent as plain data, and
+ * afterwards converts class instances in the result to plain data. `args` holds the arguments as sent, plus
+ * the context if the method takes one.
  */
 export function callMethod(member: ActorMethod, actor: object, args: Array<unknown>): unknown {
   const { args: schemas, returns, implementation } = member
@@ -129,8 +133,9 @@ function fieldsOf(value: unknown, budget: Budget, depth = 0): unknown {
 }
 
 /**
- * Whether the value contains a class instance. A fast path, since most results do not. The encoder rejects
- * values that are too deep or too large.
+ * Whether the value contains a class instance. Lets the caller skip conversion for most results, which
+ * contain none. Stops searching in a value that is too deep or too large, because the encoder rejects such a
+ * value anyway.
  */
 function hasInstance(value: unknown, budget: Budget, depth = 0): boolean {
   if (typeof value !== "object" || value === null || depth > NESTING_DEPTH_MAX || budget.values-- <= 0)
@@ -175,8 +180,9 @@ function partsOf(value: object): ReadonlyArray<unknown> {
 }
 
 /**
- * Returns the name of the class that a schema expects, if its instances can be neither sent nor rehydrated,
- * so that no call could succeed. Only Effect and Zod schemas expose this information.
+ * Detects a schema that no call could satisfy, because it expects instances of a class that can be neither
+ * serialised nor rebuilt from plain data. Returns that class's name, or undefined if no such class is found.
+ * Only Effect and Zod schemas can be inspected.
  */
 export function unsendableTypeOf(schema: StandardSchemaV1): string | undefined {
   const { ast, _zod: zod } = schema as SchemaInternals // all fields are optional

@@ -13,19 +13,23 @@ export class ResidentActor {
   /** Cached outcomes. Undefined until a call with an idempotency key arrives. */
   answers: IdempotencyCache | undefined = undefined
   /**
-   * `"touched"`: the next checkpoint must store the actor. `"owed"`: the checkpoint in progress has yet to
-   * take its row.
+   * Whether a checkpoint has to store this actor. `"none"`: no command has used the actor since it was last
+   * stored. `"touched"`: the next checkpoint must store it. `"owed"`: the checkpoint in progress must store
+   * it and has not done so yet.
    */
   change: "none" | "touched" | "owed" = "none"
   /**
-   * Position of the last checkpoint that stored the actor, and the actor's estimated memory size then. Both
-   * are 0 before the first.
+   * `checkpointSeq` is the log position of the last checkpoint that stored this actor. `checkpointBytes` is
+   * the actor's estimated memory use at that time. Both are 0 until a checkpoint stores the actor.
    */
   checkpointSeq = 0
   checkpointBytes = 0
   /** The encoded state after the last command. Only set with `"checked"` determinism. */
   lastState: Buffer | undefined
-  /** Only set with `onError: "rollback"`. Dropped whenever the actor is encoded as a row. */
+  /**
+   * The snapshot and recent calls that are needed to roll back a failed command. Set only if the class has
+   * `onError: "rollback"`. Discarded whenever the actor is encoded for a checkpoint.
+   */
   undo: UndoLog<ExecutedCall> | undefined = undefined
 
   constructor(home: Map<string, ResidentActor>, key: string, actor: object) {

@@ -64,8 +64,9 @@ export class EncodedActor {
 }
 
 /**
- * Limits a frozen actor's reason, which every refusal repeats. The reason includes a state path, and a Map
- * key in it may be megabytes long.
+ * Maximum length of the text that explains why an actor is frozen, in characters. Every refused call repeats
+ * this text. Without a limit it could be megabytes long, because it may quote a Map key from the actor's
+ * state.
  */
 const REASON_LENGTH_MAX = 1000
 
@@ -76,7 +77,7 @@ export class FrozenActor {
    * The actor's original row, kept unchanged so that a build with a corrected migration can still read it.
    */
   readonly row: Uint8Array | undefined
-  /** The error that caused the freeze, such as a migration's, for the operator's log. */
+  /** The error that made the actor unusable, for example one thrown by a migration. Used only for logging. */
   readonly error: unknown
 
   constructor(reason: string, from: { readonly row?: Uint8Array; readonly error?: unknown } = {}) {

@@ -8,9 +8,12 @@ import { EncodedActor, encodedStateOf, actorFromFields } from "./row.ts"
 export type RestoreActor = () => object
 
 /**
- * Savepoints for one batch in modes where a single replica executes, so a rollback cannot replay commands.
- * CRDT state undoes its operations. Plain state is decoded from its row again, and is copied only if an
- * earlier command of the batch ran on the same actor.
+ * Takes savepoints during one batch, so that a failed command can be rolled back. Used in modes where a
+ * single replica executes: commands there may be nondeterministic, so state cannot be rebuilt by replaying
+ * them.
+ *
+ * A CRDT actor is restored by undoing its operations. A plain actor is restored by decoding its stored state
+ * again or, if an earlier command of the batch already ran on it, from a copy.
  */
 export class Savepoints {
   readonly #state: CrdtAdapter | undefined
@@ -23,8 +26,8 @@ export class Savepoints {
   }
 
   /**
-   * True once the copy budget is spent. The rest of the batch is then postponed, so that copying does not
-   * stall the replica.
+   * True once this batch's savepoints have copied more than `COPIED_VALUES_MAX` values. The executor then
+   * postpones the batch's remaining commands, so that copying does not stall the replica.
    */
   get isFull(): boolean {
     return this.#copiedValues > COPIED_VALUES_MAX
@@ -60,8 +63,8 @@ export class Savepoints {
   }
 
   /**
-   * Copies containers and shares strings, which is far cheaper than encoding. Throws unless the value is a
-   * tree of plain data.
+   * Returns a deep copy of the value, which is far cheaper than encoding it because strings are not copied.
+   * Throws if the value is not plain data, or if it contains the same object twice.
    */
   #copy(value: CanonicalValue, visited: Set<object>, depth: number): CanonicalValue {
     this.#copiedValues++

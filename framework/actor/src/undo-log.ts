@@ -1,6 +1,7 @@
 /**
- * Rolls a deterministic actor back to its state before a failed command, without a copy per command. Holds an
- * earlier snapshot and the calls since, which a rollback replays.
+ * The data needed to roll back a failed command on a deterministic actor: an earlier snapshot of the actor's
+ * state, and the calls executed since that snapshot. A rollback restores the snapshot and replays the calls.
+ * This avoids copying the state before every command.
  */
 export class UndoLog<Call> {
   readonly state: Buffer
@@ -23,8 +24,8 @@ export class UndoLog<Call> {
   }
 
   /**
-   * Lets the log grow because the actor's state cannot be encoded right now. The next checkpoint drops the
-   * log at the latest.
+   * Doubles the number of calls that the undo log may hold. Used when a new snapshot is due but the actor's
+   * state cannot be encoded. Growth is bounded, because the next checkpoint discards the undo log.
    */
   extend(): void {
     this.#callsMax = 2 * this.calls.length

@@ -10,7 +10,10 @@ import { readDigest } from "./vote.ts"
 export interface Build {
   /** A digest of everything that can affect a command's outcome. */
   readonly digest: Digest
-  /** Like `digest`, but excluding the JavaScript engine. */
+  /**
+   * A digest of the actor code and the execution rules. Unlike `digest`, it does not cover the JavaScript
+   * engine's version.
+   */
   readonly code: Digest
   /** The actor classes, keyed and sorted by actor type. */
   readonly classes: ReadonlyMap<string, ClassSummary>
@@ -47,7 +50,7 @@ export function writeBuild(writer: ByteWriter, { digest, code, classes, parts }:
   }
 }
 
-/** Throws {@link Malformed}. */
+/** Reads a build description written by `writeBuild`. Throws {@link Malformed} if the bytes are invalid. */
 export function readBuild(reader: ByteReader): Build {
   const digest = readDigest(reader)
   const code = readDigest(reader)
@@ -80,8 +83,8 @@ function readCount(reader: ByteReader): number {
 }
 
 /**
- * Describes how two builds differ, one string per part. The engine comes first, since it may explain all
- * other differences.
+ * Returns one message for each component, such as the Node version or a method, that differs between two
+ * builds. A difference in the JavaScript engine is listed first, since it may explain all the others.
  */
 export function buildDifferences(from: Build, to: Build): ReadonlyArray<string> {
   const names = new Set([...from.parts.keys(), ...to.parts.keys()])
@@ -96,15 +99,19 @@ export function buildDifferences(from: Build, to: Build): ReadonlyArray<string> 
 }
 
 /**
- * The version of the rules by which a state machine turns log entries into outcomes and state. Part of every
- * build. In version 3, replicas validate arguments, queries create no actors, and an idempotency key belongs
- * to its caller and is retained whenever the command's changes are kept.
+ * The current version of the rules by which a state machine replica turns log entries into outcomes and
+ * state. The version is part of every build's identity. Version 3 added these rules:
+ *
+ * - Replicas validate arguments.
+ * - A query never creates an actor.
+ * - An idempotency key belongs to the caller that first used it.
+ * - An idempotency key is remembered whenever its command's changes are kept.
  */
 export const SEMANTICS_VERSION = 3
 
 /**
- * The execution rules for logs that record no version. Also covers version 1, which differs only for calls
- * that its clients cannot make.
+ * The version of the execution rules that applies if a log does not record one. Logs written under version 1
+ * also use these rules, because the two versions differ only for calls that version 1 clients could not make.
  */
 export const LEGACY_SEMANTICS_VERSION = 2
 

@@ -2,8 +2,8 @@
 import { Buffer } from "node:buffer"
 
 /**
- * Thrown by a decoder when bytes do not match the expected format. The calling boundary replies with a
- * refusal or counts the error.
+ * Thrown by a decoder when bytes do not match the expected format. The code that received the bytes catches
+ * this error, and either replies with a refusal or counts the message as invalid.
  */
 export class Malformed extends Error {
   readonly _tag = "Malformed"
@@ -17,8 +17,8 @@ export class TooLong extends Error {
 }
 
 /**
- * A byte range within a buffer. For many small ranges, `subarray` views would take twice the memory and
- * longer to create.
+ * A byte range within a buffer. Used instead of `Buffer.subarray` views, which take twice the memory and are
+ * slower to create.
  */
 export interface ByteSlice {
   readonly buffer: Buffer
@@ -42,7 +42,10 @@ export function bytesOf({ buffer, start, end }: ByteSlice): Buffer {
 export class ByteWriter {
   #buffer: Buffer
   #length = 0
-  /** Writes up to this offset need no check: the smaller of the buffer's size and the limit. */
+  /**
+   * The smaller of the buffer's size and the write limit. A write that ends at or before this offset needs
+   * neither a larger buffer nor a limit check.
+   */
   #capacity: number
   /** The offset beyond which writes throw {@link TooLong}. */
   #limit = NO_LIMIT
@@ -84,8 +87,8 @@ export class ByteWriter {
   }
 
   /**
-   * Returns the bytes from `start` on, without copying. They stay valid unless {@link reset} or
-   * {@link truncate} lets them be overwritten.
+   * Returns a slice of the bytes written from offset `start` on, without copying. The slice stays valid until
+   * those bytes are overwritten, which can happen only after {@link reset} or {@link truncate}.
    */
   since(start: number): ByteSlice {
     return { buffer: this.#buffer, start, end: this.#length }
@@ -148,7 +151,7 @@ export class ByteWriter {
     this.raw(bytes)
   }
 
-  /** Like {@link bytes}, for a slice. */
+  /** Writes the slice's length as a varint, then its bytes. */
   slice({ buffer, start, end }: ByteSlice): void {
     this.varint(end - start)
     this.#copy(buffer, start, end)
@@ -298,8 +301,9 @@ export class ByteReader {
   }
 
   /**
-   * Decodes the buffer once and slices later short strings out of it, which is three times as fast for many
-   * strings. A sliced string retains the whole buffer's text, so use {@link copyString} before keeping one.
+   * Speeds up reading many short strings about threefold: decodes the whole buffer to one string now, so that
+   * later reads return substrings of it. Each substring keeps the whole string in memory, so use
+   * {@link copyString} before storing one.
    */
   enableStringSlicing(): void {
     this.#text = this.#buffer.toString("latin1", 0, this.#end)
@@ -364,16 +368,22 @@ export class ByteReader {
 
 const INT32_MAX = 0x7fff_ffff
 
-/** 2 GiB rather than Infinity: V8 stores a small integer inline, and the limit is read for every value. */
+/**
+ * The value of a writer's limit when no limit is set. It is 2 GiB rather than Infinity, because V8 reads a
+ * small integer field faster than a floating-point one, and the limit is read for every value.
+ */
 const NO_LIMIT = INT32_MAX
 
 /**
- * Below this string length, a JavaScript loop beats a call into C++. Keys, names and client ids are that
- * short, and make up most traffic.
+ * Below this string length, processing a string in a JavaScript loop is faster than calling Node's native
+ * UTF-8 functions. Most strings, such as actor keys, method names and client ids, are this short.
  */
 const SHORT = 64
 
-/** Below this many bytes, a copy loop beats a call into C++. Most arguments are just a few numbers. */
+/**
+ * Below this many bytes, copying in a JavaScript loop is faster than calling Node's native copy. Most encoded
+ * arguments are this short.
+ */
 const SHORT_COPY = 32
 
 function isAscii(bytes: Buffer, start: number, end: number): boolean {

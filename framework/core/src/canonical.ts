@@ -40,8 +40,8 @@ export function encodeShared(values: ReadonlyArray<unknown>, name = "value"): By
 }
 
 /**
- * Like {@link encode}, but appends to `writer`. Also throws TooLong if the writer has a limit. On failure,
- * the writer is unchanged.
+ * Like {@link encode}, but appends to `writer`. Also throws TooLong if the encoding would exceed the writer's
+ * size limit. On failure, the writer is unchanged.
  */
 export function encodeInto(writer: ByteWriter, value: unknown, name = "value"): void {
   const start = writer.length
@@ -116,8 +116,9 @@ const SHARED_BYTES = 16 * 1024
 let shared = new ByteWriter(SHARED_BYTES)
 
 /**
- * Prefixes an encoding error's path with the root value's name. Any other error came from code inside the
- * value, such as a Proxy, and becomes `Unsupported`.
+ * Converts an error thrown during encoding into the error to report. An `Unsupported` error gets the root
+ * value's `name` prepended to its path. `TooLong` is returned unchanged. Any other error was thrown by code
+ * inside the value, such as a Proxy trap, and is wrapped in `Unsupported`.
  */
 function withRootName(cause: unknown, name: string): Unsupported | TooLong {
   if (cause instanceof TooLong) return cause

@@ -2,8 +2,8 @@ import crypto from "node:crypto"
 import type { Digest } from "./ids.ts"
 
 /**
- * Node's one-shot hash function. A named import would be a syntax error on old Node versions, before the
- * version check could report them.
+ * Node's one-shot hash function, read from the default export. On old Node versions that lack it, a named
+ * import would fail with a syntax error before Lockstep could report that the Node version is unsupported.
  */
 export const { hash } = crypto
 
@@ -11,8 +11,8 @@ export const { hash } = crypto
 export const DIGEST_LENGTH = 64
 
 /**
- * Returns the SHA-256 digest in hexadecimal. For small inputs, node:crypto takes three times as long to
- * return a Buffer.
+ * Returns the SHA-256 digest as a hexadecimal string. A string is used because node:crypto returns one three
+ * times as fast as a Buffer for small inputs.
  */
 export function digest(bytes: Uint8Array | string): Digest {
   return hash("sha256", bytes, "hex") as Digest // a Digest is hexadecimal SHA-256

@@ -8,9 +8,9 @@ export interface Entry {
   /** The log leader's clock when it stored the entry, in nanoseconds since the Unix epoch. Not monotonic. */
   readonly timeNs: bigint
   /**
-   * The writer, taken from the end of the NATS subject: `client.<id>`, `replica.<id>` or `operator`. Only as
-   * trustworthy as the servers' permissions. In a signed group, the payload is empty unless that writer
-   * signed it.
+   * The entry's author, taken from the end of its NATS subject: `client.<id>`, `replica.<id>` or `operator`.
+   * Without signatures, only the NATS servers' publish permissions prevent a false author. In a group that
+   * requires signatures, an entry that this author did not sign has its payload replaced by empty bytes.
    */
   readonly source: string
   readonly payload: Uint8Array

@@ -23,13 +23,14 @@ export type Envelope =
 export interface SessionOpening {
   readonly _tag: "Opening"
   readonly client: ClientId
-  /** Distinguishes this attempt from the same client's other attempts. */
+  /** A number that distinguishes this request from the same client's other requests to open a session. */
   readonly number: number
 }
 
 /**
- * A replica's claim about its state after entry `seq`. It is written to the log, so all replicas learn at the
- * same position that f+1 of them agree.
+ * A log entry in which a replica reports the digest of its state after executing entry `seq`. Because
+ * attestations go through the log, all replicas learn at the same log position that f+1 replicas have the
+ * same state (f is the number of faults tolerated).
  */
 export interface Attestation {
   readonly _tag: "Attestation"
@@ -43,15 +44,18 @@ export interface Attestation {
   readonly durable: boolean
 }
 
-/** An operator's proposal of the group's next roster. Takes effect at its own log position, or not at all. */
+/**
+ * A log entry in which an operator proposes the group's next membership (roster). Replicas either apply it at
+ * this entry's log position or reject it.
+ */
 export interface Reconfiguration {
   readonly _tag: "Reconfiguration"
   readonly roster: Roster
 }
 
 /**
- * An operator's proposal of the class versions that execute later entries. Takes effect at its own log
- * position, or not at all.
+ * A log entry in which an operator proposes new versions of the actor classes. Replicas either reject it, or
+ * use those versions from this entry's log position on.
  */
 export interface Upgrade {
   readonly _tag: "Upgrade"
@@ -66,20 +70,27 @@ export interface BuildAnnouncementEntry {
   readonly _tag: "Runs"
   readonly replica: ReplicaId
   readonly build: Build
-  /** The replica is shutting down, and answers only entries that other replicas can vouch for. */
+  /**
+   * True if the replica is shutting down. Such a replica replies only for log entries whose results other
+   * replicas can also confirm.
+   */
   readonly isLeaving: boolean
-  /** The replica has read an announcement from every voter since it started reading the log. */
+  /**
+   * True if the announcing replica has read a build announcement from every voter since it started reading
+   * the log.
+   */
   readonly knowsAll: boolean
   /**
-   * The seq of the last entry that the replica had read. Used to ignore an announcement that a newer one
-   * overtook.
+   * The position of the last log entry that the replica had read when it made this announcement. Lets readers
+   * ignore a delayed announcement that reaches the log after a newer one from the same replica.
    */
   readonly seen: number
 }
 
 /**
- * An operator's decision to abandon the active build, because too few replicas still run it to vouch for the
- * results up to seq `answered`. The next build executes those entries again.
+ * A log entry in which an operator abandons the build that the group currently executes. This is needed when
+ * too few replicas still run that build to confirm the results of the entries up to position `answered`. The
+ * next build executes those entries again.
  */
 export interface BuildWaiver {
   readonly _tag: "Waiver"
@@ -89,7 +100,10 @@ export interface BuildWaiver {
 /** An entry that only the replicas of one replication mode write and decode. */
 export interface ModeEntry {
   readonly _tag: "ModeEntry"
-  /** The entry kind, unique across modes. Primary-backup uses 5 and 6; all numbers below 9 are taken. */
+  /**
+   * The number that identifies the entry's type. It must be unique across all replication modes. The numbers
+   * 0 to 8 are in use, of which 5 and 6 belong to primary-backup.
+   */
   readonly kind: number
   /** The undecoded body. May be malformed. */
   readonly body: Buffer
@@ -100,13 +114,13 @@ export interface Batch {
   readonly client: ClientId
   readonly session: SessionId
   /**
-   * The sequence number of the first command; the others follow consecutively. A number is never executed
-   * twice.
+   * The sequence number of the batch's first command within its session. The other commands are numbered
+   * consecutively. Replicas execute each number at most once.
    */
   readonly number: number
   /**
-   * The client has settled all of this session's commands below this number, so replicas may discard their
-   * outcomes.
+   * The client no longer needs the outcomes of this session's commands numbered below this value, so replicas
+   * may discard them.
    */
   readonly settledBelow: number
   /** Trace contexts of the batch's traced commands. Protocols never read them, and they are not voted on. */
@@ -166,7 +180,8 @@ export function commandTraceOf({ traces }: Batch, { trace }: BatchCommand): stri
 /** Maximum length of an actor's key, in characters. */
 export const ACTOR_KEY_LENGTH_MAX = 256
 /**
- * Maximum length of an actor type or method name, in characters. Bounded because refusals repeat the name.
+ * Maximum length of an actor type or method name, in characters. The limit keeps error replies small, because
+ * they quote the name.
  */
 export const NAME_LENGTH_MAX = 128
 /** Upper bound on a batch's header (ids and numbers). Excludes commands, method names and trace contexts. */
@@ -188,7 +203,7 @@ export class BatchWriter {
     return this.#count
   }
 
-  /** Upper bound on the size of the sealed batch. */
+  /** Upper bound on the size in bytes of the encoded batch that `seal` would return now. */
   get sizeBytes(): number {
     return BATCH_HEADER_BYTES_MAX + this.#names.length + this.#traces.length + this.#commands.length
   }
@@ -414,7 +429,10 @@ function readSessionOpening(reader: ByteReader): SessionOpening {
   return { _tag: "Opening", client: reader.name(ClientId), number: reader.varint() }
 }
 
-/** From this many commands on, slicing keys out of one string is faster than decoding each key. */
+/**
+ * Minimum number of commands in a batch for which the decoder converts the whole batch to one string and
+ * takes the actor keys as substrings. For smaller batches, decoding each key separately is faster.
+ */
 const STRING_SLICING_COMMANDS_MIN = 8
 
 function readBatch(reader: ByteReader, bytes: Buffer): Batch {

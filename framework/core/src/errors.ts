@@ -8,7 +8,10 @@ import type { Outcome } from "./outcome.ts"
  */
 export type Effect = "no" | "yes" | "unknown"
 
-/** Identifies an unsettled command, so that its client can wait for it again without executing it twice. */
+/**
+ * Identifies a command whose outcome the client does not know yet, so that the client can ask for the outcome
+ * again without executing the command twice.
+ */
 export interface CommandId {
   readonly partition: number
   readonly session: number
@@ -21,7 +24,7 @@ export interface Testimony {
   readonly replica: ReplicaId
   /** The log position at which the replica executed the command. */
   readonly seq: number
-  /** The digest of the outcomes of the whole batch. */
+  /** The digest of this replica's outcomes for all commands in the batch that contained the command. */
   readonly digest: string
   /** The replica's outcome for this command. Undefined if the replica sent only the digest. */
   readonly outcome: Outcome | undefined
@@ -147,7 +150,7 @@ interface UndecidedDetails {
   readonly holders?: ReadonlyArray<ReplicaId>
   /** Replicas that did not reply in time. */
   readonly missing: ReadonlyArray<ReplicaId>
-  /** Undefined if the command was never sent. */
+  /** Identifies the command for `client.retry`. Undefined if the command was never sent. */
   readonly command: CommandId | undefined
 }
 
@@ -268,7 +271,10 @@ interface ActorErrorOptions<Code, Data> {
   readonly code: Code
   readonly data?: Data
   readonly message?: string
-  /** Default: `"yes"`. Only the replicas can establish `"no"`. */
+  /**
+   * Whether the command's changes were kept. Default: `"yes"`. Lockstep sets `"no"` when the replicas report
+   * that the command left no changes.
+   */
   readonly tookEffect?: "yes" | "no"
 }
 
@@ -353,8 +359,9 @@ function hasInstance(this: ErrorClass, value: unknown): boolean {
 }
 
 /**
- * Returns the class's own registered name. A subclass inherits `hasInstance`, but must not match instances of
- * its parent.
+ * Returns the name that was registered for exactly this error class, ignoring inherited names. Otherwise a
+ * user-defined subclass would inherit its parent's name, and `instanceof Subclass` would match instances of
+ * the parent.
  */
 function nameOf(errorClass: object): unknown {
   return Object.getOwnPropertyDescriptor(errorClass, NAME)?.value
@@ -413,7 +420,10 @@ function show(value: CanonicalValue): string {
   return text.length <= 60 ? text : `${text.slice(0, 57)}…`
 }
 
-/** Converts the values that JSON would reject, omit, or list byte by byte. */
+/**
+ * A `JSON.stringify` replacer for error messages. Gives a readable form to the values that JSON handles
+ * badly: bigint, Map, Set and Uint8Array.
+ */
 function jsonReplacer(item: unknown): unknown {
   if (typeof item === "bigint") return `${item}n`
   if (item instanceof Map) return { Map: [...item] }

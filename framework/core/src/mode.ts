@@ -3,7 +3,10 @@
  * implements the behaviour.
  */
 export interface Mode {
-  /** The name of the folder in the replication package that implements the mode. */
+  /**
+   * The mode's identifier. It equals the name of the folder that implements the mode in the replication
+   * package.
+   */
   readonly kind: string
   /** The minimum number of replicas that must host a class with this mode. */
   readonly replicas: number

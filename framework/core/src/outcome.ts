@@ -115,8 +115,9 @@ export function isReturnedAt(writer: ByteWriter, start: number): boolean {
 }
 
 /**
- * Whether this outcome of an executed command is cached under its idempotency key: true if its changes were
- * kept, or if it threw. After any other failure, a corrected command may reuse the key.
+ * Whether an executed command's outcome should be cached under its idempotency key. True if the command's
+ * changes were kept, or if the command threw an error. False if the framework refused the command and undid
+ * it, so that the caller can retry with the same key.
  */
 export function isIdempotencyCacheable(bytes: Uint8Array): boolean {
   return bytes[0] !== Kind.Undone || bytes[1] === Kind.Threw
@@ -130,8 +131,9 @@ export function markUndone(writer: ByteWriter, start: number): void {
 }
 
 /**
- * Rewrites the last outcome, at offset `start`, in format 1 unless the client reads format 2. Format 2 adds
- * the undone marker and the `Forbidden` refusal.
+ * Makes the writer's last outcome, which starts at offset `start`, readable by older clients. Does nothing if
+ * `client` supports outcome format 2. Otherwise converts the outcome to format 1: removes the marker for
+ * undone commands, and replaces a `Forbidden` refusal with `InvalidArgument`.
  */
 export function downgradeOutcome(writer: ByteWriter, start: number, client: string | undefined): void {
   if (client !== undefined && readsFormat2(client)) return
@@ -141,8 +143,9 @@ export function downgradeOutcome(writer: ByteWriter, start: number, client: stri
 }
 
 /**
- * Whether the client reads outcome format 2. Clients signal this in their id, because replicas of earlier
- * releases accept any id but no new field. The in-memory group's client is `memory`.
+ * Whether the client understands outcome format 2. Such a client has an id that ends in `_<number>`, or in
+ * `memory` for the in-memory test client. The id carries this information because older replicas accept any
+ * id but would reject a new message field.
  */
 function readsFormat2(client: string): boolean {
   return /(_\d+|\bmemory)$/.test(client)

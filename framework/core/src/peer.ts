@@ -4,9 +4,9 @@ import { readSchema, type Schema, writeSchema } from "./schema.ts"
 import { readDigest } from "./vote.ts"
 
 /**
- * A replica's periodic report to its peers, with its hash chain at a position that it has executed. Equal
- * logs have equal chains, so a replica knows that its log has forked if more than f peers report a different
- * chain.
+ * A replica's periodic report to the other replicas. It contains `chain`, a running hash of all log entries
+ * up to position `seq`. Replicas that read the same entries have the same hash. If more than f peers (the
+ * number of faults tolerated) report a different hash, a replica knows that its view of the log has forked.
  */
 export interface PeerReport {
   readonly group: GroupName
@@ -15,18 +15,24 @@ export interface PeerReport {
   readonly replica: ReplicaId
   readonly seq: number
   /**
-   * The class versions that the replica executes with. Only for operators, who need them before the log
-   * records any schema.
+   * The actor class versions that the replica uses. Other replicas ignore this field. Administration tools
+   * read it to learn the current versions when the log does not record any yet.
    */
   readonly schema: Schema
   /**
-   * The replica computed a wrong result and reset its state. Its votes do not count until other replicas
-   * attest that state. Only for operators.
+   * True if the replica computed a wrong result and rebuilt its state. Its votes do not count until other
+   * replicas confirm the rebuilt state. This field is for administration tools; other replicas ignore it.
    */
   readonly onProbation: boolean
-  /** A description of the replica's mode settings that must be equal on all replicas. */
+  /**
+   * A text that describes the replica's replication mode settings. All replicas of a group must report the
+   * same text.
+   */
   readonly setting: string
-  /** The replica ignores rosters with fewer voters than this. Only for operators. */
+  /**
+   * The minimum number of voters that the replica requires: it ignores a membership change that would leave
+   * fewer. This field is for administration tools; other replicas ignore it.
+   */
   readonly votersMin: number
   readonly chain: Digest
 }
@@ -47,7 +53,7 @@ export function encodePeerReport(report: PeerReport): Buffer {
   return writer.take()
 }
 
-/** Throws {@link Malformed}. */
+/** Decodes a report encoded by `encodePeerReport`. Throws {@link Malformed} if the bytes are invalid. */
 export function decodePeerReport(bytes: Uint8Array): PeerReport {
   const reader = new ByteReader(bytes)
   if (reader.byte() !== VERSION) throw new Malformed("unsupported peer report version")

@@ -8,7 +8,10 @@ export class RecentMap<Key, Value extends object> {
   readonly #weigh: (value: Value) => number
   #young = new Map<Key, Value>()
   #old = new Map<Key, Value>()
-  /** Total weight added to the young generation. */
+  /**
+   * The sum of the weights of the values added to `#young`. When it reaches half the cache's limit, `#young`
+   * replaces `#old` and a new `#young` starts.
+   */
   #weight = 0
 
   constructor(weightMax: number, weigh: (value: Value) => number) {

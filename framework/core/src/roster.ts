@@ -16,8 +16,9 @@ export interface Roster {
   /** The replicas that execute everything but do not vote. A standby can replace a voter without delay. */
   readonly standbys: ReadonlyArray<ReplicaId>
   /**
-   * The previous epoch's voters, for modes that rebalance actors when the roster changes. Stored only in the
-   * roster's copy in the stream metadata, not in the log.
+   * The voters of the previous roster, needed by modes that move actors between replicas when the membership
+   * changes. This field is not written to the log. It exists only in the copy of the roster that is stored in
+   * the NATS stream's metadata.
    */
   readonly previous?: ReadonlyArray<ReplicaId>
 }
@@ -75,7 +76,7 @@ export function writeRoster(writer: ByteWriter, roster: Roster): void {
   }
 }
 
-/** Throws {@link Malformed}. */
+/** Reads a roster written by `writeRoster`. Throws {@link Malformed} if the bytes are invalid. */
 export function readRoster(reader: ByteReader): Roster {
   return { epoch: Epoch(reader.varint()), voters: readNames(reader), standbys: readNames(reader) }
 }

@@ -1,12 +1,15 @@
 import { type ByteReader, type ByteWriter, Malformed } from "./bytes.ts"
 import { OPERATOR } from "./roster.ts"
 
-/** The version of every actor class with which a group executes its entries. */
+/**
+ * The actor class versions that a group currently uses to execute log entries: one version number for each
+ * actor type.
+ */
 export interface Schema {
   /**
-   * The number of schemas that operators have written to the log. With 0, replicas use the versions of their
-   * own builds. Schema 1 applies retroactively from the first entry; each later one applies from its own
-   * position.
+   * The schema's sequence number, which grows by one with each schema change in the log. 0 means that the log
+   * records no schema, so each replica uses the class versions of its own build. Schema 1 applies from the
+   * start of the log. Every later schema applies from the position of its own log entry.
    */
   readonly number: number
   /** Class versions by actor type. Always complete, never a delta. */
@@ -60,7 +63,7 @@ export function writeSchema(writer: ByteWriter, { number, versions }: Schema): v
   }
 }
 
-/** Throws {@link Malformed}. */
+/** Reads a schema written by `writeSchema`. Throws {@link Malformed} if the bytes are invalid. */
 export function readSchema(reader: ByteReader): Schema {
   const number = reader.varint()
   const count = reader.count()

@@ -49,7 +49,10 @@ export interface SessionLimits {
 /** Estimated memory per batch result, excluding its outcome bytes. */
 const ANSWER_OVERHEAD_BYTES = 384
 
-/** Once a batch's outcomes reach this size, its remaining commands are postponed. */
+/**
+ * Limit on the total size of one batch's outcomes. Once it is reached, the batch's remaining commands are not
+ * executed and get a `Postponed` refusal, so that the client sends them again.
+ */
 export const BATCH_OUTCOME_BYTES_MAX = 1024 * 1024
 
 export const SESSION_LIMITS: SessionLimits = {
@@ -86,7 +89,8 @@ export class SessionTable {
   }
 
   /**
-   * Returns the sessions changed since the last call: each one's encoding, or undefined if it was evicted.
+   * Returns the sessions that changed since the previous call, by id. Each value is the encoded session, or
+   * undefined if the session was evicted.
    */
   takeChanges(): ReadonlyMap<SessionId, Buffer | undefined> {
     const changes = new Map<SessionId, Buffer | undefined>()
@@ -138,7 +142,8 @@ export class SessionTable {
   }
 
   /**
-   * Classifies the batch in entry `seq`, marks its session as used, and discards the results below
+   * Determines whether the batch at log position `seq` is new, a duplicate or invalid. Also marks the batch's
+   * session as recently used, and discards the results that the client has acknowledged through
    * `settledBelow`.
    */
   admit(
@@ -178,8 +183,8 @@ export class SessionTable {
   }
 
   /**
-   * Returns the outcome bytes that a batch may produce before its remaining commands are postponed. 0 if the
-   * session is already at its limit.
+   * Returns how many bytes of outcomes a batch may produce before its remaining commands are postponed.
+   * Returns 0 if the session already retains the maximum amount of unacknowledged outcomes.
    */
   outcomeCapacityBytes({
     session,
@@ -218,8 +223,8 @@ export class SessionTable {
   }
 
   /**
-   * Returns a batch's retained result, if any. Changes nothing, because lookups are not part of the
-   * replicated history.
+   * Returns the stored result of a batch, or undefined if there is none. Does not mark the session as
+   * recently used: lookups do not go through the log, so they must not change replicated state.
    */
   find(client: ClientId, session: SessionId, number: number): StoredBatchResult | undefined {
     const found = this.#sessions.get(session)
@@ -236,9 +241,12 @@ class Session {
   readonly client: ClientId
   /** Retained results by the batch's first command number, in execution order. */
   readonly answers = new Map<number, StoredBatchResult>()
-  /** Executed batches at or above the floor whose results were evicted: first command number → count. */
+  /**
+   * The batches that were executed, but whose results were evicted before the client acknowledged them. Maps
+   * each batch's first command number to its number of commands.
+   */
   readonly #dropped = new Map<number, number>()
-  /** The client has settled all command numbers below this. */
+  /** The client has acknowledged the outcomes of all commands numbered below this value. */
   #floor = 0
   /** Command numbers below this may have been executed, but their records were evicted. */
   #expiredBelow = 0
@@ -257,7 +265,7 @@ class Session {
     return this.answerBytes + this.answers.size * ANSWER_OVERHEAD_BYTES
   }
 
-  /** Throws Malformed. */
+  /** Decodes a session encoded by `encode`. Throws Malformed if the bytes are invalid. */
   static decode(bytes: Uint8Array): Session {
     const reader = new ByteReader(bytes)
     const session = new Session(reader.name(ClientId), reader.varint())
@@ -322,7 +330,10 @@ class Session {
     if (this.answers.size > limits.answersMax) this.drop(limits)
   }
 
-  /** Returns the outcome bytes that would remain after `settle(floor)`. */
+  /**
+   * Returns the total size of the outcomes that this session would still retain if the client acknowledged
+   * all commands numbered below `floor`.
+   */
   unsettledBytes(floor: number): number {
     let bytes = this.answerBytes
     if (floor <= this.#floor) return bytes
@@ -343,7 +354,8 @@ class Session {
   }
 
   /**
-   * Merges another copy of this session: keeps the results of both, except those that the client has settled.
+   * Merges another replica's copy of this session into this one. Keeps the results from both copies, except
+   * those that the client has acknowledged.
    */
   join(other: Session): void {
     for (const answer of other.answers.values()) {
@@ -363,8 +375,8 @@ class Session {
   }
 
   /**
-   * Evicts the oldest result but records that its batch was executed. If there are too many such records, the
-   * oldest is absorbed into `#expiredBelow`.
+   * Evicts the session's oldest stored result, but remembers in `#dropped` that its batch was executed. If
+   * `#dropped` grows too large, removes its oldest record and raises `#expiredBelow` past that batch.
    */
   drop(limits: SessionLimits): void {
     for (const [number, answer] of this.answers) {

@@ -97,7 +97,11 @@ export function callerOf(client: string): string | undefined {
   return end > 0 ? client.slice(0, end) : undefined
 }
 
-/** Returns the only credential holder that may write entries with this source. */
+/**
+ * Returns the name of the credential holder who must have signed a log entry from `source`. For example, the
+ * source `replica.r0` requires the holder `replica-r0`. Returns undefined if no holder may write with this
+ * source.
+ */
 export function credentialHolderOf(source: string): string | undefined {
   if (source === OPERATOR) return OPERATOR
   if (source.startsWith("replica.")) return source.replace(".", "-")

@@ -18,8 +18,8 @@ export class StateTree {
   readonly #digests: Array<Digest> = Array.from({ length: BUCKET_COUNT }, () => EMPTY)
   readonly #groups: Array<Digest> = [...EMPTY_GROUPS]
   /**
-   * `#stale`: buckets whose digest is out of date. `#fresh`: buckets whose new digest is not yet in their
-   * group's digest.
+   * `#stale` holds the buckets whose rows have changed since they were last hashed. `#fresh` holds the
+   * buckets that have been rehashed, but whose parent node in the tree (a group of buckets) has not.
    */
   readonly #stale = new Set<number>()
   readonly #fresh = new Set<number>()
@@ -63,8 +63,8 @@ export class StateTree {
   }
 
   /**
-   * Rehashes up to `bucketsMax` changed buckets, to spread the work ahead of a digest request. Returns true
-   * if none remain.
+   * Rehashes up to `bucketsMax` buckets whose rows have changed. Call it in small steps, so that a later
+   * request for the root digest has little left to hash. Returns true if no changed buckets remain.
    */
   refresh(bucketsMax = Number.POSITIVE_INFINITY): boolean {
     let left = bucketsMax
@@ -180,7 +180,10 @@ class Bucket {
 const HASH = 32
 const RECORD = 2 * HASH
 
-/** Hashes via a string, because node:crypto takes twice as long to return a Buffer. */
+/**
+ * Returns the SHA-256 hash of `bytes`. Asks node:crypto for a string and converts it, because asking for a
+ * Buffer directly takes twice as long.
+ */
 function sha256(bytes: Uint8Array | string): Buffer {
   return Buffer.from(hash("sha256", bytes, "binary"), "latin1")
 }

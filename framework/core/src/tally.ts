@@ -9,12 +9,14 @@ export type TallyStatus =
   | { readonly _tag: "Impossible" }
 
 /**
- * Counts the votes on one batch. Decides once `needed` distinct replicas vote for the same statement. With
- * needed = f+1, at least one of them is correct.
+ * Counts the replicas' votes on one batch. The batch is decided once `needed` distinct replicas vote for the
+ * same statement. With at most f faulty replicas and `needed` = f+1, at least one of those replicas is
+ * correct.
  *
- * A correct replica makes one statement per log position. A second, different one is equivocation and is
- * ignored. However, a resent batch may appear at two positions, and the later vote supersedes the earlier
- * one. The two can differ if the first result was evicted in between.
+ * A correct replica makes one statement per log position. A second, different statement for the same position
+ * is equivocation and is ignored. However, a resent batch may be in the log at two positions. A replica's
+ * vote for the later position then replaces its vote for the earlier position. The two votes can report
+ * different outcomes if the replica evicted the stored result in between.
  */
 export class Tally {
   readonly #needed: number
@@ -80,8 +82,8 @@ export class Tally {
   }
 
   /**
-   * Returns the most votes that the statement could get: its current votes, plus replicas that have not voted
-   * or voted on an earlier position.
+   * Returns the highest number of votes that `statement` could still reach. Adds to its current votes the
+   * replicas that have not voted, and those that voted for an earlier log position and so may vote again.
    */
   #couldReach(statement: string, position: number): number {
     let possible = this.#replicas.length - this.#votes.size

@@ -9,7 +9,10 @@ export interface VoteRequest {
   readonly client: ClientId
   readonly session: SessionId
   readonly number: number
-  /** `"bytes"` requests the outcomes too. With `"vote"`, the replica omits large outcomes. */
+  /**
+   * The content to resend. `"bytes"` asks for the vote and the encoded outcomes. `"vote"` asks for the vote,
+   * and lets the replica omit the outcomes if they are large.
+   */
   readonly wants: "bytes" | "vote"
 }
 
@@ -22,7 +25,10 @@ export function encodeVoteRequest(request: VoteRequest): Buffer {
   return writer.take()
 }
 
-/** Throws {@link Malformed}. */
+/**
+ * Decodes a client's request that a replica resend its vote. Throws {@link Malformed} if the bytes are
+ * invalid.
+ */
 export function decodeVoteRequest(bytes: Uint8Array): VoteRequest {
   const reader = new ByteReader(bytes)
   const version = reader.byte()
@@ -38,8 +44,9 @@ export function decodeVoteRequest(bytes: Uint8Array): VoteRequest {
 }
 
 /**
- * Returns the client id in a request to a replica, or undefined if the request is malformed. To be signable,
- * requests of other modes must start with a version byte, a kind byte and the client id.
+ * Returns the id of the client that sent a request to a replica, or undefined if the request is malformed.
+ * Signature checks rely on this function. Every request other than a vote request must therefore start with a
+ * version byte, a kind byte and the client id.
  */
 export function requestingClientOf(bytes: Uint8Array): ClientId | undefined {
   try {
@@ -54,6 +61,9 @@ export function requestingClientOf(bytes: Uint8Array): ClientId | undefined {
 }
 
 const VERSION = 0x41
-/** Version byte of a vote-only request. Replicas of earlier releases ignore it. */
+/**
+ * First byte of a request that asks a replica to resend its vote without large outcome bytes. Replicas of
+ * earlier releases ignore such requests.
+ */
 const VOTE_ONLY = 0x42
 const writer = new ByteWriter(128)

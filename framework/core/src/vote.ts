@@ -3,8 +3,10 @@ import { DIGEST_LENGTH } from "./digest.ts"
 import { ClientId, type Digest, Epoch, GroupName, Partition, ReplicaId, SessionId } from "./ids.ts"
 
 /**
- * The content of a replica's vote on one entry. Two votes match only if all fields are equal. f+1 matching
- * votes prove the outcomes, and through `chain` that these replicas agree on the whole log up to this entry.
+ * The claim that a replica votes for: which log entry it executed, and with what outcomes. Two votes match
+ * only if all fields are equal. With at most f faulty replicas, f+1 matching votes prove that the outcomes
+ * are correct. Because `chain` hashes the log up to this entry, they also prove that these replicas agree on
+ * all earlier entries.
  */
 export interface VoteStatement {
   readonly group: GroupName
@@ -39,8 +41,8 @@ export interface Vote {
 }
 
 /**
- * The ids of a replica's spans for traced commands, by the command's index in the batch. Only the tracer
- * interprets them.
+ * Maps the index of each traced command in a batch to the id of the tracing span in which the replica
+ * executed that command. The ids are opaque to everything except the tracer.
  */
 export type VoteSpans = ReadonlyMap<number, string>
 
@@ -71,7 +73,10 @@ export function encodeStatement(statement: VoteStatement): Buffer {
   return writer.take()
 }
 
-/** Throws {@link Malformed}. */
+/**
+ * Decodes a vote statement from its encoded bytes, given as a Latin-1 string. Throws {@link Malformed} if the
+ * bytes are invalid.
+ */
 export function decodeStatement(text: string): VoteStatement {
   const reader = new ByteReader(Buffer.from(text, "latin1"))
   if (reader.byte() !== VERSION) throw new Malformed("unsupported vote statement version")
@@ -114,12 +119,13 @@ export function encodeVote(
 }
 
 /**
- * Splits one message from {@link encodeVote} into messages of at most `bytesMax`, in the same format. Returns
- * the message unchanged if it is not a vote, or if its statement leaves too little space.
+ * Splits one message from {@link encodeVote} into messages of at most `bytesMax` bytes, in the same format.
+ * Returns the message unchanged if it is not a vote, or if the vote's statement leaves too little space for
+ * outcome bytes.
  *
- * Each part of a long vote becomes the same number of smaller parts, the last of which may be empty. Part
- * sizes are powers of two, so two copies of a vote with the same number of parts are split at the same
- * offsets.
+ * If the vote already has several parts, every part is split into the same number of pieces, so trailing
+ * pieces may be empty. Piece sizes are powers of two. Two transmissions of a vote with the same number of
+ * pieces are therefore split at the same offsets.
  */
 export function splitVote(message: Uint8Array, bytesMax: number): ReadonlyArray<Uint8Array> {
   const vote = bytesMax >= 2 * VOTE_PART_BYTES_MAX ? undefined : tryDecodeVote(message)
@@ -167,11 +173,14 @@ export function decodeVote(bytes: Uint8Array): Vote {
 
 const VERSION = 0x56
 /**
- * The version byte of a vote with span ids. A separate version keeps untraced votes, the majority, free of
- * overhead.
+ * The format version byte that marks a vote carrying tracing span ids. Most votes carry none, and a separate
+ * version spares them the extra bytes.
  */
 const TRACED = 0x57
-/** Limits the memory that the parts of one faulty vote can take. */
+/**
+ * Maximum total size of all parts of one vote. Bounds the memory that a faulty replica can make a client use
+ * for reassembly.
+ */
 const VOTE_BYTES_MAX = 64 * 1024 * 1024
 const PART_BYTES_MIN = 1024
 /** Space for the version byte, two lengths, the part count and the part number. */
@@ -226,7 +235,10 @@ function readSpans(reader: ByteReader): VoteSpans {
   return spans
 }
 
-/** Throws {@link Malformed}. */
+/**
+ * Reads a digest of 64 hexadecimal characters. Throws {@link Malformed} if the next bytes are not such a
+ * digest.
+ */
 export function readDigest(reader: ByteReader): Digest {
   const text = reader.ascii(DIGEST_LENGTH)
   if (!DIGEST.test(text)) throw new Malformed("expected a digest of 64 hexadecimal characters")

@@ -17,37 +17,42 @@ export interface CommandCall {
 }
 
 /**
- * Maximum number of interrupted runs remembered per Effect. The oldest are dropped, since no retry has
- * claimed them.
+ * Maximum number of interrupted runs that one command Effect remembers so that a retry can wait for them.
+ * Beyond this limit, the oldest run is forgotten.
  */
 const INTERRUPTED_MAX = 1024
 
-/** Maps an error to the attempts of the Effect that failed with it. */
+/**
+ * For each error of a failed command, the `CommandAttempts` object that tracks that command. Lets a retry
+ * find the command from the error.
+ */
 const attemptsByError = new WeakMap<LockstepError, CommandAttempts>()
 
 /**
- * Metadata that `Effect.retry` provides to an attempt and everything started in it. Each attempt gets a new
- * object, whose `input` is the failure being retried.
+ * The metadata that `Effect.retry` makes available to all code running within one attempt. Each attempt gets
+ * a new object, whose `input` is the error from the previous attempt.
  */
 export interface RetryMetadata {
   readonly input: unknown
 }
 
 /**
- * Total number of interruptions. `interruptionsAtStart` records this count at an attempt's first call,
- * because a later interruption cannot have caused that attempt.
+ * Number of command runs that have been interrupted in this process. `interruptionsAtStart` stores this count
+ * when a retry attempt makes its first call. The attempt resumes only runs that were interrupted before then,
+ * because a later interruption cannot be the reason for the retry.
  */
 let interruptions = 0
 const interruptionsAtStart = new WeakMap<RetryMetadata, number>()
 /**
- * Retry attempts that have already been failed with SessionExpired. Further calls in such an attempt are new
- * commands.
+ * The `Effect.retry` attempts in which a call has already failed again with the SessionExpired error being
+ * retried. Any further call in such an attempt is sent as a new command.
  */
 const sawSessionExpired = new WeakSet<RetryMetadata>()
 
 /**
- * Tracks the runs of one command Effect. If a run sent the command but got no result, the next run waits for
- * that command. Sending another would execute it twice.
+ * Prevents a command from executing twice when its Effect is run again, for example by `Effect.retry`. If an
+ * earlier run sent the command but got no result, the next run waits for the result of that same command
+ * instead of sending a new one.
  */
 export class CommandAttempts {
   readonly #command: CommandCall
@@ -68,7 +73,10 @@ export class CommandAttempts {
     }
   }
 
-  /** Records a run whose fiber was interrupted, so that a retry can wait for it. */
+  /**
+   * Remembers the pending result of a command whose Effect fiber was interrupted, so that a retry can wait
+   * for that result instead of sending the command again.
+   */
   interrupted(run: Promise<unknown>): void {
     this.#interrupted.push({ run, nth: ++interruptions })
     if (this.#interrupted.length > INTERRUPTED_MAX) void this.#interrupted.shift()
@@ -110,8 +118,9 @@ export class CommandAttempts {
   }
 
   /**
-   * Claims an undecided command for this run. Returns false if it already has a result or another run has
-   * claimed it.
+   * Reserves the right to retry the command that failed with `error`, whose outcome is unknown. Returns false
+   * if another run of the Effect has already reserved it, or if a retry has already obtained the command's
+   * result.
    */
   #claim(error: UndecidedError): boolean {
     return this.#undecided.delete(error) && !isAnsweredByRetry(error)

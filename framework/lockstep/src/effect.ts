@@ -295,7 +295,7 @@ function methodsOf(
   }
 }
 
-/** Sends a call each time its Effect runs. */
+/** Performs one actor call on behalf of an Effect. Invoked each time that Effect runs. */
 interface CallRunner {
   run(retry: RetryMetadata): Promise<unknown>
   /** Called when the fiber that waits for this run is interrupted. */

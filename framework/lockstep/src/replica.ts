@@ -30,9 +30,12 @@ export interface LogLine {
 
 /** Status of one partition, as returned by the replica's `/status` endpoint. */
 export interface PartitionStatus {
-  /** The last executed position; 0 before the first. */
+  /** Position of the last log entry that the replica has executed; 0 if it has executed none. */
   readonly applied: number
-  /** The hash chain at `applied`. */
+  /**
+   * Hash of the log up to and including position `applied`. Replicas that have executed the same entries
+   * report the same hash.
+   */
   readonly chain: string
   /** Number of actors, in memory or on disk. */
   readonly actors: number
@@ -42,24 +45,30 @@ export interface PartitionStatus {
   readonly stable: number
   /** Position of the latest checkpoint that f+1 replicas have on disk. */
   readonly durable: number
-  /** Epoch of the latest roster that the replica has read. */
+  /**
+   * Epoch (version number) of the latest roster, the list of the group's replicas, that this replica has
+   * read.
+   */
   readonly epoch: number
-  /** The replica's role in that roster. */
+  /**
+   * This replica's role in the latest roster (membership list) that it has read. `"unlisted"` means that the
+   * roster does not include this replica.
+   */
   readonly role: "voter" | "standby" | "unlisted"
   /** Whether the replica is on probation: it executes, but does not vote. */
   readonly onProbation: boolean
-  /** Number of schemas that operators have published up to the applied position. */
+  /** Number of schema upgrades that operators have published in the log, up to position `applied`. */
   readonly schema: number
   /** Why the replica is not executing, for example because another build is required. */
   readonly waits: string | undefined
   /**
-   * Id of a log that the replica has executed but that is now missing. The replica executes nothing until an
-   * operator intervenes.
+   * Present if the log that this replica was executing has disappeared from NATS. Holds the id of that log.
+   * The replica executes nothing until an operator intervenes.
    */
   readonly lostLog?: string
-  /** Number of duplicate batches detected by the session table. */
+  /** Number of batches that the replica recognised as duplicates and did not execute again. */
   readonly repeated: number
-  /** Number of invalid entries and messages. */
+  /** Number of log entries and messages that the replica has ignored because they were invalid. */
   readonly malformed: number
   /** The current term and its primary. Present only in modes that have a primary. */
   readonly term?: PartitionTerm
@@ -84,19 +93,34 @@ export interface PartitionTerm {
   readonly inSync: ReadonlyArray<string>
   /** Number of backups that must persist a write before it is acknowledged. */
   readonly acknowledgements: number
-  /** Whether writes are acknowledged with fewer backups than the class requests. */
+  /**
+   * True if the primary is acknowledging writes after fewer backups have stored them than the actor class's
+   * configuration asks for.
+   */
   readonly degraded: boolean
-  /** The last position that the primary held when its term started. */
+  /** The last log position that the current primary had when it became primary. */
   readonly position: number
-  /** Upper bound on the acknowledged positions that may have been lost with the previous primary. */
+  /**
+   * Maximum number of log positions that the previous primary may have acknowledged to clients but that were
+   * lost in the failover.
+   */
   readonly lossWindow: number
-  /** Whether this replica holds the lease. */
+  /** Whether this replica currently holds the lease that allows it to act as the primary. */
   readonly leased: boolean
-  /** The highest position that this replica knows to be acknowledged. */
+  /**
+   * The highest log position that this replica knows to be committed, that is, stored on enough replicas to
+   * be acknowledged to the client.
+   */
   readonly committed: number
-  /** Number of positions by which each in-sync backup is behind. Known only on the primary. */
+  /**
+   * For each in-sync backup, the number of log positions by which it trails the primary. Only the primary
+   * reports this.
+   */
   readonly lag: Readonly<Record<string, number>>
-  /** Number of positions that this replica discarded because a later primary did not have them. */
+  /**
+   * Number of log positions that this replica discarded after a failover because the new primary did not have
+   * them.
+   */
   readonly truncated: number
   /** Number of commands acknowledged while `degraded`. */
   readonly degradedCommands: number
@@ -271,8 +295,8 @@ function parseLogLine(text: string): LogLine | undefined {
 }
 
 /**
- * Path of the replica program: next to this file or its folder in the published package, or a separate
- * workspace in a clone.
+ * Path of the replica program's entry point. In the published package, the program is in this file's folder
+ * or its parent folder. In a clone of the repository, the program is in a separate workspace package.
  */
 const PROGRAM = fileURLToPath(
   ["./main.js", "../main.js", "../../../services/replica/dist/main.js"]

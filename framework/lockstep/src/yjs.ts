@@ -20,8 +20,8 @@ import { CachedYDoc } from "./yjs/cached-ydoc.ts"
 export class YDoc extends Crdt {
   #live: CachedYDoc | undefined
   /**
-   * The node that `#live` was loaded from. It changes if a constructor reads `doc` before the field is bound
-   * to its actor.
+   * The storage node from which the Yjs document in `#live` was loaded. The field's current node differs from
+   * this one if an actor's constructor read `doc` before the field was bound to the actor's stored state.
    */
   #ref: NodeRef | undefined
 

@@ -53,9 +53,12 @@ export interface SimulateOptions<Instance extends object> {
    * few seconds, an hour and a month, so that expiry logic is exercised.
    */
   readonly spanMs?: number
-  /** Number of worlds to run, one per seed. Default: 100. */
+  /** Number of simulated runs. Each run uses a different seed. Default: 100. */
   readonly seeds?: number
-  /** Seed of the first world. To reproduce a failure, pass the seed that it reports. Default: 0. */
+  /**
+   * Seed of the first simulated run. To reproduce a failure, pass the `seed` of the {@link SimulationFailed}
+   * error. Default: 0.
+   */
   readonly firstSeed?: number
 }
 
@@ -70,9 +73,12 @@ export interface SimulateOptions<Instance extends object> {
  */
 export class SimulationFailed extends Error {
   override readonly name = "SimulationFailed"
-  /** The seed of the world that failed. */
+  /** The seed of the simulated run that failed. */
   readonly seed: number
-  /** The run of the smallest failing scenario, with its `failures`. */
+  /**
+   * The result of running the smallest failing scenario that the simulator found. Its `failures` property
+   * lists the violated rules.
+   */
   readonly run: SimulationResult
 
   constructor(actorClass: string, seed: number, run: SimulationResult) {
@@ -147,7 +153,10 @@ export function simulate<Instance extends object>(
   return totals
 }
 
-/** Default choices for `spanMs` besides the world's own duration: an hour and a month. */
+/**
+ * If the caller does not set `spanMs`, each simulated run picks how much time passes for its commands: either
+ * the run's own duration or one of these values (an hour and a month).
+ */
 const SPANS_MS = [3_600_000, 30 * 24 * 3_600_000]
 
 /**
@@ -207,15 +216,16 @@ function holdsWithoutThrowing(holds: () => boolean): boolean {
 }
 
 /**
- * Step budget per key for the linearizability checker: about one second. It is small because a class model
- * has no pruning hints, and the log order is checked anyway.
+ * Maximum number of search steps per key for the linearizability checker, which takes about one second. The
+ * budget is small for two reasons. A model derived from a user's class has no hints to prune the search, and
+ * another checker verifies the results against the log order anyway.
  */
 const STEPS_MAX = 10_000
 
 /**
- * Returns a linearizability checker for the class. It skips histories with methods that take the context,
- * because callers do not know the time and random numbers that those saw. The log-order checker still covers
- * them.
+ * Returns a linearizability checker for the class. The checker skips a history if any called method takes the
+ * `context` parameter, because the history does not record the time and random numbers that such a method
+ * read. Those histories are still checked against the order of the log.
  */
 function historyChecker(definition: ActorDefinition): HistoryChecker {
   const check = linearizabilityCheckerFor(classModel(definition))

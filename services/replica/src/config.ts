@@ -70,7 +70,10 @@ const RISKS: Readonly<Record<Acceptance, true>> = {
   "unverified-callers": true,
 }
 
-/** Every setting, with the description used in error messages after "Expected". */
+/**
+ * Maps the name of every setting to a description of its valid values. Error messages print that description
+ * after the word "Expected".
+ */
 const SETTINGS = {
   SERVERS: "a comma-separated list of NATS servers, such as nats://127.0.0.1:4222",
   GROUP: "the name of the replica group (default: main)",

@@ -8,8 +8,9 @@ const SUMMARY_INTERVAL_MS = 60_000
 const KINDS_MAX = 1000
 
 /**
- * Forwards host events to the log and throttles repeated failures. Each kind of repeated failure becomes one
- * line per minute: its latest event, with a `repeated` count.
+ * Forwards the replica host's events to the log, and throttles repeated failures. The first few failures of
+ * each kind are logged individually. After that, each kind produces one line per minute, which holds the
+ * latest failure event and a `repeated` count.
  */
 export class EventThrottle {
   readonly #emit: (event: object) => void
@@ -71,7 +72,10 @@ interface FailureCounts {
   last: HostEvent | undefined
 }
 
-/** Key shared by all failure kinds beyond `KINDS_MAX`. */
+/**
+ * The map key under which new kinds of failure are counted together, once `KINDS_MAX` kinds are already
+ * counted separately.
+ */
 const OVERFLOW_KIND = ""
 
 /**

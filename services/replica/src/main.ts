@@ -111,8 +111,8 @@ function asError(cause: unknown): Error {
 }
 
 /**
- * Formats an error for operators. Omits generic JavaScript error names, but keeps Lockstep's, which can be
- * looked up in the manual.
+ * Formats an error as a message for operators. Omits the names of generic JavaScript errors. Includes the
+ * names of Lockstep's own error classes, because operators can look those names up in the manual.
  */
 function reasonOf(cause: unknown): string {
   const { name, message } = asError(cause)

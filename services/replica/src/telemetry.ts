@@ -5,8 +5,8 @@ export interface Telemetry {
 
 /**
  * Starts exporting spans and metrics if the standard OpenTelemetry environment variables configure an
- * exporter. Otherwise the SDK is not loaded. A replica follows its caller's sampling decision and makes none
- * of its own.
+ * exporter. Otherwise the SDK is not loaded. A replica does not sample traces itself: it records spans for a
+ * call only if the caller's trace is sampled.
  */
 export async function startTelemetry(
   env: NodeJS.ProcessEnv,

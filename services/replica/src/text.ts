@@ -12,8 +12,8 @@ export function decodeTextFile(bytes: Uint8Array): string | undefined {
 }
 
 /**
- * Detects the encoding from the first two bytes. A settings file starts with an ASCII character, which has
- * one zero byte in UTF-16.
+ * Detects a settings file's text encoding from its first two bytes. The file starts with an ASCII character,
+ * and UTF-16 encodes such a character with one zero byte, whose position reveals the byte order.
  */
 function encodingOf([first, second]: Uint8Array): "utf-8" | "utf-16le" | "utf-16be" {
   if ((first === 0xff && second === 0xfe) || second === 0) return "utf-16le"

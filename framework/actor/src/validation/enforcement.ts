@@ -89,8 +89,9 @@ function unshared(value: unknown): unknown {
 }
 
 /**
- * Returns an error text if a call omits the last argument, or passes one in the context's place. Without
- * schemas, only the argument count decides whether the last parameter gets the context.
+ * Returns an error text if a call omits the method's last ordinary argument, or supplies an argument for the
+ * parameter that should receive the `ActorContext`. This check is needed for methods without schemas, where
+ * the context is appended whenever a call has fewer arguments than the method has parameters.
  */
 function contextProblem(
   { parameters, lastParameter }: ActorMethod,

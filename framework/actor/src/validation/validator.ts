@@ -3,8 +3,9 @@ import { determinismGuard } from "../guard.ts"
 import { ignoreRejection, isThenable } from "../promise.ts"
 
 /**
- * Validates one argument at a replica. Clients send the output of their own schema, so a validator checks the
- * output type of the replica's schema and never runs a transform.
+ * Validates one argument of a call at a replica. The client has already run its schema, including any
+ * transforms, and has sent the result. The validator therefore checks the value against the schema's output
+ * type, and never runs a transform.
  */
 export interface ArgumentValidator {
   readonly validate: (value: unknown) => ValidationResult

@@ -8,8 +8,9 @@ import {
 import { isZod, zodValidator } from "./zod.ts"
 
 /**
- * Creates the replica-side validator for a schema. Standard Schema does not reveal transforms, so each
- * library is inspected separately.
+ * Creates the validator that replicas use for an argument schema. The validator must skip the schema's
+ * transforms. The Standard Schema interface does not expose them, so this function has separate code for Zod,
+ * Effect and Valibot.
  */
 export function validatorOf(schema: StandardSchemaV1, onSkip: OnCheckSkipped): ArgumentValidator {
   if (isZod(schema)) return zodValidator(schema, onSkip)
@@ -68,7 +69,10 @@ function isCallerOnly({ kind, type, async }: SchemaNode): boolean {
 
 type SchemaNode = Readonly<Record<string, unknown>>
 
-/** Bounds the traversal: a recursive schema that a function rebuilds at each level is infinite. */
+/**
+ * Maximum number of objects to visit when inspecting a schema. Without a limit, a recursive schema that
+ * creates new objects at every level would be traversed forever.
+ */
 const NODES_MAX = 100_000
 
 /** Returns all objects in a schema's description, including the targets of Effect's `suspend`. */

@@ -57,8 +57,8 @@ export function zodValidator(schema: Zod, onSkip: OnCheckSkipped): ArgumentValid
 }
 
 /**
- * Schema types that select or combine their parts based on the input, which a transformed output does not
- * reveal.
+ * The Zod schema types whose member schemas are selected or merged according to the input. If a member
+ * transforms its input, a replica cannot validate the result, because it sees only the transformed value.
  */
 const CHOOSING: ReadonlySet<string> = new Set(["union", "intersection"])
 const TRANSFORMING: ReadonlySet<string> = new Set(["transform", "success", "promise", "function"])
@@ -66,11 +66,17 @@ const SCHEMAS_MAX = 10_000
 
 type Path = ReadonlyArray<string>
 
-/** Derives schemas that accept every output of the original schema and leave it unchanged. */
+/**
+ * Converts a Zod schema into one that validates the original schema's output. The derived schema accepts
+ * every value that the original can produce, and applies no transforms.
+ */
 class OutputSchemas {
   readonly gaps: Array<string> = []
   readonly #onSkip: OnCheckSkipped
-  /** Placeholders for the schemas being derived, for recursive references. */
+  /**
+   * Maps each schema whose conversion is in progress to a placeholder for its result. A recursive schema that
+   * refers to itself gets the placeholder.
+   */
   readonly #open = new Map<Zod, Zod>()
   #count = 0
 
@@ -111,7 +117,10 @@ class OutputSchemas {
     return type === "default" ? acceptingDefault(derived) : derived
   }
 
-  /** Returns the properties of the definition that differ in the derived schema. */
+  /**
+   * Converts the schemas and callbacks nested in a Zod schema's definition. Returns the definition properties
+   * that must be replaced with the converted versions.
+   */
   #parts({ _zod: { def, innerType } }: Zod, path: Path): Partial<Definition> {
     const { type, in: input, out, fn } = def
     if (type === "pipe" && isZod(input) && isZod(out)) {

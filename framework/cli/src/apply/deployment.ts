@@ -8,7 +8,7 @@ import { type GroupSurvey, surveyGroup } from "../status/survey.ts"
 import { printStderr } from "../subcommand.ts"
 
 const POLL_INTERVAL_MS = 200
-/** A wait that lasts longer than this prints its reason. */
+/** Time after which `waitFor` prints what it is still waiting for. */
 const WAIT_NOTICE_AFTER_MS = 3000
 /** Timeout for a replica's status reply. Long enough for a healthy but busy replica. */
 const REPLICA_TIMEOUT_MS = 4000

@@ -8,8 +8,8 @@ export const dryRunFlag = Flag.Boolean("dry-run").pipe(
 export const timeoutFlag = wholeNumberFlag("timeout", "Seconds to wait for each step", 120)
 
 /**
- * Defines an integer flag from 0 to 1,000,000. The maximum is small enough to use as a timer's duration in
- * seconds.
+ * Defines a command-line flag that accepts an integer from 0 to 1,000,000. The upper bound ensures that a
+ * value in seconds cannot overflow a Node timer.
  */
 export function wholeNumberFlag(name: string, description: string, defaultValue: number): Flag.Flag<number> {
   return Flag.Int(name).pipe(

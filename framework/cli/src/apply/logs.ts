@@ -9,7 +9,10 @@ import type { Deployment } from "./deployment.ts"
 import type { ApplyStep } from "./step.ts"
 
 const ENTRY_BYTES_MAX = 1024 * 1024
-/** Accepts a single-copy log: manifest validation has already rejected one if a class needs more copies. */
+/**
+ * Options that turn off the production safety check against a log with only one copy. The check is redundant
+ * here: manifest validation has already rejected such a log if any actor class needs more copies.
+ */
 const SAFETY_OPTIONS = { environment: "production", accept: ["single-copy-log"] } as const
 
 /** Returns the step that creates the group, or undefined if the group and all its logs exist. */
@@ -42,9 +45,9 @@ export async function planGroupCreation({
 }
 
 /**
- * Throws a `Failure` if a server that holds a log copy is not in the manifest. A NATS cluster counts a server
- * by name until the system account removes it, and nobody has a key for that account. A replacement that
- * reuses the name gets its data from the other servers.
+ * Throws a `Failure` if a NATS server that holds a copy of a log is missing from the manifest. Removing a
+ * server from a NATS cluster requires the system account, for which no key is generated. To replace a server,
+ * give the new one the same name, and it will copy the data from the other servers.
  */
 export function checkNoServerRemoved(
   { manifest: { log, placeOf } }: Deployment,

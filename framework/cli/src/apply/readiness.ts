@@ -6,8 +6,8 @@ export function findReplicaReport(name: string, { replicas }: GroupSurvey): Surv
 }
 
 /**
- * Returns one message for each named replica that is not ready. Stricter than the `/ready` endpoint, which
- * sees only its own replica.
+ * Returns one message for each replica in `names` that is not ready. This check is stricter than a replica's
+ * `/ready` endpoint, because it also compares the replica with the rest of the group.
  */
 export function describeUnreadyReplicas(
   names: ReadonlyArray<string>,
@@ -47,8 +47,9 @@ export function votersMatch(
 }
 
 /**
- * Returns the active builds as reported by the caught-up voters: the build recorded in the log, or the
- * voter's own build if the log records none.
+ * Returns the ids of the builds that the group currently executes, according to the voting replicas that have
+ * caught up with the log. Each such replica contributes the build recorded in the log, or its own build if
+ * the log records none.
  */
 export function executingBuilds({ replicas }: GroupSurvey): ReadonlySet<string> {
   return new Set(

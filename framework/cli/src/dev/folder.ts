@@ -53,8 +53,9 @@ export class DevStateFolder implements Disposable {
 }
 
 /**
- * Holds the process ID of the lock's owner, and is stale only if that process is gone. A lock that expires
- * after a timeout, such as proper-lockfile's, would be lost while its owner is suspended or in a debugger.
+ * Name of the lock file, which contains the ID of the process that holds the lock. The lock is considered
+ * stale only if that process has exited. A lock with a timeout, as in the proper-lockfile package, would
+ * expire while its holder is suspended or paused in a debugger.
  */
 const LOCK_FILE = "pid"
 

@@ -6,8 +6,8 @@ import type { DevReplicas } from "./replicas.ts"
 import { SourceBundler } from "./sources.ts"
 
 /**
- * File in the state folder with the last code that the replicas accepted. `CANDIDATE_MODULE` holds the code
- * to try next.
+ * Name of the file in the state folder that holds the last bundle with which the replicas started
+ * successfully. `CANDIDATE_MODULE` names the file with the bundle to try next.
  */
 export const ACCEPTED_MODULE = "actors.mjs"
 export const CANDIDATE_MODULE = "candidate.mjs"
@@ -26,8 +26,8 @@ export class Reloader {
   readonly #signal: AbortSignal
   #code = ""
   /**
-   * The last code that failed to start on the replicas. Cached so that they are not stopped again for the
-   * same code.
+   * The most recent bundle with which the replicas failed to start, and the error. Remembered so that the
+   * running replicas are not stopped to try the same bundle again.
    */
   #refused: { readonly code: string; readonly cause: unknown } | undefined
 

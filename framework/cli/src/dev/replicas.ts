@@ -5,7 +5,10 @@ import type { DevStateFolder } from "./folder.ts"
 
 const START_MS_MAX = 60_000
 const STOP_MS_MAX = 10_000
-/** Short, because nothing depends on a clean stop at exit, and Ctrl-C has already stopped the server. */
+/**
+ * How long to wait for the replicas to stop when `lockstep dev` exits, before killing them. The wait is
+ * short, because nothing depends on a clean stop, and Ctrl-C has already stopped the NATS server.
+ */
 const SHUTDOWN_MS_MAX = 1000
 
 /** Starts and stops the replica processes of `lockstep dev`. */

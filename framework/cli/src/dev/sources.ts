@@ -60,7 +60,10 @@ export class SourceBundler {
   }
 }
 
-/** Leaves installed packages for Node to load. Aliases and the project's own workspaces are bundled. */
+/**
+ * Bundler plugin that keeps installed packages out of the bundle, so that Node loads them at run time. Path
+ * aliases and the project's own workspace packages are still bundled.
+ */
 const EXTERNAL_PACKAGES_PLUGIN: Plugin = {
   name: "packages",
   async resolveId(id, importer, { kind }) {

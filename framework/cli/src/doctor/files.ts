@@ -64,8 +64,9 @@ function certificateProblemOf(file: string, nowMs: number, host?: string): strin
 }
 
 /**
- * Returns the time between SIGTERM and SIGKILL for a replica: the shortest value in the rendered files, or
- * the value derived from the manifest if there are none.
+ * Returns how long the process supervisor waits between sending a replica SIGTERM and SIGKILL. Uses the
+ * shortest such timeout in the deployment files that `lockstep render` wrote to `out`. If there are no such
+ * files, computes the timeout from the manifest.
  */
 export function killTimeoutMsOf(manifest: Manifest, out: string): number {
   const settings = [

@@ -5,7 +5,10 @@ import type { DoctorFinding } from "./finding.ts"
 import type { ServerReport } from "./servers.ts"
 
 const SKEW_MS_MAX = 1000
-/** Time that a replica needs between the end of its drain and SIGKILL, to hand over and flush telemetry. */
+/**
+ * Time that a stopping replica needs after it has drained its calls, to hand over its role to another replica
+ * and to flush telemetry. SIGKILL must not arrive sooner.
+ */
 const MARGIN_MS = 5000
 const FREE_BYTES_MIN = 256 * 1024 ** 2
 const LOG_USED_MAX = 0.75

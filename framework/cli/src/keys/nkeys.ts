@@ -5,8 +5,9 @@ import { type KeyHolder, keyFile, type Manifest } from "../manifest/manifest.ts"
 import { pathInKeysFolder, type KeyFile, readKeyFile } from "./files.ts"
 
 /**
- * Yields the files to write so that every holder has an nkey. A secret key that was moved to its host is not
- * regenerated, as long as its `.pub` file is still here.
+ * Yields the key files that must be written so that every holder (operator, replica or caller) has an nkey, a
+ * NATS authentication key. A missing secret key is not regenerated if its `.pub` file exists, because the
+ * secret may have been moved to the holder's host.
  */
 export function* planNkeys(
   manifest: Manifest,
@@ -40,8 +41,9 @@ export function publicKeysOf(manifest: Manifest, holder: KeyHolder): ReadonlyArr
 }
 
 /**
- * Returns the authority key, which issues all other keys. A group trusts one authority permanently, so one is
- * generated only if no other key exists yet.
+ * Returns the group's authority key, which signs the credentials of all other keys. If the key is missing,
+ * generates it and yields its file. A group can never change its authority, so this throws instead if keys
+ * issued by an earlier authority exist.
  */
 function* planAuthority(manifest: Manifest, holders: ReadonlyArray<KeyHolder>): Generator<KeyFile, NatsKey> {
   const path = pathInKeysFolder(manifest, "authority.key")

@@ -10,7 +10,10 @@ interface Permissions {
   readonly subscribe: ReadonlyArray<string>
 }
 
-/** Replica name under which the operator fetches checkpoints during an upgrade. */
+/**
+ * The reserved replica name that `lockstep upgrade` uses to fetch checkpoints from the real replicas, when it
+ * tests the new build before restarting them.
+ */
 const GATE_NAME = "gate"
 const SETTINGS = { asked: "lockstep.settings", served: "$SYS.REQ.SERVER.PING.JSZ" }
 const DESCRIBE = ["$JS.API.STREAM.INFO.*", "$JS.API.STREAM.NAMES"]
@@ -70,7 +73,10 @@ export function permissionsOf({
   ])
 }
 
-/** The operator can neither call actors nor vote. */
+/**
+ * Returns the NATS permissions of the operator, who may administer the group but can neither call actors nor
+ * vote.
+ */
 function operatorPermissions(group: string): Permissions {
   return {
     publish: [
@@ -94,7 +100,10 @@ function operatorPermissions(group: string): Permissions {
   }
 }
 
-/** A replica can publish only under its own name, which authenticates its votes. */
+/**
+ * Returns the NATS permissions of one replica. A replica may publish only to subjects that contain its own
+ * name, so it cannot forge another replica's votes.
+ */
 function replicaPermissions(group: string, name: string): Permissions {
   return {
     publish: [
@@ -122,8 +131,8 @@ function replicaPermissions(group: string, name: string): Permissions {
 }
 
 /**
- * In a signed group the subject of a vote includes the caller's name, so each caller receives only its own
- * results.
+ * Returns the NATS permissions of one caller (a client application). If the group authenticates callers,
+ * replies go to subjects that contain the caller's name, so each caller can read only its own results.
  */
 function callerPermissions(group: string, name: string): Permissions {
   return {

@@ -60,7 +60,10 @@ export async function issueServerCertificate(
   return { key: KeyObject.from(privateKey), pem: certificate.toString("pem") }
 }
 
-/** Validity starts one day in the past to allow for clock skew. */
+/**
+ * Returns the validity period of a certificate that lasts `days` days. The period starts one day in the past,
+ * to allow for clock skew.
+ */
 function validityFor(days: number) {
   const [notBefore, notAfter] = [new Date(Date.now() - DAY_MS), new Date(Date.now() + days * DAY_MS)]
   return { notBefore, notAfter, signingAlgorithm: ALGORITHM }

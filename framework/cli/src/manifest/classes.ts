@@ -9,7 +9,7 @@ import { type Manifest, type ManifestReplica, type ManifestServer, zoneOf } from
 /** The actor classes exported by the manifest's `actors` module. */
 export interface LoadedClasses {
   readonly actors: ReadonlyArray<ActorClass>
-  /** The mode with the largest quorum among the classes. */
+  /** The replication mode of the actor class that needs the largest quorum. */
   readonly mode: ReplicationMode
 }
 
@@ -31,8 +31,8 @@ export async function loadClasses({ folder, actors: module, placeOf }: Manifest)
 }
 
 /**
- * Returns one message for each case in which the manifest's replicas, zones or log copies tolerate fewer
- * faults than a class declares.
+ * Checks that the deployment can tolerate as many faults as each actor class declares. Returns one message
+ * per shortfall: too few replicas, too few log copies, or too many of either in one zone.
  */
 export function findFaultToleranceGaps(
   { replicas, log, placeOf }: Manifest,

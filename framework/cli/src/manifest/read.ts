@@ -147,7 +147,10 @@ function* findInconsistencies({ log, replicas, callers, tls, placeOf }: Manifest
     yield `${placeOf("log", "servers", open, "host")}: a server on a non-loopback address needs TLS: add tls: { ca: ca.pem }`
 }
 
-/** Ignores case, because names become file names and some file systems are case-insensitive. */
+/**
+ * Returns the names that occur more than once, in lower case. The comparison ignores case, because the names
+ * become file names and some file systems are case-insensitive.
+ */
 function duplicatesOf(names: ReadonlyArray<string>): ReadonlySet<string> {
   return new Set(names.map((name) => name.toLowerCase()).filter((name, i, all) => all.indexOf(name) < i))
 }

@@ -32,7 +32,10 @@ export function renderStatusPage(overview: GroupOverview): string {
 </html>`.source
 }
 
-/** The section is focusable, so that keyboard users can scroll it on a narrow screen. */
+/**
+ * Renders a status table as an HTML section. The section is focusable, so that keyboard users can scroll it
+ * on a narrow screen.
+ */
 function sectionOf({ title, columns, rows, empty }: StatusTable): Markup {
   const head = columns.map((column) => markup`<th scope="col">${column}</th>`)
   const body = rows.map((row) => markup`<tr>${row.map(cellOf)}</tr>`)

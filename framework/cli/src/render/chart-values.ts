@@ -17,8 +17,9 @@ import {
 import { serverReadinessCommand } from "./server-readiness.ts"
 
 /**
- * Returns the values for the official NATS Helm chart. The chart writes `<< … >>` into the server
- * configuration without quotes.
+ * Returns the Helm values that deploy the manifest's servers with the official NATS chart. A string of the
+ * form `<< … >>` is the chart's syntax for inserting unquoted text, such as a variable reference, into the
+ * server configuration.
  */
 export function natsChartValues(manifest: Manifest): object {
   const { servers } = manifest.log
@@ -70,8 +71,9 @@ const CERTIFICATES_DIR = "/etc/nats-certs"
 const SPARE_BYTES = 1024 ** 3
 
 /**
- * Lists the files that the config reloader watches. The chart's default would treat `$SELF_CERT` and
- * `$SELF_KEY` as file names.
+ * Returns the arguments of the NATS config reloader sidecar, which list the files to watch. The chart's
+ * default arguments cannot be used, because they would treat the variable references `$SELF_CERT` and
+ * `$SELF_KEY` as literal file names.
  */
 function reloaderArguments({ log }: Manifest): ReadonlyArray<string> {
   const certificates = [CA_FILE_NAME, ...log.servers.map(({ name }) => `server-${name}.pem`)]

@@ -33,8 +33,8 @@ import { MONITOR_ADDRESS, serverReadinessCommand } from "./server-readiness.ts"
 
 const SERVER_IMAGE = `nats:${SERVER_VERSION_MIN}-alpine`
 /**
- * Containers run as the user who ran `lockstep render`, because only that user can read the keys. They never
- * run as root.
+ * The user id that the containers run as. This is the user who ran `lockstep render`, because only that user
+ * can read the key files. If that user is root, an unprivileged id is used instead.
  */
 const OWNER = process.getuid?.() || CONTAINER_USER_ID
 
@@ -144,8 +144,8 @@ function replicaService(manifest: Manifest, replica: ManifestReplica, build: obj
 }
 
 /**
- * The service that truncates the logs. Other subcommands also run in it, because the servers' names resolve
- * only in this network.
+ * Returns the Compose service that periodically truncates the logs. Operators also run other `lockstep`
+ * subcommands in this service, because the NATS servers' host names resolve only inside the Compose network.
  */
 function operatorService(manifest: Manifest, build: object): Service {
   const settings = {
@@ -161,8 +161,9 @@ function operatorService(manifest: Manifest, build: object): Service {
 }
 
 /**
- * No service waits for another to be healthy, because health requires a quorum. Compose restarts a service
- * that exits, but never one that is only unhealthy.
+ * Returns the restart, volume and health check settings of a server or replica service. No service waits for
+ * another to become healthy, because none can be healthy until a quorum is running. Compose restarts a
+ * service that exits, but not one that is merely unhealthy.
  */
 function supervisionSettings(name: string, readiness: ReadonlyArray<string>): object {
   return {

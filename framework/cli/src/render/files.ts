@@ -20,7 +20,10 @@ export interface RenderedFile {
   readonly owner?: number
 }
 
-/** The absolute paths given by `--out` and `--root`. */
+/**
+ * The absolute paths that `lockstep render` works with: the output folder (`--out`), and the project folder
+ * on the target hosts (`--root`).
+ */
 export interface RenderPaths {
   readonly out: string
   /** Path of the manifest's folder on the target hosts. */
@@ -77,7 +80,10 @@ export function writeRenderedFiles(
   return paths.map((path) => join(out, path))
 }
 
-/** A server that reloads during the write sees either the old file or the new one. */
+/**
+ * Writes a file by renaming a temporary file over it, so that a server that reloads its configuration never
+ * reads a partly written file.
+ */
 function replaceAtomically(out: string, { path, text, owner }: RenderedFile): void {
   const draft = join(out, `${path}.new`)
   mkdirSync(dirname(draft), { recursive: true })

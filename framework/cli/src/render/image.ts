@@ -12,8 +12,9 @@ export const HEALTH_PORT = 8080
 export const CLI_COMMAND = ["node", `${CONTAINER_PATHS.project}/${CLI_PROGRAM}`]
 
 /**
- * Probe that succeeds if the replica is caught up and not on probation. `/ready` alone also succeeds on
- * probation, when the replica does not vote.
+ * The readiness probe command for a replica's container. Succeeds if the replica has caught up and is not on
+ * probation (barred from voting after it computed a wrong result). The `/ready` endpoint alone is not enough,
+ * because it also succeeds during probation.
  */
 export const REPLICA_READINESS_COMMAND = [
   "node",

@@ -77,8 +77,8 @@ Next, in ${folder}:
 }
 
 /**
- * All replicas share one StatefulSet, because a rollout waits for each pod before stopping the next only
- * within a StatefulSet.
+ * Returns the Kubernetes objects that run the replicas. All replicas are in one StatefulSet, so that a
+ * rollout restarts them one at a time. Kubernetes would update separate StatefulSets concurrently.
  */
 function replicaObjects(manifest: PodManifest): ReadonlyArray<object> {
   const [name, labels] = [resourceNameOf(manifest, "replica"), labelsOf(manifest, "replica")]
@@ -109,8 +109,8 @@ function replicaObjects(manifest: PodManifest): ReadonlyArray<object> {
 }
 
 /**
- * Returns the server list for the shared pod template. Each pod lists the server with its own index first, if
- * there is one for every pod.
+ * Returns the comma-separated NATS server URLs for the replicas' pod template. If every replica index has a
+ * server with the same index, the list starts with that server, so that each replica prefers a different one.
  */
 function serversOfPod(manifest: PodManifest): string {
   const [urls, set] = [manifest.log.servers.map(urlOf), resourceNameOf(manifest, "nats")]
@@ -175,8 +175,8 @@ function serverPolicy(manifest: Manifest): object {
 }
 
 /**
- * The Deployment that truncates the logs. Other subcommands also run in it, because the servers' names
- * resolve only inside the cluster.
+ * Returns the Kubernetes Deployment that periodically truncates the logs. Operators also run other `lockstep`
+ * subcommands in its pod, because the NATS servers' host names resolve only inside the cluster.
  */
 function operatorDeployment(manifest: PodManifest): object {
   const [name, labels] = [resourceNameOf(manifest, "operator"), labelsOf(manifest, "operator")]

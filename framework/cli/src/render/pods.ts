@@ -40,8 +40,9 @@ function isNumbered(members: Members): boolean {
 }
 
 /**
- * Splits the first member's name into a prefix and a start number. `own` is the name template that a pod
- * expands with its `POD_INDEX` variable.
+ * Derives the StatefulSet numbering from the name of the first server or replica: `r1` gives `prefix` "r" and
+ * `start` 1. `own` is the template `r$(POD_INDEX)`, which Kubernetes expands to the server or replica name of
+ * each pod.
  */
 export function podNumberingOf([first]: Members): {
   readonly prefix: string
@@ -69,8 +70,8 @@ export function labelsOf({ group }: Manifest, role: Role): Record<string, string
 }
 
 /**
- * Returns scheduling rules that place at most one member on each node, and spread the members evenly over as
- * many zones as the manifest names.
+ * Returns Kubernetes scheduling rules for a set of server or replica pods. The rules place at most one of the
+ * pods on each node, and spread the pods evenly over as many zones as the manifest names.
  */
 export function podPlacement(members: Members, matchLabels: Record<string, string>): object {
   const labelSelector = { matchLabels }
@@ -110,7 +111,10 @@ export const HARDENED_CONTAINER_SPEC = {
   },
 }
 
-/** Allows a pod one day to start, because a restart would only repeat the same work. */
+/**
+ * Startup probe settings that give a pod one day to start. Killing a slow pod sooner would not help, because
+ * it would have to repeat the same recovery work.
+ */
 export const STARTUP_PROBE_TIMING = { periodSeconds: 5, failureThreshold: 17_280 }
 
 export function toKubernetesQuantity(bytes: number): string {

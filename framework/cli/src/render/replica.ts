@@ -7,7 +7,10 @@ import { type Manifest, type ManifestServer, urlOf, zoneOf } from "../manifest/m
 export const REPLICA_PROGRAM = "node_modules/lockstep/dist/main.js"
 export const CLI_PROGRAM = "node_modules/lockstep/dist/cli.js"
 
-/** Time that a replica may need after draining, to hand over and to export telemetry. */
+/**
+ * Time that a stopping replica may need after it has drained its calls, to hand over its role to another
+ * replica and to export telemetry.
+ */
 const AFTER_DRAIN_MS = 20_000
 
 /** Returns how long a supervisor waits between SIGTERM and SIGKILL. */

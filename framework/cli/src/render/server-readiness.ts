@@ -2,8 +2,9 @@
 export const MONITOR_ADDRESS = "127.0.0.1:8222"
 
 /**
- * An awk program over two `/raftz` samples. Succeeds if every log has a leader, is not catching up, and by
- * the second sample has applied everything that was committed at the first.
+ * An awk program that reads two consecutive responses of a NATS server's `/raftz` endpoint. It exits with 0
+ * if each log copy on the server has a leader, is not catching up, and in the second response has applied
+ * every entry that was committed in the first.
  */
 const COPIES_CURRENT_AWK = [
   '/"S-R/ { name = $1; leaderless++ }',

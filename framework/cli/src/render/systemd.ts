@@ -25,7 +25,10 @@ const SYSUSERS = {
   path: "users.conf",
   text: [GENERATED_NOTICE, ...Object.values(USERS).map((user) => `u ${user} -`), ""].join("\n"),
 }
-/** Cannot collide with a host's folder, because host names have no underscore. */
+/**
+ * Name of the output folder for the operator's files. The underscore prevents a collision with the per-host
+ * folders, because host names cannot contain one.
+ */
 const OPERATOR_FOLDER = "_operator"
 
 /** Renders one folder per host, with that host's systemd units, server configurations and keys. */
@@ -121,8 +124,9 @@ function replicaFiles(
 }
 
 /**
- * Renders a unit that restarts without limit, so units can start in any order and before the group exists. A
- * halted replica does not exit, so it is not restarted.
+ * Renders a systemd unit that is restarted whenever it exits, without a rate limit. Units can therefore be
+ * started in any order, even before the group exists. A replica that halts on a fatal error keeps its process
+ * alive, so systemd does not restart it.
  */
 function unit(
   { group }: Manifest,
@@ -162,12 +166,18 @@ WantedBy=multi-user.target
   return { path: `lockstep-${group}-${name}.service`, text }
 }
 
-/** The `+` prefix makes systemd run the command as root. */
+/**
+ * Returns a systemd command line that makes `user` the owner of `file`. The `+` prefix makes systemd run the
+ * command as root.
+ */
 function chownCommand(user: string, file: string): string {
   return `+${command("chown", "-h", user, file)}`
 }
 
-/** Builds a command line. Escapes `$`, which systemd expands only in commands. */
+/**
+ * Builds a command line for a systemd `Exec…=` setting. Escapes `$`, which systemd would otherwise expand as
+ * a variable in these settings.
+ */
 function command(...words: ReadonlyArray<string>): string {
   return ["/usr/bin/env", ...words].map((text) => quoteWord(text.replaceAll("$", "$$$$"))).join(" ")
 }

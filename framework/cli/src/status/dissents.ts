@@ -38,8 +38,9 @@ const BYTES_MAX = 16 * 1024
 const TEXT_LENGTH_MAX = 500
 
 /**
- * Detects dissents by subscribing to the votes sent to callers, because no replica knows how the others
- * voted. Sees only the votes sent while it is connected.
+ * Detects dissents: calls for which replicas returned different results. Replicas send their votes only to
+ * the caller, so this class subscribes to those messages and compares them. It sees only the votes sent while
+ * it is connected.
  */
 export class DissentMonitor {
   readonly #connection: Connection

@@ -2,7 +2,7 @@ import type { PartitionReport } from "@lockstep/runtime"
 import type { Dissent } from "./dissents.ts"
 import type { LogState, GroupSurvey, SurveyedReplica } from "./survey.ts"
 
-/** Most severe first. */
+/** The unhealthy states of a group, from most to least severe. */
 const SEVERITIES = ["diverged", "down", "degraded"] as const
 
 export interface HealthProblem {
@@ -15,12 +15,12 @@ export interface HealthAssessment {
   readonly problems: ReadonlyArray<string>
 }
 
-/** A dissent marks the group as diverged for this long. */
+/** How long the group is reported as diverged after replicas returned different results for a call. */
 const DISSENT_WINDOW_MS = 60_000
 const DIVERGENCES: ReadonlySet<string> = new Set(["state-diverged", "log-forked", "log-rewritten"])
 /**
- * Used fraction of a log's maximum size at which the group counts as degraded. Replicas that may truncate
- * start doing so at 0.5.
+ * The group is reported as degraded once a log has reached this fraction of its maximum size. Automatic
+ * truncation starts at 0.5, so a log should not normally get this full.
  */
 const LOG_USED_WARNING = 0.75
 

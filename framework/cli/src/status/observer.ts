@@ -11,8 +11,8 @@ export interface GroupOverview extends GroupSurvey, HealthAssessment {
   /** Rate of executed calls since the previous poll. */
   readonly callsPerSecond: number | undefined
   /**
-   * Dissents seen since the first poll. Undefined if the replicas do not vote, or if this user may not
-   * subscribe to votes.
+   * The calls for which replicas returned different results, seen since the first poll. Undefined if the
+   * group's mode has no votes, or if this NATS user may not subscribe to them.
    */
   readonly dissents: ReadonlyArray<Dissent> | undefined
 }
@@ -23,7 +23,10 @@ export interface GroupObserver extends AsyncDisposable {
   look(): Promise<GroupOverview>
 }
 
-/** If a survey takes longer than this, the replicas are queried directly, without the log. */
+/**
+ * Timeout for collecting the status of the group's logs and replicas. After it, the observer reports the log
+ * as unreadable and queries only the replicas.
+ */
 const SURVEY_MS_MAX = 6000
 
 /**
@@ -74,8 +77,9 @@ export async function observeGroup(options: SurveyOptions): Promise<GroupObserve
 }
 
 /**
- * Returns the calls per second between two surveys. Voting replicas all execute the same calls, so their
- * maximum is used; in other modes the rates are summed. Replayed calls are not counted.
+ * Returns the group's calls per second between two status snapshots. In modes with voting, every replica
+ * executes every call, so the highest per-replica rate is used. In other modes the per-replica rates are
+ * summed. Replicas that are still replaying the log are ignored.
  */
 function rateOf(before: GroupSurvey, now: GroupSurvey): number | undefined {
   const rates = now.replicas.flatMap(({ replica, clockMs, caughtUp, partitions }) => {

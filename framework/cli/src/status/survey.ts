@@ -15,7 +15,7 @@ export interface SurveyOptions extends Omit<ConnectionOptions, "name"> {
   readonly group: string
   /** Replicas to wait for, in addition to those in the rosters. */
   readonly expected?: ReadonlyArray<string>
-  /** How long to wait for the replicas' replies. Default: 2000. */
+  /** How long to wait for the replicas' replies, in milliseconds. Default: 2000. */
   readonly patienceMs?: number
 }
 
@@ -24,7 +24,7 @@ export interface GroupSurvey {
   readonly group: string
   /** Whether the group's commands are signed. Undefined if unknown. */
   readonly signed?: boolean
-  /** Indexed by partition. */
+  /** The membership (voters and standbys) of each partition, indexed by partition number. */
   readonly rosters: ReadonlyArray<Roster>
   /** Reports of the replicas that replied, sorted by name. */
   readonly replicas: ReadonlyArray<SurveyedReplica>
@@ -34,7 +34,10 @@ export interface GroupSurvey {
 }
 
 export interface SurveyedReplica extends ReplicaReport {
-  /** Lower bound on the replica's clock skew relative to this machine. Negative if the replica is behind. */
+  /**
+   * How far the replica's clock is ahead of this machine's clock, in milliseconds; negative if it is behind.
+   * Any difference that network delay could explain is left out, so the real skew may be larger.
+   */
   readonly clockAheadMs: number
 }
 
@@ -44,7 +47,7 @@ export interface LogState {
   readonly firstSeq: number
   readonly lastSeq: number
   readonly bytes: number
-  /** Infinity if the log has no size limit. */
+  /** The log's maximum size in bytes, or Infinity if it has no limit. */
   readonly bytesMax: number
   readonly copiesWanted: number
   readonly copies: ReadonlyArray<{
@@ -117,9 +120,15 @@ export function compareNames(a: string, b: string): number {
   return a.localeCompare(b, "en", { numeric: true })
 }
 
-/** Extra wait for unlisted replicas after the last expected replica has replied. */
+/**
+ * How long to keep listening after all expected replicas have replied, so that running replicas that were not
+ * expected are reported too.
+ */
 const UNLISTED_GRACE_MS = 50
-/** The request is resent because other servers may not know about the new subscription yet. */
+/**
+ * Interval at which the status request is resent. An early reply can be lost, because the other NATS servers
+ * may not yet know about this client's new subscription.
+ */
 const RESEND_INTERVAL_MS = 400
 
 /** Validates the report fields that the CLI relies on, because a faulty replica can send anything. */

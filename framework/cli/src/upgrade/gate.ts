@@ -11,7 +11,10 @@ import type { LoadedClasses } from "../manifest/classes.ts"
 import { print, printStderr } from "../subcommand.ts"
 
 export interface GateOptions {
-  /** Methods whose results may differ, as `Type.method`. */
+  /**
+   * The methods whose results are allowed to differ between the running build and the new build, each written
+   * as `Type.method`.
+   */
   readonly accept: ReadonlyArray<string>
   /** The build that the voters currently run, if `--old` provided it. */
   readonly stated?: CandidateBuild | undefined
@@ -37,8 +40,9 @@ export function checkAcceptedMethods(accept: GateOptions["accept"], { actors }: 
 }
 
 /**
- * Runs the new build in this process against the live log, and compares its results with the voters'. Throws
- * a `Failure` if they differ or if too few calls were compared.
+ * Tests the new build before an upgrade: runs it in this process against the live log, and compares its
+ * results with those of the running replicas. Throws a `Failure` if the results differ or if too few calls
+ * were compared.
  */
 export async function runUpgradeGate(
   deployment: Deployment,
@@ -118,8 +122,9 @@ async function runComparison(
 }
 
 /**
- * Returns, for each partition, the log position at which to start looking for a checkpoint certificate. The
- * replicas' reports are only a hint: the log is authoritative.
+ * Returns, for each partition, the log position from which to search for a checkpoint that enough replicas
+ * have attested. The positions come from the replicas' status reports. They are only starting points: the
+ * checkpoint itself is verified against the log.
  */
 async function findStartPositions(deployment: Deployment): Promise<ReadonlyArray<number>> {
   let found: ReadonlyArray<number> = []

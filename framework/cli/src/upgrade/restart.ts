@@ -51,7 +51,10 @@ export async function restartReplica(
   return `the restart command for ${name} ${child.killed ? "took longer than --timeout" : `exited with ${child.exitCode ?? child.signalCode}`}`
 }
 
-/** No quoting is needed: names and hosts in a manifest cannot contain shell metacharacters. */
+/**
+ * Substitutes `{group}`, `{replica}` and `{host}` in the template. The values need no shell quoting, because
+ * names and hosts in a manifest cannot contain shell metacharacters.
+ */
 function fillTemplate(template: string, { group, replicas }: Manifest, name: string): string {
   const host = replicas.find((replica) => replica.name === name)?.host ?? ""
   return template.replaceAll("{group}", group).replaceAll("{replica}", name).replaceAll("{host}", host)

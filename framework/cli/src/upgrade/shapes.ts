@@ -8,8 +8,9 @@ import type { GroupSurvey } from "../status/survey.ts"
 import { printStderr } from "../subcommand.ts"
 
 /**
- * Throws a `Failure` if the new classes would misread the state of existing actors. Replicas of earlier
- * releases do not report their classes; in that case the module `old` is used instead.
+ * Throws a `Failure` if the new actor classes would misread the state of existing actors. The new classes are
+ * compared with the class descriptions that the running replicas report. Replicas of older Lockstep releases
+ * report none, in which case the running classes are loaded from the module at path `old`.
  */
 export async function checkClassChanges(
   { manifest, classes }: Deployment,

@@ -77,8 +77,9 @@ function checkRollable({ names, classes: { mode } }: Deployment, survey: GroupSu
 }
 
 /**
- * Loads the `--old` module. Its results replace the votes, so it must be exactly the build that the voters
- * run.
+ * Loads the module given by `--old`, and throws unless it is exactly the build that the replicas run. The
+ * match matters because the new build's results are compared with this module's results instead of the
+ * replicas' votes.
  */
 async function loadRunningBuild(
   { manifest }: Deployment,

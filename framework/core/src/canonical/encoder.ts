@@ -22,7 +22,11 @@ export interface EncoderState {
   readonly purpose: EncodingPurpose
   /** The objects visited so far. Set only for state, in which an object may appear only once. */
   readonly visited: Set<object> | undefined
-  /** The container tags and keys along the current path. Formatted only when an error needs them. */
+  /**
+   * The path from the root value to the value being encoded. For each nesting level, `kinds` holds the
+   * container's `ValueTag`, and `keys` holds the key or index within that container. The path is formatted as
+   * text only for an error message.
+   */
   readonly kinds: Array<number>
   readonly keys: Array<unknown>
 }
@@ -96,8 +100,8 @@ function writeBigint(writer: ByteWriter, value: bigint): void {
 }
 
 /**
- * Writes a container, identified by its exact prototype. A subclass, even of Map, has behaviour that the
- * encoding would lose.
+ * Writes an object, array, Map, Set, Date or byte array, choosing the encoding by the value's exact
+ * prototype. Instances of subclasses are rejected, because decoding could not restore their behaviour.
  */
 function writeContainer(writer: ByteWriter, value: object, writing: EncoderState, depth: number): void {
   if (depth >= NESTING_DEPTH_MAX)
@@ -154,8 +158,9 @@ const LOCAL_PROTOTYPES: ReadonlyMap<unknown, unknown> = new Map(
 )
 
 /**
- * Maps a built-in prototype from another realm to this realm's equivalent. Test runners and `node:vm` have
- * their own globals, which objects created by Node itself, such as a `fetch` result, do not share.
+ * Given a built-in prototype from another JavaScript realm, such as that realm's `Map.prototype`, returns
+ * this realm's equivalent. This is needed when Lockstep runs inside a test runner or `node:vm` context:
+ * objects that Node itself creates, such as a `fetch` result, then have the outer realm's prototypes.
  */
 function localPrototypeFor(prototype: unknown): unknown {
   if (typeof prototype !== "object" || prototype === null) return undefined

@@ -42,12 +42,13 @@ export const ValueTag = {
 } as const
 
 /**
- * Selects the encoding rules. A `"value"` (argument or result) is only copied. A `"state"` must behave
- * identically after recovery, so its rules are stricter.
+ * Selects the encoding rules. `"value"` is for arguments and results, where small changes are acceptable,
+ * such as a Buffer becoming a Uint8Array. `"state"` is for actor state, and rejects anything that decoding
+ * would not restore exactly.
  */
 export type EncodingPurpose = "value" | "state"
 
-/** Maximum nesting depth of an encoded value. Also stops cycles. */
+/** Maximum nesting depth of an encoded value. This limit also makes the encoder reject cyclic values. */
 export const NESTING_DEPTH_MAX = 64
 /** The largest magnitude of a bigint encoded as a varint. Larger ones are encoded as bytes. */
 export const SMALL_BIGINT_MAX = BigInt(Number.MAX_SAFE_INTEGER)

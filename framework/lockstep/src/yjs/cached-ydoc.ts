@@ -17,13 +17,17 @@ const MEMORY_PER_STORED_BYTE = 16
 
 const COMPACTION_BYTES_MIN = 1024
 /**
- * Stored updates are compacted when their total size exceeds this multiple of the largest one. Must be above
- * 2, because concurrent compactions each leave a full state.
+ * A document's stored Yjs updates are merged into one when their total size exceeds this multiple of the
+ * largest update. Must be above 2: if two replicas merge concurrently, each stores a full copy of the
+ * document, which must not trigger another merge.
  */
 const COMPACTION_FACTOR = 4
 const MERGE_BATCH_SIZE = 32
 
-/** One actor's cached documents that no batch is using, by field. */
+/**
+ * One actor's cached Yjs documents that are not currently in use, keyed by the actor field that holds each
+ * document.
+ */
 interface IdleDocs {
   readonly docs: Map<string, CachedYDoc>
   bytes: number
@@ -39,7 +43,10 @@ const IDLE_DOCS = new RecentMap<object, IdleDocs>(IDLE_BYTES_MAX, ({ bytes }) =>
 export class CachedYDoc {
   readonly doc: Doc = new Doc()
   readonly #values = new MutationDetector(this.doc, () => this.#awaitCallEnd())
-  /** Client id used while loading, because Yjs warns when it receives updates from its own client id. */
+  /**
+   * A placeholder Yjs client id that the document uses while stored updates are loaded into it. Yjs logs a
+   * warning if a document receives updates that carry its own client id.
+   */
   readonly #unusedClient = this.doc.clientID
   readonly #ownObservers: number
   /** The stored updates that the document contained when its last batch ended. */
@@ -48,7 +55,10 @@ export class CachedYDoc {
   #written: Array<Uint8Array> = []
   #isLoading = false
   #isInCall = false
-  /** True if the document has content that is in no stored update, so it must not be reused. */
+  /**
+   * True if the in-memory Yjs document contains changes that were never stored. Such a document must not be
+   * reused for a later batch.
+   */
   #isTainted = false
 
   private constructor() {
@@ -84,8 +94,8 @@ export class CachedYDoc {
   }
 
   /**
-   * Returns the stored updates that the document is missing, or undefined if it has content that is not
-   * stored.
+   * Returns the stored updates in `parts` that the in-memory document has not applied yet. Returns undefined
+   * if the document contains changes that are not stored, and so must be rebuilt.
    */
   #missing(parts: LeafNode): ReadonlyArray<unknown> | undefined {
     if (this.#isTainted || this.#stored === undefined) return undefined
@@ -182,7 +192,8 @@ function mergeInRounds(updates: Array<Uint8Array>): Uint8Array {
 }
 
 /**
- * Counts a document's observers, to detect any that a call left behind. Those must not fire in later batches.
+ * Counts the observers registered on a Yjs document. The count reveals whether a command or query left an
+ * observer behind, which must not fire during later calls.
  */
 function observerCountOf(doc: Doc): number {
   let count = 0

@@ -34,8 +34,9 @@ export class MutationDetector {
   }
 
   /**
-   * Finds values that were mutated and are still in the document, and returns how they were obtained. Resets
-   * the tracking.
+   * Checks whether any tracked value that is still in the document was mutated in place. Returns how the
+   * caller obtained the mutated values (`"read"`, `"inserted"` or both); the set is empty if none was
+   * mutated. Then stops tracking all values.
    */
   takeChanges(): ReadonlySet<Access> {
     const changed = new Set<Access>()
@@ -64,8 +65,9 @@ export class MutationDetector {
   }
 
   /**
-   * Records a value's new location. Setting a mutated value again stores the mutation, provided that this
-   * deletes the old item.
+   * Records that `value` is now stored in the Yjs item `id`. If the value's previous item was deleted, stops
+   * reporting earlier mutations of the value: the new item contains the mutated value, so the mutation is
+   * replicated.
    */
   #replace(value: object, id: ID): void {
     const before = this.#ids.get(value)
@@ -73,7 +75,10 @@ export class MutationDetector {
     this.#ids.set(value, id)
   }
 
-  /** Intercepts reads of the content, and returns its values. */
+  /**
+   * Instruments a Yjs item's content so that every object read from it is tracked for in-place mutation.
+   * Returns the values that the content holds.
+   */
   #watch(content: Item["content"]): ReadonlyArray<unknown> {
     if (content instanceof ContentAny) return this.#watchList(content).arr
     if (content instanceof ContentBinary) return this.#watchProperty(content, "content")

@@ -4,9 +4,9 @@ import { applyUpdate, convertUpdateFormatV2ToV1, type Doc, mergeUpdates } from "
 const EMPTY_UPDATE = Uint8Array.of(0, 0)
 
 /**
- * Reports insertions and deletions that arrive before their causal dependencies. Yjs keeps them pending and
- * emits no `update` event for them. The existing backlog is set aside during each transaction, so only new
- * ones are reported.
+ * Calls `report` with the insertions and deletions that reach `doc` before the updates they depend on. Yjs
+ * holds such changes as pending and emits no `update` event for them. Changes that were already pending are
+ * hidden during each transaction, so that only newly pending changes are reported.
  */
 export function onPendingUpdate(doc: Doc, report: (update: Uint8Array) => void): void {
   const { store } = doc

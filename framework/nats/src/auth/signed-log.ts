@@ -35,8 +35,9 @@ export function logIdentityOf(
 }
 
 /**
- * Throws a TypeError if the group is signed and `key` was not issued to `holder` by the group's authority:
- * replicas would ignore everything the key signs. The holder `"caller"` matches any caller key.
+ * Checks that `key` may sign for `holder` in a signed group. Throws a TypeError unless the group's authority
+ * issued the key to that holder, because replicas would ignore everything signed with the key. If `holder` is
+ * `"caller"`, a key issued to any caller is accepted. Does nothing for an unsigned group.
  */
 export function checkSigningKey(
   key: NatsKey | undefined,

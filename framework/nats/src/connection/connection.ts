@@ -23,8 +23,8 @@ export interface ConnectionOptions extends LoginOptions {
 }
 
 /**
- * Called when a NATS permission is missing or a publish fails, once per subject prefix. The message is
- * dropped.
+ * Callback for a message that was dropped because a NATS permission is missing or the publish failed. Called
+ * only once for each subject prefix.
  */
 export type ForbiddenListener = (detail: string, subject: string) => void
 
@@ -43,7 +43,10 @@ export interface Connection extends AsyncDisposable {
   inbox(): string
   /** The `max_payload` of the current or last server. May change after a reconnect. */
   readonly payloadBytesMax: number
-  /** Core NATS: at most once. Never throws: a message that cannot be sent is dropped and reported. */
+  /**
+   * Publishes a message over core NATS, with at-most-once delivery. Never throws: a message that cannot be
+   * sent is dropped, and the failure is reported to the connection's listener.
+   */
   publish(subject: string, bytes: Uint8Array, options?: { readonly reply: string }): void
   /**
    * Like `publish`, but drops a large message while the connection is congested. Use it for replies, which
@@ -51,8 +54,9 @@ export interface Connection extends AsyncDisposable {
    */
   publishUnlessCongested(subject: string, bytes: Uint8Array): void
   /**
-   * True if the outgoing backlog is so large that requests should not be served. A request of a few bytes can
-   * trigger a reply of megabytes.
+   * True if so much outgoing data is unacknowledged that the process should stop answering requests.
+   * Answering could grow the backlog quickly, because a request of a few bytes can trigger a reply of
+   * megabytes.
    */
   readonly isCongested: boolean
   /** Subscribes to a subject. Returns a function that unsubscribes. */
@@ -74,19 +78,19 @@ export interface Connection extends AsyncDisposable {
    */
   openToOtherServer(): Promise<Connection>
   /**
-   * True if incoming messages are delayed because the connection is backlogged or dead. Silence then does not
-   * imply that the log is down.
+   * True if incoming messages are delayed because the connection is backlogged or dead. While this is true, a
+   * lack of messages does not show that the log is unavailable.
    */
   readonly isLagging: boolean
   /**
-   * Everything the server had queued for this client by this time has arrived, as far as is known. Uses the
-   * `performance.now()` clock.
+   * The time up to which this client is believed to have received everything that the server queued for it.
+   * Equals the current time unless the connection is lagging. Uses the `performance.now()` clock.
    */
   readonly receivedUpToMs: number
   readonly closed: Promise<void>
   /**
-   * Why reachable servers reject this connection, such as a wrong password or a bad certificate; otherwise
-   * undefined. Reconnect attempts continue regardless.
+   * The reason why reachable NATS servers reject this connection, such as a wrong password or a bad
+   * certificate. Undefined if they do not reject it. The connection keeps trying to reconnect in either case.
    */
   readonly refusal: string | undefined
   flush(): Promise<void>

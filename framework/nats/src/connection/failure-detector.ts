@@ -8,8 +8,9 @@ const SILENCE_MS_MAX = 2000
  */
 const BYTES_PER_SECOND = 256 * 1024
 /**
- * A connection that timed out with a large backlog may just have been slow. Each such timeout doubles the
- * transfer allowance, up to this factor.
+ * Upper limit on the factor that multiplies the time allowed for transferring queued data. The factor doubles
+ * whenever a connection times out with a large backlog, because that connection may have been slow rather
+ * than dead.
  */
 const TIMEOUT_FACTOR_MAX = 8
 const LARGE_BACKLOG_BYTES = 64 * 1024
@@ -23,7 +24,10 @@ export class FailureDetector {
   #silentChecks = 0
   #timeoutFactor = 1
 
-  /** Restarts the silence count. `readBytes` is the number of bytes read from the socket so far. */
+  /**
+   * Restarts the timeout, as if the server had just sent data. `readBytes` is the total number of bytes read
+   * from the socket so far.
+   */
   reset(readBytes: number): void {
     this.#readBytes = readBytes
     this.#silentChecks = 0

@@ -11,7 +11,7 @@ export interface Handshake {
 }
 
 export interface HandshakeResult {
-  /** Undefined if no acceptable server responded. */
+  /** The open connection to the server that responded first. Undefined if no acceptable server responded. */
   readonly handshake: Handshake | undefined
   /** The error of each failed attempt, by address. */
   readonly failures: ReadonlyMap<string, unknown>
@@ -119,8 +119,9 @@ function parseInfoLine(line: string): ServerInfo | undefined {
 const TIMEOUT_TICKS = 10
 
 /**
- * Like `setTimeout`, but an event loop stall counts for at most a tenth of `ms`, because no reply can be read
- * during a stall. Returns a function that cancels the timer.
+ * Like `setTimeout`, but any one period in which the event loop is blocked counts as at most a tenth of `ms`.
+ * This prevents false timeouts, because the process cannot read a reply while it is blocked. Returns a
+ * function that cancels the timer.
  */
 export function setStallTolerantTimeout(ms: number, callback: () => void): () => void {
   let ticks = 0

@@ -22,7 +22,10 @@ import { SocketTransport } from "./socket-transport.ts"
 
 /** A PING is sent after this many published bytes. Its PONG confirms that the server received them. */
 const PING_EVERY_BYTES = 128 * 1024
-/** If no PING is outstanding, one is sent every this many liveness checks (once a second). */
+/**
+ * Number of liveness checks between two PINGs, which amounts to one PING per second. No PING is sent for this
+ * purpose while another is unanswered.
+ */
 const PING_EVERY_CHECKS = 1000 / LIVENESS_CHECK_MS
 /** The connection is lagging once a PING has been outstanding for this many liveness checks. */
 const LAGGING_AFTER_CHECKS = 2
@@ -32,9 +35,15 @@ const OFFLINE_BUFFER_BYTES_MAX = 1024 * 1024
 const RETRY_MS = 100
 /** Maximum retry backoff while servers reject the login. Each rejection adds a line to their logs. */
 const REFUSED_RETRY_MS_MAX = 5000
-/** Maximum attempts at the first connection if logins time out because the event loop is blocked. */
+/**
+ * Maximum number of attempts to make the initial connection when logins keep timing out because this
+ * process's event loop was blocked.
+ */
 const BUSY_ROUNDS_MAX = 10
-/** Interval between probes of the preferred server. Doubles while that server responds but is unusable. */
+/**
+ * Interval at which the client checks whether it can switch back to its preferred server. The interval
+ * doubles each time that server responds but turns out to be unusable.
+ */
 const PROBE_MS = 1000
 const PROBE_MS_MAX = 60_000
 
@@ -118,8 +127,9 @@ export class ReconnectingConnection extends ProtocolHandler {
   }
 
   /**
-   * Everything the server had queued for this client by this time has arrived, as far as is known, because a
-   * server sends in order. Uses the `performance.now()` clock.
+   * The time up to which this client is believed to have received everything that the server queued for it.
+   * Normally the current time. While the connection is lagging, the send time of the last answered PING,
+   * because the server sends in order. Uses the `performance.now()` clock.
    */
   get receivedUpToMs(): number {
     return this.isLagging ? this.#lastAckedPingMs : performance.now()

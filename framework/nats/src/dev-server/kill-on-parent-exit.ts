@@ -33,9 +33,10 @@ export function killOnParentExit(child: ChildProcess, directory?: string): void 
 }
 
 /**
- * Does not use the signal-exit package. That package counts listeners after an application's earlier `once`
- * listener has removed itself, so it would kill a process that is shutting down gracefully. It also cannot
- * cover SIGKILL.
+ * Installs the process listeners that kill the child processes on exit or on a signal. The signal-exit
+ * package is not used for two reasons. It overlooks an application's `once` signal listener, which has
+ * already removed itself when the package counts listeners, so it would kill a process that is shutting down
+ * gracefully. It also cannot handle SIGKILL.
  */
 function listen(): void {
   process.on("exit", killAll)
@@ -74,9 +75,10 @@ interface Watchdog {
 }
 
 /**
- * Shell script that blocks on stdin, which closes however the parent dies. End of input kills the child; a
- * line of input cancels the watchdog. Directory removal is retried once, because the child may still be
- * writing.
+ * Watchdog shell script that kills the child process when the parent dies. The script waits on stdin, which
+ * closes no matter how the parent dies. If the parent writes a line instead, the script exits without killing
+ * the child. The script tries twice to remove the child's directory, because the child may still be writing
+ * to it.
  */
 const WATCHDOG_SCRIPT = `read -r line || { kill -9 "$0"; [ -z "$1" ] || rm -rf "$1" || { sleep 1; rm -rf "$1"; }; }`
 

@@ -6,8 +6,8 @@ import { retryJetStream } from "../log/stream.ts"
 import { entrySubject, streamName } from "../log/subjects.ts"
 
 /**
- * Stream metadata key that marks a log in which replicas have recorded their first start ever since the log
- * was created.
+ * Stream metadata key that is present if replicas have been recording their first start in this log since its
+ * creation. Only then does a missing start marker prove that a replica has never started.
  */
 export const STARTS_METADATA_KEY = "lockstep.starts"
 
@@ -18,9 +18,10 @@ export const STARTS_METADATA_KEY = "lockstep.starts"
 const STARTED = Buffer.from("started")
 
 /**
- * Records in the log that a replica has started. Returns true only if the log proves that it never did
- * before. Rejects with LogUnavailable: the replica must not serve, because a later start would look like its
- * first.
+ * Appends a marker to the log that records the replica's first start, if one is needed. Returns true only if
+ * the log proves that this replica has never started before. Rejects with LogUnavailable if the log cannot be
+ * read or written. The replica must then not serve requests, because without the marker its next start would
+ * be mistaken for its first.
  */
 export function recordStart(connection: Connection, log: LogRef, replica: ReplicaId): Promise<boolean> {
   const stream = streamName(log.group, log.partition)

@@ -40,13 +40,19 @@ export interface GroupDescriptor {
    * operators.
    */
   readonly authority?: string
-  /** The version of the execution rules that the group was created with; undefined before version 3. */
+  /**
+   * Version number of the rules by which the group's replicas execute commands, as recorded when the group
+   * was created. Undefined for groups created with a version below 3.
+   */
   readonly semantics?: number
   /** Maximum size of one log entry. */
   readonly entryBytesMax: number
   /** Number of batches between checkpoints. */
   readonly checkpointEveryBatches: number
-  /** Bytes of batches between checkpoints. Infinity if the group's metadata has no such limit. */
+  /**
+   * A checkpoint is taken after this many bytes of command batches have been added to the log. Infinity if
+   * the group's metadata sets no such limit.
+   */
   readonly checkpointEveryBytes: number
 }
 
@@ -254,9 +260,10 @@ const META = {
 }
 
 /**
- * Returns a checkpoint interval that yields several checkpoints before the log fills up: truncation needs
- * checkpoints, and their attestations take log space too. The value is fixed at group creation, because all
- * replicas must keep using the same one even if an operator enlarges the log.
+ * Returns the number of log bytes between checkpoints, chosen so that several checkpoints occur before the
+ * log is full. The log can be truncated only after a checkpoint, and the replicas' attestations of that
+ * checkpoint need log space too. The value is fixed when the group is created, because all replicas must keep
+ * using the same value even if an operator enlarges the log.
  */
 function checkpointEveryBytes({ maxBytes }: LogSettings): number {
   // JetStream treats zero or less as unlimited.
@@ -285,8 +292,8 @@ async function readLog(
 }
 
 /**
- * Waits up to two seconds for a partition's log. Partition 0 exists, so a missing log is either still being
- * created or was deleted.
+ * Waits up to two seconds for a partition's log to exist. Called only after partition 0's log was found, so a
+ * missing log is either still being created or was deleted.
  */
 async function awaitLog(
   connection: Connection,

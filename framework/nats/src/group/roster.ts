@@ -14,7 +14,10 @@ const ROSTER_KEY = "lockstep.roster"
 export interface LoggedRoster {
   readonly roster: Roster
   readonly since: number | undefined
-  /** The preceding roster. Set only if this roster was read from the log. */
+  /**
+   * The roster (membership list) that was in effect before this one. Present only if the roster was read from
+   * the log rather than from stream metadata.
+   */
   readonly before?: Roster
 }
 
@@ -32,8 +35,9 @@ export function rosterFromMetadata(metadata?: Readonly<Record<string, string>>):
 }
 
 /**
- * Like {@link rosterFromMetadata}, but also returns the log position at which the roster took effect, if
- * recorded. Throws Malformed.
+ * Parses the copy of the roster (membership list) that is stored in a stream's metadata. Unlike
+ * {@link rosterFromMetadata}, also returns the log position at which the roster took effect, if the metadata
+ * records it. Throws Malformed if the metadata is invalid.
  */
 export function parseRosterCopy(metadata: Readonly<Record<string, string>> = {}): LoggedRoster {
   const text = metadata[ROSTER_KEY]

@@ -37,7 +37,10 @@ export interface LogSettings {
   readonly maxEntryBytes: number
 }
 
-/** Large enough for a command with its envelope, and for the largest roster. */
+/**
+ * Lowest allowed value of `maxEntryBytes`. An entry of this size can hold one command with its headers, or
+ * the largest possible roster (membership list).
+ */
 const ENTRY_BYTES_MIN = 8 * 1024
 
 /**
@@ -68,9 +71,9 @@ export class UnsafeSetting extends Error {
   override readonly name = "UnsafeSetting"
   /** The name of the setting. */
   readonly setting: string
-  /** Its current value. */
+  /** The value that the unsafe setting currently has. */
   readonly found: string
-  /** The value that it must have. */
+  /** The value that the setting must have to be safe. */
   readonly wanted: string
 
   constructor(unsafe: {

@@ -26,8 +26,8 @@ export type AppendResult =
 
 export interface LogAppender {
   /**
-   * Sends one entry. Its result is reported with the same `token`, or never; the caller is responsible for
-   * timeouts.
+   * Sends one entry to the log without waiting. The appender later reports the result together with `token`.
+   * No result is reported if the entry or its acknowledgement is lost, so the caller needs its own timeout.
    */
   append(payload: Uint8Array, token: number): void
   close(): void

@@ -12,7 +12,10 @@ export interface LogConsumer {
   readonly host: string | undefined
   /** The first log position that the consumer delivers. */
   readonly fromSeq: number
-  /** True if the consumer was just created, so its server is known to be up. False for a spare. */
+  /**
+   * True if the consumer was just created, which proves that its server is up. False if it is a spare
+   * consumer that was created earlier.
+   */
   readonly isNew: boolean
 }
 
@@ -24,8 +27,8 @@ const INACTIVE_MS_MAX = 10_000
 /** A spare consumer is replaced after this long, because it may be far behind or its server may have died. */
 const SPARE_MS_MAX = 60_000
 /**
- * A spare consumer is also replaced once it is this many entries behind. Re-reading them takes a replica a
- * few tenths of a second.
+ * A spare consumer is replaced once its start position is this many entries behind the reader. After
+ * switching to the spare, a replica must reread those entries, which takes a few tenths of a second.
  */
 const SPARE_ENTRIES_MAX = 20_000
 /** Minimum interval between attempts to create a spare consumer. */
@@ -45,7 +48,7 @@ export class LogConsumerPool {
   readonly #stream: string
   /** Servers that hold the log and are online. */
   #hosts: ReadonlyArray<string> = []
-  /** Servers whose copy of the log is suspect, most recent last. */
+  /** The NATS servers whose copy of the log may be damaged, with the most recently reported server last. */
   #suspects: ReadonlyArray<string>
   #spare: (LogConsumer & { readonly sinceMs: number }) | undefined
   #spareTriedAtMs = Number.NEGATIVE_INFINITY
@@ -187,6 +190,9 @@ class ConsumerLimitReached extends Error {}
 
 /** JetStream error code for "maximum consumers limit reached". */
 const CONSUMERS_LIMIT = 10026
-/** After hitting the consumer limit, no spare is created for this long. */
+/**
+ * After JetStream refuses a consumer because the consumer limit is reached, the pool creates no spare
+ * consumer for this long.
+ */
 const SPARE_PAUSE_MS = 600_000
 const CREATE_MS_MAX = 2000

@@ -12,8 +12,8 @@ export interface LogCopy {
    */
   readonly isLeader: boolean
   /**
-   * A lower bound on the number of entries that this copy has lost. Entries cannot be deleted, so any gap is
-   * a loss.
+   * Minimum number of entries that this server's copy of the log has lost. The stream forbids deleting single
+   * entries, so every gap in its sequence numbers is a lost entry.
    */
   readonly missing: number
   readonly bytes: number
@@ -22,9 +22,10 @@ export interface LogCopy {
 }
 
 /**
- * Returns the state of every server's copy of each partition's log. The stream leader reports the losses it
- * has detected. For followers only gaps between stored entries are visible, and only if the account may query
- * them (infra/nats shows how to allow it).
+ * Returns, for each partition, the state of each NATS server's copy of the log. For the stream leader,
+ * `missing` includes the lost entries that the server itself has detected. For a follower, `missing` counts
+ * only gaps between stored entries. Followers are included only if the NATS account may query them
+ * (infra/nats shows how to allow that).
  */
 export async function readLogCopies(
   connection: Connection,

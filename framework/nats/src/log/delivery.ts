@@ -36,8 +36,9 @@ const SHORT_TOKENS = 9
 const LONG_TOKENS_MIN = 11
 
 /**
- * Extracts the writer from an entry's subject, `cmd.<group>.<partition>.<source>`. Deliveries to an inbox
- * keep that subject.
+ * Returns the `<source>` part, which names the entry's writer, of the subject
+ * `cmd.<group>.<partition>.<source>`. JetStream preserves an entry's original subject when it delivers the
+ * entry to a consumer's inbox.
  */
 function sourceOf(subject: string): string {
   let start = 0
@@ -45,7 +46,10 @@ function sourceOf(subject: string): string {
   return subject.slice(start)
 }
 
-/** Dot offsets from the last `findDots` call. This runs for every entry, and `split()` took twice as long. */
+/**
+ * The offsets of the "." characters that the last `findDots` call found in a NATS subject. Subjects are
+ * parsed this way for every log entry, because `split()` takes twice as long.
+ */
 const dots: Array<number> = []
 
 function findDots(text: string): number {

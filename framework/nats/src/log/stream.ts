@@ -13,7 +13,8 @@ import { parseLogIdentity } from "../auth/signed-log.ts"
 import { streamName } from "./subjects.ts"
 
 /**
- * Reads a log's identity, bounds and roster copy. The result may be stale, depending on which server replies.
+ * Reads a log's id, its first and last positions, and the roster stored in its stream metadata. The result
+ * may be stale, depending on which NATS server replies.
  */
 export async function readStreamState(
   connection: Connection,
@@ -48,8 +49,9 @@ function hostsOf({ cluster }: StreamInfo): ReadonlyArray<string> {
 }
 
 /**
- * Whether the stream's leader is in contact with a majority. A partitioned leader takes 10 to 20 s to step
- * down; follower activity reveals the partition sooner.
+ * Returns whether the stream has a leader that is in contact with a majority of the stream's servers. Checks
+ * when the leader last heard from each follower, because a leader that is cut off takes 10 to 20 s to step
+ * down.
  */
 function isLed({ cluster }: StreamInfo): boolean {
   if (cluster === undefined) return true // single server

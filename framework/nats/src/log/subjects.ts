@@ -25,7 +25,10 @@ export function attestationsSubject(group: GroupName, partition: Partition): str
 /** The author of a log entry: a client, a replica or the operator. */
 export type LogWriter = { readonly client: ClientId } | { readonly replica: ReplicaId } | typeof OPERATOR
 
-/** Returns the `source` that replicas see on this writer's entries. */
+/**
+ * Returns the string that identifies `writer` in the subjects of its log entries, such as `client.<id>` or
+ * `replica.<id>`. Replicas receive this string as an entry's `source`.
+ */
 export function entrySourceOf(writer: LogWriter): string {
   if (writer === OPERATOR) return OPERATOR
   return "client" in writer ? `client.${writer.client}` : `replica.${writer.replica}`

@@ -19,8 +19,8 @@ export interface LogInfo {
 
 export interface LogTailHandlers {
   /**
-   * Called before each attempt to attach, just before `from()` is asked for the start position. May be called
-   * several times before any entries arrive.
+   * Called with the log's current metadata before each attempt to start reading, just before the reader calls
+   * `from()` for its start position. May be called several times before any entries arrive.
    */
   onLogInfo(log: LogInfo): void
   /** Called each time reading starts or resumes. */
@@ -42,13 +42,13 @@ export interface LogTail {
    * last value.
    */
   readonly isReading: boolean
-  /** Servers that were abandoned because their copy of the log is suspect. */
+  /** The NATS servers that this reader avoids because their copy of the log may be damaged. */
   readonly suspects: ReadonlyArray<string>
   /** Replaces the consumer with one that starts at the position `from()` returns. */
   reattach(): void
   /**
-   * Marks the most recently read server's copy of the log as suspect. Later attachments use another server if
-   * possible.
+   * Marks the NATS server that this reader last read from as possibly having a damaged copy of the log. Later
+   * consumers are placed on another server if possible.
    */
   suspect(): void
   close(): void
@@ -66,8 +66,8 @@ const RETRY_MS = 100
  */
 const SPARE_AFTER_MS = 1000
 /**
- * Maximum entries per `onEntries` call. Their results, possibly megabytes each, stay in memory until all of
- * them have executed.
+ * Maximum number of entries per `onEntries` call. The results of executing the entries, possibly megabytes
+ * each, stay in memory until the whole call's entries have been executed.
  */
 const BATCH_ENTRIES_MAX = 32
 
@@ -102,13 +102,19 @@ class PushTail implements LogTail {
   readonly #stopWatching: () => void
   readonly #watchdog: NodeJS.Timeout
   readonly #consumers: LogConsumerPool
-  /** Incremented on each attachment. Callbacks from earlier attachments are ignored. */
+  /**
+   * Counts how often this reader has started to attach to the log through a consumer. Callbacks that belong
+   * to an earlier count are ignored.
+   */
   #attempt = 0
   #consumer: (LogConsumer & { readonly subscription: Subscription }) | undefined
   /** The server whose copy of the log was read most recently. */
   #host: string | undefined
   #logInfo: LogInfo | undefined
-  /** Set for a signed log. Strips signatures from entries and empties the payload of forged ones. */
+  /**
+   * Verifies entry signatures; undefined if the log is unsigned. The verifier strips the signature from a
+   * valid entry, and returns an empty payload for a forged entry.
+   */
   #verifier: MessageVerifier | undefined
   /** When the current consumer was confirmed to be working; undefined until then. */
   #readingSinceMs: number | undefined
@@ -123,7 +129,10 @@ class PushTail implements LogTail {
   #currentAtMs = performance.now()
   #isCheckingEnd = false
   #isConfirmingSilence = false
-  /** The log's last position according to the previous check with the stream leader. */
+  /**
+   * The log's last position as the stream leader reported it at the previous check. If the consumer has not
+   * reached this position by the next check, the consumer is replaced.
+   */
   #endSeq = 0
   /** Position of the last entry received; initially the position just before the start. */
   #arrivedSeq = 0
@@ -131,9 +140,12 @@ class PushTail implements LogTail {
   #batch: Array<Entry> = []
   /** The requested start position. Earlier entries are dropped, because they were already executed. */
   #fromSeq = 1
-  /** The server whose consumer last went silent. It may be dead without the cluster knowing yet. */
+  /**
+   * The NATS server that hosted the last consumer to stop responding. That server may be dead even though the
+   * cluster still lists it as online.
+   */
   #silentHost: string | undefined
-  /** The log's last position at attach time. */
+  /** The log's last position at the time when this reader attached its current consumer. */
   #lastSeq = 0
   #closed = false
   #isUnavailable = false
@@ -150,7 +162,10 @@ class PushTail implements LogTail {
     this.reattach()
   }
 
-  /** Includes entries that were received but not yet passed to `onEntries`. */
+  /**
+   * Number of log entries that have not yet been passed to `onEntries`, including entries that this reader
+   * has already received.
+   */
   get pending(): number {
     return this.#pending + this.#batch.length
   }
@@ -202,8 +217,8 @@ class PushTail implements LogTail {
   }
 
   /**
-   * Replaces a silent consumer. Flushes first, because heartbeats may only be delayed by a backlogged
-   * connection.
+   * Replaces a JetStream consumer that has stopped sending heartbeats. First waits for a round trip to the
+   * server, because the heartbeats may merely be queued on a backlogged connection.
    */
   async #handleSilence(attempt: number): Promise<void> {
     if (this.#isConfirmingSilence) return
@@ -303,7 +318,10 @@ class PushTail implements LogTail {
     this.#handlers.onUnavailable(this.#connection.refusal ?? detail)
   }
 
-  /** Marks the consumer as working and calls `onAttached`, once per attachment. */
+  /**
+   * Records that the current consumer is delivering, and calls `onAttached`. Does so only once for each
+   * consumer that the reader attaches.
+   */
   #markReading(): void {
     if (this.#readingSinceMs !== undefined) return
     this.#readingSinceMs = this.#lastMessageAtMs
@@ -355,7 +373,8 @@ class PushTail implements LogTail {
   }
 
   /**
-   * Handles a heartbeat or flow control request. Replies only after all earlier entries have been executed.
+   * Handles a heartbeat or a flow control request from the JetStream consumer. Answers a flow control request
+   * only after all entries received before it have been executed.
    */
   #handleControl(message: Msg): void {
     // A heartbeat carries the number of deliveries sent before it.

@@ -12,7 +12,10 @@ export class ClientBatch<Call> {
   readonly reads: Reads | undefined
   /** Total size of the calls' arguments. */
   readonly bytes: number
-  /** The caller waiting for each outcome; undefined once that caller has been notified. */
+  /**
+   * The pending call for each command, by index in the batch. An element is undefined once its caller has
+   * received a result or an error.
+   */
   calls: Array<Call | undefined>
   deadlineMs: number
 

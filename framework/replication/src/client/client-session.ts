@@ -13,11 +13,14 @@ import { Outboxes } from "./outboxes.ts"
 import { UndecidedBatches } from "./undecided-batches.ts"
 import { executedOutcomesOf, isSessionExpired, SendWindow } from "./send-window.ts"
 
-/** A sent batch, with the state that the mode's client adds to it. */
+/** A batch that has been sent, with the flags that each replication mode's client must provide for it. */
 interface InFlightBatch<Call> extends ClientBatch<Call> {
-  /** The batch was sent once, recently, so its reply is expected soon. */
+  /** True if the batch was sent recently and has not been resent, so that its reply is expected soon. */
   readonly isPrompt: boolean
-  /** The client holds the batch's outcomes for callers that retry, so replicas may discard them. */
+  /**
+   * True if the client has received the batch's outcomes and keeps them for callers that retry. The replicas
+   * may then discard their copy of the outcomes.
+   */
   readonly isDecided?: boolean
 }
 
@@ -54,15 +57,18 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
   /** Numbers of the in-flight batches that are long-running. */
   readonly #long = new Set<number>()
   /**
-   * The session id assigned by the replicas. Undefined before the session is open, and after it expires or
-   * fills up.
+   * The session id assigned by the replicas. Undefined until a session is open. Reset to undefined when the
+   * session expires, or when the replicas can store no more results for it.
    */
   #id: SessionId | undefined
   #number = 0
   #counts = { batches: 0, commands: 0 }
   #outputs: Array<ClientOutput<Call>> = []
 
-  /** `sentAs` wraps a sealed batch in the mode's own in-flight state. */
+  /**
+   * `sentAs` converts an encoded batch into the object with which the replication mode tracks that batch
+   * while it is in flight.
+   */
   constructor(options: ClientOptions, sentAs: (batch: SealedBatch<Call>) => Sent, routeOf?: RouteOf<Call>) {
     this.#options = options
     this.#sentAs = sentAs
@@ -103,8 +109,9 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
   }
 
   /**
-   * Returns the next batch to send and marks it in flight; undefined if nothing is queued or the window is
-   * full. A session opening precedes the first commands.
+   * Returns the next batch to send and marks it as in flight. Returns undefined if nothing is queued or too
+   * many batches are in flight. If commands are queued and no session is open, the returned batch is a
+   * request to open a session.
    */
   next(nowMs: number, order: "queries-first" | "oldest-first" = "queries-first"): Sent | undefined {
     const { commands, queries } = this.#outboxes
@@ -144,7 +151,10 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
     return this.#trackInFlight({ kind, number, session, payload, reads, bytes, calls, deadlineMs })
   }
 
-  /** Returns the lowest unsettled number of the session. Replicas may discard the results below it. */
+  /**
+   * Returns the lowest command sequence number in session `id` whose result the client may still need, or
+   * `next` if there is none. Replicas may discard the stored results of all lower numbers.
+   */
   #settledBelow(id: SessionId, next: number): number {
     let floor = next
     const open = this.undecided.all.filter(({ isDecided }) => isDecided !== true)
@@ -153,7 +163,10 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
     return floor
   }
 
-  /** Creates a session opening, unless one is already in flight. */
+  /**
+   * Creates the request that asks the replicas to open a session, and marks it as in flight. Returns
+   * undefined if such a request is already in flight.
+   */
   #open(nowMs: number): Sent | undefined {
     if (this.inFlight.values().some(({ kind }) => kind === "opening")) return undefined
     const number = this.#number++
@@ -169,15 +182,19 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
     return sent
   }
 
-  /** Handles the reply to a session opening. If several were sent, the first reply wins. */
+  /**
+   * Handles the reply to a request to open a session, and adopts the session id `id`. If a session is already
+   * open, the client keeps that session.
+   */
   handleOpened(opening: Sent, id: SessionId): void {
     this.forget(opening)
     this.#id ??= id
   }
 
   /**
-   * Delivers a batch's result. `isOnlyCopy`: no other copy of the batch can have been executed, or had its
-   * result discarded.
+   * Delivers a batch's result to the waiting callers. Pass `isOnlyCopy: true` if the replicas cannot have
+   * executed any other transmission of this batch. The batch can then be resent safely if the result says
+   * that its session has expired.
    */
   settle(batch: Sent, answer: BatchResult, { isOnlyCopy }: { readonly isOnlyCopy: boolean }): void {
     this.forget(batch)
@@ -192,9 +209,10 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
   }
 
   /**
-   * Handles a session that the replicas have evicted. A batch that cannot have been executed is resent in a
-   * new session, transparently. It fails instead if one of its callers already got an "undecided" error,
-   * because that caller may have reissued the call.
+   * Handles a reply saying that the replicas have evicted the batch's session. If the batch cannot have been
+   * executed, it is requeued for a new session. Otherwise its calls fail with SessionExpired. They also fail
+   * if one caller was already told that the outcome is unknown, because that caller may have issued the call
+   * again.
    */
   #handleExpired(batch: Sent, isOnlyCopy: boolean): void {
     this.#dropSession(batch.session)
@@ -210,21 +228,29 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
     this.#outboxes.for(batch.reads).putBack(batch.payload, batch, from)
   }
 
-  /** Requeues a batch whose calls now have different routes. The batch must be known never to execute. */
+  /**
+   * Puts a batch's calls back in the queue, so that they are batched again by destination. Used when a
+   * membership change has moved the calls' actors to different replicas. The caller must be certain that no
+   * replica will execute the original batch.
+   */
   regroup(batch: Sent): void {
     this.forget(batch)
     this.#putBack(batch)
   }
 
   /**
-   * Fails a batch that is known never to execute. If it is a session opening, the queued commands fail too.
+   * Fails the calls of a batch that no replica will ever execute. If the batch is a request to open a
+   * session, also fails the queued commands that were waiting for that session.
    */
   refuse(batch: Sent, error: () => LockstepError): void {
     this.abandon(batch, error)
     if (batch.kind === "opening") this.#failDrafts(this.#outboxes.commands.drop(), error)
   }
 
-  /** Fails the calls of a batch that is known never to execute. */
+  /**
+   * Fails the calls of a batch with `error`. The caller must be certain that no replica has executed the
+   * batch or ever will.
+   */
   abandon(batch: Sent, error: () => LockstepError): void {
     this.forget(batch)
     this.#failAll(batch.calls, error)
@@ -242,7 +268,11 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
     this.undecided.add(batch)
   }
 
-  /** Retries the undecided call with this number. Returns its batch if that must be resent. */
+  /**
+   * Retries the call with sequence number `number`, which failed earlier with an unknown outcome. Returns the
+   * batch that contains the call if the caller must resend that batch. Returns undefined if the batch is
+   * already in flight or is not retained any more.
+   */
   retry(number: number, call: Call, nowMs: number, errorOf: ErrorOf<Sent>): Sent | undefined {
     const undecided = this.undecided.take(number)
     const batch = undecided ?? this.inFlight.values().find((other) => other.holds(number))
@@ -272,7 +302,10 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
     for (const batch of this.inFlight.values()) batch.deadlineMs = nowMs
   }
 
-  /** Stops waiting for the batch's reply, and releases its share of the limits. */
+  /**
+   * Removes the batch from the in-flight set, so that its calls stop counting against the client's limits on
+   * pending commands and bytes.
+   */
   forget({ number, reads, calls, bytes }: Sent): void {
     this.#long.delete(number)
     if (this.inFlight.delete(number)) this.#outboxes.for(reads).release(calls.length, bytes)

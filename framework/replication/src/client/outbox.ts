@@ -17,22 +17,25 @@ import type { SubmittedCall } from "../protocol/mode.ts"
 /** A batch that is still collecting calls. */
 export interface BatchDraft<Call> {
   readonly writer: BatchWriter
-  /** The caller waiting for each command; undefined once that caller has been notified. */
+  /**
+   * The pending call for each command, by index in the batch. An element is undefined once its caller has
+   * received a result or an error.
+   */
   readonly calls: ReadonlyArray<Call | undefined>
   /** Total size of the calls' arguments. */
   readonly bytes: number
   readonly deadlineMs: number
-  /** The draft holds a single long-running call. */
+  /** True if the batch holds one long-running call, which never shares a batch with other calls. */
   readonly isLong: boolean
 }
 
 /**
- * Returns a call's route, for modes that send different calls to different replicas. Only calls with the same
- * route share a batch.
+ * A function that returns a call's route: a key for the replicas that the call must be sent to. Only calls
+ * with the same route share a batch.
  */
 export type RouteOf<Call> = (call: Call) => string
 
-/** Header fields that a draft gets when it is sealed. */
+/** The header fields that are added to a batch when it is encoded for sending. */
 interface Header {
   readonly client: ClientId
   readonly session: SessionId
@@ -47,7 +50,10 @@ interface Header {
 export class Outbox<Call extends SubmittedCall> {
   readonly #limits: ClientLimits
   readonly #routeOf: RouteOf<Call> | undefined
-  /** Oldest first. The last draft of each route still accepts calls. */
+  /**
+   * The unsent batches, oldest first. New calls are added only to the newest batch for their route (their set
+   * of destination replicas).
+   */
   #drafts: Array<OpenDraft<Call>> = []
   readonly #spareWriters: Array<BatchWriter> = []
   #commands = 0
@@ -100,8 +106,8 @@ export class Outbox<Call extends SubmittedCall> {
   }
 
   /**
-   * Writes the command into a draft with enough capacity. `size` bounds its encoded size, excluding a long
-   * trace context.
+   * Encodes the command into an unsent batch that has space for it, and returns that batch. `size` is an
+   * upper bound on the command's encoded size, assuming a trace context of at most `TRACE_BYTES_SHORT` bytes.
    */
   #writeCommand(call: Call, size: number, nowMs: number): OpenDraft<Call> {
     const { batchBytesMax } = this.#limits
@@ -137,7 +143,7 @@ export class Outbox<Call extends SubmittedCall> {
     return this.#drafts.findLast((draft) => draft.route === route)
   }
 
-  /** Creates an empty draft with this call's route. */
+  /** Creates an empty batch for calls that go to the same replicas as `call`. */
   #open(deadlineMs: number, call: Call): OpenDraft<Call> {
     const writer = this.#spareWriters.pop() ?? new BatchWriter()
     return {
@@ -155,7 +161,7 @@ export class Outbox<Call extends SubmittedCall> {
     return this.#drafts.shift()
   }
 
-  /** Encodes a draft returned by `take`, and recycles its writer. */
+  /** Encodes a batch returned by `take` for sending, and keeps the batch's `BatchWriter` for reuse. */
   seal(draft: BatchDraft<Call>, header: Header): Buffer {
     const payload = draft.writer.seal(header)
     this.#spareWriters.push(draft.writer)
@@ -202,7 +208,10 @@ export class Outbox<Call extends SubmittedCall> {
     return dropped
   }
 
-  /** Counts queued or retried commands against the limits. */
+  /**
+   * Adds commands and their argument bytes to the pending totals, which `add` checks against the client's
+   * limits. `release` subtracts them again.
+   */
   hold(commands: number, bytes: number): void {
     this.#commands += commands
     this.#bytes += bytes
@@ -215,8 +224,8 @@ export class Outbox<Call extends SubmittedCall> {
 }
 
 /**
- * Upper bound on a command's encoded size without its arguments: key, numbers, new method names, and a short
- * trace context.
+ * Upper bound on a command's encoded size, excluding its arguments. Covers the actor key, numeric fields, the
+ * class and method names, and a short trace context.
  */
 const COMMAND_OVERHEAD_BYTES = 2048
 const TRACE_BYTES_SHORT = 64

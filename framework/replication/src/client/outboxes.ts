@@ -6,8 +6,8 @@ import { type BatchDraft, Outbox, type RouteOf } from "./outbox.ts"
 const QUERY_OUTBOXES_MAX = 16
 
 /**
- * A client's unsent calls: one outbox for commands, and one per read consistency for queries, because these
- * go to different replicas.
+ * The queues of a client's unsent calls: one queue for commands, and one queue of queries for each read
+ * consistency level. The queues are separate because their batches go to different replicas.
  */
 export class Outboxes<Call extends SubmittedCall> {
   readonly commands: Outbox<Call>

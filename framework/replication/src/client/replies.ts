@@ -2,7 +2,8 @@ import { decodeVote, Malformed, type Vote } from "@lockstep/core"
 import { PartAssembler } from "../wire/part-assembler.ts"
 
 /**
- * One message of a reply. Modes without voting use the wire format of votes, with the reply as its statement.
+ * One network message of a replica's reply to a client. Replication modes that do not vote reuse the `Vote`
+ * wire format, and put the encoded reply in its `statement` field.
  */
 export type ReplyMessage = Vote
 
@@ -26,7 +27,10 @@ export function receiveReply<Reply>(
   }
 }
 
-/** Reassembles outcomes that span several messages. A fragment of another reply discards the earlier ones. */
+/**
+ * Reassembles a batch's encoded outcomes from a reply that was split into several messages. If a fragment of
+ * a different reply arrives, the fragments collected so far are discarded.
+ */
 export class ReplyAssembler {
   #partial: { readonly statement: string; readonly parts: PartAssembler } | undefined
 

@@ -2,8 +2,8 @@ import type { ReplicaId } from "@lockstep/core"
 import type { ClientCounts } from "../protocol/mode.ts"
 
 /**
- * Counts the replies of each replica, for modes without voting. A single reply decides a batch, so there are
- * no dissents.
+ * Client statistics: counts the replies received from each replica, in replication modes that do not vote.
+ * These modes accept a single reply per batch, so no replica is ever counted as disagreeing.
  */
 export class ReplyCounts {
   readonly #byReplica = new Map<ReplicaId, number>()

@@ -6,15 +6,18 @@ const REFRESH_MS = 100
 const REFRESH_MS_MAX = 2000
 
 /**
- * Rate-limits roster reads, with exponential backoff. A client rereads the roster when a reply has a later
- * epoch or no replica responds. A faulty replica can cause either at will, so fruitless reads must become
- * rare.
+ * Limits how often a client rereads the roster (the list of the group's replicas), with exponential backoff.
+ * A client rereads the roster when a reply carries a newer roster epoch, or when no replica responds. A
+ * faulty replica can trigger both at will, so the delay grows while reads find no new roster.
  */
 export class RosterRefreshBackoff {
   #nextMs = 0
   #waitMs = REFRESH_MS
 
-  /** Returns whether the roster may be read now, and if so extends the backoff. */
+  /**
+   * Returns true if the backoff delay has passed and the client may reread the roster now. In that case, also
+   * starts the next, longer delay.
+   */
   tryRefresh(nowMs: number): boolean {
     if (nowMs < this.#nextMs) return false
     this.#nextMs = nowMs + this.#waitMs

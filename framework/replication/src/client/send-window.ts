@@ -1,14 +1,17 @@
 import type { Outcome } from "@lockstep/core"
 
 /**
- * Limits a client's in-flight batches. The limit shrinks when replicas postpone its commands because its
- * session holds too many undelivered results. As in TCP (RFC 5681), it halves on a postponed batch and grows
- * by one per executed batch.
+ * Congestion window that limits how many batches a client has in flight. Replicas postpone a client's
+ * commands when they hold too many results that the client has not yet confirmed receiving. As in TCP (RFC
+ * 5681), the window halves when a batch is postponed, and grows by one when a batch is executed.
  */
 export class SendWindow {
   readonly #max: number
   #size: number
-  /** The last batch was postponed while no other reply was expected soon. */
+  /**
+   * True if the replicas postponed the whole previous batch at a time when the client expected no other reply
+   * soon. If this happens twice in a row, the session is considered full.
+   */
   #wasAlone = false
 
   constructor(max: number) {
@@ -16,17 +19,21 @@ export class SendWindow {
   }
 
   /**
-   * Whether another batch may be sent. `prompt` counts the in-flight batches whose replies are expected soon:
-   * only those count against a reduced limit, so a stuck batch does not block others.
+   * Returns whether the client may send another batch while `inFlight` batches await replies. `prompt`
+   * returns how many of those replies are expected soon. When the window has shrunk, only those batches count
+   * against it, so a stuck batch does not block others.
    */
   admits(inFlight: number, prompt = (): number => 0): boolean {
     return inFlight < this.#max && (this.#size === this.#max || prompt() < this.#size)
   }
 
   /**
-   * Adjusts the limit after a reply in which `executed` commands ran. Returns true if the session is
-   * permanently full: twice in a row, nothing was executed while no other reply was expected. The session's
-   * results are then pinned by a batch that is stuck or may still be retried.
+   * Adjusts the window after a reply. `executed` is the number of the batch's commands that ran. `prompt`
+   * returns the number of other replies expected soon.
+   *
+   * Returns true if the client needs a new session, because twice in a row no command ran and no other reply
+   * was expected. In that case a batch that is stuck or may still be retried prevents the replicas from
+   * freeing the session's stored results.
    */
   handleReply(executed: number, prompt: () => number): boolean {
     const others = executed > 0 ? undefined : prompt()
@@ -38,8 +45,8 @@ export class SendWindow {
 }
 
 /**
- * Returns the outcomes before the first postponed command. The commands from there on were not executed, and
- * will not be under these numbers.
+ * Returns the outcomes of the commands that the replicas did not postpone. Postponed commands are always at
+ * the end of a batch. They were not executed, and the client must resend them with new sequence numbers.
  */
 export function executedOutcomesOf(outcomes: ReadonlyArray<Outcome>): ReadonlyArray<Outcome> {
   return isPostponed(outcomes.at(-1)) ? outcomes.slice(0, outcomes.findIndex(isPostponed)) : outcomes

@@ -3,9 +3,15 @@ import { ByteReader, ByteWriter, NESTING_DEPTH_MAX, decodeFrom, encodeInto, Malf
 import { isNodeKind, NodeKind } from "./node-kind.ts"
 import { nodeKindOf, type NodeName, nodeName } from "./map-node.ts"
 
-/** The combined effect of one record's commands on one node of a CRDT document. */
+/**
+ * The net change that one replicated write, which may contain several commands, makes to one node of a CRDT
+ * document.
+ */
 export interface NodeChange {
-  /** If true, first removes the node's content that the commands had seen. */
+  /**
+   * If true, applying this change first removes the node's values that were visible to the commands that made
+   * the change. Concurrently written values remain.
+   */
   readonly clears: boolean
   /** The value written to a leaf node. See `DottedValue.value`. */
   readonly value?: bigint | string | undefined
@@ -29,14 +35,20 @@ export function encodeChanges(changes: NodeChanges): Buffer {
 }
 
 /**
- * Encoded changes of at least this size are deflated. They are repetitive, mostly travel between sites, and
- * stay in buffers.
+ * Encoded changes of at least this many bytes are compressed. Compression pays off because changes are
+ * repetitive, are mostly sent between sites, and are held in memory buffers.
  */
 const DEFLATE_BYTES_MIN = 1024
-/** Limit on the inflated size of changes. A larger record could not have been sent. */
+/**
+ * Maximum size of encoded changes after decompression. No replica can send changes this large, so a larger
+ * result indicates invalid input.
+ */
 const INFLATED_BYTES_MAX = 256 * 1024 * 1024
 
-/** Deflates changes behind a zero byte. Uncompressed changes start with their count, which is never zero. */
+/**
+ * Compresses encoded changes with deflate and prefixes a zero byte to mark them as compressed. The marker is
+ * unambiguous: uncompressed changes start with the number of changes, which is never zero.
+ */
 function deflated(bytes: Uint8Array): Buffer {
   return Buffer.concat([Buffer.of(0), deflateRawSync(bytes, { level: 1 })])
 }
@@ -76,7 +88,10 @@ export function decodeChanges(bytes: Uint8Array): NodeChanges {
   return changes
 }
 
-/** Up to this input size, decoded strings may be slices that keep the whole input in memory. */
+/**
+ * Largest encoded input, in bytes, for which the decoder may return strings that are slices of the input. A
+ * slice keeps the whole input in memory, which is wasteful for larger inputs.
+ */
 const SHARED_TEXT_BYTES_MAX = 256
 
 function readChanges(reader: ByteReader, depth: number): ReadonlyArray<readonly [NodeName, NodeChange]> {

@@ -17,8 +17,9 @@ import type { Dot } from "./version.ts"
 // removes values or replaces them with a more compacted form.
 
 /**
- * Per subtree and writer, the earliest dot that allows compaction once it is stable. Lets compaction skip all
- * other subtrees.
+ * A cached summary that lets compaction skip subtrees with nothing to compact. For each writer, the summary
+ * holds the dot (id) of the subtree's earliest write that can be compacted once every replica has received
+ * that write.
  */
 type Index = TreeSummary<NodeEntry, ReadonlyArray<Dot>>
 
@@ -53,8 +54,9 @@ export function compactCounters(places: MapNode, stable: DotSet): MapNode {
 }
 
 /**
- * Returns the compacted form of the stable values, for the nodes in which that form depends on more than one
- * value.
+ * Builds a compaction plan: a tree that holds the compacted form of the values in `stable`, the writes that
+ * every replica has received. The plan covers only nodes where compaction combines several values. Each
+ * replica can compact a single value without a plan.
  */
 export function planCompaction(places: MapNode, stable: DotSet): MapNode {
   let plan = MapNode.EMPTY
@@ -70,7 +72,10 @@ function planLeaf(node: LeafNode, stable: DotSet): LeafNode | undefined {
   return compacted.without({ has: (item) => !stable.has(item) })
 }
 
-/** Applies a compaction plan. All records that the planner had seen must already be applied. */
+/**
+ * Returns the tree `places` compacted according to `plan`, which `planCompaction` built, possibly on another
+ * replica. The caller must first apply every write that the planning replica had received.
+ */
 export function applyCompaction(places: MapNode, stable: DotSet, plan: MapNode): MapNode {
   let compacted = places
   for (const name of new Map([

@@ -7,7 +7,7 @@ export type Conflicts =
   /** Fields are CRDTs, such as `PNCounter` and `ORSet`, which merge concurrent writes. */
   | { readonly kind: "crdt"; readonly clockErrorMs: number }
 
-/** Clock tolerance of a conflict policy. */
+/** Options of `lastWriteWins()` and `crdt()` that set how far apart the replicas' clocks may be. */
 export interface ClockOptions {
   /**
    * Maximum expected offset between two replicas' clocks, in milliseconds. A clock that is further ahead is

@@ -2,11 +2,14 @@ import { NodeRef } from "./draft.ts"
 import type { NodeKind } from "./node-kind.ts"
 
 /**
- * Property key of a CRDT's reference to its document node. Also used to recognise CRDTs, because a process
- * may load two copies of the classes.
+ * Symbol for the property in which a CRDT object holds the reference to its document node. CRDTs are also
+ * recognised by this property, because `instanceof` fails if a process loads two copies of the CRDT classes.
  */
 export const NODE_REF = Symbol.for("lockstep/site")
-/** Property key of the node kinds nested in a CRDT collection, outermost first. */
+/**
+ * Symbol for the property in which a CRDT collection lists the node kinds of its nested values, outermost
+ * first. For a map of counters, the list is `[Counter]`.
+ */
 export const ELEMENT_KINDS = Symbol.for("lockstep/element-kinds")
 
 /**
@@ -48,8 +51,8 @@ export function bindToNode(value: Crdt, ref: NodeRef): void {
 }
 
 /**
- * Whether a CRDT subclass has another CRDT as a property. Such a property has no node and would not be
- * stored.
+ * Returns whether `value`, an instance of a CRDT subclass, has a property that holds another CRDT. Such a
+ * nested CRDT is not bound to a document node, so its changes would not be stored.
  */
 export function hasCrdtProperty(value: Crdt): boolean {
   return Object.values(value).some(isCrdt)

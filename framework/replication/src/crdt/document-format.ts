@@ -24,8 +24,9 @@ export function decodeMapNode(bytes: Uint8Array): MapNode {
 const scratch = new ByteWriter(4096)
 
 /**
- * Compression state of the encoder. A writer id is written in full once, and as an index after that. A dot or
- * time that equals the previous one is written as `SAME`, because values from one record are often adjacent.
+ * State that the encoder keeps to avoid repeating data. A writer id is written in full the first time, and as
+ * an index afterwards. A dot (write id) or timestamp that equals the previous one is written as the marker
+ * `SAME`, which is common because values from the same write are often adjacent.
  */
 interface EncoderState {
   readonly writer: ByteWriter
@@ -165,7 +166,10 @@ function readDot(input: DecoderState): Dot {
   return (input.dot = dot)
 }
 
-/** Returns undefined for a stable assignment, which has no time. */
+/**
+ * Reads the timestamp of a last-write-wins assignment. Returns undefined if the assignment was compacted,
+ * because compaction drops the timestamp.
+ */
 function readTime(input: DecoderState): Time | undefined {
   const { reader, time: before } = input
   const head = reader.varint()

@@ -9,11 +9,14 @@ import { nodeKeyOf, nodeKindOf, type CrdtNode, type NodeName, MapNode } from "./
 import { fromByteString } from "./byte-string.ts"
 import type { Dot, VersionVector, WriterId } from "./version.ts"
 
-/** Identity and causal context of the record that carries a change. */
+/**
+ * Identifies the replicated write that contains a change: the write's id (`dot`), its timestamp, and the
+ * earlier writes that it depends on.
+ */
 export interface ChangeOrigin {
   readonly dot: Dot
   readonly stamp: HlcStamp
-  /** Causal context: the version of the row that the record's commands ran on. */
+  /** Causal context of the change: the version vector of the actor state on which the commands ran. */
   readonly after: VersionVector
 }
 
@@ -29,8 +32,8 @@ export interface LostAssignment {
 /** The state of one actor as a tree of CRDT nodes. Used in the modes in which replicas write concurrently. */
 export class CrdtDocument {
   /**
-   * Identity shared by a document and its copies. Used as the cache key for data that is expensive to derive
-   * from them.
+   * A token object that a document shares with all its copies. Caches use the token as their key, so that
+   * data which is expensive to derive from the document survives copying.
    */
   readonly lineage: object
   #fields: MapNode
@@ -87,8 +90,8 @@ export class CrdtDocument {
   }
 
   /**
-   * Adds to a top-level counter. A field cannot be removed, so its increments are summed immediately instead
-   * of being tracked per record.
+   * Applies an increment to a counter that is a direct field of the actor. Such a counter can never be
+   * removed, so the increment is added to its writer's sum immediately instead of being stored separately.
    */
   #addToCounter(name: NodeName, { value }: NodeChange, { dot }: ChangeOrigin): void {
     const node = this.#fields.at(name)
@@ -109,22 +112,26 @@ export class CrdtDocument {
     this.#fields = this.#fields.compacted(stable)
   }
 
-  /** Like `compact`, but only for counters. */
+  /**
+   * Compacts only the document's counters: sums each writer's increments that are in `stable`. Counter values
+   * do not change.
+   */
   compactCounters(stable: DotSet): void {
     this.#fields = compactCounters(this.#fields, stable)
   }
 
   /**
-   * Encodes a compaction as a plan to replicate, without changing the document. The plan gives the same
-   * result on every replica, even if a replica writes without having seen `stable`.
+   * Returns an encoded plan for compacting the writes in `stable`, which every replica has received. Does not
+   * change the document: each replica applies the plan with `applyCompaction`. The plan gives the same result
+   * on every replica, even if some replica makes a new write without having seen the writes in `stable`.
    */
   planCompaction(stable: VersionVector): Buffer {
     return encodeMapNode(planCompaction(this.#fields, stable))
   }
 
   /**
-   * Applies a plan from `planCompaction`. All records that the planner had seen must already be applied.
-   * Throws {@link Malformed}.
+   * Compacts the document according to a plan from `planCompaction`. The caller must first apply every write
+   * that the planning replica had received. Throws {@link Malformed} if the plan cannot be decoded.
    */
   applyCompaction(stable: VersionVector, plan: Uint8Array): void {
     this.#fields = applyCompaction(this.#fields, stable, decodeMapNode(plan))

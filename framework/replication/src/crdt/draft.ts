@@ -18,13 +18,22 @@ interface DraftedChange extends NodeChange {
 export class DocumentDraft {
   places: MapNode
   #changes: Map<NodeName, DraftedChange> | undefined
-  /** Writer id under which the batch is recorded. Undefined if the batch is not recorded. */
+  /**
+   * The writer id (replica and disk incarnation) that will identify the batch's changes when they are
+   * replicated. Undefined if the caller supplied none, as for a query.
+   */
   readonly writer: string | undefined
-  /** See `CrdtDocument.lineage`. */
+  /**
+   * The cache key shared by all copies of the document that this draft is based on. See
+   * `CrdtDocument.lineage`.
+   */
   readonly lineage: object | undefined
-  /** Set if the changes must be refused, with the reason. */
+  /** The error with which the batch's changes must be rejected; undefined while the changes are valid. */
   refusal: Unsupported | undefined
-  /** Steps that undo `changes` back to the last savepoint, if there is one. */
+  /**
+   * Functions that restore `changes` to its state at the last savepoint when run in reverse order. Undefined
+   * if no savepoint was set.
+   */
   undo: Array<() => void> | undefined
   #afterCall: Array<(kind: CallKind) => void> | undefined
   #afterBatch: Array<() => void> | undefined
@@ -47,7 +56,10 @@ export class DocumentDraft {
     ;(this.#afterCall ??= []).push(step)
   }
 
-  /** Registers a step to run once when the batch ends. A rollback or refusal cancels it. */
+  /**
+   * Registers a callback to run once when the batch of commands ends. The callback does not run if the draft
+   * is rolled back or its changes are rejected.
+   */
   afterBatch(step: () => void): void {
     ;(this.#afterBatch ??= []).push(step)
   }
@@ -71,9 +83,9 @@ export class DocumentDraft {
   }
 
   /**
-   * Sets a savepoint. The returned function undoes all later changes and returns a new draft to continue
-   * with. The rollback detaches this draft, so a failed asynchronous command that keeps running cannot change
-   * anything.
+   * Sets a savepoint and returns a rollback function. That function undoes all changes made after the
+   * savepoint and returns a new draft to continue with. The old draft is then ignored, so a failed
+   * asynchronous command that keeps running cannot change the actor's state.
    */
   savepoint(): () => DocumentDraft {
     const { places } = this
@@ -89,8 +101,9 @@ export class DocumentDraft {
 }
 
 /**
- * A value written by the current batch. The value has no dot until the batch ends, and is later than
- * everything that the batch sees.
+ * Wraps a value that the current batch of commands is writing. The real dot (write id) is assigned only when
+ * the batch ends, so the result has a placeholder dot. Its timestamp is infinite, so that it wins over every
+ * value that the batch can read.
  */
 function pending(value: bigint | string): DottedValue {
   return { writer: PENDING_WRITER, seq: 0, value, ms: Number.POSITIVE_INFINITY, count: 0, isStable: false }
@@ -100,8 +113,9 @@ const PENDING_WRITER = "" as WriterId // sorts before every writer id
 const PENDING = pending("")
 
 /**
- * Connects a user's CRDT object to its node in a draft. The node is looked up on every access, because the
- * first write creates it and a remove deletes it, while the CRDT object stays usable.
+ * Points from a user-facing CRDT object, such as a `PNCounter`, to the node that stores its data in a
+ * document draft. The node is looked up on every access, because it may be created by a write or deleted by a
+ * removal while the CRDT object stays in use.
  */
 export class NodeRef {
   readonly draft: DocumentDraft
@@ -157,14 +171,20 @@ export class NodeRef {
       .filter((name) => nodeKindOf(name) === kind)
   }
 
-  /** Removes the node's observed content. Concurrent writes survive. */
+  /**
+   * Removes everything that this draft holds for the node. Values written concurrently on other replicas are
+   * not removed.
+   */
   clear(): void {
     if (this.node === undefined) return
     this.#replace(undefined)
     this.#changes().set(this.name, { clears: true })
   }
 
-  /** Replaces the node's observed content with `value`. */
+  /**
+   * Replaces every value that this draft holds for the node with `value`. Values written concurrently on
+   * other replicas are not removed.
+   */
   assign(value: string): void {
     this.clear()
     this.put(value)
@@ -176,8 +196,8 @@ export class NodeRef {
   }
 
   /**
-   * Adds `value` next to the node's existing values. Replaces only the value that the current batch wrote
-   * earlier.
+   * Writes `value` to this leaf node, keeping the values from earlier batches. If the current batch has
+   * already written a value to the node, `value` replaces that one.
    */
   put(value: bigint | string): void {
     this.#replace(this.leaf.with(pending(value)))
@@ -196,7 +216,8 @@ export class NodeRef {
   }
 
   /**
-   * Returns the map that holds this node's change, and records an undo step for the change about to be made.
+   * Returns the change map in which this node's change is stored. Also adds an undo step that restores the
+   * node's current entry in that map, because the caller is about to overwrite the entry.
    */
   #changes(): Map<NodeName, DraftedChange> {
     const changes = this.#parent === undefined ? this.draft.changes : this.#parent.#innerChanges()

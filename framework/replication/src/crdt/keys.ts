@@ -5,9 +5,9 @@ import { nodeKeyOf, nodeName } from "./map-node.ts"
 import { toByteString } from "./byte-string.ts"
 
 /**
- * Returns the elements of a set or the keys of a map, and watches them for mutation. Keys are identified by
- * content, so a command that mutates one in place is refused unless it also removes the old key or adds the
- * new one.
+ * Returns the elements of an ORSet or the keys of an ORMap, and checks at the end of the command that none
+ * was mutated in place. A key is identified by its content, so such a mutation cannot be stored. The command
+ * is rejected unless it also removed the original key or added the mutated key.
  */
 export function trackedKeysOf(ref: NodeRef, kind: NodeKind): ReadonlyArray<unknown> {
   return ref.namesOf(kind).map((name) => {

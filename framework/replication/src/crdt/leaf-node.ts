@@ -2,7 +2,10 @@ import { NodeKind, type LeafKind } from "./node-kind.ts"
 import { withItemAt, SortedTree, type TreeSummary } from "./sorted-tree.ts"
 import type { Dot, VersionVector, WriterId } from "./version.ts"
 
-/** The value that one record wrote to one leaf node, tagged with the record's dot. */
+/**
+ * A value in a leaf of a CRDT document, tagged with the dot (writer id and sequence number) of the replicated
+ * write that produced the value.
+ */
 export interface DottedValue extends Dot {
   /**
    * For a counter, the increment. For a flag, the empty string. Otherwise the assigned value's canonical
@@ -10,19 +13,23 @@ export interface DottedValue extends Dot {
    */
   readonly value: bigint | string
   /**
-   * Time of the assignment on the hybrid logical clock, together with `count`. Only last-write-wins nodes use
-   * it.
+   * Millisecond part of the assignment's hybrid logical clock timestamp; `count` is the logical part. Only
+   * last-write-wins nodes use the timestamp.
    */
   readonly ms: number
   readonly count: number
   /**
-   * True once every replica has the record, so no concurrent write can arrive. A stable assignment needs no
-   * time, and a stable increment includes its writer's earlier increments.
+   * True once this value is compacted, which happens after every replica has received the write, so that no
+   * concurrent write can still arrive. A compacted assignment has no timestamp. A compacted counter increment
+   * is the sum of its writer's increments up to this one.
    */
   readonly isStable: boolean
 }
 
-/** A set of observed dots: for each writer, all records up to some sequence number. */
+/**
+ * A set of dots, the (writer id, sequence number) pairs that identify replicated writes. For each writer, the
+ * set contains all dots up to some sequence number.
+ */
 export type DotSet = Pick<VersionVector, "has">
 
 /** An immutable leaf of a CRDT document. Holds values sorted by the dot of the record that wrote them. */
@@ -68,7 +75,10 @@ export class LeafNode {
     )
   }
 
-  /** Maps each value in `seen` through `by`, and drops the value if `by` returns undefined. */
+  /**
+   * Returns a leaf in which each value whose dot is in `seen` is replaced by `by(value)`, or dropped if `by`
+   * returns undefined. Other values are kept.
+   */
   replaced(seen: DotSet, by: (item: DottedValue) => DottedValue | undefined): LeafNode {
     return new LeafNode(
       this.kind,
@@ -82,8 +92,8 @@ export class LeafNode {
   }
 
   /**
-   * Adds an increment to its writer's running sum, as if it were stable. Only for counters that cannot be
-   * removed.
+   * Returns a leaf in which the increment `item` is added directly to its writer's running sum. The
+   * individual increment is lost, so use this method only for counters that can never be removed.
    */
   plus(item: DottedValue): LeafNode {
     const { all } = this
@@ -137,7 +147,10 @@ const FIRST_UNSTABLE: TreeSummary<DottedValue, ReadonlyArray<Dot>> = {
   combine: earliestPerWriter,
 }
 
-/** The earliest dot of each writer. */
+/**
+ * Merges lists of dots (writer id and sequence number), keeping only each writer's dot with the lowest
+ * sequence number.
+ */
 export function earliestPerWriter(lists: ReadonlyArray<ReadonlyArray<Dot>>): ReadonlyArray<Dot> {
   const found: Array<Dot> = []
   for (const dots of lists)
@@ -150,9 +163,10 @@ export function earliestPerWriter(lists: ReadonlyArray<ReadonlyArray<Dot>>): Rea
 }
 
 /**
- * Sums each writer's stable increments into one value with the last increment's dot. This is safe for
- * removals: a later removal has seen all the increments and so removes the sum, and an earlier one has
- * already removed those it saw.
+ * Replaces each writer's stable increments (those that every replica has received) with their sum. The sum
+ * keeps the dot (record id) of the last increment. Removing the counter still works: a later removal has seen
+ * all the increments and removes the whole sum, and an earlier removal has already deleted the increments
+ * that it saw.
  */
 function sumStableIncrements(items: ReadonlyArray<DottedValue>, stable: DotSet): Array<DottedValue> {
   const compacted: Array<DottedValue> = []
@@ -166,8 +180,9 @@ function sumStableIncrements(items: ReadonlyArray<DottedValue>, stable: DotSet):
 }
 
 /**
- * Drops stable assignments that have lost. They can never win again, because any removal of the winner has
- * also seen them.
+ * Drops the last-write-wins assignments that lost to a later assignment and that every replica has received.
+ * A dropped assignment could never become the winner, because an operation that removes the winner also
+ * removes these losers.
  */
 function withoutLosers(items: ReadonlyArray<DottedValue>, stable: DotSet): Array<DottedValue> {
   const winner = latestAssignmentOf(items)
@@ -177,14 +192,18 @@ function withoutLosers(items: ReadonlyArray<DottedValue>, stable: DotSet): Array
   return [withoutTimestamp(only)]
 }
 
-/** Marks an assignment as stable and drops its time. */
+/**
+ * Returns the compacted form of a last-write-wins assignment that every replica has received: `isStable` is
+ * set and the timestamp is zeroed.
+ */
 export function withoutTimestamp(item: DottedValue): DottedValue {
   return item.isStable ? item : { ...item, ms: 0, count: 0, isStable: true }
 }
 
 /**
- * Returns the more compacted of two values with the same dot. Two sums differ only after a removal by a
- * replica with a restored disk. Any deterministic rule works then, so the larger sum wins.
+ * Given two copies of the value that one record wrote, returns the copy that is already compacted
+ * (`isStable`). If both are compacted, returns the larger. Two compacted counter sums can differ only if a
+ * replica with a restored disk removed the counter. Any deterministic choice is correct in that case.
  */
 export function moreCompacted(a: DottedValue, b: DottedValue): DottedValue {
   return a.isStable && (!b.isStable || a.value >= b.value) ? a : b

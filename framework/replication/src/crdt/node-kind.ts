@@ -6,7 +6,10 @@
 export const NodeKind = {
   /** The sum of all increments. Used by PNCounter. */
   Counter: 0,
-  /** True while any write has not been removed. Used by EWFlag and for ORSet elements. */
+  /**
+   * A boolean node that is true as long as at least one write to it has not been removed. Used by EWFlag and
+   * for ORSet elements.
+   */
   Flag: 1,
   /** The latest assignment wins. Used by LWWRegister and for fields under `lastWriteWins()`. */
   LastWrite: 2,
@@ -14,7 +17,10 @@ export const NodeKind = {
   MultiValue: 3,
   /** Child nodes by key. Used by ORMap and by ORSet, whose elements are the keys. */
   Map: 4,
-  /** Opaque updates, all of which are kept, for a document that merges them itself. Used by YDoc. */
+  /**
+   * A node that keeps every update as opaque bytes, for a library that merges the updates itself. Used by
+   * YDoc, which passes them to Yjs.
+   */
   Updates: 5,
 } as const
 

@@ -31,8 +31,8 @@ export class LWWRegister<T> extends Crdt {
   }
 
   /**
-   * The current value, or undefined if none was set. Mutating the value in place in a command counts as
-   * `set`.
+   * The current value, or undefined if none was set. If a command mutates the returned value in place, the
+   * mutated value is stored as if the command had called `set`.
    */
   get value(): T | undefined {
     const ref = this[NODE_REF]
@@ -69,9 +69,10 @@ export class MVRegister<T> extends Crdt {
   }
 
   /**
-   * The distinct current values, in the same order on every replica. Empty if none was set. Mutating the only
-   * value in place in a command counts as `set`. A command that mutates one of several values must call
-   * `set`, or it is refused.
+   * The distinct current values, in the same order on every replica. Empty if none was set. If there is
+   * exactly one value and a command mutates it in place, the mutated value is stored as if the command had
+   * called `set`. If there are several values, a command that mutates one must also call `set`; otherwise the
+   * command is rejected.
    */
   get values(): ReadonlyArray<T> {
     const ref = this[NODE_REF]

@@ -11,7 +11,10 @@ export interface TreeSummary<T, Value> {
 }
 
 const FANOUT = 32
-/** Trees with fewer items cache no summaries. There may be many such trees, most holding a single value. */
+/**
+ * Minimum number of items for which a tree caches its summaries (aggregates such as sums). Smaller trees
+ * recompute them, which saves memory: there may be many such trees, most holding a single value.
+ */
 const CACHED_ITEMS_MIN = 4
 
 /**
@@ -134,7 +137,9 @@ export class SortedTree<T> {
     return new SortedTree(SortedTree.#firsts(nodes), nodes).#asRoot()
   }
 
-  /** Splits this node into nodes of at most `FANOUT` items. An empty node gives none. */
+  /**
+   * Splits this node into nodes of at most `FANOUT` items each. Returns an empty array if this node is empty.
+   */
   #split(): ReadonlyArray<SortedTree<T>> {
     const { length } = this.#items
     if (length <= FANOUT) return length === 0 ? [] : [this]
@@ -161,7 +166,9 @@ export function withItemAt<T>(items: ReadonlyArray<T>, index: number, item: T): 
   return copy
 }
 
-/** Returns the contents that are only in `ours`, and those that are only in `theirs`. */
+/**
+ * Compares two trees and returns the contents found only in `ours` and the contents found only in `theirs`.
+ */
 function unshared<Node, Content>(
   ours: ReadonlyArray<Node>,
   theirs: ReadonlyArray<Node>,

@@ -17,7 +17,10 @@ import { NodeKind } from "./node-kind.ts"
 import { latestAssignmentOf } from "./leaf-node.ts"
 import { nodeKeyOf, nodeKindOf, type NodeName, nodeName } from "./map-node.ts"
 
-/** State handling for actors whose fields are CRDTs, under `crdt()`. */
+/**
+ * Adapter that loads actors and collects their state changes under the `crdt()` conflict policy, in which
+ * every field is a CRDT.
+ */
 export const crdtFields: CrdtAdapter = {
   checkFields: checkCrdtFields,
   checkStored: checkStoredFields,
@@ -49,7 +52,10 @@ export const crdtFields: CrdtAdapter = {
   savepoint,
 }
 
-/** State handling for actors with plain fields, under `lastWriteWins()`. */
+/**
+ * Adapter that loads actors and collects their state changes under the `lastWriteWins()` conflict policy, in
+ * which every field is plain data.
+ */
 export const lastWriteWinsFields: CrdtAdapter = {
   checkFields: checkLastWriteWinsFields,
   // A field that was never assigned is not stored, so existing actors read the running build's default.
@@ -73,7 +79,10 @@ type Layout = Map<string, { readonly nodeName: NodeName; readonly type: FieldTyp
 
 const LAYOUTS = new WeakMap<ActorDefinition, Layout>()
 
-/** Returns a class's lazily filled cache of each field's node name and type. */
+/**
+ * Returns the per-class cache that maps each field name to the field's CRDT node name and type. The cache
+ * starts empty and is filled when actors are loaded.
+ */
 function layoutOf(definition: ActorDefinition): Layout {
   let layout = LAYOUTS.get(definition)
   if (layout === undefined) LAYOUTS.set(definition, (layout = new Map()))
@@ -81,12 +90,15 @@ function layoutOf(definition: ActorDefinition): Layout {
 }
 
 /**
- * Property key of an actor's {@link DraftBinding}. A WeakMap that grows with every command would slow down
- * garbage collection.
+ * Symbol under which an actor instance stores its {@link DraftBinding}. A property is used instead of a
+ * WeakMap, because a WeakMap that grows with every command would slow down garbage collection.
  */
 const DRAFT_BINDING = Symbol("work")
 
-/** An actor instance's draft, and the step that completes the draft after its commands have run. */
+/**
+ * Links an actor instance to the draft that collects its state changes, and to the function that records its
+ * field changes in that draft after commands have run.
+ */
 interface DraftBinding {
   readonly draft: DocumentDraft
   /** Validates the actor's fields and records their changes in the draft. Throws Unsupported. */
@@ -195,7 +207,10 @@ class TrackedField {
   readonly #ref: NodeRef
   readonly #name: string
   #value: unknown
-  /** The encoded value as first read, to detect in-place mutation. */
+  /**
+   * The field's encoded value when it was first read or last recorded. Compared with the current value to
+   * detect in-place mutation.
+   */
   #read: string | undefined
   #isAssigned = false
   readonly #getter = (): unknown => this.#get()

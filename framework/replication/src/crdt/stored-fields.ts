@@ -4,7 +4,10 @@ import { CrdtDocument } from "./document.ts"
 import { NodeKind } from "./node-kind.ts"
 import { nodeKeyOf, nodeKindOf, type CrdtNode, type NodeName, MapNode } from "./map-node.ts"
 
-/** The kind of a field, followed by the kinds of the values nested in it. */
+/**
+ * The type of a CRDT field as a list of node kinds, outermost first. For example, an `ORMap` of `PNCounter`
+ * is `[Map, Counter]`.
+ */
 export type FieldType = ReadonlyArray<NodeKind>
 
 export function fieldTypeOf(value: Crdt): FieldType {
@@ -28,7 +31,10 @@ const NAMES: Readonly<Record<NodeKind, string>> = {
   [NodeKind.Updates]: "YDoc",
 }
 
-/** Throws WrongBuild if the field would read as empty only because its data is stored as another type. */
+/**
+ * Throws WrongBuild if an actor's stored data for `field` has a different CRDT type than the class declares.
+ * Without this check, the field would silently read as empty.
+ */
 export function checkStoredType(actorType: string, fields: MapNode, field: NodeName, type: FieldType): void {
   const own = fields.get(field)
   if (own !== undefined && matchesType(own, type, 1)) return
@@ -38,8 +44,10 @@ export function checkStoredType(actorType: string, fields: MapNode, field: NodeN
 }
 
 /**
- * Throws WrongBuild if no actor has data for a declared field, while some have data that the class cannot
- * read: under the same name with another type, or with the same type under an undeclared name.
+ * Detects a field whose type or name was changed in the class, by scanning the stored actors in `rows`. Only
+ * declared fields for which no actor has readable data are suspected. Throws WrongBuild if such a field's
+ * name is stored with a different type, or if its type is stored under a name that the class does not
+ * declare.
  */
 export function checkStoredFields(definition: ActorDefinition, rows: Iterable<Uint8Array>): void {
   const fresh = newActor(definition.actorClass)

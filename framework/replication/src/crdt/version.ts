@@ -1,8 +1,9 @@
 import { type ByteReader, type ByteWriter, invariant, Malformed, type ReplicaId } from "@lockstep/core"
 
 /**
- * Identifies a replica and one incarnation of its disk, such as "r0~k3f9". A replica whose disk may have lost
- * records that it had sent starts a new incarnation.
+ * Identifies the author of replicated writes: a replica id plus a suffix for the incarnation of its disk,
+ * such as "r0~k3f9". A replica takes a new suffix if its disk may have lost writes that it had already sent
+ * to other replicas.
  */
 export type WriterId = string & { readonly "~brand": "Writer" }
 
@@ -17,8 +18,8 @@ const INCARNATION_PATTERN = /^[A-Za-z0-9]{1,32}$/
 const WRITER_ID_PATTERN = /^[A-Za-z0-9_-]{1,64}~[A-Za-z0-9]{1,32}$/
 
 /**
- * Unique id of a record: its writer and sequence number. Every value that the record writes is tagged with
- * this dot.
+ * The unique id of one replicated write (a record): the id of the writer, and the write's sequence number at
+ * that writer. Every value that the write stores is tagged with this id.
  */
 export interface Dot {
   readonly writer: WriterId
@@ -33,7 +34,7 @@ export interface Dot {
 export class VersionVector {
   readonly #last = new Map<WriterId, number>()
 
-  /** Throws {@link Malformed}. */
+  /** Reads an encoded version vector. Throws {@link Malformed} if the bytes are invalid. */
   static decode(reader: ByteReader): VersionVector {
     const vector = new VersionVector()
     let before = ""

@@ -10,11 +10,11 @@ export const ENTRY_OVERHEAD_BYTES = 48
 /** Default number of rows that a checkpoint collects before yielding to other work; about a millisecond. */
 export const CHECKPOINT_ROWS_PER_STEP = 128
 /**
- * Number of buckets that a checkpoint digests before yielding to other work. Bucket size grows with the
- * number of actors.
+ * Number of bucket digests that a checkpoint computes before yielding to other work. A bucket is a hash
+ * partition of the rows, so each digest takes longer as the number of actors grows.
  */
 export const BUCKET_DIGESTS_PER_STEP = 64
-/** Default memory budget for actors that are also on disk. */
+/** Default memory budget, in bytes, for keeping actors in memory that could be reloaded from disk. */
 export const RESIDENT_ACTOR_BYTES_MAX = 256 * 1024 * 1024
 
 /** A complete stored checkpoint: its header, and its rows by id, in any order. */
@@ -27,7 +27,10 @@ export interface Checkpoint {
 export interface CheckpointChanges {
   readonly seq: number
   readonly header: Uint8Array
-  /** Digest of the header, which covers the whole state. */
+  /**
+   * Digest of the checkpoint header. It identifies the whole state, because the header contains the root
+   * digest of all rows.
+   */
   readonly state: Digest
   readonly rows: ReadonlyMap<string, Uint8Array | undefined>
   /** New digests of the buckets that contain the changed rows, by index. */
@@ -73,7 +76,10 @@ export type TransferReply =
       readonly parts: number
       readonly bytes: Uint8Array
     }
-  /** End of the reply: more pieces must be requested. */
+  /**
+   * Marks the end of the peer's reply to one request. The receiver must send a new request for any pieces
+   * that it still lacks.
+   */
   | { readonly _tag: "Paused"; readonly seq: number }
   /** The peer does not have this checkpoint. */
   | { readonly _tag: "Gone"; readonly seq: number }
@@ -84,7 +90,9 @@ export interface StagedBucket {
   readonly rows: ReadonlyMap<string, Uint8Array>
 }
 
-/** A fetched checkpoint whose buckets are all staged. */
+/**
+ * A checkpoint fetched from peers, whose buckets have all been verified and set aside, ready to be installed.
+ */
 export interface StagedCheckpoint {
   readonly seq: number
   readonly header: Uint8Array
@@ -94,11 +102,14 @@ export interface StagedCheckpoint {
 
 export type CheckpointInput =
   /**
-   * The changes of a `Persist` are on disk. `fetched`: position of the oldest checkpoint that a peer has
-   * recently read from this disk.
+   * Reports that the checkpoint from a `Persist` output is on disk. `fetched` is the position of the oldest
+   * checkpoint that a peer has recently downloaded from this replica.
    */
   | { readonly _tag: "Persisted"; readonly seq: number; readonly fetched?: number | undefined }
-  /** A peer's transfer reply. `from` is authentic only if the server is configured to enforce it. */
+  /**
+   * A peer's reply to a checkpoint transfer request. `from` can be forged unless the NATS server's
+   * permissions enforce sender names.
+   */
   | { readonly _tag: "Answer"; readonly from: ReplicaId; readonly answer: TransferReply }
 
 export type CheckpointOutput =
@@ -115,6 +126,9 @@ export type CheckpointOutput =
   | {
       readonly _tag: "Install"
       readonly checkpoint: StagedCheckpoint
-      /** Pass this to the new instance as the option `takesOverAt`. */
+      /**
+       * Log position of the entry that activated this replica's build. Pass it to the new protocol instance
+       * as the `takesOverAt` option.
+       */
       readonly takesOverAt?: number
     }

@@ -8,7 +8,7 @@ import type { Mode } from "@lockstep/core"
 export interface Contract {
   /** Format version. Readers ignore unknown fields, so adding one needs no new version. */
   readonly format: 1
-  /** Sorted by name. All classes have the same kind of mode. */
+  /** The hosted actor classes, sorted by name. All of them use the same kind of replication mode. */
   readonly classes: ReadonlyArray<ClassContract>
 }
 

@@ -2,13 +2,16 @@ import type { Digest, ReplicaId, VoteSpans } from "@lockstep/core"
 
 /** The votes on a batch at the moment it was decided. */
 export interface Decision {
-  /** Arrival time of the first vote, on the shell's clock. */
+  /** Arrival time of the first vote, in milliseconds on the client's monotonic clock. */
   readonly firstVoteMs: number
   /** Replicas that voted for the decided result. */
   readonly match: ReadonlyArray<ReplicaId>
   readonly dissent: ReadonlyArray<ReplicaId>
   readonly missing: ReadonlyArray<ReplicaId>
-  /** Each voter's span ids for the traced commands. Unverified, and used only for tracing. */
+  /**
+   * For each voter, the ids of the tracing spans in which it executed the traced commands. The ids are not
+   * verified, and are used only for tracing.
+   */
   readonly spans: ReadonlyMap<ReplicaId, VoteSpans>
 }
 
@@ -18,7 +21,10 @@ export interface LateVote {
   /** The batch's log position, according to the decision. */
   readonly seq: number
   readonly isMatch: boolean
-  /** The voter's span ids for the traced commands. Unverified, and used only for tracing. */
+  /**
+   * Ids of the tracing spans in which the voter executed the traced commands. The ids are not verified, and
+   * are used only for tracing.
+   */
   readonly spans: VoteSpans | undefined
 }
 

@@ -3,7 +3,10 @@ import type { CanonicalValue, Digest, ReplicaId, Roster } from "@lockstep/core"
 import type { ReplicaRole } from "./status.ts"
 import type { PrimaryNotice, TermStarted } from "./term.ts"
 
-/** An event that a replica reports to operators. The shell only publishes it, and takes no other action. */
+/**
+ * An event that a replica reports to operators. It is purely informational: the I/O layer publishes it and
+ * takes no other action.
+ */
 export type ReplicaEvent =
   /** A new roster has taken effect. */
   | ({ readonly event: "membership"; readonly role: ReplicaRole } & Roster)
@@ -42,7 +45,7 @@ export interface OverwrittenValue {
 export interface BuildReport {
   /** Digest of the new build. */
   readonly build: Digest
-  /** The build executes the entries after this position. */
+  /** The new build executes the log entries after this position. */
   readonly since: number
   /** Human-readable differences from the previous build; empty for the first build. */
   readonly differences: ReadonlyArray<string>

@@ -3,7 +3,9 @@
 export type JournalInput =
   /** All journal writes up to and including number `write` are on disk. */
   | { readonly _tag: "Journaled"; readonly write: number }
-  /** The disk refuses a write. The shell retries it, so pending writes may still reach the disk. */
+  /**
+   * A journal write has failed. The I/O layer keeps retrying it, so pending writes may still reach the disk.
+   */
   | { readonly _tag: "JournalFailed"; readonly error: string }
   /** The disk accepts writes again. */
   | { readonly _tag: "JournalResumed" }
@@ -22,7 +24,7 @@ export type JournalOutput =
   /** The journal may be trimmed below this position, because a checkpoint on disk covers it. */
   | { readonly _tag: "Trim"; readonly below: number }
   /**
-   * A replica that started with `disk: "lost"` has recovered and persisted its state. Its next start is
-   * `"intact"`.
+   * Reports that a replica that started with `disk: "lost"` has recovered its state and persisted it. The
+   * replica's next start uses `disk: "intact"`.
    */
   | { readonly _tag: "Recovered" }

@@ -22,21 +22,25 @@ export interface LogAttached {
    * its start.
    */
   readonly roster?: Roster
-  /** Position of that roster's entry in the log, if known. */
+  /** Log position of the entry that introduced `roster`, if known. */
   readonly rosterSince?: number | undefined
 }
 
 export type LogOutput =
   /** Append these bytes to the log as this replica. Best effort: they may be duplicated or lost. */
   | { readonly _tag: "Attest"; readonly bytes: Uint8Array }
-  /** Append a waiver to the log as an operator. It gives up the results that too few replicas can certify. */
+  /**
+   * Append a waiver to the log, using the operator's identity. A waiver lets a new build take over although
+   * too few replicas have checkpointed the last results of the old build.
+   */
   | { readonly _tag: "Waive"; readonly bytes: Uint8Array }
   /**
    * The log may be truncated below this position, because enough replicas have persisted a checkpoint there.
    */
   | { readonly _tag: "Truncatable"; readonly below: number }
   /**
-   * Attach to the log again at `status.from`. With a `complaint` about this server's log, use another server.
+   * Reconnect to the log and resume reading at `status.from`. If `complaint` is set, the current server
+   * delivered an inconsistent log, so connect to another server.
    */
   | { readonly _tag: "Reattach"; readonly complaint?: HaltReport }
   /** The probation is over: f+1 other replicas attest this replica's state, so it votes again. */

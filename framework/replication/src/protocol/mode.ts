@@ -46,14 +46,17 @@ export interface ReplicationMode extends Mode {
   readonly quorum: number
   /** Number of replicas that must persist a checkpoint for it to survive the tolerated failures. */
   readonly holders: number
-  /** The resources that the mode's replicas need besides messages and clocks. The shell opens only these. */
+  /** The storage resources that replicas of this mode need. The I/O layer opens only those listed here. */
   readonly uses: ReadonlyArray<"log" | "journal" | "checkpoints">
   /**
    * How a replica stores checkpoints, if it takes any: a whole copy that it can restart from, or one shard
    * that must be combined with others.
    */
   readonly storage?: "copies" | "shards"
-  /** Overrides how actors are loaded and how their changes are captured, for modes whose state merges. */
+  /**
+   * Overrides how actors are loaded and how their changes are captured. Set by modes that store actor state
+   * as CRDTs.
+   */
   readonly state?: CrdtAdapter
   /** Interval between a replica's `Tick` inputs. */
   readonly tickMs: number
@@ -67,12 +70,13 @@ export interface ReplicationMode extends Mode {
   /** Read consistency of queries that specify none. Default: the strongest that the mode supports. */
   readonly defaultReads?: Reads
   /**
-   * Error text for each feature that the mode does not support: full sentences with the reason and the
-   * alternative.
+   * Error messages for the features that this mode does not support, keyed by feature. Each message gives the
+   * reason and an alternative, in full sentences.
    */
   readonly lacks?: Readonly<Partial<Record<ReadConsistency | "converged", string>>>
   /**
-   * Defined by modes that place each actor on a subset of the voters, and rebalance when the roster changes.
+   * The rules for moving actors between replicas when the roster changes. Set only by modes that store each
+   * actor on a subset of the voters.
    */
   readonly moves?: RebalanceRules
   /**
@@ -91,7 +95,8 @@ export interface RebalanceRules {
   /** Maximum number of voters that may be unresponsive during a rebalance. */
   readonly silentMax: number
   /**
-   * Maximum number of unresponsive voters when a rebalance starts, if it removes those beyond `silentMax`.
+   * Maximum number of unresponsive voters when a rebalance starts, including voters that the rebalance
+   * removes. Unresponsive voters that stay in the roster are still limited by `silentMax`.
    */
   readonly silentWithRemovedMax: number
   /**
@@ -115,7 +120,10 @@ export interface CheckpointCertificates {
   readonly durable: { readonly seq: number } | undefined
 }
 
-/** Identifies one partition of a group, with its roster. Clients and replicas must agree on these values. */
+/**
+ * Identifies one partition of a replica group, and lists its members. Clients and replicas must agree on
+ * these values.
+ */
 export interface Membership {
   readonly group: GroupName
   readonly partition: Partition
@@ -130,22 +138,28 @@ export interface Membership {
 
 /** The quorum sizes that replicas apply to each other's checkpoints and reports. */
 export interface QuorumSizes {
-  /** Number of replicas that must agree on a state or a chain, so that at least one of them is correct. */
+  /**
+   * Number of replicas that must report the same state digest or log hash, so that at least one of them is
+   * correct.
+   */
   readonly quorum: number
   /** Number of replicas that must persist a checkpoint before the log below it may be truncated. */
   readonly holders: number
 }
 
 /**
- * The state of a replica's disk at startup, as established from recorded starts.
- * - `"first-start"`: empty, and the replica has never acknowledged anything.
- * - `"intact"`: holds everything that the replica has acknowledged.
- * - `"lost"`: may be missing acknowledged data, even if it is not empty. The replica is not ready and counts
- *   in no quorum until `Recovered`.
+ * The condition of a replica's disk at startup, determined from the record of the replica's earlier starts.
+ * - `"first-start"`: the disk is empty, and the replica has never acknowledged a write.
+ * - `"intact"`: the disk holds every write that the replica has acknowledged.
+ * - `"lost"`: the disk may lack acknowledged writes, even if it is not empty. The replica is not ready and
+ *   counts in no quorum until it emits `Recovered`.
  */
 export type DiskState = "first-start" | "intact" | "lost"
 
-/** The options that replicas of several modes need. A mode declares its own in its `options.ts`. */
+/**
+ * Replica options that several replication modes share. Options specific to one mode are declared in that
+ * mode's `options.ts`.
+ */
 export interface ReplicaOptions extends Membership {
   readonly replica: ReplicaId
   readonly definitions: ReadonlyMap<string, ActorDefinition>
@@ -168,31 +182,31 @@ export interface ReplicaOptions extends Membership {
   /** This replica's own checkpoint, to start from instead of the start of the log. */
   readonly restore?: Checkpoint
   /**
-   * The position and chain that an earlier incarnation of this replica reached. The log must still hold those
-   * entries unchanged.
+   * The log position that this replica had reached before it restarted, and the hash chain at that position.
+   * The log must still hold the entries up to there unchanged.
    */
   readonly before?: { readonly seq: number; readonly chain: Digest }
   /**
-   * Reads persisted rows back from disk, so that idle actors can be evicted from memory. Without it, a
-   * restored checkpoint does not count as persisted.
+   * Reads checkpoint rows back from disk, so that idle actors can be evicted from memory. If omitted, the
+   * replica is assumed to have no disk, and does not report a restored checkpoint as persisted.
    */
   readonly shelf?: CheckpointReader
-  /** Approximate memory budget for actors that are also on disk. */
+  /** Approximate memory budget, in bytes, for keeping actors in memory that could be reloaded from disk. */
   readonly actorBytesMax?: number
   /**
-   * Digests of buckets that a state transfer can skip, because an earlier attempt staged them or the local
-   * checkpoint has them.
+   * Digests of the checkpoint buckets that a state transfer need not download, because an earlier attempt
+   * fetched them or the local checkpoint contains them.
    */
   readonly staged?: Iterable<Digest>
-  /** Unique id of this run of the replica, from start to stop. The shell generates it at random. */
+  /** Unique id of this run of the replica, from start to stop. The I/O layer generates it at random. */
   readonly incarnation?: string
   /** The records of this replica's journal, in order, up to the first incomplete one. */
   readonly journal?: Iterable<Uint8Array>
   /** The state of the disk at startup, for modes that read no log. Default: `"intact"`. */
   readonly disk?: DiskState
   /**
-   * The operator's override for a lost disk: recover from the peers that respond, without waiting for the
-   * rest.
+   * If true, a replica that has lost its disk recovers from the peers that respond, without waiting for the
+   * others. An operator sets this, accepting that acknowledged writes may be lost.
    */
   readonly acceptsDataLoss?: boolean
   /** Observes the replication of traced commands from the primary to its backups. */
@@ -205,16 +219,16 @@ export interface ReplicaOptions extends Membership {
  */
 export interface ReplicaProtocol {
   /**
-   * Handles one input, and returns the outputs for the shell to carry out. If `now` is omitted, the last
-   * clock reading applies.
+   * Handles one input, and returns the outputs for the I/O layer to carry out. If `now` is omitted, the time
+   * from the previous call is used.
    */
   step(input: ReplicaInput, now?: ClockReading): ReadonlyArray<ReplicaOutput>
   readonly status: ReplicaStatus
 }
 
 /**
- * The shell's clocks when an input arrives. They must never affect a decision that all replicas have to make
- * identically.
+ * The local clock values at the moment an input arrives. They differ between replicas, so they must never
+ * affect a decision that all replicas have to make identically.
  */
 export interface ClockReading {
   /** Monotonic time with an arbitrary origin, for measuring durations. */
@@ -236,9 +250,15 @@ export type ReplicaInput =
    * An unauthenticated message from a client. `server` is the NATS server that this replica is connected to.
    */
   | { readonly _tag: "Message"; readonly bytes: Uint8Array; readonly server?: string | undefined }
-  /** A message from a peer. `from` is authentic only if the server is configured to enforce it. */
+  /**
+   * A message from another replica. `from` can be forged unless the NATS server's permissions enforce sender
+   * names.
+   */
   | { readonly _tag: "Peer"; readonly from: string; readonly bytes: Uint8Array }
-  /** The roster from the stream's metadata, for replicas that read no log. It may be unchanged. */
+  /**
+   * Delivers the roster from the NATS stream's metadata, for replicas that do not read the log. The roster
+   * may be the same as the one delivered before.
+   */
   | { readonly _tag: "Roster"; readonly roster: Roster }
   /** Resumes the work deferred by a `Continue` output. */
   | { readonly _tag: "Continue" }
@@ -259,13 +279,14 @@ export type ReplicaOutput =
   /** Send to the replica `to`, or to all other replicas of the partition. */
   | { readonly _tag: "SendToPeer"; readonly bytes: Uint8Array; readonly to?: ReplicaId }
   /**
-   * Work was deferred so as not to block. Send a `Continue` input once the waiting inputs have been handled.
+   * The replica has postponed part of a long task, so that it does not block other work. The I/O layer must
+   * send a `Continue` input after it has delivered the inputs that are already waiting.
    */
   | { readonly _tag: "Continue" }
   /**
-   * The replica's state is wrong: peers contradict it or have advanced past its halt, or its disk is damaged.
-   * Save the state as evidence, discard it, and restart on probation through another server. This instance is
-   * finished.
+   * The replica's state is invalid: its peers contradict it, they have advanced past the entry at which it
+   * halted, or its disk is damaged. The I/O layer must archive the state as evidence, and replace this
+   * instance with an empty one. The new instance connects to another server and starts on probation.
    */
   | { readonly _tag: "Rejoin"; readonly report: HaltReport }
   /** The replica has stopped, because continuing could produce wrong results. */
@@ -282,29 +303,30 @@ export interface ClientOptions extends Membership {
    */
   readonly session?: Uint8Array
   /**
-   * The contracts that the replicas have reported; the shell updates them between steps. Default: trust the
-   * caller's own mode.
+   * The class and mode descriptions (contracts) that the replicas have reported. The I/O layer updates them
+   * between calls to `step()`. If omitted, the client relies on the mode declared in its own code.
    */
   readonly contracts?: Pick<ReplicaContracts, "revision" | "votesFor" | "modesOf">
 }
 
 /**
  * The logic of one client of one partition: turns submitted calls into results, without I/O. `Call` is the
- * shell's handle for a call.
+ * type of the object with which the I/O layer tracks a call.
  */
 export interface ClientProtocol<Call> {
   step(input: ClientInput<Call>): ReadonlyArray<ClientOutput<Call>>
-  /** Whether any call is queued or in flight. The shell sends ticks only then. */
+  /** Whether any call is queued or in flight. The I/O layer sends `Tick` inputs only while this is true. */
   readonly busy: boolean
   readonly counts: ClientCounts
   /**
-   * A token for what this client has seen, with which another client can continue. Undefined in modes whose
-   * reads are always current.
+   * A session token that records which writes this client has seen. Another client that is given the token
+   * sees at least the same writes. Undefined in modes whose reads are always current.
    */
   readonly session?: Uint8Array | undefined
   /**
-   * Returns the replicas not known to have every write in this session token; `Compare` refreshes that
-   * knowledge. Only in modes whose replicas reply without coordinating.
+   * Returns the replicas that are not known to have every write in the given session token. Send a `Compare`
+   * input to refresh what the client knows about the replicas. Defined only in modes whose replicas reply
+   * without coordinating.
    */
   behind?(session: Uint8Array): ReadonlyArray<ReplicaId>
   /**
@@ -318,7 +340,7 @@ export interface ClientProtocol<Call> {
 export interface ClientCounts {
   /** Number of batches sent, not counting resends. */
   readonly batches: number
-  /** Number of commands in those batches. */
+  /** Total number of commands in the batches sent, not counting resends. */
   readonly commands: number
   /** Number of votes that matched the decision. */
   readonly matched: number
@@ -382,7 +404,10 @@ export interface SubmittedCall {
   readonly reads?: Reads | undefined
   /** Number of replicas to read from, in modes with read quorums. Default: the class's setting. */
   readonly r?: number | undefined
-  /** The call may run for long, so it gets its own batch and does not delay other calls. */
+  /**
+   * Whether the call may take a long time. Such a call gets its own batch, so that it does not delay other
+   * calls.
+   */
   readonly isLong?: boolean
 }
 
@@ -405,7 +430,10 @@ export type ClientInput<Call> =
       readonly nowMs: number
       readonly detail?: string
     }
-  /** A reply or vote from a replica. `from` is authentic only if the server is configured to enforce it. */
+  /**
+   * A reply or vote from a replica. `from` can be forged unless the NATS server's permissions enforce sender
+   * names.
+   */
   | {
       readonly _tag: "Reply"
       readonly from: string
@@ -417,15 +445,21 @@ export type ClientInput<Call> =
   /** The `SendToReplica` with this token had no subscriber, so no replica has received it or ever will. */
   | { readonly _tag: "NoResponders"; readonly token: number; readonly nowMs: number }
   | { readonly _tag: "Reconnected"; readonly nowMs: number }
-  /** The roster read after a `Refresh`. It may be unchanged. */
+  /**
+   * Delivers the roster that a `Refresh` output requested. It may be the same as the roster that the client
+   * already has.
+   */
   | { readonly _tag: "Roster"; readonly roster: Roster; readonly nowMs: number }
-  /** Request every replica's progress, to update `behind`. */
+  /**
+   * Makes the client ask every replica which writes it has. The replies update the result of
+   * `ClientProtocol.behind()`.
+   */
   | { readonly _tag: "Compare"; readonly nowMs: number }
   /** Retry the command with this number, whose outcome was unknown. */
   | { readonly _tag: "Retry"; readonly number: number; readonly call: Call; readonly nowMs: number }
   /**
-   * Drives timeouts and retries. All messages that the server had for this client by `heardMs` are known to
-   * have arrived. Default: `nowMs`.
+   * Drives timeouts and retries. `heardMs` is the time up to which the client is known to have received every
+   * message that the server had for it. `heardMs` defaults to `nowMs`.
    */
   | { readonly _tag: "Tick"; readonly nowMs: number; readonly heardMs?: number }
   /** The client is closing: settle or fail all pending calls now. */
@@ -433,7 +467,8 @@ export type ClientInput<Call> =
 
 export type ClientOutput<Call> =
   /**
-   * Append this batch to the log. `calls` are its calls, with undefined for those that have already ended.
+   * Append this batch to the log. `calls` lists the calls in the batch; a call that has already completed or
+   * failed is undefined.
    */
   | {
       readonly _tag: "Append"
@@ -453,8 +488,8 @@ export type ClientOutput<Call> =
       readonly calls?: ReadonlyArray<Call | undefined>
     }
   /**
-   * Deliver the outcomes of a batch. `calls` are in the order of `outcomes`, with undefined for those that
-   * have already ended.
+   * Deliver the outcomes of a batch to its callers. `calls[i]` receives `outcomes[i]`; a call that has
+   * already completed or failed is undefined.
    */
   | {
       readonly _tag: "Settle"
@@ -462,10 +497,12 @@ export type ClientOutput<Call> =
       readonly outcomes: ReadonlyArray<Outcome>
       /** The batch's position in the total order, if the mode has one. */
       readonly seq?: number
-      /** The votes behind the outcomes, in modes that vote. */
+      /** How each replica voted on these outcomes. Set only in modes that vote. */
       readonly decision?: Decision
     }
-  /** Fail a call. `calls` are all calls of its batch, in order, if known. */
+  /**
+   * Reject `call` with `error`. If the call's batch is known, `calls` lists all calls of that batch in order.
+   */
   | {
       readonly _tag: "Fail"
       readonly call: Call
@@ -476,7 +513,8 @@ export type ClientOutput<Call> =
   | { readonly _tag: "Refresh" }
   | ({ readonly _tag: "Late" } & LateVote)
   /**
-   * A replica dissented. `differing` returns the indexes of the commands whose outcomes differ; empty if that
-   * is unknown, or if only other fields of the vote differ.
+   * Reports that a replica's vote differs from the decided result. `differing()` returns the indexes of the
+   * commands whose outcomes differ. That list is empty if the commands are unknown, or if the vote differs
+   * only in other fields.
    */
   | ({ readonly _tag: "Dissent"; readonly differing: () => ReadonlyArray<number> } & Dissent)

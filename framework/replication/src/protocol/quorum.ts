@@ -3,8 +3,9 @@ import type { ReplicaId } from "@lockstep/core"
 /** Observes a coordinator's quorum rounds for traced calls, without affecting them. */
 export interface QuorumObserver {
   /**
-   * Called when a round starts. `traces` are the W3C traceparents of its calls. Returns a callback to invoke
-   * once when the round ends, or undefined if the round is of no interest.
+   * Called when a quorum round starts. `traces` holds the W3C traceparent of each traced call in the round.
+   * Returns a callback that the coordinator invokes once when the round ends, or undefined to ignore this
+   * round.
    */
   begin(round: {
     readonly kind: "read" | "write" | "write-back"
@@ -13,7 +14,10 @@ export interface QuorumObserver {
   }): ((end: QuorumRoundResult) => void) | undefined
 }
 
-/** The result of a quorum round that succeeded or gave up. `asked` includes the coordinator. */
+/**
+ * The result of one round of requests to a read or write quorum, whether or not the quorum was reached.
+ * `asked` includes the coordinating replica itself.
+ */
 export interface QuorumRoundResult {
   readonly isReached: boolean
   readonly asked: ReadonlyArray<ReplicaId>
@@ -24,19 +28,29 @@ export interface QuorumRoundResult {
 
 /** Status fields of a replica in a mode with read and write quorums. */
 export interface QuorumStatus {
-  /** Whether the replica has all writes that the previous owners of its actors acknowledged. */
+  /**
+   * Whether this replica has finished fetching the actors that a roster change assigned to it, with every
+   * write that their previous owners acknowledged.
+   */
   readonly isFilled: boolean
   /** Number of stale actor copies that this replica's reads have found since it started. */
   readonly stale: number
   /** Number of actor copies that this replica has repaired since it started, by mechanism. */
   readonly repaired: Readonly<Record<"read" | "hint" | "anti-entropy", number>>
-  /** Number of hints waiting for delivery: one per actor and owner that missed a write. */
+  /**
+   * Number of hinted handoffs that this replica has yet to deliver. There is one for each pair of an actor
+   * and an owning replica that missed a write to it.
+   */
   readonly hints: number
-  /** Number of actors that this replica stores but does not own, as a stand-in or a former owner. */
+  /**
+   * Number of actors that this replica stores but does not own. It either holds them for an unreachable
+   * owner, or owned them before a roster change.
+   */
   readonly foreign: number
   /**
-   * Age of the oldest undelivered hint. `convergedMs` is how long the last owner that missed writes took to
-   * receive them all.
+   * Age, in milliseconds, of the oldest hinted handoff that this replica has yet to deliver. The next field,
+   * `convergedMs`, is the time that the most recently repaired replica took to receive all the writes it had
+   * missed.
    */
   readonly divergedMs: number
   readonly convergedMs: number

@@ -2,15 +2,21 @@ import type { Mode, ReplicaId } from "@lockstep/core"
 import { type Contract, decodeContract, type ModeContract } from "./contract.ts"
 
 /**
- * Collects the contracts that a group's replicas report to one caller, and draws conclusions that hold even
- * if some lie. A replica has reported its contract, is absent, or is unknown. Absent means that the server
- * found no subscriber: the replica is down, or of a release without contracts. Silence never counts as
- * absence, so a timeout cannot lower a quorum.
+ * Collects the contracts (descriptions of hosted classes and their modes) that a group's replicas report to
+ * one client. Derives the group's mode and quorum from them, in a way that is safe even if some replicas lie.
+ *
+ * Each replica is in one of three states: it has reported its contract, it is absent, or nothing is known
+ * about it. A replica is absent if the NATS server found no subscriber for it: it is down, or runs a release
+ * that predates contracts. A replica that merely does not reply is never absent, so a timeout cannot lower a
+ * quorum.
  */
 export class ReplicaContracts {
   readonly #founders: number
   readonly #stated = new Map<ReplicaId, { readonly bytes: Buffer; readonly contract: Contract }>()
-  /** Disjoint from `#stated`: a reported contract stays valid after its replica stops. */
+  /**
+   * Replicas for which the server found no subscriber. Never includes a replica in `#stated`, because a
+   * reported contract stays valid after its replica stops.
+   */
   readonly #absent = new Set<ReplicaId>()
   #revision = 0
 
@@ -19,7 +25,10 @@ export class ReplicaContracts {
     this.#founders = founders
   }
 
-  /** A counter that increases whenever the methods' results may have changed. */
+  /**
+   * A counter that increases whenever a replica's contract or absence changes. Callers use it to invalidate
+   * values that they derived from this object.
+   */
   get revision(): number {
     return this.#revision
   }
@@ -41,8 +50,8 @@ export class ReplicaContracts {
   }
 
   /**
-   * Records that a replica is running. If it was absent, others may have started too, so all absences are
-   * cleared and the result is true.
+   * Records that a replica is running. If that replica was marked absent, clears the mark from all replicas,
+   * because others may have started too. Returns true if the marks were cleared.
    */
   markRunning(replica: ReplicaId): boolean {
     if (!this.#absent.has(replica)) return false
@@ -51,7 +60,10 @@ export class ReplicaContracts {
     return true
   }
 
-  /** Whether every voter has reported or is absent, or a majority reports the same contract. */
+  /**
+   * Whether enough is known to stop waiting for contracts. True if a majority of voters report the same
+   * contract, or if every voter has either reported one or is known not to be listening.
+   */
   isSettled(voters: ReadonlyArray<ReplicaId>): boolean {
     const stated = voters.flatMap((voter) => this.#stated.get(voter) ?? [])
     const { count } = mostCommon(stated, (a, b) => a.bytes.equals(b.bytes))
@@ -59,10 +71,12 @@ export class ReplicaContracts {
   }
 
   /**
-   * Returns how many equal votes a call to this class needs: the largest f+1 that a group of this size can
-   * have and that is not ruled out. A quorum q is ruled out when q voters (or a majority) report a smaller
-   * one, since at most q−1 would lie. It is also ruled out when every voter has reported or is absent, and
-   * none reports q or more.
+   * Returns the number of equal votes that a call to the class `type` needs. Starts from the largest quorum
+   * (f+1) that a group of this size can have, and lowers it only while the reported contracts rule it out.
+   *
+   * A quorum q is ruled out if q voters, or a majority, report a smaller quorum: if q were the true quorum,
+   * at most q−1 voters could lie. It is also ruled out if every voter has reported or is absent, and none
+   * reports q or more.
    */
   votesFor(type: string, voters: ReadonlyArray<ReplicaId>): number {
     const stated = this.#contractsOf(voters).map((contract) => quorumIn(contract, type))
@@ -78,17 +92,18 @@ export class ReplicaContracts {
   }
 
   /**
-   * Returns the mode of each voter that has reported a contract. The first class stands for all: only a state
-   * machine's classes can differ in their rules.
+   * Returns the replication mode reported by each voter that has sent a contract. Uses the mode of the
+   * voter's first class, because mode options can differ between classes only in the state machine mode.
    */
   modesOf(voters: ReadonlyArray<ReplicaId>): ReadonlyArray<ModeContract> {
     return this.#contractsOf(voters).flatMap(({ classes }) => classes[0]?.mode ?? [])
   }
 
   /**
-   * Returns the group's mode kind and read consistencies, if enough voters agree on them to justify rejecting
-   * a caller whose mode is `own`. That takes a majority of the voters that are not absent, and more than that
-   * caller assumes may lie.
+   * Returns the group's mode kind and supported read consistencies, or undefined if too few voters agree on
+   * them. The result is reliable enough to reject a client whose own mode, `own`, does not match. The
+   * agreeing voters must be a majority of those that are not absent, and must outnumber the liars that `own`
+   * tolerates.
    */
   agreedMode(
     own: Mode & Pick<ModeContract, "quorum">,
@@ -111,8 +126,8 @@ export class ReplicaContracts {
 }
 
 /**
- * Returns a class's quorum in a contract. An unlisted class may have been added since, so it gets the largest
- * listed quorum.
+ * Returns the quorum size that a contract gives for the class `type`. If the contract does not list the
+ * class, which may have been added in a later build, returns the largest quorum in the contract.
  */
 function quorumIn({ classes }: Contract, type: string): number {
   const listed = classes.find(({ name }) => name === type)

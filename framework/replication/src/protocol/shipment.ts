@@ -4,8 +4,9 @@ import type { DepartureReason } from "./term.ts"
 /** Observes the replication of traced commands to the backups, without affecting it. */
 export interface ShipmentObserver {
   /**
-   * Called when the primary has recorded the result of commands at `position`. `traces` are the W3C
-   * traceparents of the traced ones. Returns undefined if the record is of no interest.
+   * Called when the primary has created the replication record at `position` for commands that it executed.
+   * `traces` holds the W3C traceparent of each traced command. Returns an observer for that record, or
+   * undefined to ignore it.
    */
   recorded(record: {
     readonly position: number

@@ -18,7 +18,7 @@ export type ReplicaRole = "voter" | "standby" | "unlisted"
 
 /** Status fields that replicas of every mode report. */
 export interface CommonStatus {
-  /** Whether the replica has everything that its peers had when it started, as far as it can tell. */
+  /** Whether the replica believes that it has caught up with the state that its peers had when it started. */
   readonly caughtUp: boolean
   /** Why the replica halted. Undefined if it has not. */
   readonly halted: HaltReport | undefined
@@ -37,8 +37,8 @@ export interface CommonStatus {
   /** Number of invalid entries and messages. */
   readonly malformed: number
   /**
-   * After a `Leave` input, whether the other replicas can continue without this one. Undefined if none
-   * depends on it.
+   * Whether this replica can stop now without disrupting the others. Meaningful only after a `Leave` input.
+   * Undefined if no other replica ever depends on this one.
    */
   readonly mayLeave?: boolean | undefined
   /**
@@ -52,13 +52,13 @@ export interface CommonStatus {
 export interface LogStatus {
   /** The last executed position; 0 before the first. `roster` and `schema` are as of this position. */
   readonly applied: number
-  /** The hash chain at `applied`. */
+  /** The running hash of all log entries up to and including position `applied`. */
   readonly chain: Digest
   /** The log position to read from. The last executed entry is read again, to check that it is unchanged. */
   readonly from: number
   /**
-   * Id of the log that this replica executed, if that log is gone. The replica executes nothing until an
-   * operator intervenes.
+   * Set if the log that this replica executed has been deleted or recreated: the id of that old log. The
+   * replica then executes nothing until an operator intervenes.
    */
   readonly lostLog?: string
   /** Number of client sessions in the session table. */
@@ -71,7 +71,10 @@ export interface LogStatus {
   readonly probation: Probation | undefined
   /** The class versions that entries are executed with. */
   readonly schema: Schema
-  /** The active build and how this replica's build compares; undefined until a build is active. */
+  /**
+   * Compares this replica's build with the group's active build, which is the one allowed to execute the log.
+   * Undefined until the log names an active build.
+   */
   readonly build?: BuildStatus | undefined
 }
 
@@ -96,10 +99,14 @@ export interface ReplicaStatus extends CommonStatus, LogStatus, CheckpointStatus
    */
   readonly spread?: () => ReplicationLag
   /**
-   * Returns the encoded documents of one class, in modes whose state merges. They are read from disk lazily.
+   * Returns the encoded CRDT state of each actor of the class `type`, reading it from disk lazily. Defined
+   * only in modes that store actors as CRDTs.
    */
   readonly documents?: (type: string) => Iterable<Uint8Array>
-  /** Returns repair and hint counters, in modes with read and write quorums. */
+  /**
+   * Returns the counters for read repair, hinted handoff and anti-entropy. Defined only in modes with read
+   * and write quorums.
+   */
   readonly quorums?: () => QuorumStatus
 }
 
@@ -109,8 +116,8 @@ export interface ReplicationLag {
   /** Bytes of records resent to peers that had missed them. */
   readonly repairedBytes: number
   /**
-   * Number of records retained in case a peer requests them. They are the only remaining trace of removed
-   * data.
+   * Number of replication records that this replica retains in case a peer requests them. Data that was
+   * deleted from an actor can still exist in these records, but nowhere else.
    */
   readonly retained: number
 }
@@ -118,7 +125,10 @@ export interface ReplicationLag {
 export interface PeerLag {
   /** Number of records that this replica has and the peer is missing. */
   readonly records: number
-  /** Age of the oldest of those records, by its writer's clock; 0 if there is none. */
+  /**
+   * Age, in milliseconds, of the oldest record that the peer is missing, based on the timestamp from the
+   * replica that wrote it. 0 if the peer is missing none.
+   */
   readonly ms: number
 }
 

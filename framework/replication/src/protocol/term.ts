@@ -11,28 +11,35 @@ export interface TermReport {
   /** Number of backups that must persist a write before it is acknowledged. */
   readonly acknowledgements: number
   /**
-   * Whether writes are acknowledged with fewer backups than the class requests, which the class's options
-   * allow.
+   * Whether the primary currently acknowledges writes with fewer backups than the class is configured for.
+   * This happens only if the class's mode options allow it.
    */
   readonly degraded: boolean
-  /** The last position that the primary held when its term started. */
+  /** Position of the last replication record that the primary had when its term started. */
   readonly position: number
-  /** Upper bound on the acknowledged positions that may have been lost with the previous primary. */
+  /**
+   * Maximum number of acknowledged replication records that may have been lost when the previous primary was
+   * replaced.
+   */
   readonly lossWindow: number
 }
 
 /** How a replica became the primary. */
 export interface PrimarySuccession {
   /**
-   * `"hand-over"`: the previous primary chose it. `"failover"`: it took over without being chosen. `"first"`:
-   * there was no previous primary.
+   * Why this replica became the primary. `"hand-over"`: the previous primary chose it as its successor.
+   * `"failover"`: it replaced the previous primary without a hand-over. `"first"`: there was no previous
+   * primary.
    */
   readonly cause: "first" | "hand-over" | "failover"
   /** The previous primary. */
   readonly before: ReplicaId | undefined
 }
 
-/** Reports the start of a term. `isPrimary`: the new primary is the current incarnation of this replica. */
+/**
+ * Reports the start of a term. `isPrimary` is true if the reporting replica is the new primary and has not
+ * restarted since it was elected.
+ */
 export interface TermStarted extends TermReport, PrimarySuccession {
   readonly isPrimary: boolean
 }
@@ -57,9 +64,10 @@ export type PrimaryNotice =
       readonly left: ReadonlyArray<{ readonly replica: ReplicaId; readonly reason: DepartureReason }>
     } & Pick<TermReport, "term" | "inSync" | "acknowledgements" | "degraded">)
   /**
-   * The primary has started to serve all requests: no other replica can be the primary, and it has
-   * acknowledged everything that its predecessor had. `silentMs` is the time since its last contact with a
-   * primary or, if it had none, since its candidacy.
+   * The new primary has started to serve all requests. At this point no other replica can act as primary, and
+   * the new primary has committed all records taken over from its predecessor. `silentMs` is the time since
+   * this replica last heard from a previous primary. If it never heard from one, `silentMs` is the time since
+   * it stood for election.
    */
   | ({ readonly event: "serves"; readonly silentMs: number } & PrimarySuccession &
       Pick<TermReport, "term" | "lossWindow">)
@@ -72,8 +80,8 @@ export interface TermStatus extends TermReport {
    */
   readonly isPrimary: boolean
   /**
-   * Whether the replica can stop without delaying others: it is not in sync, or it is the primary with no
-   * pending replies and no possible successor.
+   * Whether the replica can stop without delaying the others. True if it is not in the in-sync set. Also true
+   * for a primary that has no replies pending and no backup to hand over to.
    */
   readonly mayLeave: boolean
   /** Number of batches of asynchronous commands that the primary is executing. A hand-over waits for them. */
@@ -83,11 +91,17 @@ export interface TermStatus extends TermReport {
    * locally.
    */
   readonly leased: boolean
-  /** The highest position that this replica knows to be acknowledged. */
+  /** Position of the latest replication record that this replica knows to be committed. */
   readonly committed: number
-  /** Number of positions by which each in-sync backup is behind. Known only on the primary. */
+  /**
+   * For each in-sync backup, the number of replication records by which it is behind the primary. Known only
+   * on the primary.
+   */
   readonly lag: ReadonlyMap<ReplicaId, number>
-  /** Number of positions that this replica discarded because a later primary did not have them. */
+  /**
+   * Number of replication records that this replica has discarded because a newly elected primary did not
+   * have them.
+   */
   readonly truncated: number
   /** Number of commands acknowledged while `degraded`. */
   readonly degradedCommands: number
@@ -97,8 +111,8 @@ export interface TermStatus extends TermReport {
    */
   readonly failovers: number
   /**
-   * How many more replicas may fail before writes are refused or no replica is left, judging by recent
-   * contact. Known only on the primary.
+   * Number of further replica failures that the group can tolerate while still accepting writes. Estimated
+   * from recent contact with the backups. Known only on the primary.
    */
   readonly margin: number | undefined
 }

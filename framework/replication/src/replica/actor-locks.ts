@@ -11,8 +11,8 @@ export interface ActorLockRequest {
 export class ActorLocks {
   readonly #queues = new Map<string, Array<Waiter>>()
   /**
-   * Fast path: the only open request is not queued until a second one arrives, which never happens with
-   * synchronous commands.
+   * The only active lock request, if it has been alone so far. As an optimisation, it is added to the
+   * per-actor queues only when a second request arrives. With synchronous commands, requests never overlap.
    */
   #alone: Waiter | undefined
 

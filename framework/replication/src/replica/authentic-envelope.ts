@@ -1,8 +1,8 @@
 import { decodeEnvelope, type Entry, type Envelope, Malformed } from "@lockstep/core"
 
 /**
- * Decodes an entry's envelope, and checks that the author it names is the entry's source in the log. Returns
- * undefined for malformed or forged entries.
+ * Decodes the payload (envelope) of a log entry, and checks that the author named in the payload is the
+ * writer that the log recorded. Returns undefined for malformed or forged entries.
  */
 export function authenticEnvelopeOf(entry: Entry): Envelope | undefined {
   try {
@@ -16,8 +16,8 @@ export function authenticEnvelopeOf(entry: Entry): Envelope | undefined {
 }
 
 /**
- * Returns the source that an envelope must have. Undefined for operator and mode entries, whose own rules
- * check the source.
+ * Returns the writer that the log must have recorded for an entry with this payload. Returns undefined for
+ * operator entries and mode-specific entries, because the code that applies them checks the writer.
  */
 function writerOf(envelope: Envelope): string | undefined {
   switch (envelope._tag) {

@@ -13,7 +13,10 @@ import {
 import type { ChangedRow } from "../storage/changed-row.ts"
 import { actorRowIdPrefix } from "../storage/row.ts"
 
-/** A batch prepared for execution: its distinct actors, and its commands with the index of their actor. */
+/**
+ * A batch prepared for execution. `actors` lists each actor that the batch calls once, and each command
+ * refers to its actor by index in that list.
+ */
 export interface BatchWork {
   readonly batch: Batch
   readonly actors: ReadonlyArray<ActorName>
@@ -91,8 +94,8 @@ export function isAsynchronous(batch: Batch, definitions: ReadonlyMap<string, Ac
 }
 
 /**
- * Decodes a session opening or a batch. Returns undefined for anything else, or if it names a different
- * client.
+ * Decodes a client's request: either a request to open a session, or a batch of commands. Returns undefined
+ * if the bytes are anything else, or if the request names a client other than `client`.
  */
 export function clientEnvelopeOf(client: string, bytes: Uint8Array): SessionOpening | Batch | undefined {
   try {
@@ -115,8 +118,8 @@ export function batchKeyOf(batch: {
 }
 
 /**
- * Encodes a refusal for every command of a batch whose session has expired or whose numbers overlap another
- * batch's.
+ * Encodes a "refused" outcome for every command of a batch. Used if the batch's session has expired, or if
+ * its command sequence numbers overlap those of another batch.
  */
 export function encodeRefusals(batch: Batch, found: "Expired" | "Overlapping"): Buffer {
   const [reason, detail] =

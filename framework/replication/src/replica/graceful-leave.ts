@@ -1,6 +1,8 @@
 import type { ReplicaStatus } from "../protocol/status.ts"
 
-/** Maximum time that a stopping replica waits for a new primary, or until no peer depends on it. */
+/**
+ * Maximum time that a replica delays its shutdown while it waits for other replicas to take over its duties.
+ */
 export const LEAVE_WAIT_MS_MAX = 2000
 const BACKUP_LEAVE_WAIT_MS_MAX = 300
 
@@ -8,7 +10,9 @@ const BACKUP_LEAVE_WAIT_MS_MAX = 300
 export class GracefulLeave {
   /** Deadline for finishing the commands in progress. */
   readonly #untilMs: number
-  /** When the replica began to wait only for its peers. */
+  /**
+   * When the replica started waiting for its peers to take over. Reset while it is still finishing commands.
+   */
   #sinceMs: number
 
   /** `drainMs` is how long the commands in progress may still run. */

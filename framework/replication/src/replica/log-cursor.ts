@@ -6,9 +6,9 @@ import { LogTailCheck } from "./log-tail-check.ts"
 
 /** The result of checking a delivered entry against the replica's log cursor. */
 export type EntryCheckResult =
-  /** The next entry. It was added to the chain, and must be executed. */
+  /** The entry is the next one in the log. The cursor has advanced to it, and the replica must execute it. */
   | "next"
-  /** The last entry, redelivered unchanged. */
+  /** The entry is an unchanged redelivery of the last entry read, and must not be executed again. */
   | "again"
   /** Entries were skipped: reattach to learn which positions the log holds. */
   | "reattach"
@@ -19,8 +19,9 @@ export interface LogViolation {
   readonly reason: HaltReport["reason"]
   readonly detail: string
   /**
-   * For a gap, the first position after it, if that entry predates this replica's first attachment. Peers may
-   * have a checkpoint that covers the gap.
+   * The first log position after a gap. Set only if the entry at that position already existed when this
+   * replica first connected to the log. The replica may then be able to skip the gap by fetching a checkpoint
+   * from a peer.
    */
   readonly goesOnAt?: number
 }
@@ -30,7 +31,10 @@ export interface LogCursorPosition {
   readonly seq: number
   readonly chain: Digest
   readonly chainBefore: Digest
-  /** Replicated time at this position, derived from the log's timestamps. */
+  /**
+   * The deterministic clock that all replicas share, in nanoseconds, at this position. Derived from the log's
+   * timestamps.
+   */
   readonly timeNs: bigint
 }
 
@@ -45,12 +49,18 @@ export class LogCursor {
   #chainBefore: Digest
   #timeNs = 0n
   readonly #tail = new LogTailCheck()
-  /** The end of the log at the latest attachment. `#firstEnd` is its end at the first. */
+  /**
+   * The log's last position when the replica most recently connected to it. `#firstEnd` is the last position
+   * at the first connection.
+   */
   #lastSeq = 0
   #firstEnd = 0
   /** The log has violated its guarantees, and has not been seen intact since. */
   #isSuspect = false
-  /** The position and chain that an earlier incarnation reached. The log must reproduce them. */
+  /**
+   * The log position that the replica had reached before it restarted, and the hash chain there. Rereading
+   * the log must give the same hash at that position.
+   */
   readonly #before: ReplicaOptions["before"]
   readonly #tailBefore = new LogTailCheck()
 
@@ -68,7 +78,10 @@ export class LogCursor {
     return this.#chain
   }
 
-  /** Replicated time. It never decreases, even if the log's timestamps do. */
+  /**
+   * The deterministic clock that all replicas share, in nanoseconds. It is derived from the log's timestamps,
+   * but never decreases even if they do.
+   */
   get timeNs(): bigint {
     return this.#timeNs
   }
@@ -101,16 +114,16 @@ export class LogCursor {
   }
 
   /**
-   * Returns the last position that counts as a replay, which others have voted on: the end of the log, or the
-   * position an earlier incarnation reached if that is higher.
+   * Returns the position up to which entries are a replay, so the replica need not vote on them. That is the
+   * end of the log, or the position that the replica had reached before it restarted, whichever is higher.
    */
   replayUntil(log: { readonly lastSeq: number }): number {
     return Math.max(log.lastSeq, this.#before?.seq ?? 0)
   }
 
   /**
-   * Records a violation by the log. Returns true if another server should be tried, and false if two servers
-   * in a row have shown one.
+   * Records that the current server delivered an inconsistent log. Returns true if the replica should try
+   * another server. Returns false if the previous server's log was inconsistent too.
    */
   suspect(): boolean {
     if (this.#isSuspect) return false

@@ -1,23 +1,36 @@
-/** How long to wait after attaching for the last executed entry to be redelivered, before reattaching. */
+/**
+ * How long a replica waits, after connecting to the log, for the server to redeliver the last entry that it
+ * executed. After this time the replica reconnects.
+ */
 export const REDELIVERY_TIMEOUT_MS = 2000
 /**
- * Consecutive attachments that must show missing entries before they count as lost, because stream info may
- * be stale.
+ * Number of consecutive connections to the log that must show missing entries before the entries count as
+ * lost. One is not enough, because a server's stream info may be stale.
  */
 export const LOST_TAIL_ATTACHMENTS = 3
 
 /**
- * Detects a log that has lost its tail. After each attachment, the last executed entry must be redelivered;
- * otherwise the replica reattaches. The entry counts as lost only if several attachments in a row report that
- * the log ends before it. An unreachable or silent log proves no loss.
+ * Detects that the log has lost its most recent entries. Each time the replica connects to the log, it
+ * expects the last entry that it executed to be redelivered, and reconnects if that does not happen. The
+ * entry counts as lost only if the server reports, on several connections in a row, that the log ends before
+ * it. An unreachable or unresponsive log is not treated as a loss.
  */
 export class LogTailCheck {
   #sinceMs: number | undefined
-  /** The last attachment reported that the log ends before the entry. */
+  /**
+   * Whether the server reported, at the latest connection, that the log ends before the last entry that this
+   * replica executed.
+   */
   #endsTooEarly = false
-  /** Consecutive attachments that reported a short log and did not redeliver the entry. */
+  /**
+   * Number of consecutive connections on which the server reported that the log ends before the last executed
+   * entry, and did not redeliver that entry.
+   */
   #missed = 0
-  /** Consecutive attachments that skipped entries, and the last executed position at that time. */
+  /**
+   * Tracks a recurring gap in the delivered entries. `after` is the position before the gap, and
+   * `attachments` counts the consecutive connections that showed it.
+   */
   #gap = { attachments: 0, after: -1 }
 
   /** Whether the last executed entry has yet to be redelivered. */
@@ -43,9 +56,9 @@ export class LogTailCheck {
   }
 
   /**
-   * Handles a gap after position `applied`. A consumer overtaken by truncation skips ahead silently, and
-   * reattaching reveals that. Returns `"lost"` if the log repeatedly claims to hold entries that it does not
-   * deliver.
+   * Handles a gap in the delivered entries after position `applied`. Returns `"reattach"` at first: the log
+   * may have been truncated past the reader, and reconnecting reveals that. Returns `"lost"` if the same gap
+   * appears on several connections in a row.
    */
   skipped(applied: number): "reattach" | "lost" {
     const attachments = this.#gap.after === applied ? this.#gap.attachments + 1 : 1

@@ -8,7 +8,8 @@ export interface ChangedRow {
   /** The actor's row id in a checkpoint, which combines type and key. */
   readonly id: string
   /**
-   * The class version and canonical state, or the operations on the actor in modes that replicate operations.
+   * The actor's class version and canonically encoded state. In modes that replicate operations instead of
+   * state, the encoded operations on the actor.
    */
   readonly bytes: Uint8Array
 }

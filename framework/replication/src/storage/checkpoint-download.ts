@@ -12,7 +12,10 @@ import type { ReplicaOutput } from "../protocol/mode.ts"
 import { PartAssembler } from "../wire/part-assembler.ts"
 import { BUCKETS_PER_REQUEST_MAX } from "./transfer-replies.ts"
 
-/** Time without progress before a download is abandoned. The peer may have replaced the checkpoint since. */
+/**
+ * Time without progress after which a download is abandoned. A download can stall because the peer has
+ * replaced the checkpoint with a newer one.
+ */
 const IDLE_MS = 1000
 
 type Request = ReplicaOutput & { readonly _tag: "Request" }
@@ -74,7 +77,7 @@ export class CheckpointDownload {
     }
   }
 
-  /** The checkpoint, once all of its buckets are staged. */
+  /** The downloaded checkpoint. Undefined until all of its buckets have been received and verified. */
   get complete(): StagedCheckpoint | undefined {
     if (this.#header === undefined || this.#missing.size > 0) return undefined
     return { seq: this.#seq, header: this.#header, buckets: this.#buckets }

@@ -24,7 +24,10 @@ const CHECKPOINT_EVERY = 1000
 /** The journal position and the log position that a checkpoint covers. */
 export interface CheckpointExtent {
   readonly position: number
-  /** The log position; 0 if no entry was read. */
+  /**
+   * Position of the last entry of the shared log that the checkpoint covers; 0 if the replica had read no
+   * entry.
+   */
   readonly log: number
 }
 
@@ -47,13 +50,19 @@ export class CheckpointedRows {
   /** Bucket digests computed since the last checkpoint began. */
   #buckets = new Map<number, Digest>()
   #actors = 0
-  /** The last checkpoint begun. The counters below are since then. */
+  /**
+   * The positions covered by the most recently started checkpoint. The counters below count from the start of
+   * that checkpoint.
+   */
   #taken: CheckpointExtent = { position: 0, log: 0 }
   #commands = 0
   #bytes = 0
   #logBytes = 0
   #partial: IncrementalCheckpoint | undefined
-  /** Whether a `Continue` was requested and has not arrived yet. */
+  /**
+   * Whether the replica has emitted a `Continue` output to resume the checkpoint later, and still awaits the
+   * matching input.
+   */
   #isContinuePending = false
   /** Whether a checkpoint is being taken or written to disk. */
   #isPersisting = false
@@ -61,7 +70,10 @@ export class CheckpointedRows {
   #unpersisted: ReadonlyArray<CheckpointExtent> = []
   /** Ticks since the last checkpoint was handed to the disk. */
   #waited = 0
-  /** The latest checkpoint on disk. `before` is the position of the one before it. */
+  /**
+   * The positions covered by the latest checkpoint on disk. `before` is the journal position of the previous
+   * checkpoint.
+   */
   #lastPersisted = { position: 0, log: 0, before: 0 }
 
   constructor(options: ReplicaOptions) {
@@ -74,7 +86,10 @@ export class CheckpointedRows {
     return this.#actors
   }
 
-  /** The extent of the latest checkpoint on disk. `before` is the position of the one before it. */
+  /**
+   * The journal and log positions covered by the latest checkpoint on disk. `before` is the journal position
+   * of the previous checkpoint.
+   */
   get lastPersisted(): CheckpointExtent & { readonly before: number } {
     return this.#lastPersisted
   }
@@ -99,15 +114,15 @@ export class CheckpointedRows {
     return sessions
   }
 
-  /** Sets the extent of the checkpoint that the replica starts from. */
+  /** Records the journal and log positions covered by the checkpoint that the replica starts from. */
   startAt(extent: CheckpointExtent): void {
     this.#taken = extent
     this.#lastPersisted = { ...extent, before: extent.position }
   }
 
   /**
-   * Returns a row as of the committed records, or with `"all"` including uncommitted ones. Throws Malformed
-   * if the row on disk is damaged.
+   * Returns the committed value of a row. If `seen` is `"all"`, returns the latest value even if it is
+   * uncommitted. Throws Malformed if the row on disk is damaged.
    */
   get(id: string, seen: "committed" | "all" = "committed"): Uint8Array | undefined {
     const known = this.#rows.get(id, seen) ?? this.#cache.get(id)
@@ -160,8 +175,8 @@ export class CheckpointedRows {
   }
 
   /**
-   * Whether to begin a checkpoint at this committed extent. Always false without a disk: all rows then stay
-   * in memory.
+   * Whether a checkpoint should begin now, given the committed journal position and the log position. Always
+   * false for a replica without a disk, which keeps all rows in memory.
    */
   isDue({ position, log }: CheckpointExtent): boolean {
     if (this.#options.shelf === undefined || this.#isPersisting) return false
@@ -192,8 +207,8 @@ export class CheckpointedRows {
   }
 
   /**
-   * Whether to emit `Continue` for the checkpoint in progress. Returns true only once until `proceed` is
-   * called.
+   * Whether the replica should emit a `Continue` output to schedule the next step of the checkpoint in
+   * progress. After returning true, returns false until `proceed()` is called.
    */
   needsContinue(): boolean {
     if (this.#partial === undefined || this.#isContinuePending) return false
@@ -224,8 +239,8 @@ export class CheckpointedRows {
   }
 
   /**
-   * Call once per tick. Requests a new checkpoint if a write times out, because failed changes are written
-   * only with the next checkpoint.
+   * Call once per tick. If writing a checkpoint to disk times out, requests a new checkpoint. A failed write
+   * is not retried by itself: its changes are written together with the next checkpoint.
    */
   tick(): void {
     if (this.#partial !== undefined || !this.#isPersisting || ++this.#waited < PERSIST_TIMEOUT_TICKS) return
@@ -267,8 +282,8 @@ function bytesInMemory(row: Uint8Array): number {
 const ROW_OVERHEAD_BYTES = 256
 
 /**
- * Copies the rows into one new buffer. As views of their messages, they would keep memory alive that the
- * cache does not count.
+ * Copies the rows into one new buffer before they are cached. The original rows are slices of larger message
+ * buffers, so caching them would retain memory that the cache's size limit does not account for.
  */
 function* inOneBuffer(
   rows: ReadonlyArray<readonly [id: string, bytes: Uint8Array]>,

@@ -24,8 +24,8 @@ export class DirtyRows {
   #changed: Array<Row> = []
 
   /**
-   * Returns a row's committed value, or with `"all"` its latest value. Undefined if the checkpoint on disk is
-   * current.
+   * Returns the committed value of a row. If `seen` is `"all"`, returns the latest value even if it is
+   * uncommitted. Returns undefined if the row is deleted, or has not changed since the checkpoint on disk.
    */
   get(id: string, seen: "committed" | "all"): Uint8Array | undefined {
     const row = this.#rows.get(id)
@@ -89,8 +89,8 @@ export class DirtyRows {
   }
 
   /**
-   * Drops and returns the rows that have not changed since the checkpoint at `position`, which is now on
-   * disk.
+   * Call when the checkpoint at `position` has reached the disk. Removes from memory the committed values
+   * that this checkpoint contains, and returns them.
    */
   persisted(position: number): ReadonlyArray<readonly [id: string, bytes: Uint8Array]> {
     const persisted: Array<readonly [string, Uint8Array]> = []

@@ -5,8 +5,8 @@ import { BUCKET_DIGESTS_PER_STEP, type CheckpointChanges } from "../protocol/che
 export type CheckpointRow = readonly [id: string, bytes: Uint8Array | undefined]
 
 /**
- * A checkpoint that is digested in steps, so that it does not block commands. Its rows are fixed when it is
- * created.
+ * A checkpoint whose digest is computed in small steps, so that it does not block commands. The rows that it
+ * contains are fixed when it is created.
  */
 export class IncrementalCheckpoint {
   readonly #position: number
@@ -24,8 +24,8 @@ export class IncrementalCheckpoint {
     /** Bucket digests already computed since the previous checkpoint. */
     readonly buckets: Map<number, Digest>
     /**
-     * The previous checkpoint's digest tree, with some of `rows` possibly applied. Nothing else may modify it
-     * until this checkpoint is complete.
+     * The hash tree of the previous checkpoint. Some of `rows` may already have been applied to it. No other
+     * code may modify the tree until this checkpoint is complete.
      */
     readonly tree: StateTree
     /** Encodes the checkpoint's header from the root digest. */
@@ -43,7 +43,10 @@ export class IncrementalCheckpoint {
     return this.#changes
   }
 
-  /** Digests `rowsMax` more rows, or as many as are needed to reach the fraction `share` of all rows. */
+  /**
+   * Hashes the next `rowsMax` rows. Hashes more if that is needed to have processed the fraction `share` (0
+   * to 1) of all rows.
+   */
   proceed(rowsMax: number, share = 0): void {
     if (this.#changes !== undefined) return
     const end = Math.max(this.#taken + rowsMax, Math.ceil(this.#rows.length * share))

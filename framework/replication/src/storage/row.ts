@@ -2,8 +2,8 @@ import type { ActorRow } from "@lockstep/actor"
 import { Malformed, SessionId } from "@lockstep/core"
 
 /**
- * Returns an actor's row id in a checkpoint. NUL separates the fields: a type cannot contain it, and the key,
- * which can, comes last.
+ * Returns the id of an actor's row in a checkpoint. A NUL character separates the type from the key. This is
+ * unambiguous, because only the key can contain NUL and it comes last.
  */
 export function actorRowId(type: string, key: string): string {
   return actorRowIdPrefix(type) + key

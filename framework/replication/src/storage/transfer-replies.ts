@@ -5,12 +5,21 @@ import type { TransferReply, TransferRequest } from "../protocol/checkpoint.ts"
 // The serving side of a state transfer: builds replies from a checkpoint on disk, without affecting protocol
 // state.
 
-/** Maximum size of one piece. NATS servers accept messages of up to 1 MB by default. */
+/**
+ * Maximum number of checkpoint bytes in one transfer message. Stays below the default NATS message limit of 1
+ * MB.
+ */
 export const PIECE_BYTES_MAX = 256 * 1024
-/** Approximate limit on the pieces sent for one request, so that the requesting peer is not flooded. */
+/**
+ * Approximate limit on the checkpoint bytes sent in reply to one request, so that the requesting peer is not
+ * flooded.
+ */
 export const TRANSFER_REPLY_BYTES_MAX = 4 * 1024 * 1024
 
-/** Maximum number of buckets per request. Further ones are ignored, because reading them takes time. */
+/**
+ * Maximum number of checkpoint buckets that a replica serves per request. It ignores any further buckets in
+ * the request, to limit the time spent reading from disk.
+ */
 export const BUCKETS_PER_REQUEST_MAX = 512
 
 /** Read access to the stored checkpoints that a replica serves to its peers. */

@@ -32,17 +32,26 @@ export const flag: Codec<boolean> = {
   write: (to, value) => to.byte(value ? 1 : 0),
   read: (from) => from.flag(),
 }
-/** Like `flag`, but reads a byte above 1 as false instead of rejecting it. */
+/**
+ * Codec for a boolean in one byte. Unlike the strict boolean codec, it decodes a byte above 1 as false
+ * instead of rejecting it.
+ */
 export const lenientFlag: Codec<boolean> = { ...flag, read: (from) => from.byte() === 1 }
 export const text: Codec<string> = { write: (to, value) => to.string(value), read: (from) => from.string() }
 
 /** Codec for a byte array. Decoding returns a view of the message, not a copy. */
 export const buffer: Codec<Buffer> = { write: (to, value) => to.bytes(value), read: (from) => from.bytes() }
-/** Like `buffer`, for a field that accepts any `Uint8Array`. */
+/**
+ * Codec for a length-prefixed byte array, typed as `Uint8Array`. Decoding returns a view of the message, not
+ * a copy.
+ */
 export const bytes: Codec<Uint8Array> = buffer
-/** Like `bytes`, but decoding returns a copy, for values that outlive their message. */
+/** Codec for a length-prefixed byte array. Decoding returns a copy, for values that outlive their message. */
 export const copiedBytes: Codec<Uint8Array> = { ...bytes, read: (from) => Buffer.from(from.bytes()) }
-/** Like `bytes`, but without a length prefix. Must be the last field. */
+/**
+ * Codec for a byte array without a length prefix. It reads to the end of the message, so it must be the last
+ * field.
+ */
 export const remainingBytes: Codec<Uint8Array> = {
   write: (to, value) => to.raw(value),
   read: (from) => from.raw(from.remaining),
@@ -210,7 +219,10 @@ export function union<Of extends Record<string, Fields>>(format: number, cases: 
   }
 }
 
-/** Encodes a value into a new buffer. All calls share one writer, so a `write` must never call this. */
+/**
+ * Encodes a value into a new buffer. Not reentrant: all calls share one scratch buffer, so a codec's `write`
+ * method must never call this function.
+ */
 export function encode<Value>(codec: Codec<Value>, value: NoInfer<Value>): Buffer {
   scratch.reset()
   codec.write(scratch, value)

@@ -9,21 +9,21 @@ export const Format = {
   StateMachineCheckpoint: 0x43,
   StateMachineCheckpointWithBuilds: 0x44,
 
-  /** Client requests and their replies. */
+  /** Format byte of client requests and their replies in the primary-backup mode. */
   PrimaryBackupCall: 0x51,
   PrimaryBackupPeer: 0x4d,
   PrimaryBackupRecord: 0x53,
   PrimaryBackupCheckpoint: 0x53,
 
-  /** Client requests and their replies. */
+  /** Format byte of client requests and their replies in the multi-master mode. */
   MultiMasterCall: 0x57,
   MultiMasterPeer: 0x4d,
   MultiMasterRecord: 0x4f,
-  /** Shares the journal with `MultiMasterRecord`. */
+  /** Stored in the same journal file as `MultiMasterRecord`, so the two format bytes must differ. */
   MultiMasterJoinEntry: 0x4a,
   MultiMasterCheckpoint: 0x4c,
 
-  /** Client requests and their replies. */
+  /** Format byte of client requests and their replies in the leaderless mode. */
   LeaderlessCall: 0x58,
   LeaderlessPeer: 0x51,
   LeaderlessRecord: 0x71,

@@ -15,8 +15,8 @@ export interface AbandonBuildOptions extends Omit<ConnectionOptions, "name"> {
   /** The partition whose replicas are waiting for the old build. Default: 0. */
   readonly partition?: number
   /**
-   * Position of the last log entry that the old build may have answered. Copy it from the `waits` message of
-   * the waiting replicas.
+   * Position of the last log entry for which the old build may have returned a result. Copy it from the
+   * `waits` message in the status of the waiting replicas.
    */
   readonly through: number
 }

@@ -31,8 +31,8 @@ export interface CreateGroupOptions extends Omit<ConnectionOptions, "name"> {
   /** Size and replication of each partition's log. */
   readonly log: LogSettings
   /**
-   * If true, replicas accept only messages signed with a key from the same `lockstep keys` set as the
-   * operator's `keyFile`. Cannot be changed later. Default: false.
+   * If true, replicas accept only signed messages. The signing keys must come from the same run of
+   * `lockstep keys` as the operator's `keyFile`. Cannot be changed later. Default: false.
    */
   readonly signed?: boolean
   /**
@@ -106,9 +106,9 @@ export async function createGroup(options: CreateGroupOptions): Promise<CreatedG
 }
 
 /**
- * Default number of batches between checkpoints. Replaying 10,000 single-command batches takes about 100 ms,
- * and larger batches trigger a checkpoint sooner anyway. At 1,000, about 1% of sequential calls ran into a
- * checkpoint.
+ * Default number of batches between checkpoints. Replaying 10,000 single-command batches after a restart
+ * takes only about 100 ms, and larger batches trigger a checkpoint sooner. In measurements with an interval
+ * of 1,000, checkpoints delayed about 1% of sequential calls.
  */
 export const CHECKPOINT_EVERY_BATCHES = 10_000
 

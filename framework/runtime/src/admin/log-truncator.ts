@@ -9,8 +9,9 @@ import { automaticCutoffOf, needsTruncation } from "./truncation-policy.ts"
 const FAILURE_PAUSE_MS = 60_000
 
 /**
- * Truncates a log up to a checkpoint that f+1 replicas hold. With a configured margin, it always truncates
- * and retains that many entries. Otherwise it truncates only when the log is filling up.
+ * Deletes the log entries that precede a checkpoint which f+1 replicas have persisted. If `marginEntries` is
+ * set, truncates at every such checkpoint but keeps that many entries before it. Otherwise truncates only
+ * when the log is filling up.
  */
 export class LogTruncator {
   readonly #connection: Connection

@@ -192,7 +192,10 @@ const MAYBE_RECORDED = "The new roster may have been recorded."
 const RETRY_ADVICE = "Fix the cause, then retry the membership change."
 /** Maximum number of attempts to append a roster entry that the log does not confirm. */
 const APPEND_ATTEMPTS_MAX = 5
-/** Default deadline. Longer than the time that replicas wait for a removed replica that is unreachable. */
+/**
+ * Default time to wait for actors to move after a membership change. It exceeds the time for which replicas
+ * wait for a removed replica that is unreachable.
+ */
 const REBALANCE_DEADLINE_MS = 120_000
 
 /** The change that is applied to every partition. */
@@ -286,10 +289,11 @@ function checkVoters(voters: ReadonlyArray<string>, needed: number): void {
 }
 
 /**
- * Returns a placeholder roster, without members, for the highest epoch that a quorum of replicas reports, so
- * at least one correct replica has reached it. That epoch's entry may have been truncated before it was
- * copied to the stream metadata. Its members are then unknown, but the next roster must still have a higher
- * epoch.
+ * Returns a placeholder roster that has an epoch but no members. The epoch is the highest that a quorum of
+ * replicas has reached, so at least one correct replica confirms it.
+ *
+ * The log entry for that epoch may have been truncated before its roster was copied to the stream metadata.
+ * The roster's members are then unknown, but the next roster must still get a higher epoch.
  */
 function reportedRoster(
   heard: CollectedReports["heard"],

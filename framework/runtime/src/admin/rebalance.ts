@@ -127,8 +127,8 @@ export class RebalanceMonitor {
   }
 
   /**
-   * Returns the voters that have not confirmed that they hold their actors. Unreachable voters are ignored if
-   * the mode tolerates that many.
+   * Returns the voters that have not confirmed that they store all actors assigned to them, each with the
+   * reason. Unreachable voters are left out as long as their number is within the mode's limits.
    */
   #votersMissingActors({ epoch, voters }: Roster, next = voters): Map<ReplicaId, string> {
     const silent = voters.filter(this.#isSilent)
@@ -153,7 +153,10 @@ export class RebalanceMonitor {
     return found
   }
 
-  /** Polls for up to `ms` until no obstacles remain. Returns the remaining ones. */
+  /**
+   * Polls `findObstacles` until no replica blocks progress, for at most `ms` milliseconds. Returns the
+   * replicas that still block progress.
+   */
   async #waitUntilClear(ms: number, findObstacles: () => Obstacles): Promise<Obstacles> {
     for (const untilMs = this.#listenedMs + ms; ;) {
       const obstacles = findObstacles()

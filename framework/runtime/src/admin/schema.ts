@@ -288,7 +288,7 @@ class PartitionUpgrade {
     )
   }
 
-  /** Advances the current schema through the valid schema entries in the log. */
+  /** Reads the schema entries in the log, and updates the current schema to the latest valid one. */
   async #readLoggedSchemas(): Promise<void> {
     for (const { seq, schema } of await readLoggedSchemas(this.#connection, this.#log)) {
       const isNext = schemaRejectionReason(schema, { source: OPERATOR, current: this.#current }) === undefined
@@ -322,9 +322,11 @@ class PartitionUpgrade {
   }
 
   /**
-   * Waits until enough voters attest the same durable checkpoint at or after the schema entry, or until the
-   * deadline, and returns those voters. Later checkpoints count because a newer voter has no others, and they
-   * exist only once the entry's build has executed.
+   * Waits until enough voters attest that they have persisted the same checkpoint, taken at or after the
+   * schema entry. Returns those voters, or the ones found so far if the deadline passes.
+   *
+   * A later checkpoint counts too, because a voter that joined after the schema entry has only later ones.
+   * Such a checkpoint can exist only if the build for that schema has already been executing.
    */
   async #waitForHolders(): Promise<ReadonlyArray<ReplicaId>> {
     const { voters, needed, deadlineMs } = this.#options

@@ -17,8 +17,8 @@ const SURVEY_MS = 100
 type Finding = readonly [replica: ReplicaId, obstacle: string | undefined]
 
 /**
- * Surveys the replicas for an operator during a roster change of a `multiMaster` group, whose replicas hold
- * all actors and read no log.
+ * Polls the status of the replicas while an operator adds or removes replicas of a `multiMaster` group. In
+ * that mode, every replica holds all actors and none reads the log.
  */
 export class SiteChangeMonitor {
   readonly #connection: Connection
@@ -41,8 +41,10 @@ export class SiteChangeMonitor {
   }
 
   /**
-   * Rejects with MoveRefused unless all requested voters reply and the new ones are ready. A voter that stays
-   * may still be recovering, even from the site being removed, provided that another current voter is ready.
+   * Checks that the set of voting replicas can be changed to `voters`, and rejects with MoveRefused if not.
+   * Every replica in `voters` must reply, each new voter must have caught up, and at least one current voter
+   * must have caught up. The other voters that stay may still be recovering, even if they recover from the
+   * replica that is being removed.
    */
   async checkCanBegin(
     partition: Partition,
@@ -60,7 +62,10 @@ export class SiteChangeMonitor {
     if (obstacles.size > 0) throw new MoveRefused(partition, obstacles)
   }
 
-  /** Resolves when all voters are ready under this roster. Rejects with MoveUnfinished. */
+  /**
+   * Resolves when every voter in the given roster (membership list) has adopted that roster and has caught
+   * up. Rejects with MoveUnfinished after `deadlineMs`.
+   */
   async waitUntilComplete(
     partition: Partition,
     { epoch, voters }: Roster,
@@ -91,7 +96,10 @@ export class SiteChangeMonitor {
     return status.caughtUp ? undefined : `is not ready (${status.waits ?? "still catching up"})`
   }
 
-  /** Surveys the replicas for up to `ms` until no obstacles remain. Returns the remaining ones. */
+  /**
+   * Polls the replicas' status until `findObstacles` finds no replica that blocks the membership change, for
+   * at most `ms` milliseconds. Returns the replicas that still block the change, each with the reason.
+   */
   async #waitUntilClear(
     ms: number,
     findObstacles: () => ReadonlyArray<Finding>,

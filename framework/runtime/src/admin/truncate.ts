@@ -73,8 +73,9 @@ export async function truncateLogs(options: TruncateOptions): Promise<ReadonlyAr
 }
 
 /**
- * Like {@link truncateLogs}, but applies the replicas' automatic policy instead of a fixed margin. Returns
- * only the logs that were full enough to need truncation.
+ * Truncates the logs that are at least half full, by the same policy that replicas apply automatically.
+ * Unlike {@link truncateLogs}, it takes no fixed number of entries to retain. The result lists only the logs
+ * that were at least half full.
  */
 export function truncateFillingLogs(
   options: Omit<TruncateOptions, "marginEntries">,
@@ -133,7 +134,10 @@ export function checkMarginEntries(entries: number): void {
 /** Reading the log fails after this long without progress. */
 const READ_TIMEOUT_MS = 10_000
 
-/** Reads a partition's log up to its current end and collects the checkpoint attestations in it. */
+/**
+ * Reads a partition's log up to its current end, and collects the attestations: the entries in which replicas
+ * report their checkpoints.
+ */
 async function readCertificates(
   connection: Connection,
   group: GroupDescriptor,

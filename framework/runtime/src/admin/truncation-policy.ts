@@ -3,7 +3,7 @@
 /** The size of a log, as returned by `readLogSize`. */
 interface LogSize {
   readonly bytes: number
-  /** Infinity if the log has no size limit. */
+  /** The log's size limit in bytes, or Infinity if the log has no limit. */
   readonly bytesMax: number
 }
 

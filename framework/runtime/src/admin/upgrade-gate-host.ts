@@ -8,8 +8,8 @@ import { allowTelemetryInCommands } from "../telemetry/traces/in-commands.ts"
 import { CheckpointTransfers } from "../transport/transfers.ts"
 
 /**
- * Actor classes to be checked before an upgrade, with the build that a production replica would compute for
- * them on this JavaScript engine.
+ * The new actor classes that an operator wants to test before an upgrade. `build` identifies their code and
+ * the current JavaScript engine, and is computed in the same way as on a production replica.
  */
 export interface CandidateBuild {
   readonly actors: ReadonlyArray<ActorClass>
@@ -17,8 +17,9 @@ export interface CandidateBuild {
 }
 
 /**
- * Computes the production build of `actors`. `name` is the same as the `build` option of `host()`. Rejects
- * with DefinitionError.
+ * Computes the build (the identity of the code and JavaScript engine) that a production replica would have if
+ * it hosted `actors`. `name` has the same meaning as the `build` option of `host()`. Rejects with
+ * DefinitionError if a class is invalid.
  */
 export async function candidateBuildOf(
   actors: ReadonlyArray<ActorClass>,
@@ -28,13 +29,17 @@ export async function candidateBuildOf(
   return { actors, build: describeBuild(defineActors(actors), { determinism: "guarded", name }) }
 }
 
-/** The replica name under which an operator may fetch checkpoints. */
+/**
+ * The replica name that the pre-upgrade check uses when it fetches checkpoints from real replicas. An
+ * operator's permissions allow this name.
+ */
 const GATE_REPLICA_ID = ReplicaId("gate")
 const TICK_MS = 250
 
 /**
- * I/O shell for one partition's upgrade gate, which replays the log with a candidate build and compares the
- * results with the current build's. Needs an operator's permissions, and holds all actors in memory.
+ * Runs the pre-upgrade check for one partition over NATS. The check replays the log with the new code, and
+ * compares the results with those of the code that is currently deployed. It needs an operator's permissions,
+ * and holds all actors in memory.
  */
 export class UpgradeGateHost implements Disposable {
   readonly #gate: BuildGate
@@ -44,8 +49,10 @@ export class UpgradeGateHost implements Disposable {
   #failure: { readonly cause: unknown } | undefined
 
   /**
-   * `from` is a log position at or before the last certified checkpoint. If `stated` (the voters' current
-   * build) is given, the gate runs it for comparison instead of collecting votes.
+   * Starts the pre-upgrade check for one partition. `from` is a log position at or before the last checkpoint
+   * that the replicas agreed on. `stated` is the code that the voting replicas currently run. If `stated` is
+   * given, the check runs that code locally to obtain the expected results. Otherwise it takes them from the
+   * replicas' votes.
    */
   constructor(
     connection: Connection,
@@ -94,7 +101,10 @@ export class UpgradeGateHost implements Disposable {
     )
   }
 
-  /** Returns the gate's progress. If the gate has failed, throws its error, such as WrongBuild. */
+  /**
+   * Returns the progress of the pre-upgrade check. If the check has failed, throws the error that stopped it,
+   * such as WrongBuild.
+   */
   status(): BuildGateStatus {
     if (this.#failure !== undefined) throw this.#failure.cause
     return this.#gate.status

@@ -4,9 +4,9 @@ import { describeEngine } from "./engine.ts"
 import { dependenciesOfClasses } from "./modules.ts"
 
 /**
- * Computes the build (code and JavaScript engine) that this process executes with. If `name` is given, it
- * identifies the code instead of a digest of the modules. Use that if each machine bundles the code itself,
- * or if a class reads configuration at load time.
+ * Computes this process's build: the identity of its actor code and its JavaScript engine. By default, a
+ * digest of the modules identifies the code. If `name` is given, the name replaces that digest. Pass a name
+ * if each machine bundles the code itself, or if a class reads configuration at load time.
  */
 export function describeBuild(
   definitions: ReadonlyMap<string, ActorDefinition>,
@@ -51,8 +51,8 @@ export function describeBuild(
 }
 
 /**
- * Maximum length, in characters, of a build's human-readable parts. They are stored in a log entry, whose
- * size limit may be small.
+ * Maximum total length, in characters, of the human-readable list of a build's components (engine, packages,
+ * modules). The list is stored in a single log entry, and the size limit for entries may be small.
  */
 const PARTS_LENGTH_MAX = 4000
 

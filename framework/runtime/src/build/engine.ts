@@ -1,8 +1,9 @@
 import { digest } from "@lockstep/core"
 
 /**
- * Returns the versions of the JavaScript engine's components and a fingerprint of its `Math` results. Engine
- * releases can differ in the last digit of a power or in the name of a month.
+ * Returns the versions of the JavaScript engine's components and a fingerprint of its `Math` results.
+ * Replicas compare these, because two engine releases can produce different results, for example when they
+ * compute `1.1 ** 77` or format a date.
  */
 export function describeEngine(): ReadonlyMap<string, string> {
   const versions: Readonly<Record<string, string | undefined>> = process.versions

@@ -21,18 +21,23 @@ export interface ModuleDependencies {
 }
 
 /**
- * Follows the imports of the project's files and the declared dependencies of installed packages. Failures
- * are warnings: the program has loaded, so an unresolved import is optional or belongs to a custom loader.
+ * Returns the modules and packages that the `entries` files load, directly or indirectly. Follows the imports
+ * of project files, and the declared dependencies of installed packages. An import that cannot be resolved
+ * causes only a warning: the program has already loaded, so that import must be optional or handled by a
+ * custom loader.
  */
 export function dependenciesOfFiles(entries: ReadonlyArray<string>): ModuleDependencies {
   return new ModuleGraph(entries).walk()
 }
 
-/** Maximum number of modules to analyse. A larger service must set an explicit build name. */
+/**
+ * Maximum number of modules that are analysed to compute the build digest. A service with more modules must
+ * identify its code with the `build` option of `host()`.
+ */
 const FILES_MAX = 5000
 /**
- * Matches Lockstep's own packages. They are skipped, because the build includes the `SEMANTICS_VERSION`
- * version instead.
+ * Matches the names of Lockstep's own packages. The build digest omits these packages, and includes the
+ * constant `SEMANTICS_VERSION` instead.
  */
 const LOCKSTEP_PACKAGE = /^(lockstep|@lockstep\/[^/]+)(\/|$)/
 /** Matches dependencies that are only needed for types, and may be absent from a production install. */
@@ -176,16 +181,16 @@ function readManifest(path: string): Manifest {
 }
 
 /**
- * Whether a package is limited to an OS or CPU, like a prebuilt binary. An optional one is covered by the
- * version of the package that depends on it.
+ * Whether a package is limited to an OS or CPU, like a prebuilt binary. The build digest omits such a package
+ * if it is an optional dependency, and relies on the version of the package that depends on it.
  */
 function isPlatformSpecific({ os, cpu }: Manifest): boolean {
   return os !== undefined || cpu !== undefined
 }
 
 /**
- * Formats the installed versions of a package. If there are several, appends a digest of which importer uses
- * which.
+ * Formats the installed versions of one package as a string. If several versions are installed, appends a
+ * digest of the mapping from each importer to the version that it uses.
  */
 function versionsOf(uses: ReadonlyArray<PackageUse>): string {
   const versions = [...new Set(uses.map(({ version }) => version))].toSorted()

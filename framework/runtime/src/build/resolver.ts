@@ -29,7 +29,10 @@ export class ImportResolver {
     this.#byKind = { import: resolversFor("import"), require: resolversFor("require") }
   }
 
-  /** Applies Node's rules first, then the `paths` of tsconfig.json, which loaders follow. */
+  /**
+   * Resolves an import to a file path. Tries Node's resolution rules first, and then the `paths` aliases in
+   * tsconfig.json, which TypeScript loaders support.
+   */
   resolve({ specifier, kind }: ModuleImport, importer: string): Rolldown.ResolveResult {
     const request = specifier.startsWith("file:") ? fileURLToPath(specifier) : specifier.replace(/\?.*/, "")
     const { plain, aliased } = this.#byKind[kind]

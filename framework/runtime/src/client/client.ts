@@ -31,8 +31,9 @@ export interface ActorOptions<Allowed extends Reads = Reads, Quorum extends numb
    */
   readonly reads?: Allowed
   /**
-   * For `leaderless`: how many of the actor's n replicas a call reads. A value below the class's `r` may miss
-   * acknowledged writes. Default: the class's `r`.
+   * For `leaderless` classes: the read quorum, which is the number of the actor's replicas that a call reads
+   * from. With a smaller quorum than the class's `r` setting, a call may miss acknowledged writes. Default:
+   * the class's `r` setting.
    */
   readonly r?: Quorum
   /**
@@ -83,10 +84,11 @@ export interface Client extends AsyncDisposable {
   // with any return type still satisfies `Client`.
   retry<Result = unknown>(error: NoQuorum | OutcomeUnknown | Diverged): Promise<NoInfer<Result>>
   /**
-   * A token for everything this client has written and read, suitable for a header or cookie. A client
-   * created with `connect({ session })` sees at least the same state on any replica. The token changes with
-   * each reply, so read it after the last call. Empty in modes that never return stale results, and with
-   * `leaderless`, whose quorums determine visibility.
+   * A token that represents everything this client has written and read, suitable for a header or cookie.
+   * Another client created with `connect({ session })` sees state that is at least as recent, on any replica.
+   * The token changes with each reply, so read it after the last call. The token is empty in modes that never
+   * return stale results. It is also empty in `leaderless` mode, in which the read and write quorums
+   * determine what a client sees.
    */
   readonly session: string
   /**
@@ -110,7 +112,10 @@ interface ClientBackend {
     target: { readonly type: string; readonly key: string },
     mode: ReplicationMode,
   ) => (...request: CallRequest) => Promise<unknown>
-  /** Returns the mode that the replicas report, for comparison with the caller's mode `own`. */
+  /**
+   * Returns the replication mode that the group's replicas report, or undefined if too few have reported it.
+   * `own` is the mode of the caller's class, which determines how many reports are needed.
+   */
   readonly agreedMode?: (own: ReplicationMode) => AgreedMode
   readonly counts: () => ClientCounts
   readonly session: () => string

@@ -31,8 +31,9 @@ export interface ConnectOptions extends Omit<ConnectionOptions, "name"> {
   /** Connection name shown in NATS server monitoring. */
   readonly name?: string
   /**
-   * The name that `allow` and `context.callerName` see under `develop()` and `lockstep dev`. A signed group
-   * takes the name from the key instead.
+   * The caller's name during development, under `develop()` or `lockstep dev`. Actors see it as
+   * `context.callerName`, and their `allow` access rules are checked against it. A group that requires signed
+   * messages ignores this option, and takes the name from the caller's signing key.
    */
   readonly callerName?: string
   /**
@@ -157,7 +158,10 @@ class PartitionClients {
     })
   }
 
-  /** The current session token. Partitions that this client has not called keep their initial value. */
+  /**
+   * The current session token, which has one part per partition. For a partition that this client has not
+   * called, the part is copied from the token that was passed to `connect()`.
+   */
   get session(): string {
     const token = new Map(this.#initialSession)
     for (const { partition, session } of this.#all.values())

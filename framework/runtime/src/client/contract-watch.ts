@@ -9,12 +9,21 @@ import {
 } from "@lockstep/replication"
 import { contractSubject, voteSenderOf, voteSubject, allVotesSubject } from "../transport/subjects.ts"
 
-/** How long `connect()` waits for contracts, and the retry delay while they are unsettled. */
+/**
+ * How long `connect()` waits for the replicas' contracts (descriptions of the classes and mode that they
+ * host). Also the interval at which the client repeats its request while too few replicas have replied.
+ */
 const SETTLE_MS = 250
-/** Interval at which an active client requests the contracts again, to detect an upgrade. */
+/**
+ * Interval at which an active client asks the replicas again which classes and mode they host, to detect an
+ * upgrade.
+ */
 const REFRESH_MS = 2000
 
-/** Requests the replicas' contracts for one client, and keeps them current while it makes calls. */
+/**
+ * Fetches each replica's contract (a description of the classes and replication mode that it hosts) for one
+ * client. Refreshes the contracts for as long as the client makes calls.
+ */
 export class ContractWatch {
   readonly stated: ReplicaContracts
   readonly #group: GroupName
@@ -27,9 +36,15 @@ export class ContractWatch {
   readonly #rosters: Array<Roster>
   /** Every replica that has been sent a request. A request's token is an index into this array. */
   readonly #requestedReplicas: Array<ReplicaId> = []
-  /** Requested replicas that have not yet sent this client any message. */
+  /**
+   * The replicas that this client has asked for their contract (the classes and mode that they host), and
+   * from which it has not yet received any message.
+   */
   readonly #silent = new Map<string, ReplicaId>()
-  /** Results of `agreedMode` by `clientKey`. Cleared when a contract or roster changes. */
+  /**
+   * Cached results of `agreedMode()`, keyed by the `clientKey` of the mode passed to it. Cleared when the
+   * group's membership changes, or a replica reports which classes it hosts.
+   */
   readonly #agreed = new Map<string, AgreedMode>()
   #requestedMs = 0
   #isSettled = false
@@ -59,8 +74,8 @@ export class ContractWatch {
   }
 
   /**
-   * Requests the contracts. Resolves when they are settled, or after `SETTLE_MS`: calls can proceed without
-   * them.
+   * Asks every voting replica for its contract (the classes and mode that it hosts). Resolves when enough
+   * replicas have replied, or after `SETTLE_MS`, because calls can proceed without the contracts.
    */
   async start(): Promise<void> {
     this.#requestAll()
@@ -70,8 +85,9 @@ export class ContractWatch {
   }
 
   /**
-   * Returns the group's mode once enough replicas have reported it to justify rejecting a caller whose mode
-   * is `own`.
+   * Returns the replication mode that the replicas report, or undefined until enough of them agree. `own` is
+   * the caller's mode. It determines how many reports are needed before the client may reject a call because
+   * the two modes differ.
    */
   agreedMode(own: ReplicationMode): AgreedMode {
     if (!this.#agreed.has(own.clientKey))
@@ -79,20 +95,27 @@ export class ContractWatch {
     return this.#agreed.get(own.clientKey)
   }
 
-  /** Requests the contracts again if the refresh interval has elapsed. */
+  /**
+   * Asks the replicas again for their contracts (the classes and mode that they host), if the refresh
+   * interval has elapsed.
+   */
   refresh(nowMs: number): void {
     if (nowMs >= this.#requestedMs + (this.#isSettled ? REFRESH_MS : SETTLE_MS)) this.#requestAll()
   }
 
   /**
-   * Call before sending to a replica. Messages keep their order, so a contract precedes the group's first
-   * reply.
+   * Call this before sending a request to `replica`. If no replica has responded yet, it first asks `replica`
+   * for its contract (the classes and mode that it hosts). Messages keep their order, so the contract arrives
+   * before the reply to the request.
    */
   sending(replica: ReplicaId): void {
     if (this.#silent.size === this.#requestedReplicas.length) this.#requestFrom(replica)
   }
 
-  /** Call before handling any message from a replica. */
+  /**
+   * Records that the replica `from` is running. Call this before handling any message from a replica. If that
+   * replica was thought to be absent, the client asks all replicas again which classes they host.
+   */
   received(from: string): void {
     const replica = this.#silent.get(from)
     if (replica === undefined) return
@@ -145,7 +168,10 @@ export class ContractWatch {
 /** The mode that a group's replicas agree on. Undefined until enough replicas have reported it. */
 export type AgreedMode = Pick<ModeContract, "kind" | "reads"> | undefined
 
-/** Replies to clients' requests for this replica's contract until the connection closes. */
+/**
+ * Replies to clients that ask for this replica's contract (a description of the classes and replication mode
+ * that it hosts), until the connection closes.
+ */
 export function serveContract(
   connection: Connection,
   { group, replica }: { readonly group: GroupName; readonly replica: ReplicaId },

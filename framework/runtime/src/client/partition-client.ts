@@ -43,8 +43,8 @@ const TICK_MS = 20
 const COMPARE_MS = 50
 
 /**
- * I/O shell around one client protocol. Carries one client's calls to one partition, for classes that share a
- * mode.
+ * Sends one client's calls to one partition, for all actor classes that share a replication mode. Performs
+ * the network and timer I/O for that mode's client protocol, which does no I/O itself.
  */
 export class PartitionClient {
   readonly #protocol
@@ -52,24 +52,30 @@ export class PartitionClient {
   readonly #connection: Connection
   readonly #mode: ReplicationMode
   readonly #contracts: ContractWatch
-  /** The group's mode kind, set only while it is known to differ from this client's. */
+  /**
+   * The kind of replication mode that the group runs, if it is known to differ from this client's mode.
+   * Otherwise undefined.
+   */
   #otherKind: string | undefined
-  /** Signs outgoing messages. Undefined unless the group is signed. */
+  /** Signs outgoing messages. Undefined if the group does not require signed messages. */
   readonly #signer: MessageSigner | undefined
   readonly #onDissent: (dissent: Dissent) => void
-  /** Opened on first use, because not every mode appends to the log or sends requests to replicas. */
+  /**
+   * Appends this client's commands to the log. Opened on first use, because not every replication mode sends
+   * commands through the log.
+   */
   #appender: LogAppender | undefined
   #asker: RequestSender | undefined
   readonly #calls: CallTracer
   readonly #noQuorums: NoQuorumLogger
-  /** Undefined if metrics are disabled. */
+  /** Records metrics for this client's calls. Undefined if metrics are disabled. */
   readonly #metrics: ClientMetrics | undefined
   readonly #stops: Array<() => void>
   /** Calls made in the current event loop turn, not yet submitted. */
   #queuedCalls: Array<PendingCall> = []
   /** The event loop turn in which the queued calls were made. */
   #turn: EventLoopTurn = { startMs: 0, overlooked: undefined, isTraced: false }
-  /** Monotonic time of the latest protocol input. */
+  /** Monotonic time, in milliseconds, of the latest event that was passed to the client protocol. */
   #nowMs = 0
   #timer: NodeJS.Timeout | undefined
   #refreshing = false
@@ -187,8 +193,8 @@ export class PartitionClient {
   }
 
   /**
-   * Fails all calls if the group runs a different kind of mode, because its replicas cannot decode this
-   * client's requests.
+   * Fails all pending and later calls if the group's kind of replication mode differs from this client's. The
+   * replicas of such a group cannot decode this client's requests.
    */
   checkMode(): void {
     const kind = this.#contracts.agreedMode(this.#mode)?.kind
@@ -338,7 +344,10 @@ export class PartitionClient {
   }
 }
 
-/** Copies only the public fields of a dissent, for the user's listener. */
+/**
+ * Returns a copy of a report about a dissenting vote, with only the fields that are public API. The copy is
+ * passed to the user's `onDissent` listener.
+ */
 function dissentOf({ replica, seq, expected, actual }: Dissent): Dissent {
   return { replica, seq, expected, actual }
 }

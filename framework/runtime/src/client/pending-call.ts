@@ -15,8 +15,8 @@ import type { CallTrace } from "../telemetry/traces/call-tracer.ts"
 import type { UnsampledTurn } from "../telemetry/traces/unsampled/unsampled.ts"
 
 /**
- * One call: its target, its encoded arguments, the read consistency (only for a query that a single replica
- * executes) and the read quorum.
+ * The parameters of one actor call: the method to call, the encoded arguments, the read consistency and the
+ * read quorum. The read consistency is set only for a query that a single replica executes.
  */
 export type CallRequest = readonly [
   callee: Callee,
@@ -49,7 +49,7 @@ export class PendingCall implements SubmittedCall {
   readonly parent: Context
   /** The event loop turn in which the call was made. Undefined for a retry, which is not measured again. */
   readonly turn: EventLoopTurn | undefined
-  /** Index of this call within its turn. */
+  /** Index of this call among the calls that were made in the same event loop turn. */
   readonly place: number
   /** The call's span, if it is traced. */
   span: CallTrace | undefined
@@ -96,7 +96,7 @@ export class PendingCall implements SubmittedCall {
     return this.span?.traceContext
   }
 
-  /** The original request, for a retry. */
+  /** The target, arguments and read options of this call, in the form needed to retry it. */
   get request(): CallRequest {
     return [this.callee, this.args, this.reads, this.r]
   }

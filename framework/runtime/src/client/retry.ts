@@ -14,7 +14,7 @@ interface FailedCall {
   readonly request: CallRequest
   /** The result of the retry, once one has started. Shared by all retries with the same error. */
   retried?: Promise<unknown> | undefined
-  /** The error of the retry, if its outcome was also unknown. */
+  /** The error with which the retry failed, if the retry also ended without a known outcome. */
   undecided?: LockstepError
   isAnsweredByRetry?: boolean
 }

@@ -2,8 +2,8 @@ import { ByteReader, ByteWriter, Malformed, Partition, type ReplicaId } from "@l
 import type { GroupDescriptor } from "@lockstep/nats"
 
 /**
- * A decoded session token: the state that a client has seen in each partition, encoded by the mode's
- * protocol.
+ * A decoded session token. For each partition, it records how recent a state the client has seen, in an
+ * encoding that depends on the replication mode.
  */
 export type SessionToken = ReadonlyMap<Partition, Uint8Array>
 

@@ -1,8 +1,9 @@
 import type { Entry } from "@lockstep/core"
 
 /**
- * Offsets added to log timestamps to implement `advance()` in development. Each applies from a log position
- * onwards, so replicas that share this object see the same time whenever they read an entry.
+ * Offsets that are added to the timestamps of log entries, so that tests can move time forward with
+ * `advance()`. Each offset applies from a given log position onwards. All replicas that share this object
+ * therefore see the same timestamp for an entry, regardless of when they read it.
  */
 export class ClockOffsets {
   readonly #steps = new Map<number, Array<{ readonly after: number; readonly ns: bigint }>>()

@@ -11,8 +11,9 @@ export interface DevelopOptions {
   /** Number of partitions. Not available for `developSites`. Default: 1. */
   readonly partitions?: number
   /**
-   * Receives the events of all replicas. By default, mode warnings and unexpected actor errors are written to
-   * stderr, because callers receive only such an error's name.
+   * Receives the events of all replicas. The default listener writes two kinds of event to stderr: warnings
+   * about a class's replication mode, and unexpected errors thrown by actors. It prints those errors because
+   * the caller receives only the error's name.
    */
   readonly onEvent?: (event: HostEvent & { readonly replica: string }) => void
 }
@@ -26,7 +27,7 @@ export interface Development extends AsyncDisposable {
   readonly servers: string
   /** The nats-server, for tests that kill or restart it. */
   readonly server: Server
-  /** The replicas. */
+  /** The running replicas of the group. */
   readonly hosts: ReadonlyArray<Host>
   /**
    * Permanently moves `context.now` forward by `ms` milliseconds for subsequent commands, so tests can check

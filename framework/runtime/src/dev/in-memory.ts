@@ -61,7 +61,10 @@ export interface CallAttempt {
 export interface InMemoryOptions {
   /** Returns the time in milliseconds since the Unix epoch. Default: the system clock. */
   readonly clock?: () => number
-  /** The name that `allow` and `context.callerName` see. Default: none. */
+  /**
+   * The caller's name. Actors see it as `context.callerName`, and their `allow` access rules are checked
+   * against it. Default: none.
+   */
   readonly callerName?: string
   /**
    * Injects timeouts. If this returns true, the attempt fails with NoQuorum (`stateMachine`) or
@@ -154,7 +157,7 @@ class SingleReplicaRunner {
   readonly #clock: () => number
   readonly #rows = new Map<string, Uint8Array>()
   readonly #writer = new SingleCrdtWriter()
-  /** Completion of the most recently queued call, by actor id. */
+  /** For each actor id, a promise that resolves when that actor's most recently queued call has finished. */
   readonly #last = new Map<string, Promise<unknown>>()
 
   constructor(definitions: ReadonlyMap<string, ActorDefinition>, clock: () => number) {
@@ -242,8 +245,8 @@ function unknownTargetOutcome(
 }
 
 /**
- * Builds the injected timeout error, as if only the first replica had voted, or the executing replica's reply
- * had been lost.
+ * Builds the error for a simulated timeout. In `stateMachine` mode this is NoQuorum, as if only the first
+ * replica had voted. In other modes it is OutcomeUnknown, as if the replica's reply had been lost.
  */
 function undecidedError(number: number, { replicas }: GroupDescriptor, { executes }: ModeTraits) {
   const command = { partition: 0, session: 1, number }

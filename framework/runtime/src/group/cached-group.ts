@@ -5,8 +5,9 @@ import type { GroupDescriptor } from "@lockstep/nats"
 import { replaceFileAtomically } from "../storage/synced.ts"
 
 /**
- * A copy of the group descriptor in a replica's `dataDir`. Lets a replica whose mode stores no data in the
- * log start while the log is unavailable.
+ * A copy of the group's configuration, stored in a replica's `dataDir`. The original is in the log's
+ * metadata. If the replication mode stores no data in the log, the copy lets the replica start while the log
+ * is unavailable.
  */
 export class CachedGroup {
   readonly #file: string

@@ -15,14 +15,18 @@ interface FieldShape {
   /** The field's name, such as `limits`, or a dotted path into a plain object, such as `limits.daily`. */
   readonly path: string
   /**
-   * Type of the initial value. Absent if that is null or undefined, which reveals nothing about later values.
+   * Type of the field's initial value. Absent if the initial value is null or undefined, because the type of
+   * later values is then unknown.
    */
   readonly type?: string
-  /** Digest of the initial value, in modes where existing actors read it. */
+  /**
+   * Digest of the field's initial value. Set only in modes in which a stored actor falls back to the initial
+   * value for a field that it has never written.
+   */
   readonly default?: string
 }
 
-/** Derives a class's shape from a newly constructed actor. */
+/** Returns a class's shape (its name, version and fields), found by inspecting a newly constructed actor. */
 export function classShapeOf(definition: ActorDefinition): ClassShape {
   const state = mergingStateOf(definition)
   const fields = Object.entries(newActor(definition.actorClass)).flatMap(([path, value]) =>
@@ -31,7 +35,10 @@ export function classShapeOf(definition: ActorDefinition): ClassShape {
   return { type: definition.type, version: definition.version, fields }
 }
 
-/** Throws WrongBuild if a class would misread actors stored under the shapes in `history` (oldest first). */
+/**
+ * Throws WrongBuild if one of the classes would misread actors that an earlier deployment stored. `history`
+ * lists the versions and fields of the earlier classes, oldest first.
+ */
 export function checkClassShapes(
   definitions: Iterable<ActorDefinition>,
   history: ReadonlyArray<ClassShape>,
@@ -58,8 +65,9 @@ export function areClassShapes(value: unknown): value is ReadonlyArray<ClassShap
 }
 
 /**
- * Throws WrongBuild if the fields changed without a new version, or if a migration is missing. Rows carry
- * their class version, so each version must have exactly one shape.
+ * Throws WrongBuild if a class's fields changed but its version number did not, or if a migration from the
+ * previous version is missing. A stored actor records only its class version, so each version must have
+ * exactly one set of fields.
  */
 function checkVersioned(definition: ActorDefinition, history: ReadonlyArray<ClassShape>): void {
   const next = classShapeOf(definition)
@@ -93,8 +101,9 @@ function checkVersioned(definition: ActorDefinition, history: ReadonlyArray<Clas
 }
 
 /**
- * Throws WrongBuild if a field was redefined or appears to be renamed. In merging modes, old and new code
- * write concurrently and nothing is migrated, so a field name must keep its meaning.
+ * Checks a class whose replication mode merges concurrent writes. Throws WrongBuild if a field's type or
+ * default value changed, or if a field appears to be renamed. In these modes, old and new code write
+ * concurrently and no migration runs, so a field name must keep its meaning.
  */
 function checkMerging(next: ClassShape, history: ReadonlyArray<ClassShape>): void {
   const changes = new Set(history.flatMap((stored) => redefined(stored, next)))
@@ -139,8 +148,9 @@ function redefined(stored: ClassShape, next: ClassShape): ReadonlyArray<string> 
 }
 
 /**
- * An object with more properties is treated as a lookup table: its keys are data, and would bloat every
- * status report.
+ * Maximum number of properties of a nested object that are recorded as fields of a class. An object with more
+ * properties is treated as a lookup table. Its keys are data, and listing them would bloat every status
+ * report.
  */
 const PROPERTIES_MAX = 64
 
@@ -153,7 +163,10 @@ function plainFields(path: string, value: unknown): ReadonlyArray<FieldShape> {
   return [{ path, type }, ...properties.flatMap(([name, inner]) => plainFields(`${path}.${name}`, inner))]
 }
 
-/** Returns the mode's representation of mergeable actor state. Undefined in modes that store plain fields. */
+/**
+ * Returns the adapter with which the class's replication mode stores actor state as CRDTs. Returns undefined
+ * if the mode stores plain fields.
+ */
 export function mergingStateOf({ mode }: ActorDefinition): ReplicationMode["state"] {
   return (mode as Partial<ReplicationMode>).state // only replication modes have `state`
 }

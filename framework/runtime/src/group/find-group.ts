@@ -15,8 +15,9 @@ import { groupLookupSubject, voteSubject, allVotesSubject } from "../transport/s
 // not need it fall back to a replica's cached copy.
 
 /**
- * How long a starting replica waits for the log before it uses its cached copy. A caller waits only
- * `CALLER_TIMEOUT_MS`, and then also asks the replicas.
+ * How long a starting replica waits to read the group's configuration from the log, before it uses its cached
+ * copy. A client has the shorter timeout `CALLER_TIMEOUT_MS`, after which it also asks the replicas for the
+ * configuration.
  */
 const REPLICA_TIMEOUT_MS = 1000
 const CALLER_TIMEOUT_MS = 250
@@ -37,8 +38,9 @@ export async function findGroup(connection: Connection, group: GroupName): Promi
 }
 
 /**
- * Looks up a group for a replica that can run without the log. Returns and caches the result of `stated`, or
- * falls back to the cached copy if the log is unavailable.
+ * Returns the group's configuration for a replica that can run without the log. `stated` is the pending read
+ * of the configuration from the log's metadata. If that read succeeds, its result is cached and returned. If
+ * the log is slow or unavailable, the cached copy is returned, if there is one.
  */
 export async function findGroupOrCached(
   known: CachedGroup,
@@ -51,8 +53,9 @@ export async function findGroupOrCached(
 }
 
 /**
- * Resolves with undefined if the log is unavailable or takes longer than `ms`. Other errors propagate,
- * because a rejection by the log overrides any cached copy.
+ * Waits for `stated`, a read of the group's configuration from the log. Resolves with undefined if the log is
+ * unavailable or the read takes longer than `ms`. Rejects on any other error, such as an unknown group,
+ * because a cached copy must not hide such an error.
  */
 function unlessLogUnavailable(
   stated: Promise<GroupDescriptor>,

@@ -49,9 +49,9 @@ export function quorumSizesOf(actors: ReadonlyArray<ActorClass>, group: GroupDes
 }
 
 /**
- * Throws DefinitionError if `actorClass` cannot share a group with `first`. A group runs one protocol, so its
- * classes need the same kind of mode. State machine classes also need the same kind of checkpoints, and
- * classes of other modes need identical rules.
+ * Throws DefinitionError if `actorClass` cannot be hosted in the same group as the class `first`. A group
+ * runs one protocol, so all its classes need the same kind of replication mode. `stateMachine` classes must
+ * also store checkpoints in the same way. Classes of other modes must have identical mode settings.
  */
 export function checkCompatibleModes(actorClass: ActorClass, first: ActorClass): void {
   const [mode, other] = [defineActor(actorClass).mode, defineActor(first).mode]
@@ -64,7 +64,10 @@ export function checkCompatibleModes(actorClass: ActorClass, first: ActorClass):
   })
 }
 
-/** Builds the error for a call to a class whose kind of mode differs from the group's. */
+/**
+ * Builds the error for a call to a class whose replication mode (such as `primaryBackup`) is not the one that
+ * the group runs.
+ */
 export function modeNotHostedError(
   { type, mode }: ActorDefinition,
   hosted: { readonly group: string; readonly kind: string },
@@ -171,8 +174,9 @@ function ruleOf({ kind, rules }: ReplicationMode): string {
 }
 
 /**
- * Returns the larger of the group's initial size and its current number of voters, so a group that is
- * temporarily short of a voter is not rejected.
+ * Returns the group size against which a class's required number of replicas is checked. This is the larger
+ * of the initial number of replicas and the current number of voters, so that a temporarily removed voter
+ * does not make the check fail.
  */
 function sizeOf(group: GroupDescriptor): number {
   return Math.max(group.replicas.length, Math.min(...group.rosters.map(({ voters }) => voters.length)))

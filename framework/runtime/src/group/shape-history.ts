@@ -19,8 +19,9 @@ const FORMAT = 1
 const PEER_TIMEOUT_MS = 1000
 
 /**
- * The past shapes of a replica's classes, oldest first, stored in its `dataDir`. A replica without that file
- * fetches the history from its peers.
+ * The versions and fields ("shapes") that a replica's actor classes have had so far, oldest first. The
+ * history is stored in a file in the replica's `dataDir`. A replica without that file fetches the history
+ * from its peers.
  */
 export class ShapeHistory {
   readonly #replica: Replica
@@ -31,7 +32,11 @@ export class ShapeHistory {
     this.#shapes = shapes
   }
 
-  /** Rejects with WrongBuild if the replica's classes would misread the group's actors. Writes nothing. */
+  /**
+   * Loads the history of class versions and fields, and checks the replica's current classes against it.
+   * Rejects with WrongBuild if those classes would misread the actors that the group has stored. Writes
+   * nothing to disk.
+   */
   static async check(replica: Replica): Promise<ShapeHistory> {
     const definitions = [...replica.definitions.values()]
     const stored = read(replica)
@@ -41,9 +46,9 @@ export class ShapeHistory {
   }
 
   /**
-   * Adds the current classes to the history, persists it and starts serving it to peers. Call it once the
-   * partitions are open. A class without history is first checked against its stored actors, which may throw
-   * WrongBuild.
+   * Adds the current classes to the history, persists the history and starts serving it to peers. Call this
+   * once the partitions are open. A class that is not yet in the history is first checked against its stored
+   * actors. Throws WrongBuild if that check fails.
    */
   commit(partitions: ReadonlyArray<ReplicaStatus>): void {
     if (partitions.some(({ lostLog }) => lostLog !== undefined)) return // leave the dataDir untouched
@@ -71,7 +76,10 @@ function* documentsOf(type: string, partitions: ReadonlyArray<ReplicaStatus>): I
   for (const { documents } of partitions) yield* documents?.(type) ?? []
 }
 
-/** Keeps the last occurrence of each shape. */
+/**
+ * Removes duplicates from a history of class shapes (versions and fields), keeping the last occurrence of
+ * each.
+ */
 function withoutRepeats(history: History): History {
   const newestFirst = new Map(history.toReversed().map((shape) => [JSON.stringify(shape), shape]))
   return [...newestFirst.values()].toReversed()

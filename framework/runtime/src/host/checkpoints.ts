@@ -26,11 +26,14 @@ type RestoreOptions = Pick<AnyReplicaOptions, "restore" | "shardOf">
 export class ReplicaCheckpoints {
   readonly #persister: CheckpointPersister | undefined
   /**
-   * The persister, if it stores full checkpoints. Undefined if it stores erasure-coded shards, which cannot
-   * be restored alone.
+   * Writes full checkpoints to disk. Undefined if the replica has no `dataDir`, or if it stores only an
+   * erasure-coded shard of each checkpoint, because one shard is not enough to restore from.
    */
   readonly #fullCopyPersister: CheckpointPersister | undefined
-  /** Collects a fetched checkpoint in memory if there is no `#fullCopyPersister`. */
+  /**
+   * Collects the parts of a checkpoint in memory while they are fetched from peers. Used only if this replica
+   * does not store full checkpoints on disk.
+   */
   readonly #stage = new InMemoryStaging()
   readonly #transfers: CheckpointTransfers
 
@@ -63,7 +66,10 @@ export class ReplicaCheckpoints {
     return this.#persister?.bytes
   }
 
-  /** Returns the storage options for any new protocol instance, whether or not it restores a checkpoint. */
+  /**
+   * Returns the storage-related options that every new instance of the replica protocol needs, whether or not
+   * that instance starts from a checkpoint.
+   */
   protocolOptions(): Pick<AnyReplicaOptions, "shelf" | "staged" | "probation"> {
     return { ...this.#fullCopyPersister?.protocolOptions(), ...this.#persister?.probationOptions() }
   }
@@ -101,10 +107,13 @@ export class ReplicaCheckpoints {
   }
 
   /**
-   * Replaces the local checkpoint with a staged one from a peer, and returns the protocol that `make` builds
-   * from it as `begun`. `begun` is undefined if the data reads back corrupt. If a bucket turns out to be
-   * missing, `isWhole` is false: the replica resumes from its old checkpoint, as after a restart, and fetches
-   * the bucket.
+   * Replaces the local checkpoint with one that was fetched from a peer, and calls `make` to build a protocol
+   * instance from it. The result's `begun` is that instance, or undefined if the stored checkpoint turns out
+   * to be corrupt.
+   *
+   * The result's `isWhole` is false if a part (bucket) of the fetched checkpoint is missing locally. The
+   * instance is then built from the old checkpoint, as after a restart, and the replica fetches the missing
+   * part.
    */
   install<Protocol>(
     checkpoint: StagedCheckpoint,
@@ -120,7 +129,10 @@ export class ReplicaCheckpoints {
     return { isWhole, begun: this.#fullCopyPersister.restore(make) }
   }
 
-  /** Records on disk that probation has started or ended, so the state survives a restart. */
+  /**
+   * Records on disk whether the replica is on probation (not voting until peers confirm its state), so that
+   * probation survives a restart.
+   */
   setProbation(probation: Probation): void {
     this.#persister?.setProbation(probation)
   }

@@ -9,7 +9,10 @@ const POLL_MS = 5
  * do so.
  */
 export async function announceDeparture(replicaHost: {
-  /** Returns the replica's status, or an empty object if no peer needs to be waited for. */
+  /**
+   * Returns the replica's status. Returns an empty object if the replica should shut down without waiting for
+   * its peers to take over.
+   */
   readonly status: () => Pick<ReplicaStatus, "term" | "mayLeave">
   readonly leave: () => void
   /** Time allowed for running commands to finish. */

@@ -17,9 +17,14 @@ export interface HostStatus extends ReplicaStatus {
   readonly reign?: TermStatus & ReignReport & DeprecatedIsMaster
 }
 
-/** {@link TermStarted} with its deprecated field aliases. */
+/**
+ * The event that reports a new primary term: a {@link TermStarted}, plus deprecated aliases of its fields.
+ */
 export type TermBegunEvent = TermStarted & ReignReport & DeprecatedIsMaster
-/** {@link PrimaryNotice} with `epoch`, the deprecated alias of `term`. */
+/**
+ * An event that only the primary replica emits: a {@link PrimaryNotice}, plus the field `epoch` as a
+ * deprecated alias of `term`.
+ */
 export type PrimaryEvent = PrimaryNotice & Pick<ReignReport, "epoch">
 
 interface DeprecatedIsMaster {

@@ -11,7 +11,7 @@ export type HostEvent =
       readonly firstSeq: number
       readonly lastSeq: number
     }
-  /** The replica has caught up with the state that the group had when it started. */
+  /** The replica has caught up: it has reached the state that the group had when this replica started. */
   | {
       readonly event: "caught-up"
       readonly partition: number
@@ -26,8 +26,8 @@ export type HostEvent =
    */
   | { readonly event: "log-refuses"; readonly partition: number; readonly detail: string }
   /**
-   * The replica stopped executing, because the log or its own data cannot be trusted or used. `reason` and
-   * `detail` give the cause.
+   * The replica stopped executing commands, because it cannot trust or cannot use either the log or its own
+   * stored data. `reason` and `detail` give the cause.
    */
   | ({ readonly event: "halted"; readonly partition: number } & HaltReport)
   /** The replica started from its own checkpoint instead of replaying the log from the first entry. */
@@ -37,7 +37,10 @@ export type HostEvent =
    * from its peers.
    */
   | { readonly event: "installed"; readonly partition: number; readonly seq: number; readonly actors: number }
-  /** A new roster took effect. `role` says whether this replica is now a voter, a standby or unlisted. */
+  /**
+   * The group's membership changed. `role` says whether this replica is now a voter, a non-voting standby, or
+   * not a member (`unlisted`).
+   */
   | {
       readonly event: "membership"
       readonly partition: number
@@ -46,7 +49,10 @@ export type HostEvent =
       readonly voters: ReadonlyArray<string>
       readonly standbys: ReadonlyArray<string>
     }
-  /** A different build executes all entries after position `since`. `differences` describes what changed. */
+  /**
+   * The group switched to a different build (version of the actor code and JavaScript engine). The new build
+   * executes all log entries after position `since`. `differences` describes what changed.
+   */
   | {
       readonly event: "build"
       readonly partition: number
@@ -61,7 +67,10 @@ export type HostEvent =
   | { readonly event: "waits"; readonly partition: number; readonly detail: string }
   /** A new term began, possibly with a different primary. */
   | ({ readonly event: "reign"; readonly partition: number } & TermBegunEvent)
-  /** Events about the current term that only the primary emits. */
+  /**
+   * Events that only the primary emits: it has started serving requests, or the set of in-sync backups has
+   * changed.
+   */
   | ({ readonly partition: number } & PrimaryEvent)
   /** A journal write failed. The replica keeps retrying, and acknowledges nothing in the meantime. */
   | { readonly event: "journal-failed"; readonly partition: number; readonly error: string }
@@ -76,13 +85,13 @@ export type HostEvent =
       readonly bytes: number
     }
   /**
-   * The replica's disk is new or damaged, and the replica is not ready until it has recovered from its peers.
-   * `detail` explains how to override that.
+   * The replica's disk is new or damaged, so the replica is not ready until it has recovered its data from
+   * its peers. `detail` explains how an operator can let it proceed without the peers that are unreachable.
    */
   | { readonly event: "disk-lost"; readonly partition: number; readonly detail: string }
   /**
-   * The replica recovered from its peers. If `acceptsDataLoss` is true, it may have skipped peers that held
-   * acknowledged writes.
+   * The replica has recovered its data from its peers after losing its disk. `acceptsDataLoss` is true if an
+   * operator allowed it to skip unreachable peers, in which case acknowledged writes may have been lost.
    */
   | { readonly event: "recovered"; readonly partition: number; readonly acceptsDataLoss: boolean }
   /** The replica could not truncate the log. */
@@ -114,11 +123,16 @@ export type HostEvent =
    */
   | ({ readonly event: "log-suspect"; readonly partition: number } & HaltReport)
   /**
-   * The replica discards its state and rejoins on probation, because f+1 peers contradict it, they make
-   * progress that it cannot, or its disk is damaged. `evidence` is the path of a copy of the discarded state.
+   * The replica discards its state and rebuilds it, and does not vote until its peers confirm the new state.
+   * This has one of three causes: f+1 peers report a different state, the peers make progress while this
+   * replica cannot, or this replica's disk is damaged. `evidence` is the path of a copy of the discarded
+   * state.
    */
   | ({ readonly event: "rejoining"; readonly partition: number; readonly evidence?: string } & HaltReport)
-  /** Probation ended: f+1 peers attested the same state as this replica, so it votes again. */
+  /**
+   * The replica votes again after rebuilding its state, because f+1 peers have reported the same state. This
+   * ends its probation.
+   */
   | { readonly event: "trusted"; readonly partition: number }
   /**
    * The replica's checkpoint belongs to a different log. It was moved to `file`, and the replica starts
@@ -157,10 +171,14 @@ export type HostEvent =
    * in effect.
    */
   | { readonly event: "group-differs"; readonly detail: string }
-  /** The mode or schemas of a class guarantee less than its author may expect. Emitted once, at start. */
+  /**
+   * A warning that a class's replication mode or argument schemas give weaker guarantees than the class's
+   * author may expect. `detail` explains the weakness. Emitted once, at start.
+   */
   | { readonly event: "mode-warning"; readonly detail: string }
   /**
-   * The build digest does not cover some code, such as an import that cannot be resolved. Emitted at start.
+   * Some code could not be included in the digest with which replicas check that they run the same code, for
+   * example because an import cannot be resolved. Emitted at start.
    */
   | { readonly event: "build-warning"; readonly detail: string }
   /** An unexpected error stopped the partition: a bug in Lockstep, or a wrong setting. */

@@ -24,7 +24,10 @@ interface LogListener {
   readonly onEvent: (event: HostEvent) => void
 }
 
-/** One replica's access to a partition's log: reads entries, appends attestations and truncates. */
+/**
+ * One replica's access to a partition's log. It reads entries, appends reports of the replica's checkpoints
+ * (attestations), and truncates the log.
+ */
 export class FollowedLog {
   readonly #connection: Connection
   readonly #place: ReplicaLocation
@@ -34,7 +37,7 @@ export class FollowedLog {
   readonly #attestations: LogAppender
   #tail: LogTail
   #isAway = false
-  /** True while the log rejects this replica's attestations. */
+  /** True while the log rejects the entries in which this replica reports its checkpoints (attestations). */
   #isRefused = false
   #isClosed = false
 
@@ -43,9 +46,14 @@ export class FollowedLog {
     place: ReplicaLocation,
     options: {
       readonly truncateMarginEntries: number | undefined
-      /** Signs appended entries. Undefined unless the group is signed. */
+      /**
+       * Signs the entries that this replica appends. Undefined if the group does not require signed messages.
+       */
       readonly signer: MessageSigner | undefined
-      /** Clock offsets for `advance()`. Set only by `develop()`. */
+      /**
+       * Offsets that are added to log timestamps, so that tests can move time forward with `advance()`.
+       * Undefined unless `develop()` started the replica.
+       */
       readonly ahead: ClockOffsets | undefined
     },
     reader: LogListener,
@@ -67,7 +75,10 @@ export class FollowedLog {
     this.#tail = this.#openTail()
   }
 
-  /** True while the log is unreachable, so nothing can be announced through it. */
+  /**
+   * True while the NATS servers that hold the log are unreachable. The replica can then neither read nor
+   * append entries.
+   */
   get isAway(): boolean {
     return this.#isAway
   }
@@ -86,8 +97,9 @@ export class FollowedLog {
   }
 
   /**
-   * Appends an entry that abandons the previous build, acting as the operator. The protocol resends it if it
-   * does not appear in the log.
+   * Appends a waiver to the log, under the operator's identity. A waiver abandons the previous build (code
+   * version), and gives up the results that too few replicas of that build can confirm. If the waiver does
+   * not appear in the log, the protocol sends it again.
    */
   waive(bytes: Uint8Array): void {
     const { group, partition } = this.#place
@@ -100,8 +112,8 @@ export class FollowedLog {
   }
 
   /**
-   * Reattaches to the log. With a `complaint` about the current server's copy, switches to another server if
-   * there is one.
+   * Restarts reading the log. `complaint` describes an inconsistency in the current NATS server's copy of the
+   * log. If it is given, the replica switches to another server if there is one.
    */
   reattach(complaint?: HaltReport): void {
     if (complaint !== undefined) {
@@ -111,7 +123,10 @@ export class FollowedLog {
     this.#tail.reattach()
   }
 
-  /** Opens a new reader, through another server if there is one. Also works after `stopReading()`. */
+  /**
+   * Opens a new reader of the log, through another NATS server if there is one. May also be called after
+   * `stopReading()`.
+   */
   reopen(): void {
     this.#suspect()
     this.#tail.close()
@@ -134,8 +149,9 @@ export class FollowedLog {
   }
 
   /**
-   * Emits `log-refuses` when the log starts rejecting attestations. In an idle group, this is the first sign
-   * that the log rejects appends.
+   * Handles the result of appending an attestation (a report of this replica's checkpoint) to the log. Emits
+   * the `log-refuses` event when the log starts rejecting these appends. In an idle group, no other append
+   * would reveal the problem.
    */
   #handleAttestResult(result: AppendResult): void {
     if (result._tag === "Refused" && !this.#isRefused)

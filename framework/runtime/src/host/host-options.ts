@@ -11,9 +11,9 @@ export interface HostOptions extends Omit<ConnectionOptions, "name"> {
   /** Name of the replica group. Default: `"main"`. */
   readonly group?: string
   /**
-   * Allows a replica name that the group does not know yet. The replica follows the log without voting until
-   * an operator adds it with `changeMembership()`. This only disables the name check: a replica that is a
-   * voter still votes. Default: false.
+   * Lets the replica start under a name that the group does not know yet. The replica then follows the log
+   * without voting until an operator adds it with `changeMembership()`. The option only disables the check of
+   * the name: if the replica is already a voter, it still votes. Default: false.
    */
   readonly standby?: boolean
   /**
@@ -44,23 +44,26 @@ export interface HostOptions extends Omit<ConnectionOptions, "name"> {
    */
   readonly actorBytesMax?: number
   /**
-   * Makes this replica truncate the log up to each checkpoint that f+1 replicas have persisted, retaining
-   * this many earlier entries so that slightly lagging replicas need not fetch a checkpoint. Needs permission
-   * to purge the stream. Default: truncates, if permitted, once the log is half full.
+   * Makes this replica truncate the log whenever f+1 replicas have persisted a checkpoint. The value is the
+   * number of entries to retain before that checkpoint, so that slightly lagging replicas can catch up from
+   * the log. The replica needs NATS permission to purge the stream. By default, a replica with that
+   * permission truncates the log once it is half full.
    */
   readonly truncateMarginEntries?: number
   /** Unsafe settings to allow despite the safety checks. */
   readonly accept?: ReadonlyArray<AcceptedRisk>
   /**
-   * Ids of permanently lost logs, as shown in the `waits` status. The replica sets aside its data from those
-   * logs within `dataDir`, and starts on the current log. Without this option, a replica whose log is gone
-   * waits and executes nothing.
+   * Ids of permanently lost logs that the replica should abandon. The replica shows such an id in the `waits`
+   * field of its status. For each listed log, the replica renames its files within `dataDir` so that they are
+   * not used, and then starts on the current log. Without this option, a replica whose log is gone waits and
+   * executes nothing.
    */
   readonly forgetLogs?: ReadonlyArray<string>
   /**
-   * For `multiMaster` and `leaderless`: ids of disk losses to accept, as shown in the `waits` status. The
-   * replica recovers from the reachable peers only, giving up acknowledged writes that only its disk and the
-   * absent peers held. Each loss has a new id, so this never covers a later one.
+   * For `multiMaster` and `leaderless`: lets a replica that has lost its disk recover without waiting for
+   * unreachable peers. Pass the id of the disk loss, which the replica shows in the `waits` field of its
+   * status. Acknowledged writes are lost if only the lost disk and the unreachable peers held them. Each disk
+   * loss has a new id, so an id left in this option has no effect on a later loss.
    */
   readonly acceptDataLoss?: ReadonlyArray<string>
   /**

@@ -169,8 +169,9 @@ export async function hostWithClockOffsets(options: HostOptions, ahead?: ClockOf
 }
 
 /**
- * Opens a disk marker for each partition. They share one loss id, so a single `acceptDataLoss` entry covers a
- * replaced disk.
+ * Opens, for each partition, the marker file that records whether this replica has lost data on disk. All
+ * markers use the same id for a newly detected loss, so an operator who replaced the disk needs to pass only
+ * one id in `acceptDataLoss`.
  */
 function openDiskMarkers({
   connection,
@@ -197,7 +198,10 @@ function openDiskMarkers({
   )
 }
 
-/** For modes that read no log: polls for roster changes, and serves the group descriptor to clients. */
+/**
+ * Starts polling for membership changes, and starts serving the group's configuration to clients. Used only
+ * in replication modes whose replicas do not read the log.
+ */
 function watchRosters(
   { connection, group, replica, options }: Pick<ReplicaSetup, "connection" | "group" | "replica" | "options">,
   hosted: ReadonlyArray<HostedPartition>,
@@ -321,8 +325,8 @@ function checkNames({ actors, create, standby }: HostOptions, replica: ReplicaId
 }
 
 /**
- * Throws GroupMismatch if the name is neither an initial replica nor in a current roster, since it may be a
- * typo.
+ * Throws GroupMismatch if `replica` is neither one of the group's initial replicas nor a current member. Such
+ * a name is probably a typo.
  */
 function checkReplicaIsListed({ group, replicas, rosters }: GroupDescriptor, replica: ReplicaId): void {
   const known = new Set([

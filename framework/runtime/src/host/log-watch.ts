@@ -9,7 +9,10 @@ export interface LogStatus {
   readonly bytesMax: number
   /** True if the log is at least 95% full, so calls are being rejected or soon will be. */
   readonly isFull: boolean
-  /** The copy on each server that replied, with a lower bound on its missing entries. */
+  /**
+   * The status of the log's copy on each NATS server that replied. Each status includes a lower bound on the
+   * number of entries missing from that copy.
+   */
   readonly copies: ReadonlyArray<LogCopyStatus>
   /** The copies that are missing entries. */
   readonly damaged: ReadonlyArray<LogCopyStatus>
@@ -21,15 +24,15 @@ export type LogCopyStatus = Pick<LogCopy, "server" | "missing" | "isLeader">
 const POLL_MS = 30_000
 const FIRST_POLL_MS = 3000
 /**
- * Fraction of the log's capacity that triggers `log-filling`. Replicas with permission to purge start
- * truncating at 0.5.
+ * Fraction of the log's capacity at which the `log-filling` event is emitted. Replicas with permission to
+ * purge the log start truncating it earlier, when it is half full.
  */
 const FILLING_FRACTION = 0.75
 const FULL_FRACTION = 0.95
 
 /**
- * Polls the NATS servers for the state of a group's logs. Nothing else detects that a log is filling up, or
- * that a copy has lost entries that no replica has read since.
+ * Polls the NATS servers for the size and health of a group's logs. Polling is the only way to detect that a
+ * log is filling up, or that one server has lost old entries that no replica is reading.
  */
 export class LogWatch {
   readonly #connection: Connection

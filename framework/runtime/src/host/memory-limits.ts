@@ -1,10 +1,14 @@
 import { getHeapStatistics } from "node:v8"
 
-/** Upper bound on the default, even on large machines: evicted actors load quickly from disk. */
+/**
+ * Upper bound on the default memory budget for one partition's actors. A larger budget gains little even on
+ * large machines, because evicted actors load quickly from disk.
+ */
 const ACTOR_BYTES_MAX = 256 * 1024 * 1024
 /**
- * Fraction of memory for encoded actors. As objects they take a few times their encoded size. Checkpointing
- * needs as much again, and so does the rest of the process.
+ * Fraction of the process's memory that is budgeted for actors, measured by their encoded size. The fraction
+ * is small because live objects take a few times their encoded size. Checkpointing and the rest of the
+ * process each need about as much memory as those objects.
  */
 const ACTOR_MEMORY_SHARE = 1 / 8
 

@@ -25,8 +25,9 @@ import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
 import { ReplicationTracer } from "../telemetry/traces/replication-tracer.ts"
 
 /**
- * I/O shell around one partition's replica protocol. Feeds inputs to the protocol one at a time, and
- * dispatches its outputs to the log, journal, checkpoints and network.
+ * Runs one partition of a replica by performing the I/O for its protocol, which does no I/O itself. Feeds
+ * inputs to the protocol one at a time, and dispatches the protocol's outputs to the log, journal,
+ * checkpoints and network.
  */
 export class ReplicaHost {
   #protocol: ReplicaProtocol
@@ -40,8 +41,8 @@ export class ReplicaHost {
   readonly #times: ReplicaTimings | undefined
   readonly #stops: ReadonlyArray<() => void>
   /**
-   * Inputs that arrived during a step. An input with `by` is meant for that protocol instance, and is dropped
-   * if the instance has been replaced.
+   * Inputs that arrived while the protocol was processing another input. If `by` is set, the input is meant
+   * only for that protocol instance, and is dropped if the instance has since been replaced.
    */
   readonly #inputs: Array<{ readonly input: ReplicaInput; readonly by: ReplicaProtocol | undefined }> = []
   readonly #disk: DiskMarker | undefined
@@ -166,7 +167,10 @@ export class ReplicaHost {
     this.#step({ _tag: "HandOver", to })
   }
 
-  /** Passes a roster from the stream metadata to a protocol that does not read the log. */
+  /**
+   * Passes the current roster (membership list), which was read from the NATS stream's metadata, to the
+   * protocol. Needed in modes whose replicas do not read the log.
+   */
   follow(roster: Roster): void {
     this.#step({ _tag: "Roster", roster })
   }
@@ -316,7 +320,11 @@ export class ReplicaHost {
     this.#log?.reattach()
   }
 
-  /** Sets the local state aside as evidence, and restarts the protocol from an empty state, on probation. */
+  /**
+   * Discards the replica's state, keeping a copy of its checkpoints for diagnosis, and restarts the protocol
+   * from an empty state. The replica is then on probation: it does not vote until its peers confirm its
+   * rebuilt state.
+   */
   #rejoin(report: HaltReport): void {
     // Write the markers first. After a crash midway, the replica must not restart as a voter with an empty
     // state.
@@ -349,7 +357,10 @@ export class ReplicaHost {
 
 const DISK_LOST = "the replica's disk is new or damaged, and may be missing acknowledged writes"
 
-/** Asserts that the component needed for a protocol output was opened. */
+/**
+ * Returns `part`, a component such as the journal that the protocol wants to use. Throws if the replica did
+ * not open that component.
+ */
 function requirePart<Part>(part: Part | undefined): Part {
   invariant(
     part !== undefined,

@@ -40,9 +40,15 @@ export interface ReplicaSetup {
   readonly determinism: Determinism
   readonly build: Build
   readonly environment: Environment
-  /** Clock offsets for `advance()`. Set only by `develop()`. */
+  /**
+   * Offsets that are added to log timestamps, so that tests can move time forward with `advance()`. Undefined
+   * unless `develop()` started the replica.
+   */
   readonly ahead: ClockOffsets | undefined
-  /** Tracks disk loss. Set only in modes that have a journal and read no log. */
+  /**
+   * Records whether this replica has lost data on disk. Set only in replication modes whose replicas write a
+   * local journal and do not read the shared log.
+   */
   readonly disk: DiskMarker | undefined
   /** Timing metrics. Undefined if metrics are disabled. */
   readonly times: ReplicaTimings | undefined
@@ -66,7 +72,10 @@ export class ReplicaParts {
   readonly executor: Executor | undefined
   /** Records which logs this replica has executed. Undefined without a `dataDir`. */
   readonly executedLogs: ExecutedLogs | undefined
-  /** An inert protocol that replaces the real one if the replica's log is gone. */
+  /**
+   * A stand-in for the replica protocol that does nothing. Set only if the log that this replica executed
+   * earlier is missing from the NATS servers.
+   */
   readonly #orphaned: OrphanedReplica | undefined
   readonly #setup: ReplicaSetup
   readonly #modeAndObservers: ModeAndObservers

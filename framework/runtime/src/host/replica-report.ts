@@ -11,7 +11,10 @@ import { Fragmenter } from "../transport/fragmenter.ts"
 import { type ClassShape, classShapeOf } from "../group/class-shape.ts"
 import { RateLimiter } from "../telemetry/rate-limiter.ts"
 
-/** A replica's status report, served on `/status` and sent in reply to an operator's survey. */
+/**
+ * A replica's status report. It is served on the `/status` HTTP endpoint, and sent over NATS when an operator
+ * requests the status of all replicas.
+ */
 export interface ReplicaReport {
   /** The replica's name. */
   readonly replica: string
@@ -42,7 +45,11 @@ export interface ReplicaReport {
   readonly partitions: ReadonlyArray<PartitionReport>
   /** The versions and fields of the replica's classes. Absent in reports from earlier releases. */
   readonly shapes?: ReadonlyArray<ClassShape>
-  /** Always true. Absent in earlier releases, whose multi-master replicas ignore roster changes. */
+  /**
+   * Indicates that the replica applies membership changes in `multiMaster` mode. This release always sets it
+   * to true. It is absent in reports from earlier releases, whose `multiMaster` replicas ignore membership
+   * changes.
+   */
   readonly followsRosters?: true
 }
 
@@ -77,7 +84,10 @@ const ANSWERS_PER_SECOND = 100
 const SURVEY_ID_BYTES_MAX = 64
 const REPORT_BYTES_MAX = 4 * 1024 * 1024
 
-/** Replies to operators' status surveys, with a rate limit, until the connection closes. */
+/**
+ * Replies to operators' status requests with this replica's status report, until the connection closes.
+ * Replies are rate-limited.
+ */
 export function answerSurveys(connection: Connection, host: Reporter): void {
   const { group } = host.group
   const rate = new RateLimiter(ANSWERS_PER_SECOND)

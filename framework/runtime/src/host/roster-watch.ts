@@ -4,13 +4,19 @@ import type { CachedGroup } from "../group/cached-group.ts"
 
 const POLL_MS = 1000
 
-/** The cache and the callback that receive polled rosters. */
+/**
+ * The receivers of the rosters (membership lists) that polling finds: the on-disk cache of the group's
+ * configuration, and a callback.
+ */
 interface RosterListeners {
   readonly known: CachedGroup | undefined
   readonly onRoster: (partition: Partition, roster: Roster) => void
 }
 
-/** Polls the rosters in the logs' stream metadata, for a replica that does not read the log. */
+/**
+ * Polls the NATS stream metadata for each partition's roster (membership list). A replica that does not read
+ * the log learns of membership changes this way.
+ */
 export class RosterWatch {
   readonly #connection: Connection
   readonly #listeners: RosterListeners

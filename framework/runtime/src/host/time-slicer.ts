@@ -12,8 +12,9 @@ export function scheduleNextSlice(resume: () => void): void {
 }
 
 /**
- * Splits long-running background work into time slices. A slice's length is proportional to the time since
- * the previous one, so the work neither delays an idle replica nor starves on a busy one.
+ * Splits long-running background work into time slices. Each slice's length is proportional to the time since
+ * the previous slice ended. An idle replica therefore runs short slices and stays responsive, while a busy
+ * replica runs longer slices so that the work still progresses.
  */
 export class TimeSlicer {
   #endedMs = performance.now()

@@ -82,8 +82,9 @@ export class CheckpointPersister {
   }
 
   /**
-   * Returns the protocol's view of the disk: a reader for evicted actors, and the digests of buckets that
-   * need not be fetched. The digests are read lazily, on each iteration.
+   * Returns the options through which the replica protocol accesses the stored checkpoint. `shelf` reads
+   * actors that were evicted from memory. `staged` lists the digests of the buckets (groups of rows) that are
+   * already on disk and need not be fetched from peers. Each iteration of `staged` queries the disk again.
    */
   protocolOptions(): { readonly shelf: CheckpointReader; readonly staged: Iterable<Digest> } {
     const store = this.#store
@@ -91,14 +92,15 @@ export class CheckpointPersister {
   }
 
   /**
-   * Returns `probation: "open"` if the replica is on probation. That state survives a restart and the loss of
-   * the checkpoint store.
+   * Returns `{ probation: "open" }` if the replica is on probation (not voting until peers confirm its
+   * state), otherwise an empty object. Probation is recorded in its own file, so it survives a restart and
+   * the loss of the checkpoint database.
    */
   probationOptions(): { readonly probation?: Probation } {
     return this.#probationMarker.isOpen ? { probation: "open" } : {}
   }
 
-  /** Records on disk that probation has started or ended. */
+  /** Records on disk whether the replica is on probation (not voting until peers confirm its state). */
   setProbation(probation: Probation): void {
     if (probation === "open") this.#probationMarker.begin()
     else this.#probationMarker.end()
@@ -132,7 +134,10 @@ export class CheckpointPersister {
     }
   }
 
-  /** Queues the changes for writing in the background, in time slices that do not hold up votes. */
+  /**
+   * Queues a checkpoint's changes to be written in the background. The write runs in short time slices, so
+   * that it does not delay replies to clients.
+   */
   persist(changes: CheckpointChanges): void {
     this.#pendingChanges = mergeCheckpointDeltas(this.#pendingChanges, changes)
     this.#scheduleWrite()
@@ -153,8 +158,9 @@ export class CheckpointPersister {
   }
 
   /**
-   * Whether all buckets of a staged checkpoint are stored locally. A local checkpoint that was being written
-   * when the fetch started may have overwritten one. Drops pending changes.
+   * Whether every bucket (group of rows) of a checkpoint fetched from a peer is available locally. The fetch
+   * skips buckets that the replica already has, and a local checkpoint write may have overwritten one of
+   * those since. As a side effect, this method discards local checkpoint changes that are not yet on disk.
    */
   holds({ buckets }: StagedCheckpoint): boolean {
     this.#dropChanges()
@@ -162,7 +168,10 @@ export class CheckpointPersister {
     return [...buckets.values()].every((digest) => held.has(digest))
   }
 
-  /** Replaces the stored checkpoints with a fully staged one. Throws on a disk error. */
+  /**
+   * Replaces the stored checkpoints with one that has been completely fetched from peers. Throws on a disk
+   * error.
+   */
   install(checkpoint: StagedCheckpoint): void {
     this.#dropChanges()
     this.#store.install(checkpoint)
@@ -170,8 +179,8 @@ export class CheckpointPersister {
   }
 
   /**
-   * Copies the store to a separate file and clears it. Returns that file's path, or undefined if the copy
-   * failed.
+   * Copies the checkpoint database to a separate file for diagnosis, and then empties the database. Returns
+   * the path of the copy, or undefined if copying failed.
    */
   putAside(seq: number): string | undefined {
     this.#dropChanges()
@@ -191,7 +200,10 @@ export class CheckpointPersister {
     return this.#store.fileBytes()
   }
 
-  /** Generates the replies to a peer's checkpoint request, and pins that checkpoint. */
+  /**
+   * Generates the replies to a peer's request for part of a checkpoint. Also protects that checkpoint from
+   * deletion for `PINNED_MS`.
+   */
   *read(peer: string, request: TransferRequest): Generator<TransferReply> {
     if (!this.#mayRead(peer)) return
     try {
@@ -259,8 +271,9 @@ export class CheckpointPersister {
   }
 
   /**
-   * Whether `peer` may fetch a checkpoint. It need not be in the roster yet. Each reader pins a checkpoint,
-   * so readers are limited to the maximum roster size.
+   * Whether `peer` may fetch a checkpoint now. The peer need not be a member of the group yet. Each fetching
+   * peer prevents the deletion of one checkpoint, so the number of such peers is limited to the maximum group
+   * size.
    */
   #mayRead(peer: string): boolean {
     if (this.#pinned.size >= ROSTER_NAMES_MAX) this.#oldestPinned() // evicts expired pins
@@ -286,7 +299,10 @@ export class CheckpointPersister {
 interface CheckpointWrite {
   readonly changes: CheckpointChanges
   readonly parts: Generator<void, void>
-  /** Records the write in the metrics when it completes. Undefined if it is not measured. */
+  /**
+   * Callback that records the checkpoint write in the metrics. Call it when the write completes. Undefined if
+   * this write is not measured.
+   */
   readonly written: (() => void) | undefined
 }
 

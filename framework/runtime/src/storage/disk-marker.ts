@@ -15,16 +15,18 @@ interface Disk extends ReplicaLocation {
   /** True if the replica must copy its peers' state even on its first start. */
   readonly mustCopy: boolean
   /**
-   * Id for any disk loss that this process detects. Random, so an earlier `acceptDataLoss` setting cannot
-   * match it.
+   * The id that is assigned to a disk loss if this process detects one. An operator passes the id in
+   * `acceptDataLoss` to accept that loss. The id is random, so a setting left over from an earlier loss
+   * cannot match it.
    */
   readonly lossId: string
   readonly acceptedLosses: ReadonlyArray<string>
 }
 
 /**
- * Records whether a replica that reads no log still holds everything it has acknowledged (decision 19). The
- * state is encoded in the name of an empty file, because a rename is atomic and works on a full disk.
+ * A marker file that records whether a replica's disk still holds every write that the replica has
+ * acknowledged. Used in modes whose replicas do not read the shared log (see design decision 19). The file is
+ * empty and its name encodes the state, because a rename is atomic and works on a full disk.
  */
 export class DiskMarker {
   readonly #disk: Disk
@@ -48,8 +50,9 @@ export class DiskMarker {
   }
 
   /**
-   * Reads or creates the marker. Needs the log only if there is neither a marker nor a journal, and may then
-   * reject with LogUnavailable.
+   * Opens the marker file that records disk loss, creating it if necessary. If the disk has neither a marker
+   * nor a journal, asks the NATS servers whether this replica has ever started before. Rejects with
+   * LogUnavailable if that request fails.
    */
   static async open(connection: Connection, disk: Disk): Promise<DiskMarker> {
     const marker = new DiskMarker(disk)
@@ -114,7 +117,7 @@ export class DiskMarker {
     if (this.#state === "empty") this.#set("intact")
   }
 
-  /** Marks the disk as lost. Call it before discarding damaged data. */
+  /** Records that this replica's disk has lost data. Call this before discarding damaged data. */
   markLost(): void {
     if (this.#state?.startsWith("lost-") !== true) this.#set(`lost-${this.#disk.lossId}`)
   }

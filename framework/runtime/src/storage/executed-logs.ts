@@ -6,13 +6,16 @@ import { decodeSegmentHeader } from "./segment.ts"
 import { loadSqlite } from "./sqlite.ts"
 import { replaceFileAtomically } from "./synced.ts"
 
-/** A lower bound on how far a replica has executed a log, with the hash chain at that position. */
+/**
+ * A log position up to which a replica is known to have executed. The replica may have executed further.
+ * `chain` is the cumulative hash of the log's entries up to that position.
+ */
 export interface ExecutedPosition {
   readonly seq: number
   readonly chain?: Digest
 }
 
-/** A log that this replica has executed, but that the servers do not have. */
+/** A log whose entries this replica has executed, but that is missing from the NATS servers. */
 export interface LostLog extends ExecutedPosition {
   readonly logId: string
   /** Position of the replica's newest checkpoint of that log, if any. */
@@ -44,7 +47,10 @@ export class ExecutedLogs {
     this.#logId = of.logId
   }
 
-  /** Returns the position and hash chain that a new protocol instance must find again in the log. */
+  /**
+   * Returns the last log position that this replica recorded as executed, with the log's cumulative hash at
+   * that position. A new protocol instance checks that the log still has the same hash there.
+   */
   protocolOptions(): Pick<ReplicaOptions, "before"> {
     const { seq, chain } = this.#current ?? {}
     return seq === undefined || chain === undefined ? {} : { before: { seq, chain } }
@@ -55,8 +61,9 @@ export class ExecutedLogs {
   }
 
   /**
-   * Returns the previous log whose data would be abandoned by starting on the current one. Returns undefined
-   * if the replica has executed the current log before, or if the previous log is in `forgotten`.
+   * Detects that the NATS servers hold a different log than the one this replica last executed, and returns
+   * that earlier log. Returns undefined if the replica has executed the current log before, has executed no
+   * log, or may abandon the earlier log because its id is in `forgotten`.
    */
   findLostLog(forgotten: ReadonlyArray<string>): LostLog | undefined {
     const logs = this.#read()
@@ -68,8 +75,8 @@ export class ExecutedLogs {
   }
 
   /**
-   * Records the current log as soon as the replica has executed something from it, so its loss can be
-   * detected.
+   * Records the current log's id on disk once the replica has executed something from that log. After a
+   * restart, the replica can then detect that the log was lost.
    */
   recordFirstUse(replicaHost: { readonly status: ReplicaStatus }): void {
     if (this.#current === undefined) this.recordPosition(replicaHost.status)
@@ -107,8 +114,8 @@ export class ExecutedLogs {
   }
 
   /**
-   * Infers the executed logs from the checkpoint and journal, for a `dataDir` from a release that did not
-   * write this file.
+   * Infers from the checkpoint and journal files which logs this replica has executed. Needed if the
+   * `dataDir` has no `.logs` file because an earlier release created it.
    */
   #inferFromFiles(): Record<string, ExecutedPosition> {
     const logs: Record<string, ExecutedPosition> = {}

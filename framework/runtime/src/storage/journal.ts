@@ -40,7 +40,8 @@ export interface JournalListener {
   /** Called on open if `bytes` torn or corrupt bytes after `position` were discarded. */
   onCut(cut: { readonly position: number; readonly bytes: number }): void
   /**
-   * Called before the journal discards more than an unfinished write, which may include acknowledged records.
+   * Called on open, before the journal discards corrupt data that may include acknowledged records. Not
+   * called if the discarded data is only an unfinished last write.
    */
   onDamaged?(): void
   /** Called with the error that blocks writes, and with undefined once writes succeed again. */
@@ -67,7 +68,10 @@ export class Journal {
   #handle: FileHandle | undefined
   #queue: Array<JournalWrite> = []
   #trimBelow = 0
-  /** Number of resets requested. A write queued before a reset is not reported after it. */
+  /**
+   * Number of times `reset()` has been called. Used to suppress the `onJournaled` callback for a write that
+   * was queued before a reset.
+   */
   #resets = 0
   #resetsDone = 0
   /** True until the first write or trim. `records()` is valid only until then. */
@@ -157,7 +161,10 @@ export class Journal {
     return this.#segments.at(-1)?.end ?? 0
   }
 
-  /** Path of the reset marker. While that file exists, all segment files are invalid. */
+  /**
+   * Path of the marker file that `reset()` creates. While that file exists, all segment files are invalid and
+   * are waiting to be deleted.
+   */
   get #marker(): string {
     return join(this.#directory, `${this.#name}.journal-reset`)
   }
@@ -183,7 +190,10 @@ export class Journal {
       .map((first) => ({ first, file: this.#file(first) }))
   }
 
-  /** Sets aside segments of other logs, and restores any segments of this log that were set aside. */
+  /**
+   * Renames the segment files that belong to a different log, so that the journal ignores them. Restores any
+   * segment files of the current log that were renamed this way earlier.
+   */
   #swapInOwnFiles(): void {
     const files = this.#files().map(({ file }) => ({
       file,
@@ -251,7 +261,10 @@ export class Journal {
     this.#running = undefined
   }
 
-  /** Writes the contiguous queued writes with a single sync. */
+  /**
+   * Writes the oldest queued writes to disk with a single sync, for as long as their positions are contiguous
+   * and `FLUSH_BYTES_MAX` is not exceeded.
+   */
   async #flush(): Promise<void> {
     const [first] = this.#queue
     invariant(first !== undefined, "the write queue must not be empty during a flush")
@@ -414,14 +427,16 @@ export function hasJournal(directory: string, of: ConstructorParameters<typeof J
     .some((name) => decodeSegmentHeader(readFileSync(join(directory, name)))?.logId === of.logId)
 }
 
-/** The durable part of one journal file. */
+/** One file of the journal. The fields describe only the records that have been synced to disk. */
 interface Segment {
   readonly file: string
   readonly first: number
   /** The position after the segment's last record. */
   end: number
   bytes: number
-  /** The chained checksum of the segment's last record. */
+  /**
+   * Checksum of the segment's last record. Each record's checksum also covers the previous record's checksum.
+   */
   chain: number
 }
 

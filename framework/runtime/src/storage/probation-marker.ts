@@ -2,7 +2,10 @@ import { closeSync, existsSync, fsyncSync, openSync, rmSync, writeSync } from "n
 import { dirname } from "node:path"
 import { fsyncPath } from "./synced.ts"
 
-/** A marker file that exists while a replica is on probation, so probation survives a restart. */
+/**
+ * A marker file that exists while a replica is on probation, meaning that it does not vote until its peers
+ * confirm its state. The file makes probation survive a restart.
+ */
 export class ProbationMarker {
   readonly #file: string
 

@@ -90,8 +90,9 @@ export function* framesOf(
 }
 
 /**
- * Whether the bytes after a file's last intact frame are an unfinished write, which was never acknowledged.
- * Anything else may be a damaged record. `next` gives the expected position and the preceding checksum.
+ * Whether `rest`, the bytes after the last intact record of a journal file, is an unfinished write that was
+ * never acknowledged. If the result is false, the bytes may be an acknowledged record that was damaged.
+ * `next` gives the position expected for the next record, and the checksum of the last intact record.
  */
 export function isTornWrite(rest: Buffer, next: Pick<JournalFrame, "position" | "chain">): boolean {
   if (rest.length < FRAME_BYTES || rest.every((byte) => byte === 0)) return true
@@ -107,8 +108,8 @@ export function isTornWrite(rest: Buffer, next: Pick<JournalFrame, "position" | 
 const MAGIC = "LSJ1"
 const POSITION_BYTES = 6
 /**
- * Fixed part of a segment header: magic, checksum, first position, previous checksum and length of the log
- * id.
+ * Size of the fixed part of a segment header. That part holds the magic number, the header's checksum, the
+ * first record's position, the previous record's checksum, and the length of the log id.
  */
 const HEADER_BYTES = 20
 /** Size of a frame header: checksum, record length and position. */

@@ -1,17 +1,20 @@
 import { readdirSync, renameSync } from "node:fs"
 import { join } from "node:path"
 
-/** A file and the id of the log that it belongs to. `logId` is undefined if it is unreadable. */
+/**
+ * A file and the id of the log that the file belongs to. `logId` is undefined if the id cannot be read from
+ * the file.
+ */
 export interface FileWithLogId {
   readonly file: string
   readonly logId: string | undefined
 }
 
 /**
- * Sets aside the files that belong to other logs, and restores files of `logId` that were set aside earlier.
- * This preserves data if a replica is started against the wrong servers. Set-aside files remain until an
- * operator deletes them. `isOurs` selects the file names that may be restored. Returns whether any file was
- * moved.
+ * Renames the files that belong to a log other than `logId`, so that the replica ignores them. Restores the
+ * files of `logId` that were renamed this way earlier. This preserves data if a replica is started against
+ * the wrong NATS servers. Renamed files remain until an operator deletes them. `isOurs` selects the file
+ * names that may be restored. Returns whether any file was moved.
  */
 export function swapInFilesOfLog(
   directory: string,

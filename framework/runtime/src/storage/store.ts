@@ -23,10 +23,10 @@ import { decodeRowId, ID_AS_BLOB_SQL, DELETE_OLD_VERSIONS_SQL, PreparedStatement
 import { fsyncPath } from "./synced.ts"
 
 /**
- * Stores the recent checkpoints of one replica's partition in SQLite (`synchronous = FULL`), as versioned
- * rows. It holds the newest checkpoint, and older ones back to the last that is known to be agreed. Each
- * checkpoint is written atomically. The store does not verify row contents: a checkpoint carries its own
- * digest, which is checked on restore.
+ * Stores the recent checkpoints of one partition of a replica in SQLite (`synchronous = FULL`), as versioned
+ * rows. The store retains every checkpoint from the latest one that the replicas are known to agree on, up to
+ * the newest. Each checkpoint is written atomically. The store does not verify row contents: a checkpoint
+ * carries its own digest, which is checked on restore.
  */
 export class CheckpointStore implements CheckpointReader, TransferSource {
   readonly #file: string
@@ -37,8 +37,8 @@ export class CheckpointStore implements CheckpointReader, TransferSource {
   /** Path to which the last `load()` moved a database that belonged to another log, if any. */
   aside: string | undefined
   /**
-   * The rows that each checkpoint after the oldest one changed, in file order. Pruning uses this to find
-   * obsolete row versions.
+   * For each stored checkpoint except the oldest, the rows that it changed, in the order in which the
+   * database stores them. Keyed by checkpoint position. Pruning uses this map to find obsolete row versions.
    */
   #changed = new Map<number, ReadonlyArray<Change>>()
 
@@ -79,15 +79,19 @@ export class CheckpointStore implements CheckpointReader, TransferSource {
     return this.#statements.newest.get() as HeaderRow | undefined // matches the SQL schema
   }
 
-  /** Returns the path of the set-aside database for `log`, used while the replica follows a different log. */
+  /**
+   * Returns the path under which the database of the log with id `log` is kept while the replica follows a
+   * different log.
+   */
   #asidePathOf(log: string): string {
     return `${this.#file}.of-${log}`
   }
 
   /**
-   * Sets aside the database of another log, and restores this log's database if it was set aside earlier.
-   * This preserves data if a replica is started against the wrong servers. Returns the path of the set-aside
-   * file, which remains until an operator deletes it.
+   * Renames the current database file if it belongs to a different log, and restores the current log's
+   * database if it was renamed this way earlier. This preserves data if a replica is started against the
+   * wrong NATS servers. Returns the new path of the other log's file, which remains until an operator deletes
+   * it.
    */
   #swapInOwnFile(found: HeaderRow | undefined): string | undefined {
     this.#database.close()
@@ -159,8 +163,9 @@ export class CheckpointStore implements CheckpointReader, TransferSource {
 
   /**
    * Writes a checkpoint in one transaction, yielding between steps. The checkpoint is durable when the
-   * generator finishes. If it throws or is closed early, nothing is written. Until then, reads are allowed
-   * but other writes are not. Also deletes checkpoints older than the last one at or below `floor`.
+   * generator finishes. If the generator throws or is closed early, nothing is written. While it is
+   * suspended, the store may be read but not written. The transaction also finds the newest checkpoint at or
+   * below position `floor`, and deletes all older ones.
    */
   *writing(changes: CheckpointChanges, floor = 0): Generator<void, void> {
     const { seq, header, rows, buckets } = changes
@@ -187,8 +192,8 @@ export class CheckpointStore implements CheckpointReader, TransferSource {
   }
 
   /**
-   * Stores one bucket of a peer's checkpoint without a full sync. The checkpoint's digest detects a lost or
-   * corrupt bucket.
+   * Stores one bucket (group of rows) of a checkpoint that is being fetched from a peer, without waiting for
+   * an fsync. If a crash loses or corrupts the bucket, the later check of the checkpoint's digest detects it.
    */
   stage({ digest, rows }: StagedBucket): void {
     this.#transaction(() => {
@@ -196,18 +201,27 @@ export class CheckpointStore implements CheckpointReader, TransferSource {
     }, "later")
   }
 
-  /** Returns the digests of the staged buckets. */
+  /**
+   * Returns the digests of the buckets (groups of rows) that have been fetched from peers but not yet
+   * installed.
+   */
   staged(): ReadonlyArray<Digest> {
     const rows = this.#database.prepare("SELECT DISTINCT digest FROM staged").all()
     return rows.map((row) => row["digest"] as Digest) // matches the SQL schema
   }
 
-  /** Returns the digests of all locally available buckets: staged ones and those of the newest checkpoint. */
+  /**
+   * Returns the digests of all buckets (groups of rows) that are on disk: those of the newest checkpoint, and
+   * those fetched from peers but not yet installed.
+   */
   held(): ReadonlySet<Digest> {
     return new Set([...this.staged(), ...this.#newestBuckets])
   }
 
-  /** Replaces the store's contents with a checkpoint. All its buckets must be available locally. */
+  /**
+   * Replaces the store's contents with a checkpoint fetched from peers. Each bucket (group of rows) of that
+   * checkpoint must already be on disk, either from `stage()` or as part of the newest local checkpoint.
+   */
   install({ seq, header, buckets }: StagedCheckpoint): void {
     const newest = this.#newestBuckets
     const staying = [...buckets].flatMap(([index, digest]) => (newest[index] === digest ? index : []))
@@ -227,9 +241,9 @@ export class CheckpointStore implements CheckpointReader, TransferSource {
   }
 
   /**
-   * Copies the database to a sibling file with the suffix `ending`, and returns its path. An existing file of
-   * that name is reused, because copies are atomic and durable. Throws on a disk error, leaving no partial
-   * file.
+   * Copies the database to a file in the same directory, whose name has the suffix `ending`. Returns the path
+   * of the copy. If that file already exists, it is left as it is: copies are created atomically, so it must
+   * be complete. Throws on a disk error, leaving no partial file.
    */
   copy(ending: string): string {
     const file = `${this.#file}.${ending}`
@@ -299,8 +313,9 @@ export class CheckpointStore implements CheckpointReader, TransferSource {
   }
 
   /**
-   * Deletes the checkpoints older than the last one at or below `floor`, then the row versions that only they
-   * need. In that order, no reader sees a partly deleted checkpoint.
+   * Finds the newest checkpoint at or below position `floor`, and deletes all older checkpoints. Then deletes
+   * the row versions that no remaining checkpoint needs. This order ensures that no reader sees a partly
+   * deleted checkpoint.
    */
   *#prune(
     floor: number,
@@ -325,7 +340,10 @@ export class CheckpointStore implements CheckpointReader, TransferSource {
     for (const bucket of buckets) oldDigests.run(bucket, bucket, seq)
   }
 
-  /** Rebuilds `#changed` from the database after a restart. */
+  /**
+   * Rebuilds the in-memory index of the rows that each checkpoint changed (`#changed`) from the database,
+   * after a restart.
+   */
   #findChanges(): void {
     const changed = new Map<number, Array<Change>>()
     for (const row of this.#database
@@ -364,7 +382,10 @@ export class CheckpointStore implements CheckpointReader, TransferSource {
   }
 }
 
-/** Orders rows by bucket, as in the file, so each page is written once rather than once per row. */
+/**
+ * Sorts rows by hash bucket, which is the order in which the database stores them. SQLite then writes each
+ * page once instead of once per row.
+ */
 function* groupByBucket(rows: CheckpointChanges["rows"]): Generator<void, Iterable<BucketedRow>> {
   const places: Array<Array<BucketedRow> | undefined> = []
   let placed = 0

@@ -3,8 +3,8 @@ import { type FileHandle, open } from "node:fs/promises"
 import { dirname } from "node:path"
 
 /**
- * Whether `O_DSYNC` makes writes durable on this platform. That saves the thread pool round trip of a
- * separate sync.
+ * Whether files are opened with `O_DSYNC`, which makes each write durable on Linux. Using the flag avoids a
+ * separate sync call, which would cost another round trip to the thread pool.
  */
 const USES_DSYNC = process.platform === "linux"
 
@@ -26,7 +26,8 @@ export async function writeSynced(handle: FileHandle, bytes: Buffer, at: number)
 
 /**
  * Synchronously fsyncs a file or directory. Syncing a directory makes its entries durable. Does nothing on
- * Windows, which cannot open directories and journals file names itself.
+ * Windows, where a directory cannot be opened and the file system makes changes to file names durable by
+ * itself.
  */
 export function fsyncPath(file: string): void {
   if (process.platform === "win32") return

@@ -4,8 +4,9 @@
 /** The OpenTelemetry instrumentation scope of Lockstep's tracer, meter and logger. */
 export const INSTRUMENTATION_SCOPE = "lockstep"
 /**
- * The instrumentation scope of dummy instruments, which are created only to reach the SDK's classes and never
- * record.
+ * The OpenTelemetry instrumentation scope of dummy metric instruments that never record a value. Lockstep
+ * creates them only to obtain the SDK's instrument classes, whose methods it wraps so that commands may call
+ * them.
  */
 export const PROBE_SCOPE = "lockstep/probe"
 
@@ -31,8 +32,9 @@ export const ATTRIBUTES = {
   /** The number of matching votes or replies required for a quorum. */
   quorumRequired: "lockstep.quorum.required",
   /**
-   * For one leaderless quorum round: the replicas asked (including the coordinator), those that replied
-   * before it ended, and those found stale and repaired.
+   * The replicas that the coordinating replica contacted in one quorum read or write in `leaderless` mode,
+   * including itself. The next two attributes list the replicas that replied in time, and the replicas that
+   * were found stale and repaired.
    */
   quorumAsked: "lockstep.quorum.asked",
   quorumAnswered: "lockstep.quorum.answered",
@@ -41,7 +43,10 @@ export const ATTRIBUTES = {
   repair: "lockstep.repair",
   /** The number of voting replicas. */
   replicas: "lockstep.replicas",
-  /** The command's position in the log, or in the primary's history. */
+  /**
+   * The command's sequence number: its position in the log or, in primary-backup mode, in the primary's
+   * sequence of writes.
+   */
   logSeq: "lockstep.log.seq",
   votesMatch: "lockstep.votes.match",
   votesDissent: "lockstep.votes.dissent",
@@ -50,7 +55,10 @@ export const ATTRIBUTES = {
   vote: "lockstep.vote",
   /** Digest of the command's encoded outcome. Equal on replicas that agree. */
   outputDigest: "lockstep.output.digest",
-  /** Digests of a batch's outcomes: the decided one, and the one a dissenting replica voted for. */
+  /**
+   * The digest of the batch results that the quorum agreed on. The next attribute, `outputActual`, is the
+   * digest that a dissenting replica voted for.
+   */
   outputExpected: "lockstep.output.expected",
   outputActual: "lockstep.output.actual",
   /** The id of the replica. */
@@ -67,15 +75,18 @@ export const ATTRIBUTES = {
   /** Why a replica rejoined or halted (a `HaltReport` reason), or why a backup left the in-sync set. */
   reason: "lockstep.reason",
   /**
-   * The range that a replica replayed at startup (`from` exclusive, `to` inclusive), and the number of
-   * commands in it.
+   * The log position after which a replica began to replay the log at startup. The next two attributes are
+   * the last replayed position and the number of replayed commands.
    */
   replayFrom: "lockstep.replay.from",
   replayTo: "lockstep.replay.to",
   replayCommands: "lockstep.replay.commands",
   /** The primary's term number. */
   epoch: "lockstep.epoch",
-  /** Upper bound on the acknowledged positions lost with the previous primary. */
+  /**
+   * Upper bound on the number of acknowledged log positions that were lost in a failover, because only the
+   * previous primary had them.
+   */
   lossWindow: "lockstep.loss.window",
   /** The id of a backup replica. */
   backup: "lockstep.backup",
@@ -104,17 +115,21 @@ export const SPANS = {
   /** INTERNAL span: the command's execution. Spans created by the actor are its children. */
   apply: (type: string, member: string): string => `apply ${type}/${member}`,
   /**
-   * INTERNAL span: from the primary sending a command's record to one backup until that backup has persisted
-   * it.
+   * Name of the INTERNAL span for replicating one command's state changes to one backup. The span lasts from
+   * when the primary sends the changes until the backup has persisted them.
    */
   replicate: "replicate",
   /** INTERNAL root span: a peer's concurrent write overwrote a value written on this replica. */
   merge: "merge",
   /**
-   * INTERNAL span: a coordinator's read, write or write-back round, until it reaches a quorum or gives up.
+   * Name of the INTERNAL span for one quorum round (read, write or write-back) in `leaderless` mode. The span
+   * lasts until the coordinating replica reaches a quorum or gives up.
    */
   quorum: (kind: string): string => `quorum ${kind}`,
-  /** INTERNAL root span: from the last sign of the old primary until the new primary serves requests. */
+  /**
+   * Name of the INTERNAL root span for a failover. The span lasts from the new primary's last contact with
+   * the old primary until the new primary serves requests.
+   */
   failover: "failover",
 } as const
 
@@ -122,11 +137,17 @@ export const SPANS = {
 export const EVENTS = {
   /** WARN, in the call's trace: a replica's vote differed from the decision. */
   dissent: "lockstep.vote.dissent",
-  /** ERROR: the replica's checkpoint differs from that of f+1 others. The replica rejoins on probation. */
+  /**
+   * Logged at ERROR when a replica's checkpoint differs from that of f+1 other replicas. The replica rebuilds
+   * its state, and does not vote until its peers confirm the new state.
+   */
   diverged: "lockstep.replica.diverged",
-  /** ERROR: the replica rejoins on probation for a reason other than divergence. */
+  /**
+   * Logged at ERROR when a replica discards its state and rebuilds it, for any reason other than a checkpoint
+   * that differs from its peers' (for example, a damaged disk).
+   */
   quarantined: "lockstep.replica.quarantined",
-  /** INFO: the replica's probation has ended. */
+  /** Logged at INFO when a replica votes again, because its peers have confirmed its rebuilt state. */
   trusted: "lockstep.replica.trusted",
   /** ERROR: the replica has halted. */
   halted: "lockstep.replica.halted",
@@ -136,17 +157,23 @@ export const EVENTS = {
   failover: "lockstep.failover",
   /** INFO: the replica became the primary through a planned hand-over. */
   handOver: "lockstep.hand_over",
-  /** WARN, or INFO if intentional: a backup left the in-sync set. */
+  /**
+   * Logged when a backup leaves the set of in-sync replicas. The severity is INFO if the departure was
+   * intentional, otherwise WARN.
+   */
   outOfSync: "lockstep.backup.out_of_sync",
   /** INFO: a backup joined the in-sync set. */
   inSync: "lockstep.backup.in_sync",
   /** WARN: writes are being acknowledged with fewer backups than the class requires. */
   degraded: "lockstep.replication.degraded",
-  /** INFO: writes are again acknowledged with as many backups as the class requires. */
+  /**
+   * Logged at INFO when replication recovers from the degraded state: each write again reaches as many
+   * backups as the class requires before it is acknowledged.
+   */
   restored: "lockstep.replication.restored",
   /**
-   * WARN, in the call's trace: too few votes matched. ERROR if more replicas are faulty than the group can
-   * tolerate.
+   * Logged in a call's trace when too few replicas voted for the same result. The severity is ERROR if more
+   * replicas are faulty than the group can tolerate, otherwise WARN.
    */
   noQuorum: "lockstep.no_quorum",
 } as const

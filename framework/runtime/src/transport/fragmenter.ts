@@ -6,8 +6,9 @@ const FRAGMENT_TAG = 0x58
 const HEADER_BYTES = 9
 
 /**
- * Maximum number of partly received messages; the oldest is evicted first. Without NATS permissions, any
- * client could otherwise exhaust memory.
+ * Maximum number of partly received messages that are buffered. On overflow, the oldest is dropped. Without
+ * this limit, any client could exhaust a replica's memory if the NATS server does not restrict who may
+ * publish.
  */
 const PARTIAL_MESSAGES_MAX = 64
 

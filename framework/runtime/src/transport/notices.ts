@@ -7,8 +7,9 @@ import type { ExecutionTracer } from "../telemetry/traces/execution-tracer.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 
 /**
- * Handles clients' requests for trace data about unsampled commands that had a dissent. Replies on the
- * client's vote subject. Returns a function that unsubscribes.
+ * Subscribes to clients' requests to create spans for unsampled commands on which the replicas' votes
+ * disagreed. Each reply is sent on the NATS subject on which that client receives votes. Returns a function
+ * that unsubscribes.
  */
 export function subscribeToDissentNotices(
   connection: Connection,

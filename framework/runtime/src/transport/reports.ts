@@ -2,12 +2,16 @@ import { decodePeerReport, Malformed, type PeerReport } from "@lockstep/core"
 import type { Connection, LogRef } from "@lockstep/nats"
 import { peerSenderOf, allPeersSubject } from "./subjects.ts"
 
-/** How long to wait for a replica's peer report. Replicas send one at least every five seconds. */
+/**
+ * How long to wait for the progress report that each replica broadcasts to its peers. Replicas send one at
+ * least every five seconds.
+ */
 export const PEER_REPORT_TIMEOUT_MS = 7000
 
 /**
- * Subscribes to the peer reports of a partition's replicas. Drops malformed reports and those that do not
- * match their sender. Returns a function that unsubscribes.
+ * Subscribes to the progress reports that a partition's replicas broadcast to each other. Drops a report if
+ * it is malformed, or if it names a different group, partition or replica than the subject it was sent on.
+ * Returns a function that unsubscribes.
  */
 export function subscribeToPeerReports(
   connection: Connection,

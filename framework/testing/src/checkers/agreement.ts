@@ -1,6 +1,6 @@
 import type { ReplicaStatus } from "@lockstep/replication"
 
-/** State digests are compared at every position that is a multiple of this. */
+/** Interval, in log positions, at which the checker compares the replicas' state digests. */
 const DIGEST_EVERY = 32
 
 /** Checks that all correct replicas agree on the chain, roster, state and checkpoint at each log position. */
@@ -17,7 +17,8 @@ export class AgreementChecker {
   readonly #suspects = new Map<number, { readonly seq: number; readonly state: string }>()
 
   /**
-   * Suspect replicas whose latest checkpoint differs from that of the correct replicas, with its position.
+   * The possibly faulty replicas whose latest checkpoint differs from the correct replicas' checkpoint at the
+   * same log position. Each item holds the replica's index and that position.
    */
   get divergedReplicas(): ReadonlyArray<readonly [index: number, seq: number]> {
     return [...this.#suspects].flatMap(([index, { seq, state }]) => {
@@ -26,7 +27,10 @@ export class AgreementChecker {
     })
   }
 
-  /** Records a checkpoint of a possibly faulty replica, to be compared in `divergedReplicas`. */
+  /**
+   * Records the latest checkpoint of a possibly faulty replica. `divergedReplicas` compares this checkpoint
+   * with the checkpoints of the correct replicas.
+   */
   recordSuspectCheckpoint(index: number, seq: number, state: string): void {
     this.#suspects.set(index, { seq, state })
   }
@@ -54,8 +58,8 @@ export class AgreementChecker {
   }
 
   /**
-   * Checks that correct replicas have the same state at each position. Only valid if the log alone determines
-   * the state.
+   * Checks that correct replicas have the same state digest at the same log position. Call this only in
+   * replication modes where the log alone determines a replica's state.
    */
   state(status: ReplicaStatus): void {
     const { applied: seq } = status

@@ -20,8 +20,9 @@ export function checkBrokenLogDetected(world: World): ReadonlyArray<string> {
 }
 
 /**
- * Acceptable halt reasons for each log fault. After a lost tail, a replica may first notice that its peers'
- * chains differ.
+ * The halt reasons that a replica may report for each kind of log fault. If the log loses its newest entries,
+ * a replica may report a fork, because it can notice first that its hash chain differs from those of its
+ * peers.
  */
 const EXPECTED_HALT_REASONS: Readonly<Record<BrokenLogKind, ReadonlyArray<HaltReport["reason"]>>> = {
   "lost-tail": ["log-lost-tail", "log-rewritten", "log-forked"],
@@ -31,7 +32,10 @@ const EXPECTED_HALT_REASONS: Readonly<Record<BrokenLogKind, ReadonlyArray<HaltRe
   fork: ["log-forked", "state-diverged"],
 }
 
-/** Returns the replicas that read an entry which the others did not read, or which is gone from the log. */
+/**
+ * Returns the replicas that must halt after the log fault. These replicas read an entry that the other
+ * replicas did not read, or an entry that the log has since lost.
+ */
 function replicasThatMustHalt(
   world: World,
   broken: { readonly kind: BrokenLogKind; readonly target: number },

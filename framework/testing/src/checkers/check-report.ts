@@ -11,16 +11,19 @@ export interface CheckReport {
   readonly answered: number
   readonly failed: number
   readonly indeterminate: number
-  /** Number of items, mostly calls, that each checker covered. */
+  /** For each checker, the number of items that it examined. Most checkers count calls. */
   readonly checked: {
     readonly order: number
     readonly linearizability: number
     readonly convergence: number
     readonly tail: number
-    /** Number of possibly stale queries checked. */
+    /** Number of queries whose results were checked for staleness. */
     readonly freshness?: number
   }
-  /** Number of would-be violations that each documented limit of the mode explains. */
+  /**
+   * Counts the anomalies that are not failures, because a documented limitation of the replication mode
+   * allows them. Keyed by the name of the limitation.
+   */
   readonly excused?: Readonly<Record<string, number>>
   /** Statistics on primary changes. Empty for modes without a primary. */
   readonly primaries: Readonly<Record<string, number>>

@@ -14,12 +14,16 @@ const FAILURES_PER_RULE_MAX = 3
 /** Collects the rule violations that the checkers find in one run. */
 export class Findings {
   readonly failures: Array<RuleFailure> = []
-  /** Number of would-be violations that each documented limit of the mode explains. */
+  /**
+   * Counts the anomalies that are not failures, because a documented limitation of the replication mode
+   * allows them. Keyed by the name of the limitation.
+   */
   readonly excused: Record<string, number> = {}
 
   /**
-   * Counts would-be violations that `limit` explains. `limit` names a limit in the mode's documentation. A
-   * count of 0 still appears in the totals.
+   * Counts anomalies that are not failures, because a documented limitation of the replication mode allows
+   * them. `limit` is the name of that limitation. A `count` of 0 still lists the limitation in the
+   * statistics.
    */
   excuse(limit: string, count = 1): void {
     this.excused[limit] = (this.excused[limit] ?? 0) + count
@@ -84,8 +88,9 @@ export function operationsOf(world: World): ReadonlyArray<Operation> {
 }
 
 /**
- * Counts each caller's completed calls after the last fault. Returns an empty list if there are more clients
- * than session slots: such clients evict each other forever, so progress is not guaranteed.
+ * Counts the calls that each caller completed after the last fault. Returns an empty list if there are more
+ * clients than the replicas have session slots. Such clients can evict each other's sessions forever, so
+ * progress is not guaranteed.
  */
 export function countCallsAfterHealing(world: World): ReadonlyArray<CallsAfterHealing> {
   if (world.scenario.sessionLimits.sessionsMax < world.scenario.clients) return []

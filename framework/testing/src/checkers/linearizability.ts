@@ -16,8 +16,8 @@ export interface SequentialModel<State, Input = unknown, Output = unknown> {
   /** Returns a string that identifies the state. Two states of one key with equal strings must be equal. */
   identify(state: State): string
   /**
-   * Optional optimisation for histories with many indeterminate operations. Given the inputs of all calls on
-   * a key, returns hints that let the search skip dead ends.
+   * Optional optimisation for histories with many operations whose outcome is unknown. Receives the inputs of
+   * all calls on one key, and returns hints that let the linearizability search skip dead ends.
    */
   foresight?(inputs: ReadonlyArray<Input>): PruningHints<State, Input, Output>
 }
@@ -28,8 +28,8 @@ export interface SequentialModel<State, Input = unknown, Output = unknown> {
  */
 export interface PruningHints<State, Input = unknown, Output = unknown> {
   /**
-   * Must return true only if no sequence of calls leads from `state` to a state in which `input` returns
-   * `output`.
+   * Returns true if a call with `input` can never return `output`, either in `state` or in any state
+   * reachable from `state`. Returning false is always safe.
    */
   isPast(state: State, input: Input, output: Output): boolean
 }
@@ -52,11 +52,14 @@ export type LinearizabilityVerdict =
       readonly _tag: "NotLinearizable"
       /** The first key, in string order, that is not linearizable. */
       readonly key: string
-      /** Of the partial linearizations tried, the one with the most completed operations. */
+      /**
+       * The valid partial ordering that contains the most completed operations, among all orderings that the
+       * search tried.
+       */
       readonly longest: ReadonlyArray<Operation>
       /**
-       * The completed operations that could follow `longest` in real-time order. The model rejects all of
-       * them.
+       * The completed operations that real-time order allows directly after the partial ordering in
+       * `longest`. The model rejects each of these operations at that point.
        */
       readonly stuck: ReadonlyArray<Operation>
     }
@@ -115,8 +118,9 @@ export function checkLinearizability<State, Input, Output>(
 
 const STEPS_MAX = 1_000_000
 /**
- * Limits on consecutive indeterminate operations for the bounded passes that precede the unbounded one. Each
- * bounded pass gets `BOUNDED_PASS_STEP_SHARE` of the step budget.
+ * The search runs one quick pass for each of these limits, and then a pass without a limit. A limit caps how
+ * many operations with an unknown outcome may be ordered consecutively. Each quick pass gets
+ * `BOUNDED_PASS_STEP_SHARE` of the step budget.
  */
 const INDETERMINATE_RUN_BOUNDS = [1, 2]
 const BOUNDED_PASS_STEP_SHARE = 1 / 4
@@ -132,23 +136,31 @@ function partition<Input, Output>(
 }
 
 /**
- * A search node: a partial linearization and the state it leads to. Completed operations are identified by
- * their rank in return order. All ranks below `first` are placed, and so are those in `ahead`. The next
- * operation must overlap the return of rank `first`.
+ * A node of the search: a partial linearization and the model state after it. An operation is "placed" if it
+ * is part of that linearization. The rank of a completed operation is its index when sorted by return time.
+ *
+ * The placed completed operations are those with a rank below `first`, plus those listed in `ahead`. The next
+ * operation to place must have started no later than the return of the operation with rank `first`.
  */
 interface Configuration<State> {
   /** The parent node. Undefined for the root. */
   readonly before: Configuration<State> | undefined
-  /** Id of the most recently placed call, or {@link NO_INDEX} for the root. */
+  /** Id of the last call in this partial linearization, or {@link NO_INDEX} if the linearization is empty. */
   readonly placed: number
   readonly state: State
-  /** The model's `identify` string for `state`. */
+  /** The string that identifies `state`, as returned by the model's `identify` method. */
   readonly text: string
-  /** The lowest rank that is not placed yet. */
+  /**
+   * Rank (index in order of return time) of the earliest completed operation that is not yet in this partial
+   * linearization.
+   */
   readonly first: number
-  /** Placed ranks above `first`, ascending. */
+  /**
+   * Ranks (indexes in order of return time) of the completed operations that are already in this partial
+   * linearization although they returned after the operation `first`. Sorted in ascending order.
+   */
   readonly ahead: ReadonlyArray<number>
-  /** Bit set of the placed indeterminate operations. */
+  /** The operations with an unknown outcome that this partial linearization includes, as a bit set. */
   readonly spent: bigint
   /** Number of consecutive indeterminate operations at the end of this linearization. */
   readonly run: number
@@ -161,7 +173,11 @@ class Search<State, Input, Output> {
   readonly #model: SequentialModel<State, Input, Output>
   readonly #calls: UnplacedCalls<Input, Output>
   readonly #foresight: PruningHints<State, Input, Output> | undefined
-  /** Memoised nodes. Maps the placed ranks and the state to the `spent` sets with which they were reached. */
+  /**
+   * The search nodes visited so far. A key encodes a node's linearized completed operations and its model
+   * state. The value has one bit set per visit, which lists the operations with an unknown outcome that the
+   * visit had linearized.
+   */
   readonly #visited = new Map<string, Array<bigint>>()
   #runMax = 0
   #hitRunBound = false
@@ -178,8 +194,9 @@ class Search<State, Input, Output> {
   }
 
   /**
-   * Searches first with a bound on consecutive indeterminate operations, because most linearizations need
-   * few. Only a pass that is not cut short by its bound can prove that no linearization exists.
+   * Searches for a linearization in several passes. The early passes limit how many operations with an
+   * unknown outcome may be ordered consecutively, because most linearizations need few. A failed pass proves
+   * that no linearization exists only if the pass never hit that limit.
    */
   run(stepsMax: number): LinearizabilityVerdict {
     for (const runMax of INDETERMINATE_RUN_BOUNDS) {
@@ -255,7 +272,10 @@ class Search<State, Input, Output> {
     }
   }
 
-  /** Returns the node after placing a completed operation, or undefined if the model rejects it. */
+  /**
+   * Appends the completed operation `id` to the partial linearization and returns the new search node.
+   * Returns undefined if the model rejects the operation.
+   */
   #place(current: Configuration<State>, id: number): Configuration<State> | undefined {
     const state = this.#step(current.state, id)
     if (state === undefined) return undefined
@@ -264,7 +284,10 @@ class Search<State, Input, Output> {
     return { before: current, placed: id, state, text, first, ahead, spent: current.spent, run: 0 }
   }
 
-  /** Returns the node after placing an indeterminate operation. */
+  /**
+   * Appends the operation `id`, whose outcome is unknown, to the partial linearization and returns the new
+   * search node.
+   */
   #placeIndeterminate(current: Configuration<State>, id: number): Configuration<State> {
     const state = this.#step(current.state, id)
     if (state === undefined)
@@ -294,7 +317,10 @@ class Search<State, Input, Output> {
     return without !== undefined && this.#model.identify(without) === text
   }
 
-  /** Returns whether the recorded result of an upcoming call is unreachable from `state`. */
+  /**
+   * Returns whether the model's pruning hints show that one of the next calls can never return its recorded
+   * result, starting from `state`.
+   */
   #isDeadEnd(state: State): boolean {
     const foresight = this.#foresight
     if (foresight === undefined) return false
@@ -305,8 +331,9 @@ class Search<State, Input, Output> {
   }
 
   /**
-   * Records a visit. Returns false if the same point was already reached with a subset of these indeterminate
-   * operations placed: this node then has no additional options.
+   * Records a visit to a search node, and returns whether the node is worth exploring. Returns false if an
+   * earlier node had the same model state and completed operations, and used only a subset of this node's
+   * unknown-outcome operations. The earlier node could reach everything that this node can.
    */
   #isNew({ first, ahead, text, spent }: Configuration<State>): boolean {
     const point = `${first}:${ahead.join()}:${text}`

@@ -179,14 +179,18 @@ export const listModel: SequentialModel<ListState> = modelFromMethods<ListState>
  * constant time.
  */
 export interface ListState {
-  /** Equal lists that derive from the same empty list have the same id. */
+  /**
+   * Identifies the list's contents. Two lists have the same id if they have equal items and were built by
+   * appending to the same empty list object.
+   */
   readonly id: number
   readonly length: number
   readonly before: ListState | undefined
   readonly last: unknown
   /**
-   * Interning cache shared by all lists that derive from the same empty list. Keyed by the id of `before` and
-   * the JSON of `last`.
+   * Cache that makes equal appends return the same list object. All lists built from the same empty list
+   * share this cache. A key combines the id of the list before the append (`before`) with the JSON of the
+   * appended item (`last`).
    */
   readonly longer: Map<string, ListState>
 }

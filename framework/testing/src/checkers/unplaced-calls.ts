@@ -4,24 +4,26 @@ import { type Operation, canonicalJsonOf } from "./history.ts"
 export const NO_INDEX = -1
 
 /**
- * The calls on one object that the linearizability search has not placed yet.
+ * The calls on one object that the linearizability search has not yet added to the order that it is building.
  *
- * Completed and indeterminate calls are in two linked lists, each ordered by call time. A removed call keeps
- * its neighbour links, so calls can be restored in reverse order (Knuth's dancing links).
+ * Completed calls and calls with an unknown outcome are in two separate linked lists, each sorted by start
+ * time. A removed call keeps its neighbour links, so calls can be restored in reverse order (Knuth's dancing
+ * links).
  */
 export class UnplacedCalls<Input, Output> {
   readonly count: number
   /**
-   * Number of completed calls. Their ids are below this number; indeterminate calls have the remaining ids.
+   * Number of completed calls. Completed calls have the ids from 0 to `returned - 1`. Calls with an unknown
+   * outcome have the higher ids.
    */
   readonly returned: number
   readonly #operations: ReadonlyArray<Operation<Input, Output>>
   readonly #ranks: Int32Array
-  /** Return times, ascending. */
+  /** The return times of the completed calls, in ascending order. */
   readonly #returns: Float64Array
   /**
-   * For each indeterminate call, its twin: the previous indeterminate call with equal input. Twins are
-   * interchangeable, so the search only tries the earliest.
+   * For each call with an unknown outcome, the id of the previous such call that has the same input. These
+   * calls are interchangeable, so the search tries only the earliest one.
    */
   readonly #twins: Int32Array
   readonly #isRemoved: Uint8Array
@@ -63,14 +65,18 @@ export class UnplacedCalls<Input, Output> {
     return this.#ranks[id] ?? NO_INDEX
   }
 
-  /** Returns the unplaced completed calls that started at or before the return with this rank. */
+  /**
+   * Returns the ids of the completed calls that the search may order next. These are the remaining calls that
+   * started no later than a given return. `rank` is the index of that return among all return times, in
+   * ascending order.
+   */
   eligible(rank: number): ReadonlyArray<number> {
     return this.#takeWhile(this.count, ({ call }) => call <= this.#returnTimeOf(rank))
   }
 
   /**
-   * Like {@link eligible}, for indeterminate calls. Of several calls with equal input, returns only the
-   * first.
+   * Like {@link eligible}, but returns calls whose outcome is unknown. If several of these calls have the
+   * same input, only the earliest one is returned.
    */
   eligibleIndeterminate(rank: number): ReadonlyArray<number> {
     return this.#takeWhile(this.count + 1, ({ call }) => call <= this.#returnTimeOf(rank)).filter((id) => {
@@ -79,7 +85,10 @@ export class UnplacedCalls<Input, Output> {
     })
   }
 
-  /** Returns the first `count` unplaced completed calls, or all if there are fewer. */
+  /**
+   * Returns the ids of the `count` earliest completed calls that the search has not ordered yet. Returns
+   * fewer ids if fewer calls remain.
+   */
   first(count: number): ReadonlyArray<number> {
     let left = count
     return this.#takeWhile(this.count, () => left-- > 0)
@@ -103,7 +112,10 @@ export class UnplacedCalls<Input, Output> {
     return this.#returns[rank] ?? Infinity
   }
 
-  /** Returns the ids in the list with head `end`, up to the first call that fails `predicate`. */
+  /**
+   * Walks the linked list whose sentinel node is `end`. Returns the call ids before the first call that fails
+   * `predicate`.
+   */
   #takeWhile(
     end: number,
     predicate: (operation: Operation<Input, Output>) => boolean,
@@ -117,7 +129,7 @@ export class UnplacedCalls<Input, Output> {
     return ids
   }
 
-  /** Links the ids in `[from, to)` and the head `end` into a circular list. */
+  /** Builds a circular linked list from the sentinel node `end` and the call ids in `[from, to)`. */
   #link(end: number, from: number, to: number): void {
     let before = end
     for (let id = from; id < to; id++) {

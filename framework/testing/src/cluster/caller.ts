@@ -28,7 +28,10 @@ export interface CallRecord {
   readonly calledAtMs: number
   returnedAtMs: number | undefined
   output: CallOutput | undefined
-  /** Position at which the call was executed, as reported to the client. */
+  /**
+   * The position in the log, or in the primary's history, at which the call was executed, as reported to the
+   * client.
+   */
   seq: number | undefined
   /** All errors that the caller received, including those of retries. */
   readonly errors: Array<LockstepError>
@@ -46,7 +49,10 @@ export interface SimulatedCallerOptions {
   readonly random: Random
   /** Mean pause between two calls. */
   readonly thinkMs: number
-  /** Sends only queries, so the client never learns of a failover from a pending command. */
+  /**
+   * If true, the caller sends only queries. Its client then has no pending command whose failure would reveal
+   * a failover.
+   */
   readonly onlyReads?: boolean
   /** Read consistency of the caller's queries, in modes that offer a choice. */
   readonly reads?: Reads
@@ -88,7 +94,10 @@ export class SimulatedCaller {
     this.#scheduleNextCall(false)
   }
 
-  /** Stops pausing between calls, and finishes once `calls` more calls have returned. */
+  /**
+   * Makes the caller stop after `calls` more calls have returned. Until then, the caller issues its calls
+   * without the usual pause between them.
+   */
   finishAfter(calls: number): void {
     this.#isFinishing = true
     this.#callsRemaining = calls
@@ -202,7 +211,10 @@ function bytesOfCall({ args, idempotencyKey: key }: WorkloadCall): ByteSlice {
   return key === undefined ? encodeShared(args) : sliceOf(encode({ args, key }))
 }
 
-/** Limits the attempts to generate a query, for workloads that have few or none. */
+/**
+ * Maximum number of random calls that a read-only caller generates while looking for a query. The limit is
+ * needed because a workload may have few queries or none.
+ */
 const QUERY_TRIES_MAX = 50
 
 function isUndecided(error: LockstepError): error is NoQuorum | OutcomeUnknown | Diverged {

@@ -26,7 +26,10 @@ import type { EventSchedule } from "../simulator/schedule.ts"
 /** Tick interval while the protocol has pending work. Same as in production. */
 const TICK_MS = 20
 
-/** A command that a caller submits to a simulated client. Its id travels in the envelope's trace field. */
+/**
+ * A command that a caller submits to a simulated client. The client sends `id` in the request's tracing
+ * field, so that checkers can find the command in the log or journal.
+ */
 export interface SimulatedClientCommand {
   readonly id: string
   readonly type: string
@@ -45,12 +48,15 @@ export type CommandSettlement =
   /** The client process crashed while the command was pending. */
   | { readonly _tag: "Abandoned" }
 
-/** A client's own copy of the classes, if its mode differs from the group's. */
+/**
+ * The version of the actor classes that one client was built with. Used to simulate a client whose classes
+ * declare a different replication mode than the replicas run.
+ */
 export interface ClientClassCopy {
   readonly mode: ReplicationMode
   /**
-   * Returns the contract that `replica` announces to this client. It arrives just before that replica's first
-   * vote.
+   * Returns the encoded contract (a description of the classes and their replication mode) that `replica`
+   * announces to this client. The client receives the contract just before the first reply from that replica.
    */
   statedBy(replica: ReplicaId): Uint8Array
 }
@@ -94,7 +100,7 @@ export class SimulatedClient {
     this.#protocol = this.#newProtocol()
   }
 
-  /** The id to which replicas address replies. Changes with each incarnation. */
+  /** The client id to which replicas address their replies. The id changes each time the client restarts. */
   get id(): ClientId {
     return this.#id
   }
@@ -185,8 +191,8 @@ export class SimulatedClient {
   }
 
   /**
-   * Sends a request to a replica. If the replica is down, the server usually reports "no responders", and the
-   * request is then never delivered.
+   * Sends a request to a replica. If the replica is down, the simulated NATS server usually drops the request
+   * and reports "no responders" to the client.
    */
   #sendRequest({
     replica,

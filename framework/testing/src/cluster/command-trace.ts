@@ -5,8 +5,8 @@ import type { ReplicaId } from "@lockstep/core"
 const TRACE_FLAGS_OFFSET = 53
 
 /**
- * Returns a stub of the production tracing observer. It only gives each command a span id that is unique to
- * this replica.
+ * Returns a stub of the production tracing observer. The stub records nothing. It only assigns each command a
+ * span id, made of the replica's id and a counter.
  */
 export function spanNamingObserver(replica: ReplicaId): CommandObserver {
   let count = 0

@@ -24,8 +24,9 @@ export interface DiskJournalOptions {
 const RETRY_MS = 100
 
 /**
- * The journal on a simulated disk, with group commit: writes that arrive during a sync share the next one. A
- * crash keeps a random, possibly empty prefix of the unsynced writes, and may tear the last of them.
+ * The journal on a simulated disk, with group commit: all writes that arrive during one sync are flushed
+ * together by the next sync. A crash keeps a random, possibly empty prefix of the unsynced writes. The last
+ * surviving write may be incomplete.
  */
 export class DiskJournal {
   /** Called when writes begin to fail, and when they succeed again. */
@@ -56,8 +57,8 @@ export class DiskJournal {
   }
 
   /**
-   * Queues a write. Each sync calls only the `done` of its last write, which acknowledges all earlier writes
-   * too.
+   * Queues a write. When a sync completes, the journal calls `done` only for the last write in that sync.
+   * That one callback also acknowledges all earlier writes.
    */
   write(write: JournalWrite, done: (write: number) => void): void {
     this.#unsynced.push({ ...write, done })

@@ -43,22 +43,28 @@ export class SimulatedDisk implements CheckpointReader, TransferSource {
   readonly #readAtMs = new Map<number, number>()
   readonly journal: DiskJournal
   /**
-   * The disk state reported at the next start. As in production, a restored backup or a truncated journal
-   * looks intact.
+   * The condition of the disk that the replica is told at its next start: first start, intact or lost. As in
+   * production, a restored backup or a truncated journal is reported as intact.
    */
   state: DiskState = "first-start"
   #backupState: DiskState = "lost"
   isFull = false
   /** Extra latency of each sync. */
   slowMs = 0
-  /** The persisted probation marker. Undefined if the replica was never on probation. */
+  /**
+   * The persisted record of the replica's probation, the period after a state repair in which the replica may
+   * not vote. Undefined if the replica was never on probation.
+   */
   probation: Probation | undefined
 
   constructor(options: {
     readonly schedule: EventSchedule
     readonly random: Random
     readonly name: string
-    /** A separate generator, so that the journal does not shift the random numbers of modes without one. */
+    /**
+     * A separate random generator for the journal. With it, the journal does not change the random numbers
+     * drawn in replication modes that have no journal.
+     */
     readonly journalRandom: Random
   }) {
     const { schedule, name } = options
@@ -129,14 +135,18 @@ export class SimulatedDisk implements CheckpointReader, TransferSource {
     this.#floor = below
   }
 
-  /** Staging area for the buckets fetched from a peer's checkpoint. */
+  /**
+   * Temporary storage for the buckets (groups of rows) that were fetched from a peer's checkpoint and are not
+   * installed yet.
+   */
   get stage(): InMemoryStaging {
     return this.#stage
   }
 
   /**
-   * Live view of the digests of buckets that need no fetching: staged buckets and those of the newest
-   * checkpoint.
+   * The digests of the checkpoint buckets (groups of rows) that this disk already has, so that the replica
+   * need not fetch them from a peer. Covers the newest checkpoint and the buckets fetched so far. Each
+   * iteration reflects the disk's current contents.
    */
   get held(): Iterable<Digest> {
     return { [Symbol.iterator]: () => this.#held().values() }

@@ -16,12 +16,17 @@ export interface SimulatedExecutorOptions {
   readonly schedule: EventSchedule
   readonly replica: ReplicaId
   readonly random: Random
-  /** Speed of the clock that commands see, relative to virtual time. */
+  /**
+   * Milliseconds that pass on the clock that commands read (`context.now`) per millisecond of simulated time.
+   */
   readonly timeRate: number
   /** Fraction of executions that are slow. */
   readonly lingering: number
   readonly onSlowExecution?: (delayMs: number) => void
-  /** The mode's actor state representation, for CRDT modes. */
+  /**
+   * The adapter through which the executor handles actor state as CRDTs. Set only in the replication modes
+   * that use CRDTs.
+   */
   readonly state?: CrdtAdapter | undefined
 }
 
@@ -30,7 +35,7 @@ export interface SimulatedExecutorOptions {
  * result.
  */
 export class SimulatedExecutor {
-  /** Random id of the replica's current incarnation. */
+  /** Random id of the replica's current incarnation. Changes each time the replica starts. */
   incarnation = ""
   readonly #options: SimulatedExecutorOptions
   #executor: Executor | undefined

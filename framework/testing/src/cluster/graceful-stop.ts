@@ -2,15 +2,18 @@ import { GracefulLeave } from "@lockstep/replication"
 import type { SimulatedReplica } from "./replica.ts"
 import type { EventSchedule } from "../simulator/schedule.ts"
 
-/** Interval between `Leave` inputs. Production uses 5 ms. */
+/**
+ * Interval at which a stopping replica's protocol is told again to leave the group (the `Leave` input).
+ * Production uses 5 ms.
+ */
 const LEAVE_RESEND_MS = 20
 
 /** Time that a stopping replica allows for running commands to finish. */
 export const DRAIN_TIMEOUT_MS = 1000
 
 /**
- * Stops a replica gracefully. As in production, the replica announces that it is leaving until the group can
- * do without it. It is killed after `killAfterMs` at the latest.
+ * Stops a replica gracefully. As in production, the replica keeps announcing its departure until the group
+ * can continue without the replica. If that takes longer than `killAfterMs`, the replica is killed.
  */
 export function stopGracefully(
   replica: SimulatedReplica,

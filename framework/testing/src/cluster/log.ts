@@ -36,10 +36,16 @@ export class SimulatedLog {
   readonly #network: SimulatedNetwork
   readonly #timeRate: number
   readonly #branches: Array<Branch> = [{ logId: "log", entries: [] }]
-  /** Index of the branch that each node reads and writes. Default: the first branch. */
+  /**
+   * For a forked log, the index of the branch that each node reads and writes. Nodes that are not listed use
+   * the first branch.
+   */
   readonly #branchOf = new Map<string, number>()
   readonly #readers = new Set<Reader>()
-  /** Entries that are replaced or omitted for one reader, by node and position. */
+  /**
+   * Injected corruption: the log entries that one node receives altered or does not receive at all. Keyed by
+   * node name, then by log position.
+   */
   readonly #tampered = new Map<string, Map<number, Entry | "missing">>()
   /** Entries below this position are truncated. Readers cannot read them, but checkers can. */
   #firstSeq = 1
@@ -52,8 +58,8 @@ export class SimulatedLog {
   ackLossRate = 0
 
   /**
-   * `timeRate` is the speed of the clock that commands see, relative to the virtual time of messages and
-   * faults.
+   * Creates an empty log. `timeRate` is the number of milliseconds by which entry timestamps advance per
+   * millisecond of simulated time. Commands read these timestamps as the current time.
    */
   constructor(schedule: EventSchedule, random: Random, network: SimulatedNetwork, timeRate = 1) {
     this.#schedule = schedule
@@ -62,7 +68,10 @@ export class SimulatedLog {
     this.#network = network
   }
 
-  /** Returns all entries of the branch that `node` reads, including truncated ones. */
+  /**
+   * Returns all log entries, including truncated ones. If the log has forked, returns the entries on the side
+   * of the fork that `node` reads.
+   */
   entries(node = ""): ReadonlyArray<Entry> {
     return this.#branch(node).entries
   }
@@ -200,8 +209,8 @@ export class SimulatedLog {
   }
 
   /**
-   * Moves a reader to another server. With probability 1/2, that server shows the intact log; otherwise it
-   * shows the same faults.
+   * Simulates `node` reconnecting to another log server. With probability 1/2, the node then reads the intact
+   * log. Otherwise it still reads the same corrupted or forked entries as before.
    */
   switchServer(node: string): void {
     if (this.#random.chance(0.5)) return
@@ -222,7 +231,10 @@ export class SimulatedLog {
   }
 }
 
-/** One consumer of the log. Delivers entries in order, and stops without an error once it is dead. */
+/**
+ * One consumer of the log. Delivers entries in order. After a simulated failure sets `isDead`, the consumer
+ * stops delivering without reporting an error.
+ */
 class Reader {
   readonly node: string
   isDead = false

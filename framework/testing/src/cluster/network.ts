@@ -3,9 +3,12 @@ import type { EventSchedule } from "../simulator/schedule.ts"
 
 /** Delay and fault rates of the simulated network. Generated for each seed. */
 export interface NetworkRates {
-  /** Mean of the exponentially distributed delay, which is added to a minimum of 0.1 ms. */
+  /**
+   * Mean of the random, exponentially distributed part of a message's delay. Every message also has a fixed
+   * delay of 0.1 ms.
+   */
   readonly delayMeanMs: number
-  /** Added to every delay, as between distant sites. Default: 0. */
+  /** Fixed latency added to every message's delay, to simulate distant sites. Default: 0. */
   readonly latencyMs?: number
   readonly loss: number
   readonly duplication: number
@@ -40,7 +43,10 @@ export class SimulatedNetwork {
   readonly #schedule: EventSchedule
   readonly #random: Random
   readonly #rates: NetworkRates
-  /** Number of active cuts on each directed link. */
+  /**
+   * For each directed link, the number of active faults that block it. The link works again when the number
+   * reaches zero.
+   */
   readonly #cuts = new Map<string, number>()
   /** Message counts: randomly lost, duplicated, dropped by a cut link, and delivered. */
   readonly counts = { lost: 0, doubled: 0, cut: 0, delivered: 0 }
@@ -94,7 +100,7 @@ export class SimulatedNetwork {
     return this.#cuts.size > 0 && this.#cuts.has(`${from}>${to}`)
   }
 
-  /** Ends all cuts, loss and duplication. Messages are still delayed. */
+  /** Restores all blocked links, and stops losing and duplicating messages. Messages are still delayed. */
   heal(): void {
     this.#healed = true
     this.#cuts.clear()

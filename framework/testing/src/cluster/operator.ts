@@ -17,7 +17,8 @@ import type { MembershipChange } from "../simulator/scenario.ts"
 import type { EventSchedule } from "../simulator/schedule.ts"
 
 /**
- * A replica that lags by this many entries cannot become a voter, because it may need some time to catch up.
+ * A replica that is at least this many entries behind the end of the log cannot become a voter, because it
+ * may need some time to catch up.
  */
 const BEHIND_ENTRIES_MAX = 20
 
@@ -29,7 +30,10 @@ export interface SimulatedOperatorOptions {
   readonly mode: ReplicationMode
   readonly genesis: Roster
   readonly replicas: () => ReadonlyArray<SimulatedReplica>
-  /** Returns whether a replica may become a voter. A replica that has deliberately lied may not. */
+  /**
+   * Returns whether the replica with this index may become a voter. Returns false for a replica that the
+   * simulation makes Byzantine.
+   */
   readonly mayVote: (index: number) => boolean
   /** Returns whether the group can currently do without this replica. */
   readonly mayLeave: (index: number) => boolean
@@ -40,7 +44,10 @@ export interface SimulatedOperatorOptions {
  * log's metadata, which lags behind the log.
  */
 export class SimulatedOperator {
-  /** The roster copy in the log's metadata: the only roster visible to processes that do not read the log. */
+  /**
+   * The copy of the roster (the group's membership list) that is stored in the log's metadata. Processes that
+   * do not read the log's entries see only this copy, which may be out of date.
+   */
   copy: Roster
   /** Log position of the roster in `copy`. Undefined for the initial roster. */
   copySince: number | undefined
@@ -60,8 +67,8 @@ export class SimulatedOperator {
   }
 
   /**
-   * Proposes a new roster, unless it would have too few healthy voters for a quorum. First brings the roster
-   * copy up to date.
+   * Updates the copy of the roster in the log's metadata, and then proposes a new roster with `change`
+   * applied. Proposes nothing if the new roster would have too few healthy voters for a quorum.
    */
   change(change: MembershipChange): void {
     const { random } = this.#options
@@ -77,7 +84,10 @@ export class SimulatedOperator {
     return this.#readLog()
   }
 
-  /** Brings the roster copy up to date, and stops delaying its updates. */
+  /**
+   * Updates the copy of the roster in the log's metadata to the current roster. Later roster changes are
+   * copied there without delay.
+   */
   heal(): void {
     this.#healed = true
     this.#publishCopy()

@@ -1,9 +1,15 @@
 import type { EventSchedule } from "../simulator/schedule.ts"
 
-/** Delay of `defer`. Long enough for a few log entries to arrive in between. */
+/**
+ * Time by which `defer` postpones an action. It is long enough for a few log entries to arrive before the
+ * action runs.
+ */
 const DEFER_MS = 10
 
-/** A simulated OS process that can crash, pause or run slowly. Its inputs are then lost or queued. */
+/**
+ * A simulated OS process that can crash, pause or run slowly. A crash discards the pending inputs. A pause or
+ * a slowdown delays them.
+ */
 export class SimulatedProcess {
   readonly #schedule: EventSchedule
   readonly #name: string
@@ -13,7 +19,10 @@ export class SimulatedProcess {
   /** Inputs that arrived while the process was paused. */
   #inbox: Array<() => void> = []
   #slowMs = 0
-  /** Time of the last delayed input. Keeps inputs in order when a slowdown ends. */
+  /**
+   * Time at which the most recently delayed input will run. Later inputs wait until then, so that inputs stay
+   * in order when a slowdown ends.
+   */
   #busyUntilMs = 0
 
   constructor(schedule: EventSchedule, name: string) {

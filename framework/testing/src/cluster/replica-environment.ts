@@ -19,7 +19,10 @@ import type { SimulatedNetwork } from "./network.ts"
 import type { Random } from "../simulator/random.ts"
 import type { EventSchedule } from "../simulator/schedule.ts"
 
-/** The parts of the simulated world that a replica uses, and its outgoing message routes. */
+/**
+ * The parts of the simulation that a replica uses: the event schedule, the network, the log, and functions
+ * that send messages to clients and peers.
+ */
 export interface SimulatedReplicaEnvironment {
   readonly schedule: EventSchedule
   readonly network: SimulatedNetwork
@@ -29,7 +32,10 @@ export interface SimulatedReplicaEnvironment {
   toPeers(from: ReplicaId, bytes: Uint8Array, to?: ReplicaId): void
   toPeer(from: ReplicaId, to: ReplicaId, request: TransferRequest): void
   onTruncatable(below: number): void
-  /** Returns the roster copy in the log's metadata, and the position of that roster. */
+  /**
+   * Returns the copy of the roster (the group's membership list) that is stored in the log's metadata, and
+   * the log position at which that roster was appended.
+   */
   rosterCopy(): { readonly roster: Roster; readonly rosterSince: number | undefined }
 }
 
@@ -45,7 +51,10 @@ export interface SimulatedReplicaHooks {
   onStart(
     header: Uint8Array | undefined,
   ): Pick<AnyReplicaOptions, "build" | "definitions" | "incarnation" | "journal"> & Partial<AnyReplicaOptions>
-  /** Runs one protocol step and returns the outputs to perform, which the hook may alter. */
+  /**
+   * Passes one input to the replica's protocol, and returns the outputs that the replica must perform. An
+   * implementation may alter the outputs, for example to simulate a Byzantine replica.
+   */
   step(protocol: ReplicaProtocol, input: ReplicaInput, now: ClockReading): ReadonlyArray<ReplicaOutput>
   /** Called just before the replica performs an output. */
   onOutput?(output: ReplicaOutput): void

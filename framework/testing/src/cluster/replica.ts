@@ -16,10 +16,16 @@ import type { SimulatedLog } from "./log.ts"
 import { SimulatedProcess } from "./process.ts"
 import type { SimulatedReplicaOptions } from "./replica-environment.ts"
 
-/** The replica reattaches after its log consumer has been silent for this long. Same as in production. */
+/**
+ * The replica reconnects to the log after its log consumer has been silent for this long. Production uses the
+ * same value.
+ */
 const SILENCE_MS_MAX = 1250
 const ATTACH_RETRY_MS = 100
-/** Time after which a request to the log is retried, which caps the simulated delay of an attach. */
+/**
+ * Time after which a replica retries a request to the log. The simulator uses it as the maximum delay for
+ * connecting a replica to the log.
+ */
 const LOG_REQUEST_TIMEOUT_MS = 2000
 
 /**
@@ -33,7 +39,10 @@ export class SimulatedReplica {
   failure: Error | undefined
   /** Number of times the replica discarded its state and rejoined because it disagreed with its peers. */
   repairs = 0
-  /** Length of the log when the replica last rejoined or installed a checkpoint. */
+  /**
+   * Length of the log when the replica last replaced its state, either by discarding the state and rejoining
+   * the group or by installing a peer's checkpoint.
+   */
   repairedAtSeq = 0
   /** Time at which the replica last applied entries or halted. */
   activeAtMs = 0
@@ -95,7 +104,10 @@ export class SimulatedReplica {
     return this.#createProtocol(undefined)
   }
 
-  /** Discards all state and reattaches through another server, as in production. */
+  /**
+   * Discards all of the replica's state and reconnects to the log through another server, as a production
+   * replica does when it disagrees with its peers.
+   */
   #rejoin(report: HaltReport): void {
     this.halts.push(report)
     this.#options.schedule.note(`${this.replica} rejoins: ${report.reason}`)
@@ -194,7 +206,10 @@ export class SimulatedReplica {
     }
   }
 
-  /** Performs an output of the protocol, or one that the simulation injects on its behalf. */
+  /**
+   * Performs one output of the replica's protocol, such as sending a message or writing to disk. The
+   * simulation also calls this method to inject outputs that the protocol did not produce.
+   */
   emit(output: ReplicaOutput): void {
     switch (output._tag) {
       case "Send":
@@ -253,7 +268,10 @@ export class SimulatedReplica {
     }
   }
 
-  /** Adds selected operator events to the simulation trace. */
+  /**
+   * Adds some of the events that the replica reports to operators, such as a new term or a roster change, to
+   * the simulation's event trace.
+   */
   #report(event: ReplicaEvent): void {
     const { schedule } = this.#options
     switch (event.event) {
@@ -349,8 +367,8 @@ export class SimulatedReplica {
   }
 
   /**
-   * Attaches to the log like the production tail: fetches the log's state, passes it to the protocol, then
-   * reads from the position that the protocol requests.
+   * Connects to the log in the same steps as the production log reader. Fetches the log's id and bounds,
+   * passes them to the protocol, and then reads entries from the position that the protocol requests.
    */
   #reattach(): void {
     const { schedule, network, log, replica } = this.#options

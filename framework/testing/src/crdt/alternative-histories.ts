@@ -3,16 +3,22 @@ import { type WriteOp, LWW_FIELDS } from "./write-ops.ts"
 
 type WriteOps = ReadonlyArray<WriteOp>
 
-/** Maximum number of ambiguities explored per actor. The check fails if an explanation needs more. */
+/**
+ * Maximum number of ambiguous write conflicts per actor whose possible resolutions the checker tries. If an
+ * actor's value can only be explained by a further conflict, the check fails.
+ */
 const AMBIGUITIES_MAX = 12
 const ASSIGNMENTS = new Set<string>(["latest", ...LWW_FIELDS])
 
 /**
- * Generates the other acceptable interpretations of `ops` after a disk loss.
+ * Generates variants of the write history `ops` whose results are also acceptable after a disk loss.
  *
- * A replica whose disk went back in time may write without having seen operations that its peers have
- * compacted. Its removal may then spare a sum that it saw only in part, and its assignment may beat
- * assignments whose timestamps were compacted away. Generates nothing if `ops` has no such write.
+ * A replica that lost data may write without having seen operations that its peers have already compacted.
+ * Such a write has two acceptable anomalies. A removal of a counter may leave another writer's increments in
+ * place, although the removing replica had seen some of them. An assignment may win over concurrent
+ * assignments with later timestamps, because compaction discarded those timestamps.
+ *
+ * Generates nothing if `ops` contains no such write.
  */
 export function* alternativeHistoriesOf(ops: WriteOps, compacted: VersionVector): Generator<WriteOps> {
   const ambiguities = new Map<string, (ops: WriteOps) => WriteOps>()
@@ -39,7 +45,9 @@ export function* alternativeHistoriesOf(ops: WriteOps, compacted: VersionVector)
     yield tried.reduce((all, ambiguity, i) => ((chosen >> i) % 2 === 1 ? ambiguity(all) : all), ops)
 }
 
-/** Returns `ops` as if `removal` had observed no operation of `writer`. */
+/**
+ * Returns a copy of `ops` in which the operation `removal` has seen none of the operations made by `writer`.
+ */
 function withWriterUnobserved(ops: WriteOps, removal: WriteOp, writer: string): WriteOps {
   const spared = new Set(ops.filter(({ dot }) => dot.writer === writer).map(({ deed }) => deed))
   return ops.map((one) =>

@@ -53,7 +53,10 @@ export function generateCrdtScenario(seed: number, limits: ScenarioConstraints):
   }
 }
 
-/** Generates the mode's settings. A conflict strategy given in `rules` is used as is. */
+/**
+ * Generates random settings for a CRDT scenario. If the class's mode options (`rules`) name a conflict
+ * resolution strategy, that strategy is used instead of a random one.
+ */
 function generateSetting(random: Random, rules: ScenarioConstraints["rules"]): CrdtSetting {
   const clockErrorMs = random.pick([100, 500, 5000])
   const kind = rules?.["conflicts"] ?? random.pick(["crdt", "last-write-wins"] as const)

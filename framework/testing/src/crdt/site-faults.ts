@@ -4,12 +4,15 @@ import { Random } from "../simulator/random.ts"
 import type { World } from "../simulator/world.ts"
 import type { CrdtScenario } from "./scenario.ts"
 
-/** True wall-clock time at the start of every world, as a Unix timestamp. */
+/** The correct wall-clock time at the start of every simulated run, in milliseconds since the Unix epoch. */
 const START_WALL_MS = 1_000_000_000_000
 
 const STOPPED_MS_MAX = 5000
 
-/** Simulates the replicas' wall clocks and injects site-level faults in CRDT modes. */
+/**
+ * Simulates the replicas' wall clocks, and injects the faults that are specific to the CRDT modes: network
+ * partitions, power failures and large clock errors.
+ */
 export class SiteFaults {
   readonly #world: World<CrdtScenario>
   readonly #errorsMsMax: ReadonlyArray<number>
@@ -18,7 +21,10 @@ export class SiteFaults {
   /** Additional clock offset by replica, during a clock fault. */
   readonly #clockErrorsMs = new Map<number, number>()
 
-  /** Each clock fault picks its maximum offset from `errorsMsMax`. */
+  /**
+   * Creates the fault injector for a run. `errorsMsMax` lists the possible bounds on a clock error. Each
+   * clock fault picks one bound at random, and shifts a replica's clock by at most that much.
+   */
   constructor(world: World<CrdtScenario>, errorsMsMax: ReadonlyArray<number> = [15_000]) {
     this.#world = world
     this.#errorsMsMax = errorsMsMax

@@ -26,8 +26,8 @@ import {
 type OnError = "keep" | "rollback"
 
 /**
- * A command with this amount throws after making its changes. It returns no report, so any surviving change
- * contradicts the model.
+ * A command called with this `amount` argument changes the actor and then throws, to test rollback. The
+ * reference model never learns of the command, so the check fails if any of the command's changes survive.
  */
 const FAILING_AMOUNT = 1000
 
@@ -162,8 +162,8 @@ function newOpId(name: string, context: ActorContext): string {
 const KEYS = ["a", "b"]
 const THINGS = ["ink", "oak", "rye"]
 /**
- * Actions that target a shared element, so that they conflict. All other actions use a unique value, so that
- * each assignment is identifiable.
+ * The actions whose argument is drawn from a small shared set of elements, so that concurrent calls conflict.
+ * All other actions get a unique argument, so that a stored value identifies the call that assigned it.
  */
 const ON_THINGS: ReadonlySet<string> = new Set(["add", "remove", "tally", "forget"])
 const ACTS = [

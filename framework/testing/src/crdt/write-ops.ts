@@ -2,13 +2,17 @@ import type { CanonicalValue } from "@lockstep/core"
 import { compareStamps, type decodeOperationRecord, type HlcStamp } from "@lockstep/replication"
 
 /**
- * The result of a CRDT workload command: what it did and which earlier operations it saw. The actor stores
- * the id of every operation, so that later calls can report it.
+ * The value that a command of a CRDT test workload returns: the operation it performed, and the ids of the
+ * earlier operations that it saw. The actor stores the id of every operation, so that later calls can list
+ * the operations that they saw.
  */
 export type CommandReport = {
   /** Operation id. Unique to each execution, even of the same call. */
   readonly deed: string
-  /** Name of the call, shared by all its executions. */
+  /**
+   * Random name that identifies the call. If the call is executed more than once, every execution has the
+   * same name.
+   */
   readonly name: string
   readonly key: string
   readonly act: string
@@ -21,7 +25,10 @@ export type CommandReport = {
 /** The result of a CRDT workload query: the actor's value and the ids of the operations it contains. */
 export type QueryReport = { readonly saw: ReadonlyArray<string>; readonly value: CanonicalValue }
 
-/** One executed write: its {@link CommandReport} plus the causal metadata of its record. */
+/**
+ * One executed write: the {@link CommandReport} that the command returned, plus the causal metadata (unique
+ * id, dependencies and timestamp) of the journal record that holds the write.
+ */
 export interface WriteOp
   extends Omit<CommandReport, "saw">, Pick<ReturnType<typeof decodeOperationRecord>, "dot" | "after"> {
   readonly saw: ReadonlySet<string>
@@ -30,7 +37,7 @@ export interface WriteOp
   readonly atMs?: number
   /** True if the writing replica ran on a restored disk, ran with `acceptDataLoss`, or was retired. */
   readonly isAfterLoss: boolean
-  /** Index of the command within its record. */
+  /** Index of the command among the commands that were written together in one journal record. */
   readonly index: number
 }
 
@@ -49,8 +56,8 @@ export function isQueryReport(value: unknown): value is QueryReport {
 export type CrdtModel = (ops: ReadonlyArray<WriteOp>) => CanonicalValue
 
 /**
- * Model of the workload with one field of each CRDT type. A write survives unless an operation that observed
- * it removed or replaced it.
+ * Reference model for the workload whose class has one field of each CRDT type. A write stays in effect
+ * unless a later operation saw that write and removed or replaced its value.
  */
 export const crdtFieldsModel: CrdtModel = (ops) => {
   const of = (...acts: ReadonlyArray<string>): ReadonlyArray<WriteOp> =>
@@ -72,14 +79,17 @@ export const lastWriteWinsModel: CrdtModel = (ops) =>
 
 export const LWW_FIELDS = ["red", "green", "blue"] as const
 
-/** Returns the operations that no removal of the same element has observed. */
+/**
+ * Returns the operations in `ops` that are still in effect. An operation is cancelled if one of `removals`
+ * targets the same element and had seen that operation.
+ */
 function notRemoved(ops: ReadonlyArray<WriteOp>, removals: ReadonlyArray<WriteOp>): ReadonlyArray<WriteOp> {
   return ops.filter(({ deed, of }) => !removals.some((other) => other.of === of && other.saw.has(deed)))
 }
 
 /**
- * Returns the winning value. An assignment replaces those it observed; timestamps decide between concurrent
- * ones.
+ * Returns the value of a last-write-wins register after the assignments in `ops`. An assignment replaces
+ * every assignment that it had seen. Among concurrent assignments, the latest timestamp wins.
  */
 function latestOf(ops: ReadonlyArray<WriteOp>): string | null {
   const standing = ops.filter(({ deed }) => !ops.some(({ saw }) => saw.has(deed)))

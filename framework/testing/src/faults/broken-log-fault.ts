@@ -8,7 +8,10 @@ export type BrokenLogKind = (typeof BROKEN_LOG_KINDS)[number]
 export interface BrokenLogFault {
   readonly kind: BrokenLogKind
   readonly atMs: number
-  /** Index of the replica that reads different entries than the others, for kinds that affect one replica. */
+  /**
+   * Index of the replica that reads different log entries than the other replicas. Used only by the fault
+   * kinds that affect a single replica.
+   */
   readonly target: number
   /** If true, the log rejects appends afterwards, so that no new entry can reveal the loss of old ones. */
   readonly sealed: boolean

@@ -2,7 +2,10 @@ import type { Random } from "../simulator/random.ts"
 
 /** A scheduled fault. `target` is the index of a replica or a client, depending on `kind`. */
 export interface Fault {
-  /** Name of the fault: one common to all modes, or a mode-specific one. */
+  /**
+   * The type of fault, such as `"crash"`. Some types apply to every replication mode, and others to only one
+   * mode.
+   */
   readonly kind: string
   readonly atMs: number
   readonly durationMs: number

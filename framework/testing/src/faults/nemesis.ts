@@ -11,7 +11,10 @@ type Link = readonly [from: string, to: string]
 /** Registers `undo` to run when the fault ends. */
 type OnFaultEnd = (undo: () => void) => void
 
-/** Injects the scenario's faults at their scheduled times, and heals the world at the end. */
+/**
+ * The fault injector. Injects the scenario's faults at their scheduled times, and repairs the simulated
+ * cluster when the fault phase ends.
+ */
 export class Nemesis {
   breakage: BrokenLogSnapshot | undefined
   readonly #world: World

@@ -3,8 +3,9 @@ import { Random } from "./random.ts"
 import { MEMBERSHIP_CHANGES, type Scenario } from "./scenario.ts"
 
 /**
- * Adds spare replicas and roster changes to about a third of the `"survive"` scenarios. `prepare` lets the
- * mode adapt such a scenario, using the same random generator.
+ * Randomly adds spare replicas and roster changes to a scenario. This happens for about a third of the
+ * scenarios whose faults the group must tolerate (purpose `"survive"`). In that case, `prepare` is first
+ * called with this function's random generator, and returns the scenario to extend.
  */
 export function withMembershipChanges<Of extends Scenario>(
   world: Of,

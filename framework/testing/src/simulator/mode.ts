@@ -15,18 +15,25 @@ import type { World } from "./world.ts"
  * result. Each mode has a folder in `modes/` and is listed in `modes/index.ts`.
  */
 export interface SimulatedMode<Of extends Scenario = Scenario, Part extends ModeRun = ModeRun> {
-  /** The `kind` of the production mode. */
+  /**
+   * Name of the replication mode that this plug-in simulates, such as `"leaderless"`. Equals the `kind`
+   * property of the production mode.
+   */
   readonly kind: string
   /** Workloads that only this mode runs. */
   readonly workloads?: ReadonlyArray<Workload>
   generate(seed: number, limits: ScenarioConstraints): Of
-  /** Returns variants of the scenario with simpler mode-specific settings, for shrinking. */
+  /**
+   * Returns variants of the scenario with simpler mode-specific settings. The simulator tries these variants
+   * when it minimises a failing scenario.
+   */
   shrinkCandidates(scenario: Of): Iterable<Of>
   /** Returns the production mode, configured for this scenario. */
   replication(scenario: Of): ReplicationMode
   /**
-   * Creates the mode's part of a run. Called before the world has replicas. `random` is the world's
-   * generator; fork it before use.
+   * Creates the mode-specific state and hooks for one simulated run. Called before the replicas in `world`
+   * are created. `random` is shared with the rest of the simulation, so call `random.fork()` instead of
+   * drawing numbers from it directly.
    */
   createRun(world: World<Of>, random: Random): Part
   check(run: Part): CheckReport
@@ -36,7 +43,10 @@ export interface SimulatedMode<Of extends Scenario = Scenario, Part extends Mode
 
 /** The mode-specific behaviour and state of one simulated run. */
 export interface ModeRun {
-  /** Maximum clock difference between two leaders of the log. */
+  /**
+   * Maximum difference between the clocks of two successive leaders of the log's server cluster. Entry
+   * timestamps can jump by this much when the leader changes.
+   */
   readonly logSkewMs: number
   /** Extra time that callers get to finish after the last fault. */
   readonly graceMs?: number
@@ -44,7 +54,10 @@ export interface ModeRun {
    * Length of the quiet period at the end of the run. Default: long enough for the slowest message to arrive.
    */
   readonly quietMs?: number
-  /** Changes the roster and supplies it to clients, in modes where roster changes bypass the log. */
+  /**
+   * A simulated operator that changes the roster and supplies the roster to clients. Set only in replication
+   * modes that do not record roster changes in the log.
+   */
   readonly operator?: { change(change: MembershipChange): void; readonly copy: Roster }
   /** Generates the clock speed of a replica's next incarnation, relative to virtual time. */
   generateClockRate(random: Random): number
@@ -58,14 +71,18 @@ export interface ModeRun {
     client: number,
     caller: number,
   ): Pick<SimulatedCallerOptions, "isHopeless" | "isLong" | "onlyReads" | "reads">
-  /** Returns this client's own copy of the classes. Default: the client uses the group's classes. */
+  /**
+   * Returns the version of the actor classes that this client uses, to simulate a client that declares a
+   * different replication mode than the replicas. By default, a client uses the same classes as the replicas.
+   */
   classCopyOf?(client: string): ClientClassCopy | undefined
   /** Called when a client sends a request to a replica. The request may still be lost. */
   onRequest?(replica: ReplicaId, bytes: Uint8Array): void
   /** Called after the scenario's faults are scheduled, to schedule events that are not a {@link Fault}. */
   schedule?(): void
   /**
-   * Called when a fault is due. Applies it with `applyFault`, unless it would exceed the mode's fault budget.
+   * Called at a fault's scheduled time. The implementation injects the fault by calling `applyFault`, or
+   * skips the fault if the group could not tolerate it at that moment.
    */
   inject(fault: Fault, applyFault: ApplyFault): void
   /**
@@ -82,7 +99,8 @@ export interface ModeRun {
 }
 
 /**
- * Applies a fault and counts it. Uses the standard implementation of the fault's kind, unless `how` supplies
- * a custom one. `how` calls `end` to register the function that undoes the fault.
+ * Injects a fault and counts it in the run's statistics. By default, uses the standard implementation for the
+ * fault's kind. If the callback `how` is given, it injects the fault instead, and can pass a cleanup function
+ * to `end` to undo the fault when its duration is over.
  */
 export type ApplyFault = (fault: Fault, how?: (end: (undo: () => void) => void) => void) => void

@@ -30,8 +30,8 @@ export class Random {
   }
 
   /**
-   * Returns an independent generator for one subsystem, so that a change in that subsystem does not shift the
-   * others' random numbers.
+   * Returns an independent random generator for one subsystem. If that subsystem later draws more or fewer
+   * numbers, the other subsystems still get the same numbers as before.
    */
   fork(name: string): Random {
     return new Random(`${this.bits()}/${name}`)

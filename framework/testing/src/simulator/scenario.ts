@@ -16,12 +16,12 @@ export type ScenarioPurpose =
   | "broken-log"
 
 /**
- * The complete input of a simulated run. Generated from a seed and reduced by shrinking. Each mode extends it
- * with its own fields.
+ * The complete input of a simulated run. The simulator generates a scenario from a seed, and minimises the
+ * scenario if the run fails. Each replication mode extends this interface with its own fields.
  */
 export interface Scenario {
   readonly seed: number
-  /** The `kind` of the simulated mode. */
+  /** Name of the replication mode to simulate, such as `"leaderless"`. */
   readonly mode: string
   readonly purpose: ScenarioPurpose
   /** Maximum number of replicas that may be faulty at the same time. */
@@ -41,8 +41,8 @@ export interface Scenario {
   /** Checkpoint interval in batches. 0 disables checkpoints. */
   readonly checkpointEveryBatches: number
   /**
-   * Number of log entries retained below a checkpoint that f+1 replicas hold. `UNREACHABLE_LIMIT` disables
-   * truncation.
+   * Number of log entries that truncation keeps before the position of a checkpoint. The log is truncated
+   * only after f+1 replicas have stored that checkpoint. `UNREACHABLE_LIMIT` disables truncation.
    */
   readonly truncationMargin: number
   /** Memory budget for caching actors that are already on disk. */
@@ -53,7 +53,8 @@ export interface Scenario {
   readonly sparesFromMs: number
   readonly changes: ReadonlyArray<MembershipChange>
   /**
-   * Speed of the clock that commands see, relative to the virtual time of messages and faults. Default: 1.
+   * Milliseconds that pass on the clock that commands read (`context.now`) per millisecond of simulated time.
+   * Message delays and faults are not affected. Default: 1.
    */
   readonly timeRate?: number
 }
@@ -64,7 +65,10 @@ export interface MembershipChange {
   readonly atMs: number
   /** Index of the voter to remove. Undefined picks a random voter. */
   readonly target: number | undefined
-  /** Delay from the change until its roster copy is visible to clients. */
+  /**
+   * Delay between the roster change and the time at which the new roster becomes visible to processes that do
+   * not read the log, such as clients.
+   */
   readonly copiedAfterMs: number
   /** If true, a second operator proposes a competing change at the same time. */
   readonly isContested: boolean
@@ -72,14 +76,19 @@ export interface MembershipChange {
 
 export const MEMBERSHIP_CHANGES = ["replace", "add", "remove"] as const
 
-/** Scenario properties to fix instead of generating them from the seed. */
+/**
+ * Scenario properties that the caller specifies. The simulator generates all other properties from the seed.
+ */
 export interface ScenarioConstraints {
   /** The `kind` of the mode to simulate. Default: the first of `SIMULATED_MODES`. */
   readonly mode?: string
   readonly workload?: string
   readonly purpose?: ScenarioPurpose
   readonly operations?: number
-  /** Disables code upgrades during the run, so that a model of one build can check all results. */
+  /**
+   * If true, the scenario has no rolling restart with new code, so that a model of a single code version can
+   * check all results.
+   */
   readonly oneBuild?: boolean
   /** The mode options that the class declares. */
   readonly rules?: ReplicationMode["rules"]

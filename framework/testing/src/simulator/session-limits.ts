@@ -2,11 +2,13 @@ import { SESSION_LIMITS, type SessionLimits } from "@lockstep/core"
 import { Random } from "./random.ts"
 
 /**
- * Generates session table limits with at most `sessionsMax` sessions.
+ * Generates random limits for the replicas' table of client sessions, which holds at most `sessionsMax`
+ * sessions.
  *
- * Some seeds retain so few results that a resent batch often finds its result evicted. Others allow so few
- * bytes of unsettled results per client that commands are postponed. Uses a separate generator, so that it
- * does not shift the scenario's other random choices.
+ * For some seeds, replicas retain so few results that they have often evicted a result by the time the client
+ * resends the request. For other seeds, each client may have so few bytes of unconfirmed results that
+ * replicas postpone its commands. This function uses its own random generator, so it does not affect the
+ * scenario's other random choices.
  */
 export function generateSessionLimits(seed: number, sessionsMax = SESSION_LIMITS.sessionsMax): SessionLimits {
   const random = new Random(`answers ${seed}`)
@@ -16,8 +18,9 @@ export function generateSessionLimits(seed: number, sessionsMax = SESSION_LIMITS
 }
 
 /**
- * Returns whether these limits are so tight that a batch's outcome may become unknowable, because the
- * replicas or the client drop it to free space.
+ * Returns whether the session limits are tighter than the defaults. With such limits, a caller may never
+ * learn the outcome of a batch of commands, because the replicas or the client discard the batch's results to
+ * free space.
  */
 export function mayForgetBatches(limits: SessionLimits): boolean {
   const { sessionsMax, answerBytesMax, answerBytesTotalMax } = SESSION_LIMITS

@@ -28,8 +28,9 @@ const HEALING_MS = 60_000
 const QUIET_MS = 20_000
 
 /**
- * One simulated run: a partition's replicas and clients on a simulated log, network and clock, determined
- * entirely by the scenario. This class only runs the world; the mode checks the result.
+ * One simulated run: the replicas and clients of one partition, on a simulated log, network and clock. The
+ * scenario fully determines the run. This class only executes the run. The replication mode's plug-in checks
+ * the result.
  */
 export class Simulation<Part extends ModeRun = ModeRun> implements World {
   readonly scenario: Scenario
@@ -81,7 +82,11 @@ export class Simulation<Part extends ModeRun = ModeRun> implements World {
     this.#nemesis = new Nemesis(this, modeRun, random.fork("nemesis"))
   }
 
-  /** Runs three phases: calls under faults, calls after healing, and a quiet period. */
+  /**
+   * Runs the simulation in three phases. First, clients make calls while faults are injected. Then all faults
+   * are repaired and clients make a few more calls. Finally, time passes without calls, so that the replicas
+   * can converge.
+   */
   run(): void {
     const { scenario, schedule, callers } = this
     this.#nemesis.schedule()

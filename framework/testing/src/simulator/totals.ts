@@ -16,15 +16,23 @@ export class Totals {
   indeterminate = 0
   /** Number of keys whose linearizability check exhausted its step budget. */
   outOfSteps = 0
-  /** Number of runs that were repeated and gave an identical trace. */
+  /**
+   * Number of runs that were executed a second time to check determinism, and produced the same event trace.
+   */
   repeated = 0
-  /** Number of items, mostly calls, that each checker covered. */
+  /** For each checker, the number of items that it examined. Most checkers count calls. */
   readonly checked: Record<string, number> = {}
   /** Number of injected faults, by kind. */
   readonly faults: Record<string, number> = {}
-  /** Number of would-be violations that each documented limit of the mode explains. */
+  /**
+   * Counts the anomalies that are not failures, because a documented limitation of the replication mode
+   * allows them. Keyed by the name of the limitation.
+   */
   readonly excused: Record<string, number> = {}
-  /** Number of runs, by the class of faults that they injected. */
+  /**
+   * Number of runs for each scenario purpose: tolerable faults (`survive`), too many faulty replicas
+   * (`exceed`), or a log that violates its guarantees (`broken-log`).
+   */
   readonly purposes: Record<string, number> = {}
   /** Statistics on primary changes. Empty for modes without a primary. */
   readonly primaries: Record<string, number> = {}

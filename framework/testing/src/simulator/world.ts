@@ -11,7 +11,10 @@ import type { Scenario } from "./scenario.ts"
 import type { EventSchedule } from "./schedule.ts"
 import type { Workload } from "../workloads/workload.ts"
 
-/** The mode-independent contents of a simulated run, as the nemesis and the checkers see them. */
+/**
+ * The components of one simulated run that all replication modes share, such as the replicas, clients,
+ * network and log. The fault injector and the checkers access a run through this interface.
+ */
 export interface World<Of extends Scenario = Scenario> {
   readonly scenario: Of
   readonly workload: Workload
@@ -30,13 +33,16 @@ export interface World<Of extends Scenario = Scenario> {
   readonly records: ReadonlyArray<CallRecord>
   /** Number of injected faults by kind. */
   readonly faults: Readonly<Record<string, number>>
-  /** Counts one occurrence of `kind` in `faults`. */
+  /** Increments the counter for the fault kind `kind` in the run's `faults` statistics. */
   count(kind: string): void
   /** Time at which the faults ended. 0 until then. */
   readonly healedAtMs: number
   /** True once the callers have stopped. */
   readonly isOver: boolean
-  /** The state of the log and the replicas when the log was broken. Undefined if it was not. */
+  /**
+   * The state of the log and the replicas at the moment when the simulator made the log violate its
+   * guarantees. Undefined if the run had no such fault.
+   */
   readonly breakage: BrokenLogSnapshot | undefined
 }
 

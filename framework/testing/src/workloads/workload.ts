@@ -31,7 +31,10 @@ export interface Workload {
   readonly actorClass: ActorClass
   /** The next version of the class, for runs that upgrade the build. */
   readonly nextClass?: ActorClass
-  /** `"checked"` runs every command twice. Use it for classes that are not known to be deterministic. */
+  /**
+   * How replicas enforce that commands are deterministic. With `"checked"`, they run every command twice. Use
+   * `"checked"` for classes that are not known to be deterministic.
+   */
   readonly determinism: Determinism
   /** Generates a caller's next call. */
   next(random: Random): WorkloadCall
@@ -57,15 +60,16 @@ export function linearizabilityCheckerFor<State>(model: SequentialModel<State>):
 }
 
 /**
- * Set `isArmed` to corrupt an actor once, just before the next method call. See {@link buildWithBitFlips}.
+ * A switch that triggers a simulated memory bit flip. After `isArmed` is set to true, the next method call
+ * first corrupts its actor and resets `isArmed`. See {@link buildWithBitFlips}.
  */
 export interface BitFlipTrigger {
   isArmed: boolean
 }
 
 /**
- * Wraps correct definitions to simulate faulty memory. Each time `memory` is armed, the next method call
- * first corrupts one field of its actor.
+ * Wraps actor class definitions to simulate faulty memory. Each time `memory.isArmed` is set to true, the
+ * next method call first corrupts one field of its actor.
  */
 export function buildWithBitFlips(
   definitions: ReadonlyMap<string, ActorDefinition>,

@@ -23,7 +23,7 @@ class Counter {
     return this.value
   }
 
-  /** Returns the context's values, which must be equal on all replicas. */
+  /** Returns values from the command's context, to test that all replicas see the same values. */
   @Command()
   look(context: ActorContext): ReadonlyArray<unknown> {
     return [context.now, context.uuid(), context.random(), context.caller, context.seq]
@@ -90,7 +90,10 @@ export class Register {
   }
 }
 
-/** A transfer debits before it checks, so only the rollback conserves the money. */
+/**
+ * A replicated bank that tests rollback. A transfer debits the account before checking for sufficient funds,
+ * so the total balance stays correct only if a failed transfer is rolled back.
+ */
 @Replicated({ name: "simulation/Bank", version: 1, mode, onError: "rollback" })
 class Bank {
   balances = new Map<string, bigint>()
@@ -160,7 +163,10 @@ class Board {
     return this.departures
   }
 
-  /** Throws after a change that is not rolled back. The error's data shows how often the command has run. */
+  /**
+   * Changes the actor and then throws. The change is not rolled back, so the error's data shows how many
+   * times this command has run.
+   */
   @Command()
   divert(): void {
     const diverted = (this.destinations.get("diverted") ?? 0) + 1

@@ -9,13 +9,14 @@ const PASS_INTERVAL_MS = 2000
 const RETRY_MS = 200
 const TRIES_MAX = 4
 /**
- * Try limit for row reads after a disk loss. The replica cannot recover without the rows, which may be large
- * and far away.
+ * Maximum number of times a `Read` request is sent while this replica recovers from losing its disk. Higher
+ * than the normal limit, because recovery needs the rows, and large rows from a distant peer take long to
+ * arrive.
  */
 const RECOVERY_TRIES_MAX = 32
 /**
- * Maximum number of ranges per `List` request. Row reads adapt their page size to keep a reply near
- * `BYTES_MAX`.
+ * Maximum number of hash ranges in one `List` request. (`Read` requests have no fixed size: the number of
+ * rows is adjusted to keep each reply near `BYTES_MAX`.)
  */
 const RANGES_MAX = 32
 const BYTES_MAX = 512 * 1024
@@ -24,12 +25,15 @@ const BYTES_MAX = 512 * 1024
 export type PeerReadiness = Pick<LeaderlessPeerMessage<"Compared">, "isReady" | "isFilled">
 
 /**
- * One anti-entropy pass with one peer. Compares ranges, then the buckets of differing ranges, then the actors
- * of differing buckets.
+ * State of one anti-entropy pass with one peer. The pass descends the hash tree: it compares the digests of
+ * ranges, then of the buckets in each differing range, then of the actors in each differing bucket.
  */
 interface Pass {
   readonly peer: ReplicaId
-  /** Differing ranges that are still to be listed. Undefined until the peer replies to `Compare`. */
+  /**
+   * The hash ranges whose digests differ from the peer's and whose actors have not yet been fetched with a
+   * `List` request. Undefined until the peer replies to `Compare`.
+   */
   ranges: Array<number> | undefined
   ids: Array<string>
   /** Number of actors to request per `Read`. */
@@ -63,8 +67,8 @@ export class AntiEntropy {
   }
 
   /**
-   * Peers with a completed pass. This replica has everything that each of them had at some time in this
-   * epoch.
+   * The peers with which this replica has completed an anti-entropy pass in the current membership epoch. For
+   * the ranges that it owns, this replica has all data that such a peer held when that pass started.
    */
   get compared(): ReadonlyMap<ReplicaId, PeerReadiness> {
     return this.#compared
@@ -125,8 +129,9 @@ export class AntiEntropy {
   }
 
   /**
-   * Whether to fetch a range. A starting replica also fetches ranges that it used to own: it may have lost
-   * them, and their new owners may still rely on its copy.
+   * Returns whether this replica should fetch a hash range from its peers. The replica always fetches the
+   * ranges that it owns. While starting, it also fetches ranges that it owned before, until their new owners
+   * have copied them: its disk may have lost that data, and the new owners may still read from it.
    */
   #wants(range: number): boolean {
     const { placement, replica, isReady, isPeerFilled } = this.#state
@@ -139,8 +144,9 @@ export class AntiEntropy {
   }
 
   /**
-   * Whether a peer still needs a pass. A pass made before the peer was ready does not count towards taking
-   * over ranges, so it is repeated.
+   * Returns whether this replica still has to run an anti-entropy pass with `peer` before it can serve its
+   * ranges. A pass that ran while the peer was still starting does not count, and is repeated once the peer
+   * reports that it is ready.
    */
   #needsPass(peer: ReplicaId): boolean {
     const { peers, nowMs } = this.#state

@@ -29,16 +29,17 @@ import { type ClientAttempt, InFlightBatch } from "./in-flight-batch.ts"
 import { effectiveQuorumRules } from "./effective-rules.ts"
 
 /**
- * Interval at which all replicas are probed while calls are pending. A probe is also sent after `PROBE_BYTES`
- * of replies, so that replicas can free their copies.
+ * Interval at which the client probes all replicas while calls are pending. A probe lists the attempts that
+ * are still open, so replicas can free the stored results of all others. The client therefore also probes
+ * after receiving `PROBE_BYTES` of results.
  */
 const PROBE_MS = 250
 const PROBE_BYTES = 4 * 1024 * 1024
 /** The longest backoff before a request is sent again. */
 const RETRY_MS_MAX = 1000
 /**
- * If a coordinator has executed a batch but has no quorum after this long, the client suspects that it is cut
- * off from its peers.
+ * If a coordinator has executed a batch but has not reached a write quorum this long after the attempt began,
+ * the client suspects that the coordinator is cut off from the other replicas.
  */
 const STUCK_MS = 1500
 
@@ -48,9 +49,15 @@ const STUCK_MS = 1500
  */
 export class LeaderlessClient<Call extends SubmittedCall> implements ClientProtocol<Call> {
   readonly #options: ClientOptions
-  /** Quorum rules from the caller's copy of the class. */
+  /**
+   * The quorum settings (n, r, w) declared in the client's own copy of the actor class. The replicas may run
+   * a different version of the class.
+   */
   readonly #ownRules: QuorumRules
-  /** Quorum rules in effect, derived from the group's contracts at `#revision`. */
+  /**
+   * The quorum settings (n, r, w) that the client uses. Derived from the settings that the replicas have
+   * published, and recomputed when the revision of those differs from `#revision`.
+   */
   #rules: QuorumRules
   #revision: number | undefined
   readonly #session: ClientSession<Call, InFlightBatch<Call>>
@@ -61,7 +68,9 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
   #roster: Roster
   #ring: PlacementRing
   #nowMs = 0
-  /** Shared counter that numbers attempts, request copies and probes. */
+  /**
+   * The last id issued. Attempts, request transmissions and probes all take their ids from this one counter.
+   */
   #lastNumber = 0
   /** Recipients of the latest probe, by request token. */
   #probes = new Map<number, ReplicaId>()
@@ -133,8 +142,9 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
   }
 
   /**
-   * Returns a batch's read quorum. A per-call `r` was validated only against the caller's copy of the class,
-   * so it is clamped to the group's rules.
+   * Returns the number of replicas that a batch must read from. A call may request its own `r`, which was
+   * validated only against the client's copy of the class. That value is therefore capped at the group's `n`,
+   * and raised to the group's `r` for a linearizable read.
    */
   #readQuorumOf({ r = this.#rules.r, reads }: InFlightBatch<Call>): number {
     return Math.min(this.#rules.n, reads === "linearizable" ? Math.max(r, this.#rules.r) : r)
@@ -201,8 +211,10 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
   }
 
   /**
-   * Whether to stop relying on an attempt's coordinator and fence the witnesses. An asynchronous command may
-   * have external side effects, so silence alone does not take it away from its coordinator.
+   * Returns whether the client should stop waiting for an attempt's coordinator and fence the attempt, that
+   * is, ask the witness replicas never to accept it. For an asynchronous command, a silent coordinator is not
+   * enough reason unless the caller has retried: the command may still be running and have external side
+   * effects.
    */
   #isInDoubt(
     { isLong, isRetried }: InFlightBatch<Call>,
@@ -317,8 +329,9 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
   }
 
   /**
-   * Drops an attempt that can never take effect. Retries immediately for the first n attempts, and with a
-   * delay after that.
+   * Drops an attempt that can never take effect, and schedules the batch's next attempt. The next attempt
+   * starts immediately until the batch has had `n` attempts (the replication factor), and after `RETRY_MS`
+   * from then on.
    */
   #abandonAttempt(batch: InFlightBatch<Call>, { coordinator }: ClientAttempt): void {
     this.#presence.recordDecline(coordinator, this.#nowMs)
@@ -334,8 +347,8 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
   }
 
   /**
-   * Discards a request copy that no replica will execute. Abandons the attempt if no other copy is
-   * outstanding.
+   * Records that one transmission (`copy`) of the batch's request will never be executed. If the coordinator
+   * cannot have received any other transmission either, abandons the attempt.
    */
   #discardCopy(batch: InFlightBatch<Call>, copy: number): void {
     const { attempt } = batch

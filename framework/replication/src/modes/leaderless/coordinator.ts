@@ -13,7 +13,10 @@ import type { AttemptState, TakenAttempt } from "./replica-sessions.ts"
 import type { RowUpdate } from "./update.ts"
 import type { QuorumWrite, WriteRounds } from "./write-rounds.ts"
 
-/** Maximum number of large actors whose latest stable dot is cached. */
+/**
+ * Maximum number of entries in the cache that records, for each large actor, this replica's latest write that
+ * is known to have no concurrent write and so can be compacted.
+ */
 const STABLE_CACHE_ACTORS_MAX = 65_536
 
 /** A batch that this replica is coordinating. */
@@ -27,7 +30,10 @@ interface Job extends BatchWork {
   release: () => void
 }
 
-/** A job that is executing, with its input rows and the writer id that it runs under. */
+/**
+ * A batch that is being executed, with the actor rows that it started from and the writer id that will
+ * identify its changes.
+ */
 interface RunningJob {
   readonly job: Job
   readonly rows: ReadonlyArray<ActorRow>
@@ -98,8 +104,8 @@ export class Coordinator {
   }
 
   /**
-   * Starts a job. Queues for the actor locks immediately, to preserve batch order, and reads the quorum while
-   * waiting.
+   * Starts coordinating a batch. Joins the queue for the actors' locks immediately, so that batches run in
+   * arrival order, and reads the actors from a read quorum while waiting for the locks.
    */
   #begin(job: Job): void {
     const { sessions, inUse, rules } = this.#state
@@ -152,8 +158,9 @@ export class Coordinator {
   }
 
   /**
-   * Proposes a command's result to the witnesses. The actors stay locked until the rows are applied locally.
-   * Otherwise a later batch could build on the rows and spread them without a witness having accepted them.
+   * Sends a command's result to the witnesses, the other replicas that the client chose to accept the result.
+   * The actors stay locked until this replica has applied the new rows. Otherwise a later batch could build
+   * on those rows and replicate them although no witness had accepted them.
    */
   #propose(run: RunningJob, executed: ExecutionResult): void {
     const state = this.#state
@@ -188,8 +195,9 @@ export class Coordinator {
   }
 
   /**
-   * Builds the rows and updates to write. Unchanged rows also need a write quorum, because a command may have
-   * found its work already done by an unacknowledged write.
+   * Builds the new rows, and the updates to send to other replicas, from a batch's execution result.
+   * Unchanged rows are included and must also reach a write quorum. A command may have changed nothing only
+   * because it saw an earlier write that is not yet on a quorum.
    */
   #changesOf(
     { rows: before, writer }: RunningJob,
@@ -213,8 +221,8 @@ export class Coordinator {
   }
 
   /**
-   * Writes the rows that a linearizable query read to w replicas before replying, so that no later query sees
-   * older state.
+   * Before replying to a linearizable query, writes the rows that the query read back to a write quorum. This
+   * ensures that no later query sees older state.
    */
   #writeBack({ job, rows }: RunningJob, outcomes: Uint8Array): void {
     this.#writes.begin({
@@ -227,8 +235,9 @@ export class Coordinator {
   }
 
   /**
-   * Replicates an accepted attempt to a write quorum of its actors' current owners. Reads first, which
-   * ensures that the former owners can no longer form a quorum.
+   * Completes a command whose result was accepted but has not reached a write quorum: writes the command's
+   * rows to a quorum of the replicas that now own its actors. A read round runs first. After a membership
+   * change, that read ensures that the former owners cannot form a quorum any more.
    */
   #finishWrite(id: AttemptId, taken: TakenAttempt): void {
     const { placement, epoch, store } = this.#state
@@ -258,7 +267,11 @@ export class Coordinator {
     }
   }
 
-  /** Builds a write that sends only versions at first, for rows that most owners probably have. */
+  /**
+   * Builds a quorum write for rows that most of the target replicas probably have already. The first message
+   * carries only each row's version; the row's data is sent only to a replica that turns out to be missing
+   * it.
+   */
   #confirmationWrite(
     { route, epoch }: Pick<Job, "route" | "epoch">,
     rows: ReadonlyArray<ActorRow>,
@@ -267,7 +280,10 @@ export class Coordinator {
     return { route, epoch, needed: this.#state.rules.w, rows, brief }
   }
 
-  /** Handles a request for an attempt that this replica already knows. */
+  /**
+   * Handles an `Execute` or `Fence` request for a client attempt that this replica has seen before. Replies
+   * according to the attempt's current state, and does not execute the batch again.
+   */
   #handleDuplicate(id: LeaderlessRequest<"Execute" | "Fence">, known: AttemptState): void {
     const { client, attempt } = id
     switch (known._tag) {

@@ -5,8 +5,8 @@ import type { RowDelta } from "./update.ts"
 const OVERHEAD_BYTES = 256
 
 /**
- * An actor's recent deltas as an immutable linked list, newest first. Merging a full row leaves a gap in the
- * list.
+ * An actor's recent deltas as an immutable linked list, newest first. The list may have gaps: changes that
+ * arrived as part of a complete row have no delta.
  */
 export interface DeltaHistory {
   readonly delta: RowDelta
@@ -29,8 +29,8 @@ export function appendDelta(
 }
 
 /**
- * Returns the deltas in version `ours` that version `theirs` is missing, oldest first. Returns undefined if
- * the history is incomplete or a delta would not apply.
+ * Returns the deltas that a replica at version `theirs` needs to reach version `ours`, oldest first. Returns
+ * undefined if `history` does not contain all of them, or if that replica could not apply one of them.
  */
 export function deltasBetween(
   history: DeltaHistory | undefined,

@@ -10,8 +10,9 @@ const MODULUS = 2 ** 48
 const CHANGED_MAX = 4096
 
 /**
- * Three-level hash tree for anti-entropy: ranges, buckets and actors. Unlike a checkpoint's tree, it stores
- * actor ids. Empty ranges and buckets are omitted.
+ * A Merkle tree that replicas compare during anti-entropy. Its three levels are hash ranges, buckets within a
+ * range, and actors within a bucket. Unlike the `StateTree` used for checkpoints, this tree stores the actor
+ * ids. Empty ranges and buckets are omitted.
  */
 export class DigestTree {
   readonly #ranges = new Map<number, number>()
@@ -24,8 +25,8 @@ export class DigestTree {
   readonly #changed = new Map<string, Uint8Array | undefined>()
 
   /**
-   * Records an actor's encoded version, which uniquely determines its row. An undefined `head` removes the
-   * actor.
+   * Records the current version of actor `id`. `head` is the encoded version vector; hashing it is enough,
+   * because equal versions imply equal state. If `head` is undefined, removes the actor from the tree.
    */
   set(id: string, head: Uint8Array | undefined): void {
     this.#changed.set(id, head)

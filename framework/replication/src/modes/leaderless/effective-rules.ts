@@ -3,9 +3,10 @@ import { mostCommon } from "../../protocol/replica-contracts.ts"
 import type { QuorumRules } from "./rules.ts"
 
 /**
- * Returns the quorum rules that a client uses: those that most replicas publish in their contracts,
- * preferring larger quorums in a tie. Falls back to the client's own rules if none are published. The
- * client's copy of the class can raise r but never lower it.
+ * Returns the quorum settings (n, r, w) that a client uses. These are the settings that the most replicas
+ * have published in `modes`; a tie goes to the larger quorums. If `own`, the settings in the client's copy of
+ * the class, has a larger `r`, that `r` is used, up to `n`. Returns `own` if no replica has published
+ * settings.
  */
 export function effectiveQuorumRules(own: QuorumRules, modes: ReadonlyArray<ModeContract>): QuorumRules {
   const stated = modes.flatMap(({ rules: { n, r, w, sloppy } }) =>

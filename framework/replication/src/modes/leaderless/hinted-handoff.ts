@@ -9,7 +9,8 @@ import type { WriteRounds } from "./write-rounds.ts"
 const BYTES_MAX = 512 * 1024
 
 /**
- * Hints for one owner: the actors that are stale there, and whether a read or a missed write revealed each.
+ * The actors for which one replica is known to have outdated state and needs this replica's rows. `ids` maps
+ * each actor to how that was discovered: by a quorum read (`"read"`) or by a missed write (`"hint"`).
  */
 interface PendingHints {
   readonly ids: Map<string, "read" | "hint">
@@ -19,15 +20,21 @@ interface PendingHints {
 }
 
 /**
- * Delivers rows to their owners. A hint names an actor for which an owner missed a write, or which a read
- * found stale there. Delivery sends the current row, so a hint is never outdated. A foreign row is one that
- * this replica holds but does not own. It stays on disk until all its owners have it.
+ * Sends actor rows to the replicas that own them, in two cases:
+ *
+ * - A hint records that an owner has outdated state for an actor, because the owner missed a write or a read
+ *   found its copy stale. The actor's current row is sent, so a hint never delivers old data.
+ * - A foreign row belongs to an actor that this replica stores but does not own. The row stays on this
+ *   replica's disk until all its owners have it.
  */
 export class HintedHandoff {
   readonly #state: LeaderlessReplicaState
   readonly #writes: WriteRounds
   readonly #hints = new Map<ReplicaId, PendingHints>()
-  /** Foreign actors, grouped by route name. */
+  /**
+   * The actors that this replica stores but does not own, grouped by the replicas that own them (keyed by
+   * route name).
+   */
   #foreign = new Map<string, { readonly route: RangeRoute; readonly ids: Set<string>; isSent: boolean }>()
   #convergedMs = 0
 
@@ -53,8 +60,9 @@ export class HintedHandoff {
   }
 
   /**
-   * Whether this replica may store the actor. Owned actors always fit. With sloppy quorums, other actors are
-   * limited to `hintsMax`.
+   * Returns whether this replica has capacity to store the actor. Always true if this replica owns the actor,
+   * or if sloppy quorums are off. Otherwise true only while this replica stores fewer than `hintsMax` actors
+   * on behalf of other replicas.
    */
   hasCapacityFor(id: string): boolean {
     return (
@@ -71,7 +79,10 @@ export class HintedHandoff {
     if (pending.ids.size > 0) this.#hints.set(owner, pending)
   }
 
-  /** Drops the hints for removed replicas and recomputes the foreign rows after ownership has changed. */
+  /**
+   * Handles a membership change. Drops the hints addressed to removed replicas, and recomputes which stored
+   * actors this replica does not own.
+   */
   handleRosterChange(): void {
     const { store, placement } = this.#state
     for (const owner of this.#hints.keys())

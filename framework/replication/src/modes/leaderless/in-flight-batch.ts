@@ -6,23 +6,30 @@ import { actorRowId } from "../../storage/row.ts"
 import { rangeOf } from "./placement-ring.ts"
 
 /**
- * A client's attempt to execute a batch through one coordinator. For a command, the next attempt starts only
- * when this one can never take effect.
+ * One attempt by a client to execute a batch through one coordinator replica. For a batch of commands, the
+ * client starts another attempt only once it is certain that this attempt can never take effect.
  */
 export interface ClientAttempt {
   readonly number: number
   readonly coordinator: ReplicaId
   readonly session: string
-  /** Each witness, with the client's session there. */
+  /**
+   * The attempt's witnesses: the replicas, other than the coordinator, that may accept the command's result.
+   * Each is paired with the id of this client's session on that replica.
+   */
   readonly witnesses: ReadonlyArray<readonly [ReplicaId, string]>
   readonly sinceMs: number
-  /** Numbers of the request copies that the coordinator may have received. */
+  /**
+   * The ids of this attempt's request transmissions that the coordinator may have received. Every send and
+   * resend has its own id.
+   */
   readonly copies: Set<number>
   /** Witnesses that have promised never to accept this attempt. */
   readonly fenced: Set<ReplicaId>
   /**
-   * True if the coordinator may proceed without a witness. Set when a witness is lost, because fencing can
-   * then never end the attempt.
+   * True if the client allows the coordinator to commit the write without any witness replica accepting it.
+   * Set when a witness becomes unreachable or restarts. Cancelling the attempt needs a promise from every
+   * witness, so the attempt could otherwise stay open forever.
    */
   isWaived: boolean
   /** Replicas known to have the write on disk. Undefined until the attempt is known to have executed. */

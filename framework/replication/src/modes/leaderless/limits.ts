@@ -5,8 +5,9 @@ export interface LeaderlessLimits {
   /** Maximum number of replies waiting for a journal sync. */
   readonly syncsMax: number
   /**
-   * Maximum number of hints per owner; anti-entropy repairs the rest. Also limits the actors held on behalf
-   * of other replicas.
+   * Maximum number of hints (actors whose writes a peer has missed) remembered for each peer. Anti-entropy
+   * repairs any further actors. Also the maximum number of actors that a replica stores on behalf of other
+   * replicas under sloppy quorums.
    */
   readonly hintsMax: number
   /** Maximum number of actors in one repair message. */

@@ -41,13 +41,14 @@ export const LeaderlessPeerMessage = union(Format.LeaderlessPeer, {
   /** Requests the rows that contain changes beyond the sender's `versions`. */
   Read: { token: varint, versions: updates },
   /**
-   * Reply to `Read`. `rows` has the changes that the requester is missing. `stale` lists the actors for which
-   * the sender is missing changes.
+   * Reply to `Read`. `rows` holds the changes that the requester is missing. `stale` lists the actors for
+   * which the requester has changes that the replying replica is missing.
    */
   Rows: { token: varint, epoch: varint, isReady: flag, isFilled: flag, rows: updates, stale: list(text) },
   /**
-   * Requests that the receiver persist `updates`. With a `proposal`, the receiver is a witness, and accepts
-   * only if the client has not fenced the attempt.
+   * Asks the receiver to persist `updates`. If `proposal` is present, the updates are the result of a
+   * client's command attempt. The receiver then acts as a witness: it accepts the updates only if the client
+   * has not cancelled (fenced) that attempt.
    */
   Write: {
     token: varint,
@@ -56,29 +57,37 @@ export const LeaderlessPeerMessage = union(Format.LeaderlessPeer, {
     asksQuiet: flag,
   },
   /**
-   * Reply to `Write`: the updates were accepted in `epoch` and are on disk. `isQuiet` means that the sender
-   * has no concurrent write, stored or in progress.
+   * Reply to `Write`: the replying replica accepted the updates in membership epoch `epoch` and has them on
+   * disk. `isQuiet` is true if that replica has no write, stored or in progress, that is concurrent with the
+   * updates.
    */
   Written: { token: varint, epoch: varint, isQuiet: flag },
   /**
-   * Reply to `Write`: nothing was applied, because the updates need a base version that the sender is
-   * missing.
+   * Reply to `Write`: the replying replica applied nothing, because the updates build on earlier changes that
+   * it does not have.
    */
   Lacking: { token: varint },
-  /** Reply to `Write`: nothing was applied, and nothing will be. */
+  /** Reply to `Write`: the replying replica has not applied the updates and will not apply them later. */
   Rejected: { token: varint },
   /** Starts an anti-entropy pass. Carries the sender's range digests. */
   Compare: { token: varint, digests },
   /** Reply to `Compare`: the ranges whose digests differ. */
   Compared: { token: varint, epoch: varint, isReady: flag, isFilled: flag, ranges: list(varint) },
-  /** Requests the actor digests of the differing buckets in `ranges`. Carries the sender's bucket digests. */
+  /**
+   * Anti-entropy request that carries the sender's bucket digests for the hash ranges in `ranges`. Asks the
+   * receiver to list the actors in every bucket whose digest differs from the receiver's own.
+   */
   List: { token: varint, ranges: list(varint), digests },
   /**
-   * Reply to `List`: the actor digests of the differing buckets. `ranges` is the number of requested ranges
-   * that the reply covers.
+   * Reply to `List`. `actors` holds the id and digest of each actor in the hash buckets that differ between
+   * the two replicas. `ranges` is how many of the requested ranges this reply covers, counted from the first.
    */
   Listed: { token: varint, ranges: varint, actors: list(pair(text, varint)) },
-  /** Like `Lacking`, but includes the sender's versions. Sent only in reply to updates in format 2. */
+  /**
+   * Reply to `Write`: the replying replica applied nothing, because it is missing earlier changes. Unlike
+   * `Lacking`, the message includes that replica's current versions of the actors. Sent only if the `Write`
+   * used version 2 of the update format (see `update.ts`).
+   */
   Behind: { token: varint, versions: updates },
 })
 

@@ -5,7 +5,10 @@ import { UpdateForm, type RowUpdate, updateVersionOf } from "./update.ts"
 
 // Handlers for peer requests that read, write or compare this replica's rows.
 
-/** A `Listed` reply takes no further ranges once it has this many actors. */
+/**
+ * Soft limit on the number of actors in one `Listed` reply of anti-entropy repair. Once the reply holds this
+ * many actors, the replica adds no further hash ranges to it.
+ */
 const LISTED_ACTORS_MAX = 2048
 
 export function handleRead(

@@ -4,22 +4,26 @@ import type { LeaderlessPeerMessage } from "./message.ts"
 /** A peer that is silent for this long is considered away. Peers send a heartbeat twice a second. */
 const AWAY_MS = 1600
 /**
- * A peer that is silent for this long is considered gone. If it was removed from the roster, it is assumed to
- * be stopped. Silence alone never causes its data to be written off.
+ * A peer that is silent for this long is considered gone. If a gone peer was also removed from the roster,
+ * this replica assumes that the peer's process has stopped. Silence alone never makes this replica give up on
+ * writes that only the peer holds.
  */
 const GONE_MS = 60_000
 
 interface Peer {
   heartbeat: LeaderlessPeerMessage<"Heartbeat">
   lastSeenMs: number
-  /** True if the peer missed a request and has sent nothing since. */
+  /** True if the peer did not answer a read request in time and has sent no message since. */
   isLate: boolean
 }
 
 /** Tracks which peers are reachable, and the latest heartbeat of each. */
 export class PeerLiveness {
   readonly #peers = new Map<ReplicaId, Peer>()
-  /** Time spent listening, accumulated per tick so that a local pause does not count as peer silence. */
+  /**
+   * Total time for which this replica has been listening for peer messages. Each tick adds a capped amount,
+   * so that a pause of this process does not count as silence of the peers.
+   */
   #listenedMs = 0
 
   get listenedMs(): number {
@@ -58,7 +62,10 @@ export class PeerLiveness {
     return peer !== undefined && !peer.isLate && peer.heartbeat.isReady && this.isPresent(replica)
   }
 
-  /** Like `!isPresent`, but false until this replica has been listening for `AWAY_MS`. */
+  /**
+   * Whether the peer has been silent for at least `AWAY_MS`. Always false during the first `AWAY_MS` after
+   * this replica starts, when peers may not have had time to send a heartbeat.
+   */
   isAway(replica: ReplicaId): boolean {
     return this.#listenedMs >= AWAY_MS && !this.isPresent(replica)
   }

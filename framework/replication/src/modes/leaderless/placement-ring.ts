@@ -14,7 +14,10 @@ export interface RangeRoute {
   readonly owners: ReadonlyArray<ReplicaId>
   /** The preference list: the owners and, in a sloppy quorum, up to n substitutes. */
   readonly preferred: ReadonlyArray<ReplicaId>
-  /** Key of the route. Actors whose routes have the same name can share a batch. */
+  /**
+   * A string that identifies the replicas of this route and its preferred coordinator. Calls to actors whose
+   * routes have the same name can be sent in one batch.
+   */
   readonly name: string
 }
 
@@ -36,7 +39,7 @@ export class PlacementRing {
     return (this.#routes[range] ??= this.#rank(range))
   }
 
-  /** Returns the route for an actor id. */
+  /** Returns the replicas that are responsible for the actor with this id. */
   routeOf(id: string): RangeRoute {
     return this.route(rangeOf(id))
   }

@@ -3,21 +3,25 @@ import { PlacementRing } from "./placement-ring.ts"
 import { formerOwnerQuorum, type QuorumRules } from "./rules.ts"
 
 /**
- * The replicas that have replied in this epoch, and whether each had finished taking over its ranges
- * (`isFilled`).
+ * The replicas that have replied during the current roster epoch. For each, `isFilled` states whether the
+ * replica had finished copying the data of its hash ranges from their former owners.
  */
 export type EpochResponders = ReadonlyMap<ReplicaId, { readonly isFilled: boolean }>
 
-/** A replica's assessment of peers that do not reply. */
+/**
+ * Reports whether a silent peer is presumed stopped (`isGone`), and whether an operator has accepted the loss
+ * of that peer's data (`isWrittenOff`).
+ */
 interface AbsentPeers {
   isGone(replica: ReplicaId): boolean
   isWrittenOff(replica: ReplicaId): boolean
 }
 
 /**
- * Range ownership in one epoch and the previous one. Writes go to the new owners immediately. A replica is
- * _filled_ once it holds every write that the former owners of its ranges acknowledged. Until then, its reads
- * query both the former and the new owners.
+ * Maps each hash range of actors to its owner replicas, for both the current roster and the previous roster.
+ * After a roster change, writes go to the new owners immediately. A new owner is called _filled_ once it has
+ * copied every write that the former owners of its ranges acknowledged. Until then, the new owner sends its
+ * reads to both the former and the new owners.
  */
 export class Placement {
   readonly roster: Roster
@@ -51,8 +55,8 @@ export class Placement {
   }
 
   /**
-   * Whether the responders are enough for the new owners to serve the range. The remaining former owners must
-   * be unable to form a quorum.
+   * Whether enough replicas have responded for the new owners to take over the hash range after a roster
+   * change. This requires that the former owners that have not responded cannot form a quorum on their own.
    */
   completesTransfer(range: number, responders: EpochResponders, absent: AbsentPeers): boolean {
     if (this.#hasFilledOwner(range, responders)) return true

@@ -33,7 +33,8 @@ interface Round {
   readonly asked: Set<ReplicaId>
   readonly answered: Map<ReplicaId, ReadReply>
   /**
-   * Ranges of the actors being read. Empty if the coordinator already holds their writes from earlier epochs.
+   * The hash ranges of the actors being read, used to also query the replicas that owned them before the last
+   * roster change. Empty if the coordinator has already copied the data of those former owners.
    */
   readonly ranges: ReadonlyArray<number>
   readonly observed: ((end: QuorumRoundResult) => void) | undefined

@@ -5,8 +5,8 @@ import { LeaderlessPeerMessage } from "./message.ts"
 import type { QuorumRules } from "./rules.ts"
 
 /**
- * Returns how many replicas may be unreachable during a rebalance, and how to read its progress from their
- * heartbeats.
+ * Returns the rules for rebalancing data after a roster change: how many replicas may be unreachable, and a
+ * function that reads a replica's rebalancing progress from its heartbeat.
  */
 export function rebalancingRulesOf({ n, r, w }: QuorumRules): RebalanceRules {
   return {

@@ -14,8 +14,8 @@ import {
 import { Format } from "../../wire/formats.ts"
 
 /**
- * A replica's current roster, and whether the replica has finished taking over its ranges in it. See
- * `Placement`.
+ * Codec for a replica's current roster and its `isFilled` flag. The flag is true once the replica has copied
+ * the data of the hash ranges that this roster assigns to it. See `Placement`.
  */
 const standing = struct({ roster, isFilled: flag })
 
@@ -24,12 +24,15 @@ export type RosterState = ValueOf<typeof standing>
 /** One record of a leaderless replica's journal. */
 export const LeaderlessJournalRecord = union(Format.LeaderlessRecord, {
   /**
-   * Replaces the rows of these actors. A missing row means that the actor was handed off to its owners and
-   * deleted here.
+   * A journal record that replaces the stored rows of the listed actors. An actor listed without a row is
+   * deleted from this replica, which has transferred the actor to the replicas that own it.
    */
   Rows: { position: varint, rows: list(pair(text, optional(bytes))) },
   Standing: { position: varint, standing },
-  /** Updates to merge into the existing rows. Requires format 2. */
+  /**
+   * A journal record with updates to merge into the existing rows. Only replicas that support version 2 of
+   * the leaderless data format can read it.
+   */
   Updates: { position: varint, updates: list(pair(text, bytes)) },
 })
 

@@ -13,8 +13,9 @@ const WARM_UP_MS = 10_000
 const ALL_RANGES = Array.from({ length: RANGE_COUNT }, (_, range) => range)
 
 /**
- * Decides, from the completed anti-entropy passes, when a replica is ready to serve and when it has finished
- * taking over its ranges (`isFilled`).
+ * Decides when a replica is ready to serve clients, and when the replica has copied all data of its newly
+ * assigned hash ranges (`isFilled`). Both decisions depend on which peers the replica has completed an
+ * anti-entropy pass with.
  */
 export class Recovery {
   readonly #state: LeaderlessReplicaState
@@ -74,9 +75,13 @@ export class Recovery {
   }
 
   /**
-   * Returns the peers that a replica with a lost disk must still fetch from. A voter needs all other voters,
-   * because any of them may be coordinating a write that counted the lost disk. A non-voter needs only enough
-   * voters that one would know of a later roster in which it is a voter.
+   * Returns the peers from which this replica must still fetch data after losing its disk.
+   *
+   * If this replica is a voter, it must fetch from all other voters. Any of them may be coordinating a write
+   * whose quorum included the lost disk.
+   *
+   * If this replica is not a voter, a newer roster that it has not seen may have made it one. It must fetch
+   * from enough voters that at least one of them would know such a roster.
    */
   #awaitedPeers(): ReadonlyArray<ReplicaId> {
     const { placement, replica, rules } = this.#state

@@ -61,7 +61,10 @@ export class ReplicaPresence {
     return this.#stateOf(replica).here?.serves === true
   }
 
-  /** Whether the replica is not present, but its probe has not timed out yet. */
+  /**
+   * Whether the client has no valid probe reply from the replica, and is waiting for a probe that has not
+   * timed out yet.
+   */
   isProbePending(replica: ReplicaId, nowMs: number): boolean {
     return this.#isProbedWithin(replica, nowMs, PROBE_TIMEOUT_MS)
   }

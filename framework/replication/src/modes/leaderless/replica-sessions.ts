@@ -11,16 +11,25 @@ const SESSION_BYTES = 1024
 const ATTEMPT_BYTES = 256
 const ACTOR_BYTES = 64
 
-/** The state of a client's attempt at a replica that is its coordinator or a witness. */
+/**
+ * The state that a replica keeps for one attempt by a client to execute a batch. The replica is either the
+ * coordinator of the attempt or a witness. A witness is a replica that must accept the write before the
+ * coordinator applies it.
+ */
 export type AttemptState =
   /** Waiting for a read quorum, for the actor locks or for execution. */
   | { readonly _tag: "Begun" }
   /** This replica will never execute or accept the attempt. */
   | { readonly _tag: "Fenced" }
-  /** Executed here, but not yet confirmed by any witness. */
+  /**
+   * This replica has executed the batch as coordinator, but has not applied the changes. It first waits for a
+   * witness (another replica that the client chose) to accept the write.
+   */
   | { readonly _tag: "Proposed"; waive?: () => void }
   /**
-   * No witness confirmed the attempt in time. The rows are applied only if the client waives the witnesses.
+   * This replica executed the batch, but none of the witnesses (other replicas that must accept the write
+   * first) confirmed it in time. This replica keeps the changed rows, and applies them only if the client
+   * resends the request without witnesses.
    */
   | {
       readonly _tag: "Withheld"
@@ -30,7 +39,10 @@ export type AttemptState =
     }
   | TakenAttempt
 
-/** An attempt whose changes this replica has applied to the actors in `ids`. */
+/**
+ * A client's attempt to execute a batch, after this replica has applied the resulting changes to its store.
+ * `ids` lists the changed actors.
+ */
 export interface TakenAttempt {
   readonly _tag: "Taken"
   readonly ids: ReadonlyArray<string>
@@ -49,8 +61,9 @@ interface Session {
 }
 
 /**
- * Tracks each client's attempts, in memory only. The name of a session that was evicted or lost in a restart
- * is never reused. An attempt that is absent from a live session has therefore never been seen.
+ * Tracks, in memory only, each client's session at this replica and the client's attempts to execute batches.
+ * A session can be evicted or lost in a restart, but its name is never reused. Therefore, if a session still
+ * exists and does not list an unfinished attempt, this replica has never received that attempt.
  */
 export class ReplicaSessions {
   readonly #incarnation: string
@@ -67,7 +80,10 @@ export class ReplicaSessions {
     return this.#sessions.size
   }
 
-  /** Opens or refreshes the client's session and drops its finished attempts. Returns the session name. */
+  /**
+   * Handles a client's liveness probe. Opens or refreshes the client's session, and forgets the batch
+   * attempts that the probe declares finished. Returns the session name.
+   */
   handleProbe({ client, probe, open }: LeaderlessRequest<"Probe">): string {
     const session = this.#sessions.get(client) ?? this.#open()
     this.#sessions.delete(client)

@@ -31,8 +31,9 @@ export class LeaderlessReplicaState {
   readonly inUse = new Set<ReadonlyArray<string>>()
   readonly counts = { executed: 0, malformed: 0, stale: 0, repaired: { read: 0, hint: 0, "anti-entropy": 0 } }
   /**
-   * `placement` and `isFilled` change only after they are on disk, so a replica that has replied in an epoch
-   * never returns to an earlier one.
+   * The assignment of hash ranges to replicas under the current roster. The replica updates this field and
+   * `isFilled` only after the new values are on disk. After replying under one roster epoch, it therefore
+   * never reverts to an earlier epoch, even after a restart.
    */
   placement: Placement
   isFilled: boolean
@@ -42,7 +43,10 @@ export class LeaderlessReplicaState {
   isLost: boolean
   /** The error message while the disk refuses writes. */
   diskError: string | undefined
-  /** Writer id for the dots that this replica creates. */
+  /**
+   * The id that identifies this replica in version vectors. Each change that the replica creates is tagged
+   * with this id and a sequence number.
+   */
   writer: WriterId
   nowMs = 0
   wallMs = 0
@@ -80,7 +84,10 @@ export class LeaderlessReplicaState {
     return [...voters, ...previous].some((other) => other !== replica && !peers.isPresent(other))
   }
 
-  /** Whether the peer is reachable and has finished taking over its ranges in this epoch. */
+  /**
+   * Whether the peer is reachable and has finished copying the data of the hash ranges that the current
+   * roster assigns to it.
+   */
   readonly isPeerFilled = (peer: ReplicaId): boolean => {
     const heartbeat = this.peers.heartbeatOf(peer)
     return this.peers.isPresent(peer) && heartbeat?.roster.epoch === this.epoch && heartbeat.isFilled
@@ -104,8 +111,9 @@ export class LeaderlessReplicaState {
   }
 
   /**
-   * Switches to a new writer id. Needed when peers may hold one of this replica's dots that it does not hold
-   * itself, because the old id would issue that dot again.
+   * Switches to a new writer id, the id under which this replica numbers its changes. Call this when peers
+   * may hold a change that this replica created but did not store. Under the old id, the replica would give
+   * that change's sequence number to a different change.
    */
   rotateWriterId(): void {
     this.writer = WriterId(this.replica, `${this.incarnation}${(this.#writerRotations++).toString(36)}`)

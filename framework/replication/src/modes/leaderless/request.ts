@@ -29,11 +29,18 @@ export interface AttemptId {
  * Requests from clients to leaderless replicas. Sent over core NATS, so any request may be lost or delayed.
  */
 export const LeaderlessRequest = union(Format.LeaderlessCall, {
-  /** Liveness probe. Also declares all attempts numbered below `probe` finished, except those in `open`. */
+  /**
+   * Checks that the replica is alive. Also tells the replica which batch attempts it may forget: all attempts
+   * with a number lower than `probe`, except those listed in `open`.
+   */
   Probe: { client, probe: varint, open: list(varint) },
   /**
-   * Asks the receiver to coordinate a batch, unless it already does. `witnesses` lists each witness with the
-   * client's session there. A resend with no witnesses waives them. `copy` is unique for each transmission.
+   * Asks the receiving replica to coordinate the execution of a batch. A duplicate request does not start a
+   * second execution.
+   *
+   * `witnesses` lists other replicas, each with the client's session name at that replica. One of them must
+   * accept the write before the coordinator applies it. Resending the request with an empty list removes that
+   * requirement. `copy` is a unique number for each transmission of the request.
    */
   Execute: {
     ...attemptFields,
@@ -43,7 +50,11 @@ export const LeaderlessRequest = union(Format.LeaderlessCall, {
     witnesses: list(pair(replica, text)),
     envelope: bytes,
   },
-  /** Asks a witness to complete the attempt if it has accepted it, and otherwise never to accept it. */
+  /**
+   * Sent to a witness (a replica that must accept a write before the coordinator applies it) to settle an
+   * attempt. If the witness has already accepted the attempt, it completes the write. Otherwise it promises
+   * never to accept the attempt.
+   */
   Fence: attemptFields,
 })
 
@@ -58,7 +69,10 @@ export const LeaderlessReply = union(Format.LeaderlessCall, {
   Here: { probe: varint, session: text, serves: flag, roster },
   /** The attempt completed. Its outcomes are attached to the message. */
   Answered: { attempt: varint },
-  /** The attempt was executed but has no write quorum yet. `holders` are known to have it on disk. */
+  /**
+   * The batch was executed, but its write has not reached a write quorum yet. `holders` lists the replicas
+   * that are known to have the write on disk.
+   */
   Held: { attempt: varint, holders: list(replica) },
   /**
    * The sender has not executed or accepted the attempt, and never will. `missing` lists the replicas that

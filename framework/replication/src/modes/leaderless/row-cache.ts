@@ -2,7 +2,10 @@ import { RecentMap } from "@lockstep/core"
 import type { CheckpointedRows } from "../../storage/checkpointed-rows.ts"
 import { Row } from "./row.ts"
 
-/** A decoded row with its history takes about this multiple of its encoded size. */
+/**
+ * Estimated ratio of a cached row's memory use (the decoded row and its recent deltas) to the row's encoded
+ * size.
+ */
 const MEMORY_FACTOR = 16
 
 /**
@@ -33,7 +36,10 @@ export class RowCache {
     return this.#dirty.size > 1 && this.#dirtyBytes > this.#bytesMax
   }
 
-  /** Throws Malformed if the store is damaged. */
+  /**
+   * Returns an actor's row from the cache or the underlying store, or `Row.NONE` if the actor has no row.
+   * Throws `Malformed` if the stored data is corrupt.
+   */
   get(id: string): Row {
     const cached = this.#dirty.get(id)?.row ?? this.#clean.get(id)
     if (cached !== undefined) return cached

@@ -18,11 +18,15 @@ import {
 
 /** A row of at least this size stays decoded in memory, and is journaled and sent as deltas. */
 const LARGE_BYTES = 512
-/** A row's history may take this multiple of its size in memory. */
+/**
+ * Limits the memory for the recent deltas that are kept with a row: at most this factor times the size of the
+ * row.
+ */
 const HISTORY_FACTOR = 4
 /**
- * Counters are compacted about once every `size / COMPACTION_UNIT_BYTES` writes, because a compaction that
- * meets a concurrent write forces the whole row to be sent.
+ * Sets how often the CRDT counters in a row are compacted: about once every (row size /
+ * `COMPACTION_UNIT_BYTES`) writes. Larger rows are compacted less often, because a compaction that is
+ * concurrent with another write forces replicas to exchange the whole row instead of a delta.
  */
 const COMPACTION_UNIT_BYTES = 256
 
@@ -53,7 +57,10 @@ export class Row {
   // in compiled code, `Row` is not bound yet
   static readonly NONE: Row = new this(encodeDeltas(new VersionVector(), []))
 
-  /** The encoded row. Holds only the version until the full encoding is needed. */
+  /**
+   * The row in encoded form. For a newly changed row, this initially encodes only the version vector. The
+   * full row is encoded when it is first needed.
+   */
   #update: Uint8Array
   #version: VersionVector | undefined
   #content: Content | undefined
@@ -72,7 +79,7 @@ export class Row {
     return (this.#version ??= updateVersionOf(this.#update))
   }
 
-  /** An update that contains only the row's version. */
+  /** The row's version vector without its data, encoded as an update message for other replicas. */
   get head(): Uint8Array {
     return encodeVersion(this.#update)
   }
@@ -92,7 +99,7 @@ export class Row {
     return this.size >= LARGE_BYTES
   }
 
-  /** The encoded document. */
+  /** The actor's state as an encoded CRDT document, or undefined if the actor has never been written. */
   get document(): Uint8Array | undefined {
     return this === Row.NONE ? undefined : readRow(this.bytes).document
   }
@@ -107,8 +114,8 @@ export class Row {
   }
 
   /**
-   * Returns the next version of the row. Its timestamp is later than everything the commands saw, regardless
-   * of the wall clock.
+   * Applies a batch's change and returns the resulting new row. The timestamp of the new row is later than
+   * that of every write in this row, even if the wall clock is behind.
    */
   withChange({ writer, wallMs, stable, operations }: BatchChange): Row {
     const [time, after] = [this.#decoded, this.version]
@@ -211,8 +218,9 @@ export class Row {
 }
 
 /**
- * Compacts a writer's stable increments. Assignments keep their timestamps, because an unacknowledged
- * concurrent write can still appear at any time.
+ * Merges one writer's counter increments up to sequence number `stable` into a single increment per counter.
+ * Field assignments are not compacted and keep their timestamps, because a concurrent write that was never
+ * acknowledged can still arrive at any time.
  */
 function compactCounters(document: CrdtDocument, writer: WriterId, stable: number): void {
   document.compactCounters({ has: (part) => part.writer === writer && part.seq <= stable })

@@ -47,24 +47,27 @@ export function quorumsOverlap({ n, r, w, sloppy }: QuorumRules): boolean {
 }
 
 /**
- * Whether quorums overlap and w > n/2. Every command then sees all previously acknowledged commands, so their
- * order does not depend on clocks.
+ * Whether read and write quorums overlap and w > n/2. In that case every command sees all previously
+ * acknowledged commands, so the order of commands does not depend on clocks.
  */
 export function supportsLinearizableReads(rules: QuorumRules): boolean {
   return quorumsOverlap(rules) && rules.w > rules.n / 2
 }
 
 /**
- * Returns the number of owners that a command reads before it executes. The read never needs more owners than
- * the write. A smaller quorum could consist entirely of former owners that a rebalance did not wait for.
+ * Returns how many of an actor's owner replicas the coordinator reads from before it executes a command: the
+ * smaller of r and w. More than w would make a command need more available replicas than its write does.
+ * Fewer is unsafe after a roster change, because all the replicas read could be former owners that still use
+ * the old roster.
  */
 export function commandReadQuorum({ w }: QuorumRules, r: number): number {
   return Math.min(r, w)
 }
 
 /**
- * Returns the number of former owners that must adopt a new roster. With overlapping quorums, they then hold
- * every acknowledged write between them, and the rest cannot form a quorum.
+ * Returns how many former owners of a hash range must switch to a new roster before the new owners can take
+ * over the range. If read and write quorums overlap, that many former owners together hold every acknowledged
+ * write, and the remaining former owners are too few to form a quorum.
  */
 export function formerOwnerQuorum(rules: QuorumRules): number {
   return quorumsOverlap(rules) ? rules.n - Math.min(rules.r, rules.w) + 1 : 1

@@ -16,8 +16,9 @@ import { type ActorRow, Row } from "./row.ts"
 import { UpdateForm, type RowUpdate } from "./update.ts"
 
 /**
- * A checkpoint rewrites changed rows in full, so it is deferred until the journal has grown by this multiple
- * of their size.
+ * A routine checkpoint is deferred until the bytes written since the last checkpoint reach this factor times
+ * the size of the changed rows in the cache. This limits write amplification, because a checkpoint rewrites
+ * each changed row in full.
  */
 const JOURNAL_FACTOR = 2
 
@@ -25,8 +26,8 @@ const JOURNAL_FACTOR = 2
 type RowStep = readonly [id: string, row: Row, update: Uint8Array]
 
 /**
- * Stores a leaderless replica's rows, backed by a journal and checkpoints. Tracks how much of the journal is
- * on disk: synced ≤ position.
+ * Stores the rows of a leaderless replica, and makes them durable with a journal and checkpoints. Also tracks
+ * which journal records have been synced to disk.
  */
 export class ReplicaStore {
   readonly tree = new DigestTree()
@@ -231,8 +232,9 @@ export class ReplicaStore {
   }
 
   /**
-   * Returns the rows that result from replaying a record. After a journal gap, deltas without a base row are
-   * skipped, and recovery fetches those rows.
+   * Returns the rows that result from replaying one journal record at startup. If earlier records are
+   * missing, a delta may have no matching row to apply to. Such a delta is skipped, and the replica later
+   * fetches the row from its peers.
    */
   #replayed(record: LeaderlessJournalRecord): ReadonlyArray<ActorRow> {
     switch (record._tag) {

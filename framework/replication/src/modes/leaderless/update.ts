@@ -7,15 +7,22 @@ import { copiedBytes, list, struct, type ValueOf, varint, versionVector, writerI
 // bytes.
 
 export const UpdateForm = {
-  /** A version with no body, from a sender that reads only format 1. */
+  /**
+   * An update that carries only a version vector and no row data. Sent by older replicas that support only
+   * version 1 of the data format.
+   */
   Version: 0,
   /** A full row: the actor's clock and its document. */
   Row: 1,
-  /** A format 1 delta against this version. Never applied: the receiver requests the full row instead. */
+  /**
+   * A delta from an older replica that uses version 1 of the data format. The receiver never applies such a
+   * delta, and requests the full row instead.
+   */
   OldDelta: 2,
   /**
-   * The deltas that lead to this version, or none if the sender only announces its version. A format 1
-   * replica reads this form as `Version`, and so requests the full row.
+   * An update that carries a version vector and the deltas that produce that version. The list of deltas is
+   * empty if the sender only announces its version. An older replica that supports only version 1 of the data
+   * format ignores the deltas and requests the full row.
    */
   Deltas: 3,
 } as const
@@ -23,15 +30,21 @@ export const UpdateForm = {
 export type RowUpdate = readonly [id: string, bytes: Uint8Array]
 
 const delta = struct({
-  /** The version that the commands ran on. */
+  /** The version vector of the row before this change, which is the state that the batch's commands read. */
   after: versionVector,
   writer: writerId,
   /** The actor's hybrid logical clock. */
   ms: varint,
   count: varint,
-  /** The writer's increments up to this sequence number are compacted into one. 0 means no compaction. */
+  /**
+   * Tells the receiver to merge this writer's counter increments, up to this sequence number, into a single
+   * increment per counter. 0 means no such compaction.
+   */
   stable: varint,
-  /** The encoded CRDT changes. Copied when read, because deltas outlive their messages. */
+  /**
+   * The encoded CRDT changes. The decoder copies these bytes, because a delta stays in memory longer than the
+   * network message that carried it.
+   */
   operations: copiedBytes,
 })
 const deltas = list(delta)

@@ -12,15 +12,19 @@ import { type RowUpdate, updateVersionOf } from "./update.ts"
  */
 const RETRY_MS = 150
 const TIMEOUT_MS = 3000
-/** A round that has its quorum waits for the remaining owners until it is this old. */
+/**
+ * After a write has reached its quorum, the coordinator keeps waiting for confirmations from the remaining
+ * owner replicas until this long after the write started.
+ */
 const LINGER_MS = 500
 
 /** A write that `needed` replicas must persist. */
 export interface QuorumWrite {
   readonly route: RangeRoute
   /**
-   * Epoch of `route`. Confirmations from other epochs do not count, because the next owners may already have
-   * fetched from that replica.
+   * The roster epoch from which `route` was computed. A confirmation that a replica sends in another epoch
+   * does not count towards the quorum. The new owners may already have copied that replica's data, and would
+   * then miss this write.
    */
   readonly epoch: number
   readonly needed: number
@@ -39,18 +43,24 @@ export interface QuorumWrite {
   readonly onTaken?: (holders: ReadonlySet<ReplicaId>) => void
   readonly onQuorum: () => void
   readonly onFailed: () => void
-  /** Called if all owners have the rows and none has a concurrent write. */
+  /**
+   * Called if every owner replica has persisted the rows and has reported that it knows of no concurrent
+   * write to them.
+   */
   readonly onQuiet?: (() => void) | undefined
 }
 
 /**
- * A write that no replica applies, not even the coordinator, until one of its witnesses has. A client that
- * has fenced all witnesses therefore knows that the attempt will never take effect, without contacting the
- * coordinator.
+ * A write that must first be applied by one of its witnesses, which are replicas that the client chose. Until
+ * then no other replica applies the write, not even the coordinator. A client can therefore cancel the write
+ * without reaching the coordinator: if every witness promises to reject the write, it can never take effect.
  */
 interface Proposal extends Omit<AttemptId, "session"> {
   readonly outcomes: Uint8Array
-  /** Each witness, with the client's session there. */
+  /**
+   * Maps each witness (a replica that may accept the write first) to the name of the client's session at that
+   * replica.
+   */
   readonly witnesses: ReadonlyMap<ReplicaId, string>
 }
 
@@ -63,7 +73,10 @@ interface Round {
   readonly rejected: Set<ReplicaId>
   readonly repaired: Set<ReplicaId>
   stage: "proposed" | "taken" | "acknowledged"
-  /** True if a witness may have confirmed the proposal, lost its disk and recovered without it. */
+  /**
+   * True if an earlier confirmation of this write cannot be trusted. The confirming replica may since have
+   * lost its disk and recovered from peers that did not have the write yet.
+   */
   isDoubted: boolean
   isQuiet: boolean
   retryAfterMs: number
@@ -87,7 +100,11 @@ export class WriteRounds {
     return this.#rounds.size === 0
   }
 
-  /** Starts a write round. Returns a function that makes the round proceed without its witnesses. */
+  /**
+   * Starts replicating a write to a quorum. If the write has witnesses, the coordinator waits for one of
+   * these replicas to accept the write before applying it. Returns a function that ends this wait and applies
+   * the write immediately.
+   */
   begin(write: QuorumWrite): () => void {
     const round: Round = {
       write,
@@ -110,8 +127,9 @@ export class WriteRounds {
   }
 
   /**
-   * Handles a peer starting to fetch this replica's rows, perhaps after losing its disk. The fetch excludes
-   * proposals, so that peer's earlier confirmations cannot be trusted.
+   * Called when a peer starts to copy this replica's rows, which may mean that the peer has lost its disk.
+   * The copy omits writes that this replica has proposed but not yet applied. The peer's earlier
+   * confirmations of those writes are therefore marked as unreliable.
    */
   handlePeerCompare(peer: ReplicaId): void {
     for (const round of this.#rounds.values())
@@ -238,7 +256,10 @@ export class WriteRounds {
   }
 }
 
-/** Returns the updates that a replica at `versions` needs. Rows without a listed version are sent in full. */
+/**
+ * Returns the updates that bring another replica up to date with `rows`. `versions` lists the version of each
+ * row that the other replica has. A row that is not listed is returned in full.
+ */
 function missingUpdatesOf(
   rows: ReadonlyArray<ActorRow>,
   versions: ReadonlyArray<RowUpdate>,

@@ -2,14 +2,16 @@ import type { Dot, VersionVector, WriterId } from "../../crdt/version.ts"
 import type { EncodedRecord } from "./record.ts"
 
 /**
- * How many records ahead of its writer's last applied record a buffered record may be. Later records are
- * dropped and requested again.
+ * Size of the buffer window for each writer. A record is buffered only if its sequence number exceeds that of
+ * the writer's last applied record by at most this much. A record beyond the window is dropped and requested
+ * again later.
  */
 const WINDOW = 16_384
 
 /**
- * Buffers records that arrived before their causal dependencies. Each writer has its own window, so the next
- * applicable record always fits, however many others are waiting.
+ * Buffers records that arrived before their causal dependencies. The capacity limit applies to each writer
+ * separately, as a window of sequence numbers. The buffer therefore always has room for the record that can
+ * be applied next.
  */
 export class CausalBuffer {
   readonly #records = new Map<WriterId, Map<number, EncodedRecord>>()
@@ -24,7 +26,10 @@ export class CausalBuffer {
     return this.#size === 0
   }
 
-  /** Returns `applied`, raised to the last buffered record of each writer. */
+  /**
+   * Returns a version vector with the highest sequence number received from each writer, counting both the
+   * `applied` records and the buffered records.
+   */
   received(applied: VersionVector): VersionVector {
     const received = applied.copy()
     for (const records of this.#records.values())
@@ -33,7 +38,8 @@ export class CausalBuffer {
   }
 
   /**
-   * Returns `applied`, advanced by the buffered records that can be applied without receiving anything else.
+   * Returns the version vector that would result from applying, on top of `applied`, all buffered records
+   * whose dependencies are already applied or can be applied from this buffer.
    */
   due(applied: VersionVector): VersionVector {
     const due = applied.copy()

@@ -3,7 +3,10 @@ import { type Dot, VersionVector, type WriterId } from "../../crdt/version.ts"
 import { type Codec, list, struct, text, varint } from "../../wire/codec.ts"
 import type { IncarnationId } from "./message.ts"
 
-/** Incarnations remembered per writer. Older records are compared by sequence number only. */
+/**
+ * Maximum number of incarnations (process lifetimes) that a history remembers for each writer. Records from
+ * older incarnations are compared by sequence number only.
+ */
 const INCARNATIONS_MAX = 16
 
 /** Marks that a writer's records from `seq` onwards were created by incarnation `run`. */
@@ -15,11 +18,11 @@ interface IncarnationStart {
 const incarnationStarts = list(struct({ seq: varint, run: text }))
 
 /**
- * A version vector that also tracks which incarnation created each record.
+ * A version vector that also tracks which incarnation (process lifetime) of a replica created each record.
  *
- * If a record is lost from every disk, a later incarnation of its writer reuses the sequence number. A client
- * that observed the lost record must not mistake the new one for it. Raft uses terms in the same way to
- * distinguish entries at one index.
+ * If a record is lost from every disk, a later incarnation of the same replica reuses its sequence number.
+ * The incarnation id lets a client that observed the lost record tell the two records apart. Raft uses terms
+ * in the same way to distinguish entries at one index.
  */
 export class CausalHistory {
   readonly vector: VersionVector
@@ -78,8 +81,8 @@ export class CausalHistory {
   }
 
   /**
-   * Returns a copy truncated to `vector` for use in a client session. Keeps only the incarnation of each
-   * writer's last record.
+   * Returns a compact copy of this history for a client to keep as its session state. The copy covers only
+   * the records within `vector`. For each writer, it keeps only the incarnation id of the last record.
    */
   sessionAt(vector: VersionVector): CausalHistory {
     return this.upTo(vector, 1)

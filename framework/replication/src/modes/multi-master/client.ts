@@ -38,7 +38,7 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
    * client.
    */
   #seen: CausalHistory
-  /** The history that each replica last reported as persisted. */
+  /** For each replica, the set of writes that the replica last reported as persisted on its disk. */
   readonly #durable = new Map<ReplicaId, CausalHistory>()
   /**
    * A running check for lost writes, started by a `Behind` reply: the first request id of the check, the
@@ -138,8 +138,9 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
   }
 
   /**
-   * Sends a batch to the selected replica. If another replica may already have executed the batch, it is
-   * resent to that replica, and the selected one only looks up its result.
+   * Sends a batch to the selected replica. If the batch was sent to a different replica earlier, only that
+   * earlier replica may execute it. The batch then goes to both replicas, and the selected replica only
+   * reports a stored result if it has one.
    */
   #send(batch: InFlightBatch<Call>, nowMs: number): void {
     batch.retryAtMs = nowMs + backoffMs(batch.sends)
@@ -165,7 +166,10 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
     if (targets.needsRoster) this.#session.emit({ _tag: "Refresh" })
   }
 
-  /** Polls all voters, and checks whether sites were added or retired. */
+  /**
+   * Sends `Locate` to all voters to learn their current state. Also reloads the roster if a reload is due, to
+   * discover added or removed replicas.
+   */
   #survey(nowMs: number): void {
     this.#sendLocate(this.#selector.voters)
     if (this.#selector.isRosterDue(nowMs)) this.#session.emit({ _tag: "Refresh" })
@@ -203,8 +207,9 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
   }
 
   /**
-   * Records a replica's persisted history. Once all voters have replied to a loss check, writes that none of
-   * them has are permanently lost, and are removed from the client's session.
+   * Records which writes a replica has persisted. If the client is checking for lost writes and all voters
+   * have now replied, a write that no voter has is permanently lost. The client removes such writes from its
+   * session, so that replicas stop waiting for them.
    */
   #updateDurable(replica: ReplicaId, { requestId, durable }: Reply & { readonly _tag: "Here" }): void {
     this.#durable.set(replica, durable)
@@ -268,8 +273,9 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
   }
 
   /**
-   * Handles a batch whose target incarnation has ended and that no replica has recorded. The batch is
-   * executed again only if the caller has retried it.
+   * Handles the case that the replica process to which a batch was sent has ended, and no replica has a
+   * record of the batch. If the caller has asked for a retry, the batch is sent again for execution.
+   * Otherwise its calls fail with `OutcomeUnknown`.
    */
   #handleUnrecorded(batch: InFlightBatch<Call>): void {
     if (!batch.isRetried) return this.#session.giveUp(batch, this.#outcomeUnknown(UNRECORDED_DETAIL))
@@ -277,8 +283,8 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
   }
 
   /**
-   * Handles a copy that reached no replica. If that is true of all its copies, the batch can go to another
-   * replica.
+   * Handles a NATS "no responders" notice for one transmission (`copy`) of a batch. If no transmission of the
+   * batch can have reached a replica, the client may send the batch to a different replica.
    */
   #handleNoResponders(copy: number, nowMs: number): void {
     for (const batch of this.#session.inFlight.values()) {
@@ -334,7 +340,10 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
   }
 }
 
-/** Decodes the history in a session token. Throws `Malformed` if the bytes are invalid. */
+/**
+ * Decodes a session token into the set of writes that the client has observed. Throws `Malformed` if the
+ * bytes are invalid.
+ */
 function decodeSessionHistory(session: Uint8Array): CausalHistory {
   const reader = new ByteReader(session)
   const history = CausalHistory.decode(reader)

@@ -12,7 +12,10 @@ const DIRTY_BYTES_MAX = 4 * 1024 * 1024
  * encoded on every change.
  */
 const COUNTED_BYTES_MAX = 4096
-/** Write budget of a routine checkpoint for large documents, per change since the last checkpoint. */
+/**
+ * Limits write amplification for large documents. A routine checkpoint is deferred until it would write at
+ * most this many bytes of large documents for each change made since the last checkpoint.
+ */
 const CHECKPOINT_BYTES_PER_CHANGE = 256
 const LARGE_BYTES = 64 * 1024
 
@@ -44,7 +47,8 @@ export class DocumentCache {
   /** The full size of the dirty documents, which cannot be evicted. */
   #pinnedBytes = 0
   /**
-   * Bytes of large dirty documents that exceed the budget earned so far (see `CHECKPOINT_BYTES_PER_CHANGE`).
+   * The total size of the large dirty documents, minus `CHECKPOINT_BYTES_PER_CHANGE` for each change since
+   * the last flush. Routine checkpoints are deferred while this value is positive.
    */
   #unamortizedBytes = 0
 

@@ -13,15 +13,24 @@ export interface ReplicaIncarnation {
 export class InFlightBatch<Call> extends ClientBatch<Call> {
   retryAtMs = 0
   sends = 0
-  /** The only incarnation that may execute the batch. Undefined if no replica can have executed it. */
+  /**
+   * The replica process to which the batch was sent. No other process may execute the batch. Undefined if the
+   * batch has certainly not been executed anywhere.
+   */
   sentTo: ReplicaIncarnation | undefined
-  /** Numbers of the copies that a replica may have received. */
+  /**
+   * The ids of those transmissions of this batch that a replica may have received. Each send or resend has
+   * its own id.
+   */
   readonly copies = new Set<number>()
   /**
    * Whether the caller has retried the batch, which allows executing it again if no replica has recorded it.
    */
   isRetried = false
-  /** The reason, if the batch was refused. Other callers in the batch get the same error when they retry. */
+  /**
+   * The error message if a replica refused the batch, otherwise undefined. It is kept so that a later retry
+   * of any call in the batch fails with the same error.
+   */
   refusal: string | undefined
   readonly reply = new ReplyAssembler()
 
@@ -35,8 +44,8 @@ export class InFlightBatch<Call> extends ClientBatch<Call> {
   }
 
   /**
-   * Forgets a copy that will never be executed. Returns true if it was the last copy, so that the batch can
-   * go to another replica.
+   * Forgets one transmission (`copy`) of the batch that is known never to be executed. Returns true if no
+   * other transmission is outstanding, in which case the batch may be sent to a different replica.
    */
   discardCopy(copy: number): boolean {
     if (!this.copies.delete(copy) || this.copies.size > 0) return false

@@ -22,7 +22,7 @@ export interface JoinEntry {
   /** The records that the peer's checkpoint includes. */
   readonly seen: CausalHistory
   readonly ms: number
-  /** The peer's version of each row that differed. */
+  /** The rows of the peer's checkpoint that differed from this replica's rows, with the peer's contents. */
   readonly rows: ReadonlyArray<readonly [id: string, bytes: Uint8Array]>
 }
 
@@ -42,8 +42,8 @@ export function encodeJoinEntry(entry: JoinEntry): Buffer {
 }
 
 /**
- * Decodes a join entry. Returns undefined if the journal entry is an ordinary record. Throws `Malformed` if
- * the bytes are invalid.
+ * Decodes a journal entry that holds state merged from a peer's checkpoint. Returns undefined if the journal
+ * entry is an ordinary record. Throws `Malformed` if the bytes are invalid.
  */
 export function decodeJoinEntry(bytes: Uint8Array): JoinEntry | undefined {
   return bytes[0] === Format.MultiMasterJoinEntry ? decode(codec, bytes) : undefined

@@ -46,21 +46,30 @@ const PeerMessage = union(Format.MultiMasterPeer, {
     run: text,
     seen: versionVector,
     /**
-     * Lower bound on the dependencies of the sender's future records. May be less than `seen`, because a long
-     * command may have started before the other records arrived.
+     * A version vector of records that every future record from the sender will causally depend on. It may be
+     * smaller than `seen`, because a command that is still running may have started before some records in
+     * `seen` arrived.
      */
     since: versionVector,
-    /** The last record received from each writer, listed only if it is not yet on the sender's disk. */
+    /**
+     * For each writer, the sequence number of the last record that the sender has received. A writer is
+     * listed only if that record is not yet on the sender's disk.
+     */
     pending: versionVector,
-    /** Like `pending`, but excludes records that are blocked by a missing dependency. */
+    /**
+     * For each writer, the sequence number of the last record that the sender has applied or can apply
+     * without receiving further records. A writer is listed only if that record is not yet on the sender's
+     * disk.
+     */
     due: versionVector,
     heard: incarnations,
   },
   /** Requests all records that `seen` does not cover. */
   Missing: { seen: versionVector },
   /**
-   * Replies to `Missing` if the requested records were discarded: the checkpoint at this position includes
-   * them.
+   * Reply to a `Missing` request when the sender has already discarded the requested records. Offers the
+   * sender's checkpoint instead, which includes their effects. `checkpoint` is the journal position of that
+   * checkpoint.
    */
   Offer: { checkpoint: varint },
   /** Requests an `Echo` that names the recipient's current incarnation. */

@@ -21,18 +21,26 @@ interface Peer {
   former: ReadonlyArray<IncarnationId>
   /** How often the peer's incarnation has changed. */
   changes: number
-  /** The records on the peer's disk when it first acknowledged this incarnation as a roster member. */
+  /**
+   * The records that the peer had on disk when it first reported knowing the current incarnation (process) of
+   * this replica as a roster member. After losing its disk, this replica must obtain all these records before
+   * it serves clients.
+   */
   baseline: VersionVector | undefined
   lastMessageAtMs: number
   /** The records on the peer's disk, as last reported. */
   seen: VersionVector | undefined
   /**
-   * Lower bound on the dependencies of any record still to arrive from the peer. The report in `next`
-   * replaces it once all records that the peer had at that time are applied here.
+   * A version vector of records that every record still to arrive from the peer causally depends on. A newer
+   * value from the peer waits in `next`. That value takes effect once this replica has applied all records
+   * that the peer had when it sent the value.
    */
   known: VersionVector | undefined
   next: Pick<Seen, "seen" | "since"> | undefined
-  /** Time since which the peer has had records that are missing here. */
+  /**
+   * The time at which this replica noticed that the peer has records that this replica is missing. Undefined
+   * if the peer has no such records or is unreachable.
+   */
   aheadSinceMs: number | undefined
   requestedAtMs: number
 }
@@ -56,19 +64,20 @@ export class PeerTracker {
     this.updateRoster(roster)
   }
 
-  /** The other voters. */
+  /** The voters in the roster, excluding this replica. */
   get voters(): ReadonlyArray<ReplicaId> {
     return this.#voters
   }
 
-  /** The other voters and standbys. */
+  /** The voters and standbys in the roster, excluding this replica. */
   get members(): ReadonlyArray<ReplicaId> {
     return this.#members
   }
 
   /**
-   * The latest known incarnation of each member. Reporting an incarnation promises that no record becomes
-   * stable without it.
+   * The latest known incarnation (process lifetime) of each other roster member. This replica broadcasts the
+   * map. By listing an incarnation, it promises not to treat a record as held by all replicas until that
+   * incarnation has the record too.
    */
   get heard(): ReadonlyMap<ReplicaId, IncarnationId> {
     const members = [...this.#peers].filter(([replica]) => this.#members.includes(replica))
@@ -80,7 +89,10 @@ export class PeerTracker {
     this.#members = [...voters, ...standbys].filter((other) => other !== this.#replica)
   }
 
-  /** The other members, plus reachable replicas that are about to be added or were just removed. */
+  /**
+   * Returns all other roster members, plus any reachable replica outside the roster. Such a replica is about
+   * to be added or was just removed.
+   */
   participants(nowMs: number): ReadonlyArray<ReplicaId> {
     const all = [...this.#members]
     for (const replica of this.#peers.keys())
@@ -102,8 +114,9 @@ export class PeerTracker {
   }
 
   /**
-   * Records a message from incarnation `run` of a peer. Returns `"former"` if a later incarnation has
-   * superseded it.
+   * Notes that a message arrived from incarnation `run` of a peer. Returns `"known"` for the peer's current
+   * incarnation, `"new"` for an incarnation not seen before, and `"former"` for an incarnation that a later
+   * one has replaced.
    */
   observeIncarnation(from: ReplicaId, run: IncarnationId, nowMs: number): "new" | "known" | "former" {
     const peer = this.#peers.get(from)
@@ -128,9 +141,10 @@ export class PeerTracker {
   }
 
   /**
-   * Returns the nonce for a `Probe`. Incarnation ids are unordered, so a delayed message can make a dead
-   * incarnation supersede the live one. An incarnation that echoes this nonce was alive after the last
-   * change, so it is the later one.
+   * Returns the nonce for a `Probe` message, which asks a peer for its current incarnation id. Incarnation
+   * ids have no order, so a delayed message from a dead process can make this replica treat the live process
+   * as outdated. The nonce changes whenever this replica switches to another incarnation of the peer. A
+   * process that echoes the nonce was therefore alive after that switch, and is the newer one.
    */
   nonceFor(replica: ReplicaId): string {
     return `${this.#run}.${this.#peers.get(replica)?.changes ?? 0}`

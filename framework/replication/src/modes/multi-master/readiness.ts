@@ -5,16 +5,17 @@ import type { ReplicaStore } from "./store.ts"
 import { type PeerTracker, PEER_TIMEOUT_MS } from "./peer-tracker.ts"
 
 /**
- * How long a replica with an intact disk waits at startup for silent peers, and to catch up. These limits
- * affect only freshness, not safety.
+ * Maximum time that a replica with an intact disk waits at startup for peers that have not yet sent a
+ * message. `CATCH_UP_MS` likewise limits the wait for missing records. Both limits affect only how fresh the
+ * replica's data is, not safety.
  */
 const SILENT_PEERS_WAIT_MS = 250
 const CATCH_UP_MS = 30_000
 
 /**
  * Decides whether a replica may serve clients. A replica that lost its disk, or is new to the roster, must
- * first recover: it persists every record that each other voter had when that voter acknowledged this
- * incarnation. Recovery has no timeout.
+ * recover first. To recover, the replica waits until every other voter has noticed its new process, and
+ * persists all records that those voters had at that moment. Recovery has no timeout.
  */
 export class Readiness {
   /** The error message while journal writes are failing. */

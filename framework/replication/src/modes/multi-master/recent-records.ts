@@ -11,7 +11,7 @@ const RECENT_BYTES_MAX = 64 * 1024 * 1024
  * applied them.
  */
 export class RecentRecords {
-  /** The records that are not available from this buffer. */
+  /** A version vector that covers the old records which this buffer has discarded or never held. */
   #discarded = new VersionVector()
   #records: Array<EncodedRecord> = []
   #bytes = 0
@@ -71,8 +71,9 @@ export class RecentRecords {
   }
 
   /**
-   * Discards records that all peers have, and the oldest records while over the size limit. Never discards a
-   * record that is not in the persisted checkpoint (`kept`), because a peer would then have no way to get it.
+   * Discards records that all peers have (`stable`). While the buffer exceeds its size limit, also discards
+   * the oldest other records. A record is discarded only if the persisted checkpoint (`kept`) includes it, so
+   * that a peer can always obtain the record from either this buffer or the checkpoint.
    */
   trim(kept: VersionVector, stable: VersionVector): void {
     let count = 0

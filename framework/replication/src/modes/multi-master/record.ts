@@ -29,11 +29,15 @@ export interface OperationRecord extends ChangeOrigin {
   /** The incarnation that created the record. */
   readonly run: IncarnationId
   /**
-   * The records that the writer knew all replicas to have. The changed actors are compacted up to this
-   * vector, so all replicas compact identically.
+   * A version vector of the records that the creator of this record knew to be on all replicas. A replica
+   * that applies this record compacts the CRDT metadata of the changed actors up to this vector. All replicas
+   * therefore compact identically.
    */
   readonly stable: VersionVector
-  /** One compaction plan per element of `rows`. Empty if `stable` is empty. */
+  /**
+   * For each changed actor in `rows`, the encoded instructions for compacting that actor's CRDT metadata.
+   * Empty if the record requests no compaction, that is, if `stable` is empty.
+   */
   readonly folds: ReadonlyArray<Uint8Array>
   readonly client: ClientId
   readonly session: SessionId
@@ -54,7 +58,10 @@ export interface EncodedRecord {
 
 const codec = versioned(Format.MultiMasterRecord, "record", {
   dot: struct({ writer: writerId, seq: varint }),
-  /** The stamp's writer is not encoded, because it equals the dot's. */
+  /**
+   * The record's hybrid logical clock timestamp. The writer id of the timestamp is not encoded here, because
+   * it always equals `dot.writer`.
+   */
   stamp: struct({ ms: varint, count: varint }),
   run: text,
   after: versionVector,

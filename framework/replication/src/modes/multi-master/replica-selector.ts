@@ -9,13 +9,17 @@ import type { ReplicaIncarnation } from "./in-flight-batch.ts"
  */
 const LOCATE_MS = 100
 const SUSPECT_MS = 250
-/** A client sends `Locate` again after being idle, or after using a remote replica, for this long. */
+/**
+ * If the selected replica has not replied for this long, for example because the client was idle, the client
+ * selects a replica again. A client that uses a replica on another NATS server also searches for a closer
+ * replica at this interval.
+ */
 const STALE_MS = 3000
 /** After this many `Locate` rounds without a reply, the roster may be outdated and is read again. */
 const UNANSWERED_ROUNDS_MAX = 5
 /**
- * Remote replicas are eligible from this `Locate` round onwards, which gives a local replica time to reply
- * first.
+ * The client may select a replica on another NATS server only from this round of `Locate` requests onwards.
+ * The delay gives a replica on the client's own NATS server time to reply first.
  */
 const LOCAL_ONLY_ROUNDS = 2
 
@@ -37,10 +41,16 @@ export class ReplicaSelector {
   #suspectedAtMs: number | undefined
   #unansweredRounds = 0
   #lastReplyAtMs = 0
-  /** A local replica that replied while a remote one was selected. */
+  /**
+   * A replica on the client's own NATS server that replied while a replica on another server was selected.
+   * The client switches to it once no batch is in flight.
+   */
   #local: { readonly place: ReplicaIncarnation; readonly heardAtMs: number } | undefined
   #localSearchAtMs = 0
-  /** Number of `Locate` rounds left before remote replicas become eligible. */
+  /**
+   * Number of rounds of `Locate` requests left before the client may select a replica that is connected to
+   * another NATS server.
+   */
   #localOnlyRoundsLeft = LOCAL_ONLY_ROUNDS
 
   constructor(roster: Roster) {
@@ -65,14 +75,18 @@ export class ReplicaSelector {
     return true
   }
 
-  /** Whether to read the roster again now; backs off while it stays the same. */
+  /**
+   * Whether the client should reload the roster now. The interval between reloads grows for as long as the
+   * roster stays unchanged.
+   */
   isRosterDue(nowMs: number): boolean {
     return this.#rosterNews.tryRefresh(nowMs)
   }
 
   /**
-   * Switches to a local replica if one was found, and drops a stale selection. Call only while nothing is in
-   * flight, so that a switch cannot reorder calls.
+   * Switches to a replica on the client's own NATS server if one was found. Deselects the current replica if
+   * it has not replied for `STALE_MS`. Call only while no batch is in flight, so that a switch cannot reorder
+   * calls.
    */
   reconsider(nowMs: number): void {
     if (this.#local !== undefined) this.#select(this.#local.place, this.#local.heardAtMs)

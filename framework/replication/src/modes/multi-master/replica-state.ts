@@ -16,9 +16,9 @@ export interface ReplicaState {
   /** The causally stable vector: the records that all replicas are known to have. */
   stable: VersionVector
   readonly readiness: Readiness
-  /** Monotonic time of the current step. */
+  /** The monotonic clock reading, in milliseconds, for the input that the replica is currently processing. */
   nowMs: number
-  /** Wall-clock time of the current step. */
+  /** The wall-clock time, in Unix milliseconds, for the input that the replica is currently processing. */
   wallMs: number
   /** Number of commands and queries executed by this incarnation. */
   executed: number

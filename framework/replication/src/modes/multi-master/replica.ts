@@ -26,7 +26,10 @@ import type { MultiMasterReplicaOptions } from "./options.ts"
  */
 const REDIRECT_MS = 50
 const HAND_OVER_MS = 300
-/** Maximum interval between `Seen` broadcasts. */
+/**
+ * Maximum interval between two `Seen` messages, with which a replica tells all peers which records it has
+ * persisted.
+ */
 const SEEN_INTERVAL_MS = 1000
 /** Approximate limit on the bytes of peers' records that are grouped into one journal write. */
 const GATHERED_BYTES_MAX = 64 * 1024
@@ -49,7 +52,10 @@ export class MultiMasterReplica implements ReplicaProtocol {
   readonly #clocksAhead = new Set<WriterId>()
   #roster: Roster
   #fetch: CheckpointFetch | undefined
-  /** True from a start with a lost disk until `Recovered` is emitted. */
+  /**
+   * True if the replica started after losing its disk and has not yet finished recovering the data from its
+   * peers.
+   */
   #isDiskLost: boolean
   #halted: HaltReport | undefined
   #outputs: Array<ReplicaOutput> = []
@@ -57,11 +63,15 @@ export class MultiMasterReplica implements ReplicaProtocol {
   /** Total bytes of records resent to peers that had missed them. */
   #repairedBytes = 0
   /**
-   * Bytes of received records that wait for the next tick. Undefined if none has arrived since the last tick.
+   * Total size of the peer records that are buffered until the next tick, so that they can share one journal
+   * write. Undefined if no record has arrived since the last tick.
    */
   #gatheredBytes: number | undefined
   #seenSentAtMs = Number.NEGATIVE_INFINITY
-  /** The synced journal position at the last `Seen` broadcast. */
+  /**
+   * The number of journal entries that were synced to disk when this replica last broadcast its progress in a
+   * `Seen` message.
+   */
   #syncedAtLastSeen = 0
 
   constructor(options: MultiMasterReplicaOptions, conflicts: Conflicts) {
@@ -163,8 +173,9 @@ export class MultiMasterReplica implements ReplicaProtocol {
   }
 
   /**
-   * Handles a corrupt store. Rejoins from the peers' state if another voter has all local records. Otherwise
-   * halts, because some records may exist only on this disk.
+   * Handles corruption of the local store. If another voter has every record that this replica persisted,
+   * this replica discards its state and recovers from its peers. Otherwise this replica halts, because some
+   * records may exist only on its disk.
    */
   #handleStoreDamage(detail: string): void {
     const { position: applied } = this.#store
@@ -358,8 +369,8 @@ export class MultiMasterReplica implements ReplicaProtocol {
   }
 
   /**
-   * Reports overwritten assignments. Only the replica that made an assignment reports it, so each is reported
-   * once.
+   * Emits an `overwritten` event for each field assignment that lost to a concurrent write. Only the replica
+   * that made the losing assignment emits the event, so the group reports each loss once.
    */
   #reportOverwritten(lost: ReadonlyArray<OverwrittenField>): void {
     for (const { type, key, field, value, writer, to } of lost) {
@@ -434,8 +445,9 @@ export class MultiMasterReplica implements ReplicaProtocol {
 }
 
 /**
- * Parses a sender name. Throws {@link Malformed} if it is invalid: without NATS permissions, anyone can
- * publish on replica subjects.
+ * Parses the sender name of a peer message. Throws {@link Malformed} if the name is not a valid replica id.
+ * The check is needed because any NATS client can publish on replica subjects unless NATS permissions are
+ * configured.
  */
 function parseReplicaId(name: string): ReplicaId {
   try {

@@ -18,9 +18,14 @@ import { type ExecuteRequest, encodeReply, type Reply } from "./request.ts"
 
 /** Maximum number of batches that are executing or waiting. */
 const EXECUTING_MAX = 4096
-/** Minimum interval between records that carry the stable vector. */
+/**
+ * Minimum interval between two records that carry the stable vector, which is the version vector of the
+ * records that all replicas have. Such records trigger compaction of CRDT metadata.
+ */
 const STABLE_INTERVAL_MS = 1000
-/** How long a batch waits for this replica to catch up with the client's session. */
+/**
+ * Maximum time that a batch waits for this replica to apply the writes that the client has already observed.
+ */
 const SESSION_WAIT_MS = 1000
 /** Minimum number of recent refusals that are remembered. */
 const REFUSALS_RETAINED = 4 * EXECUTING_MAX
@@ -32,8 +37,8 @@ interface HeldRequest {
 }
 
 /**
- * A result that creates no record. It is sent once the journal is synced up to `position`, because the
- * client's session covers only persisted records.
+ * A reply that needs no new journal record, such as a query result. The replica holds the reply until the
+ * journal is synced up to `position`, so that the client observes only persisted writes.
  */
 interface PendingRead {
   readonly position: number
@@ -55,11 +60,15 @@ export class RequestExecutor {
    * first vector is the smallest.
    */
   readonly #dependencies = new Map<string, VersionVector>()
-  /** Recent refusals by batch key. Every other copy of a refused batch gets the same reply. */
+  /**
+   * Recently sent refusals, by batch key. If a refused batch arrives again, the replica repeats the same
+   * refusal.
+   */
   readonly #refusals = new RecentMap<string, Reply>(2 * REFUSALS_RETAINED, () => 1)
   /**
-   * For each redirected batch, the last copy number that was redirected. Copies up to that number are never
-   * executed here.
+   * Tracks the batches that this replica turned away with an `Unavailable` reply. For each batch, holds the
+   * highest transmission number (`copy`) that was turned away. This replica never executes a transmission
+   * with that number or a lower one.
    */
   readonly #redirected = new RecentMap<string, { readonly copy: number }>(2 * REFUSALS_RETAINED, () => 1)
   #announcedStable = EMPTY_VECTOR
@@ -83,8 +92,9 @@ export class RequestExecutor {
   }
 
   /**
-   * Returns the part of `seen` that every record yet to be persisted will depend on. Smaller than `seen`
-   * while older commands are still running.
+   * Returns the subset of the records in `seen` that all of this replica's future and not yet persisted
+   * records causally depend on. The result is smaller than `seen` while a command that started before some of
+   * those records arrived is still running.
    */
   dependencyFloor(seen: VersionVector): VersionVector {
     const [oldest] = this.#dependencies.values()
@@ -208,8 +218,9 @@ export class RequestExecutor {
   }
 
   /**
-   * Returns the stable vector to put in the next record, or an empty vector if it is unchanged or was
-   * included recently. Rate-limited because it makes records larger.
+   * Returns the stable vector (the records that all replicas have) to include in the next record. Returns an
+   * empty vector if the stable vector is unchanged or a recent record included it. The rate is limited
+   * because the vector makes records larger.
    */
   #newlyStable(): VersionVector {
     const { stable, nowMs } = this.#state
@@ -231,7 +242,10 @@ export class RequestExecutor {
     this.#replyToDurableReads()
   }
 
-  /** Runs the batch once it holds the locks on its actors, against their state at that time. */
+  /**
+   * Acquires the locks on the batch's actors, then executes the batch against the state that the actors have
+   * at that moment.
+   */
   #launch(
     batch: Batch,
     kind: "command" | "query",
@@ -303,7 +317,10 @@ export class RequestExecutor {
     this.#decline(batch, { _tag: "Refused", run: this.#state.identity.run, number: batch.number, detail })
   }
 
-  /** Sends a refusal, and guarantees that this incarnation executes no copy of the batch. */
+  /**
+   * Sends a refusal to the client and remembers it, so that this process also refuses any retransmission of
+   * the batch.
+   */
   #decline(batch: Batch, refusal: Reply): void {
     this.#refusals.set(batchKeyOf(batch), refusal)
     this.#sendReply(batch.client, refusal)

@@ -27,8 +27,8 @@ const ClientRequest = union(Format.MultiMasterCall, {
     replica,
     run: text,
     /**
-     * Identifies this transmission among all that the client sends. The transport never delivers a copy
-     * twice.
+     * A number that is unique for each transmission by this client, including resends of the same batch. The
+     * transport delivers each transmission at most once.
      */
     copy: varint,
     /** The writes that the client has observed. The replica waits until it has applied them. */
@@ -53,12 +53,15 @@ const Reply = union(Format.MultiMasterCall, {
    */
   Answered: { run: text, number: varint, seen: causalHistory },
   /**
-   * The replica has no record of the batch and will not execute this copy. With `isFinal`, no replica has a
-   * record or will get one unless the batch is sent as new. The batch may still have started and had external
-   * side effects.
+   * The replica has no record of the batch, and will not execute the transmission numbered `copy`. If
+   * `isFinal` is true, no replica has a record of the batch, and none will unless the client submits the
+   * batch again. An earlier execution may still have started and caused external side effects.
    */
   Unrecorded: { run: text, number: varint, copy: varint, isFinal: flag },
-  /** This incarnation has executed no copy of the batch, and never will. */
+  /**
+   * The replica process identified by `run` refuses the batch. That process has not executed the batch and
+   * never will, even if the client resends it.
+   */
   Refused: { run: text, number: varint, detail: text },
   /**
    * Reply to `Locate`. `durable` is the replica's persisted history, and `server` is the NATS server that it
@@ -66,11 +69,15 @@ const Reply = union(Format.MultiMasterCall, {
    */
   Here: { run: text, requestId: varint, server: text, durable: causalHistory },
   /**
-   * Like `Refused`: the replica timed out waiting for writes that the client has observed. Those writes may
-   * be lost on every replica.
+   * The replica refuses the batch, because it timed out waiting to receive writes that the client has already
+   * observed. Those writes may have been lost on every replica. As with `Refused`, this replica process will
+   * never execute the batch.
    */
   Behind: { run: text, number: varint },
-  /** The replica cannot serve now. It has not executed the batch, and will execute no copy up to `copy`. */
+  /**
+   * The replica cannot serve requests now. It has not executed the batch, and will not execute any
+   * transmission of the batch whose number is `copy` or lower.
+   */
   Unavailable: { run: text, number: varint, copy: varint },
 })
 
@@ -95,8 +102,8 @@ export function decodeReply(bytes: Uint8Array): Reply {
 }
 
 /**
- * Derives a session id by hashing the client id and `number`, so that opening a session needs no round trip.
- * A collision is about as unlikely as a memory fault.
+ * Derives a 52-bit session id by hashing the client id and `number`, so that opening a session needs no round
+ * trip. The probability of a hash collision is negligible.
  */
 export function deriveSessionId(clientId: string, number: number): SessionId {
   return SessionId(Number.parseInt(digest(`${clientId}/${number}`).slice(0, 13), 16)) // 52 bits

@@ -25,7 +25,10 @@ export class ShipmentTracer {
     this.#peers = peers
   }
 
-  /** Applies a roster change, and ends the observations of removed peers. */
+  /**
+   * Replaces the list of peers after a roster change, and ends the open tracing spans for replication to the
+   * removed peers.
+   */
   updatePeers(peers: ReadonlyArray<ReplicaId>): void {
     this.#peers = peers
     for (const { lacking } of this.#shipments)
@@ -45,7 +48,10 @@ export class ShipmentTracer {
     this.#shipments.push({ dot, lacking })
   }
 
-  /** Ends the observations of the records that `peer` has persisted. */
+  /**
+   * Ends the tracing span for the replication of each record that `peer` has now persisted, according to the
+   * version vector `seen`.
+   */
   held(peer: ReplicaId, seen: VersionVector): void {
     if (this.#shipments.length === 0) return
     for (const { dot, lacking } of this.#shipments) {

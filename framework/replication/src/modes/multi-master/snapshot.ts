@@ -15,13 +15,19 @@ import { type CausalHistory, causalHistory } from "./causal-history.ts"
 
 /** The header of a multi-master checkpoint: everything except the rows. */
 export interface Snapshot {
-  /** Number of journal entries that the rows include. */
+  /**
+   * The journal position of the checkpoint: the number of journal entries whose effects the checkpoint
+   * contains.
+   */
   readonly position: number
-  /** The records that the rows include. */
+  /** The set of records whose effects the checkpoint contains. */
   readonly seen: CausalHistory
   /** The records that the previous checkpoint includes. All later records are also in the journal. */
   readonly before: VersionVector
-  /** The writer name of the replica's latest record. */
+  /**
+   * The writer id (the replica's key in version vectors) under which the replica created its latest record.
+   * Undefined if it has created none.
+   */
   readonly writer: WriterId | undefined
   /** The latest timestamp that the replica has observed, in Unix milliseconds. */
   readonly ms: number

@@ -52,7 +52,10 @@ export class ReplicaStore {
   /** The records applied to the actors. */
   readonly history = new CausalHistory()
   readonly applied = this.history.vector
-  /** The applied records that are also on this replica's disk: durable ≤ applied. */
+  /**
+   * A version vector of the records that are both applied and synced to this replica's disk. It never exceeds
+   * `applied`.
+   */
   readonly durable = new VersionVector()
   readonly recent: RecentRecords
   /**
@@ -68,13 +71,15 @@ export class ReplicaStore {
   #write = 0
   #position = 0
   #synced = 0
-  /** The writer name of this replica's latest record. */
+  /**
+   * The writer id (the replica's key in version vectors) under which this replica created its latest record.
+   */
   #writer: WriterId | undefined
   /** The latest timestamp of any applied record or merged checkpoint, in Unix milliseconds. */
   #ms = 0
   /**
-   * Version vectors of checkpoints: the last one started, those not yet persisted (by position), and the last
-   * one persisted.
+   * The version vector of the most recently started checkpoint. The next two fields hold the vectors of the
+   * checkpoints that are not yet persisted, and the vector of the last persisted checkpoint.
    */
   #startedCheckpoint = new VersionVector()
   #unpersistedCheckpoints = new Map<number, VersionVector>()
@@ -130,8 +135,9 @@ export class ReplicaStore {
   }
 
   /**
-   * Applies the records in order and emits their journal write. Each must be causally ready. Returns the
-   * assignments that concurrent ones overwrote.
+   * Applies the records in order, and emits a request to write them to the journal. The causal dependencies
+   * of each record must be applied before it. Returns the field assignments that were overwritten by
+   * concurrent assignments.
    */
   append(
     records: ReadonlyArray<EncodedRecord>,
@@ -173,7 +179,10 @@ export class ReplicaStore {
     return this.#sessions.isOpen(batch.client, batch.session) ? this.#sessions.peek(batch) : FRESH
   }
 
-  /** Byte budget for the outcomes of a batch. Once it is used up, the remaining commands are postponed. */
+  /**
+   * Returns the maximum total size of the results of a batch's commands. Once the results reach this size,
+   * the remaining commands of the batch are not executed and are reported as postponed.
+   */
   outcomeBytesMax(batch: Batch, kind: "command" | "query"): number {
     return kind === "query" ? BATCH_OUTCOME_BYTES_MAX : this.#sessions.outcomeCapacityBytes(batch)
   }
@@ -254,8 +263,9 @@ export class ReplicaStore {
   }
 
   /**
-   * Whether the persisted checkpoint includes records that a peer at `seen` is missing. Also schedules a new
-   * checkpoint if state was merged since the last one, because no record carries that state.
+   * Whether this replica's persisted checkpoint includes records that are missing from `seen`, a peer's
+   * version vector. As a side effect, schedules a new checkpoint if this replica has merged another peer's
+   * checkpoint since its own last one. Peers can obtain such merged state only from a checkpoint.
    */
   canOfferCheckpoint(seen: VersionVector): boolean {
     if (!this.recent.hasAllAfter(this.#startedCheckpoint)) this.#rows.wantsCheckpoint = true
@@ -386,5 +396,8 @@ export class ReplicaStore {
 }
 
 const FRESH: BatchAdmission = { _tag: "Fresh" }
-/** Placeholder for the session table. Records are not voted on, so they have no hash chain. */
+/**
+ * Dummy value for the hash-chain field that the session table requires in each stored result. The
+ * multi-master mode has no hash chain, because its replicas do not vote on results.
+ */
 const NO_CHAIN = digest("") // a stored result only needs a digest of the right length

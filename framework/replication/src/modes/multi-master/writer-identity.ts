@@ -3,20 +3,20 @@ import { type VersionVector, WriterId } from "../../crdt/version.ts"
 import type { PeerMessage, IncarnationId } from "./message.ts"
 
 /**
- * How long after startup a replica waits for its peers to confirm that its disk has lost none of its own
- * records.
+ * Maximum time after startup that a replica waits for its peers to confirm that the replica still has every
+ * record that it created. Without that confirmation, the replica switches to a new writer id.
  */
 const CONFIRMATION_TIMEOUT_MS = 250
 
 type Seen = PeerMessage & { readonly _tag: "Seen" }
 
 /**
- * Chooses the writer name under which this replica creates records.
+ * Chooses the writer id under which this replica numbers its records in version vectors.
  *
- * The disk may have been restored from an older copy. Peers then hold records that this replica created but
- * has forgotten, and would mistake its new records for them. The previous name is therefore reused only if
- * every peer has acknowledged this incarnation and holds no record of that name that is missing here.
- * Otherwise the replica takes a new name.
+ * The disk may have been restored from an older backup. Peers then hold records that this replica created but
+ * has lost, and they would drop new records with the same sequence numbers as duplicates. The replica
+ * therefore reuses its previous writer id only if every peer has noticed the restart and holds no such lost
+ * record. Otherwise the replica takes a new writer id.
  */
 export class WriterIdentity {
   readonly run: IncarnationId
@@ -25,8 +25,9 @@ export class WriterIdentity {
   readonly #previousWriter: WriterId | undefined
   readonly #peers: () => ReadonlyArray<ReplicaId>
   /**
-   * Each peer's first and latest `Seen` message since it acknowledged this incarnation. From then on the peer
-   * ignores messages of earlier incarnations.
+   * For each peer, the first and the latest `Seen` message (progress report) that lists this replica's
+   * current process. A peer that has sent such a message ignores messages from earlier processes of this
+   * replica.
    */
   readonly #peerReports = new Map<ReplicaId, { readonly first: Seen; readonly last: Seen }>()
   #writer: WriterId | undefined
@@ -44,12 +45,18 @@ export class WriterIdentity {
     this.#peers = of.peers
   }
 
-  /** Starts the confirmation timeout on the first tick. */
+  /**
+   * On the first call, starts the timeout within which peers must confirm that this replica can safely reuse
+   * its previous writer id.
+   */
   tick(nowMs: number): void {
     this.#startedAtMs ??= nowMs
   }
 
-  /** Records a peer's `Seen` message. Ignores it unless it acknowledges this incarnation. */
+  /**
+   * Stores a peer's progress report (`Seen` message). The report is ignored unless it shows that the peer
+   * knows this replica's current process.
+   */
   handleSeen(from: ReplicaId, last: Seen): void {
     if (last.heard.get(this.#replica) !== this.run) return
     // A restarted peer may have lost records that it reported, perhaps after forwarding them, so all peers
@@ -59,8 +66,8 @@ export class WriterIdentity {
   }
 
   /**
-   * Whether every record that this replica ever sent to a peer is applied here. Records that no replica can
-   * apply, because their dependencies are lost, do not count.
+   * Whether this replica has applied every record that it ever created and sent to a peer, including before a
+   * restart. The check ignores records that no replica can apply because their dependencies are lost.
    */
   hasAllOwnRecords(applied: VersionVector): boolean {
     const isApplied = (vector: VersionVector): boolean =>
@@ -92,8 +99,9 @@ export class WriterIdentity {
   }
 
   /**
-   * Returns the writer name, choosing it on first use. Returns undefined while peers have yet to confirm the
-   * previous name.
+   * Returns the writer id under which this replica numbers its records, and chooses the id on first use.
+   * Returns undefined while the replica is waiting for its peers to confirm that the id from before the
+   * restart is safe to reuse.
    */
   writer(applied: VersionVector, nowMs: number): WriterId | undefined {
     if (this.#writer !== undefined) return this.#writer

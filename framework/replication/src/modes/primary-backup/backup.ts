@@ -20,8 +20,9 @@ const UNRENEWED_LEASES_MAX = 10
 const READS_MAX = 4096
 
 /**
- * The replica from which a backup must fetch a checkpoint before it can continue. `checkpoint` is its
- * position, or undefined if that replica has none.
+ * Identifies a checkpoint that a backup must fetch before it can continue. `from` is the replica to fetch
+ * from. `checkpoint` is the record position of the checkpoint, or undefined if that replica has no
+ * checkpoint.
  */
 export type CheckpointSource = { readonly from: ReplicaId; readonly checkpoint: number | undefined }
 
@@ -34,26 +35,39 @@ export class Backup {
   readonly #locks = new ActorLocks()
   readonly #executing = new Map<number, (executed: ExecutionResult) => void>()
   /**
-   * The term whose primary's history this replica has matched. Its acknowledgements count only in that term.
+   * The latest term in which this backup compared its records with the primary's and discarded those that
+   * differed, together with that primary. The primary counts this backup's acknowledgements only if this term
+   * is the current one.
    */
   #aligned: { readonly term: number; readonly primary: ReplicaId } | undefined
   /** The last term in which a message from the primary arrived. */
   #lastShipTerm = 0
   /**
-   * The term and renewal after which this replica stood for election. It acknowledges nothing to that primary
-   * until the log shows a later renewal.
+   * Set when this replica stands for election: the current term and the number of the last lease renewal that
+   * the replica had read. The replica sends no acknowledgements to the primary of that term until a later
+   * renewal appears in the log.
    */
   #promise: { readonly term: number; readonly after: number } | undefined
   #lastShipAtMs: number
-  /** Time of the last message from a primary or, if there was none, of this replica's first candidacy. */
+  /**
+   * The time at which this replica last received a message from a primary. If it has never received one, the
+   * time at which it first stood for election.
+   */
   #silentSinceMs: number | undefined
   /** Time at which this replica last read an election or a renewal from the log. */
   #leaseAtMs: number
   #acknowledgedAtMs = Number.NEGATIVE_INFINITY
   #candidacyAtMs = Number.NEGATIVE_INFINITY
-  /** Freshness bound: every write acknowledged by local time `atMs` is at or below `position`. */
+  /**
+   * Describes how fresh this backup's data is, for bounded-staleness queries. Every write that the primary
+   * had acknowledged by local time `atMs` has a position of at most `position`, and is committed on this
+   * backup.
+   */
   #fresh = { atMs: Number.NEGATIVE_INFINITY, position: 0 }
-  /** The next freshness bound, which takes effect once `position` is committed here. */
+  /**
+   * A newer value for `#fresh`, the bound on how stale this backup's data is. It replaces `#fresh` once this
+   * backup has committed the records up to `position`.
+   */
   #pendingFresh: { readonly atMs: number; readonly position: number } | undefined
 
   constructor(state: ReplicaState) {
@@ -61,7 +75,10 @@ export class Backup {
     this.#lastShipAtMs = this.#leaseAtMs = state.nowMs
   }
 
-  /** Time of the last message from a primary or, if there was none, of this replica's first candidacy. */
+  /**
+   * The time at which this replica last received a message from a primary. If it has never received one, the
+   * time at which it first stood for election, or else the current time.
+   */
   get silentSinceMs(): number {
     return this.#silentSinceMs ?? this.#state.nowMs
   }
@@ -234,9 +251,10 @@ export class Backup {
   }
 
   /**
-   * Truncates records of earlier terms beyond the position at which the current term started. They must never
-   * be committed, because clients may have been told that they were not executed. Also runs before a
-   * candidacy, to cover records restored from disk.
+   * Discards records from earlier terms that lie beyond the position at which the current term started. These
+   * records must never be committed, because clients may have been told that their commands were not
+   * executed. Also called before this replica stands for election, in case such records were restored from
+   * disk.
    */
   #truncateOrphanedRecords(): void {
     const { term, start } = this.#state.terms.current

@@ -28,8 +28,8 @@ import { OUTCOME_UNKNOWN_ADVICE, SUPERSEDED_DETAIL, UNRECORDED_DETAIL } from "./
 /** After this many sends without a reply, the primary may be down, and the client locates it again. */
 const SENDS_BEFORE_LOCATE = 2
 /**
- * A batch that the primary has not started is withdrawn this long before its deadline. The lead time is
- * capped at `WITHDRAW_SHARE` of the call timeout.
+ * This long before the deadline of a batch, the client asks the primary to cancel the batch unless execution
+ * has started. The lead time is capped at the fraction `WITHDRAW_SHARE` of the call timeout.
  */
 const WITHDRAW_MS = 500
 const WITHDRAW_SHARE = 0.1
@@ -184,8 +184,8 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
   }
 
   /**
-   * Handles a copy that reached no replica. If that is true of all its copies, the batch counts as never
-   * sent.
+   * Handles a NATS "no responders" notice for one transmission of a batch. If no transmission of the batch
+   * can have reached a replica, the client treats the batch as never sent.
    */
   #handleNoResponders(token: number, nowMs: number): void {
     for (const pending of this.#session.inFlight.values()) pending.discardCopy(token)

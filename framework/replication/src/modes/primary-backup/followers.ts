@@ -35,17 +35,23 @@ export interface Follower {
   inFlightBytes: number
   /** The last log entry that the backup's persisted checkpoint covers. */
   log: number
-  /** Whether the backup has matched its history with this term's primary. */
+  /**
+   * Whether the backup has compared its records with those of the current primary, and has discarded any that
+   * differ.
+   */
   isAligned: boolean
   lastMessageAtMs: number
   /**
-   * Start of the resend timeout: when the backup last confirmed a receipt, had nothing in flight, or was
-   * resent records.
+   * The time from which the resend timeout is measured. It is reset when the backup confirms receiving
+   * records, when no records are in flight to the backup, and when the primary resends records.
    */
   receivedAtMs: number
   /** Time at which the backup last acknowledged new records, or was fully caught up. */
   progressAtMs: number
-  /** The latest reading of the backup's own clock, in milliseconds. Echoed in `Ship` messages. */
+  /**
+   * The latest clock reading that the backup sent, in milliseconds. The primary echoes the value in its
+   * messages, so that the backup can bound their age with its own clock.
+   */
   clock: number
   isLeaving: boolean
 }
@@ -63,7 +69,9 @@ export class Followers {
     this.#shipments = new ShipmentTracer(state.options.shipments)
   }
 
-  /** Excludes a local stall from the followers' timeouts. */
+  /**
+   * Extends every backup's timeouts by `ms`, the time for which the primary's own process was paused or busy.
+   */
   excludeStall(ms: number): void {
     for (const follower of this.#followers.values()) {
       follower.lastMessageAtMs += ms
@@ -75,7 +83,10 @@ export class Followers {
     return this.#followers.values()
   }
 
-  /** Returns the follower only if its incarnation matches. */
+  /**
+   * Returns the primary's state for the given backup. Returns undefined if the backup is unknown, or if the
+   * state belongs to a different incarnation (process) of that replica.
+   */
   get(identity: Incarnation): Follower | undefined {
     const follower = this.#followers.get(identity.replica)
     return follower?.identity.incarnation === identity.incarnation ? follower : undefined
@@ -86,7 +97,10 @@ export class Followers {
     return this.#followers.has(replica)
   }
 
-  /** Starts tracing the shipment of a new record to the in-sync backups, if its commands are traced. */
+  /**
+   * Starts tracing the replication of a new record to the in-sync backups, if the record's commands have
+   * tracing enabled.
+   */
   recorded(record: JournalRecord): void {
     if (record.traces.length === 0) return
     const { terms, identity } = this.#state
@@ -96,12 +110,12 @@ export class Followers {
     )
   }
 
-  /** Ends the shipment traces of a backup that has left the in-sync set. */
+  /** Ends the open tracing spans for replication to a backup that has left the in-sync set. */
   left(identity: Incarnation, why: DepartureReason): void {
     this.#shipments.left(identity, why)
   }
 
-  /** Ends all shipment traces when the term ends. */
+  /** Ends the open tracing spans for replication to all backups. Called when the primary's term ends. */
   end(why: DepartureReason): void {
     this.#shipments.end(why)
   }
@@ -249,8 +263,8 @@ function releaseInFlight(follower: Follower, position: number): void {
 }
 
 /**
- * Returns the last position of this primary's history that a backup has persisted. Returns 0 if the backup is
- * unknown or has not matched that history.
+ * Returns the position of the last record from this primary that a backup has persisted. Returns 0 if the
+ * backup is unknown, or has not yet reconciled its records with the primary's.
  */
 export function durablePositionOf(follower: Follower | undefined): number {
   return follower?.isAligned === true ? follower.acknowledgedPosition : 0

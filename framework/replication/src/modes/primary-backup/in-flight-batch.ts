@@ -6,7 +6,10 @@ import type { Reply } from "./request.ts"
 export class InFlightBatch<Call> extends ClientBatch<Call> {
   retryAtMs = 0
   sends = 0
-  /** The deadline for which a `Withdraw` was already sent. */
+  /**
+   * The value of the batch's deadline when the client last sent a `Withdraw` (cancel) request for the batch.
+   * Prevents a second such request for the same deadline.
+   */
   withdrawnMs: number | undefined
   /**
    * The term whose primary may have executed the batch. Undefined if no primary can have executed this
@@ -14,11 +17,14 @@ export class InFlightBatch<Call> extends ClientBatch<Call> {
    */
   sentInTerm: number | undefined
   /**
-   * Whether the caller has retried the batch. An earlier attempt may then have executed it, regardless of how
-   * this one ends.
+   * Whether the caller has retried the batch after an unknown outcome. If so, the earlier attempt may have
+   * executed the batch, even if the current attempt is refused.
    */
   isRetried = false
-  /** Tokens of the copies that were sent for execution and that a replica may have received. */
+  /**
+   * The ids of those transmissions of this batch that requested execution and that a replica may have
+   * received. Each send or resend has its own id.
+   */
   readonly copies = new Set<number>()
   readonly reply = new ReplyAssembler()
 
@@ -33,22 +39,26 @@ export class InFlightBatch<Call> extends ClientBatch<Call> {
   }
 
   /**
-   * Whether the only copy of the batch went to the primary of `term`. With several copies, one may have been
-   * executed and its result since evicted.
+   * Whether the batch has exactly one transmission that may have arrived, and that transmission went to the
+   * primary of `term`. With several transmissions, a "session expired" reply does not prove that the batch
+   * never ran: an earlier transmission may have been executed and its result evicted since.
    */
   isOnlyCopyIn(term: number): boolean {
     return this.copies.size === 1 && !this.isRetried && this.sentInTerm === term
   }
 
   /**
-   * Whether a reply from `term` belongs to a superseded attempt. The group may have lost the write that such
-   * a reply reports.
+   * Whether a reply from the primary of `term` is outdated, because the client has since sent the batch to
+   * the primary of a later term. The write that an outdated reply reports may have been lost in the failover.
    */
   isOutdated(term: number): boolean {
     return this.sentInTerm !== undefined && term < this.sentInTerm
   }
 
-  /** Prepares a retry: the current primary executes the batch unless it has a record of it. */
+  /**
+   * Resets the send state after the caller has asked for a retry. The next send asks the current primary to
+   * execute the batch, unless that primary already has a record of the batch.
+   */
   resetForRetry(): void {
     this.isRetried = true
     this.sentInTerm = undefined
@@ -56,7 +66,10 @@ export class InFlightBatch<Call> extends ClientBatch<Call> {
     this.sends = 0
   }
 
-  /** Forgets a copy that will never be executed. Returns true if it was the last copy. */
+  /**
+   * Forgets one transmission (`copy`) of the batch that is known never to be executed. Returns true if no
+   * other transmission is outstanding.
+   */
   discardCopy(copy: number | undefined): boolean {
     if (copy === undefined || !this.copies.delete(copy) || this.copies.size > 0) return false
     this.sentInTerm = undefined
@@ -64,8 +77,9 @@ export class InFlightBatch<Call> extends ClientBatch<Call> {
   }
 
   /**
-   * Handles an `Elsewhere` reply, forgetting the copies that it rules out. Returns whether the batch can be
-   * sent as new to a later primary immediately.
+   * Handles a redirect (`Elsewhere`) reply, and forgets the transmissions of this batch that the reply proves
+   * will never be executed. Returns true if the batch is certainly unexecuted and the reply names a later
+   * term. The client can then send the batch to the new primary immediately.
    */
   handleRedirect({ term, copy, untouched }: Reply & { readonly _tag: "Elsewhere" }): boolean {
     const isLater = this.sentInTerm !== undefined && this.sentInTerm < term

@@ -10,11 +10,11 @@ import type { Incarnation } from "./term-entry.ts"
 export class InSyncTracker {
   readonly #state: ReplicaState
   readonly #followers: Followers
-  /** Time at which this replica became the primary. Backup timeouts count from no earlier than this. */
+  /** The time at which this replica became the primary. A backup's timeout never starts before this time. */
   readonly #sinceMs: number
   /**
-   * The highest `logBelow` that this primary has proposed. The log may be truncated to it as soon as that
-   * renewal is appended.
+   * The highest log truncation point (`logBelow`) that this primary has sent in a lease renewal. Log entries
+   * below that point may be deleted as soon as the renewal is in the log.
    */
   #proposedLogBelow = 0
 
@@ -80,8 +80,9 @@ export class InSyncTracker {
   }
 
   /**
-   * Returns the log position below which no in-sync replica needs entries. Remembers the value, because the
-   * next renewal announces it.
+   * Returns the position below which the log can be truncated, because the checkpoint of every in-sync
+   * replica covers those entries. Also records the position as proposed, because the caller publishes it in
+   * the next lease renewal.
    */
   logBelow(inSync: ReadonlyArray<Incarnation>): number {
     const { store, identity } = this.#state

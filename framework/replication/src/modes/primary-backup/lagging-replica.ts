@@ -12,9 +12,10 @@ const SEARCHES_BEFORE_REPORT = 33
 const NOTHING: ReadonlyArray<never> = []
 
 /**
- * Finds a checkpoint for a replica that has fallen behind the truncated log, and so cannot know the current
- * primary. Uses the primary's checkpoint if a primary makes contact. Otherwise uses any peer that has read
- * the log far enough, because the election may be waiting for this replica.
+ * Finds a checkpoint for a replica whose unread log entries have been deleted. Without those entries, the
+ * replica cannot tell which replica is the primary. If a primary contacts the replica, the primary's
+ * checkpoint is used. Otherwise any peer's checkpoint that covers the deleted entries is used, because
+ * electing a primary may require this replica.
  */
 export class LaggingReplica {
   /** The first entry that the log still holds. */
@@ -32,7 +33,11 @@ export class LaggingReplica {
     return this.#failedSearches < SEARCHES_BEFORE_REPORT ? undefined : leftBehindMessage(this.#firstSeq)
   }
 
-  /** Returns the best checkpoint offered since the last search, or the outputs that start another search. */
+  /**
+   * Runs the periodic search for a checkpoint. If peers have offered checkpoints since the last search,
+   * returns the most recent one. Otherwise returns the messages that ask the peers again, or nothing if the
+   * next search is not due.
+   */
   tick(nowMs: number): ReadonlyArray<ReplicaOutput> | CheckpointSource {
     if (nowMs - this.#searchedAtMs < SEARCH_INTERVAL_MS) return NOTHING
     this.#searchedAtMs = nowMs

@@ -6,18 +6,25 @@ import type { TermState } from "./term-tracker.ts"
 import { encodeRenewal, type Incarnation } from "./term-entry.ts"
 
 /**
- * Minimum number of positions by which a renewal sets the horizon ahead of the last record. An asynchronous
- * primary may acknowledge writes only up to the horizon.
+ * With asynchronous replication, each lease renewal declares a horizon: the highest record position that the
+ * primary may acknowledge. The horizon is set at least this many positions beyond the primary's last record.
  */
 const HORIZON_MIN = 16
-/** Minimum interval between renewals that are sent to extend the horizon. */
+/**
+ * Minimum interval between the extra lease renewals that raise the horizon, which is the highest record
+ * position that the primary may acknowledge with asynchronous replication.
+ */
 const HORIZON_MS = 5
 
-/** A renewal that was sent but has not yet been read back from the log. */
+/**
+ * A lease renewal that the primary has sent to the log, but has not yet seen among the entries that it reads
+ * from the log.
+ */
 interface Proposal extends Pick<TermState, "inSync" | "acknowledgements" | "horizon" | "number"> {
   readonly sentAtMs: number
   /**
-   * Whether the renewal names a successor. Until it is read back, the next term may or may not have started.
+   * Whether this lease renewal hands the primary role to another replica. Until the primary sees the renewal
+   * in the log, it cannot know whether its own term has ended.
    */
   readonly endsTerm: boolean
 }
@@ -35,7 +42,10 @@ export class Lease {
   #renewedAtMs = Number.NEGATIVE_INFINITY
   /** Local time until which no other replica can be the primary. */
   #leaseEndMs = Number.NEGATIVE_INFINITY
-  /** How many positions ahead of the last record the latest renewal set the horizon. */
+  /**
+   * The distance, in record positions, between the primary's last record and the horizon (the highest
+   * position that it may acknowledge), as set by the latest lease renewal.
+   */
   #stride = HORIZON_MIN
   #lastAtRenewal: number
   /** Time at which this replica became the primary. */
@@ -43,8 +53,9 @@ export class Lease {
   /** Time since which records have continuously been waiting for the disk. */
   #stuckSinceMs: number | undefined
   /**
-   * The target of a hand-over in progress, the deadline of the attempt, and whether a renewal has named the
-   * target.
+   * The hand-over of the primary role that is in progress, if any. `replica` is the next primary, and
+   * `untilMs` is the deadline. `named` is true once this primary has sent the lease renewal that transfers
+   * the role.
    */
   #successor: { readonly replica: ReplicaId; readonly untilMs: number; named: boolean } | undefined
   /** Time at which the latest hand-over request expires. */
@@ -100,9 +111,10 @@ export class Lease {
   }
 
   /**
-   * Returns the highest position that may be acknowledged. It must be persisted according to the in-sync set
-   * in the log and to every proposed set, because a proposal may already be in the log. An asynchronous
-   * primary is also limited by its horizon in the log.
+   * Returns the highest record position that the primary may acknowledge to clients. Enough members of the
+   * current in-sync set must have persisted the position. The same must hold for each in-sync set in a
+   * pending lease renewal, because that renewal may already be in the log. With asynchronous replication, the
+   * position also cannot exceed the limit (`horizon`) recorded in the log.
    */
   acknowledged(): number {
     const { store, terms, options, rules } = this.#state
@@ -126,7 +138,10 @@ export class Lease {
     return Math.max(store.committed, Math.min(bound, ...positions))
   }
 
-  /** Extends the lease after one of this primary's renewals is read back from the log. */
+  /**
+   * Extends the lease. Called when this primary reads one of its own lease renewals from the log, which
+   * proves that the renewal was appended.
+   */
   renewed(): void {
     const { number } = this.#state.terms.current
     const { leaseMs, clockErrorMs } = this.#state.rules
@@ -162,8 +177,9 @@ export class Lease {
   }
 
   /**
-   * Extends the horizon or completes a hand-over if possible. Call whenever more records are written,
-   * persisted or acknowledged.
+   * Sends a lease renewal if one is needed to raise the horizon (the highest position that may be
+   * acknowledged with asynchronous replication), or to complete a pending hand-over. Call whenever more
+   * records are written, persisted or acknowledged.
    */
   advance({ isBusy }: { readonly isBusy: boolean }): void {
     const { store, nowMs } = this.#state
@@ -210,8 +226,9 @@ export class Lease {
   }
 
   /**
-   * Names the successor in a renewal once it holds all records. Later renewals of this primary have no
-   * effect.
+   * Completes a pending hand-over of the primary role, once the chosen successor has persisted all records.
+   * Sends a lease renewal that names the successor as the new primary. After that renewal is in the log,
+   * further renewals from this primary have no effect.
    */
   #stepDown(): void {
     const { store, terms } = this.#state

@@ -19,8 +19,8 @@ import { Format } from "../../wire/formats.ts"
 // delayed.
 
 /**
- * The positions of the records created in one term: from the end of the previous span up to and including
- * `last`.
+ * The range of record positions that were created in one term. The range starts after the end of the previous
+ * range in the list, and ends at `last`, inclusive.
  */
 export interface TermSpan {
   readonly term: number
@@ -40,7 +40,7 @@ const PeerMessage = union(Format.PrimaryBackupPeer, {
     /** The primary's incarnation. */
     incarnation: text,
     term: varint,
-    /** The last acknowledged position. */
+    /** The commit position: the position of the last record that the primary has acknowledged to clients. */
     committed: varint,
     /**
      * Whether `committed` covers every write acknowledged so far, which requires that the primary holds a
@@ -48,32 +48,39 @@ const PeerMessage = union(Format.PrimaryBackupPeer, {
      */
     fresh: lenientFlag,
     /**
-     * The backup's clock reading from its latest acknowledgement, or −1 if there was none. This message is at
-     * least that recent.
+     * The clock reading that the backup sent in its latest acknowledgement, or −1 if it has sent none. From
+     * this value the backup knows that the primary sent this message no earlier than that time on the
+     * backup's own clock.
      */
     echo: float64,
-    /** The terms of the primary's records, up to its last record. */
+    /**
+     * The range of record positions that each recent term created in the primary's history. The backup uses
+     * these ranges to find where its own records diverge.
+     */
     spans: termSpans,
     /**
      * The first position that the primary can still ship. A backup that is missing earlier records must fetch
      * the primary's checkpoint.
      */
     first: varint,
-    /** Position of the primary's checkpoint. 0 is valid: such a checkpoint holds only state from the log. */
+    /**
+     * The record position of the primary's latest checkpoint, or undefined if the primary has none. Position
+     * 0 is valid, and means that the checkpoint covers log entries but no records.
+     */
     checkpoint: optionalVarint,
     /** Position of the first element of `records`. The backup is expected to have all earlier records. */
     from: varint,
     records: list(buffer),
   },
   /**
-   * Reports to the primary how much of its history a backup has persisted. A backup also sends it to
-   * introduce itself.
+   * A backup's report to the primary of how many of the primary's records it has received and persisted. A
+   * backup also sends this message to make itself known to a new primary.
    */
   Acknowledgement: {
     incarnation: text,
     /**
-     * The term whose history the positions refer to, or 0 if the backup has not yet matched the primary's
-     * history.
+     * The term of the primary with which the backup has reconciled its records. 0 if the backup has not yet
+     * done so with the current primary, which then ignores the record positions in this message.
      */
     term: varint,
     position: varint,
@@ -92,8 +99,9 @@ const PeerMessage = union(Format.PrimaryBackupPeer, {
    */
   Plea: { firstSeq: varint },
   /**
-   * Reply to `Plea` from a replica that has a persisted checkpoint. `checkpoint` is its record position, and
-   * `log` is the last log entry that it covers.
+   * Offers a checkpoint to a replica that asked for one with a `Plea` message. `checkpoint` is the position
+   * of the last record in the checkpoint. `log` is the sequence number of the last log entry that the
+   * checkpoint covers.
    */
   Offer: { checkpoint: varint, log: varint },
 })

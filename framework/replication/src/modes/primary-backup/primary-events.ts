@@ -10,7 +10,7 @@ export class PrimaryEvents {
   readonly #state: ReplicaState
   readonly #followers: Followers
   readonly #accession: Promotion
-  /** The in-sync set as last reported. */
+  /** The in-sync set at the time of the last `in-sync` event, used to detect changes. */
   #inSync: ReadonlyArray<Incarnation>
   #hasServed = false
 

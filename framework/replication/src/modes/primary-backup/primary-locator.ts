@@ -3,8 +3,9 @@ import { RosterRefreshBackoff } from "../../client/roster-refresh-backoff.ts"
 import type { Reply } from "./request.ts"
 
 /**
- * Interval between `Locate` rounds: `LOCATE_MS` while no primary is known, `SUSPECT_MS` while the known one
- * may only be slow.
+ * Interval between a client's rounds of `Locate` requests, which ask the voters for the current primary.
+ * `LOCATE_MS` applies while no primary is known. The longer `SUSPECT_MS` applies while a primary is known but
+ * is not replying.
  */
 const LOCATE_MS = 100
 const SUSPECT_MS = 250

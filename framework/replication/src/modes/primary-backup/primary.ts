@@ -122,8 +122,8 @@ export class Primary {
   }
 
   /**
-   * Excludes a local stall of `ms` from the backups' timeouts. Otherwise all backups would appear dead after
-   * the process was busy or paused.
+   * Extends every backup's timeouts by `ms`, the time for which this process was paused or busy. Otherwise
+   * all backups would appear dead after such a pause.
    */
   excludeStall(ms: number): void {
     this.#followers.excludeStall(ms)
@@ -179,7 +179,10 @@ export class Primary {
     this.#advance()
   }
 
-  /** Handles one of this primary's renewals after it is read back from the log. */
+  /**
+   * Called when this primary reads one of its own lease renewals from the log. Extends the lease, and resumes
+   * the requests that were waiting for it.
+   */
   renewed(): void {
     this.#lease.renewed()
     this.#events.inSync()
@@ -208,12 +211,18 @@ export class Primary {
     this.#advance()
   }
 
-  /** Ends the shipment traces when another replica becomes the primary. */
+  /**
+   * Ends the open tracing spans for replication to the backups. Called when another replica becomes the
+   * primary.
+   */
   end(why: DepartureReason): void {
     this.#followers.end(why)
   }
 
-  /** The held requests, which the replica redirects when this term ends. */
+  /**
+   * The client requests that this primary has put on hold, for example during a hand-over. When the term
+   * ends, the replica redirects these clients to the new primary.
+   */
   get held(): ReadonlyArray<Exclude<ClientRequest, { _tag: "Locate" }>> {
     return this.#held
   }
@@ -260,8 +269,8 @@ export class Primary {
   }
 
   /**
-   * Handles `Withdraw`: refuses the batch unless its commands have started. A batch that has not arrived yet
-   * is refused when it does.
+   * Handles a client's request to cancel a batch (`Withdraw`). Refuses the batch unless its commands have
+   * started executing. If the batch has not arrived yet, the primary will refuse it on arrival.
    */
   #withdraw(batch: Batch): void {
     const { client, session, number } = batch
@@ -347,7 +356,10 @@ export class Primary {
     })
   }
 
-  /** Runs the batch once it holds the locks on its actors, against their state at that time. */
+  /**
+   * Acquires the locks on the batch's actors, then executes the batch against the state that the actors have
+   * at that moment.
+   */
   #launch(
     batch: Batch,
     kind: "command" | "query",
@@ -436,8 +448,8 @@ export class Primary {
   }
 
   /**
-   * Whether to leave the batch to the next primary, because it is asynchronous and would delay a requested
-   * hand-over.
+   * Whether this primary should leave the batch for the next primary to execute. True if a hand-over was
+   * requested and the batch calls an `async` method, which could delay the hand-over.
    */
   #isForSuccessor(batch: Batch): boolean {
     return this.#lease.isLeaving && isAsynchronous(batch, this.#state.options.definitions)

@@ -16,13 +16,17 @@ interface Slot {
 }
 
 /**
- * Number of term spans remembered. A replica that shares none of them with the primary needs a checkpoint.
+ * Maximum number of recent terms for which the history remembers the range of record positions. A replica
+ * that has none of the remembered terms in common with the primary must fetch a checkpoint.
  */
 const SPANS_MAX = 64
 
 /** The in-memory tail of a replica's records, reaching back to a checkpoint. */
 export class RecordHistory {
-  /** The last position that is not in memory. */
+  /**
+   * The position just before the first record in memory. Records up to this position are available only
+   * through a checkpoint.
+   */
   #before: number
   #records: Array<Slot> = []
   #spans: ReadonlyArray<TermSpan>
@@ -55,7 +59,10 @@ export class RecordHistory {
     return this.#spans
   }
 
-  /** Returns the term spans, truncated at `position`. */
+  /**
+   * Returns the range of record positions that each term created, considering only the records up to
+   * `position`.
+   */
   spansUpTo(position: number): ReadonlyArray<TermSpan> {
     const spans: Array<TermSpan> = []
     let start = 0
@@ -67,14 +74,17 @@ export class RecordHistory {
     return spans
   }
 
-  /** Returns the decoded record at `position`, or undefined if it is settled or not in memory. */
+  /**
+   * Returns the decoded record at `position`. Returns undefined if the record is not in memory, or if
+   * `settle()` has dropped its decoded form.
+   */
   at(position: number): JournalRecord | undefined {
     return this.#slotAt(position)?.record
   }
 
   /**
-   * Returns the record at `position` and drops its decoded form, keeping only the bytes. Returns undefined if
-   * it was already settled.
+   * Returns the record at `position`, and drops its decoded form from memory so that only its bytes remain.
+   * Called when the record is committed. Returns undefined if the decoded form was already dropped.
    */
   settle(position: number): EncodedRecord | undefined {
     const kept = this.#slotAt(position)
@@ -129,9 +139,10 @@ export class RecordHistory {
   }
 
   /**
-   * Returns the last position up to which this history matches another replica's, given that replica's term
-   * spans. Comparing spans suffices because one primary creates all records of a term. Returns undefined if
-   * the remembered spans do not reach back far enough.
+   * Returns the last position up to which this history equals another replica's history. `others` gives the
+   * range of positions that each term created on the other replica. Comparing these ranges suffices, because
+   * a single primary creates all records of a term. Returns undefined if the remembered ranges do not reach
+   * back far enough.
    */
   commonPrefixWith(others: ReadonlyArray<TermSpan>): number | undefined {
     for (const [i, { term, last }] of [...this.#spans.entries()].toReversed()) {

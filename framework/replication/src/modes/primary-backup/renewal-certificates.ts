@@ -5,8 +5,8 @@ import { authenticTermEntry } from "./term-entry.ts"
 import { isSameIncarnation, TermTracker } from "./term-tracker.ts"
 
 /**
- * Derives from the primaries' renewals how far the log can be truncated. Ignores a renewal that was appended
- * after another primary was elected.
+ * Reads the primaries' lease renewals from the log to determine how far the log can be truncated. Ignores a
+ * renewal from a primary that had already been replaced when the renewal was appended.
  */
 export class RenewalCertificates implements CheckpointCertificates {
   readonly #terms: TermTracker

@@ -15,9 +15,12 @@ export interface ReplicaState {
   readonly store: ReplicaStore
   /** Whether the process is shutting down. */
   isLeaving: boolean
-  /** Monotonic time of the current step. */
+  /** The monotonic clock reading, in milliseconds, for the input that the replica is currently processing. */
   nowMs: number
-  /** Number of executions that this incarnation has started. `executed` counts the completed commands. */
+  /**
+   * Number of batch executions that this process has started. The separate field `executed` counts individual
+   * commands that have completed.
+   */
   executions: number
   executed: number
   /** Number of records discarded because a later primary did not have them. */
@@ -26,6 +29,9 @@ export interface ReplicaState {
   degradedCommands: number
   /** Number of elections caused by an unresponsive primary since this replica started. */
   failovers: number
-  /** Adds outputs to the result of the current step. */
+  /**
+   * Queues actions, such as messages to send, for the I/O layer to perform after the replica has processed
+   * the current input.
+   */
   readonly emit: (...outputs: ReadonlyArray<ReplicaOutput>) => void
 }

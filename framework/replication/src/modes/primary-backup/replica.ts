@@ -32,14 +32,15 @@ import { LaggingReplica } from "./lagging-replica.ts"
 /** Interval between a replica's status broadcasts. */
 const REPORT_MS = 1000
 /**
- * A longer gap between steps means that the process was busy or paused. Normally the shell ticks at least
- * twice in this time.
+ * If more than this time passes between two inputs, the replica assumes that its process was busy or paused.
+ * Normally the replica receives at least two timer ticks in this time.
  */
 const IDLE_MS = 100
 
 /**
- * Replica protocol of the primary-backup mode for one partition. Acts as the primary or as a backup. Data
- * comes directly from clients or from the primary. The log alone determines the primary and the in-sync set.
+ * The replica-side protocol of the primary-backup mode for one partition. The replica acts as either the
+ * primary or a backup. Commands and records travel directly between clients and replicas, not through the
+ * shared log. The log only determines which replica is the primary and which replicas are in sync.
  */
 export class PrimaryBackupReplica implements ReplicaProtocol {
   readonly #options: ReplicaOptions
@@ -49,13 +50,14 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   readonly #store: ReplicaStore
   #role: Primary | Backup
   /**
-   * The primary role from this replica's last term as primary, kept to tell clients whether it started their
-   * batches.
+   * The `Primary` object from the last term in which this replica was the primary. It is kept so that the
+   * replica can tell a client whether the client's batch had started executing in that term.
    */
   #formerPrimary: Primary | undefined
   #fetch: CheckpointDownload | undefined
   /**
-   * Set while the log is truncated past this replica's position, so that it needs a checkpoint to continue.
+   * The search for a checkpoint to recover from. Set only while log entries that this replica has not yet
+   * read have been deleted from the log.
    */
   #lagging: LaggingReplica | undefined
   /** The first entry after a gap in the log, or 0 if no gap was found. */
@@ -373,8 +375,9 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   }
 
   /**
-   * Starts fetching a checkpoint. If the primary has none yet, a lagging replica waits, and any other replica
-   * resets its state.
+   * Starts fetching a checkpoint from another replica. If that replica has no checkpoint yet, there are two
+   * cases. If this replica is missing deleted log entries, it keeps waiting. Otherwise it resets to an empty
+   * state and receives all records from the primary again.
    */
   #startFetch({ from, checkpoint }: CheckpointSource): void {
     if (checkpoint === undefined)
@@ -426,8 +429,9 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   }
 
   /**
-   * Handles a log that contradicts the entries already read. Tries another server first, which may have an
-   * intact copy. After that, fetches a checkpoint if the log only has a gap, and otherwise halts.
+   * Handles a log that contradicts the entries that this replica has already read. The replica first
+   * reconnects through another NATS server, which may have an intact copy of the log. If that does not help
+   * and entries are only missing, the replica fetches a checkpoint. In any other case it halts.
    */
   #handleBrokenLog({ reason, detail, goesOnAt }: LogViolation): void {
     const mayBeWhole = this.#logCursor.suspect()

@@ -13,7 +13,10 @@ export function sendReply(
     emit({ _tag: "Send", to: client, bytes })
 }
 
-/** Creates the `Answered` reply for a batch whose outcomes are as of `position`. */
+/**
+ * Creates the `Answered` reply, which tells a client that its batch was executed. `position` is the position
+ * of the last record that the batch's results reflect.
+ */
 export function answeredReplyFor(batch: Batch, term: number, position: number): Reply {
   const { session, number, commands } = batch
   return { _tag: "Answered", term, session, number, count: commands.length, position }

@@ -28,22 +28,25 @@ const optionalMs: Codec<number | undefined> = {
 /** A request from a client to a primary-backup replica. */
 const ClientRequest = union(Format.PrimaryBackupCall, {
   /**
-   * Asks the primary of `term` to execute the envelope, which is a batch or a session opening. `copy`
-   * identifies this transmission among all that the client sends. The transport never delivers a copy twice.
+   * Asks the primary of `term` to execute `envelope`, which is an encoded batch or a request to open a
+   * session. `copy` is a number that is unique for each transmission by this client, including resends. The
+   * transport delivers each transmission at most once.
    */
   Execute: { client, term: varint, copy: varint, envelope: remainingBytes },
   /** Asks for the result of a batch that an earlier primary may have executed. Never executes the batch. */
   LookUp: { client, term: varint, envelope: remainingBytes },
   /**
-   * Runs a batch of queries. With `maxStalenessMs`, any replica may serve it if it is within that bound and
-   * has committed position `atLeast`.
+   * Asks a replica to run a batch of queries. If `maxStalenessMs` is set, a backup may run the batch too. The
+   * backup's data must then be at most that stale, and the backup must have committed the records up to
+   * position `atLeast`.
    */
   Read: { client, term: varint, maxStalenessMs: optionalMs, atLeast: varint, envelope: remainingBytes },
   /** Asks for the current primary. */
   Locate: { client },
   /**
-   * Like `Execute`, for a retry after an unknown outcome. An earlier refusal does not block it, and refusing
-   * it does not settle the outcome.
+   * Asks the primary to execute a batch that the caller is retrying after an unknown outcome. Unlike with
+   * `Execute`, the primary accepts the batch even if it refused the batch earlier. If the primary refuses
+   * this request, the outcome stays unknown, because the first attempt may have been executed.
    */
   ExecuteAgain: { client, term: varint, copy: varint, envelope: remainingBytes },
   /**
@@ -55,7 +58,10 @@ const ClientRequest = union(Format.PrimaryBackupCall, {
 
 export type ClientRequest = ValueOf<typeof ClientRequest>
 
-/** Every reply encodes its batch number as optional, but only `Elsewhere` may omit it. */
+/**
+ * Codec for a batch number that must be present in a reply. The wire format encodes the number as optional in
+ * all replies, but only the `Elsewhere` reply may omit it.
+ */
 const batchNumber: Codec<number> = convert(optionalVarint, {
   toWire: (number) => number,
   fromWire(number) {
@@ -86,14 +92,17 @@ const Reply = union(Format.PrimaryBackupCall, {
     primary: optionalReplica,
     /** True if the batch was certainly not executed in the requested term, and never will be. */
     untouched: lenientFlag,
-    /** The copy that the replica received, if that copy was not executed and never will be. */
+    /**
+     * The transmission number (`copy`) of the request that is being redirected. Set only if that transmission
+     * was not executed and never will be.
+     */
     copy: optionalVarint,
   },
   /** The batch was not executed, and will not be. */
   Refused: { term: varint, number: batchNumber, reason: refusalReason, detail: text },
   /**
-   * Reply to `LookUp`: the group has no record of the batch, and never will unless it is executed in this
-   * term.
+   * Reply to `LookUp`: the current primary has no record of the batch. No execution by an earlier primary can
+   * still take effect. The batch takes effect only if the client submits it again.
    */
   Unrecorded: { term: varint, number: batchNumber },
   /** The backup cannot serve the query within its staleness bound. */

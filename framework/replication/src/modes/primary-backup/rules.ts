@@ -23,9 +23,10 @@ export type PrimaryBackupOptions = {
       /** Number of backups that must persist a write before it is acknowledged. Default: 1. */
       readonly acknowledgements?: number
       /**
-       * The behaviour while fewer than `acknowledgements` backups are available. `"refuse"` refuses writes.
-       * `"degrade"` continues with the available backups, even none; the change is recorded in the log first,
-       * and such writes are counted. Default: `"refuse"`.
+       * What the primary does while fewer than `acknowledgements` backups are available. With `"refuse"`, the
+       * primary refuses writes. With `"degrade"`, the primary records the lower requirement in the log, and
+       * then accepts writes with the backups that remain, even if none remains. The replica's status counts
+       * such commands in `degradedCommands`. Default: `"refuse"`.
        */
       readonly below?: "refuse" | "degrade"
     }
@@ -43,8 +44,9 @@ export interface Timing {
    */
   readonly leaseMs: number
   /**
-   * Maximum clock error: both the skew between the log's servers and a replica's drift over one lease. Must
-   * be less than half of `leaseMs`. Default: 100.
+   * The largest clock error that leases tolerate, in milliseconds. It must cover the clock skew between the
+   * NATS servers that store the log, and the drift of a replica's clock during one lease. Must be less than
+   * half of `leaseMs`. Default: 100.
    */
   readonly clockErrorMs: number
   /** How long a backup may take to acknowledge before it is removed from the in-sync set. Default: 500. */

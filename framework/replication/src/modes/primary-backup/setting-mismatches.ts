@@ -20,8 +20,9 @@ export function describeSetting({
 }
 
 /**
- * Tracks peers that report a different mode setting. Each replica interprets the log by its own setting and
- * could derive a different primary, so a replica that disagrees with the group must halt.
+ * Tracks the peers that run with different primary-backup options than this replica. Each replica uses its
+ * own options to derive the primary from the log, so replicas with different options could disagree about the
+ * primary. A replica whose options differ from the group's must therefore halt.
  */
 export class SettingMismatches {
   readonly #state: ReplicaState
@@ -32,8 +33,9 @@ export class SettingMismatches {
   }
 
   /**
-   * Records the setting in a peer's report. Returns whether its mismatch appeared, changed or ended, which
-   * the peer may not know yet. Throws `Malformed` if the report is invalid.
+   * Compares the mode options in a peer's status report with this replica's options. Returns true if a
+   * mismatch with that peer has appeared, changed or ended, so that the caller can inform the peer promptly.
+   * Throws `Malformed` if the report is invalid.
    */
   handlePeerReport(from: string, bytes: Uint8Array): boolean {
     const { replica, setting } = decodePeerReport(bytes)

@@ -11,7 +11,10 @@ const TRACED_RECORDS_MAX = 8192
 interface Shipment {
   readonly position: number
   readonly record: RecordObservation
-  /** Set when the record is first sent to the backup. */
+  /**
+   * The tracing span for replicating the record to the backup. Undefined until the record is first sent to
+   * that backup.
+   */
   observation: ShipmentObservation | undefined
 }
 
@@ -19,7 +22,10 @@ interface Shipment {
 interface Outstanding {
   readonly identity: Incarnation
   shipments: Array<Shipment>
-  /** Number of `shipments` already sent. A resend starts no new observation. */
+  /**
+   * Number of entries at the start of `shipments` whose records were already sent to the backup. Resending
+   * these records starts no new tracing span.
+   */
   begun: number
 }
 
@@ -48,7 +54,10 @@ export class ShipmentTracer {
     }
   }
 
-  /** Starts the observations of the records up to `upTo` that were sent to the backup for the first time. */
+  /**
+   * Called when the records up to position `upTo` were sent to a backup. Starts a tracing span for each
+   * traced record that was sent to that backup for the first time.
+   */
   sent(identity: Incarnation, upTo: number): void {
     const outstanding = this.#of(identity)
     if (outstanding === undefined) return
@@ -60,7 +69,10 @@ export class ShipmentTracer {
     }
   }
 
-  /** Ends the observations of the records up to `upTo`, which the backup has persisted. */
+  /**
+   * Called when a backup has persisted the records up to position `upTo`. Ends the tracing spans for
+   * replicating those records to that backup.
+   */
   held(identity: Incarnation, upTo: number): void {
     const outstanding = this.#of(identity)
     if (outstanding === undefined) return
@@ -71,14 +83,17 @@ export class ShipmentTracer {
     if (outstanding.shipments.length === 0) this.#outstanding.delete(identity.replica)
   }
 
-  /** Ends the observations of any other incarnation of this replica, which will never acknowledge them. */
+  /**
+   * Notes the current incarnation (process) of a backup. Ends the tracing spans for records sent to an
+   * earlier process of that backup, because that process will never acknowledge them.
+   */
   observeIncarnation(identity: Incarnation): void {
     const outstanding = this.#outstanding.get(identity.replica)
     if (outstanding !== undefined && outstanding.identity.incarnation !== identity.incarnation)
       this.left(outstanding.identity, "restarted")
   }
 
-  /** Ends the observations of a backup that has left the in-sync set. */
+  /** Ends the open tracing spans for replication to a backup that has left the in-sync set. */
   left(identity: Incarnation, why: DepartureReason): void {
     const outstanding = this.#of(identity)
     if (outstanding === undefined) return
@@ -86,7 +101,7 @@ export class ShipmentTracer {
     for (const { observation } of outstanding.shipments) observation?.end(why)
   }
 
-  /** Ends all observations when the term ends. */
+  /** Ends the open tracing spans for replication to all backups. Called when the primary's term ends. */
   end(why: DepartureReason): void {
     for (const { identity } of this.#outstanding.values()) this.left(identity, why)
   }

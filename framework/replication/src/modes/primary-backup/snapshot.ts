@@ -7,7 +7,7 @@ import type { TermTracker } from "./term-tracker.ts"
 
 /** The header of a primary-backup checkpoint: everything except the rows. */
 export interface Snapshot {
-  /** The last record that the rows include. */
+  /** The position of the last record whose effects the checkpoint contains. */
   readonly position: number
   readonly spans: ReadonlyArray<TermSpan>
   /** How far the replica had read the log. */
@@ -16,7 +16,10 @@ export interface Snapshot {
   readonly root: Digest
 }
 
-/** The start of a header. The root digest follows, then the state of the `TermTracker`. */
+/**
+ * Codec for the first part of a checkpoint header. In the encoded header, this part is followed by the root
+ * digest of the rows, and then by the state of the `TermTracker`.
+ */
 const beforeRoot = versioned(Format.PrimaryBackupCheckpoint, "checkpoint", {
   position: varint,
   spans: termSpans,

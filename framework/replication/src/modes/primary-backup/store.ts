@@ -52,7 +52,10 @@ export class ReplicaStore {
     return this.#rows.actors
   }
 
-  /** The last position that this replica knows to be acknowledged. */
+  /**
+   * The commit position: the last record position that this replica knows the primary has acknowledged to
+   * clients.
+   */
   get committed(): number {
     return this.#committed
   }
@@ -142,8 +145,9 @@ export class ReplicaStore {
   }
 
   /**
-   * Commits the records up to `position` as the caller iterates. Yields each record with its result for the
-   * client.
+   * Returns a generator that commits the records up to `position`, one record per iteration. Each iteration
+   * yields the committed record and the result to send to the client. Nothing is committed unless the caller
+   * iterates.
    */
   *commit(
     position: number,
@@ -171,8 +175,10 @@ export class ReplicaStore {
   }
 
   /**
-   * Byte budget for the outcomes of a batch. Once it is used up, the remaining commands are postponed. Query
-   * outcomes are not retained, so their budget is fixed.
+   * Returns the maximum total size of the results of a batch. Once the results reach this size, the remaining
+   * commands of the batch are not executed and are reported as postponed. For commands, the limit depends on
+   * the space left in the session table. For queries the limit is fixed, because their results are not
+   * stored.
    */
   outcomeBytesMax(batch: Batch, kind: "command" | "query"): number {
     return kind === "query" ? BATCH_OUTCOME_BYTES_MAX : this.#sessions.outcomeCapacityBytes(batch)
@@ -197,8 +203,8 @@ export class ReplicaStore {
   }
 
   /**
-   * Whether to emit `Continue` to get time for checkpoint work. Returns true only once until the shell
-   * responds.
+   * Whether the replica should emit a `Continue` output, which asks the I/O layer to schedule the next slice
+   * of checkpoint work. After returning true, returns false until the I/O layer has scheduled that slice.
    */
   needsContinue(): boolean {
     return this.#rows.needsContinue()
@@ -210,16 +216,17 @@ export class ReplicaStore {
   }
 
   /**
-   * Counts the size of a log entry towards the next checkpoint. Every entry occupies log space until a
-   * checkpoint covers it.
+   * Adds the size of a log entry to the byte count that triggers the next checkpoint. Log entries count
+   * because the log cannot delete an entry until a checkpoint covers it.
    */
   countLogEntry({ payload, source }: Entry): void {
     this.#rows.read(payload.length + source.length + ENTRY_OVERHEAD_BYTES)
   }
 
   /**
-   * Whether a journal truncation is not yet synced. No checkpoint may start meanwhile: a restart from it
-   * would find the discarded records, but skip the log entry that invalidated them.
+   * Whether a truncation of the journal is still waiting to be synced to disk. No checkpoint may start during
+   * that time. After a crash, the replica would find the discarded records still in the journal, while the
+   * checkpoint would make it skip the log entry that invalidated those records.
    */
   get #isTruncating(): boolean {
     return this.#writes.some(({ from, last }) => last < from)
@@ -271,12 +278,15 @@ export class ReplicaStore {
 }
 
 /**
- * Limit on the records retained for a peer that is fetching a checkpoint. Beyond it, the peer must fetch a
- * newer checkpoint.
+ * Maximum total size of the old records that this replica keeps in memory for a peer that is still fetching
+ * an older checkpoint. Above this size the records are dropped, and the peer must fetch a newer checkpoint.
  */
 const FETCHED_BYTES_MAX = 256 * 1024 * 1024
 
-/** Placeholder for the session table. Records are not voted on, so they have no hash chain. */
+/**
+ * Dummy value for the hash-chain field that the session table requires in each stored result. The
+ * primary-backup mode keeps no hash chain of records, because its replicas do not vote on results.
+ */
 const NO_CHAIN = digest("") // a stored result only needs a digest of the right length
 
 function answerOf(record: JournalRecord): StoredBatchResult {

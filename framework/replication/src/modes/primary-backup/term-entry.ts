@@ -48,22 +48,28 @@ export interface Renewal {
    */
   readonly number: number
   /**
-   * How long no other primary may be elected, measured by the log's timestamps. 0 allows an election
-   * immediately.
+   * The lease duration: for this long after the log timestamp of this entry, no other primary may be elected.
+   * 0 allows an election immediately.
    */
   readonly leaseMs: number
   /** The in-sync set, including the primary. Only these replicas can be elected. */
   readonly inSync: ReadonlyArray<Incarnation>
-  /** Number of in-sync backups that hold each write acknowledged from now on. */
+  /**
+   * Number of in-sync backups that must persist a write before the primary acknowledges it. Applies from this
+   * renewal onwards.
+   */
   readonly acknowledgements: number
-  /** The last acknowledged position. */
+  /** The commit position: the position of the last record that the primary has acknowledged to clients. */
   readonly committed: number
   /**
    * The highest position that an asynchronous primary may acknowledge before another renewal raises the
    * limit.
    */
   readonly horizon: number
-  /** Set for a hand-over: the next primary, which holds all records. */
+  /**
+   * The replica that becomes the next primary, if this renewal hands over the primary role. That replica has
+   * already persisted all records. Undefined in an ordinary renewal.
+   */
   readonly successor: ReplicaId | undefined
   /**
    * The log can be truncated below this position, because the checkpoints of all in-sync replicas cover it.
@@ -72,9 +78,10 @@ export interface Renewal {
 }
 
 /**
- * A log entry with which a replica stands for election and promises to acknowledge nothing more to the
- * current primary. It counts only after the lease has expired. A renewal later than `after` voids both the
- * candidacy and the promise.
+ * A log entry with which a replica stands for election as primary. With this entry, the replica also promises
+ * to send no more acknowledgements to the current primary. The entry is ignored if it is appended before the
+ * primary's lease has expired. A lease renewal with a number higher than `after` cancels both the candidacy
+ * and the promise.
  */
 export interface Candidacy {
   readonly _tag: "Candidacy"
@@ -82,8 +89,8 @@ export interface Candidacy {
   /** The term that the candidate wants to lead: the current term + 1. */
   readonly term: number
   /**
-   * The number of the last effective renewal that the candidate has read in the current term, or 0 if there
-   * is none.
+   * The sequence number of the last valid lease renewal that the candidate has read from the log in the
+   * current term, or 0 if there is none.
    */
   readonly after: number
   /** The term of the candidate's last record. `position` is that record's position. */
@@ -131,8 +138,8 @@ export const candidacyCodec: Codec<Omit<Candidacy, "_tag">> = struct({
 })
 
 /**
- * Decodes a log entry, and verifies that it was published by the sender that it names. Returns undefined if
- * it is malformed, forged, or belongs to another mode.
+ * Decodes a log entry, and verifies that the sender named inside the entry is the one that published it.
+ * Returns undefined if the entry is malformed, is forged, or belongs to another replication mode.
  */
 export function authenticTermEntry(entry: Entry): TermEntry | undefined {
   const envelope = authenticEnvelopeOf(entry)

@@ -6,7 +6,10 @@ import type { TermState } from "./term-tracker.ts"
 export interface Promotion extends Pick<PrimarySuccession, "cause"> {
   /** The state of the previous term. */
   readonly before: TermState
-  /** Local time since which this replica had received nothing from a primary. */
+  /**
+   * The local time at which this replica last received a message from the previous primary. Used to report
+   * how long the group was without a primary.
+   */
   readonly silentSinceMs: number
 }
 

@@ -40,7 +40,10 @@ export interface TermState {
   readonly leaseEndNs: bigint
   /** The log can be truncated below this position. */
   readonly logBelow: number
-  /** The primary's last position when it was elected. Its history up to there is authoritative. */
+  /**
+   * The position of the last record that the primary had when it was elected. All replicas must adopt the
+   * primary's records up to this position.
+   */
   readonly start: number
   /** Upper bound on the number of acknowledged records lost in the failover that started this term. */
   readonly lossWindow: number
@@ -55,7 +58,10 @@ export type TermChange = "elected" | "renewed" | "candidacy" | "membership" | "n
  */
 const GRACE_NS = 200_000_000n
 
-/** The tracker's state in a checkpoint header. The lease duration follows it. */
+/**
+ * Codec for the state of the `TermTracker` as stored in a checkpoint header. The lease duration is encoded
+ * separately, directly after this state.
+ */
 const savedState = struct({
   roster: currentRoster,
   current: struct({
@@ -130,7 +136,10 @@ export class TermTracker {
     return this.#current.inSync.some((other) => isSameIncarnation(other, identity))
   }
 
-  /** Whether this is the previous primary, replaced by failover. The current primary need not wait for it. */
+  /**
+   * Whether `identity` is the previous primary and was replaced by a failover. The current primary can drop
+   * that replica from the in-sync set without waiting for a timeout.
+   */
   isFailedPrimary(identity: Incarnation): boolean {
     return this.#failedPrimary !== undefined && isSameIncarnation(identity, this.#failedPrimary)
   }
@@ -189,8 +198,8 @@ export class TermTracker {
   }
 
   /**
-   * Initialises the state from a renewal in the middle of a log. This works because each renewal carries the
-   * full term state.
+   * Initialises the state from a lease renewal, for a reader that has not seen the earlier log entries. This
+   * works because each renewal carries the full state of its term.
    */
   startAt(renewal: Renewal, timeNs: bigint): void {
     const { primary, term, number } = renewal
@@ -293,10 +302,14 @@ export class TermTracker {
   }
 
   /**
-   * Returns the winning candidacy, if there is one yet. With k required acknowledgements, k + 1 of the s
-   * in-sync replicas hold each acknowledged write. Any s − k candidates therefore include a holder, and the
-   * most up-to-date one has all such writes. A candidate that restarted since it was in sync counts only once
-   * all s replicas are candidates.
+   * Returns the candidacy that wins the election, or undefined if there is no winner yet.
+   *
+   * Let s be the number of in-sync replicas, and k the number of backups that must persist a write. Each
+   * acknowledged write is then on k + 1 replicas, so any s − k candidates include one that has the write. The
+   * most up-to-date of these candidates has all acknowledged writes, and wins.
+   *
+   * A candidate that has restarted since it joined the in-sync set may have lost data. It is eligible only
+   * once all s replicas are candidates.
    */
   #winner(timeNs: bigint): Candidacy | undefined {
     const { inSync, acknowledgements, committed } = this.#current

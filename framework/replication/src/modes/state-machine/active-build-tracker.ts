@@ -20,12 +20,16 @@ import {
 import { AttestationTally, type StableCheckpoint } from "./attestation-tally.ts"
 
 /**
- * After this much log time without a build change, results are sent at once again if f+1 voters run the
- * active build, whatever the others run.
+ * While voters run different builds (versions of the application code), results are withheld until a
+ * checkpoint covers them. If no replica changes its build for this long, as measured by log timestamps,
+ * replicas go back to replying immediately. This requires only that f+1 voters run the active build.
  */
 const SETTLED_NS = 600_000_000_000n
 
-/** The log's record of which build is active, and since which entry. */
+/**
+ * Describes which build (version of the application code) executes the log, and at which log entry that build
+ * became active.
+ */
 export interface BuildStatement {
   readonly build: Build
   /**
@@ -49,16 +53,17 @@ interface BuildAnnouncement {
 }
 
 /**
- * Derives the active build, the one that executes the log, from the log itself. All replicas process the same
- * entries whatever they run, so they agree at every position.
+ * Determines from the log which build (version of the application code) is active, meaning that it executes
+ * the log's entries. Every replica processes the same entries here, regardless of its own build, so all
+ * replicas agree on the active build at every log position.
  *
- * While all voters run one build, they reply at once. Otherwise a result is withheld until f+1 of them have
- * persisted a checkpoint at or after its entry. Every result that callers have seen is thus certified, and
- * another build can start from the last certified checkpoint. The old build's results after it were never
- * sent, and are discarded.
+ * While all voters run the same build, replicas send results immediately. Otherwise they withhold each result
+ * until it is certified: f+1 voters have persisted a checkpoint that covers its entry. Another build can then
+ * take over from the last certified checkpoint without contradicting any result that a caller has seen.
+ * Results that the old build computed after that checkpoint were never sent, and are discarded.
  *
- * No build is active until every voter has announced its build and confirmed the others' announcements. Until
- * then, some replicas may be of a release without this protocol.
+ * No build is active until every voter has announced its build and confirmed the announcements of the other
+ * voters. Until then, some replicas may run a Lockstep release that does not support this protocol.
  */
 export class ActiveBuildTracker {
   readonly #votes: number
@@ -70,16 +75,25 @@ export class ActiveBuildTracker {
   #mark = 0
   /** Position of the last entry that a caller expects a result for. */
   #lastCall = 0
-  /** Callers may have received uncertified results up to this position. */
+  /**
+   * The last log position whose result replicas may have sent to a caller without first waiting for a
+   * checkpoint to cover it.
+   */
   #answered = 0
   #isImmediate = false
   /** Position and log time of the last change to the roster or to a replica's build. */
   #changedAt = 0
   #changedNs = 0n
-  /** An operator has declared other class versions, so the active build executes nothing more. */
+  /**
+   * True once an operator has declared a schema whose class versions differ from those of the active build.
+   * The active build executes no further log entries after that.
+   */
   #hasEnded = false
 
-  /** `votes` equal attestations certify a checkpoint. */
+  /**
+   * Creates the tracker. `votes` is the number of voters that must report the same persisted checkpoint
+   * before the checkpoint counts as certified.
+   */
   constructor(votes: number, roster: Roster) {
     this.#votes = votes
     this.#roster = roster
@@ -87,7 +101,9 @@ export class ActiveBuildTracker {
   }
 
   /**
-   * The active build. Undefined before the first is activated; until then each replica executes with its own.
+   * The build (version of the application code) that currently executes the log, and the entry at which it
+   * became active. Undefined until the first build is activated. Until then, each replica executes the log
+   * with the build that it runs itself.
    */
   get statement(): BuildStatement | undefined {
     return this.#stated
@@ -121,8 +137,9 @@ export class ActiveBuildTracker {
   }
 
   /**
-   * The last position of results that can never be certified, because no voter runs the active build and a
-   * successor is waiting. Undefined otherwise.
+   * Detects that results were sent to callers but can never be covered by a checkpoint, because no voter
+   * still runs the build that computed them. If another build is waiting to take over, this is the log
+   * position of the last such result. Otherwise it is undefined.
    */
   get abandonedUpTo(): number | undefined {
     const { uncertified } = this
@@ -143,8 +160,8 @@ export class ActiveBuildTracker {
   }
 
   /**
-   * Whether a replica may shut down: the log shows that it is leaving, and all results sent so far are
-   * certified.
+   * Whether a replica may shut down. The log must contain the replica's announcement that it is leaving, and
+   * a checkpoint persisted by a quorum must cover all results sent to callers so far.
    */
   mayLeave(replica: ReplicaId): boolean {
     if (this.#stated === undefined) return true
@@ -158,7 +175,10 @@ export class ActiveBuildTracker {
     )
   }
 
-  /** Processes a log entry. Returns the new statement if the entry changes the active build. */
+  /**
+   * Processes a log entry. If the entry activates a different build, returns the description of that
+   * activation. Otherwise returns undefined.
+   */
   read(
     seq: number,
     timeNs: bigint,
@@ -186,8 +206,8 @@ export class ActiveBuildTracker {
   }
 
   /**
-   * Handles an operator's schema entry. If the active build has other versions, it stops at this entry and
-   * takes its last checkpoint there.
+   * Handles a log entry in which an operator declares new class versions. If the active build has different
+   * class versions, that build stops executing at this entry and takes its final checkpoint there.
    */
   upgraded({ versions }: Schema): void {
     const { classes = new Map<string, ClassSummary>() } = this.#stated?.build ?? {}
@@ -215,7 +235,10 @@ export class ActiveBuildTracker {
     if (isChanged && this.#stated !== undefined) this.#holdResults(seq, timeNs)
   }
 
-  /** Withholds results from this entry on, until they are certified. */
+  /**
+   * Stops immediate replies from this log entry onwards. Each later result is withheld until a quorum of
+   * voters has persisted a checkpoint that covers it.
+   */
   #holdResults(seq: number, timeNs: bigint): void {
     if (this.#isImmediate) {
       this.#answered = this.#lastCall
@@ -247,8 +270,9 @@ export class ActiveBuildTracker {
   }
 
   /**
-   * Counts an attestation if it is from the active build and the current epoch. Another build's state proves
-   * nothing about the active one.
+   * Counts a replica's checkpoint attestation, but only if the replica runs the active build and made the
+   * attestation under the current roster. A checkpoint computed by another build does not confirm the state
+   * of the active build.
    */
   #attest(attestation: Attestation): void {
     if (this.counts(attestation) && attestation.epoch === this.#roster.epoch)
@@ -256,8 +280,9 @@ export class ActiveBuildTracker {
   }
 
   /**
-   * Runs after each entry while results are withheld: activates a successor, resumes immediate replies, or
-   * requests a checkpoint.
+   * Runs after each log entry while results are being withheld because of a build or roster change. Does at
+   * most one of three things: activates a new build, goes back to replying immediately, or requests a
+   * checkpoint so that withheld results can be released.
    */
   #settle(seq: number, timeNs: bigint): BuildStatement | undefined {
     const certified = this.#certifiedSeq
@@ -282,8 +307,9 @@ export class ActiveBuildTracker {
   }
 
   /**
-   * Returns the build that should take over, if any: a quorum of voters runs it, and more than run the active
-   * build. In a tie, the build announced last wins.
+   * Returns the build that should replace the active build, or undefined if there is none. A quorum of voters
+   * must run the new build, and more voters must run it than run the active build. If the counts are equal,
+   * the most recently announced build wins.
    */
   #successor(): Build | undefined {
     const stated = this.#stated?.build
@@ -408,8 +434,8 @@ export class ActiveBuildTracker {
 }
 
 /**
- * Whether a build with the classes `next` can use the state left by one with the classes `before`: no class
- * is removed or has a lower version.
+ * Whether a build that defines the classes `next` can use the state written by a build that defines the
+ * classes `before`. True if `next` contains every class of `before`, at the same or a higher version.
  */
 export function canSucceed(
   next: ReadonlyMap<string, ClassSummary>,

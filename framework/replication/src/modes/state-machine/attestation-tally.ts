@@ -18,20 +18,26 @@ export interface StableCheckpoint {
   readonly state: Digest
 }
 
-/** The numbers of replicas that make a checkpoint stable and durable. */
+/**
+ * The quorum sizes for a checkpoint: how many replicas must report the same digest for it to be trusted
+ * (stable), and how many must persist it for it to survive failures (durable).
+ */
 export interface CheckpointQuorum {
-  /** Equal attestations needed to include a correct replica: f+1 if replicas may lie, otherwise 1. */
+  /**
+   * Number of matching checkpoint attestations needed to be sure that one comes from a correct replica. This
+   * is f+1 if up to f replicas may report wrong results, and otherwise 1.
+   */
   readonly votes: number
   /**
-   * Replicas that must persist a checkpoint for it to survive f failures: f+1 for whole copies, `data` + f
-   * for shards.
+   * Number of replicas that must persist a checkpoint so that it survives f failures. This is f+1 if each
+   * replica stores a full copy. With erasure coding, it is f plus the number of data shards.
    */
   readonly holders: number
 }
 
 /**
- * Number of attested positions remembered per voter. Older ones are dropped, so that a lagging replica does
- * not hold up the others.
+ * Maximum number of checkpoint attestations kept for each voter. The oldest are dropped first, so memory
+ * stays bounded while the tally waits for a lagging replica.
  */
 const PENDING_MAX = 16
 
@@ -68,8 +74,9 @@ export class AttestationTally {
   }
 
   /**
-   * Switches to new voters. Attestations from different epochs are never added up, but certified checkpoints
-   * stay certified.
+   * Switches to the voters of a new roster. Discards the attestations collected so far, because attestations
+   * made under different rosters must not be counted together. Checkpoints that are already stable or durable
+   * remain so.
    */
   adopt(voters: ReadonlyArray<ReplicaId>): void {
     this.#voters = voters
@@ -145,7 +152,9 @@ export class AttestationTally {
   }
 
   /**
-   * Drops old attestations. The limit is per voter, because a faulty one may attest any number of positions.
+   * Drops the attestations below the latest durable checkpoint, and the given replica's oldest attestations
+   * in excess of `PENDING_MAX`. The limit applies to each voter separately, because a faulty voter could
+   * otherwise flood the tally.
    */
   #forget(replica: ReplicaId): void {
     for (const seq of this.#attestations.keys())

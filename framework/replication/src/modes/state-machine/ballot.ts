@@ -16,14 +16,15 @@ import type { Decision } from "../../protocol/decision.ts"
 import type { ReceivedVote } from "./vote-inbox.ts"
 
 /**
- * Collects the votes on one batch, and the outcome bytes sent with them. A vote's statement holds only a
- * digest of the outcomes. Bytes that match the decided digest are trusted, whichever replica sent them.
+ * Collects the replicas' votes on the result of one batch. A vote states only a digest of the result, and the
+ * encoded result is sent alongside it. Once a quorum agrees on a digest, a result that matches the digest is
+ * trusted, even if only one replica sent it.
  */
 export class Ballot {
   readonly #needed: number
   readonly #count: number
   readonly #tally: Tally
-  /** Decoded statements, by their encoded text. */
+  /** The decoded content of each distinct vote, keyed by its encoded text. */
   readonly #statements = new Map<string, VoteStatement>()
   readonly #bodies = new Map<ReplicaId, OutcomeParts>()
   readonly #spans = new Map<ReplicaId, VoteSpans>()
@@ -64,19 +65,26 @@ export class Ballot {
     return result
   }
 
-  /** The statement that reached the quorum; undefined while undecided. */
+  /**
+   * The vote content (log position and result digest) on which a quorum of replicas agrees. Undefined until
+   * there is such a quorum.
+   */
   get statement(): VoteStatement | undefined {
     const { status } = this.#tally
     return status._tag === "Decided" ? this.#statements.get(status.statement) : undefined
   }
 
-  /** Returns the statement of this replica's latest vote. */
+  /**
+   * Returns the content (log position and result digest) of the latest vote from the given replica, or
+   * undefined if that replica has not voted.
+   */
   statementOf(replica: ReplicaId): VoteStatement | undefined {
     return this.#statements.get(this.#tally.votes.get(replica) ?? "")
   }
 
   /**
-   * The encoded outcomes of the decision; undefined until a replica has sent bytes with the decided digest.
+   * The encoded command results on which a quorum agreed. Undefined until a replica has sent results that
+   * match the agreed digest.
    */
   get decided(): Buffer | undefined {
     if (this.#outcomes !== undefined) return this.#outcomes
@@ -99,7 +107,10 @@ export class Ballot {
     return bytes
   }
 
-  /** Replicas that voted for the decision, and so have its outcome bytes. */
+  /**
+   * The replicas that voted for the result on which a quorum agreed, and that can therefore supply the
+   * encoded result.
+   */
   get holders(): ReadonlyArray<ReplicaId> {
     const status = this.#tally.status
     if (status._tag !== "Decided") return []
@@ -122,8 +133,8 @@ export class Ballot {
   }
 
   /**
-   * Returns the indexes of the commands on which this replica's outcomes differ from the decision. Empty if
-   * its bytes were not received.
+   * Returns the indexes of the commands for which the given replica's result differs from the result that the
+   * quorum agreed on. Returns an empty list if that replica's encoded results have not been received.
    */
   differing(replica: ReplicaId): ReadonlyArray<number> {
     const [voted, decided] = [this.#bodies.get(replica)?.whole(), this.decided]

@@ -27,8 +27,8 @@ import type { LogCursor } from "../../replica/log-cursor.ts"
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
 
 /**
- * Executes the batches and session openings in the log, at the cursor's position. A batch is executed once,
- * however often it appears.
+ * Executes the log entries that contain a batch of commands or a request to open a session. Each batch is
+ * executed only once, even if the log contains it several times.
  */
 export class BatchExecutor {
   readonly #log: string
@@ -39,8 +39,8 @@ export class BatchExecutor {
   readonly #stopwatch: Stopwatch | undefined
   readonly #outcomes = new ByteWriter(64 * 1024)
   /**
-   * Span ids of traced commands, by result. They differ between replicas, so they are kept outside the
-   * replicated state.
+   * For each batch result, the ids of the tracing spans of its commands. Span ids differ between replicas, so
+   * they are kept outside the replicated state.
    */
   readonly #spans = new WeakMap<StoredBatchResult, VoteSpans>()
   #executed = 0
@@ -85,8 +85,9 @@ export class BatchExecutor {
   }
 
   /**
-   * Executes a batch unless the session table has seen it (exactly once). Returns its result; undefined if
-   * the client has already settled it. A batch replayed after a restart is neither traced nor timed.
+   * Executes a batch and returns its result. If the session table shows that the batch was executed before,
+   * returns the stored result instead. Returns undefined for a duplicate whose result the client has already
+   * confirmed receiving. A batch that is replayed after a restart is neither traced nor timed.
    */
   admit(batch: Batch, isReplayed: boolean, semantics: number): StoredBatchResult | undefined {
     const admission = this.#sessions.admit(batch, this.#cursor.seq)
@@ -168,8 +169,8 @@ export class BatchExecutor {
   }
 
   /**
-   * Executes a traced command. A separate method, because a closure in the loop above would allocate a
-   * context for every command, traced or not.
+   * Executes a command inside a tracing span. This is a separate method for performance: a closure inside the
+   * loop of `#apply` would cause an allocation for every command, including untraced commands.
    */
   #observe(
     observer: CommandObserver,

@@ -24,15 +24,19 @@ import type { StateMachineReplicaOptions } from "./options.ts"
 /** Retry interval, in ticks, for a build announcement that has not appeared in the log. */
 const ANNOUNCE_RETRY_TICKS = 2
 
-/** A result that is withheld from its caller until it is certified. */
+/**
+ * A batch result that the replica withholds from its caller during a build change, until enough replicas have
+ * persisted a checkpoint that covers it.
+ */
 interface HeldResult {
   readonly client: ClientId
   readonly answer: StoredBatchResult
 }
 
 /**
- * One replica's side of a build change. The replica executes and votes while it runs the active build.
- * Otherwise it follows the log without executing.
+ * Tracks one replica's part in switching the group to a new build of the application code. The replica
+ * executes and votes only while its own build is the active one. Otherwise it reads the log without executing
+ * it.
  */
 export class BuildCutover {
   readonly #replica: ReplicaId
@@ -42,13 +46,13 @@ export class BuildCutover {
   readonly #firstSemantics: number
   readonly #stated: ActiveBuildTracker
   /**
-   * Whether this replica announces its build. It does so only if it persists whole checkpoints that others
-   * could start from.
+   * Whether this replica announces its build in the log. Only a replica that persists complete checkpoints
+   * does so, because the next build must start from one.
    */
   readonly #participates: boolean
   /**
-   * During a takeover, the replica re-executes the previous build's entries up to this position, and sends no
-   * results.
+   * Set while this replica's build takes over from the previous build. The replica re-executes the entries up
+   * to this log position, and withholds their results until it gets there.
    */
   #takesOverAt: number | undefined
   #isFollowing = false
@@ -73,8 +77,9 @@ export class BuildCutover {
   }
 
   /**
-   * The build that this replica announces. With `acceptsEngines`, that is the active build if only the engine
-   * differs.
+   * The build that this replica announces; normally the one it runs. If `acceptsEngines` is set and the
+   * active build has the same code on another JavaScript engine, the replica announces the active build
+   * instead.
    */
   get #own(): Build | undefined {
     const stated = this.#stated.statement?.build
@@ -87,8 +92,9 @@ export class BuildCutover {
   }
 
   /**
-   * Whether a rolling restart may proceed to the next replica: this replica executes, or its build is in the
-   * log and all earlier results are certified. A supervisor waits for this.
+   * Whether a rolling restart may proceed to the next replica. True if this replica executes the log. Also
+   * true once it has announced its build in the log and persisted checkpoints cover all results that callers
+   * may have received.
    */
   get isReady(): boolean {
     if (!this.#isFollowing) return true
@@ -102,8 +108,8 @@ export class BuildCutover {
   }
 
   /**
-   * The version of the execution rules for the last entry read. It is derived from the log, so a replay uses
-   * the same version.
+   * The version of the framework's command execution rules that applies to the last entry read. The log
+   * determines this version, so a replay uses the same rules.
    */
   get semantics(): number {
     const { statement } = this.#stated
@@ -114,7 +120,7 @@ export class BuildCutover {
     return this.#stated.statement !== undefined
   }
 
-  /** The build state, encoded for a checkpoint header. */
+  /** The active build and each replica's announced build, encoded for a checkpoint header. */
   get encoded(): Uint8Array | undefined {
     return this.#stated.encode()
   }
@@ -133,8 +139,8 @@ export class BuildCutover {
   }
 
   /**
-   * Processes a log entry before it is executed. Returns the new statement if the entry changes the active
-   * build.
+   * Updates the build state from a log entry, before the entry is executed. If the entry changes the active
+   * build, returns a description of that change.
    */
   read(
     entry: { readonly seq: number; readonly timeNs: bigint; readonly source: string },
@@ -157,7 +163,7 @@ export class BuildCutover {
     this.#stated.reconfigured(roster, seq, timeNs)
   }
 
-  /** Handles an operator's schema entry. */
+  /** Updates the build state after an operator has declared new class versions in the log. */
   upgraded(schema: Schema): void {
     this.#stated.upgraded(schema)
   }
@@ -167,12 +173,18 @@ export class BuildCutover {
     return this.#stated.counts(attestation)
   }
 
-  /** Whether this replica must take a checkpoint at this entry, like all that execute. */
+  /**
+   * Whether a pending build change requires this replica to take a checkpoint at log position `seq`. All
+   * executing replicas take one at the same position.
+   */
   isMarked(seq: number): boolean {
     return this.#takesOverAt === undefined && !this.#isFollowing && this.#stated.isMarked(seq)
   }
 
-  /** Whether a result may be sent now. If not, and `isDue` is set, it is held until `released` returns it. */
+  /**
+   * Whether a batch result may be sent to its client now. If it may not and `isDue` is set, an executing
+   * replica queues the result, and `released()` returns it later.
+   */
   mayReply(client: ClientId, answer: StoredBatchResult, isDue = false): boolean {
     if (!this.#isFollowing && this.#takesOverAt === undefined && this.#stated.mayAnswer(answer.seq))
       return true
@@ -199,7 +211,9 @@ export class BuildCutover {
     return { certified, takesOverAt: certified.seq < statement.at ? statement.at : undefined }
   }
 
-  /** Marks the replica as shutting down. Its next announcement carries that flag. */
+  /**
+   * Marks the replica as shutting down. Its next build announcement in the log tells the other replicas so.
+   */
   leave(): void {
     this.#isLeaving = true
   }
@@ -238,8 +252,8 @@ export class BuildCutover {
   }
 
   /**
-   * A log entry that gives up the results no replica can certify. Produced only with `mayWaive`, for setups
-   * without an operator.
+   * A waiver to append to the log, if one is needed. A waiver lets a new build take over although no
+   * checkpoint covers the last results of the old build. Produced only if the `mayWaive` option is set.
    */
   get waiver(): Uint8Array | undefined {
     const { abandonedUpTo } = this.#stated
@@ -322,7 +336,10 @@ function describeFieldChanges(missing: ReadonlyArray<string>, added: ReadonlyArr
   return phrases.join(" and ")
 }
 
-/** Lists the first three differences, because a framework update may change everything. */
+/**
+ * Formats the differences between two builds for a message. Lists only the first three, because a framework
+ * update can produce a very long list.
+ */
 function summarizeDifferences(all: ReadonlyArray<string>): string {
   const [shown, more] = [all.slice(0, 3), all.length - 3]
   return more > 0 ? `${shown.join(", ")} and ${more} more` : shown.join(", ") || "its digest differs"

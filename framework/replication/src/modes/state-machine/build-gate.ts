@@ -41,13 +41,13 @@ export interface BuildGateStatus {
   readonly caughtUp: boolean
   /** Number of calls executed. */
   readonly executed: number
-  /** Comparison results, keyed by `type.member`. */
+  /** Comparison results for each actor method, keyed by `<class name>.<method name>`. */
   readonly methods: ReadonlyMap<string, MethodComparison>
 }
 
 /**
- * Tests a candidate build against one partition of a live group. It executes the log from a certified
- * checkpoint without voting, and compares its results with the voters'.
+ * Tests a candidate build against one partition of a live group. Starting from a checkpoint that a quorum has
+ * attested, it executes the log without voting, and compares its results with those of the voting replicas.
  */
 export class BuildGate {
   readonly #options: StateMachineReplicaOptions
@@ -62,9 +62,12 @@ export class BuildGate {
   #lastSeq = Number.POSITIVE_INFINITY
 
   /**
-   * `options.roster` is the current roster. The log is scanned for attestations from position `from`. Old
-   * votes are not stored, but can be recomputed: given the active build's classes in `stated`, the gate
-   * executes those too, and compares every entry since the checkpoint.
+   * `options.roster` is the current roster. `from` is the log position at which the search for a checkpoint
+   * starts.
+   *
+   * `stated` optionally holds the classes of the active build. Past votes are not stored, so without these
+   * classes only new entries can be compared. With them, the gate executes both builds and compares every
+   * entry since the checkpoint.
    */
   constructor(
     options: StateMachineReplicaOptions,
@@ -99,7 +102,8 @@ export class BuildGate {
   }
 
   /**
-   * Throws WrongBuild if replicas would refuse to start with this build, and Error if the log skips entries.
+   * Handles one input and returns the resulting outputs. Throws WrongBuild if replicas would refuse to start
+   * with the candidate build. Throws Error if the log skips entries.
    */
   step(input: BuildGateInput): ReadonlyArray<BuildGateOutput> {
     const isFetching = this.#checkpoint === undefined

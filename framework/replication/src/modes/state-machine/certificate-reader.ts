@@ -24,7 +24,7 @@ export class CertificateReader {
   #roster: Roster
   /** The next roster, and the position at which it takes effect. */
   #next: { readonly roster: Roster; readonly since: number } | undefined
-  /** An attestation from a later epoch than the known roster's was seen. */
+  /** Whether the known roster is outdated, because the log contains an attestation from a later epoch. */
   #isOutdated = false
   #outdatedTicks = 0
 
@@ -46,8 +46,9 @@ export class CertificateReader {
   }
 
   /**
-   * The checkpoints that may be fetched: the latest durable one, then the latest stable one. The durable one
-   * is preferred, but after a roster change too few of its shards may remain.
+   * The checkpoints that may be fetched, in order of preference. First is the latest one that enough replicas
+   * have persisted. Second is the latest one that a quorum agrees on, as a fallback in case a roster change
+   * left too few shards of the first.
    */
   get all(): ReadonlyArray<StableCheckpoint> {
     const { durable, stable } = this.#stability
@@ -64,9 +65,11 @@ export class CertificateReader {
   }
 
   /**
-   * Restarts the scan at `from` after attaching to the log. Roster entries may have been truncated, so
-   * `roster` comes from the stream's metadata. If the preceding roster is known, it still counts before
-   * position `since`: its voters may have certified a checkpoint that the new voters do not have yet.
+   * Restarts the scan at position `from` after the replica has connected to the log. `roster` comes from the
+   * stream's metadata, because its log entry may have been truncated. `since` is the position of that entry.
+   *
+   * If this reader knows the preceding roster, it keeps using that one for entries before `since`. The old
+   * voters may have attested a checkpoint that the new voters do not have yet.
    */
   attached(from: number, roster: Roster, since: number | undefined): void {
     this.from = from

@@ -37,8 +37,9 @@ export interface CheckpointPolicy extends CheckpointQuorum {
 }
 
 /**
- * Attestations per checkpoint interval that do not count towards the next checkpoint. Otherwise an idle group
- * would take checkpoints forever.
+ * Number of attestation entries after each checkpoint that are ignored when deciding whether the next
+ * checkpoint is due. Every checkpoint produces attestations, so counting them all would make an idle group
+ * take checkpoints forever.
  */
 const ATTESTATIONS_FREE = 1024
 
@@ -47,8 +48,8 @@ interface OwnCheckpoint {
   readonly chain: Digest
   readonly state: Digest
   /**
-   * Restored, or taken while replaying old entries. Others have attested it already, or none will in that
-   * epoch.
+   * Whether the checkpoint was restored, or taken while replaying old entries. Such a checkpoint normally
+   * needs no attestation in its own epoch: the other replicas have already attested it, or never will.
    */
   readonly isReplayed: boolean
   /**
@@ -57,7 +58,10 @@ interface OwnCheckpoint {
   readonly isAwaited: boolean
   /** The epoch in which the checkpoint was taken. */
   readonly epoch: Epoch
-  /** Whether this replica stores something that others can use: a whole copy or a shard. */
+  /**
+   * Whether this replica stores a complete copy or an erasure-coded shard of the checkpoint, which peers can
+   * fetch.
+   */
   readonly isKept: boolean
   durable: boolean
 }
@@ -66,7 +70,7 @@ interface OwnCheckpoint {
 export interface AttestationResult {
   /** Set if f+1 replicas attest a state that differs from this replica's. Describes the mismatch. */
   readonly diverged?: string
-  /** f+1 replicas attest the state that this replica has just computed. */
+  /** True if f+1 replicas attest the same state that this replica has just computed. */
   readonly confirmed?: boolean
   /** The log may be truncated below this position. */
   readonly truncatable?: number
@@ -81,7 +85,7 @@ interface PartialCheckpoint {
   readonly slot: number
   readonly isReplayed: boolean
   readonly isAwaited: boolean
-  /** Number of rows to collect when the checkpoint began. */
+  /** Total number of rows that this checkpoint has to collect, counted when it began. */
   readonly rows: number
 }
 
@@ -92,8 +96,8 @@ export class CheckpointTracker {
   readonly #actors: ActorTable
   readonly #sessions: SessionTable
   /**
-   * Returns the position of the last entry read. A function, so that it is computed per checkpoint and not
-   * per batch.
+   * Returns the checkpoint header fields as of the last entry read. This is a callback so that the fields are
+   * computed only when a checkpoint begins.
    */
   readonly #currentPosition: () => CheckpointPosition
   readonly #checkpointer: Checkpointer
@@ -107,21 +111,24 @@ export class CheckpointTracker {
   #commands = 0
   #bytes = 0
   #attestations = 0
-  /** Entry bytes read since the changed actors were last serialized. */
+  /** Total size, in bytes, of the log entries read since the changed actors were last serialized. */
   #bytesSinceSerialized = 0
   /**
-   * Position of the last checkpoint. That entry is not counted, because a replica that starts from the
-   * checkpoint would not count it either.
+   * Log position of the last checkpoint. The entry at this position does not count towards the next
+   * checkpoint, because a replica that starts from the checkpoint would not count it either.
    */
   #markedAt = 0
   #ticks = 0
   readonly #changes: ChangeTracker | undefined
   #partial: PartialCheckpoint | undefined
-  /** Whether a `Continue` was requested and has not arrived yet. */
+  /**
+   * Whether the replica has emitted a `Continue` output to resume the checkpoint later, and still awaits the
+   * matching input.
+   */
   #isContinuePending = false
   /**
-   * A checkpoint at an operator's entry that is not yet on disk. Its write is retried, because the next
-   * checkpoint may be far off.
+   * A checkpoint that a schema or roster change triggered, and that is not yet on disk. Its write is retried,
+   * because the next regular checkpoint may be far off.
    */
   #unpersisted: CheckpointChanges | undefined
 
@@ -179,8 +186,8 @@ export class CheckpointTracker {
   }
 
   /**
-   * Returns the empty checkpoint to persist before anything is executed. Until the first real one, it is the
-   * only record of which class versions ran here.
+   * Returns an empty checkpoint for the replica to persist before it executes anything. Until the first
+   * regular checkpoint, this is the only record on disk of the class versions that the replica ran.
    */
   takeInitial(): CheckpointChanges | undefined {
     if (this.#options.checkpointEveryBatches === undefined) return undefined
@@ -196,10 +203,12 @@ export class CheckpointTracker {
   }
 
   /**
-   * Counts an entry, and begins a checkpoint if one is due; all replicas do so at the same entry. Also
-   * advances the checkpoint in progress fast enough to finish before the next is due, whether by batches,
-   * commands or bytes. Returns the checkpoints completed. Invalid entries count too: they use log space,
-   * which only a checkpoint frees.
+   * Counts a log entry towards the next checkpoint, and begins that checkpoint if it is due. All replicas
+   * begin it at the same entry. Invalid entries count too, because they use log space that only a checkpoint
+   * frees.
+   *
+   * Also advances any checkpoint in progress, fast enough that it finishes before the next one is due.
+   * Returns the checkpoints that this call completed.
    */
   read(
     { seq, payload, source }: Entry,
@@ -232,9 +241,9 @@ export class CheckpointTracker {
   }
 
   /**
-   * Serializes the changed actors once enough entry bytes have been read. They must stay in memory until a
-   * checkpoint is persisted, but as live objects may use only half of `actorBytesMax`: the previous
-   * checkpoint may hold the other half. Replicas need not do this at the same entry.
+   * Limits memory use by serializing the changed actors whenever entries totalling half of `actorBytesMax`
+   * have been read. Changed actors cannot be evicted until a checkpoint is persisted, and the previous
+   * checkpoint may still occupy the other half of the budget. Replicas may do this at different entries.
    */
   #serializeIfLarge(bytes: number): void {
     this.#bytesSinceSerialized += bytes
@@ -255,8 +264,8 @@ export class CheckpointTracker {
   }
 
   /**
-   * Begins a checkpoint at an entry marked during a build cutover. Results are withheld until f+1 replicas
-   * have persisted it.
+   * Begins a checkpoint that a pending build change requires at the current entry. Replicas withhold results
+   * from callers until f+1 replicas have persisted this checkpoint.
    */
   takeAtMark(isReplayed: boolean): ReadonlyArray<CheckpointChanges> {
     return this.#mark(isReplayed, this.#options.checkpointRows ?? CHECKPOINT_ROWS_PER_STEP, true)
@@ -293,8 +302,8 @@ export class CheckpointTracker {
   }
 
   /**
-   * Whether to emit `Continue` for the checkpoint in progress. Returns true only once until `proceed` is
-   * called.
+   * Whether the replica should emit a `Continue` output to schedule the next step of the checkpoint in
+   * progress. After returning true, returns false until `proceed()` is called.
    */
   needsContinue(): boolean {
     if (this.#partial === undefined || this.#isContinuePending) return false
@@ -350,8 +359,9 @@ export class CheckpointTracker {
   }
 
   /**
-   * Returns the encoded attestation of a checkpoint. Undefined if this replica may not vote, or merely
-   * replayed the checkpoint in this epoch.
+   * Returns this replica's encoded attestation of the checkpoint at `seq`. Returns undefined if the replica
+   * may not vote. Also returns undefined for a checkpoint of the current epoch that was only restored or
+   * replayed, unless other replicas are waiting for it.
    */
   attestation(seq: number): Uint8Array | undefined {
     const taken = this.#taken.get(seq)
@@ -363,7 +373,10 @@ export class CheckpointTracker {
     return encodeAttestation({ replica, epoch, seq, chain, state, durable })
   }
 
-  /** Returns the attestation of the latest checkpoint, which may be missing from the log. */
+  /**
+   * Returns this replica's attestation of its latest checkpoint, so that it can be appended again in case the
+   * log never received it.
+   */
   last(): Uint8Array | undefined {
     const [last] = [...this.#taken.keys()].slice(-1)
     return last === undefined ? undefined : this.attestation(last)
@@ -401,7 +414,10 @@ export class CheckpointTracker {
     return { ...compared, truncatable: durable.seq }
   }
 
-  /** Compares the latest stable checkpoint with this replica's own. Either may be completed first. */
+  /**
+   * Compares the latest checkpoint that a quorum attests with this replica's checkpoint at the same position.
+   * Call it whenever either becomes available, because they can come in either order.
+   */
   compare(): AttestationResult {
     const { stable } = this.#stability
     const own = stable && this.#taken.get(stable.seq)

@@ -33,7 +33,10 @@ export interface CheckpointHeader {
   readonly seq: number
   readonly chain: Digest
   readonly chainBefore: Digest
-  /** Replicated time at this position, derived from the log's timestamps. */
+  /**
+   * The deterministic clock that all replicas share, in nanoseconds, at the checkpoint's position. Derived
+   * from the log's timestamps.
+   */
   readonly timeNs: bigint
   /** The roster in effect at this position. */
   readonly roster: Roster
@@ -59,12 +62,18 @@ export class Checkpointer {
   /** Changed rows of the checkpoint in progress; undefined for a deleted row. */
   #rows = new Map<string, Uint8Array | undefined>()
 
-  /** With a `coding`, checkpoints hold this replica's shards instead of rows. */
+  /**
+   * If an erasure code is given as `coding`, each checkpoint stores only this replica's shards instead of the
+   * full rows.
+   */
   constructor(coding?: Coding) {
     this.#shards = coding && new CheckpointShards(coding)
   }
 
-  /** Adds changed rows to the checkpoint in progress. They must be as of the checkpoint's position. */
+  /**
+   * Adds changed rows to the checkpoint in progress. Each row must hold the value that it had at the
+   * checkpoint's log position.
+   */
   gather(changes: {
     readonly actors?: ReadonlyArray<ActorRow>
     readonly sessions?: ReadonlyMap<SessionId, Buffer | undefined>
@@ -79,7 +88,10 @@ export class Checkpointer {
     }
   }
 
-  /** Digests up to `bucketsMax` changed buckets. Returns true if none remain. */
+  /**
+   * Recomputes the digests of up to `bucketsMax` changed buckets (hash partitions of the rows). Returns true
+   * once all digests are up to date.
+   */
   digestSome(bucketsMax: number): boolean {
     return this.#tree.refresh(bucketsMax)
   }
@@ -99,7 +111,8 @@ export class Checkpointer {
 
   /**
    * Loads a stored checkpoint: returns its sessions, and passes each actor to `onActor`. Throws Malformed if
-   * the rows do not match the header. An error from `onActor` is rethrown only if they do match.
+   * the rows do not match the digest in the header. That error takes precedence over any error thrown by
+   * `onActor`.
    */
   restore(
     checkpoint: Checkpoint,
@@ -144,8 +157,8 @@ export class Checkpointer {
   }
 
   /**
-   * Returns a reader for the last checkpoint's actors that are not in memory. Its `read` throws Malformed for
-   * a damaged row.
+   * Returns a reader that loads evicted actors from the last checkpoint on disk. The reader's `read()` throws
+   * Malformed if a row is damaged.
    */
   actorsOn(shelf: CheckpointReader): ActorRowSource {
     const read = (type: string, key: string): Uint8Array | undefined => {

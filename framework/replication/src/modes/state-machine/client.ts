@@ -27,11 +27,20 @@ import { VoteAudit } from "./vote-audit.ts"
  */
 export class StateMachineClient<Call extends SubmittedCall> implements ClientProtocol<Call> {
   readonly #options: ClientOptions
-  /** The quorum in the caller's copy of the class: the group's contract may raise it. */
+  /**
+   * Minimum number of equal votes that a decision needs, taken from the caller's own class definition. The
+   * client requires more if the replicas' reported configuration calls for it.
+   */
   readonly #neededMin: number
-  /** The classes called so far. They share batches, so the largest of their quorums applies. */
+  /**
+   * Names of the actor classes that this client has called. Their calls share batches, so every batch needs
+   * the largest quorum among these classes.
+   */
   readonly #types = new Set<string>()
-  /** The revision of the contracts that `#quorum` was computed from. */
+  /**
+   * The value of `contracts.revision` when `#quorum` was last computed. A different value means that the
+   * quorum must be recomputed.
+   */
   #revision: number | undefined
   #quorum: VoteQuorum
   #epoch: number
@@ -43,7 +52,7 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
   #unconfirmed: PendingBatch<Call> | undefined
   /** When a non-final part of a multi-part vote last arrived. */
   #partMs = Number.NEGATIVE_INFINITY
-  /** Session openings sent since one was last decided; drives their backoff. */
+  /** Number of attempts to open a session since the last successful one. Determines the retry backoff. */
   #openings = 0
   #counts = { strangers: 0, appendedAgain: 0, asked: 0 }
 
@@ -135,7 +144,10 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
     return { needed: Math.max(this.#neededMin, ...stated), replicas }
   }
 
-  /** Sends queued batches, as far as the session and the window allow. */
+  /**
+   * Sends queued batches, provided that the session is open and the limit on batches in flight is not
+   * reached.
+   */
   #dispatch(nowMs: number): void {
     const session = this.#session
     for (let batch = session.next(nowMs); batch !== undefined; batch = session.next(nowMs)) {
@@ -211,7 +223,8 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
 
   /**
    * Switches to a new roster, and requests fresh votes on every undecided batch. Votes from different epochs
-   * must not be added up: a removed faulty replica and a remaining one could otherwise form a quorum.
+   * must not be combined: otherwise a faulty replica that was removed and a faulty current voter could
+   * together form a quorum.
    */
   #adopt(roster: Roster, nowMs: number): void {
     if (roster.epoch <= this.#epoch) return
@@ -293,8 +306,8 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
   }
 
   /**
-   * Resends a batch that the log has not confirmed, and requests missing votes or outcome bytes, unless they
-   * may still be in transit. Bytes are requested from one replica at a time.
+   * Resends a batch that the log has not acknowledged. Also requests any votes or encoded outcomes that are
+   * missing and overdue. Encoded outcomes can be large, so they are requested from one replica at a time.
    */
   #retryMissing(pending: PendingBatch<Call>, times: TickTimes): void {
     const { ballot } = pending

@@ -15,7 +15,10 @@ export class ForkDetector {
   readonly #ahead = new Map<ReplicaId, PeerReport>()
   /** Peers whose chain differs, with the first position at which that was seen. */
   readonly #differing = new Map<ReplicaId, number>()
-  /** The position of the last contradicting report sent for each peer. */
+  /**
+   * For each peer, the log position at which this replica last told it that their hash chains differ.
+   * Prevents duplicate replies.
+   */
   readonly #contradicted = new Map<ReplicaId, number>()
   #applied = 0
 
@@ -36,17 +39,19 @@ export class ForkDetector {
   }
 
   /**
-   * Allows each peer to be contradicted again, because messages may be lost. Call it when this replica
-   * broadcasts its own report.
+   * Forgets which peers have been told that their hash chain differs, so that they are told again in case the
+   * message was lost. Call it whenever this replica broadcasts its own report.
    */
   resetContradictions(): void {
     this.#contradicted.clear()
   }
 
   /**
-   * Checks a peer's report; one older than the history is ignored. If the chains differ, returns the local
-   * chain to send back, since the peer may be the one that forked. Does so once per position until
-   * `resetContradictions`.
+   * Compares the hash chain in a peer's report with this replica's chain at the same position. Ignores
+   * reports that are too old to compare.
+   *
+   * If the chains differ, returns the local chain to send back, because the peer may be the one with the
+   * forked log. Returns it only once per peer and position, until `resetContradictions()` is called.
    */
   handleReport(report: PeerReport): { readonly seq: number; readonly chain: Digest } | undefined {
     const { replica, seq } = report
@@ -62,7 +67,7 @@ export class ForkDetector {
     return { seq, chain }
   }
 
-  /** Forgets all peers except these. */
+  /** Discards what is known about every peer that is not in `peers`. */
   retain(peers: ReadonlyArray<ReplicaId>): void {
     for (const known of [this.#ahead, this.#differing, this.#contradicted])
       for (const peer of known.keys()) if (!peers.includes(peer)) known.delete(peer)

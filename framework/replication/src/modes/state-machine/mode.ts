@@ -11,8 +11,9 @@ export interface StateMachineOptions {
   /** How many replicas may be faulty at the same time (f). */
   readonly faults: number
   /**
-   * The kind of fault to tolerate. `"byzantine"` (wrong results too): 2f+1 replicas, and f+1 equal votes
-   * decide. `"crash"`: f+1 replicas, and one vote decides.
+   * The kind of fault to tolerate. `"byzantine"` tolerates crashes and wrong results: it needs 2f+1 replicas,
+   * and a call needs f+1 equal results. `"crash"` tolerates only crashes: it needs f+1 replicas, and a call
+   * needs one result.
    */
   readonly faultModel: FaultModel
   /** Pass `erasureCoded(…)` to store checkpoints as shards. Default: each replica stores a whole copy. */

@@ -3,34 +3,42 @@ import type { Build } from "@lockstep/core"
 import type { QuorumSizes, ReplicaOptions } from "../../protocol/mode.ts"
 
 export interface StateMachineReplicaOptions extends ReplicaOptions {
-  /** The largest quorum sizes among the hosted classes, if their modes differ. Default: this mode's own. */
+  /**
+   * Overrides the quorum sizes. If the hosted classes have different modes, pass the largest sizes among
+   * them. Default: the sizes of this mode.
+   */
   readonly caution?: QuorumSizes
   /** The build that this replica runs. If omitted, the replica takes no part in build cutovers. */
   readonly build?: Build
   /**
-   * Execute even if the active build has the same code on a different engine, although results may then
-   * differ.
+   * If true, the replica executes even when the group's active build runs the same code on a different
+   * JavaScript engine. Results may then differ between replicas.
    */
   readonly acceptsEngines?: boolean
   /**
-   * Automatically give up uncertified results once no replica runs the active build. For development, where
-   * there is no operator to decide.
+   * If true, a new build takes over automatically once no replica runs the active build, even if no
+   * checkpoint covers the last results that callers received. Intended for development; in production an
+   * operator makes this decision.
    */
   readonly mayWaive?: boolean
   /**
-   * Position of the entry that activated this build. Set if `restore` is the previous build's checkpoint,
-   * whose later entries this build re-executes.
+   * Log position of the entry that activated this replica's build. Set it if `restore` is a checkpoint taken
+   * by the previous build. The replica then re-executes the entries between the checkpoint and this position.
    */
   readonly takesOverAt?: number
-  /** The version of the execution rules until a build is active. Default: the current version. */
+  /**
+   * The version of the framework's command execution rules to use until the log names an active build.
+   * Default: the current version.
+   */
   readonly semantics?: number
   /**
-   * Header of the checkpoint of which this replica stores a shard. The replica cannot start from it, but
-   * reads the schema and build from it.
+   * The checkpoint header on disk, if this replica stores only an erasure-coded shard of that checkpoint. The
+   * replica cannot restore its state from one shard, but it reads the schema and the active build from the
+   * header.
    */
   readonly shardOf?: Uint8Array
-  /** Observes traced commands. */
+  /** Is notified of the execution of traced commands. */
   readonly observer?: CommandObserver
-  /** Times commands. */
+  /** Measures how long commands take to execute. */
   readonly stopwatch?: Stopwatch
 }

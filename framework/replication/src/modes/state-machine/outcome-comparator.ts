@@ -37,7 +37,10 @@ interface OpenBatch {
   bytes: number
 }
 
-/** Approximate memory limit for open batches. Beyond it, the oldest are dropped without being compared. */
+/**
+ * Approximate memory limit for batches that are waiting to be compared. Above the limit, the oldest batches
+ * are dropped without being compared.
+ */
 const BYTES_MAX = 64 * 1024 * 1024
 const OVERHEAD_BYTES = 1024
 
@@ -56,7 +59,7 @@ export class OutcomeComparator {
     this.#needed = needed
   }
 
-  /** Comparison results, keyed by `type.member`. */
+  /** Comparison results for each actor method, keyed by `<class name>.<method name>`. */
   get methods(): ReadonlyMap<string, MethodComparison> {
     return this.#methods
   }
@@ -139,7 +142,10 @@ export class OutcomeComparator {
 
 type Named = Pick<StoredBatchResult, "seq" | "count">
 
-/** Returns the key of a batch. Its position identifies it, because an entry holds one batch. */
+/**
+ * Returns the map key for a batch, based on its log position. The position is unique, because a log entry
+ * holds only one batch.
+ */
 function nameOf({ seq, count }: Named): string {
   return `${seq} ${count}`
 }

@@ -31,7 +31,9 @@ export class PeerGossip {
   #reportedSeq = -1
   #ticksSinceReport = 0
 
-  /** `votes` is the quorum: that many voters that agree cannot all be wrong. */
+  /**
+   * `votes` is the quorum size: the number of agreeing voters that must include at least one correct replica.
+   */
   constructor(options: ReplicaOptions, voter: Voter, build: SchemaTracker, votes: number) {
     this.#options = options
     this.#voter = voter
@@ -76,9 +78,12 @@ export class PeerGossip {
   }
 
   /**
-   * Handles a report after this replica halted at position `applied`. Returns whether f+1 voters are still
-   * advancing. A voter counts only after two reports with increasing positions, because a single one may have
-   * been in transit. Always false with a quorum of one, as two replicas would each defer to the other.
+   * Handles a peer's report after this replica has halted at log position `applied`. Returns true if f+1
+   * voters are still advancing past that position.
+   *
+   * A voter counts as advancing only after two reports with increasing positions, because a single report may
+   * be a delayed message. Always returns false if the quorum is one, because two replicas could then each
+   * discard their state in favour of the other's.
    */
   handleReportAfterHalt(from: string, bytes: Uint8Array, applied: number): boolean {
     const report = this.#parseReport(from, bytes)

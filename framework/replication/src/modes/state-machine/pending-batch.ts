@@ -22,13 +22,13 @@ const VOTE_REQUEST_MS_MAX = 1000
 /** Delay before requesting the outcome bytes of a decided batch, if no replica has sent them. */
 const BYTES_REQUEST_MS = 20
 /**
- * After this many rounds of requests a batch is late: it may be waiting for replicas that have left the
- * roster.
+ * Number of rounds of vote requests after which a batch counts as late. The client then rereads the roster,
+ * in case it is waiting for replicas that have been removed.
  */
 const LATE_AFTER_REQUESTS = 3
 /**
- * While a multi-part vote is arriving, missing votes may be queued behind it. Requests are deferred for at
- * most this long.
+ * Maximum time for which the client postpones requesting missing votes while a large vote is arriving in
+ * parts. The missing votes may just be queued behind the large one.
  */
 const PARTS_GRACE_MS = 1000
 
@@ -39,8 +39,8 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
   appends = 0
   ackedSeq: number | undefined
   /**
-   * The batch may need resending: the log has not acknowledged it since it was first sent or the vote was
-   * restarted.
+   * Whether the batch is still waiting for the log's acknowledgement, and so may need resending.
+   * `restartVote()` sets this to true again.
    */
   unconfirmed = true
   appendAtMs = 0
@@ -51,7 +51,10 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
   #appendError: string | undefined
   requests = 0
   #quorum: VoteQuorum
-  /** f+1 voters of an earlier epoch voted on the batch, which proves that it is in the log. */
+  /**
+   * Whether f+1 voters voted on the batch before a change of roster or quorum discarded those votes. That
+   * proves that the batch is in the log.
+   */
   #wasOrdered = false
 
   constructor(batch: SealedBatch<Call>, quorum: VoteQuorum) {
@@ -73,8 +76,8 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
   }
 
   /**
-   * Whether a statement matches this batch. The session is not compared for an opening, whose votes carry the
-   * new session's id.
+   * Whether the content of a vote refers to this batch. The session id is not compared for a request that
+   * opens a session, because those votes carry the id of the new session.
    */
   isAnsweredBy(statement: VoteStatement): boolean {
     const isOurs = this.kind === "opening" || statement.session === this.session
@@ -109,7 +112,10 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
     return this.ballot.decided !== undefined
   }
 
-  /** Schedules an early request for a batch that is decided but whose outcome bytes are missing. */
+  /**
+   * Brings forward the next request to a replica. Used when a quorum agrees on the digest of the outcomes,
+   * but no replica has sent the outcomes themselves.
+   */
   requestBytesSoon(nowMs: number): void {
     this.requestAtMs = Math.min(this.requestAtMs, nowMs + BYTES_REQUEST_MS)
   }
@@ -128,8 +134,8 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
   }
 
   /**
-   * Decodes the decided outcomes. Returns undefined if they are malformed, which means that a replica did
-   * worse than crash under the `"crash"` fault model.
+   * Decodes the outcomes that the votes agreed on. Returns undefined if they are malformed. That can happen
+   * only if a replica sends corrupt data under the `"crash"` fault model, in which one vote decides.
    */
   outcomesIn(bytes: Buffer): ReadonlyArray<Outcome> | undefined {
     try {
@@ -155,9 +161,9 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
   }
 
   /**
-   * Discards the votes, because faulty replicas may have been repaired since. Also marks the batch for
-   * resending, even if it is in the log: replicas that have discarded its result then all report that at the
-   * same entry.
+   * Discards the votes received so far, because faulty replicas may have been repaired since they voted. Also
+   * marks the batch for resending, even if it is already in the log. If the replicas have dropped the batch's
+   * result, the duplicate entry makes them all report that at the same log position.
    */
   restartVote(): void {
     this.unconfirmed = true
@@ -165,7 +171,8 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
   }
 
   /**
-   * Returns the error for a command that waited for this session opening, which too few replicas confirmed.
+   * Returns the error for a command that could not be sent, because too few replicas confirmed this request
+   * to open a session.
    */
   sessionError(): NoQuorum {
     return new NoQuorum({
@@ -211,8 +218,8 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
 export interface TickTimes {
   readonly nowMs: number
   /**
-   * All messages that the server had for this client by this time have arrived. A vote that was due by then
-   * must be requested.
+   * The time up to which the client is known to have received every message that the server had for it. A
+   * vote that was due before this time is not merely in transit, so the client requests it again.
    */
   readonly heardMs: number
 }

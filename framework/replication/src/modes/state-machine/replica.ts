@@ -48,32 +48,42 @@ export class StateMachineReplica implements ReplicaProtocol {
   readonly #checkpoints: CheckpointTracker
   readonly #holding: CheckpointPolicy
   /**
-   * Set if the local state must be replaced by a peer's checkpoint: the position from which to scan the log
-   * for one.
+   * The log position from which to search for an attested checkpoint. Set only if this replica must replace
+   * its state with a checkpoint from a peer.
    */
   #fetchFrom: number | undefined
-  /** The last entry that this build executed, if an upgrade handed execution to another build there. */
+  /**
+   * The last log entry that this replica executed before a schema upgrade that requires another build.
+   * Undefined unless such an upgrade has stopped the replica.
+   */
   #stoppedAt: { readonly seq: number; readonly chain: Digest } | undefined
   #reportedWaitReason: string | undefined
-  /** The replica has caught up once, and resent the attestation that may be missing from the log. */
+  /**
+   * Whether the replica has finished its one-time step after first catching up: resending its latest
+   * attestation, in case the log never received it.
+   */
   #hasAttestedAtStart = false
   /** Set if f+1 other replicas attest a different state. Describes the mismatch. */
   #divergence: string | undefined
   /** The state transfer in progress, if any. */
   #transfer: StateTransfer | undefined
-  /** Changes of the starting checkpoint that still have to be persisted. */
+  /** The rows of the checkpoint that the replica starts from, if they still have to be written to disk. */
   #toPersist: CheckpointChanges | undefined
-  /** This instance has emitted `Install` or `Rejoin`, and the shell will replace it. */
+  /**
+   * Whether this instance is finished. Set once it has emitted `Install` or `Rejoin`, after which the I/O
+   * layer replaces it with a new instance.
+   */
   #isDone = false
   readonly #cursor: LogCursor
   /**
-   * The end of the log when this replica first attached. Entries up to it are replayed without voting: others
-   * have voted, or clients will request the votes.
+   * The last log position when this replica first connected to the log. The replica replays entries up to
+   * this position without voting: other replicas have already voted on them, and a client that lacks a vote
+   * requests it.
    */
   #replayUntil: number | undefined
   #halted: HaltReport | undefined
   #malformed = 0
-  /** The shell's monotonic clock at the last step. */
+  /** The monotonic time, in milliseconds, that was last passed to `step()`. */
   #nowMs = 0
 
   constructor(options: StateMachineReplicaOptions, holding: CheckpointPolicy) {
@@ -317,15 +327,18 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   /**
-   * Abandons a transfer whose checkpoint no peer offers, and resumes reading the log, which may name a later
-   * one.
+   * Abandons a state transfer because no peer offers the required checkpoint. Resumes reading the log, which
+   * may name a later checkpoint to fetch instead.
    */
   #resumeFollowing(outputs: Array<ReplicaOutput>): void {
     this.#transfer = this.#fetchFrom = this.#replayUntil = undefined
     outputs.push({ _tag: "Reattach" })
   }
 
-  /** Handles a log that does not continue from the cursor: reattaches, or reports the violation. */
+  /**
+   * Handles a gap or inconsistency in the delivered log entries, either by reconnecting to the log or by
+   * treating it as a log violation.
+   */
   #handleDiscontinuity(why: "reattach" | LogViolation, outputs: Array<ReplicaOutput>): false {
     if (why === "reattach") outputs.push({ _tag: "Reattach" })
     else this.#handleViolation(outputs, why)
@@ -424,15 +437,16 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   /**
-   * Whether this build is known to be the right one for the entries executed. Until then, unread entries may
-   * name another build, so the replica does not vote, attest or act on a divergence.
+   * Whether this replica's build is known to be the right one for the entries it has executed. While this is
+   * false, an unread entry may still name another build, so the replica does not vote, attest or act on a
+   * divergence.
    */
   get #isBuildConfirmed(): boolean {
     if (this.#cutover.isStated) return this.#hasReadAll && !this.#cutover.isFollowing
     return this.#build.schema.number > 0 || this.#cursor.seq >= (this.#replayUntil ?? 0)
   }
 
-  /** Whether the replica has read the log up to where it ended at the first attachment. */
+  /** Whether the replica has read all entries that were in the log when it first connected. */
   get #hasReadAll(): boolean {
     return this.#replayUntil !== undefined && this.#cursor.seq >= this.#replayUntil
   }
@@ -488,8 +502,9 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   /**
-   * Acts on the attestations, which all replicas see at the same position. A replica that the quorum
-   * contradicts must stop voting.
+   * Acts on the comparison of this replica's checkpoint with the attestations in the log. A match ends the
+   * replica's probation. A mismatch with a quorum is recorded as a divergence, which stops the replica from
+   * voting.
    */
   #handleAttestationResult(
     { confirmed, diverged, truncatable }: AttestationResult,
@@ -500,7 +515,10 @@ export class StateMachineReplica implements ReplicaProtocol {
     else if (truncatable !== undefined) outputs.push({ _tag: "Truncatable", below: truncatable })
   }
 
-  /** Handles a client's request to resend a vote: sends the stored result, with its bytes if requested. */
+  /**
+   * Handles a client's request to resend a vote. Votes on the stored result again, and includes large
+   * outcomes in full if the client asked for them.
+   */
   #handleVoteRequest(bytes: Uint8Array, outputs: Array<ReplicaOutput>): void {
     try {
       const ask = decodeVoteRequest(bytes)
@@ -536,8 +554,9 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   /**
-   * Rejoins if f+1 voters advance past the entry at which this replica halted. That proves the fault is
-   * local: they would have halted too on the same entries.
+   * Handles a peer's report while this replica is halted. Rejoins the group if f+1 voters advance past the
+   * entry at which it halted. That proves that the fault is local, because a bad entry would have halted
+   * those voters too.
    */
   #handleReportAfterHalt(
     report: HaltReport,
@@ -551,8 +570,8 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   /**
-   * Discards the state and rejoins on probation. A second failure halts the replica, as it is unlikely to be
-   * transient.
+   * Discards the replica's state and rejoins the group on probation. If the replica has been on probation
+   * before, halts instead, because a repeated failure is unlikely to be transient.
    */
   #rejoin(outputs: Array<ReplicaOutput>, reason: HaltReport["reason"], detail: string): void {
     if (this.#voter.probation !== undefined) return this.#halt(outputs, reason, detail)

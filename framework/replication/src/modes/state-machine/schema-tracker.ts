@@ -17,16 +17,25 @@ export type SchemaEffect =
   | "goes-on"
   /** Another build must execute from here on. The state up to here is valid. */
   | "stops"
-  /** Another build should have executed all earlier entries, so this replica's state is invalid. */
+  /**
+   * The entry declares the first schema, and this build does not match it. This build should not have
+   * executed the earlier entries, so the replica's state is invalid.
+   */
   | "wrong-past"
 
 /** How a replica starts, given the checkpoint on its disk. */
 export type StartupAction =
-  /** Execute from that checkpoint, or from the first entry if the replica has only a shard. */
+  /**
+   * Start executing from the checkpoint on disk. A replica that stores only an erasure-coded shard starts
+   * from the first log entry instead.
+   */
   | "goes-on"
-  /** Load that checkpoint but execute nothing: it was taken at an upgrade to another build. */
+  /**
+   * Load the checkpoint on disk, but execute nothing. The checkpoint was taken at a schema upgrade that
+   * requires another build.
+   */
   | "stops"
-  /** Fetch a checkpoint that this build can use from peers. */
+  /** Ask the peers for a checkpoint that this build can use. */
   | "fetches"
 
 /**
@@ -37,7 +46,7 @@ export class SchemaTracker {
   readonly #versions: Schema["versions"]
   #schema: Schema
   #since = 0
-  /** Why this build cannot execute, for operators; undefined if it can. */
+  /** A message that tells operators why this build cannot execute the log. Undefined if it can. */
   waitReason: string | undefined
 
   constructor(definitions: ReadonlyMap<string, ActorDefinition>) {
@@ -87,8 +96,9 @@ export class SchemaTracker {
   }
 
   /**
-   * Whether a checkpoint was taken exactly at an upgrade to a later build. This build may store that
-   * checkpoint for its successor, but no other one of that schema.
+   * Whether a checkpoint was taken exactly at the entry that upgrades the schema beyond this build's
+   * versions. This is the only checkpoint of a newer schema that this build may store, so that the next build
+   * can start from it.
    */
   endsWith({ schema, since, seq }: Pick<CheckpointHeader, "schema" | "since" | "seq">): boolean {
     return seq === since && seq > 0 && this.#isOlderThan(schema)
@@ -152,7 +162,8 @@ export class SchemaTracker {
   }
 
   /**
-   * Returns a class whose version differs from the schema's, preferring one for which this build is behind.
+   * Returns a class whose version in this build differs from its version in the schema. If there are several,
+   * prefers one for which this build has the older version.
    */
   #findMismatch({ versions }: Schema): VersionMismatch | undefined {
     const types = new Set([...versions.keys(), ...this.#versions.keys()])

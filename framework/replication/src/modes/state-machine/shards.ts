@@ -55,8 +55,8 @@ export class CheckpointShards {
   }
 
   /**
-   * Returns all of this replica's shards, plus deletions for any that an earlier incarnation stored under
-   * another index.
+   * Returns all of this replica's shards for shard index `slot`. Also returns deletions for every other shard
+   * index, in case the replica stored a different shard before it restarted.
    */
   takeAll(slot: number): ReadonlyMap<string, Uint8Array | undefined> {
     const rows = new Map<string, Uint8Array | undefined>()

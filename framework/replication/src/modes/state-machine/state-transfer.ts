@@ -26,7 +26,10 @@ import type { BuildCutover } from "./build-cutover.ts"
 /** Ticks without a completed bucket before a download is abandoned. */
 const IDLE_TICKS = 4
 
-/** Ticks (ten seconds) without a checkpoint to fetch before the transfer counts as stalled. */
+/**
+ * Number of ticks without a checkpoint to fetch after which the transfer counts as stalled. Equals ten
+ * seconds.
+ */
 const STALLED_TICKS = 20
 
 /** A replica output that sends a state transfer request to a peer. */
@@ -46,10 +49,13 @@ interface Download {
 }
 
 /**
- * Fetches a checkpoint from peers, for a replica that cannot catch up from the log. Only the certificate,
- * read from the log, is trusted: the header must match the attested digest, the buckets the header, and the
- * rows their bucket. Whole copies come from one peer, which is replaced if it sends bad data. Shards come
- * from all peers, and bad ones are found by trying combinations.
+ * Fetches a checkpoint from peers, for a replica that cannot catch up from the log.
+ *
+ * Peers are not trusted. The checkpoint header is verified against the digest that a quorum attested in the
+ * log. The bucket digests are verified against the header, and each bucket's rows against its digest.
+ *
+ * A complete copy is fetched from one peer, and from another if that peer sends bad data. Erasure-coded
+ * shards are fetched from all peers, and combinations are tried until one matches the digest.
  */
 export class StateTransfer {
   readonly #replica: ReplicaId
@@ -61,9 +67,12 @@ export class StateTransfer {
   #peer = 0
   #source: Download | undefined
   #stalledTicks = 0
-  /** The checkpoint to fetch, if a build cutover prescribes one. */
+  /** The specific checkpoint to fetch, if this replica's build is taking over from another build. */
   readonly #due: BuildCutover["due"]
-  /** Digests of the buckets already verified and staged. Another checkpoint may share them. */
+  /**
+   * Digests of the buckets that have already been downloaded and verified. They are reused if the transfer
+   * switches to another checkpoint with the same buckets.
+   */
   readonly #staged: Set<Digest>
 
   constructor(options: {
@@ -72,9 +81,9 @@ export class StateTransfer {
     readonly roster: Roster
     readonly holding: CheckpointPolicy
     readonly build: SchemaTracker
-    /** Digests of the buckets that an earlier attempt staged. */
+    /** Digests of the buckets that an earlier transfer attempt has already downloaded and verified. */
     readonly staged: Iterable<Digest>
-    /** The checkpoint that the log prescribes, if this replica's build is taking over. */
+    /** The specific checkpoint to fetch, if this replica's build is taking over from another build. */
     readonly due?: BuildCutover["due"]
   }) {
     const { from, roster, holding } = options
@@ -99,7 +108,10 @@ export class StateTransfer {
     return this.#due?.takesOverAt
   }
 
-  /** Whether the checkpoint prescribed by a build cutover has been unavailable for too long. */
+  /**
+   * Whether this replica has tried for too long to fetch the checkpoint that its build needs in order to take
+   * over.
+   */
   get isOutdated(): boolean {
     return this.#due !== undefined && this.#stalledTicks >= STALLED_TICKS
   }
@@ -109,7 +121,10 @@ export class StateTransfer {
     return this.#stalledTicks < STALLED_TICKS ? undefined : leftBehindMessage(this.from)
   }
 
-  /** Restarts the scan for certificates after attaching to the log. */
+  /**
+   * Restarts the search for attested checkpoints at position `from`, after the replica has connected to the
+   * log.
+   */
   attached(from: number, roster: Roster, since: number | undefined): void {
     this.#certificates.attached(from, roster, since)
   }
@@ -157,7 +172,7 @@ export class StateTransfer {
     }
   }
 
-  /** The checkpoint, once all of its buckets are staged. */
+  /** The fetched checkpoint. Undefined until all of its buckets have been downloaded and verified. */
   get complete(): StagedCheckpoint | undefined {
     const source = this.#source
     if (source === undefined || source.missing.size > 0) return undefined

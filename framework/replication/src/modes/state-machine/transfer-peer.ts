@@ -8,7 +8,7 @@ const REQUEST_RETRY_TICKS = 2
 export class TransferPeer {
   /** Parts of incomplete buckets, by bucket index. */
   readonly #parts = new Map<number, PartAssembler>()
-  /** New data has arrived since the last request. */
+  /** Whether the peer has sent new data since the last request. */
   #hasMore = false
   /** Ticks since new data last arrived. */
   idleTicks = 0

@@ -8,7 +8,10 @@ import type { VoteQuorum } from "./pending-batch.ts"
 
 /** Maximum number of decided batches retained to check late votes. */
 const SETTLED_MAX = 1024
-/** Maximum outcome bytes retained for those batches. The newest batch is retained even if it is larger. */
+/**
+ * Maximum total size of the outcomes of decided batches that are retained to check late votes. The newest
+ * batch is retained even if it alone exceeds this limit.
+ */
 const SETTLED_BYTES_MAX = 16 * 1024 * 1024
 
 type Dissent = ClientOutput<never> & { readonly _tag: "Dissent" }
@@ -21,7 +24,7 @@ export class VoteAudit {
   /** Number of dissenting votes, by replica. */
   readonly #dissents = new Map<ReplicaId, number>()
   readonly #health = new VoterHealth()
-  /** Ballots of decided batches that are still missing votes. */
+  /** The vote tallies of batches that are already decided, but on which some replicas have not voted yet. */
   readonly #open = new FifoMap<{ readonly ballot: Ballot; readonly bytes: number }>()
   #bytes = 0
 

@@ -8,10 +8,13 @@ import {
 } from "@lockstep/core"
 import type { ClientOptions } from "../../protocol/mode.ts"
 
-/** Size of the cache of decoded statements. Replicas that agree send the same text, so it is decoded once. */
+/**
+ * Maximum number of decoded vote statements (the content of a vote) to cache. Replicas that agree send
+ * identical statements, so the cache avoids decoding each one repeatedly.
+ */
 const CACHED_STATEMENTS_MAX = 2048
 
-/** A valid vote addressed to this client, with its decoded statement. */
+/** A valid vote addressed to this client, together with its decoded content (`statement`). */
 export interface ReceivedVote {
   readonly vote: Vote
   readonly statement: VoteStatement
@@ -35,9 +38,9 @@ export class VoteInbox {
   }
 
   /**
-   * Returns the vote if a voter of the current epoch sent it under its own name, for this group, partition
-   * and client. Returns `"later"` for a vote from a later epoch. That is only a hint to reread the roster,
-   * because a fenced replica may claim any epoch.
+   * Decodes a vote. Returns it if a voter of the current epoch sent it under its own name, for this group,
+   * partition and client. Returns `"later"` if the vote claims a later epoch. Treat `"later"` only as a hint
+   * to reread the roster, because a removed replica can claim any epoch.
    */
   read(from: string, bytes: Uint8Array): ReceivedVote | "later" | undefined {
     try {

@@ -4,10 +4,14 @@ import type { VoteQuorum } from "./pending-batch.ts"
 /** How long after a decision a vote may still arrive before its voter counts as unhealthy. */
 export const LATE_VOTE_MS_MAX = 1000
 
-/** Tracks which voters missed or dissented from recent decisions, to compute the fault margin. */
+/**
+ * Tracks which voters missed recent decisions or voted against them, to compute how many more failures the
+ * group can tolerate.
+ */
 export class VoterHealth {
   /**
-   * Per voter, the time of the first decision it has missed since its last matching vote. −∞ after a dissent.
+   * For each voter, the time since which it has failed to vote: the first decision that it missed after its
+   * last matching vote. The value is −∞ if the voter's last vote differed from the decision.
    */
   readonly #sinceMs = new Map<ReplicaId, number>()
   #isDecided = false

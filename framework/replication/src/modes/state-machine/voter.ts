@@ -14,8 +14,9 @@ import type { ReplicaOptions } from "../../protocol/mode.ts"
 import type { Probation, ReplicaRole } from "../../protocol/status.ts"
 
 /**
- * Whether a vote includes large outcome bytes. `"bytes"`: yes. `"vote"`: no. `"designated"`: only if this
- * replica is the designated sender for that entry.
+ * Selects whether a vote carries large outcomes in full or only their digest. `"bytes"`: in full. `"vote"`:
+ * only the digest. `"designated"`: in full only if it is this replica's turn; the voters take turns by log
+ * position.
  */
 export type VotePayload = "designated" | VoteRequest["wants"]
 
@@ -73,7 +74,10 @@ export class Voter {
     this.#held = roster
   }
 
-  /** The latest known roster, including that of a stored checkpoint that the replica cannot start from. */
+  /**
+   * The roster with the highest epoch that this replica knows. It may come from a checkpoint on disk that the
+   * replica could not restore.
+   */
   get latest(): Roster {
     return this.#held !== undefined && this.#held.epoch > this.#roster.epoch ? this.#held : this.#roster
   }

@@ -37,8 +37,9 @@ export class DissentLogger {
   }
 
   /**
-   * Emits the queued dissents. Call this after all calls decided together have settled. `traceRetroactively`
-   * creates spans for the affected unsampled calls and returns the context of one.
+   * Emits a log record for each queued dissenting vote. Call this after the client has settled all calls of a
+   * batch. The callback `traceRetroactively` must create spans for the unsampled calls that a dissent
+   * affects, and return the trace context of one of those calls.
    */
   flush(traceRetroactively: (dissent: DissentOutput) => Context | undefined): void {
     if (this.#pending.length === 0) return
@@ -106,8 +107,9 @@ export class HostEventLogger {
   }
 
   /**
-   * Returns a record if the degraded state changed. Losing the primary role resets the state without a
-   * record.
+   * Returns a log record if the primary has just become degraded or has just recovered. Degraded means that
+   * fewer backups acknowledge writes than the class requires. If this replica has lost the primary role, the
+   * degraded flag is cleared and no record is returned.
    */
   #degraded(
     isDegraded: boolean,

@@ -20,7 +20,10 @@ interface WatchedClient {
   readonly partition: Partition
   readonly voters: ReadonlyArray<ReplicaId>
   readonly counts: () => ClientCounts
-  /** Returns how many more voters can fail before calls do, or undefined if unknown. */
+  /**
+   * Returns how many more voting replicas can fail while calls still reach a quorum, or undefined if that is
+   * unknown.
+   */
   readonly margin: () => number | undefined
 }
 
@@ -31,7 +34,10 @@ export class ClientMetrics {
   readonly #durations: Histogram
   readonly #votes: Histogram
   readonly #appends: Histogram
-  /** First send time of each batch that the log has not acknowledged, by token. */
+  /**
+   * The time at which each unacknowledged batch was first sent to the log, keyed by the number (token) that
+   * identifies the append.
+   */
   readonly #sentMs = new Map<number, number>()
   /** The last decision recorded. All calls of a batch share one decision, which must be counted once. */
   #lastDecision: Decision | undefined
@@ -47,7 +53,10 @@ export class ClientMetrics {
     this.#unregister = watch(meter, partitionClient)
   }
 
-  /** Returns undefined if the application has not registered a meter provider. */
+  /**
+   * Creates the metrics for one partition's client. Returns undefined if the application has not registered
+   * an OpenTelemetry meter provider.
+   */
   static of(partitionClient: WatchedClient): ClientMetrics | undefined {
     const meter = registeredMeter()
     return meter && new ClientMetrics(meter, partitionClient)
@@ -110,9 +119,9 @@ function seconds(durationMs: number): number {
 }
 
 /**
- * Sums the metrics of all of this process's clients of one partition, because they share the same attributes.
- * Counts of closed clients stay included while any client is open, since a decreasing counter would look like
- * a reset.
+ * Sums the metrics of all clients in this process that call the same partition, because their metric
+ * attributes are identical. The counts of closed clients remain in the sum while any client is open, because
+ * monitoring would interpret a decreasing counter as a reset.
  */
 class PartitionClientTotals {
   readonly #open = new Set<WatchedClient>()

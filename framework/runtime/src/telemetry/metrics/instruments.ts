@@ -14,13 +14,16 @@ export function registeredMeter(): Meter | undefined {
 }
 
 /**
- * Histogram buckets in seconds: those of the semantic conventions, plus smaller ones for sub-5 ms latencies
- * within a data center.
+ * Histogram bucket boundaries in seconds. These are the boundaries that the OpenTelemetry semantic
+ * conventions recommend, plus smaller ones for latencies below 5 ms within a data center.
  */
 const BOUNDARIES_S = [
   0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1, 2.5, 5, 7.5, 10,
 ]
-/** Adds microsecond-scale buckets for work local to one replica. */
+/**
+ * Histogram bucket boundaries in seconds, for work that is local to one replica: `BOUNDARIES_S` plus
+ * microsecond-scale boundaries.
+ */
 const FINE_BOUNDARIES_S = [0.000_01, 0.000_025, 0.000_05, 0.0001, 0.000_25, ...BOUNDARIES_S]
 
 /** Creates the histogram for a duration metric. Use `"fine"` for operations that take microseconds. */

@@ -6,7 +6,10 @@ import { ATTRIBUTES } from "../names.ts"
  */
 export interface MetricDefinition {
   readonly name: string
-  /** Counters and gauges are read only at collection time, so they cost nothing in between. */
+  /**
+   * The type of OpenTelemetry instrument. Counters and gauges are read only when metrics are collected, so
+   * they cost nothing between collections.
+   */
   readonly kind: "histogram" | "counter" | "gauge"
   readonly unit: string
   readonly meaning: string
@@ -461,7 +464,10 @@ export const REPLICA_STATES = [
   "halted",
   /** Paused because the next log entries require a different build. */
   "waiting",
-  /** Executing commands, but not voting. */
+  /**
+   * The replica is rebuilding its state. It executes commands, but does not vote until its peers confirm that
+   * state.
+   */
   "probation",
   "catching-up",
   "following",

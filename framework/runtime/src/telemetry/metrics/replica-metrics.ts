@@ -33,7 +33,9 @@ export class ReplicaMetrics {
   // Start every counter at 0, or a rate query would miss the first increment.
   readonly #events: Record<HostEvent["event"], number> = { ...ZERO_EVENT_COUNTS }
   readonly #rejoins: Record<HaltReport["reason"], number> = { ...ZERO_REJOIN_COUNTS }
-  /** Undefined if no meter provider is registered. */
+  /**
+   * Records the replica's duration histograms. Undefined if no OpenTelemetry meter provider is registered.
+   */
   readonly times: ReplicaTimings | undefined
   #unregister: (() => void) | undefined
 

@@ -38,13 +38,19 @@ export class ReplicaTimings implements Stopwatch {
     this.#checkpoints = createDurationHistogram(meter, "checkpointDuration", "coarse")
   }
 
-  /** Returns undefined if the application has not registered a meter provider. */
+  /**
+   * Creates the duration histograms for one replica. Returns undefined if the application has not registered
+   * an OpenTelemetry meter provider.
+   */
   static of(location: ReplicaLocation): ReplicaTimings | undefined {
     const meter = registeredMeter()
     return meter && new ReplicaTimings(meter, location)
   }
 
-  /** Refills the budget of timed commands once per second. Call this whenever the replica receives input. */
+  /**
+   * Resets the count that limits how many commands are timed per second, if a second has passed since the
+   * last reset. Call this whenever the replica receives input.
+   */
   refillBudget(nowMs: number): void {
     if (nowMs - this.#windowStartMs < 1000) return
     this.#windowStartMs = nowMs
@@ -64,7 +70,10 @@ export class ReplicaTimings implements Stopwatch {
     this.#calls.record(durationMs / 1000, attributes)
   }
 
-  /** Records apply duration and lag for entries delivered together, after their replies have been sent. */
+  /**
+   * Records two durations for log entries that were delivered together: the time taken to apply them, and the
+   * delay since the last entry's log timestamp. Call this after the replies for these entries have been sent.
+   */
   applied(entries: ReadonlyArray<Entry>, sinceMs: number): void {
     this.#applies.record((performance.now() - sinceMs) / 1000, this.#attributes)
     const last = entries.at(-1)

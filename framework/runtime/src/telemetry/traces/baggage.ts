@@ -6,8 +6,8 @@ import {
 } from "@opentelemetry/api"
 
 /**
- * Limits on the entries and characters of one call's baggage. W3C Baggage requires platforms to propagate at
- * least this much.
+ * Maximum number of baggage entries sent with one call. W3C Baggage requires platforms to propagate at least
+ * this many entries, and at least `BAGGAGE_LENGTH_MAX` characters.
  */
 export const BAGGAGE_ENTRIES_MAX = 64
 export const BAGGAGE_LENGTH_MAX = 8192

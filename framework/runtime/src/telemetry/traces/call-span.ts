@@ -21,10 +21,13 @@ export interface TracedMethod {
   readonly member: string
   readonly name: string
   readonly options: SpanOptions
-  /** Attributes that are added only to sampled calls. */
+  /** Span attributes that are added only after the sampler has decided to record the call. */
   readonly sampledAttributes: Attributes
   readonly voteSpanName: string
-  /** Cached for the most recently used tracer. */
+  /**
+   * The tracer and options for creating this method's spans. Cached, and rebuilt if a different tracer is
+   * registered.
+   */
   spanSetup: CallSpanSetup | undefined
 }
 
@@ -39,7 +42,10 @@ export interface CallSpanSetup {
 /** The outcome of a completed call, with its log position and voting decision if the mode has them. */
 export interface CallResult {
   readonly outcome: Outcome
-  /** Set only in modes that order commands. */
+  /**
+   * The command's position in the order of execution. Undefined in replication modes that do not put commands
+   * in a single order.
+   */
   readonly seq?: number | undefined
   readonly decision?: Decision
   readonly index?: number
@@ -60,7 +66,9 @@ export class CallSpan {
   #isSent = false
 
   /**
-   * `within` is the context in which the call span is active. `baggage` is the encoded baggage to propagate.
+   * Wraps the already started `call` span, and starts its child span for sending the call. `within` is the
+   * trace context in which `call` is the active span. `baggage` is the encoded baggage to send to the
+   * replicas.
    */
   constructor(
     spanSetup: CallSpanSetup,
@@ -117,8 +125,8 @@ export class CallSpan {
 }
 
 /**
- * Returns a decision's vote counts as span attributes. An outvoted dissent is counted, but is not an error of
- * the call.
+ * Returns the numbers of matching, dissenting and missing votes as span attributes. A dissenting vote does
+ * not mark the call as failed if a quorum of other votes matched.
  */
 export function voteAttributesOf({ match, dissent, missing }: Decision): Attributes {
   return {
@@ -129,8 +137,9 @@ export function voteAttributesOf({ match, dissent, missing }: Decision): Attribu
 }
 
 /**
- * Records an outcome on a call's span. An error thrown by the actor is a valid result and only sets
- * `error.type`; a refusal also sets the error status.
+ * Records a call's outcome on its span. If the actor threw an error, only the `error.type` attribute is set,
+ * because that is a valid result. If Lockstep refused the call, for example for an invalid argument, the
+ * span's status is also set to error.
  */
 export function setSpanOutcome(call: Span, outcome: Outcome): void {
   if (outcome._tag === "Threw") call.setAttribute(ATTRIBUTES.errorType, outcome.code)

@@ -36,7 +36,7 @@ export type CallTrace = CallSpan | PropagatedTrace
 export interface OutgoingCall {
   readonly callee: Callee
   readonly parent: Context
-  /** Set if the call is traced. */
+  /** The call's tracing state. Undefined if the call is not traced. */
   span: CallTrace | undefined
 }
 
@@ -65,8 +65,8 @@ class PropagatedTrace {
 /** Creates the spans for the calls that one client makes to one partition. */
 export class CallTracer {
   /**
-   * Attributes set when a span starts, so that samplers can see them. The others are added only to sampled
-   * spans.
+   * The attributes that are set when a call's span starts, so that samplers can see them. All other
+   * attributes are added afterwards, and only if the span is sampled.
    */
   readonly #samplerAttributes: Attributes
   readonly #sampledAttributes: Attributes
@@ -80,7 +80,10 @@ export class CallTracer {
   readonly #traceKeys: boolean
   readonly #votes = new OpenVoteSpans()
   readonly #dissents: DissentLogger
-  /** Set only in modes with voting, in which a dissent triggers retroactive tracing. */
+  /**
+   * Remembers recent unsampled calls, so that their spans can be created later if a replica's vote disagrees.
+   * Undefined in replication modes without voting.
+   */
   readonly #unsampled: UnsampledCalls | undefined
   readonly #traceRetroactively = (dissent: DissentOutput): Context | undefined =>
     this.#unsampled?.traceDissent(dissent)
@@ -95,7 +98,10 @@ export class CallTracer {
     readonly baggage: ReadonlyArray<string>
     /** Whether spans include the actor's key. */
     readonly traceKeys: boolean
-    /** Sends a dissent notice to the partition's replicas. */
+    /**
+     * Sends the partition's replicas a request to create spans for unsampled calls on which their votes
+     * disagreed.
+     */
     readonly notify: (notice: Uint8Array) => void
   }) {
     const { mode, group, partition, client, replicas, notify } = partitionClient
@@ -130,9 +136,9 @@ export class CallTracer {
   }
 
   /**
-   * Starts tracing the calls made in one event loop turn. All parent spans are read in a first pass, because
-   * their contexts are scattered in memory. In a CPU profile of 4,096 callers, that cut the cost from about 1
-   * µs per call to a quarter of that.
+   * Starts tracing the calls made in one event loop turn. As an optimisation, a separate first loop reads all
+   * parent spans, which are scattered in memory. With 4,096 concurrent callers, this reduced the cost per
+   * call from about 1 µs to about 0.25 µs.
    */
   begin(calls: ReadonlyArray<OutgoingCall>, turn: TracedTurn): void {
     const tracer = registeredTracer()
@@ -203,8 +209,9 @@ export class CallTracer {
   }
 
   /**
-   * Used if no OpenTelemetry SDK is registered. Propagates the caller's span if another tracer created and
-   * sampled it.
+   * Returns the caller's trace context for sending to the replicas, without creating any span. Used if no
+   * OpenTelemetry SDK is registered. Returns undefined unless another tracer, such as Effect's, created a
+   * sampled parent span.
    */
   #propagate({ parent }: OutgoingCall, above: Span | undefined): PropagatedTrace | undefined {
     if (above === undefined || (above.spanContext().traceFlags & TraceFlags.SAMPLED) === 0) return undefined
@@ -221,14 +228,18 @@ export class CallTracer {
     this.#dissents.add(dissent)
   }
 
-  /** Handles a replica's reply to a dissent notice, which lists the spans it created retroactively. */
+  /**
+   * Handles a replica's reply to this client's request to trace calls on which the votes disagreed. The reply
+   * lists the ids of the spans that the replica created.
+   */
   handleNoticeReply(replica: string, bytes: Uint8Array): void {
     const reply = decodeNoticeReply(bytes)
     if (reply !== undefined) this.#votes.handleNoticeReply(replica as ReplicaId, reply) // only used to look up voters
   }
 
   /**
-   * Emits the queued dissent records and notices. Call this after all calls decided together have settled.
+   * Emits the queued log records about dissenting votes, and sends the queued requests for replicas to trace
+   * the affected calls. Call this after the client has settled all calls of a batch.
    */
   flush(): void {
     this.#dissents.flush(this.#traceRetroactively)
@@ -272,7 +283,10 @@ interface InFlightCall extends CallInTurn {
   readonly span: CallTrace | undefined
 }
 
-/** The event loop turn in which calls were made. `overlooked` holds its unsampled calls. */
+/**
+ * Tracing state shared by the calls made in one event loop turn. `overlooked` holds the data needed to trace
+ * the turn's unsampled calls later.
+ */
 interface TracedTurn {
   overlooked: UnsampledTurn | undefined
 }

@@ -1,6 +1,7 @@
 /**
- * Drift between the system and monotonic clocks that triggers a resync, for example after a clock change or
- * suspend.
+ * Maximum difference, in milliseconds, between the system clock and the wall time derived from the monotonic
+ * clock. Beyond this difference, for example after a clock change or a suspend, the offset between the two
+ * clocks is recomputed.
  */
 const DRIFT_MS_MAX = 2
 

@@ -67,7 +67,10 @@ export class ExecutionTracer implements CommandObserver {
     this.#retroactiveSpans.batchEnds(outcomes, count)
   }
 
-  /** Handles a client's request to trace unsampled commands after a dissent. See {@link RetroactiveSpans}. */
+  /**
+   * Handles a client's request to create spans for already executed, unsampled commands on which the
+   * replicas' votes disagreed. See {@link RetroactiveSpans}.
+   */
   handleNotice(notice: Uint8Array, reply: (to: ClientId, bytes: Uint8Array) => void): void {
     this.#retroactiveSpans.handleNotice(notice, reply)
   }
@@ -148,7 +151,10 @@ const UNTRACED_CONTEXT = ROOT_CONTEXT.setValue(
   true,
 )
 
-/** Used for a command whose caller sent no valid trace context. */
+/**
+ * A no-op observer for a command whose caller sent no valid trace context. It runs the command with span
+ * creation suppressed.
+ */
 const UNTRACED_OBSERVATION: CommandObservation = {
   span: undefined,
   run: (command) => context.with(UNTRACED_CONTEXT, command),

@@ -17,8 +17,9 @@ export interface ForeignSpan {
 }
 
 /**
- * Runs a function so that the actor calls it makes become children of a foreign span, including calls delayed
- * by asynchronous schema validation. Works with any context manager, or none.
+ * Runs `run` so that the spans of its actor calls become children of a span from a non-OpenTelemetry tracer,
+ * such as Effect's. This includes calls that asynchronous schema validation delays. Works whether or not an
+ * OpenTelemetry context manager is registered.
  */
 export function withForeignSpan<Result>(
   { traceId, spanId, isSampled, isRemote }: ForeignSpan,
@@ -50,5 +51,8 @@ export function callerContext(): Context {
   return active === ROOT_CONTEXT ? (fallbackStorage?.getStore() ?? active) : active
 }
 
-/** Carries the foreign span if no context manager is registered. */
+/**
+ * Holds the trace context set by `withForeignSpan` across asynchronous calls, if no OpenTelemetry context
+ * manager is registered.
+ */
 let fallbackStorage: AsyncLocalStorage<Context> | undefined

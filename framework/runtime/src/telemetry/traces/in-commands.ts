@@ -18,10 +18,11 @@ import {
 import { PROBE_SCOPE, INSTRUMENTATION_SCOPE } from "../names.ts"
 
 /**
- * Lets commands use the registered OpenTelemetry SDK, which reads clocks and random numbers that the
- * determinism guard forbids. SDK methods are wrapped in place, because actors may already hold a tracer. They
- * run outside the guard, and their errors never fail the command, because other replicas may have a different
- * SDK or none.
+ * Lets actor commands use the registered OpenTelemetry SDK. The SDK reads clocks and random numbers, which
+ * the determinism guard normally forbids in commands, so this function wraps the SDK's methods to run outside
+ * the guard. The methods are replaced in place, because actors may already hold a tracer. An error in a
+ * wrapped method never fails the command, because other replicas may have a different SDK or none, and must
+ * reach the same result.
  */
 export function allowTelemetryInCommands(): void {
   const tracer = registeredTracer()
@@ -85,8 +86,8 @@ export function allowSpanInCommands<Some extends Span>(span: Some): Some {
 }
 
 /**
- * Whether an object's methods may still need wrapping. Instances of a class share their methods, so each
- * prototype is wrapped once.
+ * Whether the methods of an OpenTelemetry tracer or span may still need to be wrapped for use inside
+ * commands. Instances of a class share their methods, so this returns true only once per class.
  */
 function needsWrapping(owner: object): boolean {
   const ofClass: unknown = Object.getPrototypeOf(owner)
@@ -149,7 +150,8 @@ function quietly(silent: unknown): ExemptCallHandler {
 }
 
 /**
- * Returns the given or active context if it has a valid span, otherwise the command's context. Undefined
+ * Returns the parent context for a span that a command creates. This is `given` (default: the active context)
+ * if that context has a valid span, and otherwise the context of the running command. Returns undefined
  * outside a traced command.
  */
 function parentOf(given: Context | undefined): Context | undefined {

@@ -19,8 +19,9 @@ import { ATTRIBUTES, INSTRUMENTATION_SCOPE, SPANS } from "../names.ts"
 import { locationAttributes, type ReplicaLocation } from "../replica-location.ts"
 
 /**
- * Maximum trace contexts retained for commands that await their record. Some never get one, because the
- * replica loses the primary role.
+ * Maximum number of trace contexts retained for executed commands whose state changes have not yet been
+ * recorded for replication. The limit is needed because the changes are never recorded if this replica loses
+ * the primary role first.
  */
 const CONTEXTS_MAX = 4096
 
@@ -34,16 +35,19 @@ type EndReason = Parameters<ShipmentObservation["end"]>[0] | "ended"
 const PLANNED_END_REASONS: ReadonlySet<EndReason> = new Set(["leaving", "removed", "hand-over", "ended"])
 
 /**
- * Creates `replicate` spans, which track a traced command's record from the executing replica to each other
- * replica. With a primary, they are part of the call's trace. If every replica accepts writes, a peer may be
- * unreachable for days, so each span starts its own trace and links to the calls. A `merge` span for an
- * overwritten value also starts its own trace, without links.
+ * Creates `replicate` spans, each of which covers sending a traced command's state changes to one other
+ * replica. In primary-backup mode, these spans are part of the call's trace. In modes in which every replica
+ * accepts writes, a peer may be unreachable for days, so each span starts its own trace and links to the
+ * calls.
+ *
+ * Also creates a `merge` span, in its own trace and without links, when a concurrent write overwrites a
+ * value.
  */
 export class ReplicationTracer implements ShipmentObserver {
   readonly #attributes: Attributes
   /**
-   * The `process` span context of each executing command, keyed by the trace context its caller sent. Parent
-   * of the `replicate` spans.
+   * The trace context of each executing command's `process` span, which becomes the parent of the command's
+   * `replicate` spans. The key is the encoded trace context that the caller sent.
    */
   readonly #contexts = new Map<string, Context>()
   readonly #open = new Set<ReplicationSpans>()
@@ -54,7 +58,10 @@ export class ReplicationTracer implements ShipmentObserver {
     this.#usesSeparateTraces = executes === "any"
   }
 
-  /** Remembers a traced command's context until its record is written. */
+  /**
+   * Remembers a traced command's trace context until the command's state changes are recorded for
+   * replication.
+   */
   executing(traceparent: string, process: Context): void {
     this.#contexts.set(traceparent, process)
     if (this.#contexts.size <= CONTEXTS_MAX) return
@@ -83,7 +90,8 @@ export class ReplicationTracer implements ShipmentObserver {
   }
 
   /**
-   * Emits a `merge` span. Omits the key and value, which may be personal data; the host event includes them.
+   * Emits a `merge` span for a value that a concurrent write overwrote. The span omits the actor's key and
+   * the value, which may be personal data. The `overwritten` host event includes both.
    */
   #traceOverwrite({ type, field, by }: OverwrittenValue): void {
     const attributes = { ...this.#attributes, [ATTRIBUTES.peer]: by, [ATTRIBUTES.field]: `${type}/${field}` }
@@ -116,7 +124,10 @@ function linkTo(parent: Context): ReadonlyArray<Link> {
   return context === undefined ? [] : [{ context }]
 }
 
-/** The `replicate` spans for one record sent to one backup, one span per traced command. */
+/**
+ * The `replicate` spans for sending one record of state changes to one backup. A record can cover several
+ * commands, and each traced command has its own span.
+ */
 class ReplicationSpans implements ShipmentObservation {
   readonly #spans: ReadonlyArray<Span>
   readonly #onEnd: () => void

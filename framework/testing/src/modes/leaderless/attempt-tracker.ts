@@ -5,13 +5,23 @@ import type { World } from "../../simulator/world.ts"
 
 type Session = readonly [replica: ReplicaId, name: string]
 
-/** Tracks the coordinator and witnesses of each call, and whether they are still running. */
+/**
+ * Tracks, for each call, the replicas that can determine its outcome, and whether those replicas are still
+ * running. They are the coordinator, which executes the call, and the call's witnesses.
+ */
 export class AttemptTracker {
-  /** Ids of the calls that lost their coordinator and, if they had witnesses, at least one witness. */
+  /**
+   * Ids of the calls whose outcome cannot be determined, because the coordinating replica became unavailable.
+   * If the call had witnesses (other replicas that can confirm the outcome), at least one witness became
+   * unavailable too.
+   */
   readonly stranded = new Set<string>()
   readonly #world: World
   readonly #requests: Array<readonly [ReplicaId, Uint8Array]> = []
-  /** Prefix of the session names of each replica's current incarnation. */
+  /**
+   * For each replica, the prefix of all session names created since its last start. A session with another
+   * prefix ended when the replica restarted.
+   */
   readonly #sessionPrefixes = new Map<ReplicaId, string>()
 
   constructor(world: World) {
@@ -27,8 +37,9 @@ export class AttemptTracker {
   }
 
   /**
-   * Classifies a call that ended with an unknown outcome. Returns `"hopeless"` if the call is permanently
-   * stranded. Before healing it always returns `"open"`, so that callers keep retrying.
+   * Classifies a call that ended with an unknown outcome. Returns `"hopeless"` if no retry can determine the
+   * outcome, because the replicas that could know it have restarted or been retired. Otherwise returns
+   * `"open"`. While faults are still being injected, always returns `"open"`, so that callers keep retrying.
    */
   classifyUndecided({ id, caller }: CallRecord): "hopeless" | "open" {
     for (const [coordinator, bytes] of this.#requests.toReversed()) {

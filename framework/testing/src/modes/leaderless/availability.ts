@@ -4,10 +4,16 @@ import type { Findings } from "../../checkers/findings.ts"
 import type { World } from "../../simulator/world.ts"
 import type { LeaderlessScenario } from "./scenario.ts"
 
-/** Callers and replicas must adapt to the start or end of a fault within this time plus ten round trips. */
+/**
+ * Time allowed for callers and replicas to adapt after a fault starts or ends. The checker adds ten network
+ * round trips to this time.
+ */
 const SETTLE_MS = 2500
 const SAMPLE_MS = 250
-/** Executions longer than this count as a cause of errors, because they delay other calls. */
+/**
+ * A command that runs longer than this delays other calls, so the checker accepts it as an explanation for
+ * their errors.
+ */
 const SLOW_EXECUTION_MS = 100
 const SLOWING_FAULTS: ReadonlySet<string> = new Set(["slow", "disk-slow"])
 
@@ -32,15 +38,15 @@ interface Period {
   readonly client?: string | undefined
 }
 
-/** The current roster epoch and key ownership. */
+/** Functions that return the current membership epoch and the replicas that own a key. */
 interface Placement {
   readonly epoch: () => number
   readonly ownersOf: (key: string) => ReadonlyArray<string>
 }
 
 /**
- * Checks that a fault explains every call error. A replica that is down is no explanation while a quorum is
- * up.
+ * Checks that every error returned to a caller can be attributed to a fault. A replica that stays down does
+ * not justify an error as long as a quorum of replicas is up.
  */
 export class LeaderlessAvailabilityChecker {
   readonly #world: World<LeaderlessScenario>
@@ -75,8 +81,8 @@ export class LeaderlessAvailabilityChecker {
   }
 
   /**
-   * Reports each unexplained error. `stranded` holds the ids of calls that lost their coordinator and a
-   * witness.
+   * Reports to `findings` each call error that no fault explains. `stranded` holds the ids of the calls whose
+   * outcome cannot be determined, because the replicas that could know it became unavailable.
    */
   check(findings: Findings, stranded: ReadonlySet<string>): void {
     const unexplained: Array<string> = []

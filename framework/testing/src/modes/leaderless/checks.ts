@@ -14,14 +14,17 @@ import { guaranteesOf } from "./scenario.ts"
 import { runFinalQueries, type Observation, observationsOf } from "./observations.ts"
 import { LEADERLESS_WORKLOADS } from "./workloads.ts"
 
-/** Names of the documented limits of the leaderless mode, as counted in `excused`. */
+/**
+ * Names of the leaderless mode's documented limitations. The checker counts an anomaly that a limitation
+ * allows under that name, instead of reporting a failure.
+ */
 const LOST = "acknowledged write lost after w disk losses"
 const STALE = "stale read after w disk losses"
 const PARTLY_REMOVED = "counter not removed after w disk losses"
 
 /**
- * Runs all checkers on a finished leaderless run. Checks of individual writes only apply to the mode's
- * built-in workloads, which report what each call saw.
+ * Runs all checkers on a finished leaderless simulation. Individual writes are checked only for the built-in
+ * workloads, because only their calls return the ids of the writes that they saw.
  */
 export function checkLeaderlessRun(run: LeaderlessRun): CheckReport {
   const { world } = run
@@ -82,8 +85,9 @@ interface Evidence {
 }
 
 /**
- * Checks the guarantees that hold for any n, r and w. Returns the commands that took effect without returning
- * a result.
+ * Checks the guarantees that hold for any replication factor and quorum sizes: values match the reference
+ * model, acknowledged writes are durable, and no command is applied twice. Returns the commands that took
+ * effect although their caller got no result.
  */
 function checkWriteOps(
   { world, recorder, losses }: LeaderlessRun,
@@ -130,8 +134,8 @@ function checkWriteOps(
 }
 
 /**
- * Checks that each command took effect at most once, and never after a refusal. Returns those that took
- * effect without returning a result.
+ * Checks that each command took effect at most once, and that no command took effect if its caller was told
+ * that it had not. Returns the commands that took effect although their caller got no result.
  */
 function checkEffects(
   records: LeaderlessRun["world"]["records"],
@@ -172,7 +176,10 @@ function checkOrdering(
   findings: Findings,
 ): LinearizabilityVerdict | undefined {
   const { world } = run
-  /** By key: the time from which disk losses may have reverted the actor's registers. */
+  /**
+   * For each actor key, the start time of the first call that missed a write because of disk losses. Queries
+   * that return after that time are left out of the linearizability check.
+   */
   const excusedMs = new Map<string, number>()
   const checkVisibility = (rule: string, calls: Parameters<typeof findMissedWrites>[1]): void => {
     const misses = findMissedWrites(run, calls)

@@ -1,13 +1,16 @@
 import { rowsOnDisk } from "./rows.ts"
 import type { LeaderlessRun } from "./run.ts"
 
-/** Virtual time in which anti-entropy reaches every peer twice. */
+/**
+ * Simulated time allowed for the replicas to converge. It is long enough for each replica to run anti-entropy
+ * with every peer twice.
+ */
 const CONVERGENCE_TIMEOUT_MS = 45_000
 const POLL_MS = 1000
 
 /**
- * Advances time without calls until each actor is on its owners' disks and on no others. Returns the problems
- * that remain at the timeout.
+ * Runs the simulation without new calls until each actor is stored identically on the replicas that own it,
+ * and on no other replica. Returns a message for each problem that remains at the timeout.
  */
 export function runUntilConverged(run: LeaderlessRun): ReadonlyArray<string> {
   const { schedule } = run.world

@@ -10,25 +10,32 @@ interface Period {
   untilMs: number
 }
 
-/** Interval between checks of whether a lost write is back on all its owners. */
+/**
+ * Interval at which the tracker checks whether a lost write is stored again on every replica that owns the
+ * write's key.
+ */
 const POLL_MS = 1000
 
-/** Tracks the writes that each disk has lost, and the durability and freshness guarantees that this voids. */
+/**
+ * Tracks the writes that each replica's disk has lost. Checkers use this to tell when disk losses
+ * legitimately make a write disappear or a read stale.
+ */
 export class DiskLossTracker {
   /**
-   * Ids of the writes that may be lost for good, because w disks that had them were missing them at the same
-   * time.
+   * Ids of the writes that may be permanently lost. Each was missing at the same time from at least w (the
+   * write quorum size) disks that had stored it.
    */
   readonly forfeited = new Set<string>()
   /**
-   * By write id: the periods in which calls may miss the write, from its loss on w disks until all its owners
-   * have it.
+   * For each write id, the periods in which a call is allowed not to see the write. A period starts when w
+   * disks (a write quorum) have lost the write. It ends when every replica that owns the key stores the write
+   * again.
    */
   readonly #excusedPeriods = new Map<string, Array<Period>>()
   readonly #ownersOf: (key: string) => ReadonlyArray<string>
   readonly #world: World<LeaderlessScenario>
   readonly #recorder: WriteOpRecorder
-  /** By replica: the ids of the writes that it lost and is not known to have recovered. */
+  /** For each replica index, the ids of the writes that the replica's disk lost and may still be missing. */
   readonly #lost = new Map<number, ReadonlySet<string>>()
   /** Replicas that have not restarted since a disk fault. Their disk contents may be corrupt. */
   readonly #damaged = new Set<number>()
@@ -63,14 +70,21 @@ export class DiskLossTracker {
   }
 
   /**
-   * Treats the replica's disk as complete again, if quorums overlap. Otherwise recovery does not refetch
-   * sloppy or moving copies, so its losses still count.
+   * Called when a replica has finished recovering from a disk loss. If read and write quorums always overlap,
+   * the tracker forgets which writes the replica lost.
+   *
+   * Otherwise the tracker keeps treating those writes as missing from this disk. Recovery does not restore
+   * copies that the replica held on behalf of other replicas (sloppy quorum), or copies that were being moved
+   * to new owners.
    */
   onRecovered(replica: number): void {
     if (guaranteesOf(this.#world.scenario.setting).isFresh) this.#lost.delete(replica)
   }
 
-  /** Returns whether disk losses allow this call to miss the write with id `deed`. */
+  /**
+   * Returns whether the call is allowed not to see the write whose id is `deed`, because too many disks had
+   * lost that write while the call ran.
+   */
   excuses(deed: string, { calledAtMs, returnedAtMs = Infinity }: CallRecord): boolean {
     return (
       this.#excusedPeriods

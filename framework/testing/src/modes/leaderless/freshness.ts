@@ -2,17 +2,21 @@ import type { CallRecord } from "../../cluster/caller.ts"
 import type { LeaderlessRun } from "./run.ts"
 import type { Observation } from "./observations.ts"
 
-/** A call that did not see a write which was reported to some caller before the call started. */
+/**
+ * A stale read: a call did not see a write, although another call had already returned that write to its
+ * caller before this call started.
+ */
 export interface MissedWrite {
   readonly record: CallRecord
   readonly detail: string
-  /** True if disk losses allow the call to miss the write. */
+  /** True if the stale read is acceptable, because a write quorum of disks had lost the write. */
   readonly isExcused: boolean
 }
 
 /**
- * Finds the writes that each `later` call missed although an `earlier` call had reported them before it
- * started. A command reports its own write; a query reports all writes it saw.
+ * Finds stale reads. A call in `later` must see every write that a call in `earlier` had returned before the
+ * `later` call started. For this check, a command returns its own write, and a query returns all writes that
+ * it saw.
  */
 export function findMissedWrites(
   { losses }: LeaderlessRun,

@@ -12,8 +12,9 @@ import type { LeaderlessScenario, QuorumSettings } from "./scenario.ts"
 import { LEADERLESS_WORKLOADS } from "./workloads.ts"
 
 /**
- * Maximum world durations. Dense worlds make calls overlap. Long worlds let a silent replica count as gone;
- * they are rare because they cost ten times as much.
+ * Maximum durations of the three kinds of simulated run. A `dense` run is short, so that calls overlap. A
+ * `long` run lasts until replicas give up on an unresponsive peer. Long runs are rarely generated, because
+ * they cost ten times as much to simulate.
  */
 const DURATIONS_MS_MAX = { dense: 3000, usual: 12_000, long: 110_000 }
 
@@ -77,8 +78,8 @@ export function generateLeaderlessScenario(seed: number, limits: ScenarioConstra
 }
 
 /**
- * Returns a variant in which a partition leaves writes on too few owners while each side still serves
- * queries.
+ * Returns a variant of the scenario with a network partition, in which writes reach fewer replicas than the
+ * write quorum. Both sides of the partition still serve queries.
  */
 function withPartialWrites(random: Random, scenario: LeaderlessScenario): LeaderlessScenario {
   const { setting, network } = scenario
@@ -96,8 +97,8 @@ function withPartialWrites(random: Random, scenario: LeaderlessScenario): Leader
 }
 
 /**
- * Returns a variant whose only fault is one replica that stays out of service, so that almost no error is
- * excusable.
+ * Returns a variant of the scenario whose only fault is one replica that stays out of service. The checker
+ * then accepts almost no call errors.
  */
 function withOneOutage(random: Random, scenario: LeaderlessScenario): LeaderlessScenario {
   const { setting, network } = scenario
@@ -124,7 +125,8 @@ function generateLimits(random: Random): LeaderlessLimits {
 }
 
 /**
- * Generates n, r and w, unless `rules` fixes them. Majorities are most likely, but any valid sizes can occur.
+ * Generates the replication factor n and the read and write quorum sizes r and w, unless the class's mode
+ * options (`rules`) specify them. Majority quorums are most likely, but any valid sizes can occur.
  */
 function generateQuorums(random: Random, rules: ScenarioConstraints["rules"]): QuorumSettings {
   if (rules !== undefined)

@@ -3,8 +3,9 @@ import { Random } from "../../simulator/random.ts"
 import type { World } from "../../simulator/world.ts"
 
 /**
- * Cuts random one-way links between replicas (`links`), or from clients to replicas (`client-links`), which
- * makes clients choose different coordinators. Returns a function that restores the links.
+ * Blocks random one-way network links, and returns a function that restores them. The fault kind `links`
+ * blocks links between replicas. The fault kind `client-links` blocks links from clients to replicas, so that
+ * clients choose different replicas as coordinators.
  */
 export function cutLinks({ replicas, clients, network }: World, { kind, atMs, amount }: Fault): () => void {
   const random = new Random(`${kind} ${atMs} ${amount}`)

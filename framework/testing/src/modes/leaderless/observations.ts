@@ -7,17 +7,22 @@ import type { World } from "../../simulator/world.ts"
 /** Virtual time allowed for the final queries. */
 const FINAL_QUERY_TIMEOUT_MS = 30_000
 
-/** A completed call and the ids of the writes that it saw in its actor. */
+/** A completed call, with the ids of the writes that the actor's state contained when the call ran. */
 export interface Observation {
   readonly record: CallRecord
   readonly saw: ReadonlySet<string>
   /** Id of the call's own write, if the call is a command that wrote. */
   readonly deed?: string
-  /** The actor's value, if the call only read it. */
+  /**
+   * The actor's value as the call returned it. Set only for calls that read the actor without changing it.
+   */
   readonly value?: QueryReport["value"]
 }
 
-/** Extracts an observation from each call that returned a report. */
+/**
+ * Returns one {@link Observation} for each call whose result lists the writes that the call saw. Skips all
+ * other calls.
+ */
 export function observationsOf(records: ReadonlyArray<CallRecord>): ReadonlyArray<Observation> {
   return records.flatMap((record) => {
     const result =
@@ -29,8 +34,8 @@ export function observationsOf(records: ReadonlyArray<CallRecord>): ReadonlyArra
 }
 
 /**
- * Queries every actor from a restarted client. Maps each key to its report, or to undefined if the query got
- * no reply.
+ * Restarts a client and queries every actor from it. Returns the query result for each actor key, or
+ * undefined for a key whose query got no reply.
  */
 export function runFinalQueries({
   schedule,

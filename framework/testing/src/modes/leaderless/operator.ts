@@ -31,7 +31,10 @@ export class LeaderlessOperator {
     this.#rosters = [world.genesis]
   }
 
-  /** The roster that a process gets when it starts or refreshes. Sometimes an outdated one. */
+  /**
+   * The roster (membership list) that a replica or client receives when it starts or asks for an update. At
+   * random, this is an outdated roster.
+   */
   get copy(): Roster {
     return this.#random.chance(0.3) ? this.#random.pick(this.#rosters) : this.roster
   }
@@ -59,8 +62,9 @@ export class LeaderlessOperator {
   }
 
   /**
-   * Returns whether at most n − w voters are unreachable, and all others have fetched their actors for this
-   * epoch.
+   * Returns whether the operator may safely change the roster. At most n − w voters (replication factor minus
+   * write quorum) may be unreachable. Every reachable voter must have fetched all actors that it owns under
+   * the current roster.
    */
   #mayChange(): boolean {
     const { replicas, scenario } = this.#world
@@ -87,8 +91,8 @@ export class LeaderlessOperator {
   }
 
   /**
-   * Polls one replica. Sends it the roster while it has an older one, and stops it once it is removed and not
-   * needed.
+   * Polls one replica repeatedly. If the replica has an outdated roster, sends it `roster`. If the replica
+   * was removed from the roster, stops it as soon as the other replicas no longer need it.
    */
   #supervise(replica: SimulatedReplica, roster: Roster): void {
     if (roster !== this.roster) return
@@ -119,7 +123,10 @@ export class LeaderlessOperator {
     )
   }
 
-  /** Returns whether some replica still waits for this one, long after the last fault. */
+  /**
+   * Returns whether any replica is still waiting for the given replica although the last fault ended at least
+   * `RECOVERY_TIMEOUT_MS` ago.
+   */
   #isAwaited({ replica }: SimulatedReplica): boolean {
     const { replicas, schedule, scenario } = this.#world
     if (schedule.nowMs < scenario.durationMs + RECOVERY_TIMEOUT_MS) return false

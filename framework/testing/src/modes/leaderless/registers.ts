@@ -17,8 +17,8 @@ const register: SequentialModel<string> = {
 }
 
 /**
- * Checks each assigned field as a linearizable register, using the commands and the linearizable (write-back)
- * queries.
+ * Checks that each last-write-wins field of each actor behaves as a linearizable register. The checked
+ * history consists of the commands that assign the field and the queries that requested linearizable reads.
  */
 export function checkRegisters(records: ReadonlyArray<CallRecord>): LinearizabilityVerdict {
   const reads = observationsOf(records.filter((record) => record.reads === "linearizable")).flatMap(

@@ -19,9 +19,14 @@ import { DiskLossTracker } from "./disk-loss-tracker.ts"
 import { LeaderlessOperator } from "./operator.ts"
 import { type LeaderlessScenario, guaranteesOf } from "./scenario.ts"
 
-/** Time until a silent replica counts as gone: one minute on the slowest clock. */
+/**
+ * Simulated time after which replicas stop waiting for an unresponsive peer. Equals one minute on the slowest
+ * simulated clock.
+ */
 const PEER_GONE_MS = 75_000
-/** Possible maximum offsets of a clock fault: 15 seconds or one day. */
+/**
+ * The possible bounds on an injected clock error: 15 seconds or one day. Each clock fault picks one of them.
+ */
 const CLOCK_ERRORS_MS = [15_000, 86_400_000]
 
 /**
@@ -36,7 +41,10 @@ export class LeaderlessRun implements ModeRun {
   readonly availability: LeaderlessAvailabilityChecker
   readonly invariants = new InvariantChecker()
   readonly logSkewMs = 0
-  /** No quiet period is needed, because the checker itself waits for convergence. */
+  /**
+   * Zero: the run needs no idle period at its end, because the leaderless checker itself waits until the
+   * replicas converge.
+   */
   readonly quietMs = 0
   readonly attempts: AttemptTracker
   readonly #sites: SiteFaults
@@ -57,7 +65,8 @@ export class LeaderlessRun implements ModeRun {
   }
 
   /**
-   * Extra time for callers if a replica was retired, because its peers wait for it until it counts as gone.
+   * Extra time that callers get to finish after the last fault. Non-zero only if a replica was permanently
+   * stopped, because the other replicas wait up to `PEER_GONE_MS` for that replica.
    */
   get graceMs(): number {
     return this.world.replicas.some(({ isRetired }) => isRetired) ? PEER_GONE_MS : 0
@@ -141,7 +150,10 @@ export class LeaderlessRun implements ModeRun {
     this.#sites.inject(fault, applyFault)
   }
 
-  /** Called just before an old backup of the disk is restored. Records the loss and always allows it. */
+  /**
+   * Called just before a fault restores an old backup of the replica's disk. Records the resulting data loss,
+   * and always returns true to allow the fault.
+   */
   allowsFault(_: string, replica: number): boolean {
     this.losses.onDiskLoss(replica)
     return true
@@ -155,7 +167,10 @@ export class LeaderlessRun implements ModeRun {
     this.#sites.heal()
   }
 
-  /** Wraps the protocol so that an `Executed` input is recorded before the protocol handles it. */
+  /**
+   * Wraps the protocol so that the result of a command execution (an `Executed` input) is passed to
+   * `recorder` before the protocol handles the result.
+   */
   #withRecording(protocol: ReplicaProtocol, execution: ExecutionRequest): ReplicaProtocol {
     return {
       get status() {

@@ -2,7 +2,10 @@ import type { LeaderlessOptions } from "@lockstep/replication"
 import type { LeaderlessLimits } from "@lockstep/replication/leaderless"
 import type { CrdtScenario } from "../../crdt/scenario.ts"
 
-/** A scenario for the leaderless mode. `setting.replicas` is the initial number of voters, at least n. */
+/**
+ * A simulation scenario for the leaderless mode. `setting.replicas` is the initial number of voters, which is
+ * at least the replication factor `setting.n`.
+ */
 export interface LeaderlessScenario extends CrdtScenario {
   readonly setting: CrdtScenario["setting"] & QuorumSettings & { readonly limits: LeaderlessLimits }
 }
@@ -10,8 +13,9 @@ export interface LeaderlessScenario extends CrdtScenario {
 export type QuorumSettings = Required<Omit<LeaderlessOptions, "conflicts">>
 
 /**
- * Returns the guarantees that these quorum sizes give. Deliberately computed without the protocol's code,
- * which is checked against them.
+ * Returns the consistency guarantees that the quorum settings provide. `isFresh` means that every read quorum
+ * overlaps every write quorum. `isOrdered` means that write quorums also overlap each other. This function
+ * shares no code with the protocol, because the simulator uses it to check the protocol.
  */
 export function guaranteesOf({ n, r, w, sloppy }: QuorumSettings): {
   readonly isFresh: boolean

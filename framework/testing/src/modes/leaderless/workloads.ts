@@ -6,8 +6,9 @@ import type { Workload } from "../../workloads/workload.ts"
 type ModelledWorkload = Workload & { readonly model: CrdtModel }
 
 /**
- * Skewed key distribution. Actor "a" grows large enough to be sent as deltas. The last keys are called so
- * rarely that only repair updates them.
+ * The actor keys that calls pick from, with repeats to skew the distribution. Actor "a" grows so large that
+ * replicas send deltas instead of its full state. The last keys are called so rarely that a stale copy is
+ * updated only by replica repair.
  */
 const KEYS = ["a", "a", "a", "a", "a", "a", "b", "b", "c", "d", "e"]
 

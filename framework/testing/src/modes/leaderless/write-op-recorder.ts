@@ -5,12 +5,16 @@ import { VersionVector, type WriterId } from "@lockstep/replication/crdt"
 import { type WriteOp, isCommandReport } from "../../crdt/write-ops.ts"
 
 /**
- * Records every execution of a command, whether or not it took effect. Derives each dot and timestamp from
- * what the command saw and from its replica's clock, without reading any row.
+ * Records every execution of a command, whether or not it took effect. The recorder computes each write's dot
+ * (writer id and sequence number) and timestamp itself, from the writes that the command saw and from the
+ * executing replica's clock. It does not rely on the data that the replicas store.
  */
 export class WriteOpRecorder {
   readonly ops = new Map<string, WriteOp>()
-  /** The operations that their own coordinator has built on, and so may have compacted. */
+  /**
+   * The writes that may have been compacted. A write is included once the replica that made it has made a
+   * later write that depends on it.
+   */
   readonly compactable = new VersionVector()
 
   add(

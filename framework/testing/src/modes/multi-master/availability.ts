@@ -16,13 +16,15 @@ import type { World } from "../../simulator/world.ts"
 import type { CrdtScenario } from "../../crdt/scenario.ts"
 
 /**
- * Time for which a fault can still cause errors after it ends: the longest retry delay on the slowest clock.
+ * Time for which a fault can still cause errors after the fault has ended. Equals the longest retry delay,
+ * measured on the slowest simulated clock.
  */
 const AFTERMATH_MS = 2500
 /** Time allowed for a lagging replica to catch up, which may include fetching a checkpoint. */
 const CATCH_UP_MS = 5000
 /**
- * How long a replica that is behind holds a call before it refuses it: 1 s on the slowest clock, and a tick.
+ * Maximum time for which a replica delays a call while it is missing writes that the client has already seen.
+ * The replica then rejects the call. Covers 1 s on the slowest simulated clock, plus one timer tick.
  */
 const HOLD_MS = 1500
 
@@ -32,16 +34,24 @@ interface Period {
 }
 
 /**
- * Checks that a fault explains every call error. A cut between replicas alone does not explain a call without
- * a reply.
+ * Checks that every error returned to a caller can be attributed to a fault. A network partition between
+ * replicas does not by itself justify an unanswered call, because each replica serves calls independently.
  */
 export class MultiMasterAvailabilityChecker {
   readonly #world: World<CrdtScenario>
-  /** Outage periods, keyed by replica, by client-replica link, or by `PEERS` for replication. */
+  /**
+   * The periods in which a component was unavailable. A key is a replica id, the name of a link between a
+   * client and a replica, or `PEERS`, which stands for replication between any replicas.
+   */
   readonly #outages = new Map<string, Array<Period>>()
-  /** Batches sent, by client id. */
+  /**
+   * For each client id, the target replica and the send time of every batch of calls that the client sent.
+   */
   readonly #requests = new Map<string, Array<{ readonly replica: ReplicaId; readonly atMs: number }>>()
-  /** Times at which a replica refused a batch because it was behind the session, by client id. */
+  /**
+   * For each client id, the times at which a replica rejected the client's calls because the replica was
+   * missing writes that the client had already seen.
+   */
   readonly #behindAtMs = new Map<string, Array<number>>()
 
   constructor(world: World<CrdtScenario>) {

@@ -79,8 +79,8 @@ function unexplainedHalts({ world }: MultiMasterRun, findings: Findings): Readon
 }
 
 /**
- * Checks that all voters have the same state digest. The digest covers every actor's bytes, so the class
- * needs no query.
+ * Checks that all voters have the same state digest. The digest covers the stored bytes of every actor, so
+ * this check also works for a class that has no query method.
  */
 function checkStatesEqual({ operator }: MultiMasterRun): ReadonlyArray<string> {
   const digests = operator.voters.map(({ protocol }) => protocol?.status.stateDigest())

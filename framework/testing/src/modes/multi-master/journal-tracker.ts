@@ -11,16 +11,21 @@ import { VersionVector } from "@lockstep/replication/crdt"
 import type { EventSchedule } from "../../simulator/schedule.ts"
 import { type WriteOp, isCommandReport } from "../../crdt/write-ops.ts"
 
-/** Observes all replicas' journals to track every write and the disks that definitely hold it. */
+/**
+ * Observes the journals of all replicas. Tracks every write, and which disks are certain to store that write.
+ */
 export class JournalTracker {
   readonly ops = new Map<string, WriteOp>()
   /** Ids of the writes whose only copy was on a disk that lost it. */
   readonly lostEverywhere = new Set<string>()
   /** Ids of the writes that some disk lost, even if other disks still hold them. */
   readonly lostSomewhere = new Set<string>()
-  /** The writes that any record has declared stable, and that replicas may therefore have compacted. */
+  /**
+   * The writes that replicas may have compacted. A write is included once any journal record has declared it
+   * stable, which means that all replicas have received it.
+   */
   readonly compacted = new VersionVector()
-  /** Time at which a disk first lost a write. */
+  /** Simulated time of the first loss of a write from any disk. Infinity if no disk has lost a write. */
   lossAtMs = Number.POSITIVE_INFINITY
   readonly #disks: ReadonlyArray<TrackedDisk>
   readonly #schedule: EventSchedule
@@ -77,20 +82,26 @@ export class JournalTracker {
   }
 
   /**
-   * Notes that a fault may destroy data on this disk. Data missing from an unmarked disk is never excused.
+   * Records that an injected fault may destroy data on this replica's disk. The checkers accept missing data
+   * only on disks that were marked in this way.
    */
   markDiskFaulty(replica: number): void {
     this.#disk(replica).isFaulty = true
   }
 
-  /** Notes that, from now on, the replica may unknowingly write without having seen all stable writes. */
+  /**
+   * Records that this replica may from now on make writes without having seen operations that its peers have
+   * already compacted, for example after a disk rollback. The checkers accept additional results for such
+   * writes.
+   */
   allowStaleWrites(replica: number): void {
     this.#disk(replica).mayWriteStale = true
   }
 
   /**
-   * Notes that the replica left the roster. Its peers stop waiting for it, so even its earlier writes may
-   * arrive after compaction.
+   * Records that the replica was removed from the roster. The other replicas then compact operations without
+   * waiting for the removed replica. Any write of the removed replica, even an earlier one, may therefore
+   * reach them after that compaction.
    */
   onRemoved(replica: number): void {
     this.allowStaleWrites(replica)
@@ -104,8 +115,8 @@ export class JournalTracker {
   }
 
   /**
-   * Returns whether the replica has all writes that these peers held when its recovery started. Ignores peers
-   * that have lost data since.
+   * Returns whether `replica` has every write that the peers in `from` stored when `replica` began to
+   * recover. Ignores a peer that has itself lost data since then.
    */
   hasRecovered(replica: number, from: ReadonlyArray<number>): boolean {
     const { owed, has } = this.#disk(replica)

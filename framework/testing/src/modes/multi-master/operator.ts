@@ -9,8 +9,9 @@ import type { CrdtScenario } from "../../crdt/scenario.ts"
 const RETRY_MS = 200
 
 /**
- * Simulated operator of a multi-master group. Adds sites that have caught up, and retires lost or running
- * sites. Each replica learns of a change after its own random delay.
+ * Simulates the operator of a multi-master group. The operator adds a new replica to the roster once that
+ * replica has caught up, and permanently removes replicas, whether they are running or not. Each replica
+ * learns of a roster change after its own random delay.
  */
 export class MultiMasterOperator {
   /** The current roster. */

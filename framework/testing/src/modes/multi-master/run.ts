@@ -21,7 +21,9 @@ import { MultiMasterOperator } from "./operator.ts"
 import type { CrdtScenario } from "../../crdt/scenario.ts"
 import { SiteFaults } from "../../crdt/site-faults.ts"
 
-/** Possible maximum offsets of a clock fault: 15 seconds or one day. */
+/**
+ * The possible bounds on an injected clock error: 15 seconds or one day. Each clock fault picks one of them.
+ */
 const CLOCK_ERRORS_MS = [15_000, 86_400_000]
 /** Interval at which outages are sampled. */
 const SAMPLE_MS = 250
@@ -43,10 +45,14 @@ export class MultiMasterRun implements ModeRun {
   readonly invariants = new InvariantChecker()
   /** Replicas that reported ready after a disk loss while missing a write that another voter held. */
   readonly unrecovered: Array<string> = []
-  /** Records whose timestamp is more than `clockErrorMs` ahead of their writer's clock. */
+  /**
+   * One message for each journal record whose timestamp is more than `clockErrorMs` ahead of the clock of the
+   * replica that wrote the record.
+   */
   readonly postdated: Array<string> = []
   /**
-   * Replicas that have not become ready voters since their last start, with their disk state at that start.
+   * The replicas that have started but are not yet caught-up voters. Maps each replica's index to the
+   * condition of its disk when it started.
    */
   readonly #starting = new Map<number, DiskState>()
   readonly #sites: SiteFaults
@@ -71,8 +77,9 @@ export class MultiMasterRun implements ModeRun {
   }
 
   /**
-   * Returns whether the call's outcome must stay unknown: it was sent to a site that is now retired, and only
-   * that site could rule out its execution.
+   * Returns whether the call's outcome will stay unknown forever. That is the case if the call was sent to a
+   * replica that has since been removed from the roster, because only that replica could confirm that it did
+   * not execute the call.
    */
   isStranded({ errors, output }: CallRecord): boolean {
     const error = errors.at(-1)

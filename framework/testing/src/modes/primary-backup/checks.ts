@@ -87,8 +87,9 @@ export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
 }
 
 /**
- * Checks the calls' results against the last primary's history. Returns the calls that this history does not
- * account for, which asynchronous replication allows: lost commands, and queries that saw them.
+ * Checks the results of all calls against the history of the last primary. Returns the acknowledged commands
+ * that are missing from that history, and the queries that saw their effects. Only asynchronous replication
+ * may lose commands, so the list is empty for the other replication settings.
  */
 function checkResults(run: PrimaryBackupRun, findings: Findings): ReadonlyArray<CallRecord> {
   const { recorder } = run
@@ -155,7 +156,8 @@ function findQueriesMatchingNoHistory(
 }
 
 /**
- * Excludes replicas that read the corrupted log or halted because of it, since they may legitimately
+ * Returns the replicas' reports of who is the primary in each term. If the scenario corrupts the log, omits
+ * the reports of the targeted replica and of replicas that halted, because those replicas may legitimately
  * disagree.
  */
 function announcementsOf(run: PrimaryBackupRun): ReadonlyArray<TermAnnouncement> {
@@ -199,7 +201,10 @@ function committedOf(run: PrimaryBackupRun): number {
   return run.world.replicas.find(({ replica }) => replica === primary)?.protocol?.status.term?.committed ?? 0
 }
 
-/** Reports non-voters that the last term still lists as in sync or as the primary. */
+/**
+ * Reports each replica that is not a voter but is still the primary, or still in the in-sync set, in the
+ * latest term.
+ */
 function findNonVotersInSync(run: PrimaryBackupRun): ReadonlyArray<string> {
   const { voters } = run.world.operator.stated
   const terms = run.world.replicas.flatMap(({ protocol }) => protocol?.status.term ?? [])
@@ -210,7 +215,10 @@ function findNonVotersInSync(run: PrimaryBackupRun): ReadonlyArray<string> {
     .map((replica) => `${replica} is not a voter, but is still in sync or the primary in term ${last?.term}`)
 }
 
-/** Returns the final states of the replicas in the roster. The primary does not replicate to any others. */
+/**
+ * Returns the final states of the replicas in the roster. Replicas outside the roster are omitted, because
+ * the primary does not replicate to them.
+ */
 function finalStates(run: PrimaryBackupRun) {
   const { voters, standbys } = run.world.operator.stated
   const listed = run.world.replicas.filter(({ replica }) => [...voters, ...standbys].includes(replica))

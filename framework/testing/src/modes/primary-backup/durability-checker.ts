@@ -4,9 +4,10 @@ import type { SimulatedDisk } from "../../cluster/disk.ts"
 import type { PrimaryBackupSetting } from "./scenario.ts"
 
 /**
- * Inspects all disks whenever a primary acknowledges a write. The write must be on the primary's disk and on
- * as many backups' disks as the class requires. If the class allows degrading and the log has recorded a
- * lower number, that number applies.
+ * Checks durability by inspecting the disks whenever a primary acknowledges a write. The write must be on the
+ * primary's disk, and on as many backup disks as the class's replication options require. If those options
+ * allow running with fewer backups (`below: "degrade"`), and the log records such a reduced number, the
+ * reduced number applies.
  */
 export class DurabilityChecker {
   readonly violations: Array<string> = []

@@ -79,7 +79,10 @@ export class FaultBudget {
     })
   }
 
-  /** Whether all replicas may lose power at once. Requires that no member's disk has lost data. */
+  /**
+   * Whether a power failure of all replicas may be injected now. In a scenario whose faults must be
+   * survivable, this is false while any voter or in-sync replica has not recovered from a disk loss.
+   */
   get allowsPowerFailure(): boolean {
     this.#dropRecovered()
     return this.#scenario.purpose !== "survive" || this.#areDisksIntact
@@ -125,8 +128,8 @@ export class FaultBudget {
   }
 
   /**
-   * Whether `member` is the replica's current incarnation. Before the first election the incarnation is empty
-   * and matches any.
+   * Returns whether `member` refers to the replica's current incarnation (its process since the last start).
+   * Before the first election, `member` has an empty incarnation id, which matches every incarnation.
    */
   #isCurrentIncarnation(member: Incarnation, index = this.#indexOf(member)): boolean {
     const replica = this.#replicas()[index]

@@ -1,9 +1,10 @@
 import type { CallRecord } from "../../cluster/caller.ts"
 
 /**
- * Checks bounded staleness: a query must see every call that completed more than `maxStalenessMs` before it
- * started, and every earlier call of its own client. Compares only positions; other checkers verify that a
- * result matches the state at its position.
+ * Checks bounded staleness. A query must see every call that completed more than `maxStalenessMs` before the
+ * query started. It must also see every earlier call by the same client. This function compares only
+ * positions in the primary's history. Other checkers verify that each result matches the state at its
+ * position.
  */
 export function checkFreshness(
   records: ReadonlyArray<CallRecord>,

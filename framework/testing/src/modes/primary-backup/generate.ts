@@ -67,7 +67,10 @@ export function generatePrimaryBackupScenario(
   return addFailoverFaults(withMembershipChanges(scenario, replicas), replicas)
 }
 
-/** Returns how many replicas may be faulty at once without unreported data loss. */
+/**
+ * Returns how many replicas may be faulty at the same time. Up to this number, the group either loses no
+ * acknowledged write or, with asynchronous replication, reports every possible loss.
+ */
 function faultsMax({ replication, replicas, acknowledgements }: PrimaryBackupSetting): number {
   switch (replication) {
     case "synchronous":
@@ -80,8 +83,8 @@ function faultsMax({ replication, replicas, acknowledgements }: PrimaryBackupSet
 }
 
 /**
- * Overrides the generated setting with the options that a class declares. Timing stays generated, because the
- * simulated clock errors depend on it.
+ * Overrides the randomly generated settings with the replication options that the class declares. The
+ * generated lease and timeout values are kept, because the simulated clock errors are derived from them.
  */
 function withRules(setting: PrimaryBackupSetting, rules: ScenarioConstraints["rules"]): PrimaryBackupSetting {
   if (rules === undefined) return setting
@@ -111,8 +114,9 @@ function generateSetting(random: Random): PrimaryBackupSetting {
 }
 
 /**
- * Generates more faults than the group can tolerate at once; the nemesis skips those that would exceed the
- * budget. Half of the faults of a primary outlast its lease.
+ * Generates replica faults, deliberately more than the group can tolerate at once. During the run, the
+ * simulator skips any fault that the group could not tolerate at that moment. Half of the faults aimed at the
+ * primary last longer than the primary's lease.
  */
 function generateReplicaFaults(
   random: Random,
@@ -148,8 +152,9 @@ function generateReplicaFaults(
 }
 
 /**
- * Generates power failures and hand-overs. Half of them occur soon after a primary returns from an outage
- * longer than its lease, when it could forget what it has just learned.
+ * Generates power failures and operator requests to hand over the primary role. Half of these events occur
+ * soon after a primary returns from a network outage that outlasted its lease. A crash at that moment could
+ * make the former primary forget what it has just learned about the newer term.
  */
 function generateGroupFaults(
   random: Random,

@@ -15,8 +15,9 @@ export interface TermAnnouncement {
 }
 
 /**
- * Records every history that any replica of a primary-backup group has ever held. A record is identified by
- * its term and position, because one primary creates it exactly once.
+ * Records every history (sequence of journal records) that any replica of a primary-backup group has held
+ * during a run. A term and a position identify a record, because only that term's primary creates the record,
+ * and only once.
  */
 export class HistoryRecorder {
   /** Descriptions of the inconsistencies found in or between the replicas' histories. */
@@ -27,7 +28,7 @@ export class HistoryRecorder {
   readonly #acknowledged = new Map<number, number>()
   /** The last record of each replica. */
   readonly #last = new Map<ReplicaId, HistoryNode | undefined>()
-  /** The last record in each checkpoint, by the digest of its header. */
+  /** Maps the digest of a checkpoint's header to the last journal record that the checkpoint covers. */
   readonly #checkpoints = new Map<string, HistoryNode | undefined>()
 
   /** Resets a replica's history to the contents of its disk. */
@@ -45,7 +46,10 @@ export class HistoryRecorder {
     this.#last.set(replica, last)
   }
 
-  /** Records the term report, journal write or checkpoint in a replica's output. */
+  /**
+   * Inspects one output of a replica's protocol. Records the output if it announces a new term, writes to the
+   * journal, or persists a checkpoint.
+   */
   onOutput(replica: ReplicaId, output: ReplicaOutput): void {
     if (output._tag === "Report" && output.event.event === "term")
       this.announcements.push({ replica, report: output.event })
@@ -86,15 +90,18 @@ export class HistoryRecorder {
     return historyUpTo(this.#last.get(replica))
   }
 
-  /** The last record of every history, including abandoned branches. */
+  /**
+   * The last journal record of every recorded history, including histories that were abandoned after a
+   * failover.
+   */
   get branchTips(): ReadonlyArray<HistoryNode> {
     const continued = new Set([...this.#nodes.values()].map(({ before }) => before))
     return [...this.#nodes.values()].filter((node) => !continued.has(node))
   }
 
   /**
-   * For each term, in order: the first and last record that its primary created, and the highest position
-   * that it acknowledged.
+   * One item per term, in ascending order. Each item has the first and the last record that the term's
+   * primary created, and the highest position that this primary acknowledged.
    */
   get terms(): ReadonlyArray<{
     readonly term: number

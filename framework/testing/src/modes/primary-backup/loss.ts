@@ -3,8 +3,8 @@ import type { TermAnnouncement } from "./history-recorder.ts"
 import type { ReferenceExecution } from "../../checkers/order.ts"
 
 /**
- * Returns the acknowledged commands that are missing from the history at their acknowledged position.
- * Includes commands that were lost and then executed elsewhere by a retry.
+ * Returns the acknowledged commands that the primary's history does not contain at the position reported to
+ * the caller. This includes a command that was lost and then executed at a different position by a retry.
  */
 export function lostCalls(
   records: ReadonlyArray<CallRecord>,
@@ -17,8 +17,9 @@ export function lostCalls(
 }
 
 /**
- * Checks that every lost call lies in a loss window that a failover reported: after the new primary's start
- * position, and at most `lossWindow` positions beyond it.
+ * Checks that a failover reported the possible loss of every lost call. Each failover reports the position at
+ * which the new primary starts, and a `lossWindow`. A lost call must lie within the `lossWindow` positions
+ * after such a start position.
  */
 export function checkLossWasReported(
   lost: ReadonlyArray<Pick<CallRecord, "id" | "seq">>,

@@ -26,11 +26,12 @@ export interface TermRecords {
 }
 
 /**
- * Checks that each primary starts with a gap-free prefix of its predecessor's history, at the position that
- * the log recorded.
+ * Checks that each new primary starts from a gap-free prefix of the previous primary's history, and at the
+ * position that the log recorded for the new term.
  *
- * With `mayPassOver`, a primary that acknowledged none of its own records may be skipped. Any backup can
- * succeed it, and that backup still has the history of an earlier term.
+ * If `mayPassOver` is set, the check ignores a previous primary that acknowledged none of the records that it
+ * created. Any backup may take over from such a primary, even a backup whose history comes from an earlier
+ * term.
  */
 export function checkSuccession(
   terms: ReadonlyArray<TermRecords>,

@@ -20,8 +20,8 @@ export interface ReplayResult {
 }
 
 /**
- * Returns the commands of a journal record with their outcomes. Skips postponed commands, which appear in a
- * later record.
+ * Returns the commands of a journal record with their outcomes. Skips commands whose execution the primary
+ * postponed, because a later record holds their real outcome.
  */
 export function commandsExecutedIn({
   position,
@@ -46,14 +46,19 @@ export interface ReplayOptions {
   readonly invariants: Workload["invariants"]
 }
 
-/** Sorts queries after all commands at the same position. */
+/**
+ * The index that the replay assigns to a query within its history position. The value is larger than any
+ * command's index, so that queries sort after all commands at the same position.
+ */
 const QUERY_INDEX = 100_000
 
 /**
- * Re-executes a primary's history sequentially on fresh actor objects.
+ * Re-executes a primary's history sequentially on fresh actor objects, and compares the results with the
+ * recorded outcomes.
  *
- * Nondeterministic calls cannot be verified, so their recorded outcomes are trusted. The same applies to
- * other calls on that actor in the same batch; the actor's state is then loaded from the record.
+ * A nondeterministic call cannot be verified by re-execution, so the replay trusts its recorded outcome. The
+ * replay also trusts all other calls to the same actor in that journal record, and loads the actor's state
+ * from the record.
  */
 export function replayHistory(
   history: ReadonlyArray<Pick<HistoryNode, "record">>,

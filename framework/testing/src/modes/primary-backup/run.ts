@@ -26,7 +26,10 @@ import {
 } from "./scenario.ts"
 import { TermObserver } from "./term-tracker.ts"
 
-/** Maximum age of a disk backup that is restored after a power failure. */
+/**
+ * A simulated power failure may roll a disk back to its latest backup, but only if that backup is younger
+ * than this.
+ */
 const COPY_AGE_MAX_MS = 5000
 
 /**
@@ -39,7 +42,10 @@ export class PrimaryBackupRun implements ModeRun {
   /** The histories and term announcements of all replicas. */
   readonly recorder = new HistoryRecorder()
   readonly succession: TermObserver
-  /** Undefined if the scenario has disk loss, which destroys the evidence of which replicas held a write. */
+  /**
+   * Checks that each acknowledged write is on enough disks. Undefined if the scenario includes disk loss,
+   * because a lost disk no longer shows which writes it held.
+   */
   readonly durability: DurabilityChecker | undefined
   readonly #random: Random
   readonly #faultBudget: FaultBudget
@@ -47,8 +53,8 @@ export class PrimaryBackupRun implements ModeRun {
   /** Faults that are waiting for a failover step to trigger them. */
   readonly #triggeredFaults: Array<{ readonly fault: PrimaryBackupFault; readonly happen: ApplyFault }> = []
   /**
-   * Commands that each replica acknowledged while degraded, in earlier incarnations (`before`) and in the
-   * current one (`now`).
+   * For each replica, the number of commands that it acknowledged with fewer copies than the class requires.
+   * `before` counts those before the replica's last restart, and `now` counts those since.
    */
   readonly #degraded: Array<{ before: number; now: number }> = []
   /** The replica whose disk was backed up last, and the time of that backup. */
@@ -162,7 +168,10 @@ export class PrimaryBackupRun implements ModeRun {
     }
   }
 
-  /** Schedules the first fault that is waiting for `step`, aimed at the replica that took the step. */
+  /**
+   * Called when replica `target` takes a step of a failover. If any faults are waiting for that step as their
+   * trigger, schedules the first of them against `target`.
+   */
   #onFailoverStep(step: FailoverStep, target: number): void {
     const { schedule, scenario } = this.world
     const waiting = this.#triggeredFaults.findIndex(({ fault }) => fault.ambush?.upon === step)
@@ -191,7 +200,9 @@ export class PrimaryBackupRun implements ModeRun {
     })
   }
 
-  /** Simulates an operator's hand-over request. */
+  /**
+   * Simulates an operator who asks the current primary to hand its role over to the replica with index `to`.
+   */
   #handOver(to: number): void {
     const { replicas } = this.world
     const next = replicas[to]
@@ -227,8 +238,9 @@ export class PrimaryBackupRun implements ModeRun {
   }
 
   /**
-   * Chooses the disk damage that accompanies half of all power failures. If there is a recent backup, the
-   * disk is rolled back to it.
+   * Chooses how a power failure damages one disk, or returns undefined for no damage. About half of all power
+   * failures cause damage. If a disk was backed up recently, that disk is rolled back to its backup.
+   * Otherwise the target's disk is erased or corrupted.
    */
   #diskDamageOf({ amount, target }: PrimaryBackupFault): DiskDamage | undefined {
     if (amount < 0.5) return undefined

@@ -22,17 +22,26 @@ export interface PrimaryBackupSetting {
   readonly lingering: number
   /** Whether the last client sends only queries. Applies only if there are several clients. */
   readonly hasReader: boolean
-  /** Staleness bound for the queries of every second caller. 0 makes all queries linearizable. */
+  /**
+   * Maximum staleness that half of the callers (those with an odd index) accept for their queries. The other
+   * callers use linearizable queries. 0 makes all queries linearizable.
+   */
   readonly maxStalenessMs: number
 }
 
-/** A fault that can target the current primary, or wait for a failover step. */
+/**
+ * A fault in a primary-backup simulation. It can target whichever replica is currently the primary, or be
+ * triggered by a step of a failover.
+ */
 export interface PrimaryBackupFault extends Fault {
-  /** If true, the fault hits the current primary instead of `target`, provided there is one. */
+  /**
+   * If true, the fault is injected into the current primary instead of the replica `target`. If there is no
+   * primary at that time, `target` is used.
+   */
   readonly ofPrimary?: boolean
   /**
-   * If set, the fault waits from `atMs` until a replica takes the given step, and then hits that replica
-   * instead of `target`.
+   * If set, the fault is not injected at `atMs`. It is injected when a replica next takes the specified
+   * failover step after `atMs`, and it affects that replica instead of `target`.
    */
   readonly ambush?: FaultTrigger
 }
@@ -45,7 +54,7 @@ export type FailoverStep = "candidacy" | "renewal" | "term"
 
 export interface FaultTrigger {
   readonly upon: FailoverStep
-  /** Delay between the step and the fault. */
+  /** Delay between the failover step that triggers the fault and the injection of the fault. */
   readonly laterMs: number
 }
 

@@ -14,34 +14,38 @@ import type { SimulatedLog } from "../../cluster/log.ts"
 import { modeOptionsOf, type PrimaryBackupSetting } from "./scenario.ts"
 
 /**
- * The in-sync replicas and the number of acknowledgements that a write needs, plus the voters, which may soon
- * be in sync too.
+ * Describes which replicas must store a write: the in-sync replicas, and the number of acknowledgements that
+ * a write needs. Also lists all voters, because any voter may soon join the in-sync set.
  */
 export type WriteQuorum = Pick<TermState, "inSync" | "acknowledgements"> & Pick<Roster, "voters">
 
 /**
- * Tracks the primary and the in-sync set, from the log and from entries still in flight to it. The nemesis
- * uses this to decide which faults are tolerable.
+ * Tracks the current primary and the in-sync replicas. Considers both the entries in the log and the entries
+ * that were sent but have not reached the log yet. The simulator uses this information to decide which faults
+ * the group can tolerate.
  */
 export class TermObserver {
   /** Number of primaries that took over from an unresponsive primary. */
   failovers = 0
-  /** Number of primaries that were appointed by their predecessor. */
+  /** Number of planned hand-overs, in which a primary passed its role to a successor. */
   handovers = 0
   readonly #log: SimulatedLog
   readonly #rules: PrimaryBackupRules
   readonly #terms: TermTracker
   #read = 0
   #timeNs = 0n
-  /** Renewals that were sent and may still reach the log. */
+  /** Lease renewals that a primary has sent and that may still be appended to the log. */
   #pendingRenewals: Array<Renewal> = []
-  /** Candidacies sent during the current term, whether or not they have reached the log. */
+  /**
+   * The requests to become primary that replicas have sent during the current term, whether or not these
+   * requests have reached the log.
+   */
   #candidacies: Array<Candidacy> = []
   /** Rosters that operators have sent, whether or not they have reached the log. */
   readonly #rosters: () => ReadonlyArray<Roster>
   /**
-   * The in-sync set from the latest renewal. It outlives an election, which carries no information about what
-   * is on each disk.
+   * The in-sync replicas and the required number of acknowledgements, from the latest lease renewal. This
+   * value is kept after an election, because an election does not reveal which replicas store which writes.
    */
   #lastAnnounced: Pick<TermState, "inSync" | "acknowledgements"> | undefined
 
@@ -63,8 +67,9 @@ export class TermObserver {
   }
 
   /**
-   * The current write quorum, plus every quorum that in-flight entries may already have established, such as
-   * that of a departing primary's successor.
+   * Every write quorum that may be in effect. The list has the quorum according to the log, plus each quorum
+   * that would result from entries that were sent but are not in the log yet. An example is the quorum of the
+   * successor during a hand-over.
    */
   get quorums(): ReadonlyArray<WriteQuorum> {
     this.#catchUp()
@@ -84,7 +89,10 @@ export class TermObserver {
     else if (envelope?._tag === "Candidacy") this.#candidacies.push(envelope)
   }
 
-  /** Returns `now`, plus each state that would result if an in-flight entry were appended next. */
+  /**
+   * Returns the possible term states: the given state `now`, plus each state that would result if a pending
+   * lease renewal or the pending requests to become primary reached the log next.
+   */
   #withPendingEntries(now: TermTracker): ReadonlyArray<TermTracker> {
     return [
       now,
@@ -93,14 +101,20 @@ export class TermObserver {
     ]
   }
 
-  /** Returns the state that would result if `renewal` were appended next. */
+  /**
+   * Returns the term state that would follow `now` if the lease renewal `renewal` were the next entry in the
+   * log.
+   */
   #afterRenewal(renewal: Renewal, now: TermTracker): TermTracker {
     const terms = this.#copy(now)
     terms.renew(renewal, this.#timeNs)
     return terms
   }
 
-  /** Returns the state that would result if the pending candidacies were appended when the lease expires. */
+  /**
+   * Returns the term state that would follow `now` if the pending requests to become primary reached the log
+   * just as the current lease expires.
+   */
   #afterCandidacies(now: TermTracker): TermTracker {
     const terms = this.#copy(now)
     for (const candidacy of this.#candidacies) terms.candidacy(candidacy, terms.current.leaseEndNs)
@@ -108,8 +122,9 @@ export class TermObserver {
   }
 
   /**
-   * Returns `now`, plus each state that would result if a pending roster were appended after the lease has
-   * expired.
+   * Returns the possible term states: the given state `now`, plus one state for each proposed roster that is
+   * not in the log yet. Each such state assumes that the roster reaches the log just as the primary's lease
+   * expires.
    */
   #withRosters(now: TermTracker): ReadonlyArray<TermTracker> {
     const stated = this.#rosters().filter(({ epoch }) => epoch > this.#terms.roster.epoch)

@@ -109,8 +109,8 @@ export function replayOnReference(
 }
 
 /**
- * Returns a lookup of the class definitions in effect at each log position, or undefined if the run has no
- * rollout.
+ * Returns a function that maps a log position to the class definitions in effect at that position. Returns
+ * undefined if the run has no rolling restart with new code.
  */
 function definitionsAt(
   run: StateMachineRun,
@@ -129,7 +129,10 @@ function definitionsAt(
   return (seq) => builds.get(buildAt(seq) as Digest) ?? first // undefined until the log records a build
 }
 
-/** Reports replicas that keep running although f+1 others contradict their checkpoint. */
+/**
+ * Reports each replica that keeps running although its checkpoint differs from the checkpoint on which f+1
+ * other replicas agree.
+ */
 function findUnstoppedDivergence(run: StateMachineRun): ReadonlyArray<string> {
   return run.agreement.divergedReplicas.flatMap(([index, seq]) => {
     const replica = run.world.replicas[index]
@@ -142,7 +145,10 @@ function findUnstoppedDivergence(run: StateMachineRun): ReadonlyArray<string> {
   })
 }
 
-/** Reports replicas that repaired their corrupted state but are still on probation long afterwards. */
+/**
+ * Reports each replica that repaired its corrupted state long ago but is still on probation, which means that
+ * it is not yet allowed to vote again.
+ */
 function findUnrepairedReplicas(run: StateMachineRun): ReadonlyArray<string> {
   const entries = run.world.log.entries().length
   return run.world.replicas.flatMap(({ replica, protocol, repairs, repairedAtSeq }, i) => {
@@ -154,8 +160,9 @@ function findUnrepairedReplicas(run: StateMachineRun): ReadonlyArray<string> {
 }
 
 /**
- * Returns the final states of the correct and the repaired replicas. A corrupted replica is excluded, because
- * it may stay wrong until a checkpoint exposes it.
+ * Returns the final states of the replicas that are correct or have repaired themselves. Omits a replica with
+ * unrepaired memory corruption, because the corruption may go undetected until the replicas next compare
+ * checkpoints.
  */
 function finalStates(run: StateMachineRun) {
   return run.world.replicas.flatMap(({ replica, protocol }, i) =>
@@ -251,7 +258,7 @@ function findStrandedReplicas(run: StateMachineRun): ReadonlyArray<string> {
 }
 
 /**
- * Time that a halted replica needs to notice a peer's progress. That takes two reports, which are sent every
- * 500 ms and may be delayed.
+ * Time that a halted replica needs to notice that a peer is making progress. The halted replica must receive
+ * two status reports from the peer. Peers send a report every 500 ms, and the network may delay it.
  */
 const PROGRESS_DETECTION_MS = 2000

@@ -13,9 +13,12 @@ import type { ReplicaOutput } from "@lockstep/replication"
 import type { Random } from "../../simulator/random.ts"
 
 /**
- * Copies a lying replica's vote or attestation under the name of `accomplice`, a liar that was removed from
- * the roster. A copied vote claims the current or the previous epoch. Two replicas then send the same wrong
- * result, and only one of them may be counted.
+ * Simulates two colluding Byzantine replicas. Returns a copy of one replica's vote or checkpoint attestation,
+ * with the sender changed to `accomplice`, a Byzantine replica that was removed from the roster. Returns
+ * undefined for any other output.
+ *
+ * A copied vote claims either the current or the previous roster epoch. Receivers then get the same wrong
+ * result from two replicas, and must not count the copy from the removed replica.
  */
 export function echoAsAccomplice(
   output: ReplicaOutput,

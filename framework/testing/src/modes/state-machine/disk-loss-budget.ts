@@ -3,8 +3,9 @@ import type { SimulatedReplica } from "../../cluster/replica.ts"
 import type { StateMachineScenario } from "./scenario.ts"
 
 /**
- * Limits the replicas that have lost their disk and not yet recovered to the number of tolerated faults.
- * Scenarios allow time for recovery, but it can take longer on a bad network or while the log is down.
+ * Prevents the simulator from injecting a disk loss while too many replicas are still recovering from earlier
+ * disk losses. The limit is the number of faulty replicas that the group tolerates. Scenarios leave time for
+ * recovery between faults, but recovery can take longer on a bad network or while the log is down.
  */
 export class DiskLossBudget {
   readonly #scenario: StateMachineScenario

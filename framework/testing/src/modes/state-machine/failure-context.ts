@@ -2,7 +2,7 @@ import { inspect } from "node:util"
 import { replayOnReference } from "./checks.ts"
 import type { StateMachineRun } from "./run.ts"
 
-/** Only this many of the most recent calls are shown. */
+/** Maximum number of calls that a failure description lists. Older calls are omitted. */
 const CALLS_MAX = 12
 
 /**

@@ -104,7 +104,10 @@ function generateLiars(
   }))
 }
 
-/** Generates replica faults. At most `together` of them overlap, including their recovery time. */
+/**
+ * Generates replica faults. At most `options.together` replicas are faulty or still recovering from a fault
+ * at any one time.
+ */
 function generateReplicaFaults(
   random: Random,
   options: {
@@ -149,8 +152,8 @@ function generateReplicaFaults(
 }
 
 /**
- * May add a replica that starts lying once another liar has been removed. The number of liars among the
- * voters never increases.
+ * Randomly extends the scenario with another Byzantine replica, which starts lying only after an existing
+ * Byzantine replica has been removed from the voters. The number of lying voters therefore never increases.
  */
 function withSuccessorLiar(
   world: StateMachineScenario,
@@ -177,7 +180,10 @@ function withSuccessorLiar(
   }
 }
 
-/** Returns the membership change that replaces the liar that `heir` succeeds. */
+/**
+ * Returns a roster change that replaces the Byzantine replica `heir.heirOf` with another replica. That change
+ * is the signal for the replica `heir` to start lying.
+ */
 function liarReplacement(heir: LyingReplica, durationMs: number, random: Random): MembershipChange {
   return {
     kind: "replace",

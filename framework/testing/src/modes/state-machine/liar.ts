@@ -31,8 +31,8 @@ import {
 import type { Random } from "../../simulator/random.ts"
 
 /**
- * The ways in which a Byzantine replica can falsify its messages. Corrupted state is simulated separately,
- * with a faulty build.
+ * The ways in which a simulated Byzantine replica can falsify its messages. The list does not include
+ * corrupted actor state, which the simulator produces by running deliberately buggy actor code.
  */
 export const LIES = [
   /** Votes for a wrong result. */
@@ -41,9 +41,9 @@ export const LIES = [
   "two-faced",
   /** Sends an earlier vote instead of the current one. */
   "replayed-vote",
-  /** Claims another position in the log. */
+  /** The replica's vote states a wrong log position. */
   "other-seq",
-  /** Claims a different hash chain. */
+  /** The replica reports a wrong hash of the log entries that it has read. */
   "other-chain",
   /** Sends result bytes that do not match the digest in its vote. */
   "wrong-bytes",
@@ -51,15 +51,18 @@ export const LIES = [
   "other-number",
   /** Sends corrupted chunks to a peer that is fetching its checkpoint. */
   "wrong-chunk",
-  /** Serves a forged checkpoint whose digests are self-consistent. */
+  /**
+   * The replica serves peers a checkpoint with corrupted rows, and recomputes the digests so that the
+   * checkpoint looks valid.
+   */
   "forged-checkpoint",
-  /** Attests a wrong state digest. */
+  /** The replica announces a wrong state digest for its checkpoint. */
   "wrong-state-attested",
   /** Votes under another replica's name. */
   "false-name",
   /** Sends random bytes. */
   "garbage",
-  /** Drops its vote. */
+  /** The replica does not send its vote. */
   "silence",
 ] as const
 
@@ -72,7 +75,10 @@ export class Liar {
   readonly #random: Random
   readonly #lies: ReadonlyArray<Lie>
   readonly #rate: number
-  /** Makes this replica's lies differ from those of other liars. */
+  /**
+   * A number that is mixed into falsified values, so that different Byzantine replicas send different wrong
+   * values. Colluding replicas share the same number.
+   */
   readonly #salt: number
   /** Whether the replica has started lying. Until then it behaves correctly. */
   readonly isActive: () => boolean
@@ -100,7 +106,9 @@ export class Liar {
   }
 
   /**
-   * Returns the checkpoints to serve to peers: forged ones if that lie is active, otherwise `disk` unchanged.
+   * Returns the source from which this replica serves checkpoints to peers. While the replica is using the
+   * `"forged-checkpoint"` lie, the source returns corrupted checkpoints. Otherwise the source is `disk`
+   * itself.
    */
   forgeCheckpoints(disk: TransferSource): TransferSource {
     if (!this.#lies.includes("forged-checkpoint") || !this.isActive()) return disk
@@ -196,7 +204,10 @@ export class Liar {
     }
   }
 
-  /** Returns the vote with changed outcomes and a matching digest. */
+  /**
+   * Returns a copy of the vote `honest` whose command results are altered by `change`. The digest in the vote
+   * is recomputed to match the altered results.
+   */
   #withOutcomes(
     honest: ReplicaOutput & { _tag: "Send" },
     change: (outcomes: ReadonlyArray<Outcome>) => ReadonlyArray<Outcome>,
@@ -214,7 +225,10 @@ export class Liar {
     return bytes === undefined ? honest : { ...honest, bytes }
   }
 
-  /** Returns the vote with changed statement fields. */
+  /**
+   * Returns a copy of the vote `honest` in which the fields returned by `claim`, such as the log position or
+   * the result digest, replace the true values.
+   */
   #withStatement(
     honest: ReplicaOutput & { _tag: "Send" },
     claim: (statement: VoteStatement) => Partial<VoteStatement>,

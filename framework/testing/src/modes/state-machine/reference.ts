@@ -30,9 +30,9 @@ export interface BrokenInvariant {
 }
 
 /**
- * The test oracle: executes a log sequentially, as one correct machine that never fails would. It is
- * implemented independently of the replica under test. Its session table evicts only what it must, and it
- * calls the class's methods directly.
+ * The test oracle: executes a log sequentially, as a single correct machine that never fails would. The
+ * oracle is implemented independently of the replica under test. It calls the class's methods directly, and
+ * evicts a client session only when the session limit requires that.
  */
 export class ReferenceExecutor {
   /** Executions by command id, in order. More than one means that the command was executed twice. */
@@ -48,7 +48,8 @@ export class ReferenceExecutor {
   readonly #actors = new Map<string, object>()
   readonly #sessions = new Map<SessionId, SessionState>()
   /**
-   * Results by actor and idempotency key. Needs no size limit: a run uses fewer keys than an actor retains.
+   * The results of earlier calls, by actor and idempotency key. This map needs no size limit, because a
+   * simulated run uses fewer idempotency keys than a real actor retains.
    */
   readonly #answers = new Map<string, { readonly output: CallOutput; readonly atMs: number }>()
   readonly #context = new CommandContext()
@@ -84,7 +85,10 @@ export class ReferenceExecutor {
     return [...this.#actors].find(([name]) => name.endsWith(`\0${key}`))?.[1]
   }
 
-  /** Applies a schema entry. If it switches to the next build, migrates every actor immediately. */
+  /**
+   * Applies a log entry that sets the schema (the version of each class). If the new schema matches the
+   * upgraded classes, migrates every actor to its new version immediately.
+   */
   #upgrade(schema: Schema, source: string): void {
     if (schemaRejectionReason(schema, { source, current: this.#schema }) !== undefined) return
     this.#schema = schema
@@ -109,8 +113,9 @@ export class ReferenceExecutor {
   }
 
   /**
-   * Whether the batch must be executed: its session is open, it is not settled, and none of its numbers was
-   * executed before. Also updates the session.
+   * Returns whether the batch must be executed. That requires an open client session, a batch that the client
+   * has not yet confirmed as finished, and no command number that was executed before. Also records the batch
+   * in the session.
    */
   #isNew(batch: Batch): boolean {
     const session = this.#sessions.get(batch.session)
@@ -180,7 +185,10 @@ interface SessionState {
   readonly client: ClientId
   floor: number
   readonly executed: Set<number>
-  /** One item per unsettled batch: the number after its last command, and the size of its outcomes. */
+  /**
+   * One item for each batch whose results the client has not yet confirmed receiving. `end` is the batch's
+   * last command number plus one, and `bytes` is the encoded size of the batch's results.
+   */
   answers: Array<{ readonly end: number; bytes: number }>
 }
 
@@ -192,7 +200,10 @@ type CallPayload =
 /** How long an actor retains the result of a call with an idempotency key. */
 const IDEMPOTENCY_TTL_MS = 24 * 3_600_000
 
-/** Encoded size of a postponed command's outcome. */
+/**
+ * Size in bytes of the outcome that a replica returns when it postpones a command instead of executing it. A
+ * replica postpones commands while the client's retained results exceed their size limit.
+ */
 const POSTPONED_BYTES = 3
 
 function bytesOf(output: CallOutput): number {

@@ -85,7 +85,10 @@ export class SimulatedRollout {
     this.#isOver = options.isOver
   }
 
-  /** Returns the number of the build that this replica starts with. */
+  /**
+   * Returns the number of the build (code version) that the replica with this index will run at its next
+   * start. The initial build is 0.
+   */
   buildOf(index: number): number {
     return this.#builds.get(index) ?? 0
   }
@@ -94,7 +97,10 @@ export class SimulatedRollout {
     this.#schedule.after(this.#rolling.fromMs, "a rolling restart begins", () => this.#begin())
   }
 
-  /** Waits until the replicas have recorded their build in the log. The code must not change before that. */
+  /**
+   * Starts the rolling restart, after waiting until the log records which build (code version) the replicas
+   * run. The code must not change before the log has that record.
+   */
   #begin(): void {
     if (this.#replicas().every(({ protocol }) => protocol?.status.build !== undefined)) return this.#next()
     this.#schedule.after(POLL_INTERVAL_MS, "a supervisor waits", () => this.#begin())
@@ -141,9 +147,10 @@ export function simulatedBuild(definitions: ReadonlyMap<string, ActorDefinition>
 }
 
 /**
- * Wraps the classes so that every result includes the build number and a hash of the builds that executed the
- * actor's earlier commands. This exposes a replica that executes an entry with a different build than the
- * others, including during replay.
+ * Wraps the class definitions so that every method result also contains the build number (code version)
+ * `number`, and a hash of the build numbers that executed the actor's earlier commands. A replica that
+ * executes a log entry with a different build than its peers then returns a different result, even if that
+ * happened while replaying the log.
  */
 export function withBuildTags(
   definitions: ReadonlyMap<string, ActorDefinition>,
@@ -168,8 +175,8 @@ export function withBuildTags(
 }
 
 /**
- * Returns a lookup from log position to the digest of the build in effect there. The lookup returns undefined
- * until the log records a build.
+ * Returns a function that maps a log position to the digest of the build (code version) in effect at that
+ * position. The function returns undefined for positions before the log first records a build.
  */
 export function buildTimeline(
   entries: ReadonlyArray<Entry>,

@@ -18,8 +18,8 @@ import { WorkloadVersions, SimulatedUpgrade } from "./upgrade.ts"
 import { weakClassCopyFor } from "./weak-copy.ts"
 
 /**
- * The state machine part of a simulation: injects lies, bit flips and code changes, and checks that the
- * correct replicas always agree.
+ * The part of a simulated run that is specific to state machine replication. Injects Byzantine behaviour,
+ * memory bit flips and code changes, and checks that the correct replicas always agree.
  */
 export class StateMachineRun implements ModeRun {
   readonly world: World<StateMachineScenario>
@@ -136,7 +136,10 @@ export class StateMachineRun implements ModeRun {
     return this.#diskLossBudget.admits(kind, replica)
   }
 
-  /** A liar that was removed never becomes a voter again. */
+  /**
+   * Returns false for a Byzantine replica, so that the operator never makes such a replica a voter again
+   * after removing it.
+   */
   mayVote(replica: number): boolean {
     return !this.isLiar(replica)
   }
@@ -158,7 +161,10 @@ export class StateMachineRun implements ModeRun {
     return this.#liars.has(index)
   }
 
-  /** Whether replica `heir` has read a roster in which replica `liar` is not a voter. */
+  /**
+   * Returns whether the replica with index `heir` has learned that the replica with index `liar` is no longer
+   * a voter.
+   */
   #hasSeenRemoval(heir: number, liar: number): boolean {
     const { replicas } = this.world
     const { roster } = replicas[heir]?.protocol?.status ?? {}
@@ -166,8 +172,8 @@ export class StateMachineRun implements ModeRun {
   }
 
   /**
-   * If this replica succeeds a removed liar, returns a callback that makes the removed liar repeat this
-   * replica's outputs.
+   * Returns a callback that makes a removed Byzantine replica send copies of this replica's votes and
+   * attestations. Returns undefined unless the scenario makes this replica start lying after that removal.
    */
   #collusionOf(index: number): ((output: ReplicaOutput) => void) | undefined {
     const { scenario } = this.world
@@ -200,7 +206,9 @@ export class StateMachineRun implements ModeRun {
   }
 
   /**
-   * Wraps class definitions with this replica's faults: memory bit flips, or a buggy build if it is a liar.
+   * Wraps the class definitions so that they corrupt actor state on this replica. A correct replica gets a
+   * memory bit flip when that fault is injected. A Byzantine replica gets randomly buggy code if its
+   * `damageRate` is above zero.
    */
   #withInjectedFaults(
     definitions: ReadonlyMap<string, ActorDefinition>,
@@ -218,8 +226,9 @@ export class StateMachineRun implements ModeRun {
   }
 
   /**
-   * Whether the replica runs the next build before it has read the upgrade entry. Its state is then invalid,
-   * and the replica is aware of that.
+   * Returns whether the replica runs the upgraded code although it has not yet read the log entry that
+   * upgrades the schema. Such a replica knows that its actor state is invalid, so the checkers do not compare
+   * that state.
    */
   #hasUpgradedEarly(index: number): boolean {
     const number = this.world.replicas[index]?.protocol?.status.schema.number ?? 0
@@ -234,8 +243,8 @@ export class StateMachineRun implements ModeRun {
   }
 
   /**
-   * Adds a replica's status to the agreement check. Skips broken-log runs, because a forked log is expected
-   * to have two chains.
+   * Passes a replica's status to the agreement checker. Does nothing in scenarios that deliberately corrupt
+   * the log, because replicas on different sides of a forked log are expected to disagree.
    */
   #compare(index: number, status: ReplicaStatus): void {
     const { purpose } = this.world.scenario

@@ -14,8 +14,9 @@ export interface StateMachineScenario extends Scenario {
 }
 
 /**
- * Fault kind: a bit flips in a replica's memory. It is the only replica fault in its run, because its
- * duration is unknown: it lasts until a checkpoint exposes it and the replica has repaired itself.
+ * The fault kind that flips a bit in a replica's memory. A run with this fault has no other replica faults,
+ * because the simulator cannot predict how long the replica stays faulty. The corruption lasts until a
+ * checkpoint comparison reveals it and the replica has repaired its state.
  */
 export const MEMORY_FLIP = "memory-flip"
 
@@ -24,11 +25,14 @@ export interface LyingReplica {
   readonly replica: number
   readonly lies: ReadonlyArray<Lie>
   readonly rate: number
-  /** Probability that the replica's build corrupts an actor's state; 0 for a correct build. */
+  /**
+   * Probability that a method call on this replica corrupts the actor's state, which simulates buggy code. 0
+   * means that the code is correct.
+   */
   readonly damageRate: number
   /**
-   * Index of another liar. This replica behaves correctly until that liar is removed from the voters; then
-   * the two collude.
+   * Index of another Byzantine replica. If set, this replica behaves correctly until the other replica is
+   * removed from the voters. After that, both replicas send the same wrong results.
    */
   readonly heirOf?: number | undefined
 }
@@ -41,11 +45,17 @@ export interface UpgradePlan {
   /** Time at which the operator writes the initial schema to the log. The next schema follows at `atMs`. */
   readonly firstAtMs: number
   readonly atMs: number
-  /** Delay of each replica's restart after the upgrade's checkpoint is durable. */
+  /**
+   * For each replica, the delay before it restarts with the upgraded code. The delay starts when enough
+   * replicas have persisted the checkpoint taken at the schema upgrade.
+   */
   readonly restartsAfterMs: ReadonlyArray<number>
   /** Index of a replica that restarts with the next build before the log has the new schema. */
   readonly tooEarly: number | undefined
-  /** Whether others also write schema entries: a late operator, and a client without authorization. */
+  /**
+   * If true, the log also receives two schema entries that replicas must ignore: one with an outdated schema
+   * number, and one from a client that is not an operator.
+   */
   readonly isContested: boolean
 }
 

@@ -20,8 +20,8 @@ import type { EventSchedule } from "../../simulator/schedule.ts"
 import type { Workload } from "../../workloads/workload.ts"
 
 /**
- * Interval at which the operator checks whether its schema entry is in the log and the upgrade's checkpoint
- * is durable.
+ * Polling interval of the simulated operator during a schema upgrade. The operator checks whether the new
+ * schema is in the log, and whether enough replicas have persisted the checkpoint taken at the upgrade.
  */
 const POLL_INTERVAL_MS = 200
 
@@ -140,8 +140,9 @@ export class SimulatedUpgrade {
   }
 
   /**
-   * Counts the voters with matching durable attestations of the upgrade's checkpoint. Non-voters are ignored,
-   * because a removed liar may copy another replica's attestation.
+   * Returns the largest number of voters that report having persisted the same checkpoint at the log position
+   * of the schema upgrade. Ignores non-voters, because a removed Byzantine replica may copy another replica's
+   * report.
    */
   #holdersOfUpgrade(): number {
     const entries = this.#options.log.entries()

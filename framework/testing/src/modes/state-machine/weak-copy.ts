@@ -7,8 +7,12 @@ import type { World } from "../../simulator/world.ts"
 import type { StateMachineScenario } from "./scenario.ts"
 
 /**
- * Gives some clients of a Byzantine group a copy of the class that wrongly declares the weaker "crash" fault
- * model. Liars confirm that model, or claim a quorum that cannot be reached.
+ * Simulates a misconfigured client of a Byzantine-fault-tolerant group. For a random subset of clients,
+ * returns a version of the classes that wrongly declares the weaker `"crash"` fault model. Returns undefined
+ * for the other clients.
+ *
+ * Correct replicas announce the true replication settings to such a client. Byzantine replicas announce
+ * either the weaker model or a quorum size that the group cannot reach.
  */
 export function weakClassCopyFor(
   client: string,

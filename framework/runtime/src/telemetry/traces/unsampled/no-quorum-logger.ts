@@ -11,7 +11,10 @@ export class NoQuorumLogger {
   readonly #attributes: Attributes
   /** Whether the replication mode decides calls by voting. */
   readonly #modeVotes: boolean
-  /** The most recent error of an untraced call, held until `flush()`. */
+  /**
+   * The error of the most recent untraced call that failed to reach a quorum. `flush()` logs it once for all
+   * such calls.
+   */
   #untraced: NoQuorum | Diverged | undefined
 
   constructor(partitionClient: {

@@ -1,15 +1,21 @@
 import { ClientId, decode, encode, Malformed, NAME_LENGTH_MAX, SPAN_ID_LENGTH_MAX } from "@lockstep/core"
 import { TRACEPARENT_LENGTH, TRACESTATE_LENGTH_MAX } from "../traceparent.ts"
 
-/** Maximum number of calls in one dissent notice. */
+/**
+ * Maximum number of calls that a client can list in one request that asks the replicas to trace unsampled
+ * calls retroactively.
+ */
 export const NOTICE_CALLS_MAX = 8
 const BYTES_MAX = 8 * 1024
-/** Notices carry no baggage. */
+/**
+ * Maximum length of one call's encoded trace context in a request for retroactive tracing. It allows for a
+ * traceparent and a tracestate, because these requests carry no baggage.
+ */
 const TRACE_LENGTH_MAX = TRACEPARENT_LENGTH + 1 + TRACESTATE_LENGTH_MAX
 
 /**
- * A client's request that replicas retroactively trace unsampled calls, sent after it saw a dissenting vote
- * on them.
+ * A message in which a client asks the replicas to create spans for calls that were not sampled for tracing.
+ * The client sends it after the replicas' votes on those calls disagreed.
  */
 export interface DissentNotice {
   /** The client to reply to. */
@@ -28,7 +34,10 @@ export interface DissentNoticeCall {
   readonly trace: string
 }
 
-/** A replica's reply to a dissent notice: the ids of the spans it created, by command index in the batch. */
+/**
+ * A replica's reply to a client's request to trace calls retroactively. `spans` maps each command's index in
+ * the batch to the id of the span that the replica created.
+ */
 export interface DissentNoticeReply {
   readonly seq: number
   readonly spans: ReadonlyMap<number, string>
@@ -43,8 +52,8 @@ export function encodeDissentNotice({ client, seq, calls }: DissentNotice): Buff
 }
 
 /**
- * Decodes a dissent notice, or returns undefined if it is malformed. The input is untrusted: any client can
- * publish to the subject.
+ * Decodes a client's request to trace calls retroactively. Returns undefined if the request is malformed. The
+ * input is untrusted, because any client can publish such a request.
  */
 export function decodeDissentNotice(bytes: Uint8Array): DissentNotice | undefined {
   return tryDecode(bytes, (fields) => {
@@ -63,8 +72,8 @@ export function decodeDissentNotice(bytes: Uint8Array): DissentNotice | undefine
 }
 
 /**
- * Encodes a reply to a dissent notice. Replies share a subject with the replica's votes, and are
- * distinguished by their first byte.
+ * Encodes a replica's reply to a {@link DissentNotice} (a request to trace calls retroactively). The reply is
+ * sent on the same NATS subject as the replica's votes, so its first byte distinguishes it from a vote.
  */
 export function encodeNoticeReply({ seq, spans }: DissentNoticeReply): Buffer {
   return Buffer.concat([
@@ -77,7 +86,10 @@ export function isNoticeReply(bytes: Uint8Array): boolean {
   return bytes[0] === NOTICE_REPLY_TAG
 }
 
-/** Decodes a reply to a dissent notice, or returns undefined if it is malformed. */
+/**
+ * Decodes a replica's reply to a {@link DissentNotice} (a request to trace calls retroactively). Returns
+ * undefined if the reply is malformed.
+ */
 export function decodeNoticeReply(bytes: Uint8Array): DissentNoticeReply | undefined {
   return tryDecode(bytes.subarray(1), (fields) => {
     const spans = arrayOf(fields["calls"]).map((call): readonly [number, string] => {
@@ -88,7 +100,10 @@ export function decodeNoticeReply(bytes: Uint8Array): DissentNoticeReply | undef
   })
 }
 
-/** First byte of a notice reply. No vote starts with this byte. */
+/**
+ * First byte of a replica's reply to a request for retroactive tracing. These replies share a NATS subject
+ * with votes, and no vote starts with this byte.
+ */
 const NOTICE_REPLY_TAG = 0x53
 
 function tryDecode<Value>(

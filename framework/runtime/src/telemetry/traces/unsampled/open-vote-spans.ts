@@ -18,8 +18,9 @@ export const OPEN_VOTE_SPANS_MAX = 4096
 export type VoteVerdict = "match" | "dissent" | "late"
 
 /**
- * The vote span of one decided call. Its end time is fixed, but it stays open to collect links to the spans
- * of replicas that respond later.
+ * The span that covers the replicas' voting on one call, after the call's result has been decided. The span's
+ * end timestamp is already fixed. Ending the span is delayed, so that it can still link to the spans of
+ * replicas that respond later.
  */
 export class OpenVoteSpan {
   readonly seq: number
@@ -28,16 +29,23 @@ export class OpenVoteSpan {
   readonly #endTime: number
   readonly #awaitsNoticeReplies: boolean
   readonly #missing: Set<ReplicaId>
-  /** Verdicts of replicas that have voted, but whose span id is not known yet. */
+  /**
+   * For each replica that has voted but whose span id is not known yet, whether its vote matched the decided
+   * result.
+   */
   readonly #verdicts = new Map<ReplicaId, VoteVerdict>()
-  /** Span ids from replicas whose notice reply arrived before their vote. */
+  /**
+   * The ids of retroactively created spans, by replica, for replicas that reported these ids before their
+   * vote arrived.
+   */
   readonly #earlySpans = new Map<ReplicaId, VoteSpans>()
   #dissents: number
   #isEnded = false
 
   /**
-   * `index` is the call's index in the batch. `endTime` is in Unix epoch milliseconds. Set `linksTo` if the
-   * span ids will arrive in replies to a dissent notice instead of in the votes.
+   * Wraps the already started vote span of one call. `index` is the call's index in its batch. `endTime` is
+   * in Unix epoch milliseconds. Set `linksTo` if the call is traced retroactively: the replicas then report
+   * their span ids in separate replies instead of in their votes.
    */
   constructor(of: {
     readonly span: Span
@@ -59,7 +67,10 @@ export class OpenVoteSpan {
     for (const replica of dissent) this.#linkVote(replica, "dissent", spans.get(replica))
   }
 
-  /** True once every replica has voted and no notice reply is outstanding. */
+  /**
+   * True once every replica has voted and, if the call is traced retroactively, every replica has also
+   * reported its span id.
+   */
   get isComplete(): boolean {
     return this.#missing.size === 0 && (!this.#awaitsNoticeReplies || this.#verdicts.size === 0)
   }
@@ -70,7 +81,10 @@ export class OpenVoteSpan {
     this.#linkVote(replica, isMatch ? "late" : "dissent", spans ?? this.#earlySpans.get(replica))
   }
 
-  /** Links to the span that a replica created in response to a dissent notice. */
+  /**
+   * Adds a link from this vote span to the span that `replica` created retroactively for the same call. If
+   * that replica's vote has not arrived yet, the link is added when it does.
+   */
   handleNoticeReply(replica: ReplicaId, spans: VoteSpans): void {
     const verdict = this.#verdicts.get(replica)
     if (verdict !== undefined) this.#linkVote(replica, verdict, spans)
@@ -155,7 +169,7 @@ export class OpenVoteSpans {
     this.#timer = this.#size === 0 ? undefined : setTimeout(() => this.#tick(), WAIT_MS).unref()
   }
 
-  /** Ends the spans of the oldest position, even if votes are missing. */
+  /** Ends the vote spans of the batch that has been waiting longest, even if some replicas have not voted. */
   #endOldest(): void {
     const votes = this.#bySeq.shift()?.votes ?? []
     for (const vote of votes) vote.end()

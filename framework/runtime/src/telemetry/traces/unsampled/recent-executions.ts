@@ -32,11 +32,15 @@ export class RecentExecutions {
   readonly #startMs = new Float64Array(RECENT_EXECUTIONS_MAX)
   readonly #endMs = new Float64Array(RECENT_EXECUTIONS_MAX)
   /**
-   * Outcomes are copied into one ring buffer. Retaining the original reply buffers cost about 5% of a
-   * replica's CPU time, because their memory could not be reused promptly.
+   * Ring buffer that holds copies of the encoded results of recent batches. Copying is cheaper than retaining
+   * the original reply buffers, which delays the reuse of their memory and costs about 5% of a replica's CPU
+   * time.
    */
   readonly #outcomes = Buffer.allocUnsafeSlow(RECENT_OUTCOME_BYTES_MAX)
-  /** Offset of each batch's outcomes, counted from the first byte ever written; −1 if they did not fit. */
+  /**
+   * For each batch, the offset of its results in the ring buffer, as a running byte count that does not wrap
+   * around. −1 if the results were larger than the buffer.
+   */
   readonly #starts = new Float64Array(RECENT_EXECUTIONS_MAX)
   readonly #lengths = new Float64Array(RECENT_EXECUTIONS_MAX)
   #written = 0

@@ -8,25 +8,31 @@ import { decodeDissentNotice, encodeNoticeReply, type DissentNotice } from "./no
 import { RateLimiter } from "../../rate-limiter.ts"
 import { RECENT_EXECUTIONS_MAX, type RecentExecution, RecentExecutions } from "./recent-executions.ts"
 
-/** Maximum dissent notices that a replica handles per second. Limited because any client can send them. */
+/**
+ * Maximum number of requests for retroactive tracing that a replica handles per second. The rate is limited
+ * because any client can send such requests.
+ */
 export const NOTICES_PER_SECOND = 64
-/** Maximum buffered notices about batches that have not executed yet. The oldest is dropped first. */
+/**
+ * Maximum number of buffered requests to trace a batch that this replica has not executed yet. On overflow,
+ * the oldest request is dropped.
+ */
 const EARLY_NOTICES_MAX = 64
 
 /** The `process` and `apply` spans of one command on one replica. */
 export interface CommandSpans {
   readonly process: Span
   readonly apply: Span
-  /** The context in which the command runs. */
+  /** The trace context in which the command runs. Its active span is `apply`. */
   readonly inside: Context
 }
 
 type SendReply = (to: ClientId, bytes: Uint8Array) => void
 
 /**
- * Creates a replica's spans for unsampled commands after they have executed, when a client's dissent notice
- * reports that replicas disagree about them. Retains recent batches for this purpose, but only if a tracer is
- * registered.
+ * Creates a replica's spans for unsampled commands that it has already executed, when a client reports that
+ * the replicas' votes on those commands disagreed. Retains data about recent batches for this purpose, but
+ * only if a tracer is registered.
  */
 export class RetroactiveSpans {
   readonly #hostsMethod: (type: string, member: string) => boolean

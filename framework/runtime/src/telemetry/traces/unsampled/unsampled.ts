@@ -53,8 +53,8 @@ export interface FailedCall<Waiting extends CallInTurn = CallInTurn> {
  */
 export interface UnsampledTurn {
   /**
-   * For each unsampled call, the context of its parent span or of its own non-recording span. Either one
-   * identifies the trace.
+   * For each unsampled call, a span context that identifies the call's trace: either the context of the
+   * parent span, or that of the call's own non-recording span. Undefined for a sampled call.
    */
   readonly above: ReadonlyArray<SpanContext | undefined>
   /** The method of each call, sampled or not. */
@@ -70,7 +70,8 @@ export interface CallInTurn {
 }
 
 /**
- * Consecutive calls of a batch that were made in the same event loop turn. Usually covers the whole batch.
+ * Consecutive calls of a batch that were made in the same event loop turn. Most batches consist of a single
+ * such range.
  */
 interface CallRange extends UnsampledTurn {
   /** Index of the range's first call in the batch. */
@@ -88,7 +89,10 @@ interface Batch {
   readonly ranges: ReadonlyArray<CallRange>
   readonly sentMs: number
   readonly settledMs: number
-  /** Errors and refusals, by call index. Successful outcomes are not stored. */
+  /**
+   * The outcomes of the calls that threw an error or were refused, by index in the batch. Successful outcomes
+   * are not stored.
+   */
   readonly outcomes: ReadonlyMap<number, Outcome>
   readonly decision: Decision
   readonly late: Array<LateVote>
@@ -97,8 +101,9 @@ interface Batch {
 }
 
 /**
- * Retains a client's recent unsampled calls. If a replica dissents or too few votes match, creates the calls'
- * spans retroactively, with their original times and trace ids, and asks the replicas to do the same.
+ * Remembers a client's recent calls that were not sampled for tracing. If a replica's vote on such a call
+ * differs, or too few votes match, this class creates the call's spans afterwards, with their original times
+ * and trace id. It also asks the replicas to create their spans.
  */
 export class UnsampledCalls {
   readonly #client: ClientId
@@ -108,7 +113,10 @@ export class UnsampledCalls {
   readonly #sentMs = new WeakMap<object, number>()
   readonly #batches = new FifoMap<Batch>()
   readonly #rate = new RateLimiter(RETROACTIVE_CALLS_PER_SECOND)
-  /** Failed calls by log position, collected so that `flush()` sends one notice per batch. */
+  /**
+   * The calls that failed to reach a quorum, by log position. They are collected so that `flush()` sends the
+   * replicas only one tracing request per batch.
+   */
   readonly #undecided = new Map<number, Array<DissentNoticeCall>>()
   #size = 0
 
@@ -158,8 +166,9 @@ export class UnsampledCalls {
   }
 
   /**
-   * Retroactively traces the unsampled calls affected by a dissent. Returns the context of one of them, if
-   * any.
+   * Creates spans for the unsampled calls on which a replica's vote differed from the decided result, and
+   * asks the replicas to do the same. Returns the trace context of one of those calls, or undefined if none
+   * was traced.
    */
   traceDissent({ seq, differing }: DissentOutput): Context | undefined {
     const batch = this.#batches.get(seq)
@@ -211,7 +220,10 @@ export class UnsampledCalls {
     return within
   }
 
-  /** Sends one dissent notice for each batch with failed calls. */
+  /**
+   * Asks the replicas to create spans for the calls that failed to reach a quorum. Sends one request per
+   * batch.
+   */
   flush(): void {
     if (this.#undecided.size === 0) return
     for (const [seq, calls] of this.#undecided)
@@ -226,8 +238,8 @@ export class UnsampledCalls {
   }
 
   /**
-   * Creates the spans of a completed call. Returns the encoded context of its send span, or undefined if the
-   * sampler still rejects it.
+   * Creates the spans of an already completed, unsampled call. Returns the encoded trace context of the
+   * call's send span, or undefined if the sampler drops the call again.
    */
   #emitSpans(
     { index, above, method, key, startMs }: UnsampledCall,
@@ -265,8 +277,9 @@ export class UnsampledCalls {
   }
 
   /**
-   * Creates the backdated call span and send span of a completed call. Returns undefined if the sampler still
-   * rejects them.
+   * Creates the call span and the send span of an already completed call, with the call's original
+   * timestamps. Returns undefined if no tracer is registered, or if the sampler drops the call span even
+   * though its parent is now marked as sampled.
    */
   #begin({
     above,
@@ -312,8 +325,9 @@ function callRangesOf(calls: SettledCalls["calls"]): ReadonlyArray<CallRange> {
 }
 
 /**
- * Counts the consecutive calls of the same turn, starting at `from`. Calls keep their order, so checking the
- * last call detects the common case in which all the remaining ones belong together.
+ * Returns how many consecutive calls, starting at index `from`, were made in the same event loop turn.
+ * Usually all remaining calls were. Calls keep their order, so the function detects that case by checking
+ * only the last call.
  */
 function callRangeLength(calls: SettledCalls["calls"], from: number, first: CallInTurn): number {
   const isNext = (call: CallInTurn | undefined, at: number): boolean =>
