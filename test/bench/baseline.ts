@@ -1,14 +1,14 @@
 import { type ChildProcess, spawn } from "node:child_process"
 import { once } from "node:events"
 import { jetstreamManager } from "@nats-io/jetstream"
-import { CLIENT_LIMITS } from "@lockstep/replication"
+import { DEFAULT_CLIENT_LIMITS } from "@lockstep/replication"
 import { connect, createInbox, type NatsConnection } from "@nats-io/transport-node"
 import { killOnParentExit } from "lockstep/develop"
 import type { Contender } from "./contender.ts"
 
 const PROGRAM = new URL("baseline-replica.ts", import.meta.url).pathname
 /** Lockstep's default batch size. */
-const BATCH_COMMANDS_MAX = CLIENT_LIMITS.batchCommandsMax
+const BATCH_COMMANDS_MAX = DEFAULT_CLIENT_LIMITS.batchCommandsMax
 
 /** The stream that the baseline publishes to. */
 export const BASELINE_STREAM = "FLOOR"

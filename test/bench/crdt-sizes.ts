@@ -1,6 +1,12 @@
 import { defineActor } from "@lockstep/actor"
 import { ByteReader, ByteWriter, ReplicaId } from "@lockstep/core"
-import { crdtFields, CrdtDocument, HybridClock, VersionVector, WriterId } from "@lockstep/replication/crdt"
+import {
+  crdtFieldsAdapter,
+  CrdtDocument,
+  HybridClock,
+  VersionVector,
+  WriterId,
+} from "@lockstep/replication/crdt"
 import { Command, crdt, LWWRegister, multiMaster, ORMap, Query, Replicated } from "lockstep"
 import { LoroDoc } from "loro-crdt"
 import * as Yjs from "yjs"
@@ -116,13 +122,13 @@ export class LockstepMap implements Merging {
   }
 
   #wake(): Registers {
-    return crdtFields.activate(definition, this.#document.encode()) as Registers // the definition is of this class
+    return crdtFieldsAdapter.activate(definition, this.#document.encode()) as Registers // the definition is of this class
   }
 
   #run(command: (actor: Registers) => void): Uint8Array {
     const actor = this.#wake()
     command(actor)
-    const operations = crdtFields.changesOf(actor)
+    const operations = crdtFieldsAdapter.changesOf(actor)
     if (!(operations instanceof Uint8Array)) throw operations ?? new Error("nothing was changed")
     const { ms, count } = this.#clock.tick(Date.now())
     const writer = new ByteWriter(operations.length + 100)

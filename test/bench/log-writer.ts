@@ -1,8 +1,8 @@
 import {
   BatchWriter,
   ClientId,
-  encodeSessionOpening,
-  encodeShared,
+  encodeOpenSessionEntry,
+  encodeIntoSharedBuffer,
   GroupName,
   Partition,
   SessionId,
@@ -34,7 +34,7 @@ export class LogWriter implements AsyncDisposable {
   readonly #appender: LogAppender
   readonly #script: Script
   readonly #batch = new BatchWriter()
-  readonly #args = encodeShared([])
+  readonly #args = encodeIntoSharedBuffer([])
   #session: SessionId | undefined
   /** The number of commands written, which is also the next command's number. */
   #written = 0
@@ -55,7 +55,7 @@ export class LogWriter implements AsyncDisposable {
   static async open(servers: ReadonlyArray<string>, group: string, script: Script): Promise<LogWriter> {
     const connection = await openConnection({ servers, name: "lockstep-bench-scribe" })
     const logWriter = new LogWriter(connection, GroupName(group), script)
-    logWriter.#append(encodeSessionOpening({ client: CLIENT, number: 0 }))
+    logWriter.#append(encodeOpenSessionEntry({ client: CLIENT, number: 0 }))
     await logWriter.#until(0)
     return logWriter
   }

@@ -5,9 +5,9 @@ import { type ActorClass, defineActor, defineActors } from "@lockstep/actor"
 import {
   BatchWriter,
   ClientId,
-  encodeSessionOpening,
-  encodeShared,
-  genesisRoster,
+  encodeOpenSessionEntry,
+  encodeIntoSharedBuffer,
+  initialRoster,
   GroupName,
   Partition,
   ReplicaId,
@@ -44,7 +44,7 @@ export class StandalonePartition implements Disposable {
     this.#type = defineActor(actorClass).type
     this.#replica = mode.replica({
       ...of,
-      roster: genesisRoster([REPLICA, ReplicaId("r1"), ReplicaId("r2")]),
+      roster: initialRoster([REPLICA, ReplicaId("r1"), ReplicaId("r2")]),
       definitions: defineActors([actorClass]),
       determinism: "guarded",
       checkpointEveryBatches: 2,
@@ -52,7 +52,7 @@ export class StandalonePartition implements Disposable {
       actorBytesMax,
     })
     this.#replica.step({ _tag: "Attached", logId: "log", firstSeq: 1, lastSeq: 0 })
-    this.#entry(encodeSessionOpening({ client: CLIENT, number: 0 }))
+    this.#entry(encodeOpenSessionEntry({ client: CLIENT, number: 0 }))
   }
 
   /**
@@ -64,10 +64,10 @@ export class StandalonePartition implements Disposable {
     calls: Iterable<readonly [key: string, ...args: ReadonlyArray<string>]>,
   ): CheckpointTime {
     for (const [key, ...args] of calls)
-      this.#batch.add(this.#type, member, key, encodeShared(args), undefined)
+      this.#batch.add(this.#type, member, key, encodeIntoSharedBuffer(args), undefined)
     if (this.#entry(this.#seal()) !== undefined) throw new Error("a checkpoint was taken too early")
     const [key, ...args] = LAST
-    this.#batch.add(this.#type, "write", key, encodeShared(args), undefined)
+    this.#batch.add(this.#type, "write", key, encodeIntoSharedBuffer(args), undefined)
     const last = this.#seal()
     const start = performance.now()
     const changes = this.#entry(last)

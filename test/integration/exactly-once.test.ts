@@ -1,10 +1,10 @@
 import {
   BatchWriter,
   ClientId,
-  decodeStatement,
+  decodeVoteStatement,
   decodeVote,
-  encodeSessionOpening,
-  encodeShared,
+  encodeOpenSessionEntry,
+  encodeIntoSharedBuffer,
 } from "@lockstep/core"
 import { GroupName, Partition, type SessionId } from "@lockstep/core"
 import { type Connection, openLogAppender, openConnection } from "@lockstep/nats"
@@ -23,7 +23,7 @@ describe("a batch that is resent with the same number", () => {
     const votes = votesOf(connection)
     const append = appenderOf(connection)
 
-    append(encodeSessionOpening({ client, number: 0 }))
+    append(encodeOpenSessionEntry({ client, number: 0 }))
     await expect.poll(() => votes.length, { timeout: 60_000 }).toBe(3)
     const [session] = votes.splice(0).map((vote) => vote.session)
     if (session === undefined) throw new Error("the opening was answered")
@@ -49,10 +49,10 @@ describe("a batch that is resent with the same number", () => {
 })
 
 /** Collects the statements that replicas send to the test's client. */
-function votesOf(connection: Connection): Array<ReturnType<typeof decodeStatement>> {
-  const votes: Array<ReturnType<typeof decodeStatement>> = []
+function votesOf(connection: Connection): Array<ReturnType<typeof decodeVoteStatement>> {
+  const votes: Array<ReturnType<typeof decodeVoteStatement>> = []
   connection.subscribe(`vote.main.*.${client}`, (_, bytes) => {
-    votes.push(decodeStatement(decodeVote(bytes).statement))
+    votes.push(decodeVoteStatement(decodeVote(bytes).statement))
   })
   return votes
 }
@@ -66,6 +66,6 @@ function appenderOf(connection: Connection): (payload: Uint8Array) => void {
 
 function recording(id: string, session: SessionId): Uint8Array {
   const batch = new BatchWriter()
-  batch.add("test/Ledger", "record", "key", encodeShared([id]), undefined)
+  batch.add("test/Ledger", "record", "key", encodeIntoSharedBuffer([id]), undefined)
   return batch.seal({ client, session, number: 1, settledBelow: 0 })
 }

@@ -4,7 +4,10 @@ import { afterAll, beforeAll, expect, it, vi } from "vitest"
 import { HostGroup } from "../groups/hosts.ts"
 import { walletIn } from "../conformance/wallet.ts"
 import { stateMachine } from "lockstep"
-import { subscribeToReports, surveySubject } from "../../framework/runtime/src/host/replica-report.ts"
+import {
+  subscribeToStatusReports,
+  statusRequestSubject,
+} from "../../framework/runtime/src/host/replica-report.ts"
 
 const PAYLOAD_BYTES = 8192
 
@@ -34,8 +37,8 @@ it("delivers a status report that exceeds max_payload", async () => {
   })
   await using connection = await openConnection({ servers: group.server.url, name: "test" })
   const report = await new Promise<string>((resolve) => {
-    subscribeToReports(connection, "main", (_, bytes) => resolve(Buffer.from(bytes).toString()))
-    connection.publish(surveySubject("main"), Buffer.from("word"))
+    subscribeToStatusReports(connection, "main", (_, bytes) => resolve(Buffer.from(bytes).toString()))
+    connection.publish(statusRequestSubject("main"), Buffer.from("word"))
   })
   expect(report.length).toBeGreaterThan(PAYLOAD_BYTES)
   expect(JSON.parse(report)).toMatchObject({ survey: "word", replica: "r0" })

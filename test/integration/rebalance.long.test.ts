@@ -2,7 +2,7 @@ import { Epoch, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import { openConnection, startServer, appendRoster } from "@lockstep/nats"
 import { changeMembership, crdt, leaderless, MoveRefused, Query, Replicated } from "lockstep"
 import { describe, expect, it } from "vitest"
-import { CachedGroup } from "../../framework/runtime/src/group/cached-group.ts"
+import { GroupDescriptorCache } from "../../framework/runtime/src/group/cached-group.ts"
 import { HostGroup } from "../groups/hosts.ts"
 import { Turnstile } from "./turnstile.ts"
 
@@ -42,8 +42,10 @@ describe("a roster change that rebalances actors", { timeout: 120_000 }, () => {
 
     // Each replica caches the roster, and starts with it while the log is unavailable.
     const rostersOf = (name: string) =>
-      new CachedGroup(group.dataDir(name), { group: GroupName("main"), replica: ReplicaId(name) }).read()
-        ?.rosters
+      new GroupDescriptorCache(group.dataDir(name), {
+        group: GroupName("main"),
+        replica: ReplicaId(name),
+      }).read()?.rosters
     for (const name of roster.voters)
       await expect.poll(() => rostersOf(name), { timeout: 60_000 }).toEqual([roster, roster])
     await group.stopAll()

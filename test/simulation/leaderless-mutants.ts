@@ -19,7 +19,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
     file: "replication/src/modes/leaderless/row.ts",
     find: "if (this.version.covers(theirs)) return this",
     replace:
-      "if (this.version.covers(theirs)) return update[0] === UpdateForm.Row ? new Row(Buffer.from(update)) : this",
+      "if (this.version.covers(theirs)) return update[0] === RowUpdateKind.Row ? new Row(Buffer.from(update)) : this",
     seed: 0,
     seedsMax: 1500,
     mode: "leaderless",

@@ -6,7 +6,7 @@ const PENDING = "replication/src/modes/state-machine/pending-batch.ts"
 const REPLICA = "replication/src/modes/state-machine/replica.ts"
 const ROSTER_NEWS = "replication/src/client/roster-refresh-backoff.ts"
 const STABILITY = "replication/src/modes/state-machine/attestation-tally.ts"
-const CERTIFICATES = "replication/src/modes/state-machine/certificate-reader.ts"
+const CERTIFICATES = "replication/src/modes/state-machine/checkpoint-certificate-scanner.ts"
 
 /** Deliberate bugs in rosters and quorum sizes. */
 export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [

@@ -16,7 +16,7 @@ const PAST = "replication/src/replica/log-cursor.ts"
 const VOTER = "replication/src/modes/state-machine/voter.ts"
 const EXECUTION = "replication/src/modes/state-machine/batch-executor.ts"
 const MODE = "replication/src/modes/state-machine/mode.ts"
-const BALLOT = "replication/src/modes/state-machine/ballot.ts"
+const BALLOT = "replication/src/modes/state-machine/batch-vote-collector.ts"
 const FORK = "replication/src/modes/state-machine/fork.ts"
 const SESSION = "core/src/session.ts"
 const TALLY = "core/src/tally.ts"
@@ -146,7 +146,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     name: "overlap-unchecked",
     bug: "a replica does not compare its last entry with the log after reattaching",
     file: PAST,
-    find: "if (extendChain(this.#chainBefore, entry) !== this.#chain)",
+    find: "if (extendHashChain(this.#chainBefore, entry) !== this.#chain)",
     replace: "if (entry.seq < 0)",
     seed: 16,
     seedsMax: 500,
@@ -164,7 +164,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     name: "lost-tail-ignored",
     bug: "a replica waits forever for an entry that the log has lost",
     file: OVERLAP,
-    find: 'if (this.#missed >= LOST_TAIL_ATTACHMENTS) return "lost"',
+    find: 'if (this.#missed >= LOG_LOSS_CONFIRMATIONS_REQUIRED) return "lost"',
     replace: "",
     seed: 164,
     seedsMax: 500,
@@ -310,8 +310,8 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     name: "key-forgotten-after-change",
     bug: "a command that changed its actor and then failed runs again under the same idempotency key",
     file: ACTORS,
-    find: "isIdempotencyCacheable(outcome))",
-    replace: "isReturnedAt(writer, start))",
+    find: "shouldCacheOutcomeForIdempotency(outcome))",
+    replace: "isSuccessOutcomeAt(writer, start))",
     seed: 5,
     seedsMax: 100,
   },

@@ -3,17 +3,17 @@ import { generateScenario, Random, type Scenario, Simulation, workloadNamed } fr
 import { expect, it } from "vitest"
 import { SimulatedExecutor } from "../../framework/testing/src/cluster/executor.ts"
 import {
-  countCalls,
+  countCallsByOutcome,
   countCallsAfterHealing,
   Findings,
 } from "../../framework/testing/src/checkers/findings.ts"
-import type { ModeRun, SimulatedMode } from "../../framework/testing/src/simulator/mode.ts"
+import type { ModeSpecificRunHooks, SimulatedMode } from "../../framework/testing/src/simulator/mode.ts"
 import { checkTail } from "../../framework/testing/src/checkers/tail.ts"
 import type { World } from "../../framework/testing/src/simulator/world.ts"
 import { solitary } from "../solitary.ts"
 
 /** A single replica whose only fault is message loss. */
-const simulated: SimulatedMode<Scenario, ModeRun & { readonly world: World }> = {
+const simulated: SimulatedMode<Scenario, ModeSpecificRunHooks & { readonly world: World }> = {
   kind: "solitary",
   generate: (seed, limits) => ({
     ...generateScenario(seed, { ...limits, mode: "state-machine", purpose: "survive" }),
@@ -51,7 +51,7 @@ const simulated: SimulatedMode<Scenario, ModeRun & { readonly world: World }> = 
     findings.report("every caller is served after the last fault", checkTail(countCallsAfterHealing(world)))
     const checked = { order: 0, linearizability: 0, convergence: 0, tail: world.callers.length }
     const { failures } = findings
-    return { failures, ...countCalls(world.records), checked, primaries: {}, outOfSteps: 0 }
+    return { failures, ...countCallsByOutcome(world.records), checked, primaries: {}, outOfSteps: 0 }
   },
   explainFailure: () => [],
 }

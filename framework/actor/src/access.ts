@@ -1,4 +1,4 @@
-import { callerOf } from "@lockstep/core"
+import { callerNameOfClientId } from "@lockstep/core"
 import type { ActorMethod } from "./actor-class.ts"
 
 /**
@@ -12,7 +12,7 @@ export type CallerIdentityMode = "anonymous" | "named" | "unrestricted"
 
 /** Returns the caller's name, or undefined if callers are not authenticated. */
 export function callerNameOf(client: string, callers: CallerIdentityMode | undefined): string | undefined {
-  return callers === "named" ? callerOf(client) : undefined
+  return callers === "named" ? callerNameOfClientId(client) : undefined
 }
 
 /** Returns the reason why this client may not call the method, or undefined if it may. */
@@ -24,7 +24,7 @@ export function accessDenialReason(
   if (allow === undefined || callers === "unrestricted") return undefined
   if (callers !== "named")
     return "the method has an `allow` list, but the group is not signed, so callers cannot be authenticated"
-  const name = callerOf(client)
+  const name = callerNameOfClientId(client)
   if (name === undefined) return "the method has an `allow` list, but the client has no `callerName`"
   return allow.has(name) ? undefined : `caller ${JSON.stringify(name)} is not in the method's \`allow\` list`
 }

@@ -1,6 +1,6 @@
 import type { Mode } from "@lockstep/core"
 import type { StandardSchemaV1 } from "@standard-schema/spec"
-import type { ParameterRole } from "./context-parameter.ts"
+import type { ContextParameterClassification } from "./context-parameter.ts"
 import type { Migration } from "./migration.ts"
 
 /** A class whose instances can be actors. Its constructor takes no arguments. */
@@ -45,7 +45,7 @@ export interface ActorMethod {
    * Whether the method's last parameter receives the `ActorContext` or an ordinary argument. If the method
    * declares argument schemas, this describes the parameter that follows those with a schema.
    */
-  readonly lastParameter: ParameterRole
+  readonly lastParameter: ContextParameterClassification
   /** Number of declared parameters, including the context. */
   readonly parameters: number
   /**

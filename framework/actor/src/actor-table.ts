@@ -2,25 +2,25 @@ import {
   ByteWriter,
   digest,
   type Digest,
-  downgradeOutcome,
-  isExecuted,
-  isIdempotencyCacheable,
-  isReturnedAt,
-  markUndone,
+  downgradeOutcomeForOldClient,
+  isOutcomeOfExecutedCommand,
+  shouldCacheOutcomeForIdempotency,
+  isSuccessOutcomeAt,
+  markOutcomeRolledBack,
   type RefusalReason,
   SEMANTICS_VERSION,
   Unsupported,
-  writeRefused,
+  writeRefusedOutcome,
 } from "@lockstep/core"
 import { accessDenialReason, callerNameOf, type CallerIdentityMode } from "./access.ts"
 import { argumentCountProblem, readArguments } from "./argument-bytes.ts"
-import type { IssuedCommand, ExecutedCall } from "./call.ts"
-import { ChangeTracker, type TouchedActors } from "./change-tracker.ts"
+import type { ActorKeyAndArguments, ExecutedCall } from "./call.ts"
+import { ChangeTracker, type ActorsAwaitingCheckpoint } from "./change-tracker.ts"
 import type { CommandPosition } from "./context.ts"
 import type { ActorDefinition } from "./actor-class.ts"
 import { determinismGuard } from "./guard.ts"
 import { IdempotencyCache, argumentsOf, type IdempotentCall, idempotencyKeyOwnerOf } from "./idempotency.ts"
-import { Invoker, type InvokedMethod, type UncaughtError } from "./invoker.ts"
+import { ActorMethodInvoker, type InvokedMethod, type UncaughtError } from "./invoker.ts"
 import { WrongBuild } from "./migration.ts"
 import { ModuleState } from "./module-state.ts"
 import { ResidentActor } from "./resident-actor.ts"
@@ -31,7 +31,7 @@ import {
   EncodedActor,
   checkRowVersion,
   FrozenActor,
-  encodeFrozenRow,
+  encodeFrozenActorRow,
   actorFromState,
   encodeActorRow,
   encodedStateOf,
@@ -59,7 +59,7 @@ export interface ResolvedMethod extends InvokedMethod {
    * The actors of this type that a checkpoint still has to store. Undefined if the table does not track
    * changes for checkpoints.
    */
-  readonly touched: TouchedActors | undefined
+  readonly touched: ActorsAwaitingCheckpoint | undefined
 }
 
 /**
@@ -67,7 +67,7 @@ export interface ResolvedMethod extends InvokedMethod {
  * memory of the checkpointed actors that stay loaded. `rowSource` reads an evicted actor back from the
  * checkpoint.
  */
-export interface PassivationOptions {
+export interface ActorEvictionOptions {
   readonly rowSource: ActorRowSource
   readonly bytesMax: number
 }
@@ -81,7 +81,7 @@ export class ActorTable {
   #changes: ChangeTracker | undefined
   readonly #checked: boolean
   readonly #moduleState: ModuleState | undefined
-  readonly #invoker: Invoker
+  readonly #invoker: ActorMethodInvoker
   readonly #callers: CallerIdentityMode | undefined
   #passivation: { readonly rowSource: ActorRowSource; readonly residents: EvictionQueue } | undefined
   #size = 0
@@ -93,7 +93,7 @@ export class ActorTable {
   }) {
     determinismGuard.install()
     this.#callers = options.callers
-    this.#invoker = new Invoker(options.callers)
+    this.#invoker = new ActorMethodInvoker(options.callers)
     this.#definitions = options.definitions
     this.#checked = options.determinism === "checked"
     if (this.#checked)
@@ -125,7 +125,7 @@ export class ActorTable {
    * Starts tracking which actors change, for checkpoints. With `passivation`, checkpointed actors may be
    * evicted from memory.
    */
-  trackChanges(passivation?: PassivationOptions): ChangeTracker {
+  trackChanges(passivation?: ActorEvictionOptions): ChangeTracker {
     if (passivation !== undefined)
       this.#passivation = {
         rowSource: passivation.rowSource,
@@ -176,50 +176,50 @@ export class ActorTable {
   execute(
     writer: ByteWriter,
     target: ResolvedMethod,
-    command: IssuedCommand,
+    command: ActorKeyAndArguments,
     position: CommandPosition,
   ): void {
     const start = writer.length
     this.#execute(writer, target, command, position)
-    if (!isReturnedAt(writer, start))
-      downgradeOutcome(writer, start, target.isLegacy ? undefined : position.caller)
+    if (!isSuccessOutcomeAt(writer, start))
+      downgradeOutcomeForOldClient(writer, start, target.isLegacy ? undefined : position.caller)
   }
 
   #execute(
     writer: ByteWriter,
     target: ResolvedMethod,
-    command: IssuedCommand,
+    command: ActorKeyAndArguments,
     position: CommandPosition,
   ): void {
     const { member, isLegacy } = target
     const denied = accessDenialReason(member, position.caller, this.#callers)
-    if (denied !== undefined) return writeRefused(writer, "Forbidden", denied)
+    if (denied !== undefined) return writeRefusedOutcome(writer, "Forbidden", denied)
     const sent = readArguments(member, command.readArgs())
-    if (typeof sent === "string") return writeRefused(writer, "InvalidArgument", sent)
+    if (typeof sent === "string") return writeRefusedOutcome(writer, "InvalidArgument", sent)
     const args = argumentsOf(sent)
     const miscount = isLegacy ? argumentCountProblem(member, args) : undefined
-    if (miscount !== undefined) return writeRefused(writer, "InvalidArgument", miscount)
+    if (miscount !== undefined) return writeRefusedOutcome(writer, "InvalidArgument", miscount)
     const existing = this.#load(target, command.key, position)
     if (existing?.actor instanceof FrozenActor)
-      return writeRefused(writer, "StateUnsupported", existing.actor.reason)
+      return writeRefusedOutcome(writer, "StateUnsupported", existing.actor.reason)
     const keyed = Array.isArray(sent) ? undefined : this.#withOwner(sent, target, position)
     // Check before validation: a schema that has become stricter must not reject a call that already
     // executed.
     if (keyed !== undefined && existing?.answers?.write(writer, keyed, position.nowMs) === true) return
     const invalid = this.#invoker.validate(target, args)
-    if (invalid !== undefined) return writeRefused(writer, "InvalidArgument", invalid)
+    if (invalid !== undefined) return writeRefusedOutcome(writer, "InvalidArgument", invalid)
     const start = writer.length
     const resident = existing ?? this.#create(writer, target, command.key, position)
-    if (resident === undefined) return markUndone(writer, start)
+    if (resident === undefined) return markOutcomeRolledBack(writer, start)
     let isKept = true
     if (this.#checked) isKept = this.#executeTwice(writer, target, resident, command, args, position)
     else if (target.definition.onError === "rollback")
       isKept = this.#executeAtomically(writer, target, resident, command, args, position)
     else this.#invoker.run(writer, target, resident, args, position)
-    if (!isKept && !isLegacy) markUndone(writer, start)
+    if (!isKept && !isLegacy) markOutcomeRolledBack(writer, start)
     if (keyed !== undefined) {
       const outcome = writer.view().subarray(start)
-      if (isLegacy ? isExecuted(outcome) : isIdempotencyCacheable(outcome))
+      if (isLegacy ? isOutcomeOfExecutedCommand(outcome) : shouldCacheOutcomeForIdempotency(outcome))
         (resident.answers ??= new IdempotencyCache()).add(keyed, outcome, position.nowMs)
     }
     if (existing !== undefined) return
@@ -256,7 +256,7 @@ export class ActorTable {
         const { key, actor } = resident
         const row = actor instanceof EncodedActor ? actor.bytes : encodeActorRow(version, resident)
         const bytes =
-          row instanceof Unsupported ? encodeFrozenRow(version, new FrozenActor(row.message)) : row
+          row instanceof Unsupported ? encodeFrozenActorRow(version, new FrozenActor(row.message)) : row
         lines.push(digestLineOf({ type, key, bytes }))
       }
     }
@@ -340,15 +340,19 @@ export class ActorTable {
     } catch (error) {
       const violation = determinismGuard.leave()
       if (violation === undefined) this.#invoker.writeError(writer, target, position, error)
-      else writeRefused(writer, "Nondeterminism", violation.message)
+      else writeRefusedOutcome(writer, "Nondeterminism", violation.message)
       return undefined
     }
     const violation = determinismGuard.leave()
     const state = twin && encodedStateOf(instance)
-    if (violation !== undefined) writeRefused(writer, "Nondeterminism", violation.message)
-    else if (state instanceof Unsupported) writeRefused(writer, "StateUnsupported", state.message)
+    if (violation !== undefined) writeRefusedOutcome(writer, "Nondeterminism", violation.message)
+    else if (state instanceof Unsupported) writeRefusedOutcome(writer, "StateUnsupported", state.message)
     else if (state !== undefined && twin !== undefined && !hasState(twin, state))
-      writeRefused(writer, "Nondeterminism", `two new actors like ${name} differ: ${HIDDEN_INPUT_HINT}`)
+      writeRefusedOutcome(
+        writer,
+        "Nondeterminism",
+        `two new actors like ${name} differ: ${HIDDEN_INPUT_HINT}`,
+      )
     else return new ResidentActor(residents, key, instance)
     return undefined
   }
@@ -358,19 +362,19 @@ export class ActorTable {
     writer: ByteWriter,
     target: ResolvedMethod,
     resident: ResidentActor,
-    command: IssuedCommand,
+    command: ActorKeyAndArguments,
     args: Array<unknown>,
     position: CommandPosition,
   ): boolean {
     const start = writer.length
     const undo = undoLogOf(resident)
     if (undo instanceof Unsupported) {
-      writeRefused(writer, "StateUnsupported", undo.message)
+      writeRefusedOutcome(writer, "StateUnsupported", undo.message)
       return false
     }
     const { definition, member } = target
     this.#invoker.run(writer, target, resident, args, position)
-    if (isReturnedAt(writer, start) || member.kind === "query") {
+    if (isSuccessOutcomeAt(writer, start) || member.kind === "query") {
       // Record queries too: one may change the actor undetected, and replicas start their undo logs at
       // different calls.
       undo.calls.push({ member, command, position: { ...position } })
@@ -399,7 +403,7 @@ export class ActorTable {
     writer: ByteWriter,
     target: ResolvedMethod,
     resident: ResidentActor,
-    command: IssuedCommand,
+    command: ActorKeyAndArguments,
     args: Array<unknown>,
     position: CommandPosition,
   ): boolean {
@@ -412,13 +416,13 @@ export class ActorTable {
     if (before instanceof Unsupported || lastState?.equals(before) === false) {
       if (lastState !== undefined) resident.actor = actorFromState(target.definition, lastState)
       const detail = `${target.definition.type}(${JSON.stringify(resident.key)}) has changed since its last command: ${LATE_CHANGE_HINT}`
-      writeRefused(writer, "Nondeterminism", detail)
+      writeRefusedOutcome(writer, "Nondeterminism", detail)
       return false
     }
     resident.lastState = before
     this.#invoker.run(writer, target, resident, args, position)
     const isAtomic = target.definition.onError === "rollback" && target.member.kind === "command"
-    if (isAtomic && !isReturnedAt(writer, start)) {
+    if (isAtomic && !isSuccessOutcomeAt(writer, start)) {
       resident.actor = actorFromState(target.definition, before)
       return false
     }
@@ -428,7 +432,7 @@ export class ActorTable {
     const refuse = (reason: RefusalReason, detail: string): false => {
       resident.actor = actorFromState(target.definition, before)
       writer.truncate(start)
-      writeRefused(writer, reason, detail)
+      writeRefusedOutcome(writer, reason, detail)
       return false
     }
     if (after instanceof Unsupported)

@@ -2,7 +2,7 @@ import { Unsupported } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
 import { determinismGuard } from "./guard.ts"
 import { WrongBuild } from "./migration.ts"
-import { EncodedActor, type ActivatedActor, FrozenActor, encodeActorRow } from "./row.ts"
+import { EncodedActor, type ActorDecodedFromRow, FrozenActor, encodeActorRow } from "./row.ts"
 
 /**
  * Decodes a stored actor (`row`) on a primary, and adds the fields that its class has gained since the row
@@ -11,10 +11,10 @@ import { EncodedActor, type ActivatedActor, FrozenActor, encodeActorRow } from "
  * A build that adds fields without raising the class version is normally rejected, but that check needs a
  * record of the old class, which may not exist. Throws WrongBuild if a field appears to have been renamed.
  */
-export function activateWithAddedFields(
+export function decodeActorAddingMissingFields(
   definition: ActorDefinition,
   row: Uint8Array,
-): ActivatedActor & { readonly row: Uint8Array } {
+): ActorDecodedFromRow & { readonly row: Uint8Array } {
   const { type, version, actorClass } = definition
   const { actor, answers } = new EncodedActor(row).activate(definition, { runs: 1 })
   const missing = requiredFields(definition).filter((name) => !Object.hasOwn(actor, name))

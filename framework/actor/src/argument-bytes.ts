@@ -1,7 +1,7 @@
 import { type ByteReader, type CanonicalValue, decodeFrom, Malformed } from "@lockstep/core"
 import type { ActorMethod } from "./actor-class.ts"
 import { type IdempotentCall, readIdempotentCall } from "./idempotency.ts"
-import { hasRehydrationList } from "./rehydrate.ts"
+import { hasInstanceIndexesArgument } from "./rehydrate.ts"
 
 // Replicas vote on the error texts in this file. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -35,13 +35,13 @@ export function argumentCountProblem(member: ActorMethod, args: ReadonlyArray<un
   const max = member.args?.length ?? member.parameters
   if (
     args.length < min ||
-    (args.length > max && !(args.length === max + 1 && hasRehydrationList(member.args, args)))
+    (args.length > max && !(args.length === max + 1 && hasInstanceIndexesArgument(member.args, args)))
   )
     return `${args.length} arguments were given, and ${min === max ? max : `${min} or ${max}`} are taken`
   return undefined
 }
 
 /** Whether the method expects an `ActorContext` parameter after these validated arguments. */
-export function takesContext(member: ActorMethod, args: ReadonlyArray<unknown>): boolean {
+export function needsContextArgument(member: ActorMethod, args: ReadonlyArray<unknown>): boolean {
   return member.args === undefined ? args.length < member.parameters : member.lastParameter !== "argument"
 }

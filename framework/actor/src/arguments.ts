@@ -1,13 +1,13 @@
 import {
   type CanonicalValue,
-  encodeShared,
+  encodeIntoSharedBuffer,
   InvalidArgument,
   type ByteSlice,
   Unsupported,
 } from "@lockstep/core"
 import type { StandardSchemaV1 } from "@standard-schema/spec"
 import type { ActorMethod } from "./actor-class.ts"
-import { dehydrateArguments } from "./rehydrate.ts"
+import { convertArgumentsToPlainData } from "./rehydrate.ts"
 
 /**
  * Validates a call's arguments against their schemas and returns their canonical encoding. Returns a promise
@@ -75,12 +75,12 @@ function encodeChecked(
   schemas: ReadonlyArray<StandardSchemaV1> = [],
 ): ByteSlice {
   try {
-    return encodeShared(args, "arguments")
+    return encodeIntoSharedBuffer(args, "arguments")
   } catch (cause) {
     if (!(cause instanceof Unsupported)) throw cause
-    const data = dehydrateArguments(schemas, args)
+    const data = convertArgumentsToPlainData(schemas, args)
     if (data === undefined) throw new InvalidArgument(target, cause.message)
-    return encodeShared(data, "arguments")
+    return encodeIntoSharedBuffer(data, "arguments")
   }
 }
 

@@ -3,7 +3,7 @@ import type { ActorMethod } from "./actor-class.ts"
 import type { CommandPosition } from "./context.ts"
 
 /** The actor key and encoded arguments of one command. */
-export interface IssuedCommand {
+export interface ActorKeyAndArguments {
   readonly key: string
   /**
    * Returns a new reader over the encoded arguments, which may be malformed. May be called more than once,
@@ -15,6 +15,6 @@ export interface IssuedCommand {
 /** An executed call, with everything needed to replay it during a rollback. */
 export interface ExecutedCall {
   readonly member: ActorMethod
-  readonly command: IssuedCommand
+  readonly command: ActorKeyAndArguments
   readonly position: CommandPosition
 }

@@ -5,13 +5,13 @@ import {
   type ActorRow,
   EncodedActor,
   FrozenActor,
-  encodeFrozenRow,
+  encodeFrozenActorRow,
   actorFromState,
   encodeActorRow,
 } from "./row.ts"
 
 /** The actors of one type that commands have run on and that need to be checkpointed. */
-export interface TouchedActors {
+export interface ActorsAwaitingCheckpoint {
   readonly definition: ActorDefinition
   /** The actors that commands have run on since the latest checkpoint started (see `ChangeTracker.mark`). */
   since: Array<ResidentActor>
@@ -28,7 +28,7 @@ export interface TouchedActors {
  * needs is encoded before the next command runs on it.
  */
 export class ChangeTracker {
-  readonly #types: ReadonlyMap<string, TouchedActors>
+  readonly #types: ReadonlyMap<string, ActorsAwaitingCheckpoint>
   readonly #onTaken: (resident: ResidentActor, bytes: number, seq: number) => void
   readonly #onUnsupported: (type: string, resident: ResidentActor, seq: number, problem: Unsupported) => void
   /**
@@ -50,7 +50,7 @@ export class ChangeTracker {
     this.#onUnsupported = onUnsupported
   }
 
-  of(type: string): TouchedActors | undefined {
+  of(type: string): ActorsAwaitingCheckpoint | undefined {
     return this.#types.get(type)
   }
 
@@ -59,7 +59,7 @@ export class ChangeTracker {
    * actor, encodes its current state first. Call this before the first command that runs on the actor after
    * each `mark()`.
    */
-  touch(touched: TouchedActors, resident: ResidentActor): void {
+  touch(touched: ActorsAwaitingCheckpoint, resident: ResidentActor): void {
     if (resident.change === "owed") this.#saved.push(this.#rowOf(touched.definition, resident))
     resident.change = "touched"
     touched.since.push(resident)
@@ -187,5 +187,5 @@ function countValues(value: unknown, known: Map<object, number>, depth: number):
 function freeze({ version }: ActorDefinition, resident: ResidentActor, { message }: Unsupported): Uint8Array {
   const frozen = new FrozenActor(message)
   resident.actor = frozen
-  return encodeFrozenRow(version, frozen)
+  return encodeFrozenActorRow(version, frozen)
 }

@@ -2,7 +2,7 @@ import { InvalidArgument, ACTOR_KEY_LENGTH_MAX, type ByteSlice } from "@lockstep
 import { encodeArguments } from "./arguments.ts"
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 import { checkIdempotencyKey, withIdempotencyKey } from "./idempotency.ts"
-import type { Overloads, WithoutContext } from "./signature.ts"
+import type { Overloads, ParametersWithoutContext } from "./signature.ts"
 
 /**
  * The client-side proxy of one actor: a frozen plain object with the actor's methods. Each method omits the
@@ -29,7 +29,7 @@ type IsAsDeclared<Signature> = Signature extends [infer Args extends ReadonlyArr
     ? false
     : 0 extends 1 & Result // detects `any`
       ? false
-      : [Result, Args["length"]] extends [Promise<unknown>, WithoutContext<Args>["length"]]
+      : [Result, Args["length"]] extends [Promise<unknown>, ParametersWithoutContext<Args>["length"]]
         ? true
         : false
   : false
@@ -41,7 +41,7 @@ type EachOverload<Signatures> = Signatures extends [
   ? RemoteSignature<Args, Result> & EachOverload<Rest>
   : unknown
 type RemoteSignature<Args extends ReadonlyArray<unknown>, Result> = (
-  ...args: WithoutContext<Args>
+  ...args: ParametersWithoutContext<Args>
 ) => Promise<Awaited<Result>>
 
 export type MethodNames<Instance> = {
@@ -52,10 +52,10 @@ export type MethodNames<Instance> = {
  * Sends one call. `args` is the canonical encoding of the argument array, or of `{ args, key }` for a call
  * with an idempotency key.
  */
-export type SendCall<Result> = (callee: Callee, args: ByteSlice) => Promise<Result>
+export type SendCall<Result> = (callee: ActorCallTarget, args: ByteSlice) => Promise<Result>
 
 /** The target of a call: one method of one actor. All calls to that method share this object. */
-export interface Callee {
+export interface ActorCallTarget {
   readonly definition: ActorDefinition
   readonly member: ActorMethod
   readonly key: string
@@ -79,7 +79,7 @@ export function createClientMethods<Result>(
   if (idempotencyKey !== undefined) checkIdempotencyKey(definition.type, idempotencyKey)
   const methods: Record<string, (...args: Array<unknown>) => Promise<Result>> = {}
   for (const member of definition.members.values()) {
-    const callee: Callee = { definition, member, key }
+    const callee: ActorCallTarget = { definition, member, key }
     const send = (args: ByteSlice): Promise<Result> =>
       invoke(
         callee,

@@ -7,13 +7,18 @@
  * - `"unknown"`: only passed on to other functions.
  * - `"argument"`: used in a way that rules out the context.
  */
-export type ParameterRole = "context" | "either" | "unknown" | "argument"
+export type ContextParameterClassification = "context" | "either" | "unknown" | "argument"
 
 /**
  * Infers the role of the parameter at `index` from the method's source, following calls to the class's helper
  * methods.
  */
-export function parameterRoleOf(method: unknown, index: number, prototype: object, depth = 0): ParameterRole {
+export function classifyContextParameter(
+  method: unknown,
+  index: number,
+  prototype: object,
+  depth = 0,
+): ContextParameterClassification {
   if (typeof method !== "function" || depth > HELPER_DEPTH_MAX) return "unknown"
   const tokens = tokensOf(Function.prototype.toString.call(method))
   const { items, end } = listAt(tokens, tokens.indexOf("("))
@@ -39,7 +44,7 @@ export function parameterRoleOf(method: unknown, index: number, prototype: objec
   const roles = uses.map(({ call }) =>
     call?.helper === undefined
       ? "unknown"
-      : parameterRoleOf(Reflect.get(prototype, call.helper), call.index, prototype, depth + 1),
+      : classifyContextParameter(Reflect.get(prototype, call.helper), call.index, prototype, depth + 1),
   )
   if (roles.includes("argument")) return "argument"
   return roles.every((role) => role === "unknown") ? "unknown" : "either"
@@ -58,7 +63,7 @@ const DISTINCT_MEMBERS: ReadonlySet<string> = new Set([
 const MEMBERS: ReadonlySet<string> = new Set([...DISTINCT_MEMBERS, "id", "key"])
 const HELPER_DEPTH_MAX = 4
 
-function roleOfMembers(members: ReadonlyArray<string>): ParameterRole {
+function roleOfMembers(members: ReadonlyArray<string>): ContextParameterClassification {
   return members.every((member) => MEMBERS.has(member)) ? "either" : "argument"
 }
 

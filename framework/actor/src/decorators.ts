@@ -2,7 +2,7 @@ import "reflect-metadata"
 import type { Mode } from "@lockstep/core"
 import type { StandardSchemaV1 } from "@standard-schema/spec"
 import type { Migrations } from "./migration.ts"
-import type { MergedParameters, WithoutContext } from "./signature.ts"
+import type { MergedOverloadParameters, ParametersWithoutContext } from "./signature.ts"
 
 /** Options for {@link Replicated}. */
 export interface ReplicatedOptions<ClassMode extends Mode = Mode> {
@@ -190,7 +190,10 @@ type CheckedMethod<Method extends (...args: Array<never>) => unknown, Args, Retu
   > extends never
     ? unknown
     : CompileError<
-        DefiniteProblem<SignatureProblem<MergedParameters<Method>, ReturnType<Method>, Args, Returns>, Method>
+        DefiniteProblem<
+          SignatureProblem<MergedOverloadParameters<Method>, ReturnType<Method>, Args, Returns>,
+          Method
+        >
       >
 
 type CompileError<Found extends string> = [Found] extends [never] ? unknown : { [Text in Found]: never }
@@ -245,12 +248,12 @@ type SignatureProblem<
 > = number extends Taken["length"]
   ? "a command or query cannot have rest parameters: take an array instead"
   : Args extends ReadonlyArray<StandardSchemaV1>
-    ? Outputs<Args> extends WithoutContext<Taken>
-      ? Filled<WithoutContext<Taken>> extends Inputs<Args>
+    ? Outputs<Args> extends ParametersWithoutContext<Taken>
+      ? Filled<ParametersWithoutContext<Taken>> extends Inputs<Args>
         ? ResultProblem<Result, Returns>
         : "the schemas in `args` do not accept the method's parameter types, or a schema transforms its input"
       : "the output of the schemas in `args` does not match the method's parameter types"
-    : WithoutContext<Taken> extends Required<WithoutContext<Taken>>
+    : ParametersWithoutContext<Taken> extends Required<ParametersWithoutContext<Taken>>
       ? ResultProblem<Result, Returns>
       : "a method with optional parameters needs schemas in `args`"
 

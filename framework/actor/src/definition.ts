@@ -8,12 +8,12 @@ import {
   CLASS_METADATA_KEY,
   type ReplicatedOptions,
 } from "./decorators.ts"
-import { parameterRoleOf } from "./context-parameter.ts"
+import { classifyContextParameter } from "./context-parameter.ts"
 import { crdtAdapterOf } from "./crdt-adapter.ts"
 import { determinismGuard } from "./guard.ts"
 import { readMigrations } from "./migration.ts"
 import { findPrivateField } from "./private-field.ts"
-import { unsendableTypeOf } from "./rehydrate.ts"
+import { findUnserializableClassName } from "./rehydrate.ts"
 import { encodedStateOf } from "./row.ts"
 
 /**
@@ -250,7 +250,7 @@ function readMember(
         "For an Effect schema, wrap it in Schema.toStandardSchemaV1(…)",
       )
   for (const [i, schema] of (args ?? []).entries()) {
-    const wanted = unsendableTypeOf(schema)
+    const wanted = findUnserializableClassName(schema)
     if (wanted !== undefined)
       fail(
         `the schema of argument ${i + 1} expects an instance of ${wanted}, which cannot be serialised`,
@@ -269,7 +269,9 @@ function readMember(
     returns,
     implementation,
     allow: allow && new Set(allow),
-    lastParameter: isPrimitive ? "argument" : parameterRoleOf(implementation, last, actorClass.prototype),
+    lastParameter: isPrimitive
+      ? "argument"
+      : classifyContextParameter(implementation, last, actorClass.prototype),
     ...signature,
   })
 }

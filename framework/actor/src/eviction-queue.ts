@@ -1,7 +1,7 @@
 import type { ResidentActor } from "./resident-actor.ts"
 
 /** Estimated memory per actor beyond its state: wrapper objects, map and queue entries, and its key. */
-export const RESIDENT_OVERHEAD_BYTES = 320
+export const IN_MEMORY_ACTOR_OVERHEAD_BYTES = 320
 
 /**
  * Chooses which actors to evict from memory. Holds the in-memory actors that have a copy in a checkpoint, and
@@ -20,7 +20,7 @@ export class EvictionQueue {
   /** Records that the checkpoint at `seq` stores this actor in a row of `bytes` bytes. */
   recordCheckpointed(resident: ResidentActor, bytes: number, seq: number): void {
     this.#forget(resident)
-    resident.checkpointBytes = bytes + RESIDENT_OVERHEAD_BYTES
+    resident.checkpointBytes = bytes + IN_MEMORY_ACTOR_OVERHEAD_BYTES
     resident.checkpointSeq = seq
     this.#queue.add(resident)
     this.#bytes += resident.checkpointBytes

@@ -1,14 +1,14 @@
 import {
   ByteReader,
-  isIdempotencyCacheable,
-  isReturned,
-  RecentMap,
+  shouldCacheOutcomeForIdempotency,
+  isSuccessOutcome,
+  ApproximateLruCache,
   type RefusalReason,
   Unsupported,
 } from "@lockstep/core"
 import { accessDenialReason, callerNameOf } from "./access.ts"
-import { activateWithAddedFields } from "./added-fields.ts"
-import { readArguments, takesContext } from "./argument-bytes.ts"
+import { decodeActorAddingMissingFields } from "./added-fields.ts"
+import { readArguments, needsContextArgument } from "./argument-bytes.ts"
 import type {
   ExecutionResult,
   ActorToExecute,
@@ -21,15 +21,15 @@ import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 import { determinismGuard } from "./guard.ts"
 import { IdempotencyCache, argumentsOf, type IdempotentCall, idempotencyKeyOwnerOf } from "./idempotency.ts"
 import { WrongBuild } from "./migration.ts"
-import { type CommandObservation, isSampled } from "./observer.ts"
+import { type CommandTraceHandle, isSampled } from "./observer.ts"
 import { ExecutorContext } from "./executor-context.ts"
 import { OutcomeBuffer } from "./outcome-buffer.ts"
 import { isThenable } from "./promise.ts"
 import { callMethod } from "./rehydrate.ts"
-import { EncodedActor, type ActivatedActor, FrozenActor, encodeActorRow } from "./row.ts"
+import { EncodedActor, type ActorDecodedFromRow, FrozenActor, encodeActorRow } from "./row.ts"
 import { type RestoreActor, Savepoints } from "./savepoints.ts"
 import type { FinishTiming } from "./stopwatch.ts"
-import { enforceArguments } from "./validation/enforcement.ts"
+import { validateArgumentsAtReplica } from "./validation/enforcement.ts"
 
 /** An outcome buffer that grew beyond this size is not reused. */
 const SPARE_BYTES_MAX = 1024 * 1024
@@ -54,7 +54,7 @@ const CACHE_OVERHEAD_BYTES = 4096
 export class Executor {
   readonly #options: ExecutorOptions
   /** Decoded actors as their last execution left them, by actor id. */
-  readonly #cache = new RecentMap<string, CachedActor>(
+  readonly #cache = new ApproximateLruCache<string, CachedActor>(
     CACHE_BYTES_MAX,
     ({ row }) => CACHE_OVERHEAD_BYTES + (row?.length ?? 0),
   )
@@ -110,7 +110,7 @@ export class Executor {
     if (cached !== undefined && row !== undefined && left !== undefined && isSame(left, row))
       return { definition, actor: cached.instance, answers: cached.answers, row, cached }
     try {
-      if (row !== undefined) return { definition, ...activateWithAddedFields(definition, row), cached }
+      if (row !== undefined) return { definition, ...decodeActorAddingMissingFields(definition, row), cached }
       const actor = determinismGuard.silently(() => new definition.actorClass())
       return { definition, actor, answers: undefined, row, cached }
     } catch (error) {
@@ -151,7 +151,7 @@ export class Executor {
       return undefined
     }
     const args = argumentsOf(sent)
-    const invalid = enforceArguments(member, args)
+    const invalid = validateArgumentsAtReplica(member, args)
     if (invalid !== undefined) return refuse("InvalidArgument", invalid)
     const restore =
       definition.onError === "rollback" && member.kind === "command"
@@ -172,7 +172,7 @@ export class Executor {
     if (admitted === undefined) return undefined
     const { actor, member, args, keyed, restore } = admitted
     const context = new ExecutorContext(this.#options, { execution, target, index, keyed })
-    if (takesContext(member, args)) args.push(context)
+    if (needsContextArgument(member, args)) args.push(context)
     const observation = this.#observe(command, target, execution.kind)
     const lap = this.#options.stopwatch?.start()
     const { type } = target
@@ -234,7 +234,7 @@ export class Executor {
    * tracing.
    */
   #settle({ type, member, loaded, keyed, restore, outcomes, observation, lap }: RunningCommand): void {
-    if (restore === undefined || isReturned(outcomes.last)) {
+    if (restore === undefined || isSuccessOutcome(outcomes.last)) {
       if (loaded.actor !== undefined) this.#options.state?.endCall?.(loaded.actor, member.kind)
       loaded.hasRun = true
       if (member.kind === "command") loaded.isWritten = true
@@ -242,7 +242,7 @@ export class Executor {
       loaded.actor = restore()
       outcomes.markUndone()
     }
-    if (keyed !== undefined && isIdempotencyCacheable(outcomes.last)) {
+    if (keyed !== undefined && shouldCacheOutcomeForIdempotency(outcomes.last)) {
       loaded.isWritten = true
       ;(loaded.answers ??= new IdempotencyCache()).add(keyed, outcomes.last, this.#options.clock())
       ;(loaded.answered ??= new Set()).add(keyed.key)
@@ -256,7 +256,7 @@ export class Executor {
     { trace, member }: CommandToExecute,
     { type, key }: ActorToExecute,
     kind: ExecutionRequest["kind"],
-  ): CommandObservation | undefined {
+  ): CommandTraceHandle | undefined {
     const { observer } = this.#options
     if (observer === undefined || trace === undefined || !isSampled(trace)) return undefined
     return observer.begin({ trace, type, member, key, seq: 0, orderedMs: undefined, kind })
@@ -362,7 +362,7 @@ interface RunningCommand {
   readonly restore: RestoreActor | undefined
   readonly context: ExecutorContext
   readonly outcomes: OutcomeBuffer
-  readonly observation: CommandObservation | undefined
+  readonly observation: CommandTraceHandle | undefined
   readonly lap: FinishTiming | undefined
 }
 
@@ -409,7 +409,7 @@ function activateCrdtActor(
 }
 
 /** Decodes a row into an actor, migrating it if necessary. Throws {@link WrongBuild}. */
-export function activateRow(definition: ActorDefinition, row: Uint8Array): ActivatedActor {
+export function decodeActorFromRow(definition: ActorDefinition, row: Uint8Array): ActorDecodedFromRow {
   return new EncodedActor(row).activate(definition, { runs: 1 })
 }
 

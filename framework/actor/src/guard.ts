@@ -107,7 +107,7 @@ export const determinismGuard = {
    * goes to the handler `instead`. At other times the original method runs. Exempting a method twice has no
    * further effect.
    */
-  admit(owner: object, members: ReadonlyArray<string>, instead: ExemptCallHandler): void {
+  admit(owner: object, members: ReadonlyArray<string>, instead: GuardExemptCallHandler): void {
     for (const member of members) {
       const [holder, descriptor] = find(owner, member)
       const original: unknown = descriptor?.value
@@ -156,7 +156,7 @@ export function guardProcess(): void {
 }
 
 /** Handles a command's call to a method that was exempted from the determinism guard. */
-export type ExemptCallHandler = (call: {
+export type GuardExemptCallHandler = (call: {
   readonly self: unknown
   readonly args: ReadonlyArray<unknown>
   /**

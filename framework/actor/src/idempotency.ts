@@ -11,7 +11,7 @@ import {
   type ByteSlice,
   sliceOf,
   Unsupported,
-  writeRefused,
+  writeRefusedOutcome,
 } from "@lockstep/core"
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 
@@ -135,14 +135,14 @@ export class IdempotencyCache {
     const answer = this.#all.get(key)
     if (answer === undefined || isExpired(answer, nowMs)) return false
     if (owner !== undefined && answer.owner !== undefined && answer.owner !== owner)
-      writeRefused(
+      writeRefusedOutcome(
         writer,
         "InvalidArgument",
         `the idempotency key ${JSON.stringify(key)} was already used by another caller: use a different key, or set idempotencyKeys: "shared" in @Replicated`,
       )
     else if (answer.callDigest === requestedDigest) writer.raw(answer.outcome)
     else
-      writeRefused(
+      writeRefusedOutcome(
         writer,
         "InvalidArgument",
         `the idempotency key ${JSON.stringify(key)} was used for another call, with another method or other arguments: give each call its own`,
@@ -248,7 +248,7 @@ function isKey(key: unknown): key is string {
 
 function tooLarge(size: number): Uint8Array {
   const writer = new ByteWriter(256)
-  writeRefused(
+  writeRefusedOutcome(
     writer,
     "ResultTooLarge",
     `the command was executed, and is not executed again; its result of ${size} bytes is not remembered, because that is over the limit of ${ANSWER_BYTES_MAX} bytes`,

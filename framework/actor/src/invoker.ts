@@ -1,17 +1,22 @@
-import { type ByteWriter, Unsupported, writeRefused } from "@lockstep/core"
+import { type ByteWriter, Unsupported, writeRefusedOutcome } from "@lockstep/core"
 import type { CallerIdentityMode } from "./access.ts"
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
-import { readArguments, takesContext } from "./argument-bytes.ts"
-import type { IssuedCommand } from "./call.ts"
+import { readArguments, needsContextArgument } from "./argument-bytes.ts"
+import type { ActorKeyAndArguments } from "./call.ts"
 import { CommandContext, type CommandPosition } from "./context.ts"
 import { determinismGuard } from "./guard.ts"
 import { argumentsOf } from "./idempotency.ts"
-import { RESULT_BYTES_MAX, writeOutcome, writeThrown, writeTooLarge } from "./outcome.ts"
+import {
+  RESULT_BYTES_MAX,
+  writeOutcomeForReturnValue,
+  writeOutcomeForError,
+  writeResultTooLargeRefusal,
+} from "./outcome.ts"
 import { ignoreRejection, isThenable } from "./promise.ts"
 import { callMethod } from "./rehydrate.ts"
 import type { ResidentActor } from "./resident-actor.ts"
 import { actorFromState, encodedStateOf } from "./row.ts"
-import { enforceArguments } from "./validation/enforcement.ts"
+import { validateArgumentsAtReplica } from "./validation/enforcement.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -31,7 +36,7 @@ export interface UncaughtError {
 }
 
 /** Calls methods under the determinism guard, and writes their outcomes. */
-export class Invoker {
+export class ActorMethodInvoker {
   readonly #context: CommandContext
   #running: InvokedMethod | undefined
   /**
@@ -54,9 +59,9 @@ export class Invoker {
    */
   validate({ member, isLegacy }: InvokedMethod, args: Array<unknown>): string | undefined {
     if (isLegacy) return undefined
-    if (member.args === undefined) return enforceArguments(member, args)
+    if (member.args === undefined) return validateArgumentsAtReplica(member, args)
     determinismGuard.enter(inSchema)
-    const problem = enforceArguments(member, args)
+    const problem = validateArgumentsAtReplica(member, args)
     determinismGuard.leave()
     return problem
   }
@@ -74,7 +79,7 @@ export class Invoker {
     const size = writer.length - start
     if (size <= RESULT_BYTES_MAX) return
     writer.truncate(start)
-    writeTooLarge(writer, size)
+    writeResultTooLargeRefusal(writer, size)
   }
 
   /** Reruns a call that has run before, without reporting its spans and errors again. */
@@ -82,21 +87,21 @@ export class Invoker {
     writer: ByteWriter,
     method: InvokedMethod,
     resident: ResidentActor,
-    command: IssuedCommand,
+    command: ActorKeyAndArguments,
     position: CommandPosition,
   ): void {
     const sent = readArguments(method.member, command.readArgs())
-    if (typeof sent === "string") return writeRefused(writer, "InvalidArgument", sent)
+    if (typeof sent === "string") return writeRefusedOutcome(writer, "InvalidArgument", sent)
     const args = argumentsOf(sent)
     const problem = this.validate(method, args)
-    if (problem !== undefined) return writeRefused(writer, "InvalidArgument", problem)
+    if (problem !== undefined) return writeRefusedOutcome(writer, "InvalidArgument", problem)
     const reported = this.#uncaught.length
     determinismGuard.silently(() => this.run(writer, method, resident, args, position))
     this.#uncaught.length = reported
   }
 
   writeError(writer: ByteWriter, { member }: InvokedMethod, { seq }: CommandPosition, error: unknown): void {
-    if (writeThrown(writer, error) === "uncaught") this.report({ target: member.target, seq, error })
+    if (writeOutcomeForError(writer, error) === "uncaught") this.report({ target: member.target, seq, error })
   }
 
   report(uncaught: UncaughtError): void {
@@ -123,7 +128,8 @@ export class Invoker {
     let thrown: { readonly error: unknown } | undefined
     this.#context.begin(position, resident)
     if (this.#running !== method) this.#running = method
-    if (takesContext(member, args) || (method.isLegacy && member.args !== undefined)) args.push(this.#context)
+    if (needsContextArgument(member, args) || (method.isLegacy && member.args !== undefined))
+      args.push(this.#context)
     determinismGuard.enter(this.#where)
     try {
       outcome = callMethod(member, resident.actor, args)
@@ -132,19 +138,19 @@ export class Invoker {
     }
     const violation = determinismGuard.leave()
     this.#context.end()
-    if (violation !== undefined) return writeRefused(writer, "Nondeterminism", violation.message)
+    if (violation !== undefined) return writeRefusedOutcome(writer, "Nondeterminism", violation.message)
     if (thrown !== undefined) return this.writeError(writer, method, position, thrown.error)
     try {
       if (isThenable(outcome)) {
         ignoreRejection(outcome)
         detach(method, resident)
-        return writeRefused(
+        return writeRefusedOutcome(
           writer,
           "AsyncCommand",
           `${member.name} returned a promise: a ${member.kind} is synchronous`,
         )
       }
-      writeOutcome(writer, outcome)
+      writeOutcomeForReturnValue(writer, outcome)
     } catch (cause) {
       writer.truncate(start)
       this.writeError(writer, method, position, cause) // a `then` getter is actor code too

@@ -19,7 +19,7 @@ export type Migration = Bivariant["migrate"]
 export type Migrations = { readonly [version: number]: Migration }
 
 /** The current version of an actor class and its migrations. */
-export interface ClassVersions {
+export interface VersionedActorClass {
   readonly type: string
   readonly version: number
   readonly actorClass: new () => object
@@ -65,7 +65,10 @@ export class MigrationFailed {
 }
 
 /** Throws {@link WrongBuild} if this build cannot read an actor stored with version `found`. */
-export function checkVersion({ type, version, migrations }: ClassVersions, found: number): void {
+export function checkStoredVersionReadable(
+  { type, version, migrations }: VersionedActorClass,
+  found: number,
+): void {
   if (found > version)
     throw new WrongBuild(
       type,
@@ -87,11 +90,11 @@ export function checkVersion({ type, version, migrations }: ClassVersions, found
  * read.
  */
 export function migrate(
-  versions: ClassVersions,
+  versions: VersionedActorClass,
   from: { readonly version: number; readonly state: Uint8Array },
   options: { readonly runs: 1 | 2 },
 ): Buffer | MigrationFailed {
-  checkVersion(versions, from.version)
+  checkStoredVersionReadable(versions, from.version)
   let state = from.state
   for (const [version, migration] of versions.migrations) {
     if (version < from.version) continue

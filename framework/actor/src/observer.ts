@@ -23,7 +23,7 @@ export interface TracedCommand {
 
 /** Hooks for tracing commands while they run. An observer never affects outcomes. */
 export interface CommandObserver {
-  begin(command: TracedCommand): CommandObservation
+  begin(command: TracedCommand): CommandTraceHandle
   /**
    * Called before the batch at log position `seq` executes, even if the batch is not traced. `orderedMs` is
    * the time at which the log stored the batch, in milliseconds since the Unix epoch.
@@ -42,7 +42,7 @@ export interface CommandObserver {
 }
 
 /** The tracing state of one running command. */
-export interface CommandObservation {
+export interface CommandTraceHandle {
   /** The id of the command's span, unique across replicas. Undefined if no span is recorded. */
   readonly span: string | undefined
   /** Calls `command` once, synchronously, inside the command's trace context. */

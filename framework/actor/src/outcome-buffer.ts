@@ -1,13 +1,18 @@
 import {
   ByteWriter,
-  downgradeOutcome,
-  isReturnedAt,
-  markUndone,
+  downgradeOutcomeForOldClient,
+  isSuccessOutcomeAt,
+  markOutcomeRolledBack,
   type RefusalReason,
-  writeRefused,
+  writeRefusedOutcome,
 } from "@lockstep/core"
 import type { IdempotencyCache, IdempotentCall } from "./idempotency.ts"
-import { RESULT_BYTES_MAX, writeOutcome, writeThrown, writeTooLarge } from "./outcome.ts"
+import {
+  RESULT_BYTES_MAX,
+  writeOutcomeForReturnValue,
+  writeOutcomeForError,
+  writeResultTooLargeRefusal,
+} from "./outcome.ts"
 
 /** Accumulates the encoded outcomes of one execution's commands, in order, in a single buffer. */
 export class OutcomeBuffer {
@@ -35,7 +40,7 @@ export class OutcomeBuffer {
   returned(value: unknown): void {
     const start = this.#writer.length
     try {
-      writeOutcome(this.#writer, value)
+      writeOutcomeForReturnValue(this.#writer, value)
     } catch (cause) {
       this.#writer.truncate(start)
       throw cause
@@ -49,14 +54,14 @@ export class OutcomeBuffer {
    */
   threw(error: unknown): "refusal" | "uncaught" {
     const start = this.#writer.length
-    const kind = writeThrown(this.#writer, error)
+    const kind = writeOutcomeForError(this.#writer, error)
     this.#end(start)
     return kind
   }
 
   /** Appends a refusal for a command that was not executed. */
   refused(reason: RefusalReason, detail: string): void {
-    writeRefused(this.#writer, reason, detail)
+    writeRefusedOutcome(this.#writer, reason, detail)
     this.#ends.push(this.#writer.length)
     this.downgradeLast()
   }
@@ -76,7 +81,7 @@ export class OutcomeBuffer {
   /** Marks the last outcome, a failure, as rolled back. */
   markUndone(): void {
     this.#ends.pop()
-    markUndone(this.#writer, this.#ends.at(-1) ?? 0)
+    markOutcomeRolledBack(this.#writer, this.#ends.at(-1) ?? 0)
     this.#ends.push(this.#writer.length)
   }
 
@@ -86,8 +91,8 @@ export class OutcomeBuffer {
    */
   downgradeLast(): void {
     const start = this.#ends.at(-2) ?? 0
-    if (isReturnedAt(this.#writer, start)) return
-    downgradeOutcome(this.#writer, start, this.client)
+    if (isSuccessOutcomeAt(this.#writer, start)) return
+    downgradeOutcomeForOldClient(this.#writer, start, this.client)
     this.#ends[this.#ends.length - 1] = this.#writer.length
   }
 
@@ -106,7 +111,7 @@ export class OutcomeBuffer {
   undo(index: number, reason: RefusalReason, detail: string): void {
     if (index >= this.#ends.length || this.#kept.has(index)) return
     const writer = new ByteWriter(256)
-    writeRefused(writer, reason, detail)
+    writeRefusedOutcome(writer, reason, detail)
     this.#undone.set(index, writer.take())
   }
 
@@ -134,7 +139,7 @@ export class OutcomeBuffer {
       return
     }
     this.#writer.truncate(start)
-    writeTooLarge(this.#writer, size)
+    writeResultTooLargeRefusal(this.#writer, size)
     this.#ends.push(this.#writer.length)
   }
 }

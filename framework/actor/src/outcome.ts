@@ -3,9 +3,9 @@ import {
   type ByteWriter,
   TooLong,
   Unsupported,
-  writeRefused,
-  writeReturned,
-  writeThrew,
+  writeRefusedOutcome,
+  writeReturnedOutcome,
+  writeThrewOutcome,
 } from "@lockstep/core"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
@@ -22,9 +22,9 @@ const WRITTEN_BYTES_MAX = 4 * RESULT_BYTES_MAX
  * Writes a `ResultTooLarge` refusal. `size` is the result's size in bytes, or `"more"` if encoding was
  * aborted before the full size was known.
  */
-export function writeTooLarge(writer: ByteWriter, size: number | "more"): void {
+export function writeResultTooLargeRefusal(writer: ByteWriter, size: number | "more"): void {
   const bytes = size === "more" ? `more than ${WRITTEN_BYTES_MAX}` : size
-  writeRefused(
+  writeRefusedOutcome(
     writer,
     "ResultTooLarge",
     `the command was executed, but its result of ${bytes} bytes is over the limit of ${RESULT_BYTES_MAX} bytes`,
@@ -35,18 +35,18 @@ export function writeTooLarge(writer: ByteWriter, size: number | "more"): void {
  * Writes a command's return value, or a refusal if it is too large or not plain data. Rethrows other errors,
  * such as one from a getter in the value.
  */
-export function writeOutcome(writer: ByteWriter, value: unknown): void {
+export function writeOutcomeForReturnValue(writer: ByteWriter, value: unknown): void {
   const start = writer.length
   writer.setLimit(WRITTEN_BYTES_MAX)
   try {
-    writeReturned(writer, value)
+    writeReturnedOutcome(writer, value)
     writer.setLimit()
   } catch (cause) {
     writer.setLimit()
     writer.truncate(start)
-    if (cause instanceof TooLong) return writeTooLarge(writer, "more")
+    if (cause instanceof TooLong) return writeResultTooLargeRefusal(writer, "more")
     if (!(cause instanceof Unsupported)) throw cause
-    writeRefused(writer, "ResultUnsupported", `the command was executed, but its ${cause.message}`)
+    writeRefusedOutcome(writer, "ResultUnsupported", `the command was executed, but its ${cause.message}`)
   }
 }
 
@@ -54,24 +54,24 @@ export function writeOutcome(writer: ByteWriter, value: unknown): void {
  * Writes the outcome for an error that a command threw. Returns `"uncaught"` if it is not an ActorError,
  * which most likely indicates a bug.
  */
-export function writeThrown(writer: ByteWriter, error: unknown): "refusal" | "uncaught" {
+export function writeOutcomeForError(writer: ByteWriter, error: unknown): "refusal" | "uncaught" {
   const start = writer.length
   writer.setLimit(WRITTEN_BYTES_MAX)
   try {
     const isMeant = isActorError(error)
-    if (isMeant) writeThrew(writer, String(error.code), error.data)
-    else writeThrew(writer, error instanceof Error ? String(error.name) : "NonError", null)
+    if (isMeant) writeThrewOutcome(writer, String(error.code), error.data)
+    else writeThrewOutcome(writer, error instanceof Error ? String(error.name) : "NonError", null)
     writer.setLimit()
     return isMeant ? "refusal" : "uncaught"
   } catch (cause) {
     writer.setLimit()
     writer.truncate(start)
     if (cause instanceof TooLong) {
-      writeTooLarge(writer, "more")
+      writeResultTooLargeRefusal(writer, "more")
       return "refusal"
     }
     const what = cause instanceof Unsupported ? cause.message : "code, data or name cannot be read"
-    writeRefused(writer, "ResultUnsupported", `the command threw an error whose ${what}`)
+    writeRefusedOutcome(writer, "ResultUnsupported", `the command threw an error whose ${what}`)
     return "refusal"
   }
 }

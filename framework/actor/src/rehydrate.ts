@@ -13,7 +13,7 @@ import { ignoreRejection, isThenable } from "./promise.ts"
  * their schemas. Returns undefined if a schema would not rebuild an equal instance, or if an argument cannot
  * be encoded.
  */
-export function dehydrateArguments(
+export function convertArgumentsToPlainData(
   schemas: ReadonlyArray<StandardSchemaV1>,
   args: ReadonlyArray<unknown>,
 ): ReadonlyArray<unknown> | undefined {
@@ -36,7 +36,10 @@ export function dehydrateArguments(
  * Whether `args` has an extra argument after the declared ones: the list of indexes of the arguments that
  * must be converted from plain data back to class instances.
  */
-export function hasRehydrationList(schemas: ActorMethod["args"], args: ReadonlyArray<unknown>): boolean {
+export function hasInstanceIndexesArgument(
+  schemas: ActorMethod["args"],
+  args: ReadonlyArray<unknown>,
+): boolean {
   const indexes = schemas && args[schemas.length]
   return (
     schemas !== undefined &&
@@ -54,7 +57,7 @@ export function hasRehydrationList(schemas: ActorMethod["args"], args: ReadonlyA
  */
 export function callMethod(member: ActorMethod, actor: object, args: Array<unknown>): unknown {
   const { args: schemas, returns, implementation } = member
-  if (schemas !== undefined && args.length > schemas.length && hasRehydrationList(schemas, args)) {
+  if (schemas !== undefined && args.length > schemas.length && hasInstanceIndexesArgument(schemas, args)) {
     const [indexes] = args.splice(schemas.length, 1) as [ReadonlyArray<number>] // just checked
     for (const index of indexes) {
       const rehydrated = rehydrate(schemas[index], args[index])
@@ -75,7 +78,7 @@ export function callMethod(member: ActorMethod, actor: object, args: Array<unkno
  */
 function dehydrateResult(schema: StandardSchemaV1, result: unknown): unknown {
   if (!hasInstance(result, { values: VALUES_MAX })) return result
-  return dehydrateArguments([schema], [result])?.[0] ?? result
+  return convertArgumentsToPlainData([schema], [result])?.[0] ?? result
 }
 
 /**
@@ -184,7 +187,7 @@ function partsOf(value: object): ReadonlyArray<unknown> {
  * serialised nor rebuilt from plain data. Returns that class's name, or undefined if no such class is found.
  * Only Effect and Zod schemas can be inspected.
  */
-export function unsendableTypeOf(schema: StandardSchemaV1): string | undefined {
+export function findUnserializableClassName(schema: StandardSchemaV1): string | undefined {
   const { ast, _zod: zod } = schema as SchemaInternals // all fields are optional
   const [, name] = /^effect\/schema\/(\w+)$/.exec(String(ast?.annotations?.representation?.id)) ?? []
   if (name !== undefined && ast?._tag === "Declaration" && EFFECT_DATA_TYPES.has(name)) return name

@@ -10,7 +10,7 @@ import {
 import type { ActorDefinition } from "./actor-class.ts"
 import { determinismGuard } from "./guard.ts"
 import { IdempotencyCache } from "./idempotency.ts"
-import { checkVersion, migrate, MigrationFailed } from "./migration.ts"
+import { checkStoredVersionReadable, migrate, MigrationFailed } from "./migration.ts"
 
 /** The state of one actor as stored in a checkpoint. */
 export interface ActorRow {
@@ -30,7 +30,7 @@ export interface ActorRowSource {
 }
 
 /** An actor decoded from its row, with its idempotency cache. */
-export interface ActivatedActor {
+export interface ActorDecodedFromRow {
   /**
    * The instance, migrated to the class's current version, or a `FrozenActor` whose reason is the same on
    * every replica.
@@ -47,7 +47,7 @@ export class EncodedActor {
     this.bytes = bytes
   }
 
-  activate(definition: ActorDefinition, options: { readonly runs: 1 | 2 }): ActivatedActor {
+  activate(definition: ActorDefinition, options: { readonly runs: 1 | 2 }): ActorDecodedFromRow {
     const reader = new ByteReader(this.bytes)
     const version = reader.varint()
     if (reader.byte() === FROZEN)
@@ -92,7 +92,10 @@ export function checkRowVersion(definition: ActorDefinition, bytes: Uint8Array):
   const reader = new ByteReader(bytes)
   const version = reader.varint()
   // A frozen row has no state, so it needs no migration.
-  checkVersion(definition, reader.byte() === FROZEN ? Math.max(version, definition.version) : version)
+  checkStoredVersionReadable(
+    definition,
+    reader.byte() === FROZEN ? Math.max(version, definition.version) : version,
+  )
 }
 
 /** Returns the canonical encoding of an actor's state, or `Unsupported` if it cannot be encoded. */
@@ -112,9 +115,9 @@ const row = new ByteWriter(1024)
 /** Encodes an actor as a row. Returns `Unsupported` if its state cannot be encoded. */
 export function encodeActorRow(
   version: number,
-  { actor, answers }: ActivatedActor,
+  { actor, answers }: ActorDecodedFromRow,
 ): Uint8Array | Unsupported {
-  if (actor instanceof FrozenActor) return encodeFrozenRow(version, actor)
+  if (actor instanceof FrozenActor) return encodeFrozenActorRow(version, actor)
   row.reset()
   row.varint(version)
   row.byte(LIVE)
@@ -131,7 +134,7 @@ export function encodeActorRow(
  * Returns the row of a frozen actor: its original row if it has one, otherwise a row that holds only the
  * reason.
  */
-export function encodeFrozenRow(version: number, frozen: FrozenActor): Uint8Array {
+export function encodeFrozenActorRow(version: number, frozen: FrozenActor): Uint8Array {
   if (frozen.row !== undefined) return frozen.row
   row.reset()
   row.varint(version)

@@ -27,20 +27,18 @@ export type Overloads<Method> = Method extends {
   : never
 
 /** The parameters that a client passes: the method's parameters without a trailing context. */
-export type WithoutContext<Parameters extends ReadonlyArray<unknown>> = Parameters extends readonly [
-  ...infer Front,
-  infer Last,
-]
-  ? IsContext<Last> extends true
-    ? Front
-    : Parameters
-  : Parameters extends readonly []
-    ? Parameters
-    : Parameters extends readonly [...infer Front, (infer Last)?]
-      ? IsContext<Exclude<Last, undefined>> extends true
-        ? Front
-        : Parameters
+export type ParametersWithoutContext<Parameters extends ReadonlyArray<unknown>> =
+  Parameters extends readonly [...infer Front, infer Last]
+    ? IsContext<Last> extends true
+      ? Front
       : Parameters
+    : Parameters extends readonly []
+      ? Parameters
+      : Parameters extends readonly [...infer Front, (infer Last)?]
+        ? IsContext<Exclude<Last, undefined>> extends true
+          ? Front
+          : Parameters
+        : Parameters
 
 type IsContext<Value> = 0 extends 1 & Value // `any` is an ordinary argument
   ? false
@@ -54,7 +52,7 @@ type IsContext<Value> = 0 extends 1 & Value // `any` is an ordinary argument
  * Merges the parameters of all overloads into one list. Each position is the union of the overloads' types,
  * with `undefined` if an overload is shorter.
  */
-export type MergedParameters<Method> =
+export type MergedOverloadParameters<Method> =
   Overloads<Method> extends [...infer Rest, infer Last] ? MergedWith<Rest, CallerParameters<Last>> : never
 
 type MergedWith<Others, Whole> = Others extends [infer First, ...infer Rest]
@@ -62,7 +60,7 @@ type MergedWith<Others, Whole> = Others extends [infer First, ...infer Rest]
   : Whole
 
 type CallerParameters<Overload> = Overload extends [infer Parameters extends ReadonlyArray<unknown>, unknown]
-  ? WithoutContext<Parameters>
+  ? ParametersWithoutContext<Parameters>
   : never
 
 type Either<One, Other> = keyof One extends keyof Other ? Wider<Other, One> : Wider<One, Other>

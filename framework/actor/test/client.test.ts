@@ -2,7 +2,7 @@ import {
   type ActorClient,
   type ActorContext,
   createClientMethods,
-  type Callee,
+  type ActorCallTarget,
   Command,
   defineActor,
   Query,
@@ -154,8 +154,8 @@ describe("an actor key", () => {
 
 /** Creates a client that records its calls and resolves each with its ordinal. */
 function connect(key = "alice", idempotencyKey?: string) {
-  const calls: Array<Callee & { readonly args: ByteSlice }> = []
-  const invoke = (callee: Callee, args: ByteSlice) =>
+  const calls: Array<ActorCallTarget & { readonly args: ByteSlice }> = []
+  const invoke = (callee: ActorCallTarget, args: ByteSlice) =>
     Promise.resolve(`answer ${calls.push({ ...callee, args })}`)
   const methods = createClientMethods(defineActor(Account), key, invoke, idempotencyKey)
   return { calls, methods, client: methods as unknown as ActorClient<Account> }

@@ -1,6 +1,6 @@
 import { runInNewContext } from "node:vm"
 import { expect, it } from "vitest"
-import { parameterRoleOf } from "../src/context-parameter.ts"
+import { classifyContextParameter } from "../src/context-parameter.ts"
 
 it.each([
   ["m(a, context) { return context.now }", "context"],
@@ -24,5 +24,5 @@ it.each([
   ["m(a, coupon) { this.use(coupon) } use(c) { return c.code }", "argument"],
 ])("classifies the second parameter of %s as %s", (source, role) => {
   const { prototype } = runInNewContext(`(class { ${source} })`)
-  expect(parameterRoleOf(prototype.m, 1, prototype)).toBe(role)
+  expect(classifyContextParameter(prototype.m, 1, prototype)).toBe(role)
 })

@@ -4,7 +4,7 @@ import {
   Command,
   Query,
   Replicated,
-  type WithoutContext,
+  type ParametersWithoutContext,
 } from "@lockstep/actor"
 import { Schema } from "effect"
 import { describe, expect, expectTypeOf, it } from "vitest"
@@ -308,11 +308,13 @@ describe("the client type", () => {
   })
 
   it("drops the context parameter and no other", () => {
-    expectTypeOf<WithoutContext<[amount: number, context: ActorContext]>>().toEqualTypeOf<[amount: number]>()
-    expectTypeOf<WithoutContext<[context: ActorContext]>>().toEqualTypeOf<[]>()
-    expectTypeOf<WithoutContext<[amount: number]>>().toEqualTypeOf<[amount: number]>()
-    expectTypeOf<WithoutContext<[at: { now: number }]>>().toEqualTypeOf<[at: { now: number }]>()
-    expectTypeOf<WithoutContext<[value: unknown]>>().toEqualTypeOf<[value: unknown]>()
-    expectTypeOf<WithoutContext<[]>>().toEqualTypeOf<[]>()
+    expectTypeOf<ParametersWithoutContext<[amount: number, context: ActorContext]>>().toEqualTypeOf<
+      [amount: number]
+    >()
+    expectTypeOf<ParametersWithoutContext<[context: ActorContext]>>().toEqualTypeOf<[]>()
+    expectTypeOf<ParametersWithoutContext<[amount: number]>>().toEqualTypeOf<[amount: number]>()
+    expectTypeOf<ParametersWithoutContext<[at: { now: number }]>>().toEqualTypeOf<[at: { now: number }]>()
+    expectTypeOf<ParametersWithoutContext<[value: unknown]>>().toEqualTypeOf<[value: unknown]>()
+    expectTypeOf<ParametersWithoutContext<[]>>().toEqualTypeOf<[]>()
   })
 })

@@ -1,7 +1,7 @@
 import fc from "fast-check"
 import { beforeEach, describe, expect, it } from "vitest"
 import { ResidentActor } from "../src/resident-actor.ts"
-import { RESIDENT_OVERHEAD_BYTES, EvictionQueue } from "../src/eviction-queue.ts"
+import { IN_MEMORY_ACTOR_OVERHEAD_BYTES, EvictionQueue } from "../src/eviction-queue.ts"
 
 const actors = new Map<string, ResidentActor>()
 
@@ -27,7 +27,7 @@ function leaving(queue: EvictionQueue, seq: number, stays: ReadonlyArray<string>
 
 describe("the eviction queue", () => {
   it("evicts actors over the byte limit, oldest checkpoint first", () => {
-    const queue = new EvictionQueue(2 * (1000 + RESIDENT_OVERHEAD_BYTES))
+    const queue = new EvictionQueue(2 * (1000 + IN_MEMORY_ACTOR_OVERHEAD_BYTES))
     for (const [seq, key] of ["a", "b", "c", "d"].entries()) queue.recordCheckpointed(actor(key), 1000, seq)
     expect(leaving(queue, 9)).toEqual(["a", "b"])
     expect(leaving(queue, 9)).toEqual([])
@@ -69,7 +69,7 @@ describe("the eviction queue", () => {
         const sizes = new Map(rows)
         const there = [...sizes].filter(([key]) => !left.has(key))
         expect(
-          there.reduce((sum, [, bytes]) => sum + bytes + RESIDENT_OVERHEAD_BYTES, 0),
+          there.reduce((sum, [, bytes]) => sum + bytes + IN_MEMORY_ACTOR_OVERHEAD_BYTES, 0),
         ).toBeLessThanOrEqual(bytesMax)
       }),
     )

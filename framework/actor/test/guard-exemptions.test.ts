@@ -1,4 +1,4 @@
-import { type ExemptCallHandler, determinismGuard } from "@lockstep/actor"
+import { type GuardExemptCallHandler, determinismGuard } from "@lockstep/actor"
 import { beforeAll, beforeEach, describe, expect, it } from "vitest"
 
 /** Reads the clock, as an SDK object does. Instances share a prototype but no state. */
@@ -17,7 +17,7 @@ class Watch {
 
 const earlier = new Watch()
 const calls: Array<{ readonly isSilent: boolean; readonly args: ReadonlyArray<unknown> }> = []
-const instead: ExemptCallHandler = ({ self, args, isSilent, original }) => {
+const instead: GuardExemptCallHandler = ({ self, args, isSilent, original }) => {
   calls.push({ isSilent, args })
   return isSilent ? self : original()
 }

@@ -1,9 +1,9 @@
 import { basename } from "node:path"
 import { findFreePorts, startServer } from "@lockstep/nats"
-import { makeKeys } from "../src/keys/keys.ts"
-import { operatorConnectionOf } from "../src/keys/operator.ts"
+import { generateMissingKeys } from "../src/keys/keys.ts"
+import { operatorConnectionOptionsOf } from "../src/keys/operator.ts"
 import { serverConfig } from "../src/keys/server-config.ts"
-import { caCertificatePath, type KeyHolder, keyFile } from "../src/manifest/manifest.ts"
+import { caCertificatePath, type KeyHolder, keyFilePathOf } from "../src/manifest/manifest.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { Project } from "./program.ts"
 
@@ -31,11 +31,11 @@ export function manifestText(ports: ReadonlyArray<number>, host = "127.0.0.1"): 
 export async function startClosed({ count = 1, host = "127.0.0.1", edit = (config: string) => config } = {}) {
   const project = new Project({ "lockstep.yaml": manifestText(await findFreePorts(2 * count), host) })
   const manifest = readManifest(project.path("lockstep.yaml"))
-  await makeKeys(manifest)
+  await generateMissingKeys(manifest)
   const render = (): void => {
     for (const server of manifest.log.servers) {
       const [cert, key] = (["pem", "key"] as const).map((kind) =>
-        keyFile(manifest, `server-${server.name}`, kind),
+        keyFilePathOf(manifest, `server-${server.name}`, kind),
       )
       const paths = { store: project.path(server.name), ca: caCertificatePath(manifest), cert, key }
       project.write(`${server.name}.conf`, edit(serverConfig(manifest, server, paths)))
@@ -53,12 +53,12 @@ export async function startClosed({ count = 1, host = "127.0.0.1", edit = (confi
     project,
     manifest,
     as: (holder: KeyHolder) => ({
-      ...operatorConnectionOf(manifest),
-      keyFile: keyFile(manifest, holder, "key"),
+      ...operatorConnectionOptionsOf(manifest),
+      keyFile: keyFilePathOf(manifest, holder, "key"),
       name: holder,
     }),
-    async reload(changes: Parameters<typeof makeKeys>[1]): Promise<void> {
-      await makeKeys(manifest, changes)
+    async reload(changes: Parameters<typeof generateMissingKeys>[1]): Promise<void> {
+      await generateMissingKeys(manifest, changes)
       render()
       for (const { pid } of servers) process.kill(pid, "SIGHUP")
     },

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { pathToFileURL } from "node:url"
 import { type ActorClass, connect } from "lockstep"
 import { expect } from "vitest"
-import { operatorConnectionOf } from "../src/keys/operator.ts"
+import { operatorConnectionOptionsOf } from "../src/keys/operator.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { survey } from "../src/status/survey.ts"
 import { Project } from "./program.ts"
@@ -105,7 +105,7 @@ export class Deployed implements AsyncDisposable {
   }
 
   get #operator() {
-    return operatorConnectionOf(readManifest(this.project.path("lockstep.yaml")))
+    return operatorConnectionOptionsOf(readManifest(this.project.path("lockstep.yaml")))
   }
 }
 

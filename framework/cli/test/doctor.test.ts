@@ -1,11 +1,11 @@
 import { describe, expect, it } from "vitest"
 import { checkCertificates } from "../src/doctor/files.ts"
-import type { DoctorCheck, DoctorFinding } from "../src/doctor/finding.ts"
+import type { DoctorCheckResult, DoctorFinding } from "../src/doctor/finding.ts"
 import { checkClockSkew, checkLogCopies, checkDiskSpace, checkReplicaHealth } from "../src/doctor/group.ts"
 import { checkServerVersions } from "../src/doctor/servers.ts"
-import { makeKeys } from "../src/keys/keys.ts"
+import { generateMissingKeys } from "../src/keys/keys.ts"
 import { readManifest } from "../src/manifest/read.ts"
-import type { GroupSurvey } from "../src/status/survey.ts"
+import type { GroupStatusSnapshot } from "../src/status/survey.ts"
 import { Project } from "./program.ts"
 import { ACTORS, writeManifest } from "./supervisor.ts"
 
@@ -40,7 +40,7 @@ const SURVEY = {
     { replica: "r1", disk: { freeBytes: 258 * MIB }, partitions: [{ partition: 0, onProbation: true }] },
     { replica: "r2", partitions: [{ partition: 0, caughtUp: true, log: { damaged: [{ server: "n0" }] } }] },
   ],
-} as unknown as GroupSurvey
+} as unknown as GroupStatusSnapshot
 
 describe("lockstep doctor", () => {
   it("runs the offline checks without a group, and reports the others as unknown", async () => {
@@ -50,7 +50,7 @@ describe("lockstep doctor", () => {
     })
     const { code, stdout, stderr } = await project.run("doctor", "--json")
     expect([code, stderr]).toEqual([1, expect.stringContaining("zones, certificates, servers.")])
-    const checks: ReadonlyArray<DoctorCheck> = JSON.parse(stdout)
+    const checks: ReadonlyArray<DoctorCheckResult> = JSON.parse(stdout)
     expect(Object.fromEntries(checks.map((one) => [one.check, one]))).toMatchObject({
       zones: { findings: [{ found: expect.stringContaining("holds 3 replicas") }] },
       servers: { findings: [{ remedy: "lockstep keys" }] },
@@ -62,7 +62,7 @@ describe("lockstep doctor", () => {
     using project = new Project()
     await writeManifest(project)
     const manifest = readManifest(project.path("lockstep.yaml"))
-    await makeKeys(manifest)
+    await generateMissingKeys(manifest)
     const after = (days: number) => findingsOf(checkCertificates(manifest, Date.now() + days * 86_400_000))
     expect(after(690)).toEqual([])
     expect(after(710)).toEqual(containing("n0.pem expires on", "n1.pem expires on", "n2.pem expires on"))

@@ -1,8 +1,8 @@
 import { execFileSync } from "node:child_process"
 import { chmodSync, globSync, readFileSync, rmSync, statSync } from "node:fs"
 import { describe, expect, it } from "vitest"
-import { makeKeys } from "../src/keys/keys.ts"
-import { operatorConnectionOf } from "../src/keys/operator.ts"
+import { generateMissingKeys } from "../src/keys/keys.ts"
+import { operatorConnectionOptionsOf } from "../src/keys/operator.ts"
 import { natsAccountsOf } from "../src/keys/permissions.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { manifestText } from "./closed.ts"
@@ -19,7 +19,7 @@ function filesOf(project: Project): Record<string, string> {
 
 async function withKeys(): Promise<Project> {
   const project = new Project({ "lockstep.yaml": MANIFEST })
-  await makeKeys(manifestOf(project))
+  await generateMissingKeys(manifestOf(project))
   return project
 }
 
@@ -68,8 +68,10 @@ describe("lockstep keys", { timeout: 60_000 }, () => {
     rmSync(project.path("keys/caller-shop.key"))
     project.write("lockstep.yaml", MANIFEST.replace("r2", "r3").replace("127.0.0.1", "::1"))
     const names = ["replica-r3.key", "replica-r3.pub", "server-n0.key", "server-n0.pem"]
-    expect(await makeKeys(manifestOf(project))).toEqual(names.map((name) => project.path(`keys/${name}`)))
-    expect(await makeKeys(manifestOf(project))).toEqual([])
+    expect(await generateMissingKeys(manifestOf(project))).toEqual(
+      names.map((name) => project.path(`keys/${name}`)),
+    )
+    expect(await generateMissingKeys(manifestOf(project))).toEqual([])
   })
 
   it.each([
@@ -80,15 +82,18 @@ describe("lockstep keys", { timeout: 60_000 }, () => {
     using project = await withKeys()
     rmSync(project.path(lost))
     const files = filesOf(project)
-    await expect(makeKeys(manifestOf(project), { rotate })).rejects.toMatchObject({
+    await expect(generateMissingKeys(manifestOf(project), { rotate })).rejects.toMatchObject({
       kind: "refused",
       message: expect.stringContaining(lost),
     })
     expect(filesOf(project)).toEqual(files)
   })
 
-  it.each([operatorConnectionOf, natsAccountsOf])("is suggested by %o if the keys are missing", (needs) => {
-    using project = new Project({ "lockstep.yaml": MANIFEST })
-    expect(() => needs(manifestOf(project))).toThrow(expect.objectContaining({ next: "lockstep keys" }))
-  })
+  it.each([operatorConnectionOptionsOf, natsAccountsOf])(
+    "is suggested by %o if the keys are missing",
+    (needs) => {
+      using project = new Project({ "lockstep.yaml": MANIFEST })
+      expect(() => needs(manifestOf(project))).toThrow(expect.objectContaining({ next: "lockstep keys" }))
+    },
+  )
 })

@@ -7,7 +7,7 @@ import type { AddressInfo } from "node:net"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { serverReadinessCommand } from "../src/render/server-readiness.ts"
 import { parseAllDocuments } from "yaml"
-import { makeKeys } from "../src/keys/keys.ts"
+import { generateMissingKeys } from "../src/keys/keys.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { checker } from "./external-tools.ts"
 import { Project } from "./program.ts"
@@ -42,7 +42,7 @@ const container = () => object("StatefulSet").template.spec.containers[0]
 async function prepare(own: Project, changes: object = {}): Promise<void> {
   own.write(SETTINGS.actors, ACTORS)
   await writeManifest(own, { ...SETTINGS, ...changes })
-  await makeKeys(readManifest(own.path("lockstep.yaml")))
+  await generateMissingKeys(readManifest(own.path("lockstep.yaml")))
 }
 
 const ended: Array<unknown> = []

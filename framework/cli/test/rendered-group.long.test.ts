@@ -3,7 +3,7 @@ import { chmodSync, readFileSync } from "node:fs"
 import { findFreePorts } from "@lockstep/nats"
 import { Command, connect, createGroup, Replicated, stateMachine } from "lockstep"
 import { afterAll, describe, expect, it } from "vitest"
-import { operatorConnectionOf } from "../src/keys/operator.ts"
+import { operatorConnectionOptionsOf } from "../src/keys/operator.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { REPLICA_READINESS_COMMAND } from "../src/render/image.ts"
 import { serverReadinessCommand } from "../src/render/server-readiness.ts"
@@ -26,7 +26,7 @@ const project = new Project({ "actors.js": ACTORS.replace("add(amount)", "add(am
 const supervisor = new Supervisor(project.path("deploy"))
 const { replicas } = await writeManifest(project, { data: 'da ta "%h" $HOME' })
 const operator = () => ({
-  ...operatorConnectionOf(readManifest(project.path("lockstep.yaml"))),
+  ...operatorConnectionOptionsOf(readManifest(project.path("lockstep.yaml"))),
   group: "bank",
 })
 const caller = () => connect({ ...operator(), keyFile: project.path("keys/caller-shop.key") })

@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs"
 import { encodeReconfiguration, Epoch, ReplicaId } from "@lockstep/core"
-import { type Connection, logIdentityOf, openConnection, signerOf } from "@lockstep/nats"
+import { type Connection, logIdentityOf, openConnection, messageSignerForLog } from "@lockstep/nats"
 import {
   changeMembership,
   Command,
@@ -67,7 +67,8 @@ async function startSigned(kind: keyof typeof MODES = "stateMachine") {
     Counter,
     counter: client.actor(Counter, "a"),
     open: async (holder: Parameters<typeof as>[0]) => all.use(await openConnection(as(holder))),
-    signer: ({ key }: Connection) => signerOf(key, logIdentityOf(group, 0)) ?? assert.fail("it cannot sign"),
+    signer: ({ key }: Connection) =>
+      messageSignerForLog(key, logIdentityOf(group, 0)) ?? assert.fail("it cannot sign"),
     /** Waits until the replicas have discarded `count` malformed messages in total. */
     expectMalformed: (count: number) =>
       expect

@@ -1,9 +1,9 @@
 import { findFreePorts, startServer } from "@lockstep/nats"
 import { Command, connect, createGroup, host, Replicated, stateMachine } from "lockstep"
 import { expect, it } from "vitest"
-import { operatorConnectionOf } from "../src/keys/operator.ts"
+import { operatorConnectionOptionsOf } from "../src/keys/operator.ts"
 import { serverConfig } from "../src/keys/server-config.ts"
-import { keyFile } from "../src/manifest/manifest.ts"
+import { keyFilePathOf } from "../src/manifest/manifest.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { LONG_POLL } from "./dev-project.ts"
 import { Project } from "./program.ts"
@@ -49,7 +49,11 @@ it("reports the status of a signed group from before its creation until it is do
     stderr: containing("Next: lockstep apply"),
   })
 
-  const bank = { ...operatorConnectionOf(manifest), group: "bank", environment: "development" } as const
+  const bank = {
+    ...operatorConnectionOptionsOf(manifest),
+    group: "bank",
+    environment: "development",
+  } as const
   const log = { copies: 1, maxBytes: 2 ** 26, maxEntryBytes: 2 ** 20 } as const
   await createGroup({ ...bank, signed: true, replicas, log, checkpointEveryBatches: 5 })
   const start = (replica: string, step: number) =>
@@ -57,7 +61,7 @@ it("reports the status of a signed group from before its creation until it is do
       ...bank,
       replica,
       actors: [counterBy(step)],
-      keyFile: keyFile(manifest, `replica-${replica}`, "key"),
+      keyFile: keyFilePathOf(manifest, `replica-${replica}`, "key"),
     })
   await using _ = await start("r0", 1)
   await using r1 = await start("r1", 1)
@@ -81,7 +85,7 @@ it("reports the status of a signed group from before its creation until it is do
   await expect
     .poll(() => overviews().at(-1), LONG_POLL)
     .toMatchObject({ health: "healthy", callsPerSecond: 0 })
-  await using client = await connect({ ...bank, keyFile: keyFile(manifest, "caller-shop", "key") })
+  await using client = await connect({ ...bank, keyFile: keyFilePathOf(manifest, "caller-shop", "key") })
   const counter = client.actor(counterBy(1), "a")
   while (wrong.live) await counter.add()
   const diverged = await project.run("status")

@@ -4,7 +4,7 @@ import { existsSync, globSync, readFileSync } from "node:fs"
 import { join } from "node:path"
 import { killOnParentExit, findServerBinary, findFreePorts } from "@lockstep/nats"
 import { stringify } from "yaml"
-import { CLI_PROGRAM, REPLICA_PROGRAM } from "../src/render/replica.ts"
+import { CLI_ENTRY_POINT_PATH, REPLICA_ENTRY_POINT_PATH } from "../src/render/replica.ts"
 import { PROGRAM, type Project } from "./program.ts"
 
 /** Source of `actors.js`: a class that needs three replicas. */
@@ -147,7 +147,7 @@ export function readUnit(file: string) {
 function onThisMachine(word: string, cwd: string): string {
   if (word === "node") return process.execPath
   if (word === "nats-server") return findServerBinary()
-  if (word === CLI_PROGRAM && !existsSync(join(cwd, word))) return PROGRAM
-  const isOfClone = word === REPLICA_PROGRAM && !existsSync(join(cwd, word))
+  if (word === CLI_ENTRY_POINT_PATH && !existsSync(join(cwd, word))) return PROGRAM
+  const isOfClone = word === REPLICA_ENTRY_POINT_PATH && !existsSync(join(cwd, word))
   return isOfClone ? join(import.meta.dirname, "../../../services/replica/dist/main.js") : word
 }

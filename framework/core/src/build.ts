@@ -86,7 +86,7 @@ function readCount(reader: ByteReader): number {
  * Returns one message for each component, such as the Node version or a method, that differs between two
  * builds. A difference in the JavaScript engine is listed first, since it may explain all the others.
  */
-export function buildDifferences(from: Build, to: Build): ReadonlyArray<string> {
+export function describeBuildDifferences(from: Build, to: Build): ReadonlyArray<string> {
   const names = new Set([...from.parts.keys(), ...to.parts.keys()])
   return [...names].flatMap((name) => {
     const [before, after] = [from.parts.get(name), to.parts.get(name)]

@@ -27,7 +27,7 @@ export function encode(value: unknown, name = "value"): Buffer {
  * Like {@link encode}, for an array, but appends to a shared buffer instead of allocating. Any returned slice
  * keeps that whole buffer alive.
  */
-export function encodeShared(values: ReadonlyArray<unknown>, name = "value"): ByteSlice {
+export function encodeIntoSharedBuffer(values: ReadonlyArray<unknown>, name = "value"): ByteSlice {
   if (shared.length >= SHARED_BYTES) shared = new ByteWriter(SHARED_BYTES)
   const start = shared.length
   try {

@@ -7,7 +7,7 @@ import type { Digest } from "./ids.ts"
  * Returns the hash chain's value before the first entry. It depends on the log's id, so a deleted and
  * recreated log has a different chain.
  */
-export function genesisChain(logId: string): Digest {
+export function initialChainHash(logId: string): Digest {
   return digest(`lockstep log ${logId}`)
 }
 
@@ -15,7 +15,7 @@ export function genesisChain(logId: string): Digest {
  * Extends the hash chain by one entry: chain(s) = H(chain(s−1) ‖ seq ‖ time ‖ source ‖ payload). Two replicas
  * with the same chain have read identical entries, in the same order, since the start of the log.
  */
-export function extendChain(chain: Digest, entry: Entry): Digest {
+export function extendHashChain(chain: Digest, entry: Entry): Digest {
   link.reset()
   link.ascii(chain)
   link.natural64(entry.seq)

@@ -10,17 +10,17 @@ import { readDigest } from "./vote.ts"
  * loop turn, grouped for throughput. Entries carry no information in message headers.
  */
 export type Envelope =
-  | SessionOpening
+  | OpenSessionEntry
   | Batch
   | Attestation
   | Reconfiguration
-  | Upgrade
+  | SchemaUpgradeEntry
   | BuildAnnouncementEntry
-  | BuildWaiver
-  | ModeEntry
+  | AbandonBuildEntry
+  | ModeSpecificEntry
 
 /** A client's request to open a session. The session's id is the seq of this entry. */
-export interface SessionOpening {
+export interface OpenSessionEntry {
   readonly _tag: "Opening"
   readonly client: ClientId
   /** A number that distinguishes this request from the same client's other requests to open a session. */
@@ -57,7 +57,7 @@ export interface Reconfiguration {
  * A log entry in which an operator proposes new versions of the actor classes. Replicas either reject it, or
  * use those versions from this entry's log position on.
  */
-export interface Upgrade {
+export interface SchemaUpgradeEntry {
   readonly _tag: "Upgrade"
   readonly schema: Schema
 }
@@ -92,14 +92,14 @@ export interface BuildAnnouncementEntry {
  * too few replicas still run that build to confirm the results of the entries up to position `answered`. The
  * next build executes those entries again.
  */
-export interface BuildWaiver {
+export interface AbandonBuildEntry {
   readonly _tag: "Waiver"
   readonly answered: number
 }
 
 /** An entry that only the replicas of one replication mode write and decode. */
-export interface ModeEntry {
-  readonly _tag: "ModeEntry"
+export interface ModeSpecificEntry {
+  readonly _tag: "ModeSpecificEntry"
   /**
    * The number that identifies the entry's type. It must be unique across all replication modes. The numbers
    * 0 to 8 are in use, of which 5 and 6 belong to primary-backup.
@@ -281,7 +281,7 @@ export class BatchWriter {
   }
 }
 
-export function encodeSessionOpening(opening: Omit<SessionOpening, "_tag">): Buffer {
+export function encodeOpenSessionEntry(opening: Omit<OpenSessionEntry, "_tag">): Buffer {
   payload.reset()
   payload.byte(VERSION)
   payload.byte(Kind.Opening)
@@ -311,7 +311,7 @@ export function encodeReconfiguration(roster: Roster): Buffer {
   return payload.take()
 }
 
-export function encodeUpgrade(schema: Schema): Buffer {
+export function encodeSchemaUpgradeEntry(schema: Schema): Buffer {
   payload.reset()
   payload.byte(VERSION)
   payload.byte(Kind.Upgrade)
@@ -320,7 +320,7 @@ export function encodeUpgrade(schema: Schema): Buffer {
 }
 
 /** Encodes a mode-specific entry. The `write` callback appends its body. */
-export function encodeModeEntry(kind: number, write: (writer: ByteWriter) => void): Buffer {
+export function encodeModeSpecificEntry(kind: number, write: (writer: ByteWriter) => void): Buffer {
   payload.reset()
   payload.byte(VERSION)
   payload.byte(kind)
@@ -346,7 +346,7 @@ export function encodeBuildAnnouncement({
   return payload.take()
 }
 
-export function encodeBuildWaiver(answered: number): Buffer {
+export function encodeAbandonBuildEntry(answered: number): Buffer {
   payload.reset()
   payload.byte(VERSION)
   payload.byte(Kind.Waiver)
@@ -404,7 +404,7 @@ function readKind(kind: number, reader: ByteReader, bytes: Buffer): Envelope {
     default: {
       const body = bytes.subarray(reader.position)
       reader.skip(body.length)
-      return { _tag: "ModeEntry", kind, body }
+      return { _tag: "ModeSpecificEntry", kind, body }
     }
   }
 }
@@ -425,7 +425,7 @@ function readBuildAnnouncement(reader: ByteReader): BuildAnnouncementEntry {
   return { _tag: "Runs", replica, isLeaving, knowsAll, seen, build: readBuild(reader) }
 }
 
-function readSessionOpening(reader: ByteReader): SessionOpening {
+function readSessionOpening(reader: ByteReader): OpenSessionEntry {
   return { _tag: "Opening", client: reader.name(ClientId), number: reader.varint() }
 }
 

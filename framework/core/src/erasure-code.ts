@@ -1,5 +1,5 @@
 import { Malformed } from "./bytes.ts"
-import { addProducts, invertMatrix, type Matrix, multiplyMatrices, power } from "./galois-field.ts"
+import { addScaledBytes, invertMatrix, type Matrix, multiplyMatrices, power } from "./galois-field.ts"
 
 /** Maximum number of data and parity shards combined. */
 export const SHARDS_MAX = 255
@@ -92,7 +92,7 @@ export class ErasureCode {
 /** Returns the linear combination of the shards with these coefficients. */
 function combine(factors: Uint8Array, shards: ReadonlyArray<Uint8Array>): Buffer {
   const sum = Buffer.alloc(shards[0]?.length ?? 0)
-  for (const [i, shard] of shards.entries()) addProducts(sum, factors[i] ?? 0, shard)
+  for (const [i, shard] of shards.entries()) addScaledBytes(sum, factors[i] ?? 0, shard)
   return sum
 }
 

@@ -6,7 +6,7 @@ import type { Outcome } from "./outcome.ts"
  * Whether a failed command changed, or may still change, the actor. `"no"` is a guarantee; `"unknown"` means
  * that either is possible.
  */
-export type Effect = "no" | "yes" | "unknown"
+export type CommandEffect = "no" | "yes" | "unknown"
 
 /**
  * Identifies a command whose outcome the client does not know yet, so that the client can ask for the outcome
@@ -39,7 +39,7 @@ export abstract class LockstepError extends Error {
   /** The name of the error's class, for `switch` statements and Effect's `catchTag`. */
   abstract readonly _tag: string
   /** Whether the command changed the actor. */
-  abstract readonly tookEffect: Effect
+  abstract readonly tookEffect: CommandEffect
 }
 
 /**

@@ -21,7 +21,7 @@ export function power(a: number, exponent: number): number {
 }
 
 /** Adds `factor` × `source` to `target`, byte by byte. This is the hot loop of erasure coding. */
-export function addProducts(target: Uint8Array, factor: number, source: Uint8Array): void {
+export function addScaledBytes(target: Uint8Array, factor: number, source: Uint8Array): void {
   if (factor === 0) return
   // One row of the table fits in the L1 cache.
   const row = PRODUCTS.subarray(factor << 8, (factor + 1) << 8)
@@ -34,7 +34,7 @@ export function addProducts(target: Uint8Array, factor: number, source: Uint8Arr
 export function multiplyMatrices(left: Matrix, right: Matrix): Matrix {
   return left.map((row) => {
     const product = new Uint8Array(right[0]?.length ?? 0)
-    for (const [i, factor] of row.entries()) addProducts(product, factor, right[i] ?? product)
+    for (const [i, factor] of row.entries()) addScaledBytes(product, factor, right[i] ?? product)
     return product
   })
 }
@@ -56,7 +56,7 @@ export function invertMatrix(matrix: Matrix): Matrix {
     const scale = inverse(pivot[column] as number) // the pivot is non-zero
     const scaled = pivot.map((element) => multiply(element, scale))
     work[column] = scaled
-    for (const row of work) if (row !== scaled) addProducts(row, row[column] ?? 0, scaled)
+    for (const row of work) if (row !== scaled) addScaledBytes(row, row[column] ?? 0, scaled)
   }
   return work.map((row) => row.subarray(size))
 }

@@ -38,7 +38,7 @@ const REFUSALS = [
 export type RefusalReason = (typeof REFUSALS)[number]
 
 /** Writes a `Returned` outcome. Throws `Unsupported`, writing nothing, if the value cannot be encoded. */
-export function writeReturned(writer: ByteWriter, value: unknown): void {
+export function writeReturnedOutcome(writer: ByteWriter, value: unknown): void {
   const start = writer.length
   writer.byte(Kind.Returned)
   try {
@@ -53,7 +53,7 @@ export function writeReturned(writer: ByteWriter, value: unknown): void {
  * Writes a `Threw` outcome. Throws `Unsupported`, writing nothing, if `data` cannot be encoded or `code` is
  * not a string.
  */
-export function writeThrew(writer: ByteWriter, code: string, data: unknown): void {
+export function writeThrewOutcome(writer: ByteWriter, code: string, data: unknown): void {
   if (typeof code !== "string") throw new Unsupported("code", `must be a string, but has type ${typeof code}`)
   const start = writer.length
   writer.byte(Kind.Threw)
@@ -66,7 +66,7 @@ export function writeThrew(writer: ByteWriter, code: string, data: unknown): voi
   }
 }
 
-export function writeRefused(writer: ByteWriter, reason: RefusalReason, detail: string): void {
+export function writeRefusedOutcome(writer: ByteWriter, reason: RefusalReason, detail: string): void {
   writer.byte(Kind.Refused)
   writer.byte(REFUSALS.indexOf(reason))
   writer.string(detail.toWellFormed())
@@ -96,7 +96,7 @@ export function splitOutcomes(bytes: Uint8Array, count: number): ReadonlyArray<B
 }
 
 /** Whether an encoded outcome is `Returned`, the common case. Does not decode it. */
-export function isReturned(bytes: Uint8Array): boolean {
+export function isSuccessOutcome(bytes: Uint8Array): boolean {
   return bytes[0] === Kind.Returned
 }
 
@@ -104,13 +104,13 @@ export function isReturned(bytes: Uint8Array): boolean {
  * Whether an encoded outcome belongs to a command that ran to completion, even if its result was too large or
  * could not be encoded.
  */
-export function isExecuted(bytes: Uint8Array): boolean {
+export function isOutcomeOfExecutedCommand(bytes: Uint8Array): boolean {
   const reason = bytes[0] === Kind.Refused ? REFUSALS[bytes[1] ?? 0] : undefined
   return reason === undefined || reason === "ResultTooLarge" || reason === "ResultUnsupported"
 }
 
 /** Whether the outcome written at offset `start` is `Returned`. */
-export function isReturnedAt(writer: ByteWriter, start: number): boolean {
+export function isSuccessOutcomeAt(writer: ByteWriter, start: number): boolean {
   return writer.at(start) === Kind.Returned
 }
 
@@ -119,12 +119,12 @@ export function isReturnedAt(writer: ByteWriter, start: number): boolean {
  * changes were kept, or if the command threw an error. False if the framework refused the command and undid
  * it, so that the caller can retry with the same key.
  */
-export function isIdempotencyCacheable(bytes: Uint8Array): boolean {
+export function shouldCacheOutcomeForIdempotency(bytes: Uint8Array): boolean {
   return bytes[0] !== Kind.Undone || bytes[1] === Kind.Threw
 }
 
 /** Marks the last outcome, a failure written at offset `start`, as having left no changes. */
-export function markUndone(writer: ByteWriter, start: number): void {
+export function markOutcomeRolledBack(writer: ByteWriter, start: number): void {
   const failure = cut(writer, start)
   writer.byte(Kind.Undone)
   writer.raw(failure)
@@ -135,7 +135,11 @@ export function markUndone(writer: ByteWriter, start: number): void {
  * `client` supports outcome format 2. Otherwise converts the outcome to format 1: removes the marker for
  * undone commands, and replaces a `Forbidden` refusal with `InvalidArgument`.
  */
-export function downgradeOutcome(writer: ByteWriter, start: number, client: string | undefined): void {
+export function downgradeOutcomeForOldClient(
+  writer: ByteWriter,
+  start: number,
+  client: string | undefined,
+): void {
   if (client !== undefined && readsFormat2(client)) return
   if (writer.at(start) === Kind.Undone) writer.raw(cut(writer, start).subarray(1))
   else if (writer.at(start) === Kind.Refused && REFUSALS[writer.at(start + 1)] === "Forbidden")

@@ -3,7 +3,7 @@
  * limit, are never evicted. Uses two generations instead of reinserting on every access, because a Map with
  * churn keeps removed entries alive until a full garbage collection.
  */
-export class RecentMap<Key, Value extends object> {
+export class ApproximateLruCache<Key, Value extends object> {
   readonly #generationMax: number
   readonly #weigh: (value: Value) => number
   #young = new Map<Key, Value>()

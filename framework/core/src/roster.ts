@@ -29,10 +29,10 @@ export interface Roster {
  */
 export const OPERATOR = "operator"
 /** Maximum number of replicas in a roster. */
-export const ROSTER_NAMES_MAX = 64
+export const ROSTER_REPLICAS_MAX = 64
 
 /** Returns a new group's first roster: epoch 1, without standbys. */
-export function genesisRoster(voters: ReadonlyArray<ReplicaId>): Roster {
+export function initialRoster(voters: ReadonlyArray<ReplicaId>): Roster {
   return { epoch: Epoch(1), voters, standbys: [] }
 }
 
@@ -56,8 +56,8 @@ export function rosterRejectionReason(
   if (next.epoch !== current.epoch + 1)
     return `the new roster has epoch ${next.epoch}, expected ${current.epoch + 1}`
   if (new Set(names).size < names.length) return "the new roster lists a replica twice"
-  if (names.length > ROSTER_NAMES_MAX)
-    return `the new roster has ${names.length} replicas, more than the maximum of ${ROSTER_NAMES_MAX}`
+  if (names.length > ROSTER_REPLICAS_MAX)
+    return `the new roster has ${names.length} replicas, more than the maximum of ${ROSTER_REPLICAS_MAX}`
   if (next.voters.length < quorum)
     return `the new roster has ${next.voters.length} voters, but a decision needs ${quorum}`
   return undefined
@@ -83,7 +83,8 @@ export function readRoster(reader: ByteReader): Roster {
 
 function readNames(reader: ByteReader): ReadonlyArray<ReplicaId> {
   const count = reader.count()
-  if (count > ROSTER_NAMES_MAX) throw new Malformed(`the roster has more than ${ROSTER_NAMES_MAX} replicas`)
+  if (count > ROSTER_REPLICAS_MAX)
+    throw new Malformed(`the roster has more than ${ROSTER_REPLICAS_MAX} replicas`)
   return Array.from({ length: count }, () => reader.name(ReplicaId))
 }
 

@@ -17,7 +17,7 @@ export interface Schema {
 }
 
 /** Maximum number of classes in a schema. */
-export const SCHEMA_TYPES_MAX = 1024
+export const SCHEMA_ACTOR_TYPES_MAX = 1024
 /** Maximum length of an actor type name, in characters. Matches the limit in class definitions. */
 const TYPE_LENGTH_MAX = 128
 
@@ -43,13 +43,13 @@ export function schemaRejectionReason(
     if (after === undefined) return `the new schema omits ${type}, which may have stored actors`
     if (after < version) return `the new schema would downgrade ${type} from version ${version} to ${after}`
   }
-  return isSameVersions(current.versions, next.versions)
+  return areClassVersionsEqual(current.versions, next.versions)
     ? "the new schema is identical to the current one"
     : undefined
 }
 
 /** Whether both maps have the same classes with the same versions. */
-export function isSameVersions(a: Schema["versions"], b: Schema["versions"]): boolean {
+export function areClassVersionsEqual(a: Schema["versions"], b: Schema["versions"]): boolean {
   return a.size === b.size && [...a].every(([type, version]) => b.get(type) === version)
 }
 
@@ -67,7 +67,8 @@ export function writeSchema(writer: ByteWriter, { number, versions }: Schema): v
 export function readSchema(reader: ByteReader): Schema {
   const number = reader.varint()
   const count = reader.count()
-  if (count > SCHEMA_TYPES_MAX) throw new Malformed(`the schema has more than ${SCHEMA_TYPES_MAX} classes`)
+  if (count > SCHEMA_ACTOR_TYPES_MAX)
+    throw new Malformed(`the schema has more than ${SCHEMA_ACTOR_TYPES_MAX} classes`)
   const versions = new Map<string, number>()
   let last = ""
   for (let left = count; left > 0; left--) {

@@ -18,7 +18,7 @@ export interface StoredBatchResult {
 }
 
 /** The session table's verdict on an incoming batch: new, a duplicate, or invalid. */
-export type BatchAdmission =
+export type BatchDeduplicationResult =
   /** The batch is new. Execute it, then `record` its result. */
   | { readonly _tag: "Fresh" }
   | { readonly _tag: "Answered"; readonly answer: StoredBatchResult }
@@ -155,7 +155,7 @@ export class SessionTable {
       readonly commands: { readonly length: number }
     },
     seq = 0,
-  ): BatchAdmission {
+  ): BatchDeduplicationResult {
     const session = this.#sessions.get(batch.session)
     if (session === undefined || session.client !== batch.client) return EXPIRED
     this.#sessions.delete(batch.session)
@@ -175,7 +175,7 @@ export class SessionTable {
     readonly session: SessionId
     readonly number: number
     readonly commands: { readonly length: number }
-  }): BatchAdmission {
+  }): BatchDeduplicationResult {
     const session = this.#sessions.get(batch.session)
     return session === undefined || session.client !== batch.client
       ? EXPIRED
@@ -313,7 +313,7 @@ class Session {
     return writer.take()
   }
 
-  admit(number: number, count: number): BatchAdmission {
+  admit(number: number, count: number): BatchDeduplicationResult {
     if (number < this.#floor) return SETTLED
     if (number >= this.#next) return FRESH
     const answer = this.answers.get(number)
@@ -403,7 +403,7 @@ class Session {
 }
 
 const writer = new ByteWriter(4096)
-const FRESH: BatchAdmission = { _tag: "Fresh" }
-const SETTLED: BatchAdmission = { _tag: "Settled" }
-const EXPIRED: BatchAdmission = { _tag: "Expired" }
-const OVERLAPPING: BatchAdmission = { _tag: "Overlapping" }
+const FRESH: BatchDeduplicationResult = { _tag: "Fresh" }
+const SETTLED: BatchDeduplicationResult = { _tag: "Settled" }
+const EXPIRED: BatchDeduplicationResult = { _tag: "Expired" }
+const OVERLAPPING: BatchDeduplicationResult = { _tag: "Overlapping" }

@@ -1,5 +1,5 @@
 import { type KeyObject, sign, verify } from "node:crypto"
-import { requestingClientOf } from "./vote-request.ts"
+import { clientIdOfRequest } from "./vote-request.ts"
 import { asBuffer } from "./bytes.ts"
 import { type CredentialIdentity, verifyCredential, SIGNATURE_BYTES } from "./credential.ts"
 import { digest } from "./digest.ts"
@@ -63,7 +63,7 @@ export class MessageVerifier {
     return this.#verify(
       `ask.${to}`,
       asBuffer(bytes),
-      (payload) => `client.${requestingClientOf(payload) ?? ""}`,
+      (payload) => `client.${clientIdOfRequest(payload) ?? ""}`,
     )
   }
 
@@ -72,7 +72,8 @@ export class MessageVerifier {
     const end = start + SIGNATURE_BYTES
     if (bytes[0] !== VERSION || bytes.length <= end) return REJECTED
     const [identity, payload] = [this.#identify(bytes.subarray(2, start)), bytes.subarray(end)]
-    if (identity === undefined || identity.holder !== credentialHolderOf(sourceOf(payload))) return REJECTED
+    if (identity === undefined || identity.holder !== requiredSignerOfSource(sourceOf(payload)))
+      return REJECTED
     const signature = bytes.subarray(start, end)
     return verify(null, signedBytes(this.#logId, destination, payload), identity.key, signature)
       ? payload
@@ -92,7 +93,7 @@ export class MessageVerifier {
  * Extracts the caller name from a client id of the form `<caller>--<suffix>`, as used in signed groups.
  * Returns undefined for other ids.
  */
-export function callerOf(client: string): string | undefined {
+export function callerNameOfClientId(client: string): string | undefined {
   const end = client.lastIndexOf("--")
   return end > 0 ? client.slice(0, end) : undefined
 }
@@ -102,10 +103,12 @@ export function callerOf(client: string): string | undefined {
  * source `replica.r0` requires the holder `replica-r0`. Returns undefined if no holder may write with this
  * source.
  */
-export function credentialHolderOf(source: string): string | undefined {
+export function requiredSignerOfSource(source: string): string | undefined {
   if (source === OPERATOR) return OPERATOR
   if (source.startsWith("replica.")) return source.replace(".", "-")
-  const caller = source.startsWith("client.") ? callerOf(source.slice("client.".length)) : undefined
+  const caller = source.startsWith("client.")
+    ? callerNameOfClientId(source.slice("client.".length))
+    : undefined
   return caller && `caller-${caller}`
 }
 

@@ -1,7 +1,7 @@
 import type { ReplicaId } from "./ids.ts"
 
 /** The state of the voting on one batch. */
-export type TallyStatus =
+export type VoteTallyStatus =
   | { readonly _tag: "Waiting" }
   /** Enough replicas voted for this statement. */
   | { readonly _tag: "Decided"; readonly statement: string }
@@ -18,19 +18,19 @@ export type TallyStatus =
  * vote for the later position then replaces its vote for the earlier position. The two votes can report
  * different outcomes if the replica evicted the stored result in between.
  */
-export class Tally {
+export class VoteTally {
   readonly #needed: number
   readonly #replicas: ReadonlyArray<ReplicaId>
   readonly #votes = new Map<ReplicaId, string>()
   readonly #positions = new Map<ReplicaId, number>()
-  #status: TallyStatus = WAITING
+  #status: VoteTallyStatus = WAITING
 
   constructor(options: { readonly needed: number; readonly replicas: ReadonlyArray<ReplicaId> }) {
     this.#needed = options.needed
     this.#replicas = options.replicas
   }
 
-  get status(): TallyStatus {
+  get status(): VoteTallyStatus {
     return this.#status
   }
 
@@ -67,7 +67,7 @@ export class Tally {
     return "counted"
   }
 
-  #evaluate(latest: string): TallyStatus {
+  #evaluate(latest: string): VoteTallyStatus {
     if (this.#count(latest) >= this.#needed) return { _tag: "Decided", statement: latest }
     for (const [replica, statement] of this.#votes)
       if (this.#couldReach(statement, this.#positions.get(replica) ?? 0) >= this.#needed) return WAITING
@@ -93,5 +93,5 @@ export class Tally {
   }
 }
 
-const WAITING: TallyStatus = { _tag: "Waiting" }
-const IMPOSSIBLE: TallyStatus = { _tag: "Impossible" }
+const WAITING: VoteTallyStatus = { _tag: "Waiting" }
+const IMPOSSIBLE: VoteTallyStatus = { _tag: "Impossible" }

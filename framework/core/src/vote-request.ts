@@ -48,7 +48,7 @@ export function decodeVoteRequest(bytes: Uint8Array): VoteRequest {
  * Signature checks rely on this function. Every request other than a vote request must therefore start with a
  * version byte, a kind byte and the client id.
  */
-export function requestingClientOf(bytes: Uint8Array): ClientId | undefined {
+export function clientIdOfRequest(bytes: Uint8Array): ClientId | undefined {
   try {
     const reader = new ByteReader(bytes)
     const version = reader.byte()

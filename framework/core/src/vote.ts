@@ -37,17 +37,17 @@ export interface Vote {
   readonly part: number
   readonly bytes: Buffer
   /** Span ids for tracing. Not voted on, and not trusted. */
-  readonly spans: VoteSpans | undefined
+  readonly spans: VoteTraceSpanIds | undefined
 }
 
 /**
  * Maps the index of each traced command in a batch to the id of the tracing span in which the replica
  * executed that command. The ids are opaque to everything except the tracer.
  */
-export type VoteSpans = ReadonlyMap<number, string>
+export type VoteTraceSpanIds = ReadonlyMap<number, string>
 
 /** Maximum number of span ids in one vote. */
-export const VOTE_SPANS_MAX = 1024
+export const VOTE_TRACE_SPAN_IDS_MAX = 1024
 /** Maximum length of a span id, in characters. */
 export const SPAN_ID_LENGTH_MAX = 32
 
@@ -57,7 +57,7 @@ export const SPAN_ID_LENGTH_MAX = 32
  */
 export const VOTE_PART_BYTES_MAX = 512 * 1024
 
-export function encodeStatement(statement: VoteStatement): Buffer {
+export function encodeVoteStatement(statement: VoteStatement): Buffer {
   writer.reset()
   writer.byte(VERSION)
   writer.string(statement.group)
@@ -77,7 +77,7 @@ export function encodeStatement(statement: VoteStatement): Buffer {
  * Decodes a vote statement from its encoded bytes, given as a Latin-1 string. Throws {@link Malformed} if the
  * bytes are invalid.
  */
-export function decodeStatement(text: string): VoteStatement {
+export function decodeVoteStatement(text: string): VoteStatement {
   const reader = new ByteReader(Buffer.from(text, "latin1"))
   if (reader.byte() !== VERSION) throw new Malformed("unsupported vote statement version")
   const statement: VoteStatement = {
@@ -104,7 +104,7 @@ export function encodeVote(
   replica: ReplicaId,
   statement: Uint8Array,
   outcomes: Uint8Array | undefined,
-  spans?: VoteSpans,
+  spans?: VoteTraceSpanIds,
 ): ReadonlyArray<Buffer> {
   if (outcomes === undefined) return [encodePart({ replica, statement, spans, parts: 0, part: 0 }, NOTHING)]
   if (outcomes.length <= VOTE_PART_BYTES_MAX)
@@ -206,11 +206,11 @@ interface PartHeader {
   readonly statement: Uint8Array
   readonly parts: number
   readonly part: number
-  readonly spans: VoteSpans | undefined
+  readonly spans: VoteTraceSpanIds | undefined
 }
 
 /** Writes the span ids, which must be in command order. */
-function writeSpans(spans: VoteSpans): void {
+function writeSpans(spans: VoteTraceSpanIds): void {
   writer.varint(spans.size)
   for (const [index, id] of spans) {
     writer.varint(index)
@@ -218,9 +218,10 @@ function writeSpans(spans: VoteSpans): void {
   }
 }
 
-function readSpans(reader: ByteReader): VoteSpans {
+function readSpans(reader: ByteReader): VoteTraceSpanIds {
   const count = reader.count()
-  if (count === 0 || count > VOTE_SPANS_MAX) throw new Malformed("a traced vote has no span ids, or too many")
+  if (count === 0 || count > VOTE_TRACE_SPAN_IDS_MAX)
+    throw new Malformed("a traced vote has no span ids, or too many")
   const spans = new Map<number, string>()
   let next = 0
   for (let left = count; left > 0; left--) {

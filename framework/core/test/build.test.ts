@@ -2,7 +2,7 @@ import {
   type Build,
   ByteReader,
   ByteWriter,
-  buildDifferences,
+  describeBuildDifferences,
   digest,
   readBuild,
   writeBuild,
@@ -34,7 +34,7 @@ it("build differences show versions but omit digests", () => {
     "bank/Account.deposit": "77777777",
     "bank/Account.close": "12345678",
   })
-  expect(buildDifferences(before, after)).toEqual([
+  expect(describeBuildDifferences(before, after)).toEqual([
     "Node 22.19.0 → 24.21.0",
     "bank/Account.deposit",
     "module prices.js was removed",

@@ -9,7 +9,7 @@ import {
   decodeState,
   encode,
   encodeInto,
-  encodeShared,
+  encodeIntoSharedBuffer,
   encodeState,
   type ByteSlice,
   Unsupported,
@@ -46,9 +46,9 @@ describe("canonical bytes", () => {
     const law = fc.property(
       fc.oneof(value, fc.string({ minLength: 5000, maxLength: 40_000 })),
       (original) => {
-        slices.push(encodeShared([original]))
+        slices.push(encodeIntoSharedBuffer([original]))
         values.push([original])
-        expect(() => encodeShared([original, () => 1])).toThrow(Unsupported)
+        expect(() => encodeIntoSharedBuffer([original, () => 1])).toThrow(Unsupported)
       },
     )
     fc.assert(law, { numRuns: runs(500) })

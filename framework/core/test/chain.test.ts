@@ -1,4 +1,4 @@
-import { type Digest, type Entry, extendChain, genesisChain } from "@lockstep/core"
+import { type Digest, type Entry, extendHashChain, initialChainHash } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "./runs.ts"
@@ -12,7 +12,7 @@ const entry: fc.Arbitrary<Entry> = fc.record({
 const entries = fc.array(entry, { maxLength: 6 })
 
 function chainOf(history: ReadonlyArray<Entry>, logId = "log"): Digest {
-  return history.reduce(extendChain, genesisChain(logId))
+  return history.reduce(extendHashChain, initialChainHash(logId))
 }
 
 function textOf(history: ReadonlyArray<Entry>): string {
@@ -23,9 +23,9 @@ function textOf(history: ReadonlyArray<Entry>): string {
 
 describe("a log's hash chain", () => {
   it("matches golden values from sha256sum that must never change", () => {
-    const start = genesisChain("bank-0")
-    const first = extendChain(start, entryAt(1, 1_700_000_000_000_000_000n, "first"))
-    const second = extendChain(first, entryAt(2, 1_700_000_000_000_000_001n, ""))
+    const start = initialChainHash("bank-0")
+    const first = extendHashChain(start, entryAt(1, 1_700_000_000_000_000_000n, "first"))
+    const second = extendHashChain(first, entryAt(2, 1_700_000_000_000_000_001n, ""))
     expect([start, first, second]).toEqual([
       "16ae2600a21e082353510a555bf8f7c0cb1af9057ef45daaa35fcd5ab9b1a834",
       "b262564b93fbc9b30eae6ae814165295cc632ae98939c0c79cf79119c22e55a7",

@@ -5,7 +5,7 @@ import {
   ByteWriter,
   ClientId,
   decodeEnvelope,
-  encodeSessionOpening,
+  encodeOpenSessionEntry,
   type Envelope,
   ACTOR_KEY_LENGTH_MAX,
   Malformed,
@@ -102,7 +102,7 @@ describe("a batch", () => {
 describe("a session opening", () => {
   it("round-trips", () => {
     const law = fc.property(header, ({ client, number }) => {
-      const opening = decodeEnvelope(encodeSessionOpening({ client, number }))
+      const opening = decodeEnvelope(encodeOpenSessionEntry({ client, number }))
       expect(opening).toEqual({ _tag: "Opening", client, number })
     })
     fc.assert(law)
@@ -112,7 +112,7 @@ describe("a session opening", () => {
 describe("a corrupted envelope", () => {
   const genuine = fc.oneof(
     fc.tuple(header, commands).map(([head, sent]) => fill(new BatchWriter(), sent).seal(head)),
-    header.map(encodeSessionOpening),
+    header.map(encodeOpenSessionEntry),
   )
 
   it("is malformed or re-encodes to the same bytes", () => {
@@ -234,7 +234,8 @@ function rewritten(envelope: Exclude<Envelope, Batch> | PlainBatch): Buffer {
     return writer.take()
   }
   if (envelope._tag === "Runs") return rewrittenRuns(writer, envelope)
-  if (envelope._tag === "ModeEntry") return Buffer.concat([Buffer.of(0x4c, envelope.kind), envelope.body])
+  if (envelope._tag === "ModeSpecificEntry")
+    return Buffer.concat([Buffer.of(0x4c, envelope.kind), envelope.body])
   writer.byte(envelope._tag === "Opening" ? 0 : 1)
   writer.string(envelope.client)
   if (envelope._tag === "Batch") {

@@ -3,7 +3,7 @@ import {
   type CanonicalValue,
   digest,
   Diverged,
-  type Effect,
+  type CommandEffect,
   InvalidArgument,
   LockstepError,
   NoQuorum,
@@ -35,7 +35,7 @@ const undecided = {
 }
 
 /** Each error with its `tookEffect`, and patterns for the cause, the effect and the remedy in its message. */
-const errors: ReadonlyArray<readonly [string, LockstepError, Effect, ReadonlyArray<RegExp>]> = [
+const errors: ReadonlyArray<readonly [string, LockstepError, CommandEffect, ReadonlyArray<RegExp>]> = [
   [
     "InvalidArgument",
     new InvalidArgument("bank/Account.deposit", "argument 1 is a string, not a bigint"),

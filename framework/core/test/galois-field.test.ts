@@ -1,7 +1,7 @@
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import {
-  addProducts,
+  addScaledBytes,
   inverse,
   invertMatrix,
   type Matrix,
@@ -68,7 +68,7 @@ describe("GF(256)", () => {
     const bytes = fc.uint8Array({ minLength: 17, maxLength: 17 })
     const law = fc.property(bytes, bytes, fc.nat(255), (target, source, factor) => {
       const sum = Uint8Array.from(target)
-      addProducts(sum, factor, source)
+      addScaledBytes(sum, factor, source)
       expect([...sum]).toEqual([...target].map((byte, i) => byte ^ multiply(factor, source[i] ?? 0)))
     })
     fc.assert(law)

@@ -1,14 +1,14 @@
 import {
   ByteWriter,
   decodeOutcomes,
-  markUndone,
+  markOutcomeRolledBack,
   splitOutcomes,
   type Outcome,
   type RefusalReason,
   Unsupported,
-  writeRefused,
-  writeReturned,
-  writeThrew,
+  writeRefusedOutcome,
+  writeReturnedOutcome,
+  writeThrewOutcome,
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
@@ -49,15 +49,15 @@ function written(outcomes: ReadonlyArray<Outcome>): Buffer {
     const start = writer.length
     switch (one._tag) {
       case "Returned":
-        writeReturned(writer, one.value)
+        writeReturnedOutcome(writer, one.value)
         break
       case "Threw":
-        writeThrew(writer, one.code, one.data)
+        writeThrewOutcome(writer, one.code, one.data)
         break
       case "Refused":
-        writeRefused(writer, one.reason, one.detail)
+        writeRefusedOutcome(writer, one.reason, one.detail)
     }
-    if ("isUndone" in one) markUndone(writer, start)
+    if ("isUndone" in one) markOutcomeRolledBack(writer, start)
   }
   return writer.take()
 }
@@ -123,14 +123,14 @@ describe("the outcomes of a batch", () => {
 
 describe("an outcome that cannot be encoded", () => {
   const writing: ReadonlyArray<readonly [string, (writer: ByteWriter) => void, string]> = [
-    ["a result", (writer) => writeReturned(writer, [1, Symbol("s")]), "result[1]"],
-    ["data of an error", (writer) => writeThrew(writer, "Code", { a: Symbol("s") }), "data.a"],
-    ["a non-string code", (writer) => writeThrew(writer, 404 as never, null), "code"],
+    ["a result", (writer) => writeReturnedOutcome(writer, [1, Symbol("s")]), "result[1]"],
+    ["data of an error", (writer) => writeThrewOutcome(writer, "Code", { a: Symbol("s") }), "data.a"],
+    ["a non-string code", (writer) => writeThrewOutcome(writer, 404 as never, null), "code"],
   ]
 
   it.for(writing)("leaves the writer unchanged, and the error has the path: %s", ([, write, path]) => {
     const writer = new ByteWriter()
-    writeReturned(writer, "before")
+    writeReturnedOutcome(writer, "before")
     const { length } = writer
     expect(() => write(writer)).toThrow(Unsupported)
     expect(() => write(writer)).toThrow(expect.objectContaining({ path }))
@@ -139,7 +139,7 @@ describe("an outcome that cannot be encoded", () => {
 
   it("because of a lone surrogate in a refusal's detail gets a replacement character instead", () => {
     const writer = new ByteWriter()
-    writeRefused(writer, "UnknownActor", "no \uD800 here")
+    writeRefusedOutcome(writer, "UnknownActor", "no \uD800 here")
     expect(decodeOutcomes(writer.take(), 1)).toEqual([
       { _tag: "Refused", reason: "UnknownActor", detail: "no \uFFFD here" },
     ])

@@ -1,6 +1,6 @@
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { RecentMap } from "@lockstep/core"
+import { ApproximateLruCache } from "@lockstep/core"
 
 interface Weighed {
   readonly weight: number
@@ -14,11 +14,11 @@ const step = fc.record({
   isRead: fc.boolean(),
 })
 
-describe("a RecentMap", () => {
+describe("a ApproximateLruCache", () => {
   it("never returns a stale value, and keeps entries used within the last half of its capacity", () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 200, size: "max" }), (steps) => {
-        const recent = new RecentMap<number, Weighed>(100, weigh)
+        const recent = new ApproximateLruCache<number, Weighed>(100, weigh)
         const all = new Map<number, Weighed>()
         /** Per key: an upper bound on the weight used since that key's last use. */
         const usedSince = new Map<number, number>()
@@ -40,7 +40,7 @@ describe("a RecentMap", () => {
   })
 
   it("stays within its capacity and keeps a frequently used entry", () => {
-    const recent = new RecentMap<number, Weighed>(100, weigh)
+    const recent = new ApproximateLruCache<number, Weighed>(100, weigh)
     recent.set(0, { weight: 1 })
     for (let key = 1; key < 10_000; key++) {
       recent.set(key, { weight: 1 })
@@ -54,7 +54,7 @@ describe("a RecentMap", () => {
   })
 
   it("keeps only the last entry if its capacity is 0", () => {
-    const recent = new RecentMap<number, Weighed>(0, weigh)
+    const recent = new ApproximateLruCache<number, Weighed>(0, weigh)
     recent.set(1, { weight: 1 })
     recent.set(2, { weight: 1 })
     expect(recent.get(1)).toBeUndefined()

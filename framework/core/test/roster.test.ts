@@ -2,13 +2,13 @@ import {
   decodeEnvelope,
   encodeReconfiguration,
   Epoch,
-  genesisRoster,
+  initialRoster,
   isSameMembership,
   rosterRejectionReason,
   OPERATOR,
   ReplicaId,
   type Roster,
-  ROSTER_NAMES_MAX,
+  ROSTER_REPLICAS_MAX,
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
@@ -24,7 +24,7 @@ const anyRoster: fc.Arbitrary<Roster> = fc.record({
 })
 
 /** Epoch 1: three voters, with a quorum of two. */
-const current = genesisRoster(names("r0", "r1", "r2"))
+const current = initialRoster(names("r0", "r1", "r2"))
 const next: Roster = { epoch: Epoch(2), voters: names("r0", "r1", "r3"), standbys: names("r2") }
 
 function rejectionOf(change: Partial<Roster>, source = OPERATOR): string | undefined {
@@ -59,7 +59,7 @@ describe("a roster in the log", () => {
     ["too few voters to decide", { voters: names("r0") }, /1 voters, but a decision needs 2/],
     [
       "too many replicas",
-      { standbys: Array.from({ length: ROSTER_NAMES_MAX }, (_, i) => ReplicaId(`s${i}`)) },
+      { standbys: Array.from({ length: ROSTER_REPLICAS_MAX }, (_, i) => ReplicaId(`s${i}`)) },
       /more than the maximum of 64/,
     ],
   ]

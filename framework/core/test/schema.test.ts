@@ -1,12 +1,12 @@
 import {
   decodeEnvelope,
-  encodeUpgrade,
-  isSameVersions,
+  encodeSchemaUpgradeEntry,
+  areClassVersionsEqual,
   Malformed,
   schemaRejectionReason,
   OPERATOR,
   type Schema,
-  SCHEMA_TYPES_MAX,
+  SCHEMA_ACTOR_TYPES_MAX,
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
@@ -34,25 +34,29 @@ function rejectionOf(next: Schema, source = OPERATOR): string | undefined {
 describe("a schema in the log", () => {
   it("round-trips, and its bytes do not depend on class order", () => {
     const law = fc.property(anySchema, ({ number, versions }) => {
-      const bytes = encodeUpgrade({ number, versions })
+      const bytes = encodeSchemaUpgradeEntry({ number, versions })
       expect(decodeEnvelope(bytes)).toEqual({ _tag: "Upgrade", schema: { number, versions } })
-      expect(encodeUpgrade({ number, versions: new Map([...versions].toReversed()) })).toEqual(bytes)
+      expect(encodeSchemaUpgradeEntry({ number, versions: new Map([...versions].toReversed()) })).toEqual(
+        bytes,
+      )
     })
     fc.assert(law)
   })
 
   it("with corrupted bytes is malformed or re-encodes to the same bytes", () => {
-    const law = fc.property(forged(anySchema.map(encodeUpgrade)), (bytes) => {
+    const law = fc.property(forged(anySchema.map(encodeSchemaUpgradeEntry)), (bytes) => {
       const envelope = unlessMalformed(() => decodeEnvelope(bytes))
-      return envelope?._tag !== "Upgrade" || encodeUpgrade(envelope.schema).equals(bytes)
+      return envelope?._tag !== "Upgrade" || encodeSchemaUpgradeEntry(envelope.schema).equals(bytes)
     })
     fc.assert(law, { numRuns: runs(2000) })
   })
 
   it("has limits on the number of classes and the length of their names", () => {
-    const many = new Map(Array.from({ length: SCHEMA_TYPES_MAX + 1 }, (_, i) => [`T${i}`, 1]))
-    expect(() => decodeEnvelope(encodeUpgrade({ number: 1, versions: many }))).toThrow(/more than 1024/)
-    const long = encodeUpgrade(schema(1, { ["T".repeat(129)]: 1 }))
+    const many = new Map(Array.from({ length: SCHEMA_ACTOR_TYPES_MAX + 1 }, (_, i) => [`T${i}`, 1]))
+    expect(() => decodeEnvelope(encodeSchemaUpgradeEntry({ number: 1, versions: many }))).toThrow(
+      /more than 1024/,
+    )
+    const long = encodeSchemaUpgradeEntry(schema(1, { ["T".repeat(129)]: 1 }))
     expect(() => decodeEnvelope(long)).toThrow(Malformed)
   })
 
@@ -90,10 +94,10 @@ describe("a schema in the log", () => {
   })
 })
 
-describe("isSameVersions", () => {
+describe("areClassVersionsEqual", () => {
   it("compares classes and versions, ignoring order", () => {
-    expect(isSameVersions(current.versions, new Map([...current.versions].toReversed()))).toBe(true)
-    expect(isSameVersions(current.versions, new Map([["Account", 2]]))).toBe(false)
-    expect(isSameVersions(current.versions, schema(3, { Account: 2, Bank: 2 }).versions)).toBe(false)
+    expect(areClassVersionsEqual(current.versions, new Map([...current.versions].toReversed()))).toBe(true)
+    expect(areClassVersionsEqual(current.versions, new Map([["Account", 2]]))).toBe(false)
+    expect(areClassVersionsEqual(current.versions, schema(3, { Account: 2, Bank: 2 }).versions)).toBe(false)
   })
 })

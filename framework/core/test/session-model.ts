@@ -1,4 +1,10 @@
-import type { BatchAdmission, StoredBatchResult, ClientId, SessionId, SessionLimits } from "@lockstep/core"
+import type {
+  BatchDeduplicationResult,
+  StoredBatchResult,
+  ClientId,
+  SessionId,
+  SessionLimits,
+} from "@lockstep/core"
 import { expect } from "vitest"
 
 interface ModelSession {
@@ -55,7 +61,7 @@ export class SessionModel {
       readonly number: number
       readonly commands: { readonly length: number }
     },
-    admission: BatchAdmission,
+    admission: BatchDeduplicationResult,
   ): void {
     const past = this.#find(batch.session)
     if (past === undefined || past.client !== batch.client) return expect(admission._tag).toBe("Expired")
@@ -101,7 +107,7 @@ export class SessionModel {
     return undefined
   }
 
-  #checkRepeated(past: ModelSession, first: StoredBatchResult, admission: BatchAdmission): void {
+  #checkRepeated(past: ModelSession, first: StoredBatchResult, admission: BatchDeduplicationResult): void {
     if (admission._tag === "Answered") return expect(admission.answer).toBe(first)
     expect(admission._tag).toBe("Expired")
     // The newest results always fit, so only an older one may have been dropped.

@@ -1,4 +1,4 @@
-import { voteRequirementFor, ReplicaId, type TallyStatus, Tally } from "@lockstep/core"
+import { voteRequirementFor, ReplicaId, type VoteTallyStatus, VoteTally } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "./runs.ts"
@@ -18,7 +18,7 @@ function vote(replica: ReplicaId, said: string, position: number): Vote {
   return { replica, statement: `${said} at ${position}`, position }
 }
 
-function cast(tally: Tally, { replica, statement, position }: Vote): ReturnType<Tally["add"]> {
+function cast(tally: VoteTally, { replica, statement, position }: Vote): ReturnType<VoteTally["add"]> {
   return tally.add(replica, statement, position)
 }
 
@@ -69,7 +69,7 @@ describe("a tally of 2f+1 replicas that needs f+1 votes", () => {
       const lied = lies.flatMap(([by, said, position]) =>
         pick(liars, by).map((liar) => vote(liar, said, position)),
       )
-      const tally = new Tally({ needed, replicas: members })
+      const tally = new VoteTally({ needed, replicas: members })
       const possible = [undefined, ...positions.map((position) => `truth at ${position}`)]
       for (const next of shuffled(order, [...truths, ...lied])) {
         cast(tally, next)
@@ -86,7 +86,7 @@ describe("a tally", () => {
   it("is Impossible exactly when no future votes could decide it", () => {
     const seen = new Set<string>()
     const law = fc.property(ballot, ({ needed, replicas, votes }) => {
-      const tally = new Tally({ needed, replicas })
+      const tally = new VoteTally({ needed, replicas })
       for (const next of votes) cast(tally, next)
       expect([prospect(tally, needed, replicas), "Decided"]).toContain(tally.status._tag)
       seen.add(tally.status._tag)
@@ -97,7 +97,7 @@ describe("a tally", () => {
 
   it("is Decided as soon as enough votes match, and never changes its decision", () => {
     const law = fc.property(ballot, ({ needed, replicas, votes }) => {
-      const tally = new Tally({ needed, replicas })
+      const tally = new VoteTally({ needed, replicas })
       const holders = (statement: string | undefined): number =>
         [...tally.votes.values()].filter((other) => other === statement).length
       let decided: string | undefined
@@ -113,7 +113,7 @@ describe("a tally", () => {
 
   it("counts each member's first vote for its latest position, and classifies the other votes", () => {
     const law = fc.property(ballot, ({ replicas, votes }) => {
-      const tally = new Tally({ needed: 99, replicas })
+      const tally = new VoteTally({ needed: 99, replicas })
       const counted = new Map<ReplicaId, Vote>()
       for (const next of votes) {
         const verdict = verdictOn(next, counted.get(next.replica), replicas)
@@ -127,12 +127,12 @@ describe("a tally", () => {
   })
 
   it("is Waiting before the first vote", () => {
-    const tally = new Tally({ needed: 2, replicas: names.slice(0, 3) })
+    const tally = new VoteTally({ needed: 2, replicas: names.slice(0, 3) })
     expect([tally.status, tally.missing]).toEqual([{ _tag: "Waiting" }, names.slice(0, 3)])
   })
 
   it("is not decided by repeated votes from one replica", () => {
-    const tally = new Tally({ needed: 2, replicas: names.slice(0, 3) })
+    const tally = new VoteTally({ needed: 2, replicas: names.slice(0, 3) })
     for (const position of [1, 1, 2, 3, 1]) cast(tally, vote(ReplicaId("r0"), "a", position))
     expect(tally.status).toEqual({ _tag: "Waiting" })
   })
@@ -150,7 +150,7 @@ function verdictOn(next: Vote, before: Vote | undefined, replicas: ReadonlyArray
  * statement. A replica that has voted may still cast a known statement for a later position.
  */
 function prospect(
-  tally: Tally,
+  tally: VoteTally,
   needed: number,
   replicas: ReadonlyArray<ReplicaId>,
 ): "Waiting" | "Impossible" {
@@ -170,7 +170,7 @@ function prospect(
   return endings.some(decides) ? "Waiting" : "Impossible"
 }
 
-function decision(standing: TallyStatus): string | undefined {
+function decision(standing: VoteTallyStatus): string | undefined {
   return standing._tag === "Decided" ? standing.statement : undefined
 }
 

@@ -1,10 +1,10 @@
 import {
   ByteWriter,
   ClientId,
-  decodeStatement,
+  decodeVoteStatement,
   decodeVote,
   digest,
-  encodeStatement,
+  encodeVoteStatement,
   encodeVote,
   Epoch,
   GroupName,
@@ -15,8 +15,8 @@ import {
   SessionId,
   SPAN_ID_LENGTH_MAX,
   type VoteStatement,
-  VOTE_SPANS_MAX,
-  type VoteSpans,
+  VOTE_TRACE_SPAN_IDS_MAX,
+  type VoteTraceSpanIds,
   splitVote,
 } from "@lockstep/core"
 import fc from "fast-check"
@@ -40,7 +40,7 @@ const statement: fc.Arbitrary<VoteStatement> = fc.record({
 })
 
 /** Span ids in command order, as replicas send them. */
-const spans: fc.Arbitrary<VoteSpans> = fc
+const spans: fc.Arbitrary<VoteTraceSpanIds> = fc
   .dictionary(
     fc.nat({ max: 5000 }).map(String),
     fc.string({ minLength: 1, maxLength: 8, unit: "grapheme-ascii" }),
@@ -51,12 +51,12 @@ const spans: fc.Arbitrary<VoteSpans> = fc
   )
   .map((byIndex) => new Map(Object.entries(byIndex).map(([index, id]) => [Number(index), id])))
 
-const text = (said: VoteStatement): string => encodeStatement(said).toString("latin1")
+const text = (said: VoteStatement): string => encodeVoteStatement(said).toString("latin1")
 
 describe("a vote statement", () => {
   it("round-trips", () => {
     const law = fc.property(statement, (said) => {
-      expect(decodeStatement(text(said))).toEqual(said)
+      expect(decodeVoteStatement(text(said))).toEqual(said)
     })
     fc.assert(law)
   })
@@ -72,9 +72,9 @@ describe("a vote statement", () => {
   })
 
   it("with corrupted bytes is malformed or re-encodes to the same bytes", () => {
-    const law = fc.property(forged(statement.map(encodeStatement)), (bytes) => {
-      const said = unlessMalformed(() => decodeStatement(Buffer.from(bytes).toString("latin1")))
-      return said === undefined || encodeStatement(said).equals(bytes)
+    const law = fc.property(forged(statement.map(encodeVoteStatement)), (bytes) => {
+      const said = unlessMalformed(() => decodeVoteStatement(Buffer.from(bytes).toString("latin1")))
+      return said === undefined || encodeVoteStatement(said).equals(bytes)
     })
     fc.assert(law, { numRuns: runs(3000) })
   })
@@ -83,7 +83,7 @@ describe("a vote statement", () => {
     for (const part of ["chain", "outcomes"] as const)
       for (const wrong of ["A", "g", " ", "\0", "é"]) {
         const forgery = text(fixed).replace(fixed[part], fixed[part].replace(/[a-f]/, wrong))
-        expect(() => decodeStatement(forgery)).toThrow(/expected a digest/)
+        expect(() => decodeVoteStatement(forgery)).toThrow(/expected a digest/)
       }
   })
 })
@@ -123,7 +123,7 @@ describe("a vote", () => {
     [5 * VOTE_PART_BYTES_MAX + 7, 6],
   ] as const)("with %i bytes of outcomes is split into %i messages that fit in NATS", ([length, parts]) => {
     const outcomes = Buffer.alloc(length, "lockstep")
-    const said = encodeStatement(fixed)
+    const said = encodeVoteStatement(fixed)
     const messages = encodeVote(fixedReplica, said, outcomes)
     const votes = messages.map(decodeVote)
     expect(votes.map((vote) => [vote.parts, vote.part])).toEqual(votes.map((_, part) => [parts, part]))
@@ -166,12 +166,12 @@ describe("a vote", () => {
 
   it("with large outcomes carries span ids only in its first message, and every message fits in NATS", () => {
     const named = new Map(
-      Array.from({ length: VOTE_SPANS_MAX }, (_, index) => [index, "f".repeat(SPAN_ID_LENGTH_MAX)]),
+      Array.from({ length: VOTE_TRACE_SPAN_IDS_MAX }, (_, index) => [index, "f".repeat(SPAN_ID_LENGTH_MAX)]),
     )
     const outcomes = Buffer.alloc(2 * VOTE_PART_BYTES_MAX)
-    const messages = encodeVote(fixedReplica, encodeStatement(fixed), outcomes, named)
+    const messages = encodeVote(fixedReplica, encodeVoteStatement(fixed), outcomes, named)
     const votes = messages.map(decodeVote)
-    expect(votes.map((vote) => vote.spans?.size)).toEqual([VOTE_SPANS_MAX, undefined])
+    expect(votes.map((vote) => vote.spans?.size)).toEqual([VOTE_TRACE_SPAN_IDS_MAX, undefined])
     expect(Buffer.concat(votes.map((vote) => vote.bytes)).equals(outcomes)).toBe(true)
     expect(Math.max(...messages.map((message) => message.length))).toBeLessThan(1024 * 1024)
   })
@@ -194,7 +194,7 @@ describe("a vote", () => {
     ],
     ["one without an id", [[0, ""]]],
     ["one whose id is too long", [[0, "f".repeat(SPAN_ID_LENGTH_MAX + 1)]]],
-    ["too many", Array.from({ length: VOTE_SPANS_MAX + 1 }, (_, index) => [index, "a"] as const)],
+    ["too many", Array.from({ length: VOTE_TRACE_SPAN_IDS_MAX + 1 }, (_, index) => [index, "a"] as const)],
   ] as const)("is malformed if its list of spans has %s", ([, named]) => {
     expect(() => decodeVote(voteOf(1, 0, Buffer.of(), fixedReplica, Buffer.of(9), named))).toThrow(Malformed)
   })

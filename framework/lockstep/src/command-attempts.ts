@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from "node:util"
 import { Diverged, LockstepError, NoQuorum, OutcomeUnknown, SessionExpired } from "@lockstep/core"
-import { type Client, isAnsweredByRetry } from "@lockstep/runtime"
+import { type Client, hasRetryObtainedResult } from "@lockstep/runtime"
 
 /** Errors after which the command may or may not take effect. */
 type UndecidedError = NoQuorum | OutcomeUnknown | Diverged
@@ -23,10 +23,10 @@ export interface CommandCall {
 const INTERRUPTED_MAX = 1024
 
 /**
- * For each error of a failed command, the `CommandAttempts` object that tracks that command. Lets a retry
+ * For each error of a failed command, the `CommandRetryTracker` object that tracks that command. Lets a retry
  * find the command from the error.
  */
-const attemptsByError = new WeakMap<LockstepError, CommandAttempts>()
+const attemptsByError = new WeakMap<LockstepError, CommandRetryTracker>()
 
 /**
  * The metadata that `Effect.retry` makes available to all code running within one attempt. Each attempt gets
@@ -54,7 +54,7 @@ const sawSessionExpired = new WeakSet<RetryMetadata>()
  * earlier run sent the command but got no result, the next run waits for the result of that same command
  * instead of sending a new one.
  */
-export class CommandAttempts {
+export class CommandRetryTracker {
   readonly #command: CommandCall
   readonly #undecided = new Set<UndecidedError>()
   readonly #interrupted: Array<{ readonly run: Promise<unknown>; readonly nth: number }> = []
@@ -123,7 +123,7 @@ export class CommandAttempts {
    * result.
    */
   #claim(error: UndecidedError): boolean {
-    return this.#undecided.delete(error) && !isAnsweredByRetry(error)
+    return this.#undecided.delete(error) && !hasRetryObtainedResult(error)
   }
 }
 

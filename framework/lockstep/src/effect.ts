@@ -28,7 +28,7 @@ import {
   type Scope,
   Tracer,
 } from "effect"
-import { CommandAttempts, type RetryMetadata } from "./command-attempts.ts"
+import { CommandRetryTracker, type RetryMetadata } from "./command-attempts.ts"
 
 /** All errors with which an actor call can fail. */
 export type CallError =
@@ -262,7 +262,7 @@ function effectClient(client: runtime.Client): EffectClient {
           if (members.get(name)?.kind === "query") return call({ run: send })
           const { idempotencyKey } = options ?? {}
           return call(
-            new CommandAttempts({ client, callee: [actorClass, key, name], idempotencyKey, args, send }),
+            new CommandRetryTracker({ client, callee: [actorClass, key, name], idempotencyKey, args, send }),
           )
         },
       ])

@@ -41,7 +41,7 @@ export {
 export {
   ActorError,
   Diverged,
-  type Effect as CommandEffect,
+  type CommandEffect,
   Forbidden,
   InvalidArgument,
   LockstepError,

@@ -1,5 +1,5 @@
 import "./node-version.ts"
-import { Crdt, NodeKind, NODE_REF, type NodeRef } from "@lockstep/replication/crdt"
+import { Crdt, NodeKind, NODE_REF_SYMBOL, type NodeRef } from "@lockstep/replication/crdt"
 import type { Doc } from "yjs"
 import { CachedYDoc } from "./yjs/cached-ydoc.ts"
 
@@ -34,8 +34,8 @@ export class YDoc extends Crdt {
    * stored. Later calls reuse the document, so keep no reference to it and remove any observers that you add.
    */
   get doc(): Doc {
-    if (this.#live === undefined || this.#ref !== this[NODE_REF])
-      this.#live = CachedYDoc.borrow((this.#ref = this[NODE_REF]))
+    if (this.#live === undefined || this.#ref !== this[NODE_REF_SYMBOL])
+      this.#live = CachedYDoc.borrow((this.#ref = this[NODE_REF_SYMBOL]))
     return this.#live.doc
   }
 }

@@ -1,7 +1,7 @@
 import { SessionExpired } from "@lockstep/core"
 import type { Client } from "@lockstep/runtime"
 import { describe, expect, it } from "vitest"
-import { CommandAttempts } from "../src/command-attempts.ts"
+import { CommandRetryTracker } from "../src/command-attempts.ts"
 
 const client = {} as Client
 /** The metadata of a first attempt, outside any retry. */
@@ -13,8 +13,8 @@ describe("a command whose session has expired", () => {
     sent++
     return Promise.reject(new SessionExpired("test/Purse.put"))
   }
-  const attempts = (amount: number, idempotencyKey?: string): CommandAttempts =>
-    new CommandAttempts({ client, callee: ["Purse", "p", "put"], idempotencyKey, args: [amount], send })
+  const attempts = (amount: number, idempotencyKey?: string): CommandRetryTracker =>
+    new CommandRetryTracker({ client, callee: ["Purse", "p", "put"], idempotencyKey, args: [amount], send })
 
   it("is not resent by a retry", async () => {
     const first = attempts(1)
@@ -49,7 +49,7 @@ describe("a command whose session has expired", () => {
 describe("an interrupted command", () => {
   it("is resumed by the next attempt, and not by concurrent runs", async () => {
     let sent = 0
-    const put = new CommandAttempts({ client, callee: [], args: [], send: () => Promise.resolve(++sent) })
+    const put = new CommandRetryTracker({ client, callee: [], args: [], send: () => Promise.resolve(++sent) })
     const interrupt = (): void => put.interrupted(put.run(PLAIN))
     interrupt()
     interrupt()

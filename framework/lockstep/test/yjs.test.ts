@@ -1,4 +1,4 @@
-import { crdtFields, CrdtDocument } from "@lockstep/replication/crdt"
+import { crdtFieldsAdapter, CrdtDocument } from "@lockstep/replication/crdt"
 import { ReplicaId } from "@lockstep/core"
 import { Command, LWWRegister, ORMap, Query, Replicated } from "lockstep"
 import { YDoc } from "lockstep/yjs"
@@ -37,7 +37,7 @@ class Page {
   }
 }
 
-const replica = (name: string, life?: string): Peer<Page> => new Peer(name, crdtFields, Page, life)
+const replica = (name: string, life?: string): Peer<Page> => new Peer(name, crdtFieldsAdapter, Page, life)
 
 describe("a Yjs document in an actor", () => {
   it("does not interleave concurrent typing at one position (Weidner and Kleppmann: Fugue)", () => {

@@ -1,11 +1,11 @@
-export type { LogAdjustment } from "./group/adjust.ts"
+export type { LogSettingsReconcileOptions } from "./group/adjust.ts"
 export * from "./log/append.ts"
 export * from "./connection/request-sender.ts"
 export * from "./connection/connection.ts"
-export { type LogCopy, readLogCopies } from "./log/copies.ts"
+export { type ServerLogCopyState, readServerLogCopyStates } from "./log/copies.ts"
 export * from "./dev-server/kill-on-parent-exit.ts"
 export { readEnvelopes } from "./log/envelopes.ts"
-export { recordStart } from "./group/first-start.ts"
+export { recordFirstReplicaStart } from "./group/first-start.ts"
 export * from "./group/group.ts"
 export * from "./auth/key.ts"
 export * from "./group/membership.ts"
@@ -13,7 +13,12 @@ export * from "./group/schema.ts"
 export { findFreePorts } from "./dev-server/free-ports.ts"
 export * from "./dev-server/server.ts"
 export * from "./group/settings.ts"
-export { checkSigningKey, logIdentityOf, signerOf, verifierOf } from "./auth/signed-log.ts"
+export {
+  checkSigningKey,
+  logIdentityOf,
+  messageSignerForLog,
+  signatureVerifierForLog,
+} from "./auth/signed-log.ts"
 export * from "./dev-server/sites.ts"
 export { TcpRelay } from "./dev-server/tcp-relay.ts"
 export * from "./log/tail.ts"

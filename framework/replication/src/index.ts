@@ -15,11 +15,15 @@ export {
   type Candidacy,
   decodeTermEntry,
   type Incarnation,
-  type Renewal,
+  type LeaseRenewal,
   type TermEntry,
 } from "./modes/primary-backup/term-entry.ts"
-export { LEAVE_WAIT_MS_MAX, GracefulLeave } from "./replica/graceful-leave.ts"
-export type { RecordObservation, ShipmentObservation, ShipmentObserver } from "./protocol/shipment.ts"
+export { SHUTDOWN_HANDOVER_WAIT_MS_MAX, GracefulLeave } from "./replica/graceful-leave.ts"
+export type {
+  RecordReplicationObserver,
+  RecordDeliveryObserver,
+  BackupReplicationObserver,
+} from "./protocol/replication-observer.ts"
 export { bucketOfRow } from "./storage/bucket.ts"
 export { type Coding, erasureCoded } from "./storage/erasure-coded.ts"
 export type {
@@ -49,7 +53,7 @@ export {
   decodeRequest as decodeMultiMasterRequest,
 } from "./modes/multi-master/request.ts"
 export { decodeSnapshot as decodeMultiMasterSnapshot } from "./modes/multi-master/snapshot.ts"
-export { decodeJoinEntry } from "./modes/multi-master/join-entry.ts"
+export { decodeCheckpointMergeEntry } from "./modes/multi-master/checkpoint-merge-entry.ts"
 export { decodeRecord as decodeOperationRecord, type OperationRecord } from "./modes/multi-master/record.ts"
 export { leaderless, type LeaderlessMode } from "./modes/leaderless/mode.ts"
 export type { LeaderlessOptions } from "./modes/leaderless/rules.ts"
@@ -63,11 +67,15 @@ export {
 } from "./modes/primary-backup/rules.ts"
 export { type TermState, TermTracker } from "./modes/primary-backup/term-tracker.ts"
 export { decodeRecord, encodeRecord, type JournalRecord } from "./modes/primary-backup/record.ts"
-export { authenticEnvelopeOf } from "./replica/authentic-envelope.ts"
+export { decodeAuthenticatedEnvelope } from "./replica/authentic-envelope.ts"
 export { ActiveBuildTracker } from "./modes/state-machine/active-build-tracker.ts"
 export { stateMachine, type StateMachineMode, type StateMachineOptions } from "./modes/state-machine/mode.ts"
-export { compareStamps, type HlcStamp } from "./crdt/clock.ts"
+export { compareHlcTimestamps, type HlcTimestamp } from "./crdt/clock.ts"
 export { EWFlag, LWWRegister, MVRegister, ORMap, ORSet, PNCounter } from "./crdt/index.ts"
 export type { OutcomeDifference } from "./modes/state-machine/outcome-comparator.ts"
-export { BuildGate, type BuildGateInput, type BuildGateStatus } from "./modes/state-machine/build-gate.ts"
+export {
+  CandidateBuildVerifier,
+  type BuildVerifierInput,
+  type BuildVerifierStatus,
+} from "./modes/state-machine/candidate-build-verifier.ts"
 export type { AnyReplicaOptions } from "./modes/index.ts"

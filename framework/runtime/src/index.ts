@@ -1,5 +1,5 @@
 export * from "./admin/abandon-build.ts"
-export { areClassShapes, checkClassShapes, classShapeOf } from "./group/class-shape.ts"
+export { isClassShapeArray, checkClassShapes, classShapeOf } from "./group/class-shape.ts"
 export type { ActorOptions, Client } from "./client/client.ts"
 export * from "./client/connect.ts"
 export * from "./admin/create.ts"
@@ -16,13 +16,13 @@ export { MoveRefused, MoveUnfinished } from "./admin/rebalance.ts"
 export {
   type PartitionReport,
   type ReplicaReport,
-  reportSubject,
-  subscribeToReports,
-  surveySubject,
+  statusReportSubject,
+  subscribeToStatusReports,
+  statusRequestSubject,
 } from "./host/replica-report.ts"
 export * from "./admin/truncate.ts"
 export * from "./admin/schema.ts"
 export { NotConverged } from "./client/session.ts"
-export { isAnsweredByRetry } from "./client/retry.ts"
+export { hasRetryObtainedResult } from "./client/retry.ts"
 export { type ForeignSpan, withForeignSpan } from "./telemetry/traces/foreign-span.ts"
 export type { Dissent } from "@lockstep/replication"

@@ -3,7 +3,7 @@ import {
   type ActorClient,
   type ActorDefinition,
   createClientMethods,
-  type Callee,
+  type ActorCallTarget,
   defineActor,
 } from "@lockstep/actor"
 import { bytesOf, decode, type ByteSlice } from "@lockstep/core"
@@ -248,7 +248,7 @@ function recordCall<Instance extends object>(
   command: SimulatedCommand<Instance>,
   random: Random,
 ): WorkloadCall {
-  const calls: Array<readonly [Callee, ByteSlice, string | undefined]> = []
+  const calls: Array<readonly [ActorCallTarget, ByteSlice, string | undefined]> = []
   const never = new Promise<never>(() => undefined)
   const clientOf = (idempotencyKey?: string): ActorClient<Instance> => {
     const methods = createClientMethods(definition, key, (callee, args) => {

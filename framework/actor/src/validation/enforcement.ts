@@ -4,7 +4,7 @@ import type { StandardSchemaV1 } from "@standard-schema/spec"
 import type { ActorDefinition, ActorMethod } from "../actor-class.ts"
 import { argumentCountProblem } from "../argument-bytes.ts"
 import { formatSchemaIssues, argumentTypeProblem } from "../arguments.ts"
-import { hasRehydrationList, rehydrate } from "../rehydrate.ts"
+import { hasInstanceIndexesArgument, rehydrate } from "../rehydrate.ts"
 import type { ArgumentValidator } from "./validator.ts"
 import { validatorOf } from "./vendors.ts"
 
@@ -14,7 +14,7 @@ import { validatorOf } from "./vendors.ts"
  * Validates a call's arguments against the replica's own class, and fills in defaults in place. Returns the
  * reason to refuse the call, if any.
  */
-export function enforceArguments(member: ActorMethod, args: Array<unknown>): string | undefined {
+export function validateArgumentsAtReplica(member: ActorMethod, args: Array<unknown>): string | undefined {
   const { args: schemas } = member
   if (schemas === undefined)
     return (
@@ -22,7 +22,9 @@ export function enforceArguments(member: ActorMethod, args: Array<unknown>): str
     )
   const tooMany = args.length > schemas.length ? argumentCountProblem(member, args) : undefined
   if (tooMany !== undefined) return tooMany
-  const instances = hasRehydrationList(schemas, args) ? (args.pop() as ReadonlyArray<number>) : undefined // checked by hasRehydrationList
+  const instances = hasInstanceIndexesArgument(schemas, args)
+    ? (args.pop() as ReadonlyArray<number>)
+    : undefined // checked by hasInstanceIndexesArgument
   const given = args.length
   const validators = validatorsOf(member, schemas)
   for (let i = 0; i < schemas.length; i++) {

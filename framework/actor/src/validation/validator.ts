@@ -17,15 +17,15 @@ export interface ArgumentValidator {
 export type ValidationResult = StandardSchemaV1.Result<unknown>
 
 /** Called when a schema check is skipped because it turned out to be asynchronous or nondeterministic. */
-export type OnCheckSkipped = (reason: string) => void
+export type SchemaCheckSkippedCallback = (reason: string) => void
 
 /**
  * Runs a user-defined schema check. Returns undefined, identically on all replicas, if the check is
  * asynchronous or trips the determinism guard.
  */
-export function runUserCheck<Result>(
+export function runCustomSchemaCheck<Result>(
   check: () => Result | PromiseLike<Result>,
-  onSkip: OnCheckSkipped,
+  onSkip: SchemaCheckSkippedCallback,
 ): Result | undefined {
   const { result, violation } = determinismGuard.tolerate(check)
   if (isThenable(result)) {

@@ -1,7 +1,7 @@
 import type { StandardSchemaV1 } from "@standard-schema/spec"
 import {
-  runUserCheck,
-  type OnCheckSkipped,
+  runCustomSchemaCheck,
+  type SchemaCheckSkippedCallback,
   type ValidationResult,
   type ArgumentValidator,
 } from "./validator.ts"
@@ -12,14 +12,14 @@ import { isZod, zodValidator } from "./zod.ts"
  * transforms. The Standard Schema interface does not expose them, so this function has separate code for Zod,
  * Effect and Valibot.
  */
-export function validatorOf(schema: StandardSchemaV1, onSkip: OnCheckSkipped): ArgumentValidator {
+export function validatorOf(schema: StandardSchemaV1, onSkip: SchemaCheckSkippedCallback): ArgumentValidator {
   if (isZod(schema)) return zodValidator(schema, onSkip)
   const standard = schema["~standard"]
   const checking = (
     check: typeof standard.validate,
     gaps: ReadonlyArray<string> = [],
   ): ArgumentValidator => ({
-    validate: (value) => runUserCheck(() => check(value), onSkip) ?? { value },
+    validate: (value) => runCustomSchemaCheck(() => check(value), onSkip) ?? { value },
     gaps,
   })
   const whole = checking((value) => standard.validate(value))

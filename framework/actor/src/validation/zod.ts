@@ -3,8 +3,8 @@ import { isDeepStrictEqual } from "node:util"
 import { NESTING_DEPTH_MAX } from "@lockstep/core"
 import type { StandardSchemaV1 } from "@standard-schema/spec"
 import {
-  runUserCheck,
-  type OnCheckSkipped,
+  runCustomSchemaCheck,
+  type SchemaCheckSkippedCallback,
   type ValidationResult,
   type ArgumentValidator,
 } from "./validator.ts"
@@ -47,7 +47,7 @@ export function isZod(value: unknown): value is Zod {
 }
 
 /** Creates a validator from a copy of the schema without its transforms and asynchronous checks. */
-export function zodValidator(schema: Zod, onSkip: OnCheckSkipped): ArgumentValidator {
+export function zodValidator(schema: Zod, onSkip: SchemaCheckSkippedCallback): ArgumentValidator {
   const outputs = new OutputSchemas(onSkip)
   const { validate } = outputs.of(schema, [])["~standard"]
   return {
@@ -72,7 +72,7 @@ type Path = ReadonlyArray<string>
  */
 class OutputSchemas {
   readonly gaps: Array<string> = []
-  readonly #onSkip: OnCheckSkipped
+  readonly #onSkip: SchemaCheckSkippedCallback
   /**
    * Maps each schema whose conversion is in progress to a placeholder for its result. A recursive schema that
    * refers to itself gets the placeholder.
@@ -80,7 +80,7 @@ class OutputSchemas {
   readonly #open = new Map<Zod, Zod>()
   #count = 0
 
-  constructor(onSkip: OnCheckSkipped) {
+  constructor(onSkip: SchemaCheckSkippedCallback) {
     this.#onSkip = onSkip
   }
 
@@ -134,11 +134,11 @@ class OutputSchemas {
     if (type === "custom" && typeof fn === "function") {
       const tolerant = (value: unknown): unknown => {
         let isSkipped = false
-        const onSkip: OnCheckSkipped = (reason) => {
+        const onSkip: SchemaCheckSkippedCallback = (reason) => {
           isSkipped = true
           this.#onSkip(reason)
         }
-        return runUserCheck((): unknown => fn(value), onSkip) ?? isSkipped
+        return runCustomSchemaCheck((): unknown => fn(value), onSkip) ?? isSkipped
       }
       return { fn: tolerant }
     }
@@ -164,7 +164,7 @@ class OutputSchemas {
       return []
     }
     const check = (payload: Payload): unknown =>
-      runUserCheck(() => original._zod.check(payload), this.#onSkip)
+      runCustomSchemaCheck(() => original._zod.check(payload), this.#onSkip)
     return [{ _zod: { def, onattach: [], check } }]
   }
 

@@ -1,10 +1,10 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { type Connection, LogUnavailable, openConnection } from "@lockstep/nats"
-import { operatorConnectionOf } from "../keys/operator.ts"
+import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import { type LoadedClasses, loadClasses, findFaultToleranceGaps } from "../manifest/classes.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import { readManifest, throwIfManifestErrors } from "../manifest/read.ts"
-import { type GroupSurvey, surveyGroup } from "../status/survey.ts"
+import { type GroupStatusSnapshot, collectGroupStatus } from "../status/survey.ts"
 import { printStderr } from "../subcommand.ts"
 
 const POLL_INTERVAL_MS = 200
@@ -59,8 +59,8 @@ export class Deployment implements AsyncDisposable {
     return this.manifest.replicas.map(({ name }) => name)
   }
 
-  survey(): Promise<GroupSurvey> {
-    return surveyGroup(this.connection, {
+  survey(): Promise<GroupStatusSnapshot> {
+    return collectGroupStatus(this.connection, {
       group: this.manifest.group,
       expected: this.names,
       patienceMs: REPLICA_TIMEOUT_MS,
@@ -71,7 +71,9 @@ export class Deployment implements AsyncDisposable {
    * Polls the group until `obstaclesIn` returns an empty list. Returns undefined on success, or a description
    * of the remaining obstacles on timeout.
    */
-  async waitFor(obstaclesIn: (survey: GroupSurvey) => ReadonlyArray<string>): Promise<string | undefined> {
+  async waitFor(
+    obstaclesIn: (survey: GroupStatusSnapshot) => ReadonlyArray<string>,
+  ): Promise<string | undefined> {
     const startMs = performance.now()
     for (let hasPrinted = false; ; await sleep(POLL_INTERVAL_MS)) {
       const obstacles = await this.survey().then(obstaclesIn, (cause: unknown) => {
@@ -100,7 +102,7 @@ async function connectWithRetry(
   for (const deadlineMs = performance.now() + timeoutMs; ; await sleep(POLL_INTERVAL_MS))
     try {
       return await openConnection(
-        { ...operatorConnectionOf(manifest), name: "lockstep-operator" },
+        { ...operatorConnectionOptionsOf(manifest), name: "lockstep-operator" },
         onForbidden,
       )
     } catch (cause) {

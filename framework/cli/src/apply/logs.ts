@@ -2,9 +2,9 @@ import { GroupName } from "@lockstep/core"
 import { describeGroup, GroupMismatch, UnknownGroup, UnsafeSetting } from "@lockstep/nats"
 import { createGroup, type CreateGroupOptions } from "@lockstep/runtime"
 import { Failure } from "../failure.ts"
-import { operatorConnectionOf } from "../keys/operator.ts"
+import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import type { Manifest } from "../manifest/manifest.ts"
-import { requestReplicaReports, type GroupSurvey } from "../status/survey.ts"
+import { requestReplicaReports, type GroupStatusSnapshot } from "../status/survey.ts"
 import type { Deployment } from "./deployment.ts"
 import type { ApplyStep } from "./step.ts"
 
@@ -51,7 +51,7 @@ export async function planGroupCreation({
  */
 export function checkNoServerRemoved(
   { manifest: { log, placeOf } }: Deployment,
-  { logs }: GroupSurvey,
+  { logs }: GroupStatusSnapshot,
 ): void {
   // for a server that it has not seen since it started, the leader reports a sentence instead of a name
   const gone = logs
@@ -71,7 +71,7 @@ export function checkNoServerRemoved(
  */
 export function planLogGrowth(
   { connection, manifest }: Deployment,
-  { logs }: GroupSurvey,
+  { logs }: GroupStatusSnapshot,
 ): ReadonlyArray<ApplyStep> {
   const { group, partitions, log, placeOf } = manifest
   if (logs.length !== partitions)
@@ -99,7 +99,7 @@ export function planLogGrowth(
 }
 
 /** Returns one message for each log that has fewer up-to-date copies than configured. */
-export function describeStaleCopies({ logs }: GroupSurvey): ReadonlyArray<string> {
+export function describeStaleCopies({ logs }: GroupStatusSnapshot): ReadonlyArray<string> {
   return logs.flatMap(({ partition, copies, copiesWanted }) => {
     const { length } = copies.filter(({ isCurrent }) => isCurrent)
     return length < copiesWanted
@@ -115,7 +115,7 @@ async function ensureLogs(
 ): Promise<void> {
   const { group, partitions, log } = manifest
   const { differences } = await createGroup({
-    ...operatorConnectionOf(manifest),
+    ...operatorConnectionOptionsOf(manifest),
     ...SAFETY_OPTIONS,
     group,
     partitions,

@@ -1,7 +1,10 @@
 import type { PartitionReport } from "@lockstep/runtime"
-import type { GroupSurvey, SurveyedReplica } from "../status/survey.ts"
+import type { GroupStatusSnapshot, ReplicaReportWithClockSkew } from "../status/survey.ts"
 
-export function findReplicaReport(name: string, { replicas }: GroupSurvey): SurveyedReplica | undefined {
+export function findReplicaReport(
+  name: string,
+  { replicas }: GroupStatusSnapshot,
+): ReplicaReportWithClockSkew | undefined {
   return replicas.find(({ replica }) => replica === name)
 }
 
@@ -11,7 +14,7 @@ export function findReplicaReport(name: string, { replicas }: GroupSurvey): Surv
  */
 export function describeUnreadyReplicas(
   names: ReadonlyArray<string>,
-  survey: GroupSurvey,
+  survey: GroupStatusSnapshot,
 ): ReadonlyArray<string> {
   return names.flatMap((name) => {
     const report = findReplicaReport(name, survey)
@@ -22,7 +25,11 @@ export function describeUnreadyReplicas(
   })
 }
 
-function unreadyReasonOf(name: string, own: PartitionReport, survey: GroupSurvey): string | undefined {
+function unreadyReasonOf(
+  name: string,
+  own: PartitionReport,
+  survey: GroupStatusSnapshot,
+): string | undefined {
   const { halted, onProbation, caughtUp, waits, log, build, term, role, partition } = own
   if (halted !== undefined) return `has halted: ${halted.detail}`
   if (onProbation) return "is on probation"
@@ -39,9 +46,9 @@ function unreadyReasonOf(name: string, own: PartitionReport, survey: GroupSurvey
 }
 
 /** Whether the voters of every partition are exactly `names`. */
-export function votersMatch(
+export function hasExactlyTheseVoters(
   names: ReadonlyArray<string>,
-  { rosters }: Pick<GroupSurvey, "rosters">,
+  { rosters }: Pick<GroupStatusSnapshot, "rosters">,
 ): boolean {
   return rosters.every(({ voters }) => voters.toSorted().join() === names.toSorted().join())
 }
@@ -51,7 +58,7 @@ export function votersMatch(
  * caught up with the log. Each such replica contributes the build recorded in the log, or its own build if
  * the log records none.
  */
-export function executingBuilds({ replicas }: GroupSurvey): ReadonlySet<string> {
+export function activeBuildIdsOf({ replicas }: GroupStatusSnapshot): ReadonlySet<string> {
   return new Set(
     replicas.flatMap(({ partitions, build: own }) =>
       partitions.flatMap(({ role, caughtUp, build }) =>

@@ -1,9 +1,14 @@
 import { changeMembership } from "@lockstep/runtime"
 import { Failure } from "../failure.ts"
-import { operatorConnectionOf } from "../keys/operator.ts"
-import type { GroupSurvey } from "../status/survey.ts"
+import { operatorConnectionOptionsOf } from "../keys/operator.ts"
+import type { GroupStatusSnapshot } from "../status/survey.ts"
 import type { Deployment } from "./deployment.ts"
-import { votersMatch, executingBuilds, findReplicaReport, describeUnreadyReplicas } from "./readiness.ts"
+import {
+  hasExactlyTheseVoters,
+  activeBuildIdsOf,
+  findReplicaReport,
+  describeUnreadyReplicas,
+} from "./readiness.ts"
 import type { ApplyStep } from "./step.ts"
 
 /**
@@ -12,13 +17,13 @@ import type { ApplyStep } from "./step.ts"
  */
 export async function planVoterChanges(
   deployment: Deployment,
-  survey: GroupSurvey,
+  survey: GroupStatusSnapshot,
 ): Promise<ReadonlyArray<ApplyStep>> {
   const { manifest, names, classes, timeoutMs: deadlineMs } = deployment
   const { rosters } = survey
   const run = async (): Promise<void> => {
     await changeMembership({
-      ...operatorConnectionOf(manifest),
+      ...operatorConnectionOptionsOf(manifest),
       group: manifest.group,
       mode: classes.mode,
       voters: names,
@@ -27,7 +32,7 @@ export async function planVoterChanges(
   }
   const listed = new Set(rosters.flatMap(({ voters, standbys }) => [...voters, ...standbys]))
   const removed = [...listed].filter((name) => !names.includes(name))
-  if (votersMatch(names, survey) && removed.length === 0)
+  if (hasExactlyTheseVoters(names, survey) && removed.length === 0)
     return isMembershipChanging(survey) ? [{ text: "finish the previous membership change", run }] : []
   const added = names.filter((name) => rosters.some(({ voters }) => !voters.some((voter) => voter === name)))
   const obstacles = await deployment.waitFor((now) => {
@@ -45,7 +50,7 @@ export async function planVoterChanges(
  * Whether a membership change is unfinished: replicas have read a roster that is not yet published to
  * callers, or actors are still moving to their new owners.
  */
-function isMembershipChanging({ replicas, rosters }: GroupSurvey): boolean {
+function isMembershipChanging({ replicas, rosters }: GroupStatusSnapshot): boolean {
   return replicas
     .flatMap(({ partitions }) => partitions)
     .some(({ partition, epoch, role, quorums }) => {
@@ -59,12 +64,12 @@ function isMembershipChanging({ replicas, rosters }: GroupSurvey): boolean {
 /** Describes a configuration error of the replica that waiting cannot fix, if there is one. */
 function describeMisconfiguration(
   name: string,
-  survey: GroupSurvey,
+  survey: GroupStatusSnapshot,
   { classes }: Deployment,
 ): string | undefined {
   const report = findReplicaReport(name, survey)
   if (report === undefined) return undefined
-  const builds = executingBuilds(survey)
+  const builds = activeBuildIdsOf(survey)
   if (report.mode.kind !== classes.mode.kind)
     return `${name} runs in mode ${report.mode.kind}, but the classes use ${classes.mode.kind}`
   if (builds.size > 0 && !builds.has(report.build))

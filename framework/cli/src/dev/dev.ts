@@ -10,7 +10,7 @@ import { observeGroup, type GroupOverview } from "../status/observer.ts"
 import { shutdownSignal, print, printStderr } from "../subcommand.ts"
 import { DevStateFolder } from "./folder.ts"
 import type { GroupRequirements } from "./probe.ts"
-import { ACCEPTED_MODULE, CANDIDATE_MODULE, Reloader } from "./reloader.ts"
+import { LAST_WORKING_BUNDLE_FILE, CANDIDATE_BUNDLE_FILE, Reloader } from "./reloader.ts"
 import { DevReplicas } from "./replicas.ts"
 
 interface DevOptions {
@@ -56,7 +56,7 @@ async function serve(options: DevOptions, signal: AbortSignal): Promise<never> {
   })
   const port = await choosePort(folder, "port", options.port)
   const pagePort = await choosePort(folder, "page-port", options.pagePort)
-  if (options.fresh) folder.clear(["port", "page-port", CANDIDATE_MODULE])
+  if (options.fresh) folder.clear(["port", "page-port", CANDIDATE_BUNDLE_FILE])
   await using server = await startServer({ storeDir: folder.path("log"), port, config: "server_name: dev" })
   await using observer = await observeGroup({ servers: server.url, group: "main", patienceMs: 1000 })
   using page = await serveStatusPage(
@@ -79,7 +79,7 @@ async function serve(options: DevOptions, signal: AbortSignal): Promise<never> {
     await reloader.reload(replicas)
     if (waitedMs % RESTART_INTERVAL_MS !== 0) continue
     await restartIfExited(server)
-    await replicas.restartExited(ACCEPTED_MODULE)
+    await replicas.restartExited(LAST_WORKING_BUNDLE_FILE)
   }
 }
 
@@ -132,7 +132,7 @@ function formatBanner({
   readonly folder: DevStateFolder
   readonly needs: GroupRequirements
 }): string {
-  const module = `./${relative(".", folder.path(ACCEPTED_MODULE)).replaceAll(sep, "/")}`
+  const module = `./${relative(".", folder.path(LAST_WORKING_BUNDLE_FILE)).replaceAll(sep, "/")}`
   return [
     `group    main: ${needs.mode} on ${needs.replicas} replicas`,
     `servers  ${servers}`,

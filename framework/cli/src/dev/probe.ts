@@ -18,7 +18,10 @@ const LOAD_MS_MAX = 20_000
  * Loads an actors module and returns its requirements. Uses a worker thread, because the module may throw,
  * exit or hang.
  */
-export function probeModule(module: string, signal: AbortSignal): Promise<GroupRequirements> {
+export function loadGroupRequirementsInWorker(
+  module: string,
+  signal: AbortSignal,
+): Promise<GroupRequirements> {
   const worker = new Worker(new URL(import.meta.url), { workerData: module, stdout: true })
   const { promise, resolve, reject } = Promise.withResolvers<GroupRequirements>()
   const timer = setTimeout(

@@ -7,10 +7,10 @@ import { SourceBundler } from "./sources.ts"
 
 /**
  * Name of the file in the state folder that holds the last bundle with which the replicas started
- * successfully. `CANDIDATE_MODULE` names the file with the bundle to try next.
+ * successfully. `CANDIDATE_BUNDLE_FILE` names the file with the bundle to try next.
  */
-export const ACCEPTED_MODULE = "actors.mjs"
-export const CANDIDATE_MODULE = "candidate.mjs"
+export const LAST_WORKING_BUNDLE_FILE = "actors.mjs"
+export const CANDIDATE_BUNDLE_FILE = "candidate.mjs"
 /** File that records the mode and number of replicas that the saved state belongs to. */
 const SHAPE_FILE = "shape"
 
@@ -46,19 +46,19 @@ export class Reloader {
   /** Starts the replicas with the code that `prepare()` compiled. */
   async start(replicas: DevReplicas, needs: GroupRequirements): Promise<void> {
     this.#checkShape(needs)
-    const before = this.#folder.read(ACCEPTED_MODULE)
+    const before = this.#folder.read(LAST_WORKING_BUNDLE_FILE)
     // run the old code first so that it takes a checkpoint; otherwise the new code would re-execute completed
     // calls
     if (before !== undefined && before !== this.#code)
-      await replicas.run(ACCEPTED_MODULE).catch((cause: unknown) => {
+      await replicas.run(LAST_WORKING_BUNDLE_FILE).catch((cause: unknown) => {
         this.#signal.throwIfAborted()
         printStderr(
           `The previous run's code failed to start, so the new code will re-execute the calls since the last checkpoint: ${errorMessageOf(cause)}`,
         )
       })
-    await replicas.run(CANDIDATE_MODULE)
+    await replicas.run(CANDIDATE_BUNDLE_FILE)
     this.#folder.write(SHAPE_FILE, shapeOf(needs))
-    this.#folder.write(ACCEPTED_MODULE, this.#code)
+    this.#folder.write(LAST_WORKING_BUNDLE_FILE, this.#code)
   }
 
   /** Recompiles and restarts the replicas if a source file has changed. */
@@ -66,7 +66,7 @@ export class Reloader {
     if (!this.#sources.haveChanged) return
     try {
       await this.#compile()
-      if (this.#code !== this.#folder.read(ACCEPTED_MODULE)) await this.#replace(replicas)
+      if (this.#code !== this.#folder.read(LAST_WORKING_BUNDLE_FILE)) await this.#replace(replicas)
       else if (this.problem !== undefined)
         printStderr("The source files are back to the code that is already running, so no reload is needed.")
       this.problem = undefined
@@ -85,28 +85,28 @@ export class Reloader {
     await replicas.stop()
     printStderr("Reloading: the next call will run the new code.")
     try {
-      await replicas.run(CANDIDATE_MODULE)
+      await replicas.run(CANDIDATE_BUNDLE_FILE)
     } catch (cause) {
       this.#refused = { code: this.#code, cause }
-      await replicas.run(ACCEPTED_MODULE).catch((rollbackError: unknown) => {
+      await replicas.run(LAST_WORKING_BUNDLE_FILE).catch((rollbackError: unknown) => {
         const message = `the new code failed to start (${errorMessageOf(cause)}), and so did the old code (${errorMessageOf(rollbackError)}).`
         throw new Failure("failed", message, "fix the error, then run the same command again")
       })
       throw cause
     }
-    this.#folder.write(ACCEPTED_MODULE, this.#code)
+    this.#folder.write(LAST_WORKING_BUNDLE_FILE, this.#code)
     this.#refused = undefined
     printStderr(`Reloaded in ${((performance.now() - startMs) / 1000).toFixed(1)} s.`)
   }
 
   async #compile(): Promise<void> {
-    this.#code = await this.#sources.compile(this.#folder.path(ACCEPTED_MODULE))
+    this.#code = await this.#sources.compile(this.#folder.path(LAST_WORKING_BUNDLE_FILE))
   }
 
   async #probe(): Promise<GroupRequirements> {
-    this.#folder.write(CANDIDATE_MODULE, this.#code)
-    const { probeModule } = await import("./probe.ts")
-    return probeModule(this.#folder.path(CANDIDATE_MODULE), this.#signal)
+    this.#folder.write(CANDIDATE_BUNDLE_FILE, this.#code)
+    const { loadGroupRequirementsInWorker } = await import("./probe.ts")
+    return loadGroupRequirementsInWorker(this.#folder.path(CANDIDATE_BUNDLE_FILE), this.#signal)
   }
 
   #checkShape(needs: GroupRequirements): void {

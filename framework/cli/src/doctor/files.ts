@@ -2,7 +2,7 @@ import { X509Certificate } from "node:crypto"
 import { existsSync, globSync, readFileSync, statSync } from "node:fs"
 import { resolve } from "node:path"
 import { errorMessageOf } from "../failure.ts"
-import { caCertificatePath, keyFile, type Manifest } from "../manifest/manifest.ts"
+import { caCertificatePath, keyFilePathOf, type Manifest } from "../manifest/manifest.ts"
 import { isCertificateForHost } from "../render/credentials.ts"
 import { gracePeriodSeconds } from "../render/replica.ts"
 import type { DoctorFinding } from "./finding.ts"
@@ -37,7 +37,7 @@ export function* checkCertificates(manifest: Manifest, nowMs: number): Generator
         : "lockstep keys",
     }
   for (const { name, host } of manifest.log.servers) {
-    const file = keyFile(manifest, `server-${name}`, "pem")
+    const file = keyFilePathOf(manifest, `server-${name}`, "pem")
     const own = certificateProblemOf(file, nowMs, host)
     if (own !== undefined)
       yield {

@@ -5,19 +5,22 @@ export interface DoctorFinding {
 }
 
 /** The result of one `lockstep doctor` check. `unknown` means that the check could not run. */
-export interface DoctorCheck {
+export interface DoctorCheckResult {
   readonly check: string
   readonly result: "ok" | "failed" | "unknown"
   readonly findings: ReadonlyArray<DoctorFinding>
 }
 
-export function toDoctorCheck(check: string, found: Iterable<DoctorFinding> | undefined): DoctorCheck {
+export function toDoctorCheckResult(
+  check: string,
+  found: Iterable<DoctorFinding> | undefined,
+): DoctorCheckResult {
   if (found === undefined) return { check, result: "unknown", findings: [] }
   const findings = [...found]
   return { check, result: findings.length === 0 ? "ok" : "failed", findings }
 }
 
-export function formatCheck({ check, result, findings }: DoctorCheck): string {
+export function formatCheck({ check, result, findings }: DoctorCheckResult): string {
   const lines = findings.flatMap(({ found, remedy }) => [found, `  Remedy: ${remedy}`])
   // parts of the text come from replicas and servers, so strip terminal control characters
   return [

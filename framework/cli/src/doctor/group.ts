@@ -1,6 +1,6 @@
 import type { PartitionReport } from "@lockstep/runtime"
 import type { Manifest } from "../manifest/manifest.ts"
-import type { GroupSurvey } from "../status/survey.ts"
+import type { GroupStatusSnapshot } from "../status/survey.ts"
 import type { DoctorFinding } from "./finding.ts"
 import type { ServerReport } from "./servers.ts"
 
@@ -15,7 +15,7 @@ const LOG_USED_MAX = 0.75
 
 export function* checkLogCopies(
   { log }: Manifest,
-  { logs, replicas }: GroupSurvey,
+  { logs, replicas }: GroupStatusSnapshot,
 ): Generator<DoctorFinding> {
   for (const { partition, copiesWanted, copies: all } of logs) {
     const current = all.filter(({ isCurrent }) => isCurrent).map(({ server }) => server)
@@ -40,7 +40,11 @@ export function* checkLogCopies(
   }
 }
 
-export function* checkReplicaHealth({ replicas, silent, rosters }: GroupSurvey): Generator<DoctorFinding> {
+export function* checkReplicaHealth({
+  replicas,
+  silent,
+  rosters,
+}: GroupStatusSnapshot): Generator<DoctorFinding> {
   for (const name of silent)
     yield {
       found: `replica ${name} does not respond`,
@@ -81,7 +85,7 @@ function partitionFindingOf(
 export function* checkDiskSpace(
   manifest: Manifest,
   servers: ReadonlyArray<ServerReport>,
-  survey?: GroupSurvey,
+  survey?: GroupStatusSnapshot,
 ): Generator<DoctorFinding> {
   const { log, partitions } = manifest
   const { logs = [], replicas = [] } = survey ?? {}
@@ -119,7 +123,7 @@ export function* checkDiskSpace(
 
 export function* checkClockSkew(
   servers: ReadonlyArray<ServerReport>,
-  survey?: GroupSurvey,
+  survey?: GroupStatusSnapshot,
 ): Generator<DoctorFinding> {
   const all = [
     ...servers.map(({ name, clockAheadMs }) => [`server ${name}`, clockAheadMs] as const),
@@ -135,7 +139,10 @@ export function* checkClockSkew(
       }
 }
 
-export function* checkDrainTimes({ replicas }: GroupSurvey, killMs: number): Generator<DoctorFinding> {
+export function* checkDrainTimes(
+  { replicas }: GroupStatusSnapshot,
+  killMs: number,
+): Generator<DoctorFinding> {
   for (const { replica, drainMs } of replicas)
     if (drainMs + MARGIN_MS > killMs)
       yield {

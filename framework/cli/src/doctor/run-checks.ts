@@ -1,11 +1,11 @@
 import { openConnection, ServerTooOld, UnknownGroup, UnsafeSetting } from "@lockstep/nats"
 import { Failure, errorMessageOf } from "../failure.ts"
-import { operatorConnectionOf } from "../keys/operator.ts"
+import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import { loadClasses, findFaultToleranceGaps } from "../manifest/classes.ts"
 import type { Manifest } from "../manifest/manifest.ts"
-import { type GroupSurvey, surveyGroup } from "../status/survey.ts"
+import { type GroupStatusSnapshot, collectGroupStatus } from "../status/survey.ts"
 import { checkCertificates, checkKeyPermissions, killTimeoutMsOf } from "./files.ts"
-import { type DoctorCheck, toDoctorCheck, type DoctorFinding } from "./finding.ts"
+import { type DoctorCheckResult, toDoctorCheckResult, type DoctorFinding } from "./finding.ts"
 import {
   checkClockSkew,
   checkLogCopies,
@@ -26,21 +26,24 @@ import {
  * Runs all checks of `lockstep doctor`. Read-only. If the group is unreachable, the checks that need it have
  * the result `unknown`.
  */
-export async function runDoctorChecks(manifest: Manifest, out: string): Promise<ReadonlyArray<DoctorCheck>> {
+export async function runDoctorChecks(
+  manifest: Manifest,
+  out: string,
+): Promise<ReadonlyArray<DoctorCheckResult>> {
   const { servers, survey, obstacles } = await queryDeployment(manifest)
   const hasReplicaReports = survey !== undefined && survey.replicas.length > 0
   return [
-    toDoctorCheck("zones", await checkZones(manifest)),
-    toDoctorCheck("key modes", checkKeyPermissions(manifest, out)),
-    toDoctorCheck("certificates", checkCertificates(manifest, Date.now())),
-    toDoctorCheck("servers", obstacles),
-    toDoctorCheck("server versions", servers && checkServerVersions(servers)),
-    toDoctorCheck("fsync", servers && checkFsync(servers)),
-    toDoctorCheck("copies of the log", survey && checkLogCopies(manifest, survey)),
-    toDoctorCheck("replicas", survey && checkReplicaHealth(survey)),
-    toDoctorCheck("disks", servers && checkDiskSpace(manifest, servers, survey)),
-    toDoctorCheck("clocks", servers && checkClockSkew(servers, survey)),
-    toDoctorCheck(
+    toDoctorCheckResult("zones", await checkZones(manifest)),
+    toDoctorCheckResult("key modes", checkKeyPermissions(manifest, out)),
+    toDoctorCheckResult("certificates", checkCertificates(manifest, Date.now())),
+    toDoctorCheckResult("servers", obstacles),
+    toDoctorCheckResult("server versions", servers && checkServerVersions(servers)),
+    toDoctorCheckResult("fsync", servers && checkFsync(servers)),
+    toDoctorCheckResult("copies of the log", survey && checkLogCopies(manifest, survey)),
+    toDoctorCheckResult("replicas", survey && checkReplicaHealth(survey)),
+    toDoctorCheckResult("disks", servers && checkDiskSpace(manifest, servers, survey)),
+    toDoctorCheckResult("clocks", servers && checkClockSkew(servers, survey)),
+    toDoctorCheckResult(
       "drain time",
       hasReplicaReports ? checkDrainTimes(survey, killTimeoutMsOf(manifest, out)) : undefined,
     ),
@@ -49,7 +52,7 @@ export async function runDoctorChecks(manifest: Manifest, out: string): Promise<
 
 interface Observations {
   servers?: ReadonlyArray<ServerReport>
-  survey?: GroupSurvey
+  survey?: GroupStatusSnapshot
   readonly obstacles: Array<DoctorFinding>
 }
 
@@ -57,14 +60,14 @@ async function queryDeployment(manifest: Manifest): Promise<Observations> {
   const seen: Observations = { obstacles: [] }
   try {
     await using connection = await openConnection({
-      ...operatorConnectionOf(manifest),
+      ...operatorConnectionOptionsOf(manifest),
       name: "lockstep-doctor",
     })
     const servers = await requestServerReports(connection, manifest)
     if (servers.length > 0) seen.servers = servers
     seen.obstacles.push(...checkServersReplied(manifest, servers))
     const expected = manifest.replicas.map(({ name }) => name)
-    seen.survey = await surveyGroup(connection, { group: manifest.group, expected })
+    seen.survey = await collectGroupStatus(connection, { group: manifest.group, expected })
   } catch (cause) {
     seen.obstacles.push(findingOf(cause))
   }

@@ -5,7 +5,7 @@ import { Failure } from "../failure.ts"
 import {
   caCertificatePath,
   type KeyHolder,
-  keyFile,
+  keyFilePathOf,
   type Manifest,
   type ManifestServer,
 } from "../manifest/manifest.ts"
@@ -20,7 +20,7 @@ export async function planCertificates(
   const [caFile, caKeyFile] = [caCertificatePath(manifest), pathInKeysFolder(manifest, "ca.key")]
   if (caFile === undefined) return []
   const { servers } = manifest.log
-  const pemOf = ({ name }: ManifestServer): string => keyFile(manifest, `server-${name}`, "pem")
+  const pemOf = ({ name }: ManifestServer): string => keyFilePathOf(manifest, `server-${name}`, "pem")
   const isFirst = !existsSync(caFile)
   if (isFirst && servers.some((server) => existsSync(pemOf(server))))
     throw new Failure(
@@ -42,7 +42,7 @@ export async function planCertificates(
     )
   const files = isFirst ? filesOf(ca, caKeyFile, caFile) : []
   for (const server of uncertified) {
-    const key = keyFile(manifest, `server-${server.name}`, "key")
+    const key = keyFilePathOf(manifest, `server-${server.name}`, "key")
     files.push(...filesOf(await issueServerCertificate(ca, server), key, pemOf(server)))
   }
   return files

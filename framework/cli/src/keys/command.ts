@@ -15,5 +15,5 @@ const retire = Flag.String("retire").pipe(
 export const keysCommand = Command.make(
   "keys",
   { manifest: manifestFlag, rotate, retire },
-  toCommandHandler(async (flags) => (await import("./keys.ts")).runKeys(flags)),
+  toCommandHandler(async (flags) => (await import("./keys.ts")).runKeysCommand(flags)),
 ).pipe(Command.withDescription("Generate any missing keys and certificates for the manifest."))

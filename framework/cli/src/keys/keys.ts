@@ -5,7 +5,7 @@ import { readManifest } from "../manifest/read.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { planCertificates } from "./certificates.ts"
 import { writeKeyFiles } from "./files.ts"
-import { planNkeys } from "./nkeys.ts"
+import { planNkeyFiles } from "./nkeys.ts"
 import { permissionsOf } from "./permissions.ts"
 
 /** Values of `--rotate` and `--retire`, as the user typed them. */
@@ -15,11 +15,11 @@ interface KeyChanges {
 }
 
 /** Runs `lockstep keys` and prints the paths of the files written. */
-export async function runKeys({
+export async function runKeysCommand({
   manifest,
   ...changes
 }: KeyChanges & { readonly manifest: string }): Promise<void> {
-  const written = await makeKeys(readManifest(manifest), changes)
+  const written = await generateMissingKeys(readManifest(manifest), changes)
   for (const file of written) print(relative(".", file))
   if (written.length === 0) return printStderr("All keys already exist. Nothing was changed.")
   printStderr("Next: run lockstep render, and reload any running servers (SIGHUP).")
@@ -31,7 +31,10 @@ export async function runKeys({
  * Generates missing keys and certificates, and returns the paths written. Any `Failure` is thrown before the
  * first write.
  */
-export async function makeKeys(manifest: Manifest, changes: KeyChanges = {}): Promise<ReadonlyArray<string>> {
+export async function generateMissingKeys(
+  manifest: Manifest,
+  changes: KeyChanges = {},
+): Promise<ReadonlyArray<string>> {
   const users = [...permissionsOf(manifest).keys()]
   const servers = manifest.tls ? manifest.log.servers.map(({ name }) => `server-${name}` as const) : []
   const [rotate, retire] = [
@@ -39,7 +42,7 @@ export async function makeKeys(manifest: Manifest, changes: KeyChanges = {}): Pr
     resolveHolder(changes.retire, users),
   ]
   const files = [
-    ...planNkeys(manifest, users, { rotate, retire }),
+    ...planNkeyFiles(manifest, users, { rotate, retire }),
     ...(await planCertificates(manifest, rotate)),
   ]
   writeKeyFiles(manifest, files)

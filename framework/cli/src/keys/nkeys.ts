@@ -1,7 +1,7 @@
 import { existsSync } from "node:fs"
 import { type NatsKey, generateKeyFileText, parseKey } from "@lockstep/nats"
 import { Failure } from "../failure.ts"
-import { type KeyHolder, keyFile, type Manifest } from "../manifest/manifest.ts"
+import { type KeyHolder, keyFilePathOf, type Manifest } from "../manifest/manifest.ts"
 import { pathInKeysFolder, type KeyFile, readKeyFile } from "./files.ts"
 
 /**
@@ -9,14 +9,14 @@ import { pathInKeysFolder, type KeyFile, readKeyFile } from "./files.ts"
  * NATS authentication key. A missing secret key is not regenerated if its `.pub` file exists, because the
  * secret may have been moved to the holder's host.
  */
-export function* planNkeys(
+export function* planNkeyFiles(
   manifest: Manifest,
   holders: ReadonlyArray<KeyHolder>,
   { rotate, retire }: Readonly<Record<"rotate" | "retire", KeyHolder | undefined>>,
 ): Generator<KeyFile> {
   let authority: NatsKey | undefined
   for (const holder of holders) {
-    const path = keyFile(manifest, holder, "key")
+    const path = keyFilePathOf(manifest, holder, "key")
     const known = publicKeysOf(manifest, holder)
     let current = holder === rotate ? undefined : (readKeyFile(path, parseKey)?.nkey ?? known[0])
     if (current === undefined) {
@@ -26,13 +26,14 @@ export function* planNkeys(
       yield { path, text }
     }
     const wanted = [...new Set([current, ...(holder === retire ? [] : known)])].join("\n")
-    if (wanted !== known.join("\n")) yield { path: keyFile(manifest, holder, "pub"), text: `${wanted}\n` }
+    if (wanted !== known.join("\n"))
+      yield { path: keyFilePathOf(manifest, holder, "pub"), text: `${wanted}\n` }
   }
 }
 
 /** Returns a holder's public keys: the current key first, then older keys that are not yet retired. */
 export function publicKeysOf(manifest: Manifest, holder: KeyHolder): ReadonlyArray<string> {
-  const found = readKeyFile(keyFile(manifest, holder, "pub"), (text) => {
+  const found = readKeyFile(keyFilePathOf(manifest, holder, "pub"), (text) => {
     const lines = text.trim().split(/\s+/)
     if (lines.every((line) => /^U[A-Z2-7]{55}$/.test(line))) return lines
     throw new TypeError("expected one public nkey per line")
@@ -49,7 +50,10 @@ function* planAuthority(manifest: Manifest, holders: ReadonlyArray<KeyHolder>): 
   const path = pathInKeysFolder(manifest, "authority.key")
   const found = readKeyFile(path, parseKey)
   if (found !== undefined) return found
-  const files = holders.flatMap((one) => [keyFile(manifest, one, "key"), keyFile(manifest, one, "pub")])
+  const files = holders.flatMap((one) => [
+    keyFilePathOf(manifest, one, "key"),
+    keyFilePathOf(manifest, one, "pub"),
+  ])
   if (files.some((file) => existsSync(file)))
     throw new Failure(
       "refused",

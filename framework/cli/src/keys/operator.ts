@@ -1,5 +1,5 @@
 import { existsSync } from "node:fs"
-import { caCertificatePath, keyFile, type Manifest, urlOf } from "../manifest/manifest.ts"
+import { caCertificatePath, keyFilePathOf, type Manifest, urlOf } from "../manifest/manifest.ts"
 import { missingKeyFailure } from "./files.ts"
 
 /** Server addresses and credentials for connecting as the operator. */
@@ -13,8 +13,8 @@ export interface OperatorConnectionOptions {
  * Returns the operator's connection options. Throws a `Failure` if the operator's key or the CA certificate
  * is missing.
  */
-export function operatorConnectionOf(manifest: Manifest): OperatorConnectionOptions {
-  const [key, caFile] = [keyFile(manifest, "operator", "key"), caCertificatePath(manifest)]
+export function operatorConnectionOptionsOf(manifest: Manifest): OperatorConnectionOptions {
+  const [key, caFile] = [keyFilePathOf(manifest, "operator", "key"), caCertificatePath(manifest)]
   for (const file of [key, caFile]) if (file !== undefined && !existsSync(file)) throw missingKeyFailure(file)
   const servers = manifest.log.servers.map(urlOf)
   return { servers, keyFile: key, ...(caFile !== undefined && { tls: { caFile } }) }

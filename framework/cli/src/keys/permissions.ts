@@ -1,5 +1,5 @@
 import { inboxPrefixOf } from "@lockstep/nats"
-import { type KeyHolder, keyFile, type Manifest } from "../manifest/manifest.ts"
+import { type KeyHolder, keyFilePathOf, type Manifest } from "../manifest/manifest.ts"
 import { throwIfManifestErrors } from "../manifest/read.ts"
 import { missingKeyFailure } from "./files.ts"
 import { publicKeysOf } from "./nkeys.ts"
@@ -35,7 +35,7 @@ export function natsAccountsOf(manifest: Manifest): {
 } {
   const users = [...permissionsOf(manifest)].flatMap(([holder, { publish, subscribe }]) => {
     const nkeys = publicKeysOf(manifest, holder)
-    if (nkeys.length === 0) throw missingKeyFailure(keyFile(manifest, holder, "pub"))
+    if (nkeys.length === 0) throw missingKeyFailure(keyFilePathOf(manifest, holder, "pub"))
     const permissions = {
       publish: { allow: publish },
       subscribe: { allow: [...subscribe, `${inboxPrefixOf(holder)}.>`] },

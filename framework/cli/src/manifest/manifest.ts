@@ -19,7 +19,11 @@ export type ManifestReplica = Manifest["replicas"][number]
 export type KeyHolder = "operator" | `replica-${string}` | `caller-${string}` | `server-${string}`
 
 /** Returns the path of a holder's secret key (`key`), public nkeys (`pub`) or server certificate (`pem`). */
-export function keyFile({ folder, keys }: Manifest, holder: KeyHolder, kind: "key" | "pub" | "pem"): string {
+export function keyFilePathOf(
+  { folder, keys }: Manifest,
+  holder: KeyHolder,
+  kind: "key" | "pub" | "pem",
+): string {
   return join(resolve(folder, keys), `${holder}.${kind}`)
 }
 

@@ -8,10 +8,10 @@ import {
   labelsOf,
   resourceNameOf,
   namespaceOf,
-  podNumberingOf,
+  statefulSetNumberingOf,
   STARTUP_PROBE_TIMING,
   podPlacement,
-  POD_INDEX,
+  POD_INDEX_ENV_SOURCE,
   toKubernetesQuantity,
 } from "./pods.ts"
 import { serverReadinessCommand } from "./server-readiness.ts"
@@ -26,7 +26,7 @@ export function natsChartValues(manifest: Manifest): object {
   const [name, labels, { own }] = [
     resourceNameOf(manifest, "nats"),
     labelsOf(manifest, "nats"),
-    podNumberingOf(servers),
+    statefulSetNumberingOf(servers),
   ]
   return {
     fullnameOverride: name,
@@ -38,7 +38,7 @@ export function natsChartValues(manifest: Manifest): object {
       // the chart sorts these variables, and each can refer only to earlier ones; the server parses them as
       // configuration, hence the quotes
       env: {
-        POD_INDEX,
+        POD_INDEX: POD_INDEX_ENV_SOURCE,
         SELF: `"${own}"`,
         SELF_CERT: `"${CERTIFICATES_DIR}/server-${own}.pem"`,
         SELF_KEY: `"${CERTIFICATES_DIR}/server-${own}.key"`,

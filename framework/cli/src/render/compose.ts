@@ -7,13 +7,13 @@ import { throwIfManifestErrors } from "../manifest/read.ts"
 import {
   caCertificateFiles,
   serverCertificateFiles,
-  copyOfKey,
+  renderKeyFileCopy,
   operatorFiles,
   tlsPaths,
 } from "./credentials.ts"
 import {
   type RenderedFile,
-  inFolder,
+  placeFilesInFolder,
   GENERATED_NOTICE,
   type RenderPaths,
   type RenderResult,
@@ -21,7 +21,7 @@ import {
 } from "./files.ts"
 import {
   containerEnvironment,
-  imageFiles,
+  containerImageBuildFiles,
   CONTAINER_PATHS,
   CLI_COMMAND,
   containerModulePath,
@@ -71,11 +71,11 @@ export function render(manifest: Manifest, { out }: RenderPaths): RenderResult {
     volumes: Object.fromEntries(names.map((name) => [name, {}])),
     networks: { default: { name: `lockstep-${manifest.group}` } },
   })
-  const files = inFolder("compose", [
+  const files = placeFilesInFolder("compose", [
     { ...compose, text: compose.text.replaceAll("$", "$$$$") }, // escape `$`, which Compose would interpolate
     { path: ".env", text: `COMPOSE_PROJECT_NAME=lockstep-${manifest.group.toLowerCase()}\n` },
     rolloutScript(names),
-    ...imageFiles(manifest, out),
+    ...containerImageBuildFiles(manifest, out),
     ...all.flatMap(({ name, files: own }) =>
       [...own, ...caCertificateFiles(manifest)].map(({ path, text }) => ({
         path: join(name, path),
@@ -139,7 +139,7 @@ function replicaService(manifest: Manifest, replica: ManifestReplica, build: obj
   return {
     name,
     settings,
-    files: [{ ...copyOfKey(manifest, `replica-${replica.name}`), path: "replica.key" }],
+    files: [{ ...renderKeyFileCopy(manifest, `replica-${replica.name}`), path: "replica.key" }],
   }
 }
 

@@ -7,7 +7,7 @@ import { permissionsOf } from "../keys/permissions.ts"
 import {
   caCertificatePath,
   type KeyHolder,
-  keyFile,
+  keyFilePathOf,
   type Manifest,
   type ManifestServer,
 } from "../manifest/manifest.ts"
@@ -23,12 +23,12 @@ export function caCertificateFiles(manifest: Manifest): ReadonlyArray<RenderedFi
   return file === undefined ? [] : [{ ...copy(file), path: CA_FILE_NAME }]
 }
 
-export function copyOfKey(
+export function renderKeyFileCopy(
   manifest: Manifest,
   holder: KeyHolder,
   kind: "key" | "pub" | "pem" = "key",
 ): RenderedFile {
-  return copy(keyFile(manifest, holder, kind))
+  return copy(keyFilePathOf(manifest, holder, kind))
 }
 
 /** Returns copies of a server's certificate and private key, or an empty list without TLS. */
@@ -37,7 +37,7 @@ export function serverCertificateFiles(
   { name, host }: ManifestServer,
 ): ReadonlyArray<RenderedFile> {
   if (manifest.tls === undefined) return []
-  const file = keyFile(manifest, `server-${name}`, "pem")
+  const file = keyFilePathOf(manifest, `server-${name}`, "pem")
   const certificate = copy(file)
   if (!isCertificateForHost(new X509Certificate(certificate.text), host))
     throw new Failure(
@@ -45,7 +45,7 @@ export function serverCertificateFiles(
       `${file} is not valid for host ${host}, so clients would reject server ${name}. Nothing was changed.`,
       `lockstep keys --rotate server-${name}`,
     )
-  return [certificate, copyOfKey(manifest, `server-${name}`)]
+  return [certificate, renderKeyFileCopy(manifest, `server-${name}`)]
 }
 
 export function isCertificateForHost(certificate: X509Certificate, host: string): boolean {
@@ -85,8 +85,8 @@ export function operatorFiles(manifest: Manifest, actors: string): ReadonlyArray
   const certified = tls === undefined ? [] : manifest.log.servers
   return [
     yamlFile("lockstep.yaml", { ...settings, actors, keys: ".", tls: tls && { ca: CA_FILE_NAME } }),
-    copyOfKey(manifest, "operator"),
-    ...[...permissionsOf(manifest).keys()].map((holder) => copyOfKey(manifest, holder, "pub")),
-    ...certified.map(({ name }) => copyOfKey(manifest, `server-${name}`, "pem")),
+    renderKeyFileCopy(manifest, "operator"),
+    ...[...permissionsOf(manifest).keys()].map((holder) => renderKeyFileCopy(manifest, holder, "pub")),
+    ...certified.map(({ name }) => renderKeyFileCopy(manifest, `server-${name}`, "pem")),
   ]
 }

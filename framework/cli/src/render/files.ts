@@ -43,7 +43,10 @@ export function yamlFile(path: string, ...documents: ReadonlyArray<object>): Ren
 }
 
 /** Prefixes each path with `folder`, and adds a `.gitignore` that excludes the secret keys. */
-export function inFolder(folder: string, files: ReadonlyArray<RenderedFile>): ReadonlyArray<RenderedFile> {
+export function placeFilesInFolder(
+  folder: string,
+  files: ReadonlyArray<RenderedFile>,
+): ReadonlyArray<RenderedFile> {
   const moved = (file: RenderedFile): RenderedFile => ({ ...file, path: join(folder, file.path) })
   return [...files, { path: ".gitignore", text: "*.key\n" }].map(moved)
 }

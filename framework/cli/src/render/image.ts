@@ -3,13 +3,13 @@ import type { Manifest } from "../manifest/manifest.ts"
 import { throwIfManifestErrors } from "../manifest/read.ts"
 import { CA_FILE_NAME } from "./credentials.ts"
 import { type RenderedFile, GENERATED_NOTICE } from "./files.ts"
-import { CLI_PROGRAM, REPLICA_PROGRAM, replicaEnvironment } from "./replica.ts"
+import { CLI_ENTRY_POINT_PATH, REPLICA_ENTRY_POINT_PATH, replicaEnvironment } from "./replica.ts"
 
 /** Directories inside a container. */
 export const CONTAINER_PATHS = { project: "/app", keys: "/etc/lockstep", data: "/data" } as const
 export const CONTAINER_USER_ID = 1000
 export const HEALTH_PORT = 8080
-export const CLI_COMMAND = ["node", `${CONTAINER_PATHS.project}/${CLI_PROGRAM}`]
+export const CLI_COMMAND = ["node", `${CONTAINER_PATHS.project}/${CLI_ENTRY_POINT_PATH}`]
 
 /**
  * The readiness probe command for a replica's container. Succeeds if the replica has caught up and is not on
@@ -37,14 +37,17 @@ WORKDIR ${CONTAINER_PATHS.project}
 COPY --from=build ${CONTAINER_PATHS.project} .
 ENV NODE_ENV=production
 USER ${CONTAINER_USER_ID}:${CONTAINER_USER_ID}
-CMD ["node", "${REPLICA_PROGRAM}"]
+CMD ["node", "${REPLICA_ENTRY_POINT_PATH}"]
 `
 
 /**
  * Returns the Containerfile and its ignore file, which build the manifest's folder into an image without any
  * keys.
  */
-export function imageFiles({ folder, keys, data }: Manifest, out: string): ReadonlyArray<RenderedFile> {
+export function containerImageBuildFiles(
+  { folder, keys, data }: Manifest,
+  out: string,
+): ReadonlyArray<RenderedFile> {
   const own = [keys, data, out]
     .map((path) => relative(folder, resolve(folder, path)))
     .filter((path) => path !== "" && !path.startsWith(".."))

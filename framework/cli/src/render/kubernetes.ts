@@ -5,49 +5,49 @@ import {
   CA_FILE_NAME,
   caCertificateFiles,
   serverCertificateFiles,
-  copyOfKey,
+  renderKeyFileCopy,
   operatorFiles,
 } from "./credentials.ts"
-import { inFolder, type RenderPaths, type RenderResult, yamlFile } from "./files.ts"
+import { placeFilesInFolder, type RenderPaths, type RenderResult, yamlFile } from "./files.ts"
 import {
   containerEnvironment,
   HEALTH_PORT,
-  imageFiles,
+  containerImageBuildFiles,
   CONTAINER_PATHS,
   CLI_COMMAND,
   containerModulePath,
   REPLICA_READINESS_COMMAND,
 } from "./image.ts"
 import {
-  toPodManifest,
+  validateManifestForKubernetes,
   HARDENED_CONTAINER_SPEC,
   HARDENED_POD_SPEC,
   labelsOf,
   resourceNameOf,
   namespaceOf,
-  podNumberingOf,
+  statefulSetNumberingOf,
   STARTUP_PROBE_TIMING,
   podPlacement,
-  POD_INDEX,
-  type PodManifest,
+  POD_INDEX_ENV_SOURCE,
+  type KubernetesReadyManifest,
   toKubernetesQuantity,
 } from "./pods.ts"
 import { gracePeriodSeconds } from "./replica.ts"
 
 /** Renders Kubernetes objects, secret files for kustomize, and values for the NATS Helm chart. */
 export function render(written: Manifest, { out }: RenderPaths): RenderResult {
-  const manifest = toPodManifest(written)
+  const manifest = validateManifestForKubernetes(written)
   const [folder, namespace] = [join(out, "kubernetes"), namespaceOf(manifest)]
   const secrets = {
     [resourceNameOf(manifest, "nats")]: manifest.log.servers.flatMap((server) =>
       serverCertificateFiles(manifest, server),
     ),
     [resourceNameOf(manifest, "replica")]: manifest.replicas.map(({ name }) =>
-      copyOfKey(manifest, `replica-${name}`),
+      renderKeyFileCopy(manifest, `replica-${name}`),
     ),
     [resourceNameOf(manifest, "operator")]: operatorFiles(manifest, containerModulePath(manifest)),
   }
-  const files = inFolder("kubernetes", [
+  const files = placeFilesInFolder("kubernetes", [
     yamlFile("kustomization.yaml", {
       apiVersion: "kustomize.config.k8s.io/v1beta1",
       kind: "Kustomization",
@@ -63,7 +63,7 @@ export function render(written: Manifest, { out }: RenderPaths): RenderResult {
     }),
     yamlFile("group.yaml", ...replicaObjects(manifest), operatorDeployment(manifest), serverPolicy(manifest)),
     yamlFile("nats-values.yaml", natsChartValues(manifest)),
-    ...imageFiles(manifest, out),
+    ...containerImageBuildFiles(manifest, out),
     ...caCertificateFiles(manifest),
     ...Object.values(secrets).flat(),
   ])
@@ -80,14 +80,14 @@ Next, in ${folder}:
  * Returns the Kubernetes objects that run the replicas. All replicas are in one StatefulSet, so that a
  * rollout restarts them one at a time. Kubernetes would update separate StatefulSets concurrently.
  */
-function replicaObjects(manifest: PodManifest): ReadonlyArray<object> {
+function replicaObjects(manifest: KubernetesReadyManifest): ReadonlyArray<object> {
   const [name, labels] = [resourceNameOf(manifest, "replica"), labelsOf(manifest, "replica")]
   const [metadata, selector] = [{ name, labels }, { matchLabels: labels }]
   const storage = toKubernetesQuantity(manifest.kubernetes.storage)
   const set = {
     serviceName: name,
     replicas: manifest.replicas.length,
-    ordinals: { start: podNumberingOf(manifest.replicas).start },
+    ordinals: { start: statefulSetNumberingOf(manifest.replicas).start },
     podManagementPolicy: "Parallel", // after a cold start, the first pod may need the others to become ready
     updateStrategy: { type: "RollingUpdate" },
     minReadySeconds: 10,
@@ -112,15 +112,15 @@ function replicaObjects(manifest: PodManifest): ReadonlyArray<object> {
  * Returns the comma-separated NATS server URLs for the replicas' pod template. If every replica index has a
  * server with the same index, the list starts with that server, so that each replica prefers a different one.
  */
-function serversOfPod(manifest: PodManifest): string {
+function serversOfPod(manifest: KubernetesReadyManifest): string {
   const [urls, set] = [manifest.log.servers.map(urlOf), resourceNameOf(manifest, "nats")]
-  const hasOwn = podNumberingOf(manifest.replicas).start + manifest.replicas.length <= urls.length
+  const hasOwn = statefulSetNumberingOf(manifest.replicas).start + manifest.replicas.length <= urls.length
   const own = urls.slice(0, Number(hasOwn)).map((url) => url.replace(`${set}-0.`, `${set}-$(POD_INDEX).`))
   return [...own, ...urls].join(",")
 }
 
-function replicaPod(manifest: PodManifest): object {
-  const { own } = podNumberingOf(manifest.replicas)
+function replicaPod(manifest: KubernetesReadyManifest): object {
+  const { own } = statefulSetNumberingOf(manifest.replicas)
   const settings = Object.entries({
     ...containerEnvironment(manifest, own),
     LOCKSTEP_SERVERS: serversOfPod(manifest),
@@ -133,7 +133,7 @@ function replicaPod(manifest: PodManifest): object {
     name: "replica",
     image: manifest.kubernetes.image,
     env: [
-      { name: "POD_INDEX", ...POD_INDEX },
+      { name: "POD_INDEX", ...POD_INDEX_ENV_SOURCE },
       ...settings.map(([name, value]) => ({
         name,
         value: ["LOCKSTEP_REPLICA", "LOCKSTEP_SERVERS"].includes(name)
@@ -178,7 +178,7 @@ function serverPolicy(manifest: Manifest): object {
  * Returns the Kubernetes Deployment that periodically truncates the logs. Operators also run other `lockstep`
  * subcommands in its pod, because the NATS servers' host names resolve only inside the cluster.
  */
-function operatorDeployment(manifest: PodManifest): object {
+function operatorDeployment(manifest: KubernetesReadyManifest): object {
   const [name, labels] = [resourceNameOf(manifest, "operator"), labelsOf(manifest, "operator")]
   const container = {
     name: "lockstep",

@@ -3,15 +3,15 @@ import { throwIfManifestErrors } from "../manifest/read.ts"
 import { CONTAINER_USER_ID } from "./image.ts"
 
 /** A manifest whose servers and replicas can each run as a StatefulSet. */
-export type PodManifest = Manifest & { readonly kubernetes: NonNullable<Manifest["kubernetes"]> }
+export type KubernetesReadyManifest = Manifest & { readonly kubernetes: NonNullable<Manifest["kubernetes"]> }
 
 type Role = "nats" | "replica" | "operator"
 type Members = ReadonlyArray<{ readonly name: string; readonly zone?: string | undefined }>
 
 /** Validates a manifest for Kubernetes. Throws a `Failure` that lists the required changes. */
-export function toPodManifest(manifest: Manifest): PodManifest {
+export function validateManifestForKubernetes(manifest: Manifest): KubernetesReadyManifest {
   throwIfManifestErrors([...findManifestErrors(manifest)])
-  return manifest as PodManifest // `kubernetes` was checked above
+  return manifest as KubernetesReadyManifest // `kubernetes` was checked above
 }
 
 function* findManifestErrors(manifest: Manifest): Generator<string> {
@@ -22,7 +22,7 @@ function* findManifestErrors(manifest: Manifest): Generator<string> {
     yield `${placeOf("group")}: on Kubernetes the group name must start with a letter and contain only lowercase letters, digits and -`
   if (!isNumbered(replicas))
     yield `${placeOf("replicas")}: on Kubernetes, replica names must be numbered consecutively, such as r0, r1, r2`
-  if (!isNumbered(log.servers) || podNumberingOf(log.servers).start !== 0)
+  if (!isNumbered(log.servers) || statefulSetNumberingOf(log.servers).start !== 0)
     yield `${placeOf("log", "servers")}: on Kubernetes, server names must be numbered consecutively from 0, such as n0, n1, n2`
   if (new Set(log.servers.map(({ port, routePort }) => `${port} ${routePort}`)).size > 1)
     yield `${placeOf("log", "servers")}: on Kubernetes, all servers must use the same port and routePort`
@@ -35,7 +35,7 @@ function* findManifestErrors(manifest: Manifest): Generator<string> {
 }
 
 function isNumbered(members: Members): boolean {
-  const { prefix, start } = podNumberingOf(members)
+  const { prefix, start } = statefulSetNumberingOf(members)
   return members.every(({ name }, i) => name === `${prefix}${start + i}`)
 }
 
@@ -44,7 +44,7 @@ function isNumbered(members: Members): boolean {
  * `start` 1. `own` is the template `r$(POD_INDEX)`, which Kubernetes expands to the server or replica name of
  * each pod.
  */
-export function podNumberingOf([first]: Members): {
+export function statefulSetNumberingOf([first]: Members): {
   readonly prefix: string
   readonly start: number
   readonly own: string
@@ -53,7 +53,7 @@ export function podNumberingOf([first]: Members): {
   return { prefix, start: Number(start), own: `${prefix}$(POD_INDEX)` }
 }
 
-export const POD_INDEX = {
+export const POD_INDEX_ENV_SOURCE = {
   valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } },
 }
 

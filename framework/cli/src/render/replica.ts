@@ -4,8 +4,8 @@ import { type Manifest, type ManifestServer, urlOf, zoneOf } from "../manifest/m
  * Path of the replica's entry point, relative to the project folder. Run it without `npx`, so that it
  * receives signals.
  */
-export const REPLICA_PROGRAM = "node_modules/lockstep/dist/main.js"
-export const CLI_PROGRAM = "node_modules/lockstep/dist/cli.js"
+export const REPLICA_ENTRY_POINT_PATH = "node_modules/lockstep/dist/main.js"
+export const CLI_ENTRY_POINT_PATH = "node_modules/lockstep/dist/cli.js"
 
 /**
  * Time that a stopping replica may need after it has drained its calls, to hand over its role to another

@@ -6,18 +6,23 @@ import {
   CA_FILE_NAME,
   caCertificateFiles,
   serverCertificateFiles,
-  copyOfKey,
+  renderKeyFileCopy,
   operatorFiles,
   tlsPaths,
 } from "./credentials.ts"
 import {
   type RenderedFile,
-  inFolder,
+  placeFilesInFolder,
   GENERATED_NOTICE,
   type RenderPaths,
   type RenderResult,
 } from "./files.ts"
-import { CLI_PROGRAM, gracePeriodSeconds, REPLICA_PROGRAM, replicaEnvironment } from "./replica.ts"
+import {
+  CLI_ENTRY_POINT_PATH,
+  gracePeriodSeconds,
+  REPLICA_ENTRY_POINT_PATH,
+  replicaEnvironment,
+} from "./replica.ts"
 
 /** One system user per role, so that a replica can access neither the log's files nor another role's key. */
 const USERS = { server: "lockstep-server", replica: "lockstep-replica", operator: "lockstep-operator" }
@@ -45,7 +50,7 @@ export function render(manifest: Manifest, { out, root }: RenderPaths): RenderRe
   const files = [...hosts].flatMap((host) => {
     const places = { root, out: join(outOnHost, host) }
     const isHere = (one: ManifestServer | ManifestReplica): boolean => one.host === host
-    return inFolder(host, [
+    return placeFilesInFolder(host, [
       ...log.servers.filter(isHere).flatMap((server) => serverFiles(manifest, server, places)),
       ...replicas.filter(isHere).flatMap((replica) => replicaFiles(manifest, replica, places)),
       ...caCertificateFiles(manifest),
@@ -57,7 +62,7 @@ ${OPERATOR_FOLDER} holds the log truncation service: install it on one host that
 Next, as root in each folder: systemd-sysusers "$PWD/users.conf" && systemctl enable --now "$PWD"/*.service
 Then, on this machine: lockstep apply`
   const truncation = truncationFiles(manifest, { root, out: join(outOnHost, OPERATOR_FOLDER) })
-  return { files: [...files, ...inFolder(OPERATOR_FOLDER, truncation)], next }
+  return { files: [...files, ...placeFilesInFolder(OPERATOR_FOLDER, truncation)], next }
 }
 
 function truncationFiles(manifest: Manifest, { out, root }: RenderPaths): ReadonlyArray<RenderedFile> {
@@ -65,7 +70,7 @@ function truncationFiles(manifest: Manifest, { out, root }: RenderPaths): Readon
     unit(manifest, { name: "truncation", user: USERS.operator }, [
       `WorkingDirectory=${root.replaceAll("%", "%%")}`,
       `ExecStartPre=${chownCommand(USERS.operator, join(out, "operator.key"))}`,
-      `ExecStart=${command("node", CLI_PROGRAM, "truncate", "--manifest", join(out, "lockstep.yaml"))}`,
+      `ExecStart=${command("node", CLI_ENTRY_POINT_PATH, "truncate", "--manifest", join(out, "lockstep.yaml"))}`,
     ]),
     ...operatorFiles(manifest, resolve(root, manifest.actors)),
     ...caCertificateFiles(manifest),
@@ -116,10 +121,10 @@ function replicaFiles(
       `WorkingDirectory=${root.replaceAll("%", "%%")}`,
       ...Object.entries(environment).map((pair) => `Environment=${quoteWord(pair.join("="))}`),
       `ExecStartPre=${chownCommand(USERS.replica, key)}`,
-      `ExecStart=${command("node", REPLICA_PROGRAM)}`,
+      `ExecStart=${command("node", REPLICA_ENTRY_POINT_PATH)}`,
       `TimeoutStopSec=${gracePeriodSeconds(manifest)}`,
     ]),
-    copyOfKey(manifest, name),
+    renderKeyFileCopy(manifest, name),
   ]
 }
 

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import { truncateFillingLogs } from "@lockstep/runtime"
+import { truncateLogsIfHalfFull } from "@lockstep/runtime"
 import { errorMessageOf } from "../failure.ts"
-import { operatorConnectionOf } from "../keys/operator.ts"
+import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import { loadClasses } from "../manifest/classes.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import { print, printStderr } from "../subcommand.ts"
@@ -13,11 +13,11 @@ const INTERVAL_MS = 5000
  * replicas are not allowed to purge a log, because that permission could destroy it.
  */
 export async function runTruncationLoop(manifest: Manifest, signal: AbortSignal): Promise<void> {
-  const operator = operatorConnectionOf(manifest)
+  const operator = operatorConnectionOptionsOf(manifest)
   const { mode } = await loadClasses(manifest)
   while (!signal.aborted) {
     try {
-      const logs = await truncateFillingLogs({ ...operator, group: manifest.group, mode })
+      const logs = await truncateLogsIfHalfFull({ ...operator, group: manifest.group, mode })
       if (logs.length > 0) print(JSON.stringify(logs))
     } catch (cause) {
       printStderr(`Log truncation failed, retrying: ${errorMessageOf(cause)}`)

@@ -1,7 +1,7 @@
 import { inspect } from "node:util"
 import {
   decodeOutcomes,
-  decodeStatement,
+  decodeVoteStatement,
   decodeVote,
   digest,
   Malformed,
@@ -9,7 +9,7 @@ import {
   type VoteStatement,
 } from "@lockstep/core"
 import { type Connection, readEnvelopes, streamName } from "@lockstep/nats"
-import { compareNames, type GroupSurvey } from "./survey.ts"
+import { compareNames, type GroupStatusSnapshot } from "./survey.ts"
 
 /** A call for which replicas returned different results. */
 export interface Dissent {
@@ -42,12 +42,12 @@ const TEXT_LENGTH_MAX = 500
  * the caller, so this class subscribes to those messages and compares them. It sees only the votes sent while
  * it is connected.
  */
-export class DissentMonitor {
+export class VoteDisagreementMonitor {
   readonly #connection: Connection
   readonly #ballots = new Map<string, Ballot>()
   readonly #splitBallots = new Map<string, Ballot>()
 
-  constructor(connection: Connection, { group, signed }: GroupSurvey) {
+  constructor(connection: Connection, { group, signed }: GroupStatusSnapshot) {
     this.#connection = connection
     connection.subscribe(`${signed === true ? "answer" : "vote"}.${group}.>`, (subject, bytes) => {
       unlessMalformed(() => this.#handleVote(subject, bytes))
@@ -67,7 +67,7 @@ export class DissentMonitor {
 
   #handleVote(subject: string, message: Uint8Array): void {
     const { replica, bytes, parts, statement: text } = decodeVote(message)
-    const statement = decodeStatement(text)
+    const statement = decodeVoteStatement(text)
     const { group, partition, seq, client, session, number, outcomes } = statement
     const [, ofGroup, sender] = subject.split(".")
     if (ofGroup !== group || sender !== replica) return

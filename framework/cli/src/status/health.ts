@@ -1,6 +1,6 @@
 import type { PartitionReport } from "@lockstep/runtime"
 import type { Dissent } from "./dissents.ts"
-import type { LogState, GroupSurvey, SurveyedReplica } from "./survey.ts"
+import type { LogState, GroupStatusSnapshot, ReplicaReportWithClockSkew } from "./survey.ts"
 
 /** The unhealthy states of a group, from most to least severe. */
 const SEVERITIES = ["diverged", "down", "degraded"] as const
@@ -26,7 +26,7 @@ const LOG_USED_WARNING = 0.75
 
 /** Returns the group's overall health and the problems that determine it, most severe first. */
 export function assessHealth(
-  survey: GroupSurvey,
+  survey: GroupStatusSnapshot,
   dissents: ReadonlyArray<Dissent>,
   known: ReadonlyArray<HealthProblem> = [],
 ): HealthAssessment {
@@ -54,7 +54,10 @@ export function notServingReasonOf(report: PartitionReport): string | undefined 
   return caughtUp ? undefined : "catching up"
 }
 
-function* partitionProblems({ replicas, rosters }: GroupSurvey, partition: number): Generator<HealthProblem> {
+function* partitionProblems(
+  { replicas, rosters }: GroupStatusSnapshot,
+  partition: number,
+): Generator<HealthProblem> {
   const mode = replicas[0]?.mode
   const voters = replicas.flatMap(({ replica, partitions: { [partition]: report } }) =>
     report !== undefined && rosters[partition]?.voters.some((voter) => voter === replica)
@@ -78,7 +81,11 @@ function* partitionProblems({ replicas, rosters }: GroupSurvey, partition: numbe
       }
 }
 
-function* replicaProblems({ replica, live, partitions }: SurveyedReplica): Generator<HealthProblem> {
+function* replicaProblems({
+  replica,
+  live,
+  partitions,
+}: ReplicaReportWithClockSkew): Generator<HealthProblem> {
   if (!live && partitions.every(({ halted }) => halted === undefined))
     yield degraded(`${replica} has failed; see its log for the cause`)
   for (const report of partitions) {

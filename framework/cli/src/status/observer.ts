@@ -1,12 +1,17 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { openConnection, UnknownGroup } from "@lockstep/nats"
 import { errorMessageOf } from "../failure.ts"
-import { type Dissent, DissentMonitor } from "./dissents.ts"
-import { requestReplicaReports, type GroupSurvey, type SurveyOptions, surveyGroup } from "./survey.ts"
+import { type Dissent, VoteDisagreementMonitor } from "./dissents.ts"
+import {
+  requestReplicaReports,
+  type GroupStatusSnapshot,
+  type GroupStatusQueryOptions,
+  collectGroupStatus,
+} from "./survey.ts"
 import { type HealthProblem, type HealthAssessment, assessHealth } from "./health.ts"
 
 /** The data shown by `lockstep status` and the status page. */
-export interface GroupOverview extends GroupSurvey, HealthAssessment {
+export interface GroupOverview extends GroupStatusSnapshot, HealthAssessment {
   readonly timeMs: number
   /** Rate of executed calls since the previous poll. */
   readonly callsPerSecond: number | undefined
@@ -33,13 +38,13 @@ const SURVEY_MS_MAX = 6000
  * Connects to the servers and returns an observer of the group. Rejects with `LogUnavailable` or
  * `ServerTooOld`.
  */
-export async function observeGroup(options: SurveyOptions): Promise<GroupObserver> {
+export async function observeGroup(options: GroupStatusQueryOptions): Promise<GroupObserver> {
   const { group, expected = [] } = options
   let mayReadVotes = true
   const onForbidden = (_: string, subject: string): void =>
     void (mayReadVotes &&= !/^(vote|answer)\./.test(subject))
   const connection = await openConnection({ ...options, name: "lockstep-status" }, onForbidden, "messages")
-  let dissentMonitor: DissentMonitor | undefined
+  let dissentMonitor: VoteDisagreementMonitor | undefined
   let last: GroupOverview | undefined
   let inFlight: Promise<GroupOverview> | undefined
 
@@ -48,7 +53,7 @@ export async function observeGroup(options: SurveyOptions): Promise<GroupObserve
     const late = sleep(SURVEY_MS_MAX, undefined, { ref: false }).then(() =>
       Promise.reject(new Error(`no reply within ${SURVEY_MS_MAX / 1000} s`)),
     )
-    const survey = await Promise.race([surveyGroup(connection, options), late]).catch(
+    const survey = await Promise.race([collectGroupStatus(connection, options), late]).catch(
       async (cause: unknown) => {
         if (cause instanceof UnknownGroup) throw cause
         const replies = await requestReplicaReports(connection, group, expected, options.patienceMs)
@@ -58,7 +63,7 @@ export async function observeGroup(options: SurveyOptions): Promise<GroupObserve
       },
     )
     if (known.length === 0 && survey.replicas.some(({ mode }) => mode.decides === "votes"))
-      dissentMonitor ??= new DissentMonitor(connection, survey)
+      dissentMonitor ??= new VoteDisagreementMonitor(connection, survey)
     const dissents = mayReadVotes ? await dissentMonitor?.latest() : undefined
     const callsPerSecond = last && rateOf(last, survey)
     return (last = {
@@ -81,7 +86,7 @@ export async function observeGroup(options: SurveyOptions): Promise<GroupObserve
  * executes every call, so the highest per-replica rate is used. In other modes the per-replica rates are
  * summed. Replicas that are still replaying the log are ignored.
  */
-function rateOf(before: GroupSurvey, now: GroupSurvey): number | undefined {
+function rateOf(before: GroupStatusSnapshot, now: GroupStatusSnapshot): number | undefined {
   const rates = now.replicas.flatMap(({ replica, clockMs, caughtUp, partitions }) => {
     const then = before.replicas.find((other) => other.replica === replica)
     if (then === undefined || !then.caughtUp || !caughtUp || clockMs <= then.clockMs) return []

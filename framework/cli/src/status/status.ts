@@ -2,7 +2,7 @@ import { once } from "node:events"
 import { setTimeout as sleep } from "node:timers/promises"
 import { UnknownGroup } from "@lockstep/nats"
 import { Failure } from "../failure.ts"
-import { operatorConnectionOf } from "../keys/operator.ts"
+import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import { readManifest } from "../manifest/read.ts"
 import { serveStatusPage } from "../page/server.ts"
 import { shutdownSignal, print, printStderr } from "../subcommand.ts"
@@ -32,7 +32,7 @@ export async function showStatus(options: StatusOptions): Promise<void> {
   const manifest = readManifest(options.manifest)
   const expected = manifest.replicas.map(({ name }) => name)
   await using observer = await observeGroup({
-    ...operatorConnectionOf(manifest),
+    ...operatorConnectionOptionsOf(manifest),
     group: manifest.group,
     expected,
   })

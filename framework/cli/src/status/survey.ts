@@ -8,10 +8,15 @@ import {
   readStreamInfo,
   streamName,
 } from "@lockstep/nats"
-import { type ReplicaReport, reportSubject, subscribeToReports, surveySubject } from "@lockstep/runtime"
+import {
+  type ReplicaReport,
+  statusReportSubject,
+  subscribeToStatusReports,
+  statusRequestSubject,
+} from "@lockstep/runtime"
 import * as z from "zod"
 
-export interface SurveyOptions extends Omit<ConnectionOptions, "name"> {
+export interface GroupStatusQueryOptions extends Omit<ConnectionOptions, "name"> {
   readonly group: string
   /** Replicas to wait for, in addition to those in the rosters. */
   readonly expected?: ReadonlyArray<string>
@@ -20,20 +25,20 @@ export interface SurveyOptions extends Omit<ConnectionOptions, "name"> {
 }
 
 /** A snapshot of a group's rosters, replicas and logs. */
-export interface GroupSurvey {
+export interface GroupStatusSnapshot {
   readonly group: string
   /** Whether the group's commands are signed. Undefined if unknown. */
   readonly signed?: boolean
   /** The membership (voters and standbys) of each partition, indexed by partition number. */
   readonly rosters: ReadonlyArray<Roster>
   /** Reports of the replicas that replied, sorted by name. */
-  readonly replicas: ReadonlyArray<SurveyedReplica>
+  readonly replicas: ReadonlyArray<ReplicaReportWithClockSkew>
   /** Names of the expected replicas that did not reply. */
   readonly silent: ReadonlyArray<string>
   readonly logs: ReadonlyArray<LogState>
 }
 
-export interface SurveyedReplica extends ReplicaReport {
+export interface ReplicaReportWithClockSkew extends ReplicaReport {
   /**
    * How far the replica's clock is ahead of this machine's clock, in milliseconds; negative if it is behind.
    * Any difference that network delay could explain is left out, so the real skew may be larger.
@@ -63,16 +68,16 @@ export interface LogState {
  * Connects, and collects the status of a group's logs and replicas. Rejects with `LogUnavailable`,
  * `ServerTooOld` or `UnknownGroup`.
  */
-export async function survey(options: SurveyOptions): Promise<GroupSurvey> {
+export async function survey(options: GroupStatusQueryOptions): Promise<GroupStatusSnapshot> {
   await using connection = await openConnection({ ...options, name: "lockstep-status" })
-  return await surveyGroup(connection, options)
+  return await collectGroupStatus(connection, options)
 }
 
 /** Like {@link survey}, but over an existing connection, for repeated polling. */
-export async function surveyGroup(
+export async function collectGroupStatus(
   connection: Connection,
-  { group, expected = [], patienceMs }: Pick<SurveyOptions, "group" | "expected" | "patienceMs">,
-): Promise<GroupSurvey> {
+  { group, expected = [], patienceMs }: Pick<GroupStatusQueryOptions, "group" | "expected" | "patienceMs">,
+): Promise<GroupStatusSnapshot> {
   const { rosters, authority } = await describeGroup(connection, GroupName(group))
   // read the logs before the replicas, so that entries appended in between do not count as lag
   const logs = await Promise.all(rosters.map((_, partition) => readLog(connection, group, partition)))
@@ -93,19 +98,19 @@ export async function requestReplicaReports(
   group: string,
   names: ReadonlyArray<string>,
   patienceMs = 2000,
-): Promise<Pick<GroupSurvey, "replicas" | "silent">> {
+): Promise<Pick<GroupStatusSnapshot, "replicas" | "silent">> {
   const [requestId, requestedAtMs, silent] = [randomUUID(), Date.now(), new Set(names)]
-  const reports = new Map<string, SurveyedReplica>()
+  const reports = new Map<string, ReplicaReportWithClockSkew>()
   const { promise, resolve } = Promise.withResolvers<void>()
-  const unsubscribe = subscribeToReports(connection, group, (subject, bytes) => {
+  const unsubscribe = subscribeToStatusReports(connection, group, (subject, bytes) => {
     const report = parseReport(bytes, requestId)
-    if (report === undefined || subject !== reportSubject(group, report.replica)) return
+    if (report === undefined || subject !== statusReportSubject(group, report.replica)) return
     const clockAheadMs =
       Math.max(0, report.clockMs - Date.now()) + Math.min(0, report.clockMs - requestedAtMs)
     reports.set(report.replica, { ...report, clockAheadMs })
     if (silent.delete(report.replica) && silent.size === 0) setTimeout(resolve, UNLISTED_GRACE_MS)
   })
-  const sendRequest = (): void => connection.publish(surveySubject(group), Buffer.from(requestId))
+  const sendRequest = (): void => connection.publish(statusRequestSubject(group), Buffer.from(requestId))
   const timers = [setTimeout(resolve, patienceMs), setInterval(sendRequest, RESEND_INTERVAL_MS)]
   sendRequest()
   await promise

@@ -1,6 +1,6 @@
 import type { PartitionReport } from "@lockstep/runtime"
 import type { GroupOverview } from "./observer.ts"
-import { compareNames, type SurveyedReplica } from "./survey.ts"
+import { compareNames, type ReplicaReportWithClockSkew } from "./survey.ts"
 import { notServingReasonOf } from "./health.ts"
 
 /** A table that both the terminal output and the status page display. */
@@ -65,7 +65,7 @@ function replicaTable(overview: GroupOverview): StatusTable {
   return { title: "Replicas", columns, rows, empty: "No replica responds." }
 }
 
-function roleOf({ replica, mode }: SurveyedReplica, { role, term }: PartitionReport): string {
+function roleOf({ replica, mode }: ReplicaReportWithClockSkew, { role, term }: PartitionReport): string {
   if (role !== "voter") return role
   if (term === undefined) return mode.decides === "votes" ? "voter" : "member"
   if (term.primary === replica) return "primary"
@@ -75,7 +75,7 @@ function roleOf({ replica, mode }: SurveyedReplica, { role, term }: PartitionRep
 /** Returns how many positions a replica is behind, or undefined in modes without a shared order. */
 function lagOf(
   { logs, replicas }: GroupOverview,
-  { mode }: SurveyedReplica,
+  { mode }: ReplicaReportWithClockSkew,
   { partition, applied, term }: PartitionReport,
 ): number | undefined {
   if (term !== undefined)

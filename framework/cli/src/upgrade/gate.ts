@@ -3,14 +3,14 @@ import { inspect } from "node:util"
 import { defineActor, WrongBuild } from "@lockstep/actor"
 import { GroupName, type Outcome, Partition } from "@lockstep/core"
 import { describeGroup } from "@lockstep/nats"
-import type { OutcomeDifference, BuildGateStatus } from "@lockstep/replication"
-import { type CandidateBuild, UpgradeGateHost } from "@lockstep/runtime"
+import type { OutcomeDifference, BuildVerifierStatus } from "@lockstep/replication"
+import { type CandidateBuild, PreUpgradeCheckRunner } from "@lockstep/runtime"
 import type { Deployment } from "../apply/deployment.ts"
 import { Failure, errorMessageOf } from "../failure.ts"
 import type { LoadedClasses } from "../manifest/classes.ts"
 import { print, printStderr } from "../subcommand.ts"
 
-export interface GateOptions {
+export interface BuildComparisonOptions {
   /**
    * The methods whose results are allowed to differ between the running build and the new build, each written
    * as `Type.method`.
@@ -28,7 +28,10 @@ const POLL_INTERVAL_MS = 50
  * Throws a `Failure` if an `--accept` value names an unknown class. The method is not checked, because the
  * new build may have removed it.
  */
-export function checkAcceptedMethods(accept: GateOptions["accept"], { actors }: LoadedClasses): void {
+export function checkAcceptFlagValues(
+  accept: BuildComparisonOptions["accept"],
+  { actors }: LoadedClasses,
+): void {
   const types = actors.map((actorClass) => defineActor(actorClass).type)
   const unknown = accept.find((method) => !types.some((type) => method.startsWith(`${type}.`)))
   if (unknown !== undefined)
@@ -44,10 +47,10 @@ export function checkAcceptedMethods(accept: GateOptions["accept"], { actors }: 
  * results with those of the running replicas. Throws a `Failure` if the results differ or if too few calls
  * were compared.
  */
-export async function runUpgradeGate(
+export async function compareNewBuildWithRunning(
   deployment: Deployment,
   candidate: CandidateBuild,
-  options: GateOptions,
+  options: BuildComparisonOptions,
 ): Promise<void> {
   const statuses = await runComparison(deployment, candidate, options).catch((cause: unknown) => {
     throw cause instanceof WrongBuild
@@ -87,21 +90,21 @@ export async function runUpgradeGate(
 async function runComparison(
   deployment: Deployment,
   candidate: CandidateBuild,
-  options: GateOptions,
-): Promise<ReadonlyArray<BuildGateStatus>> {
+  options: BuildComparisonOptions,
+): Promise<ReadonlyArray<BuildVerifierStatus>> {
   const { connection, forbidden, manifest, timeoutMs } = deployment
   const startPositions = await findStartPositions(deployment)
   const group = await describeGroup(connection, GroupName(manifest.group))
   const gates = startPositions.map(
     (from, index) =>
-      new UpgradeGateHost(connection, candidate, {
+      new PreUpgradeCheckRunner(connection, candidate, {
         group,
         partition: Partition(index),
         from,
         stated: options.stated,
       }),
   )
-  const readStatuses = (): ReadonlyArray<BuildGateStatus> => {
+  const readStatuses = (): ReadonlyArray<BuildVerifierStatus> => {
     if (forbidden.size > 0)
       throw new Error(
         `the operator's key has no permission for the NATS subjects ${[...forbidden].join(", ")} (to compare results without reading the replicas' votes, pass the running module with --old)`,
@@ -154,8 +157,8 @@ async function waitUntil(ms: number, condition: () => boolean): Promise<boolean>
 type PartitionDifference = { readonly first: OutcomeDifference; readonly partition: number }
 
 function firstDifference(
-  statuses: ReadonlyArray<BuildGateStatus>,
-  { accept }: GateOptions,
+  statuses: ReadonlyArray<BuildVerifierStatus>,
+  { accept }: BuildComparisonOptions,
 ): PartitionDifference | undefined {
   return statuses
     .flatMap(({ methods }, partition) =>

@@ -1,7 +1,7 @@
 import type { Deployment } from "../apply/deployment.ts"
-import { executingBuilds, findReplicaReport, describeUnreadyReplicas } from "../apply/readiness.ts"
+import { activeBuildIdsOf, findReplicaReport, describeUnreadyReplicas } from "../apply/readiness.ts"
 import { Failure } from "../failure.ts"
-import type { GroupSurvey } from "../status/survey.ts"
+import type { GroupStatusSnapshot } from "../status/survey.ts"
 import { print } from "../subcommand.ts"
 import { restartReplica } from "./restart.ts"
 
@@ -28,7 +28,7 @@ export async function runRollingRestart(
 export function outdatedReplicas(
   names: ReadonlyArray<string>,
   build: string,
-  survey: GroupSurvey,
+  survey: GroupStatusSnapshot,
 ): ReadonlyArray<string> {
   const rank = (name: string): number => {
     if (describeUnreadyReplicas([name], survey).length > 0) return -1
@@ -76,12 +76,12 @@ async function unfinishedFailure(deployment: Deployment, why: string): Promise<F
   )
 }
 
-function describeAvailability({ names, classes: { mode } }: Deployment, survey: GroupSurvey): string {
+function describeAvailability({ names, classes: { mode } }: Deployment, survey: GroupStatusSnapshot): string {
   if (mode.traits.decides !== "votes") return ""
   const { length } = names.filter(
     (name) => findReplicaReport(name, survey)?.partitions.every(({ build }) => build?.executes) === true,
   )
-  const builds = [...executingBuilds(survey)].join(" and ")
+  const builds = [...activeBuildIdsOf(survey)].join(" and ")
   return length >= mode.quorum
     ? `Build ${builds} is serving calls.`
     : "Too few replicas run the same build: calls are blocked until a quorum does."

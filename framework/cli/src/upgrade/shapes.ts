@@ -1,10 +1,10 @@
 import { resolve } from "node:path"
 import { defineActor, WrongBuild } from "@lockstep/actor"
-import { areClassShapes, checkClassShapes, classShapeOf } from "@lockstep/runtime"
+import { isClassShapeArray, checkClassShapes, classShapeOf } from "@lockstep/runtime"
 import type { Deployment } from "../apply/deployment.ts"
 import { Failure } from "../failure.ts"
 import { loadClasses } from "../manifest/classes.ts"
-import type { GroupSurvey } from "../status/survey.ts"
+import type { GroupStatusSnapshot } from "../status/survey.ts"
 import { printStderr } from "../subcommand.ts"
 
 /**
@@ -14,10 +14,10 @@ import { printStderr } from "../subcommand.ts"
  */
 export async function checkClassChanges(
   { manifest, classes }: Deployment,
-  survey: GroupSurvey,
+  survey: GroupStatusSnapshot,
   old: string | undefined,
 ): Promise<void> {
-  const running = survey.replicas.map(({ shapes }) => shapes).filter(areClassShapes)
+  const running = survey.replicas.map(({ shapes }) => shapes).filter(isClassShapeArray)
   if (running.length === 0 && old !== undefined) {
     const { actors } = await loadClasses({ ...manifest, actors: resolve(old), placeOf: () => "--old" })
     running.push(actors.map(defineActor).map(classShapeOf))

@@ -1,17 +1,17 @@
 import { resolve } from "node:path"
 import { type CandidateBuild, candidateBuildOf } from "@lockstep/runtime"
 import { Deployment } from "../apply/deployment.ts"
-import { votersMatch, executingBuilds } from "../apply/readiness.ts"
+import { hasExactlyTheseVoters, activeBuildIdsOf } from "../apply/readiness.ts"
 import { Failure } from "../failure.ts"
 import { loadClasses } from "../manifest/classes.ts"
-import type { GroupSurvey } from "../status/survey.ts"
+import type { GroupStatusSnapshot } from "../status/survey.ts"
 import { print, printStderr } from "../subcommand.ts"
-import { checkAcceptedMethods, type GateOptions, runUpgradeGate } from "./gate.ts"
+import { checkAcceptFlagValues, type BuildComparisonOptions, compareNewBuildWithRunning } from "./gate.ts"
 import { checkRestartTemplate } from "./restart.ts"
 import { outdatedReplicas, runRollingRestart } from "./rollout.ts"
 import { checkClassChanges } from "./shapes.ts"
 
-interface UpgradeOptions extends GateOptions {
+interface UpgradeOptions extends BuildComparisonOptions {
   readonly manifest: string
   readonly old: string | undefined
   readonly restart: string | undefined
@@ -26,7 +26,7 @@ interface UpgradeOptions extends GateOptions {
 export async function upgradeGroup(options: UpgradeOptions): Promise<void> {
   process.env["TZ"] = "UTC" // replicas always run in UTC
   const { manifest, classes } = await Deployment.read(options.manifest)
-  checkAcceptedMethods(options.accept, classes)
+  checkAcceptFlagValues(options.accept, classes)
   checkRestartTemplate(options.restart, manifest)
   const candidate = await candidateBuildOf(classes.actors, process.env["LOCKSTEP_BUILD"] || undefined)
   const build = candidate.build.digest.slice(0, 8)
@@ -35,7 +35,7 @@ export async function upgradeGroup(options: UpgradeOptions): Promise<void> {
   const survey = await deployment.survey()
   checkRollable(deployment, survey)
   await checkClassChanges(deployment, survey, options.old)
-  const executing = executingBuilds(survey)
+  const executing = activeBuildIdsOf(survey)
   const engine = survey.replicas.find((one) => one.engine !== candidate.build.parts.get("Node"))?.engine
   if (engine !== undefined)
     printStderr(
@@ -48,7 +48,11 @@ export async function upgradeGroup(options: UpgradeOptions): Promise<void> {
     const hasBegun = outdatedReplicas(names, build, survey).length < names.length
     const stated =
       options.old === undefined ? undefined : await loadRunningBuild(deployment, options.old, executing)
-    await runUpgradeGate(deployment, candidate, { ...options, stated, ...(hasBegun && { minCalls: 0 }) })
+    await compareNewBuildWithRunning(deployment, candidate, {
+      ...options,
+      stated,
+      ...(hasBegun && { minCalls: 0 }),
+    })
   }
   if (options.dryRun) {
     for (const name of outdatedReplicas(names, build, survey)) print(`restart ${name}`)
@@ -58,8 +62,8 @@ export async function upgradeGroup(options: UpgradeOptions): Promise<void> {
   print(`${manifest.group} runs build ${build}`)
 }
 
-function checkRollable({ names, classes: { mode } }: Deployment, survey: GroupSurvey): void {
-  if (!votersMatch(names, survey))
+function checkRollable({ names, classes: { mode } }: Deployment, survey: GroupStatusSnapshot): void {
+  if (!hasExactlyTheseVoters(names, survey))
     throw refusal("the group's voters differ from the replicas in the manifest", "lockstep apply")
   if (
     survey.replicas.length > 0 &&

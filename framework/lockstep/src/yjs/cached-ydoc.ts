@@ -1,4 +1,4 @@
-import { digest, RecentMap, Unsupported } from "@lockstep/core"
+import { digest, ApproximateLruCache, Unsupported } from "@lockstep/core"
 import {
   type CallKind,
   type LeafNode,
@@ -33,7 +33,7 @@ interface IdleDocs {
   bytes: number
 }
 
-const IDLE_DOCS = new RecentMap<object, IdleDocs>(IDLE_BYTES_MAX, ({ bytes }) => bytes)
+const IDLE_DOCS = new ApproximateLruCache<object, IdleDocs>(IDLE_BYTES_MAX, ({ bytes }) => bytes)
 
 /**
  * A Yjs document that stays in memory between batches, as a cache of the stored updates. The document is

@@ -27,7 +27,7 @@ export interface LoginOptions {
  * Converts login options into options for the NATS client library. Throws a TypeError if they are invalid;
  * the error contains no secrets.
  */
-export function resolveLogin(options: LoginOptions): {
+export function toNatsLoginOptions(options: LoginOptions): {
   readonly key: NatsKey | undefined
   readonly login: ConnectionOptions
 } {

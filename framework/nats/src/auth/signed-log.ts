@@ -59,7 +59,7 @@ export function checkSigningKey(
 }
 
 /** Returns a signer for the log, or undefined if the log is unsigned or the key has no credential. */
-export function signerOf(
+export function messageSignerForLog(
   key: NatsKey | undefined,
   { logId, authority }: LogIdentity,
 ): MessageSigner | undefined {
@@ -69,7 +69,7 @@ export function signerOf(
 }
 
 /** Returns a signature verifier for the log, or undefined if the log is unsigned. */
-export function verifierOf({ logId, authority }: LogIdentity): MessageVerifier | undefined {
+export function signatureVerifierForLog({ logId, authority }: LogIdentity): MessageVerifier | undefined {
   return authority === undefined ? undefined : new MessageVerifier({ logId, authority })
 }
 

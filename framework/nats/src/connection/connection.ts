@@ -9,7 +9,7 @@ import {
 import { parseServerAddresses } from "./addresses.ts"
 import type { NatsKey } from "../auth/key.ts"
 import { type ReconnectingConnection, openReconnectingConnection } from "./reconnecting-connection.ts"
-import { resolveLogin, type LoginOptions } from "../auth/login.ts"
+import { toNatsLoginOptions, type LoginOptions } from "../auth/login.ts"
 import { isSupportedServerVersion, SERVER_VERSION_MIN } from "../dev-server/server-version.mjs"
 
 /**
@@ -26,7 +26,7 @@ export interface ConnectionOptions extends LoginOptions {
  * Callback for a message that was dropped because a NATS permission is missing or the publish failed. Called
  * only once for each subject prefix.
  */
-export type ForbiddenListener = (detail: string, subject: string) => void
+export type ForbiddenOperationListener = (detail: string, subject: string) => void
 
 /**
  * A NATS connection that reconnects indefinitely. Messages published while it is down may be lost, so callers
@@ -163,7 +163,7 @@ export class ServerTooOld extends Error {
  */
 export async function openConnection(
   options: ConnectionOptions & { readonly prefersFirstServer?: boolean },
-  onForbidden: ForbiddenListener = () => undefined,
+  onForbidden: ForbiddenOperationListener = () => undefined,
   needs: "log" | "messages" = "log",
 ): Promise<Connection> {
   const { servers, name, prefersFirstServer = false } = options
@@ -171,7 +171,7 @@ export async function openConnection(
   if (addresses.length === 0) throw new LogUnavailable(servers, "no server address was configured")
   if (hasWsProtocol({ servers: addresses }))
     throw new LogUnavailable(servers, "WebSocket URLs are not supported")
-  const { key, login: who } = resolveLogin(options)
+  const { key, login: who } = toNatsLoginOptions(options)
   const login = { ...who, servers: addresses, name, prefersFirstServer }
   let opened: { readonly nats: NatsConnection; readonly line: ReconnectingConnection }
   try {
@@ -242,7 +242,7 @@ interface Credentials {
 function connectionOf(
   { nats, line }: { readonly nats: NatsConnection; readonly line: ReconnectingConnection },
   { login, key }: Credentials,
-  onForbidden: ForbiddenListener,
+  onForbidden: ForbiddenOperationListener,
 ): Connection {
   const onReconnect = new Set<() => void>()
   let closing: Promise<void> | undefined
@@ -300,7 +300,7 @@ function connectionOf(
   }
 }
 
-function publisherOn(nats: NatsConnection, onForbidden: ForbiddenListener): Connection["publish"] {
+function publisherOn(nats: NatsConnection, onForbidden: ForbiddenOperationListener): Connection["publish"] {
   const reported = new Set<string>()
   return (subject, bytes, options) => {
     try {
@@ -368,7 +368,7 @@ function runIsolated(handle: () => void): void {
 async function watchStatus(
   nats: NatsConnection,
   onReconnect: ReadonlySet<() => void>,
-  onForbidden: ForbiddenListener,
+  onForbidden: ForbiddenOperationListener,
 ): Promise<void> {
   const reported = new Set<string>()
   for await (const status of nats.status()) {

@@ -1,10 +1,10 @@
 import type { StreamInfo } from "@nats-io/jetstream"
 import { type Connection, LogUnavailable } from "../connection/connection.ts"
 import type { LogSettings } from "./settings.ts"
-import { retryJetStream } from "../log/stream.ts"
+import { callJetStreamWithRetries } from "../log/stream.ts"
 
 /** How to handle an existing group whose log settings differ from the requested ones. */
-export interface LogAdjustment {
+export interface LogSettingsReconcileOptions {
   /** `"grow"`: raise any limit that is lower than requested. `"leave"`: change nothing. */
   readonly how: "grow" | "leave"
   /** The settings that the caller requested explicitly, without defaults. */
@@ -18,10 +18,10 @@ export interface LogAdjustment {
  * lowers them: an operator may have raised them since, while a startup script still passes the original
  * values.
  */
-export async function adjustLog(
+export async function reconcileLogSettings(
   connection: Connection,
   { config }: StreamInfo,
-  { how, wanted, onDifference }: LogAdjustment,
+  { how, wanted, onDifference }: LogSettingsReconcileOptions,
   checkpointEveryBatches: number,
 ): Promise<void> {
   const settings = [
@@ -53,7 +53,7 @@ async function grow(
   onRefused: (why: string) => void,
 ): Promise<void> {
   try {
-    await retryJetStream(connection, "updating the stream failed", (streams) =>
+    await callJetStreamWithRetries(connection, "updating the stream failed", (streams) =>
       streams.update(stream, change),
     )
   } catch (cause) {

@@ -1,20 +1,20 @@
 import { randomUUID } from "node:crypto"
 import { type GroupName, Partition, type ReplicaId, type Roster, SEMANTICS_VERSION } from "@lockstep/core"
 import type { StreamInfo } from "@nats-io/jetstream"
-import { type LogAdjustment, adjustLog } from "./adjust.ts"
+import { type LogSettingsReconcileOptions, reconcileLogSettings } from "./adjust.ts"
 import type { Connection } from "../connection/connection.ts"
 import {
   type AcceptedRisk,
   checkLogConfig,
   checkLogSizes,
-  checkSyncSettings,
+  checkFsyncSettings,
   checkServerVersions,
   type Environment,
   logStreamConfig,
   type LogSettings,
-  readSyncSettings,
+  readFsyncSettings,
 } from "./settings.ts"
-import { STARTS_METADATA_KEY } from "./first-start.ts"
+import { RECORDS_REPLICA_STARTS_METADATA_KEY } from "./first-start.ts"
 import { INITIAL_REPLICAS_METADATA_KEY, initialReplicasOf, rosterFromMetadata } from "./roster.ts"
 import { logIdentityMetadata, parseLogIdentity } from "../auth/signed-log.ts"
 import { addStream, jetStreamManagerOf, readStreamInfo } from "../log/stream.ts"
@@ -123,7 +123,7 @@ export async function createGroup(
      */
     readonly authority?: string | undefined
     /** How to handle differing log settings of an existing group. If omitted, differences are ignored. */
-    readonly adjustment?: LogAdjustment
+    readonly adjustment?: LogSettingsReconcileOptions
   },
 ): Promise<GroupDescriptor> {
   const { group, replicas, partitions, log, adjustment } = options
@@ -134,7 +134,7 @@ export async function createGroup(
     logStreamConfig(group, Partition(index), log, {
       ...logIdentityMetadata({ logId: randomUUID(), ...(authority !== undefined && { authority }) }),
       [INITIAL_REPLICAS_METADATA_KEY]: replicas.join(","),
-      [STARTS_METADATA_KEY]: "1",
+      [RECORDS_REPLICA_STARTS_METADATA_KEY]: "1",
       [META.semantics]: String(SEMANTICS_VERSION),
       [META.partitions]: String(partitions),
       [META.checkpoints]: String(options.checkpointEveryBatches),
@@ -149,7 +149,12 @@ export async function createGroup(
     else if (adjustment !== undefined) {
       if (index === 0) checkSameGroup(found, options)
       // Adjust before the safety check, so that a single-copy log can be given more copies.
-      await adjustLog(connection, found, adjustment, Number(found.config.metadata?.[META.checkpoints]))
+      await reconcileLogSettings(
+        connection,
+        found,
+        adjustment,
+        Number(found.config.metadata?.[META.checkpoints]),
+      )
     }
     if (index > 0) continue
     // Partition 0 may predate this call or come from a concurrent one. Check that it matches before adding
@@ -209,13 +214,13 @@ export async function describeGroup(
     accept: [],
   },
 ): Promise<GroupDescriptor> {
-  const settings = options.environment === "development" ? undefined : await readSyncSettings(connection)
+  const settings = options.environment === "development" ? undefined : await readFsyncSettings(connection)
   const first = await readStreamInfo(connection, streamName(group, Partition(0)))
   // Servers in other clusters also reply, but never hold this log.
   const cluster = first?.cluster?.name
   const near = settings?.filter((one) => cluster === undefined || (one.cluster ?? cluster) === cluster)
   checkServerVersions(near, options.environment)
-  checkSyncSettings(near, options)
+  checkFsyncSettings(near, options)
   if (first === undefined) throw new UnknownGroup(group, await groupNames(connection))
   checkLogConfig(first.config, options)
   const metadata = first.config.metadata ?? {}

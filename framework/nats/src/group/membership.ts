@@ -9,8 +9,8 @@ import {
 import { append, type AppendResult } from "../log/append.ts"
 import { type Connection, LogUnavailable } from "../connection/connection.ts"
 import { readEnvelopes } from "../log/envelopes.ts"
-import { rosterMetadataOf, rosterFromMetadata, type LoggedRoster } from "./roster.ts"
-import { jetStreamManagerOf, retryJetStream } from "../log/stream.ts"
+import { rosterMetadataOf, rosterFromMetadata, type RosterWithLogPosition } from "./roster.ts"
+import { jetStreamManagerOf, callJetStreamWithRetries } from "../log/stream.ts"
 import { entrySubject, streamName } from "../log/subjects.ts"
 
 /** Identifies the log of one partition of a group. */
@@ -23,7 +23,7 @@ export interface LogRef {
  * Reads the copy of the roster in the stream metadata. Rejects with LogUnavailable without retrying; callers
  * retry themselves.
  */
-export async function readRosterCopy(connection: Connection, log: LogRef): Promise<Roster> {
+export async function readRosterFromStreamMetadata(connection: Connection, log: LogRef): Promise<Roster> {
   try {
     const { config } = await (
       await jetStreamManagerOf(connection)
@@ -41,14 +41,14 @@ export async function readRosterCopy(connection: Connection, log: LogRef): Promi
  * Returns the current roster by applying the valid reconfiguration entries in the log to `copy`, the roster
  * from the stream metadata. Rejects with LogUnavailable.
  */
-export async function readLoggedRoster(
+export async function readCurrentRosterFromLog(
   connection: Connection,
   log: LogRef,
   copy: Roster,
   quorum: number,
-): Promise<LoggedRoster> {
+): Promise<RosterWithLogPosition> {
   const stream = streamName(log.group, log.partition)
-  let current: LoggedRoster = { roster: copy, since: undefined }
+  let current: RosterWithLogPosition = { roster: copy, since: undefined }
   const subject = entrySubject(log.group, log.partition, OPERATOR)
   for await (const { seq, envelope } of readEnvelopes(connection, { stream, subject })) {
     if (envelope._tag !== "Reconfiguration") continue
@@ -68,12 +68,20 @@ export function appendRoster(connection: Connection, log: LogRef, roster: Roster
  * Writes a copy of the roster to the stream metadata. Rejects with LogUnavailable, including when permission
  * is denied.
  */
-export function writeRosterCopy(connection: Connection, log: LogRef, stated: LoggedRoster): Promise<void> {
+export function writeRosterToStreamMetadata(
+  connection: Connection,
+  log: LogRef,
+  stated: RosterWithLogPosition,
+): Promise<void> {
   const stream = streamName(log.group, log.partition)
-  return retryJetStream(connection, `could not update the metadata of stream ${stream}`, async (streams) => {
-    const { config } = await streams.info(stream)
-    await streams.update(stream, {
-      metadata: { ...config.metadata, ...rosterMetadataOf(stated) },
-    })
-  })
+  return callJetStreamWithRetries(
+    connection,
+    `could not update the metadata of stream ${stream}`,
+    async (streams) => {
+      const { config } = await streams.info(stream)
+      await streams.update(stream, {
+        metadata: { ...config.metadata, ...rosterMetadataOf(stated) },
+      })
+    },
+  )
 }

@@ -1,4 +1,4 @@
-import { Epoch, genesisRoster, Malformed, ReplicaId, type Roster } from "@lockstep/core"
+import { Epoch, initialRoster, Malformed, ReplicaId, type Roster } from "@lockstep/core"
 
 // The log is the source of truth for the roster. The stream metadata holds a copy for clients, which do not
 // read the log, and for replicas that start after the log was truncated.
@@ -11,7 +11,7 @@ const ROSTER_KEY = "lockstep.roster"
  * A roster and the log position (`since`) of the entry that set it. `since` is undefined if that entry may
  * have been truncated.
  */
-export interface LoggedRoster {
+export interface RosterWithLogPosition {
   readonly roster: Roster
   readonly since: number | undefined
   /**
@@ -31,7 +31,7 @@ export function initialReplicasOf(metadata: Readonly<Record<string, string>> = {
  * Malformed.
  */
 export function rosterFromMetadata(metadata?: Readonly<Record<string, string>>): Roster {
-  return parseRosterCopy(metadata).roster
+  return parseRosterMetadata(metadata).roster
 }
 
 /**
@@ -39,9 +39,9 @@ export function rosterFromMetadata(metadata?: Readonly<Record<string, string>>):
  * {@link rosterFromMetadata}, also returns the log position at which the roster took effect, if the metadata
  * records it. Throws Malformed if the metadata is invalid.
  */
-export function parseRosterCopy(metadata: Readonly<Record<string, string>> = {}): LoggedRoster {
+export function parseRosterMetadata(metadata: Readonly<Record<string, string>> = {}): RosterWithLogPosition {
   const text = metadata[ROSTER_KEY]
-  if (text === undefined) return { roster: genesisRoster(initialReplicasOf(metadata)), since: undefined }
+  if (text === undefined) return { roster: initialRoster(initialReplicasOf(metadata)), since: undefined }
   try {
     const { epoch, voters, standbys, previous, since } = JSON.parse(text) as Roster & { since?: number } // every field is validated below
     const roster = {
@@ -57,6 +57,6 @@ export function parseRosterCopy(metadata: Readonly<Record<string, string>> = {})
 }
 
 /** Encodes a roster and its log position as stream metadata. */
-export function rosterMetadataOf({ roster, since }: LoggedRoster): Readonly<Record<string, string>> {
+export function rosterMetadataOf({ roster, since }: RosterWithLogPosition): Readonly<Record<string, string>> {
   return { [ROSTER_KEY]: JSON.stringify({ ...roster, since }) }
 }

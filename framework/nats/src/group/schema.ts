@@ -1,4 +1,4 @@
-import { type Attestation, encodeUpgrade, OPERATOR, type Schema } from "@lockstep/core"
+import { type Attestation, encodeSchemaUpgradeEntry, OPERATOR, type Schema } from "@lockstep/core"
 import { append, type AppendResult } from "../log/append.ts"
 import type { Connection } from "../connection/connection.ts"
 import { readEnvelopes } from "../log/envelopes.ts"
@@ -7,14 +7,14 @@ import { attestationsSubject, entrySubject, streamName } from "../log/subjects.t
 
 /** Appends a schema upgrade entry to the log as the operator. */
 export function appendSchema(connection: Connection, log: LogRef, schema: Schema): Promise<AppendResult> {
-  return append(connection, { ...log, writer: OPERATOR }, encodeUpgrade(schema))
+  return append(connection, { ...log, writer: OPERATOR }, encodeSchemaUpgradeEntry(schema))
 }
 
 /**
  * Returns every schema upgrade entry still in the log, whether or not it took effect. Rejects with
  * LogUnavailable.
  */
-export async function readLoggedSchemas(
+export async function readSchemaUpgradesFromLog(
   connection: Connection,
   log: LogRef,
 ): Promise<ReadonlyArray<{ readonly seq: number; readonly schema: Schema }>> {

@@ -166,7 +166,7 @@ export function checkLogConfig(
 /**
  * One JetStream server's fsync setting: whether it syncs before acknowledging an entry, or only periodically.
  */
-export interface ServerSyncSetting {
+export interface ServerFsyncSetting {
   readonly server: string
   /** True for `sync_interval: always`. Undefined if the server replied without its configuration. */
   readonly always: boolean | undefined
@@ -184,10 +184,10 @@ interface SettingsReply {
  * Queries the fsync setting and version of every JetStream server. Returns undefined if the account may not
  * query them; infra/nats shows how to allow it.
  */
-export async function readSyncSettings(
+export async function readFsyncSettings(
   connection: Connection,
-): Promise<ReadonlyArray<ServerSyncSetting> | undefined> {
-  const settings: Array<ServerSyncSetting> = []
+): Promise<ReadonlyArray<ServerFsyncSetting> | undefined> {
+  const settings: Array<ServerFsyncSetting> = []
   try {
     const answers = await connection.nats.requestMany("lockstep.settings", JSON.stringify({ config: true }), {
       strategy: "stall",
@@ -218,7 +218,7 @@ export async function readSyncSettings(
  * nothing in development.
  */
 export function checkServerVersions(
-  settings: ReadonlyArray<ServerSyncSetting> | undefined,
+  settings: ReadonlyArray<ServerFsyncSetting> | undefined,
   environment: Environment,
 ): void {
   if (environment === "development") return
@@ -231,8 +231,8 @@ export function checkServerVersions(
  * Throws {@link UnsafeSetting} if a server acknowledges entries before they reach disk, or if its setting
  * cannot be read. Does nothing in development.
  */
-export function checkSyncSettings(
-  settings: ReadonlyArray<ServerSyncSetting> | undefined,
+export function checkFsyncSettings(
+  settings: ReadonlyArray<ServerFsyncSetting> | undefined,
   options: { readonly environment: Environment; readonly accept: ReadonlyArray<AcceptedRisk> },
 ): void {
   if (options.environment === "development") return

@@ -2,7 +2,7 @@ import type { GroupName, Partition, MessageSigner } from "@lockstep/core"
 import type { Msg } from "@nats-io/transport-node"
 import type { Connection } from "../connection/connection.ts"
 import { failoverTimerFor } from "../connection/failover-timer.ts"
-import { signerOf } from "../auth/signed-log.ts"
+import { messageSignerForLog } from "../auth/signed-log.ts"
 import { readStreamState } from "./stream.ts"
 import { entrySubject, entrySourceOf, streamName, type LogWriter } from "./subjects.ts"
 
@@ -91,7 +91,7 @@ export async function append(
   let signer: MessageSigner | undefined
   try {
     if (connection.key?.issued !== undefined)
-      signer = signerOf(
+      signer = messageSignerForLog(
         connection.key,
         await readStreamState(connection, streamName(log.group, log.partition)),
       )

@@ -4,7 +4,7 @@ import { readStreamInfo } from "./stream.ts"
 import { streamName } from "./subjects.ts"
 
 /** The state of one NATS server's copy of a log, as reported by that server. */
-export interface LogCopy {
+export interface ServerLogCopyState {
   readonly server: string
   /**
    * Whether this server leads the stream. Entries missing from the leader's copy are not delivered to
@@ -27,12 +27,12 @@ export interface LogCopy {
  * only gaps between stored entries. Followers are included only if the NATS account may query them
  * (infra/nats shows how to allow that).
  */
-export async function readLogCopies(
+export async function readServerLogCopyStates(
   connection: Connection,
   { group, partitions }: { readonly group: GroupName; readonly partitions: number },
-): Promise<ReadonlyArray<ReadonlyArray<LogCopy>>> {
+): Promise<ReadonlyArray<ReadonlyArray<ServerLogCopyState>>> {
   const replies = await requestStreamDetails(connection)
-  const read = async (name: string): Promise<ReadonlyArray<LogCopy>> => {
+  const read = async (name: string): Promise<ReadonlyArray<ServerLogCopyState>> => {
     // The server reports lost entries only if `deleted_details` is set.
     const info: StreamDetail | undefined = await readStreamInfo(connection, name, { deleted_details: true })
     if (info === undefined) return []
@@ -87,7 +87,11 @@ async function requestStreamDetails(
   return found
 }
 
-function copyOf(server: string, { state, config }: StreamDetail, role: "leads" | "follows"): LogCopy {
+function copyOf(
+  server: string,
+  { state, config }: StreamDetail,
+  role: "leads" | "follows",
+): ServerLogCopyState {
   const { messages, bytes, first_seq: first, last_seq: last, lost } = state
   const bytesMax = config?.max_bytes ?? 0
   // An empty stream reports a first sequence of 0 or past its last.

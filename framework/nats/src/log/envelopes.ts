@@ -1,7 +1,7 @@
 import { decodeEnvelope, type Envelope, Malformed } from "@lockstep/core"
 import type { Connection } from "../connection/connection.ts"
-import { parseLogIdentity, verifierOf } from "../auth/signed-log.ts"
-import { retryJetStream, readStreamInfo } from "./stream.ts"
+import { parseLogIdentity, signatureVerifierForLog } from "../auth/signed-log.ts"
+import { callJetStreamWithRetries, readStreamInfo } from "./stream.ts"
 
 /**
  * Iterates over the envelopes on a subject, in log order, up to the end of the log. Skips malformed and
@@ -15,10 +15,12 @@ export async function* readEnvelopes(
     fromSeq = 1,
   }: { readonly stream: string; readonly subject: string; readonly fromSeq?: number },
 ): AsyncGenerator<{ readonly seq: number; readonly source: string; readonly envelope: Envelope }> {
-  const verifier = verifierOf(parseLogIdentity((await readStreamInfo(connection, stream))?.config.metadata))
+  const verifier = signatureVerifierForLog(
+    parseLogIdentity((await readStreamInfo(connection, stream))?.config.metadata),
+  )
   for (let seq = fromSeq; ;) {
     const query = { seq, next_by_subj: subject }
-    const message = await retryJetStream(connection, `could not read log ${stream}`, (streams) =>
+    const message = await callJetStreamWithRetries(connection, `could not read log ${stream}`, (streams) =>
       streams.getMessage(stream, query),
     )
     if (message === null) return

@@ -8,7 +8,7 @@ import {
 import { PermissionViolationError } from "@nats-io/transport-node"
 import type { GroupName, Partition, Roster } from "@lockstep/core"
 import { type Connection, LogUnavailable } from "../connection/connection.ts"
-import { parseRosterCopy } from "../group/roster.ts"
+import { parseRosterMetadata } from "../group/roster.ts"
 import { parseLogIdentity } from "../auth/signed-log.ts"
 import { streamName } from "./subjects.ts"
 
@@ -37,7 +37,7 @@ export async function readStreamState(
   const info = await (await jetStreamManagerOf(connection)).streams.info(stream)
   const { first_seq: firstSeq, last_seq: lastSeq } = info.state
   const { metadata } = info.config
-  const { roster, since: rosterSince } = parseRosterCopy(metadata)
+  const { roster, since: rosterSince } = parseRosterMetadata(metadata)
   const identity = parseLogIdentity(metadata)
   return { ...identity, firstSeq, lastSeq, roster, rosterSince, isLed: isLed(info), hosts: hostsOf(info) }
 }
@@ -75,7 +75,7 @@ export function readStreamInfo(
   stream: string,
   details: { readonly deleted_details?: boolean } = {},
 ): Promise<StreamInfo | undefined> {
-  return retryJetStream(connection, `could not read stream ${stream}`, async (streams) => {
+  return callJetStreamWithRetries(connection, `could not read stream ${stream}`, async (streams) => {
     try {
       return await streams.info(stream, details)
     } catch (cause) {
@@ -90,7 +90,7 @@ export function addStream(
   connection: Connection,
   config: Partial<StreamConfig> & { readonly name: string },
 ): Promise<void> {
-  return retryJetStream(connection, `could not create stream ${config.name}`, async (streams) => {
+  return callJetStreamWithRetries(connection, `could not create stream ${config.name}`, async (streams) => {
     try {
       await streams.add(config)
     } catch (cause) {
@@ -120,7 +120,7 @@ export function truncateLog(
   below: number,
 ): Promise<void> {
   const stream = streamName(log.group, log.partition)
-  return retryJetStream(connection, `could not truncate stream ${stream}`, async (streams) => {
+  return callJetStreamWithRetries(connection, `could not truncate stream ${stream}`, async (streams) => {
     await streams.purge(stream, { seq: below })
   })
 }
@@ -130,7 +130,7 @@ export function truncateLog(
  * while a cluster starts or elects a leader. Rejects with {@link LogUnavailable}, using `failure` as the
  * start of its detail.
  */
-export async function retryJetStream<Result>(
+export async function callJetStreamWithRetries<Result>(
   connection: Connection,
   failure: string,
   attempt: (streams: JetStreamManager["streams"]) => Promise<Result>,

@@ -4,7 +4,7 @@ import type { Connection } from "../connection/connection.ts"
 import { type LogConsumer, LogConsumerPool, CONSUMER_HEARTBEAT_MS } from "./consumer.ts"
 import { parseDelivery } from "./delivery.ts"
 import { type FailoverTimer, failoverTimerFor } from "../connection/failover-timer.ts"
-import { verifierOf } from "../auth/signed-log.ts"
+import { signatureVerifierForLog } from "../auth/signed-log.ts"
 import { readStreamState } from "./stream.ts"
 import { streamName } from "./subjects.ts"
 
@@ -269,7 +269,7 @@ class PushTail implements LogTail {
       if (attempt !== this.#attempt) return
       this.#consumers.setHosts(hosts)
       this.#logInfo = found
-      this.#verifier = verifierOf(found)
+      this.#verifier = signatureVerifierForLog(found)
       this.#lastSeq = found.lastSeq
       this.#handlers.onLogInfo(found)
       if (attempt !== this.#attempt) return

@@ -4,17 +4,17 @@ import { join } from "node:path"
 import { Epoch, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import {
   type Connection,
-  writeRosterCopy,
+  writeRosterToStreamMetadata,
   createGroup,
   describeGroup,
   GroupMismatch,
   openConnection,
-  readRosterCopy,
+  readRosterFromStreamMetadata,
   ServerTooOld,
   startCluster,
   type Server,
   startServer,
-  readLoggedRoster,
+  readCurrentRosterFromLog,
   appendRoster,
   readStreamState,
   UnknownGroup,
@@ -22,7 +22,7 @@ import {
 } from "@lockstep/nats"
 import { jetstreamManager, type StreamConfig } from "@nats-io/jetstream"
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest"
-import { checkLogConfig, checkSyncSettings, readSyncSettings } from "../../src/group/settings.ts"
+import { checkLogConfig, checkFsyncSettings, readFsyncSettings } from "../../src/group/settings.ts"
 
 let server: Server
 let connection: Connection
@@ -104,10 +104,10 @@ describe("a group", () => {
     const partition = { group: GroupName("moved"), partition: Partition(1) }
     await createGroup(connection, wanted("moved"))
     const roster = { epoch: Epoch(2), voters: ["r0", "r3"].map(ReplicaId), standbys: [ReplicaId("r1")] }
-    await writeRosterCopy(connection, partition, { roster, since: 17 })
+    await writeRosterToStreamMetadata(connection, partition, { roster, since: 17 })
     const found = await createGroup(connection, wanted("moved"))
     expect(found).toMatchObject({ replicas, rosters: [{ epoch: 1, voters: replicas }, roster] })
-    expect(await readRosterCopy(connection, partition)).toEqual(roster)
+    expect(await readRosterFromStreamMetadata(connection, partition)).toEqual(roster)
     expect(await readStreamState(connection, "LOG_moved_1")).toMatchObject({
       roster,
       rosterSince: 17,
@@ -119,8 +119,8 @@ describe("a group", () => {
   it("reads its roster from the log, in which the first valid roster of each epoch wins", async () => {
     const partition = { group: GroupName("stated"), partition: Partition(0) }
     await createGroup(connection, wanted("stated"))
-    const genesis = await readRosterCopy(connection, partition)
-    expect(await readLoggedRoster(connection, partition, genesis, 2)).toEqual({
+    const genesis = await readRosterFromStreamMetadata(connection, partition)
+    expect(await readCurrentRosterFromLog(connection, partition, genesis, 2)).toEqual({
       roster: genesis,
       since: undefined,
     })
@@ -131,7 +131,7 @@ describe("a group", () => {
     for (const roster of [...refused, next(2, "r0", "r1"), next(2, "r1", "r2"), next(3, "r0", "r3")])
       expect(await appendRoster(connection, partition, roster)).toMatchObject({ _tag: "Appended" })
     // The first two rosters are invalid, and the second valid roster for epoch 2 came too late.
-    expect(await readLoggedRoster(connection, partition, genesis, 2)).toEqual({
+    expect(await readCurrentRosterFromLog(connection, partition, genesis, 2)).toEqual({
       roster: next(3, "r0", "r3"),
       since: 5,
       before: next(2, "r0", "r1"),
@@ -222,34 +222,34 @@ describe("the servers' fsync setting", () => {
   const production = { environment: "production", accept: [] } as const
 
   it("is read from the server", async () => {
-    const settings = await readSyncSettings(connection)
+    const settings = await readFsyncSettings(connection)
     expect(settings?.map(({ always }) => always)).toEqual([true])
-    expect(() => checkSyncSettings(settings, production)).not.toThrow()
+    expect(() => checkFsyncSettings(settings, production)).not.toThrow()
   })
 
   it("is rejected in production if it is an interval or cannot be read", async () => {
     await using lax = await startServer({ syncInterval: "2m" })
     await using other = await openConnection({ servers: lax.url, name: "test" })
-    const settings = await readSyncSettings(other)
-    expect(() => checkSyncSettings(settings, production)).toThrow(
+    const settings = await readFsyncSettings(other)
+    expect(() => checkFsyncSettings(settings, production)).toThrow(
       /sync_interval.*add "sync-interval" to `accept`/,
     )
-    expect(() => checkSyncSettings(settings, { ...production, accept: ["sync-interval"] })).not.toThrow()
-    expect(() => checkSyncSettings(undefined, production)).toThrow(
+    expect(() => checkFsyncSettings(settings, { ...production, accept: ["sync-interval"] })).not.toThrow()
+    expect(() => checkFsyncSettings(undefined, production)).toThrow(
       /add "unverified-sync-interval" to `accept`/,
     )
-    expect(() => checkSyncSettings(settings, development)).not.toThrow()
+    expect(() => checkFsyncSettings(settings, development)).not.toThrow()
   })
 
   it("is rejected if one server does not report it, and accepting that hides no unsafe server", () => {
     const silent = { server: "n0", always: undefined }
     const accept = ["unverified-sync-interval"] as const
-    expect(() => checkSyncSettings([silent], production)).toThrow(
+    expect(() => checkFsyncSettings([silent], production)).toThrow(
       /server n0: .*add "unverified-sync-interval" to `accept`/,
     )
-    expect(() => checkSyncSettings([silent], { ...production, accept })).not.toThrow()
+    expect(() => checkFsyncSettings([silent], { ...production, accept })).not.toThrow()
     const lax = { server: "n1", always: false }
-    expect(() => checkSyncSettings([silent, lax], { ...production, accept })).toThrow(
+    expect(() => checkFsyncSettings([silent, lax], { ...production, accept })).toThrow(
       /server n1: .*"sync-interval"/,
     )
   })

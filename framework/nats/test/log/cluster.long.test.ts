@@ -17,7 +17,7 @@ import { GroupName, Partition, ReplicaId } from "@lockstep/core"
 import { jetstreamManager } from "@nats-io/jetstream"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { DEVELOPMENT_CONFIG } from "../../src/dev-server/development.ts"
-import { readSyncSettings } from "../../src/group/settings.ts"
+import { readFsyncSettings } from "../../src/group/settings.ts"
 import { appending, following, type Log } from "../log.ts"
 
 let cluster: Cluster
@@ -100,7 +100,7 @@ describe("a cluster in which one server has no JetStream", () => {
 
   it("passes the fsync check, which queries every other server", async () => {
     await makeLog("mixed")
-    const asked = async () => (await readSyncSettings(connection))?.map(({ server }) => server).toSorted()
+    const asked = async () => (await readFsyncSettings(connection))?.map(({ server }) => server).toSorted()
     // A busy server may reply too late.
     await expect.poll(asked, { timeout: 10_000 }).toEqual(["n0", "n1", "n2"])
     expect(await describeGroup(connection, GroupName("mixed"), production)).toMatchObject({ partitions: 1 })

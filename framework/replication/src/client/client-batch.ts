@@ -19,7 +19,7 @@ export class ClientBatch<Call> {
   calls: Array<Call | undefined>
   deadlineMs: number
 
-  constructor(batch: SealedBatch<Call>) {
+  constructor(batch: EncodedClientBatch<Call>) {
     this.kind = batch.kind
     this.number = batch.number
     this.session = batch.session
@@ -37,4 +37,4 @@ export class ClientBatch<Call> {
 }
 
 /** A batch that is encoded and numbered, but not yet sent. */
-export type SealedBatch<Call> = Readonly<Omit<ClientBatch<Call>, "holds">>
+export type EncodedClientBatch<Call> = Readonly<Omit<ClientBatch<Call>, "holds">>

@@ -1,17 +1,17 @@
 import {
   clientClosedError,
-  encodeSessionOpening,
+  encodeOpenSessionEntry,
   FifoMap,
   type LockstepError,
   SessionExpired,
   SessionId,
 } from "@lockstep/core"
-import type { ClientBatch, SealedBatch } from "./client-batch.ts"
+import type { ClientBatch, EncodedClientBatch } from "./client-batch.ts"
 import type { ClientCounts, ClientOptions, ClientOutput, Reads, SubmittedCall } from "../protocol/mode.ts"
-import type { BatchDraft, Outbox, RouteOf } from "./outbox.ts"
+import type { BatchDraft, Outbox, CallRouteFunction } from "./outbox.ts"
 import { Outboxes } from "./outboxes.ts"
-import { UndecidedBatches } from "./undecided-batches.ts"
-import { executedOutcomesOf, isSessionExpired, SendWindow } from "./send-window.ts"
+import { UnknownOutcomeBatches } from "./undecided-batches.ts"
+import { withoutPostponedOutcomes, isSessionExpired, SendWindow } from "./send-window.ts"
 
 /** A batch that has been sent, with the flags that each replication mode's client must provide for it. */
 interface InFlightBatch<Call> extends ClientBatch<Call> {
@@ -49,9 +49,9 @@ const LONG_BATCHES_MAX = 1024 // long-running batches exempt from the window, so
  */
 export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatch<Call>> {
   readonly inFlight = new FifoMap<Sent>()
-  readonly undecided: UndecidedBatches<Sent>
+  readonly undecided: UnknownOutcomeBatches<Sent>
   readonly #options: ClientOptions
-  readonly #sentAs: (batch: SealedBatch<Call>) => Sent
+  readonly #sentAs: (batch: EncodedClientBatch<Call>) => Sent
   readonly #outboxes: Outboxes<Call>
   readonly #window: SendWindow
   /** Numbers of the in-flight batches that are long-running. */
@@ -69,12 +69,16 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
    * `sentAs` converts an encoded batch into the object with which the replication mode tracks that batch
    * while it is in flight.
    */
-  constructor(options: ClientOptions, sentAs: (batch: SealedBatch<Call>) => Sent, routeOf?: RouteOf<Call>) {
+  constructor(
+    options: ClientOptions,
+    sentAs: (batch: EncodedClientBatch<Call>) => Sent,
+    routeOf?: CallRouteFunction<Call>,
+  ) {
     this.#options = options
     this.#sentAs = sentAs
     this.#outboxes = new Outboxes(options.limits, routeOf)
     this.#window = new SendWindow(options.limits.windowMax)
-    this.undecided = new UndecidedBatches(options.limits.undecidedMax)
+    this.undecided = new UnknownOutcomeBatches(options.limits.undecidedMax)
   }
 
   get busy(): boolean {
@@ -170,13 +174,13 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
   #open(nowMs: number): Sent | undefined {
     if (this.inFlight.values().some(({ kind }) => kind === "opening")) return undefined
     const number = this.#number++
-    const payload = encodeSessionOpening({ client: this.#options.client, number })
+    const payload = encodeOpenSessionEntry({ client: this.#options.client, number })
     const deadlineMs = nowMs + this.#options.limits.deadlineMs
     const nothing = { session: NO_SESSION, reads: undefined, bytes: 0, calls: [] }
     return this.#trackInFlight({ kind: "opening", number, payload, deadlineMs, ...nothing })
   }
 
-  #trackInFlight(batch: SealedBatch<Call>): Sent {
+  #trackInFlight(batch: EncodedClientBatch<Call>): Sent {
     const sent = this.#sentAs(batch)
     this.inFlight.set(sent.number, sent)
     return sent
@@ -199,7 +203,7 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
   settle(batch: Sent, answer: BatchResult, { isOnlyCopy }: { readonly isOnlyCopy: boolean }): void {
     this.forget(batch)
     if (isSessionExpired(answer.outcomes)) return this.#handleExpired(batch, isOnlyCopy)
-    const outcomes = executedOutcomesOf(answer.outcomes)
+    const outcomes = withoutPostponedOutcomes(answer.outcomes)
     const isFull = batch.kind === "command" && this.#window.handleReply(outcomes.length, this.#countPrompt)
     if (isFull) this.#dropSession(batch.session) // a new session has capacity for results
     if (outcomes.length < answer.outcomes.length) this.#putBack(batch, outcomes.length)

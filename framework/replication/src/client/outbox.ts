@@ -33,7 +33,7 @@ export interface BatchDraft<Call> {
  * A function that returns a call's route: a key for the replicas that the call must be sent to. Only calls
  * with the same route share a batch.
  */
-export type RouteOf<Call> = (call: Call) => string
+export type CallRouteFunction<Call> = (call: Call) => string
 
 /** The header fields that are added to a batch when it is encoded for sending. */
 interface Header {
@@ -49,7 +49,7 @@ interface Header {
  */
 export class Outbox<Call extends SubmittedCall> {
   readonly #limits: ClientLimits
-  readonly #routeOf: RouteOf<Call> | undefined
+  readonly #routeOf: CallRouteFunction<Call> | undefined
   /**
    * The unsent batches, oldest first. New calls are added only to the newest batch for their route (their set
    * of destination replicas).
@@ -59,7 +59,7 @@ export class Outbox<Call extends SubmittedCall> {
   #commands = 0
   #bytes = 0
 
-  constructor(limits: ClientLimits, routeOf?: RouteOf<Call>) {
+  constructor(limits: ClientLimits, routeOf?: CallRouteFunction<Call>) {
     this.#routeOf = routeOf
     this.#limits = limits
   }

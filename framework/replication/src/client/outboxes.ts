@@ -1,6 +1,6 @@
 import type { ClientLimits } from "../protocol/limits.ts"
 import type { Reads, SubmittedCall } from "../protocol/mode.ts"
-import { type BatchDraft, Outbox, type RouteOf } from "./outbox.ts"
+import { type BatchDraft, Outbox, type CallRouteFunction } from "./outbox.ts"
 
 /** Soft limit on query outboxes (one per read consistency). Idle ones are removed when it is reached. */
 const QUERY_OUTBOXES_MAX = 16
@@ -12,10 +12,10 @@ const QUERY_OUTBOXES_MAX = 16
 export class Outboxes<Call extends SubmittedCall> {
   readonly commands: Outbox<Call>
   readonly #limits: ClientLimits
-  readonly #routeOf: RouteOf<Call> | undefined
+  readonly #routeOf: CallRouteFunction<Call> | undefined
   readonly #queries = new Map<string, { readonly reads: Reads; readonly outbox: Outbox<Call> }>()
 
-  constructor(limits: ClientLimits, routeOf?: RouteOf<Call>) {
+  constructor(limits: ClientLimits, routeOf?: CallRouteFunction<Call>) {
     this.#routeOf = routeOf
     this.#limits = limits
     this.commands = new Outbox(limits, routeOf)

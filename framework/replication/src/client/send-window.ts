@@ -48,7 +48,7 @@ export class SendWindow {
  * Returns the outcomes of the commands that the replicas did not postpone. Postponed commands are always at
  * the end of a batch. They were not executed, and the client must resend them with new sequence numbers.
  */
-export function executedOutcomesOf(outcomes: ReadonlyArray<Outcome>): ReadonlyArray<Outcome> {
+export function withoutPostponedOutcomes(outcomes: ReadonlyArray<Outcome>): ReadonlyArray<Outcome> {
   return isPostponed(outcomes.at(-1)) ? outcomes.slice(0, outcomes.findIndex(isPostponed)) : outcomes
 }
 

@@ -4,7 +4,7 @@ import type { ClientBatch } from "./client-batch.ts"
 /**
  * The most recent batches that failed with an unknown outcome, retained so that their callers can retry them.
  */
-export class UndecidedBatches<Sent extends ClientBatch<unknown>> {
+export class UnknownOutcomeBatches<Sent extends ClientBatch<unknown>> {
   readonly #max: number
   readonly #batches = new FifoMap<Sent>()
 

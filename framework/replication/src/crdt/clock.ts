@@ -1,7 +1,7 @@
 import type { WriterId } from "./version.ts"
 
 /** Hybrid logical clock timestamp of a record, with its writer as the tie-breaker. Unique per record. */
-export interface HlcStamp {
+export interface HlcTimestamp {
   /** Milliseconds since the Unix epoch. */
   readonly ms: number
   /** Logical counter that orders writes within one millisecond. */
@@ -10,12 +10,12 @@ export interface HlcStamp {
 }
 
 /** Orders timestamps by time, then by logical counter, then by writer id. */
-export function compareStamps(a: HlcStamp, b: HlcStamp): number {
+export function compareHlcTimestamps(a: HlcTimestamp, b: HlcTimestamp): number {
   return a.ms - b.ms || a.count - b.count || (a.writer < b.writer ? -1 : a.writer > b.writer ? 1 : 0)
 }
 
 /** Default maximum offset between two replicas' clocks. CockroachDB uses the same value. */
-export const CLOCK_ERROR_MS = 500
+export const DEFAULT_CLOCK_ERROR_MS = 500
 
 /**
  * A hybrid logical clock (Kulkarni et al. 2014). The clock stays close to the wall clock and ahead of every
@@ -30,7 +30,7 @@ export class HybridClock {
 
   constructor(writer: WriterId, options: { readonly clockErrorMs?: number } = {}) {
     this.#writer = writer
-    this.#clockErrorMs = options.clockErrorMs ?? CLOCK_ERROR_MS
+    this.#clockErrorMs = options.clockErrorMs ?? DEFAULT_CLOCK_ERROR_MS
   }
 
   /** The latest time that this clock has issued or observed. */
@@ -44,7 +44,7 @@ export class HybridClock {
   }
 
   /** Returns the timestamp for the next record. */
-  tick(wallMs: number): HlcStamp {
+  tick(wallMs: number): HlcTimestamp {
     const ms = Math.floor(wallMs)
     this.#count = ms > this.#ms ? 0 : this.#count + 1
     this.#ms = Math.max(ms, this.#ms)
@@ -55,12 +55,12 @@ export class HybridClock {
    * Whether a timestamp is more than `clockErrorMs` ahead of the wall clock. Observing it would push this
    * clock into the future, and in turn the clocks of all peers.
    */
-  isTooFarAhead(stamp: Pick<HlcStamp, "ms">, wallMs: number): boolean {
+  isTooFarAhead(stamp: Pick<HlcTimestamp, "ms">, wallMs: number): boolean {
     return stamp.ms > wallMs + this.#clockErrorMs
   }
 
   /** Advances the clock so that all future timestamps are later than the given one. */
-  observe({ ms, count }: Pick<HlcStamp, "ms" | "count">): void {
+  observe({ ms, count }: Pick<HlcTimestamp, "ms" | "count">): void {
     if (ms < this.#ms || (ms === this.#ms && count <= this.#count)) return
     this.#ms = ms
     this.#count = count

@@ -1,14 +1,14 @@
 import { NodeKind } from "./node-kind.ts"
 import {
-  earliestPerWriter,
-  moreCompacted,
+  earliestDotPerWriter,
+  pickMoreCompactedValue,
   type DottedValue,
   LeafNode,
   type DotSet,
   withoutTimestamp,
 } from "./leaf-node.ts"
 import { type NodeEntry, MapNode } from "./map-node.ts"
-import type { TreeSummary } from "./sorted-tree.ts"
+import type { TreeAggregator } from "./sorted-tree.ts"
 import type { Dot } from "./version.ts"
 
 // Compaction as a replicated operation: one replica plans it and all replicas apply it. A replica with a
@@ -21,12 +21,12 @@ import type { Dot } from "./version.ts"
  * holds the dot (id) of the subtree's earliest write that can be compacted once every replica has received
  * that write.
  */
-type Index = TreeSummary<NodeEntry, ReadonlyArray<Dot>>
+type Index = TreeAggregator<NodeEntry, ReadonlyArray<Dot>>
 
 function indexOf(dotsOf: (node: LeafNode) => ReadonlyArray<Dot>): Index {
   const index: Index = {
     of: ([, node]) => (node instanceof MapNode ? node.tree.summarize(index) : dotsOf(node)),
-    combine: earliestPerWriter,
+    combine: earliestDotPerWriter,
   }
   return index
 }
@@ -98,5 +98,5 @@ export function applyCompaction(places: MapNode, stable: DotSet, plan: MapNode):
 
 function asPlanned(item: DottedValue, planned: LeafNode): DottedValue | undefined {
   const same = planned.get(item)
-  return same && moreCompacted(item, same)
+  return same && pickMoreCompactedValue(item, same)
 }

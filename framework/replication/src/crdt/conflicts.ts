@@ -1,4 +1,4 @@
-import { CLOCK_ERROR_MS } from "./clock.ts"
+import { DEFAULT_CLOCK_ERROR_MS } from "./clock.ts"
 
 /** Policy for resolving concurrent writes to one actor. Create one with `lastWriteWins()` or `crdt()`. */
 export type Conflicts =
@@ -46,7 +46,7 @@ export function crdt(options: ClockOptions = {}): Conflicts {
   return { kind: "crdt", clockErrorMs: clockErrorOf(options) }
 }
 
-function clockErrorOf({ clockErrorMs = CLOCK_ERROR_MS }: ClockOptions): number {
+function clockErrorOf({ clockErrorMs = DEFAULT_CLOCK_ERROR_MS }: ClockOptions): number {
   if (Number.isFinite(clockErrorMs) && clockErrorMs > 0) return clockErrorMs
   throw new RangeError(`\`clockErrorMs\` must be a positive number of milliseconds, but is ${clockErrorMs}.`)
 }

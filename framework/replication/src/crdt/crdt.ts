@@ -5,12 +5,12 @@ import type { NodeKind } from "./node-kind.ts"
  * Symbol for the property in which a CRDT object holds the reference to its document node. CRDTs are also
  * recognised by this property, because `instanceof` fails if a process loads two copies of the CRDT classes.
  */
-export const NODE_REF = Symbol.for("lockstep/site")
+export const NODE_REF_SYMBOL = Symbol.for("lockstep/site")
 /**
  * Symbol for the property in which a CRDT collection lists the node kinds of its nested values, outermost
  * first. For a map of counters, the list is `[Counter]`.
  */
-export const ELEMENT_KINDS = Symbol.for("lockstep/element-kinds")
+export const NESTED_NODE_KINDS_SYMBOL = Symbol.for("lockstep/element-kinds")
 
 /**
  * Base class of the CRDTs: values that replicas change concurrently without coordination, and that converge
@@ -25,28 +25,28 @@ export abstract class Crdt {
   }
 
   /** @internal */
-  get [ELEMENT_KINDS](): ReadonlyArray<NodeKind> {
+  get [NESTED_NODE_KINDS_SYMBOL](): ReadonlyArray<NodeKind> {
     return []
   }
 
   /** @internal */
-  get [NODE_REF](): NodeRef {
+  get [NODE_REF_SYMBOL](): NodeRef {
     return (this.#ref ??= NodeRef.standalone(this.#kind))
   }
 
   /** @internal */
-  set [NODE_REF](ref: NodeRef) {
+  set [NODE_REF_SYMBOL](ref: NodeRef) {
     this.#ref = ref
   }
 }
 
 export function isCrdt(value: unknown): value is Crdt {
-  return typeof value === "object" && value !== null && NODE_REF in value
+  return typeof value === "object" && value !== null && NODE_REF_SYMBOL in value
 }
 
 /** Binds a CRDT to a document node and freezes it, so that an assignment such as `map[key] = 1` throws. */
 export function bindToNode(value: Crdt, ref: NodeRef): void {
-  value[NODE_REF] = ref
+  value[NODE_REF_SYMBOL] = ref
   Object.freeze(value)
 }
 
@@ -54,6 +54,6 @@ export function bindToNode(value: Crdt, ref: NodeRef): void {
  * Returns whether `value`, an instance of a CRDT subclass, has a property that holds another CRDT. Such a
  * nested CRDT is not bound to a document node, so its changes would not be stored.
  */
-export function hasCrdtProperty(value: Crdt): boolean {
+export function hasNestedCrdtProperty(value: Crdt): boolean {
   return Object.values(value).some(isCrdt)
 }

@@ -1,6 +1,6 @@
 import type { CanonicalValue } from "@lockstep/core"
 import { type NodeChange, decodeChanges } from "./change.ts"
-import { compareStamps, type HlcStamp } from "./clock.ts"
+import { compareHlcTimestamps, type HlcTimestamp } from "./clock.ts"
 import { decodeMapNode, encodeMapNode } from "./document-format.ts"
 import { applyCompaction, compactCounters, planCompaction } from "./compaction.ts"
 import { NodeKind } from "./node-kind.ts"
@@ -13,15 +13,15 @@ import type { Dot, VersionVector, WriterId } from "./version.ts"
  * Identifies the replicated write that contains a change: the write's id (`dot`), its timestamp, and the
  * earlier writes that it depends on.
  */
-export interface ChangeOrigin {
+export interface ChangeCausalMetadata {
   readonly dot: Dot
-  readonly stamp: HlcStamp
+  readonly stamp: HlcTimestamp
   /** Causal context of the change: the version vector of the actor state on which the commands ran. */
   readonly after: VersionVector
 }
 
 /** A last-write-wins assignment that lost to a concurrent assignment. */
-export interface LostAssignment {
+export interface OverwrittenAssignment {
   readonly field: string
   readonly value: CanonicalValue
   readonly writer: WriterId
@@ -75,8 +75,8 @@ export class CrdtDocument {
    * Applies a record's encoded changes. All the record's causal dependencies must already be applied. Returns
    * the assignments that lost to concurrent ones. Throws {@link Malformed} without changing the document.
    */
-  apply(operations: Uint8Array, origin: ChangeOrigin): ReadonlyArray<LostAssignment> {
-    const lost: Array<LostAssignment> = []
+  apply(operations: Uint8Array, origin: ChangeCausalMetadata): ReadonlyArray<OverwrittenAssignment> {
+    const lost: Array<OverwrittenAssignment> = []
     for (const [name, change] of decodeChanges(operations)) {
       const losses: Array<Loss> = []
       if (nodeKindOf(name) === NodeKind.Counter) this.#addToCounter(name, change, origin)
@@ -93,7 +93,7 @@ export class CrdtDocument {
    * Applies an increment to a counter that is a direct field of the actor. Such a counter can never be
    * removed, so the increment is added to its writer's sum immediately instead of being stored separately.
    */
-  #addToCounter(name: NodeName, { value }: NodeChange, { dot }: ChangeOrigin): void {
+  #addToCounter(name: NodeName, { value }: NodeChange, { dot }: ChangeCausalMetadata): void {
     const node = this.#fields.at(name)
     if (!(node instanceof LeafNode) || value === undefined) return
     const item = { writer: dot.writer, seq: dot.seq, value, ms: 0, count: 0, isStable: true }
@@ -145,7 +145,7 @@ function applyTo(
   places: MapNode,
   name: NodeName,
   { clears, value, inner }: NodeChange,
-  origin: ChangeOrigin,
+  origin: ChangeCausalMetadata,
   losses: Array<Loss>,
 ): MapNode {
   let node: CrdtNode = clears ? places.at(name).without(origin.after) : places.at(name)
@@ -158,7 +158,7 @@ function applyTo(
 function putInto(
   node: LeafNode,
   value: bigint | string,
-  { dot, stamp }: ChangeOrigin,
+  { dot, stamp }: ChangeCausalMetadata,
   losses: Array<Loss>,
 ): LeafNode {
   const isTimed = node.kind === NodeKind.LastWrite
@@ -171,6 +171,7 @@ function putInto(
     isStable: false,
   }
   if (isTimed)
-    for (const other of node.all) losses.push(compareStamps(other, item) < 0 ? [other, item] : [item, other])
+    for (const other of node.all)
+      losses.push(compareHlcTimestamps(other, item) < 0 ? [other, item] : [item, other])
   return node.with(item)
 }

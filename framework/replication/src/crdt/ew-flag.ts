@@ -1,4 +1,4 @@
-import { Crdt, NODE_REF } from "./crdt.ts"
+import { Crdt, NODE_REF_SYMBOL } from "./crdt.ts"
 import { NodeKind } from "./node-kind.ts"
 
 /**
@@ -20,16 +20,16 @@ export class EWFlag extends Crdt {
 
   /** Sets the flag. */
   enable(): void {
-    this[NODE_REF].assign("")
+    this[NODE_REF_SYMBOL].assign("")
   }
 
   /** Clears the flag, unless another replica enables it concurrently. */
   disable(): void {
-    this[NODE_REF].clear()
+    this[NODE_REF_SYMBOL].clear()
   }
 
   /** Whether the flag is set. */
   get value(): boolean {
-    return this[NODE_REF].node !== undefined
+    return this[NODE_REF_SYMBOL].node !== undefined
   }
 }

@@ -1,5 +1,5 @@
 import { type ActorDefinition, checkPlainFields, DefinitionError, newActor } from "@lockstep/actor"
-import { hasCrdtProperty, isCrdt, NODE_REF } from "./crdt.ts"
+import { hasNestedCrdtProperty, isCrdt, NODE_REF_SYMBOL } from "./crdt.ts"
 
 /** Description of an invalid field, and how to fix it. */
 type FieldProblem = readonly [problem: string, remedy: string]
@@ -57,12 +57,12 @@ function problemOf(value: unknown, another: unknown): FieldProblem | undefined {
       "all instances share the same CRDT object",
       "Create the CRDT in the field's initialiser, so that each instance has its own",
     ]
-  if (hasCrdtProperty(value))
+  if (hasNestedCrdtProperty(value))
     return [
       "the field's CRDT has another CRDT as a property, which would not be stored",
       "Move that property to a field of the actor",
     ]
-  if (value[NODE_REF].node !== undefined)
+  if (value[NODE_REF_SYMBOL].node !== undefined)
     return [
       "the field is not empty in a new actor, so every replica would add the initial content again",
       "Add the initial content in a command",

@@ -9,7 +9,7 @@ import { toByteString } from "./byte-string.ts"
  * was mutated in place. A key is identified by its content, so such a mutation cannot be stored. The command
  * is rejected unless it also removed the original key or added the mutated key.
  */
-export function trackedKeysOf(ref: NodeRef, kind: NodeKind): ReadonlyArray<unknown> {
+export function readKeysWithMutationCheck(ref: NodeRef, kind: NodeKind): ReadonlyArray<unknown> {
   return ref.namesOf(kind).map((name) => {
     const key = nodeKeyOf(name)
     if (typeof key !== "object" || key === null || ref.isStandalone) return key

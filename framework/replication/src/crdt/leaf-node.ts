@@ -1,5 +1,5 @@
 import { NodeKind, type LeafKind } from "./node-kind.ts"
-import { withItemAt, SortedTree, type TreeSummary } from "./sorted-tree.ts"
+import { withItemAt, SortedTree, type TreeAggregator } from "./sorted-tree.ts"
 import type { Dot, VersionVector, WriterId } from "./version.ts"
 
 /**
@@ -119,7 +119,7 @@ export class LeafNode {
       const order = a === undefined ? 1 : b === undefined ? -1 : compareDots(a, b)
       if (order <= 0) i++
       if (order >= 0) j++
-      if (order === 0) merged.push(moreCompacted(a as DottedValue, b as DottedValue)) // order 0 implies both exist
+      if (order === 0) merged.push(pickMoreCompactedValue(a as DottedValue, b as DottedValue)) // order 0 implies both exist
       else if (a !== undefined && order < 0 && !theirs.has(a)) merged.push(a)
       else if (b !== undefined && order > 0 && !ours.has(b)) merged.push(b)
     }
@@ -137,21 +137,21 @@ export class LeafNode {
   }
 }
 
-const TOTAL: TreeSummary<DottedValue, bigint> = {
+const TOTAL: TreeAggregator<DottedValue, bigint> = {
   of: ({ value }) => (typeof value === "bigint" ? value : 0n),
   combine: (values) => values.reduce((a, b) => a + b, 0n),
 }
 
-const FIRST_UNSTABLE: TreeSummary<DottedValue, ReadonlyArray<Dot>> = {
+const FIRST_UNSTABLE: TreeAggregator<DottedValue, ReadonlyArray<Dot>> = {
   of: (item) => (item.isStable ? [] : [item]),
-  combine: earliestPerWriter,
+  combine: earliestDotPerWriter,
 }
 
 /**
  * Merges lists of dots (writer id and sequence number), keeping only each writer's dot with the lowest
  * sequence number.
  */
-export function earliestPerWriter(lists: ReadonlyArray<ReadonlyArray<Dot>>): ReadonlyArray<Dot> {
+export function earliestDotPerWriter(lists: ReadonlyArray<ReadonlyArray<Dot>>): ReadonlyArray<Dot> {
   const found: Array<Dot> = []
   for (const dots of lists)
     for (const dot of dots) {
@@ -205,7 +205,7 @@ export function withoutTimestamp(item: DottedValue): DottedValue {
  * (`isStable`). If both are compacted, returns the larger. Two compacted counter sums can differ only if a
  * replica with a restored disk removed the counter. Any deterministic choice is correct in that case.
  */
-export function moreCompacted(a: DottedValue, b: DottedValue): DottedValue {
+export function pickMoreCompactedValue(a: DottedValue, b: DottedValue): DottedValue {
   return a.isStable && (!b.isStable || a.value >= b.value) ? a : b
 }
 

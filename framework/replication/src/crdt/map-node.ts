@@ -1,7 +1,7 @@
 import type { CanonicalValue } from "@lockstep/core"
 import { NodeKind } from "./node-kind.ts"
 import { LeafNode, type DotSet } from "./leaf-node.ts"
-import { SortedTree, type TreeSummary } from "./sorted-tree.ts"
+import { SortedTree, type TreeAggregator } from "./sorted-tree.ts"
 import { fromByteString } from "./byte-string.ts"
 
 /** A node of a CRDT document: a leaf that holds values, or a map of child nodes. */
@@ -92,9 +92,9 @@ function compareName(entry: NodeEntry, name: NodeName): number {
   return entry[0] === name ? 0 : entry[0] < name ? -1 : 1
 }
 
-const COUNTS: Partial<Record<NodeKind, TreeSummary<NodeEntry, number>>> = {}
+const COUNTS: Partial<Record<NodeKind, TreeAggregator<NodeEntry, number>>> = {}
 
-function countOf(kind: NodeKind): TreeSummary<NodeEntry, number> {
+function countOf(kind: NodeKind): TreeAggregator<NodeEntry, number> {
   return {
     of: ([name]) => (nodeKindOf(name) === kind ? 1 : 0),
     combine: (counts) => counts.reduce((a, b) => a + b, 0),

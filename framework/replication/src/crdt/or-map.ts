@@ -1,6 +1,13 @@
-import { bindToNode, Crdt, ELEMENT_KINDS, hasCrdtProperty, isCrdt, NODE_REF } from "./crdt.ts"
+import {
+  bindToNode,
+  Crdt,
+  NESTED_NODE_KINDS_SYMBOL,
+  hasNestedCrdtProperty,
+  isCrdt,
+  NODE_REF_SYMBOL,
+} from "./crdt.ts"
 import { toByteString } from "./byte-string.ts"
-import { trackedKeysOf } from "./keys.ts"
+import { readKeysWithMutationCheck } from "./keys.ts"
 import { NodeKind } from "./node-kind.ts"
 import { nodeKindOf, type NodeName, nodeName } from "./map-node.ts"
 
@@ -33,7 +40,7 @@ export class ORMap<K, V extends Crdt> extends Crdt {
         "ORMap values must be CRDTs. Pass a factory such as new ORMap(() => new PNCounter()).",
       )
     checkEmptyValue(value)
-    this.#kind = nodeKindOf(value[NODE_REF].name)
+    this.#kind = nodeKindOf(value[NODE_REF_SYMBOL].name)
     // Updates concurrent with a remove would depend on the removed content.
     if (this.#kind === NodeKind.Updates)
       throw new TypeError(
@@ -42,8 +49,8 @@ export class ORMap<K, V extends Crdt> extends Crdt {
   }
 
   /** @internal */
-  override get [ELEMENT_KINDS](): ReadonlyArray<NodeKind> {
-    return [this.#kind, ...this.#make()[ELEMENT_KINDS]]
+  override get [NESTED_NODE_KINDS_SYMBOL](): ReadonlyArray<NodeKind> {
+    return [this.#kind, ...this.#make()[NESTED_NODE_KINDS_SYMBOL]]
   }
 
   /**
@@ -54,12 +61,12 @@ export class ORMap<K, V extends Crdt> extends Crdt {
     const name = this.#nameOf(key)
     const known = this.#valueCache.get(name)
     // a value cached by a constructor has another draft
-    if (known?.[NODE_REF].draft === this[NODE_REF].draft) return known
+    if (known?.[NODE_REF_SYMBOL].draft === this[NODE_REF_SYMBOL].draft) return known
     const made = this.#make()
-    if (!made[NODE_REF].isStandalone)
+    if (!made[NODE_REF_SYMBOL].isStandalone)
       throw new TypeError("The ORMap factory must return a new value for each key.")
     checkEmptyValue(made)
-    bindToNode(made, this[NODE_REF].child(name))
+    bindToNode(made, this[NODE_REF_SYMBOL].child(name))
     this.#valueCache.set(name, made)
     return made
   }
@@ -71,22 +78,22 @@ export class ORMap<K, V extends Crdt> extends Crdt {
 
   /** Whether the map contains `key`. */
   has(key: K): boolean {
-    return this[NODE_REF].child(this.#nameOf(key)).node !== undefined
+    return this[NODE_REF_SYMBOL].child(this.#nameOf(key)).node !== undefined
   }
 
   /** Removes `key`. Concurrent changes to its value survive. */
   remove(key: K): void {
-    this[NODE_REF].child(this.#nameOf(key)).clear()
+    this[NODE_REF_SYMBOL].child(this.#nameOf(key)).clear()
   }
 
   /** Number of keys. */
   get size(): number {
-    return this[NODE_REF].places.count(this.#kind)
+    return this[NODE_REF_SYMBOL].places.count(this.#kind)
   }
 
   /** The keys, in the same order on every replica. */
   get keys(): ReadonlyArray<K> {
-    return trackedKeysOf(this[NODE_REF], this.#kind) as ReadonlyArray<K> // written as K
+    return readKeysWithMutationCheck(this[NODE_REF_SYMBOL], this.#kind) as ReadonlyArray<K> // written as K
   }
 
   *[Symbol.iterator](): IterableIterator<[K, V]> {
@@ -99,11 +106,11 @@ export class ORMap<K, V extends Crdt> extends Crdt {
 }
 
 function checkEmptyValue(value: Crdt): void {
-  if (value[NODE_REF].node !== undefined)
+  if (value[NODE_REF_SYMBOL].node !== undefined)
     throw new TypeError(
       "The ORMap factory must return an empty value, because every replica would add the initial content again. Apply the default when you read the value.",
     )
-  if (hasCrdtProperty(value))
+  if (hasNestedCrdtProperty(value))
     throw new TypeError(
       "An ORMap value has another CRDT as a property, which would not be stored. Put that CRDT in a separate ORMap.",
     )

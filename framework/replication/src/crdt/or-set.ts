@@ -1,6 +1,6 @@
-import { Crdt, ELEMENT_KINDS, NODE_REF } from "./crdt.ts"
+import { Crdt, NESTED_NODE_KINDS_SYMBOL, NODE_REF_SYMBOL } from "./crdt.ts"
 import { toByteString } from "./byte-string.ts"
-import { trackedKeysOf } from "./keys.ts"
+import { readKeysWithMutationCheck } from "./keys.ts"
 import { NodeKind } from "./node-kind.ts"
 import { nodeName } from "./map-node.ts"
 
@@ -22,33 +22,33 @@ export class ORSet<T> extends Crdt {
   }
 
   /** @internal */
-  override get [ELEMENT_KINDS](): ReadonlyArray<NodeKind> {
+  override get [NESTED_NODE_KINDS_SYMBOL](): ReadonlyArray<NodeKind> {
     return [NodeKind.Flag]
   }
 
   /** Adds a copy of `element`. Throws Unsupported if it is not plain data. */
   add(element: T): void {
-    this[NODE_REF].child(nameOf(element)).assign("")
+    this[NODE_REF_SYMBOL].child(nameOf(element)).assign("")
   }
 
   /** Removes `element`, unless another replica adds it concurrently. */
   remove(element: T): void {
-    this[NODE_REF].child(nameOf(element)).clear()
+    this[NODE_REF_SYMBOL].child(nameOf(element)).clear()
   }
 
   /** Whether the set contains an element equal to `element`. */
   has(element: T): boolean {
-    return this[NODE_REF].child(nameOf(element)).node !== undefined
+    return this[NODE_REF_SYMBOL].child(nameOf(element)).node !== undefined
   }
 
   /** Number of elements. */
   get size(): number {
-    return this[NODE_REF].places.count(NodeKind.Flag)
+    return this[NODE_REF_SYMBOL].places.count(NodeKind.Flag)
   }
 
   /** The elements, in the same order on every replica. */
   get values(): ReadonlyArray<T> {
-    return trackedKeysOf(this[NODE_REF], NodeKind.Flag) as ReadonlyArray<T> // written as T
+    return readKeysWithMutationCheck(this[NODE_REF_SYMBOL], NodeKind.Flag) as ReadonlyArray<T> // written as T
   }
 
   [Symbol.iterator](): IterableIterator<T> {

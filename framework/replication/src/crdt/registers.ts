@@ -1,5 +1,5 @@
 import { Unsupported } from "@lockstep/core"
-import { Crdt, NODE_REF } from "./crdt.ts"
+import { Crdt, NODE_REF_SYMBOL } from "./crdt.ts"
 import type { NodeRef } from "./draft.ts"
 import { NodeKind } from "./node-kind.ts"
 import { latestAssignmentOf, type LeafNode } from "./leaf-node.ts"
@@ -27,7 +27,7 @@ export class LWWRegister<T> extends Crdt {
 
   /** Stores a copy of `value`. Throws Unsupported if it is not plain data. */
   set(value: T): void {
-    this[NODE_REF].assign(toByteString(value, "value"))
+    this[NODE_REF_SYMBOL].assign(toByteString(value, "value"))
   }
 
   /**
@@ -35,7 +35,7 @@ export class LWWRegister<T> extends Crdt {
    * mutated value is stored as if the command had called `set`.
    */
   get value(): T | undefined {
-    const ref = this[NODE_REF]
+    const ref = this[NODE_REF_SYMBOL]
     const latest = latestAssignmentOf(ref.leaf.all)
     if (latest === undefined) return undefined
     if (this.#lastRead?.leaf !== ref.leaf) this.#lastRead = trackRead(ref, [String(latest.value)])
@@ -65,7 +65,7 @@ export class MVRegister<T> extends Crdt {
 
   /** Stores a copy of `value`. Throws Unsupported if it is not plain data. */
   set(value: T): void {
-    this[NODE_REF].assign(toByteString(value, "value"))
+    this[NODE_REF_SYMBOL].assign(toByteString(value, "value"))
   }
 
   /**
@@ -75,7 +75,7 @@ export class MVRegister<T> extends Crdt {
    * command is rejected.
    */
   get values(): ReadonlyArray<T> {
-    const ref = this[NODE_REF]
+    const ref = this[NODE_REF_SYMBOL]
     const { leaf } = ref
     if (this.#lastRead?.leaf !== leaf)
       this.#lastRead = trackRead(ref, [...new Set(leaf.all.map(({ value }) => String(value)))].toSorted())

@@ -5,7 +5,7 @@ export type KeyComparator<T, Key> = (item: T, key: Key) => number
  * An aggregate over all items of a tree, such as a sum. Subtrees cache it, so a change recomputes only one
  * path.
  */
-export interface TreeSummary<T, Value> {
+export interface TreeAggregator<T, Value> {
   readonly of: (item: T) => Value
   readonly combine: (values: ReadonlyArray<Value>) => Value
 }
@@ -65,7 +65,7 @@ export class SortedTree<T> {
     return this.#with(key, item, compare).#asRoot()
   }
 
-  summarize<Value>(summary: TreeSummary<T, Value>): Value {
+  summarize<Value>(summary: TreeAggregator<T, Value>): Value {
     const cached = this.#summaries?.get(summary)
     if (cached !== undefined) return cached as Value // stored below
     const value = summary.combine(
@@ -76,7 +76,7 @@ export class SortedTree<T> {
   }
 
   /** The items whose summary passes the test. Subtrees whose summary fails it are skipped. */
-  select<Value>(summary: TreeSummary<T, Value>, test: (value: Value) => boolean): ReadonlyArray<T> {
+  select<Value>(summary: TreeAggregator<T, Value>, test: (value: Value) => boolean): ReadonlyArray<T> {
     if (this.#children === undefined) return this.#items.filter((item) => test(summary.of(item)))
     return this.#children.flatMap((child) =>
       test(child.summarize(summary)) ? child.select(summary, test) : [],

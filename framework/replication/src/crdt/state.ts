@@ -1,13 +1,13 @@
 import type { ActorDefinition, CrdtAdapter } from "@lockstep/actor"
 import { digest, encode, Unsupported } from "@lockstep/core"
 import { encodeChanges } from "./change.ts"
-import { bindToNode, type Crdt, isCrdt, NODE_REF } from "./crdt.ts"
+import { bindToNode, type Crdt, isCrdt, NODE_REF_SYMBOL } from "./crdt.ts"
 import { toByteString, fromByteString } from "./byte-string.ts"
 import { CrdtDocument } from "./document.ts"
 import { type CallKind, DocumentDraft, NodeRef } from "./draft.ts"
 import {
-  checkStoredFields,
-  checkStoredType,
+  checkClassMatchesStoredFields,
+  checkFieldTypeMatchesStoredData,
   type FieldType,
   fieldTypeName,
   fieldTypeOf,
@@ -21,9 +21,9 @@ import { nodeKeyOf, nodeKindOf, type NodeName, nodeName } from "./map-node.ts"
  * Adapter that loads actors and collects their state changes under the `crdt()` conflict policy, in which
  * every field is a CRDT.
  */
-export const crdtFields: CrdtAdapter = {
+export const crdtFieldsAdapter: CrdtAdapter = {
   checkFields: checkCrdtFields,
-  checkStored: checkStoredFields,
+  checkStored: checkClassMatchesStoredFields,
   describeField: (initial) => ({ type: fieldTypeName(fieldTypeOf(initial as Crdt)) }), // checkFields has passed
   activate(definition, row, writer) {
     const draft = draftOfRow(row, writer)
@@ -36,12 +36,12 @@ export const crdtFields: CrdtAdapter = {
       let slot = layout.get(name)
       if (slot === undefined) {
         slot = {
-          nodeName: nodeName(nodeKindOf(value[NODE_REF].name), toByteString(name, "name")),
+          nodeName: nodeName(nodeKindOf(value[NODE_REF_SYMBOL].name), toByteString(name, "name")),
           type: fieldTypeOf(value),
         }
         layout.set(name, slot)
       }
-      checkStoredType(definition.type, draft.places, slot.nodeName, slot.type)
+      checkFieldTypeMatchesStoredData(definition.type, draft.places, slot.nodeName, slot.type)
       bindToNode(value, new NodeRef(draft, slot.nodeName))
       fields[name] = value
     }
@@ -56,7 +56,7 @@ export const crdtFields: CrdtAdapter = {
  * Adapter that loads actors and collects their state changes under the `lastWriteWins()` conflict policy, in
  * which every field is plain data.
  */
-export const lastWriteWinsFields: CrdtAdapter = {
+export const lastWriteWinsFieldsAdapter: CrdtAdapter = {
   checkFields: checkLastWriteWinsFields,
   // A field that was never assigned is not stored, so existing actors read the running build's default.
   describeField: (initial) => ({ type: "plain data", default: digest(encode(initial)) }),

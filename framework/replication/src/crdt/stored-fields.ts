@@ -1,5 +1,5 @@
 import { type ActorDefinition, newActor, WrongBuild } from "@lockstep/actor"
-import { type Crdt, ELEMENT_KINDS, NODE_REF } from "./crdt.ts"
+import { type Crdt, NESTED_NODE_KINDS_SYMBOL, NODE_REF_SYMBOL } from "./crdt.ts"
 import { CrdtDocument } from "./document.ts"
 import { NodeKind } from "./node-kind.ts"
 import { nodeKeyOf, nodeKindOf, type CrdtNode, type NodeName, MapNode } from "./map-node.ts"
@@ -11,7 +11,7 @@ import { nodeKeyOf, nodeKindOf, type CrdtNode, type NodeName, MapNode } from "./
 export type FieldType = ReadonlyArray<NodeKind>
 
 export function fieldTypeOf(value: Crdt): FieldType {
-  return [nodeKindOf(value[NODE_REF].name), ...value[ELEMENT_KINDS]]
+  return [nodeKindOf(value[NODE_REF_SYMBOL].name), ...value[NESTED_NODE_KINDS_SYMBOL]]
 }
 
 /** Formats a field type, such as `ORMap of PNCounter`. Replicas store these names, so never change them. */
@@ -35,7 +35,12 @@ const NAMES: Readonly<Record<NodeKind, string>> = {
  * Throws WrongBuild if an actor's stored data for `field` has a different CRDT type than the class declares.
  * Without this check, the field would silently read as empty.
  */
-export function checkStoredType(actorType: string, fields: MapNode, field: NodeName, type: FieldType): void {
+export function checkFieldTypeMatchesStoredData(
+  actorType: string,
+  fields: MapNode,
+  field: NodeName,
+  type: FieldType,
+): void {
   const own = fields.get(field)
   if (own !== undefined && matchesType(own, type, 1)) return
   for (const [name, node] of fields.entries())
@@ -49,7 +54,7 @@ export function checkStoredType(actorType: string, fields: MapNode, field: NodeN
  * name is stored with a different type, or if its type is stored under a name that the class does not
  * declare.
  */
-export function checkStoredFields(definition: ActorDefinition, rows: Iterable<Uint8Array>): void {
+export function checkClassMatchesStoredFields(definition: ActorDefinition, rows: Iterable<Uint8Array>): void {
   const fresh = newActor(definition.actorClass)
   const unseen = new Map(Object.entries(fresh).map(([field, value]) => [field, fieldTypeOf(value)]))
   const stored = new Map<string, FieldType>()

@@ -4,7 +4,7 @@ import type { Digest, ReplicaId } from "@lockstep/core"
  * A checkpoint is due after this many commands at the latest, because their changes stay in memory until
  * then. All replicas must use the same value.
  */
-export const CHECKPOINT_COMMANDS_MAX = 250_000
+export const COMMANDS_BETWEEN_CHECKPOINTS_MAX = 250_000
 /** Approximate log space that an entry uses beyond its payload and source. */
 export const ENTRY_OVERHEAD_BYTES = 48
 /** Default number of rows that a checkpoint collects before yielding to other work; about a millisecond. */

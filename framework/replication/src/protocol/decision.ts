@@ -1,4 +1,4 @@
-import type { Digest, ReplicaId, VoteSpans } from "@lockstep/core"
+import type { Digest, ReplicaId, VoteTraceSpanIds } from "@lockstep/core"
 
 /** The votes on a batch at the moment it was decided. */
 export interface Decision {
@@ -12,7 +12,7 @@ export interface Decision {
    * For each voter, the ids of the tracing spans in which it executed the traced commands. The ids are not
    * verified, and are used only for tracing.
    */
-  readonly spans: ReadonlyMap<ReplicaId, VoteSpans>
+  readonly spans: ReadonlyMap<ReplicaId, VoteTraceSpanIds>
 }
 
 /** A vote that arrived after its batch was decided. */
@@ -25,7 +25,7 @@ export interface LateVote {
    * Ids of the tracing spans in which the voter executed the traced commands. The ids are not verified, and
    * are used only for tracing.
    */
-  readonly spans: VoteSpans | undefined
+  readonly spans: VoteTraceSpanIds | undefined
 }
 
 /** A replica's vote that differs from the decided result. */

@@ -1,7 +1,7 @@
 import type { UncaughtError } from "@lockstep/actor"
 import type { CanonicalValue, Digest, ReplicaId, Roster } from "@lockstep/core"
 import type { ReplicaRole } from "./status.ts"
-import type { PrimaryNotice, TermStarted } from "./term.ts"
+import type { PrimaryLifecycleEvent, TermStarted } from "./term.ts"
 
 /**
  * An event that a replica reports to operators. It is purely informational: the I/O layer publishes it and
@@ -11,7 +11,7 @@ export type ReplicaEvent =
   /** A new roster has taken effect. */
   | ({ readonly event: "membership"; readonly role: ReplicaRole } & Roster)
   /** A new build has become active. */
-  | ({ readonly event: "build" } & BuildReport)
+  | ({ readonly event: "build" } & BuildActivationReport)
   /**
    * The replica has stopped executing, for example because another build is active. `detail` gives the
    * reason. It still reports its status.
@@ -21,7 +21,7 @@ export type ReplicaEvent =
   | ({ readonly event: "actor-threw" } & UncaughtError)
   /** A new term has started, with a new primary. */
   | ({ readonly event: "term" } & TermStarted)
-  | PrimaryNotice
+  | PrimaryLifecycleEvent
   /**
    * A write was lost to a concurrent write with a later timestamp. Reported by the replica that made the lost
    * write.
@@ -42,7 +42,7 @@ export interface OverwrittenValue {
 }
 
 /** Describes a build that has become active in a group. */
-export interface BuildReport {
+export interface BuildActivationReport {
   /** Digest of the new build. */
   readonly build: Digest
   /** The new build executes the log entries after this position. */

@@ -30,7 +30,7 @@ export interface ClientLimits {
   readonly undecidedMax: number
 }
 
-export const CLIENT_LIMITS: ClientLimits = {
+export const DEFAULT_CLIENT_LIMITS: ClientLimits = {
   deadlineMs: 10_000,
   commandsMax: 65_536,
   bytesMax: 64 * 1024 * 1024,

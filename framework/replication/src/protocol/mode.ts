@@ -25,7 +25,7 @@ import type { LogInput, LogOutput } from "./log.ts"
 import type { ReplicaContracts } from "./replica-contracts.ts"
 import type { Probation, ReplicaStatus } from "./status.ts"
 import type { QuorumStatus } from "./quorum.ts"
-import type { ShipmentObserver } from "./shipment.ts"
+import type { BackupReplicationObserver } from "./replication-observer.ts"
 
 /**
  * A replication strategy: the value of `mode` in `@Replicated`. It creates the replica and client protocols
@@ -83,7 +83,7 @@ export interface ReplicationMode extends Mode {
    * Creates a reader that finds certified checkpoints in the log, starting at position `from` with this
    * roster.
    */
-  certificates(log: { readonly from: number; readonly roster: Roster }): CheckpointCertificates
+  certificates(log: { readonly from: number; readonly roster: Roster }): DurableCheckpointFinder
   replica(options: ReplicaOptions): ReplicaProtocol
   client<Call extends SubmittedCall>(options: ClientOptions): ClientProtocol<Call>
 }
@@ -114,7 +114,7 @@ export interface RebalanceReport extends Pick<QuorumStatus, "isFilled" | "foreig
 }
 
 /** Finds the latest durable checkpoint from the attestations in the log. */
-export interface CheckpointCertificates {
+export interface DurableCheckpointFinder {
   read(entries: ReadonlyArray<Entry>): void
   /** The latest checkpoint that enough replicas have persisted for the log to be truncated below it. */
   readonly durable: { readonly seq: number } | undefined
@@ -124,7 +124,7 @@ export interface CheckpointCertificates {
  * Identifies one partition of a replica group, and lists its members. Clients and replicas must agree on
  * these values.
  */
-export interface Membership {
+export interface PartitionMembership {
   readonly group: GroupName
   readonly partition: Partition
   /**
@@ -160,7 +160,7 @@ export type DiskState = "first-start" | "intact" | "lost"
  * Replica options that several replication modes share. Options specific to one mode are declared in that
  * mode's `options.ts`.
  */
-export interface ReplicaOptions extends Membership {
+export interface ReplicaOptions extends PartitionMembership {
   readonly replica: ReplicaId
   readonly definitions: ReadonlyMap<string, ActorDefinition>
   readonly determinism: Determinism
@@ -210,7 +210,7 @@ export interface ReplicaOptions extends Membership {
    */
   readonly acceptsDataLoss?: boolean
   /** Observes the replication of traced commands from the primary to its backups. */
-  readonly shipments?: ShipmentObserver
+  readonly shipments?: BackupReplicationObserver
 }
 
 /**
@@ -294,7 +294,7 @@ export type ReplicaOutput =
   /** Publish this event to operators. */
   | { readonly _tag: "Report"; readonly event: ReplicaEvent }
 
-export interface ClientOptions extends Membership {
+export interface ClientOptions extends PartitionMembership {
   readonly client: ClientId
   readonly limits: ClientLimits
   /**

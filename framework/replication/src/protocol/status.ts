@@ -1,4 +1,11 @@
-import { type Digest, digest, genesisChain, type ReplicaId, type Roster, type Schema } from "@lockstep/core"
+import {
+  type Digest,
+  digest,
+  initialChainHash,
+  type ReplicaId,
+  type Roster,
+  type Schema,
+} from "@lockstep/core"
 import type { HaltReport } from "./halt.ts"
 import type { TermStatus } from "./term.ts"
 import type { QuorumStatus } from "./quorum.ts"
@@ -157,7 +164,7 @@ export function initialStatus({
 }): ReplicaStatus {
   return {
     applied: 0,
-    chain: genesisChain(logId),
+    chain: initialChainHash(logId),
     from: 1,
     caughtUp: false,
     halted: undefined,

@@ -25,7 +25,7 @@ export interface TermReport {
 }
 
 /** How a replica became the primary. */
-export interface PrimarySuccession {
+export interface PrimaryChange {
   /**
    * Why this replica became the primary. `"hand-over"`: the previous primary chose it as its successor.
    * `"failover"`: it replaced the previous primary without a hand-over. `"first"`: there was no previous
@@ -40,7 +40,7 @@ export interface PrimarySuccession {
  * Reports the start of a term. `isPrimary` is true if the reporting replica is the new primary and has not
  * restarted since it was elected.
  */
-export interface TermStarted extends TermReport, PrimarySuccession {
+export interface TermStarted extends TermReport, PrimaryChange {
   readonly isPrimary: boolean
 }
 
@@ -53,15 +53,15 @@ export interface TermStarted extends TermReport, PrimarySuccession {
  * - `"failover"`, `"hand-over"`: the primary changed, and the replica is not known to have all of the new
  *   primary's writes.
  */
-export type DepartureReason = "late" | "restarted" | "leaving" | "removed" | "failover" | "hand-over"
+export type InSyncRemovalReason = "late" | "restarted" | "leaving" | "removed" | "failover" | "hand-over"
 
 /** An event that a primary reports to operators during its term. */
-export type PrimaryNotice =
+export type PrimaryLifecycleEvent =
   /** The log has recorded a change of the in-sync set. */
   | ({
       readonly event: "in-sync"
       readonly joined: ReadonlyArray<ReplicaId>
-      readonly left: ReadonlyArray<{ readonly replica: ReplicaId; readonly reason: DepartureReason }>
+      readonly left: ReadonlyArray<{ readonly replica: ReplicaId; readonly reason: InSyncRemovalReason }>
     } & Pick<TermReport, "term" | "inSync" | "acknowledgements" | "degraded">)
   /**
    * The new primary has started to serve all requests. At this point no other replica can act as primary, and
@@ -69,7 +69,7 @@ export type PrimaryNotice =
    * this replica last heard from a previous primary. If it never heard from one, `silentMs` is the time since
    * it stood for election.
    */
-  | ({ readonly event: "serves"; readonly silentMs: number } & PrimarySuccession &
+  | ({ readonly event: "serves"; readonly silentMs: number } & PrimaryChange &
       Pick<TermReport, "term" | "lossWindow">)
 
 /** Status fields of a replica in a mode with a primary. */

@@ -4,7 +4,7 @@ import { decodeEnvelope, type Entry, type Envelope, Malformed } from "@lockstep/
  * Decodes the payload (envelope) of a log entry, and checks that the author named in the payload is the
  * writer that the log recorded. Returns undefined for malformed or forged entries.
  */
-export function authenticEnvelopeOf(entry: Entry): Envelope | undefined {
+export function decodeAuthenticatedEnvelope(entry: Entry): Envelope | undefined {
   try {
     const envelope = decodeEnvelope(entry.payload)
     const writer = writerOf(envelope)
@@ -30,7 +30,7 @@ function writerOf(envelope: Envelope): string | undefined {
     case "Reconfiguration":
     case "Upgrade":
     case "Waiver":
-    case "ModeEntry":
+    case "ModeSpecificEntry":
       return undefined
   }
 }

@@ -3,7 +3,7 @@ import type { ReplicaStatus } from "../protocol/status.ts"
 /**
  * Maximum time that a replica delays its shutdown while it waits for other replicas to take over its duties.
  */
-export const LEAVE_WAIT_MS_MAX = 2000
+export const SHUTDOWN_HANDOVER_WAIT_MS_MAX = 2000
 const BACKUP_LEAVE_WAIT_MS_MAX = 300
 
 /** Decides how long a replica that is shutting down keeps running, so that the others can take over first. */
@@ -23,14 +23,14 @@ export class GracefulLeave {
 
   /** Whether the shutdown should still wait, because peers or callers depend on this replica. */
   isNeeded({ term, mayLeave }: Pick<ReplicaStatus, "term" | "mayLeave">, nowMs: number): boolean {
-    if (term === undefined) return mayLeave === false && nowMs - this.#sinceMs < LEAVE_WAIT_MS_MAX
+    if (term === undefined) return mayLeave === false && nowMs - this.#sinceMs < SHUTDOWN_HANDOVER_WAIT_MS_MAX
     if (term.executing > 0 && nowMs < this.#untilMs) {
       this.#sinceMs = nowMs
       return true
     }
     return (
       !term.mayLeave &&
-      nowMs - this.#sinceMs < (term.isPrimary ? LEAVE_WAIT_MS_MAX : BACKUP_LEAVE_WAIT_MS_MAX)
+      nowMs - this.#sinceMs < (term.isPrimary ? SHUTDOWN_HANDOVER_WAIT_MS_MAX : BACKUP_LEAVE_WAIT_MS_MAX)
     )
   }
 }

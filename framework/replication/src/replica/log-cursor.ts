@@ -1,4 +1,4 @@
-import { type Digest, type Entry, extendChain, genesisChain } from "@lockstep/core"
+import { type Digest, type Entry, extendHashChain, initialChainHash } from "@lockstep/core"
 import type { HaltReport } from "../protocol/halt.ts"
 import type { LogAttached } from "../protocol/log.ts"
 import type { ReplicaOptions } from "../protocol/mode.ts"
@@ -65,7 +65,7 @@ export class LogCursor {
   readonly #tailBefore = new LogTailCheck()
 
   constructor({ logId, before }: Pick<ReplicaOptions, "logId" | "before">) {
-    this.#chain = this.#chainBefore = genesisChain(logId)
+    this.#chain = this.#chainBefore = initialChainHash(logId)
     this.#before = before
   }
 
@@ -136,7 +136,7 @@ export class LogCursor {
   /** Checks that the entry continues the chain, and if so advances the cursor. */
   follow(entry: Entry): EntryCheckResult {
     if (entry.seq === this.#seq && this.#tail.isAwaited) {
-      if (extendChain(this.#chainBefore, entry) !== this.#chain)
+      if (extendHashChain(this.#chainBefore, entry) !== this.#chain)
         return {
           reason: "log-rewritten",
           detail: `log entry ${entry.seq} has changed since this replica executed it`,
@@ -151,7 +151,7 @@ export class LogCursor {
       if (entry.seq <= this.#seq) return { reason: "log-regression", detail }
       return { reason: "log-gap", detail, ...(entry.seq <= this.#firstEnd && { goesOnAt: entry.seq }) }
     }
-    const chain = extendChain(this.#chain, entry)
+    const chain = extendHashChain(this.#chain, entry)
     if (entry.seq === this.#before?.seq && chain !== this.#before.chain)
       return {
         reason: "log-rewritten",

@@ -7,7 +7,7 @@ export const REDELIVERY_TIMEOUT_MS = 2000
  * Number of consecutive connections to the log that must show missing entries before the entries count as
  * lost. One is not enough, because a server's stream info may be stale.
  */
-export const LOST_TAIL_ATTACHMENTS = 3
+export const LOG_LOSS_CONFIRMATIONS_REQUIRED = 3
 
 /**
  * Detects that the log has lost its most recent entries. Each time the replica connects to the log, it
@@ -63,13 +63,13 @@ export class LogTailCheck {
   skipped(applied: number): "reattach" | "lost" {
     const attachments = this.#gap.after === applied ? this.#gap.attachments + 1 : 1
     this.#gap = { attachments, after: applied }
-    return attachments < LOST_TAIL_ATTACHMENTS ? "reattach" : "lost"
+    return attachments < LOG_LOSS_CONFIRMATIONS_REQUIRED ? "reattach" : "lost"
   }
 
   tick(nowMs: number): "wait" | "reattach" | "lost" {
     if (this.#sinceMs === undefined || nowMs - this.#sinceMs < REDELIVERY_TIMEOUT_MS) return "wait"
     this.#missed = this.#endsTooEarly ? this.#missed + 1 : 0
-    if (this.#missed >= LOST_TAIL_ATTACHMENTS) return "lost"
+    if (this.#missed >= LOG_LOSS_CONFIRMATIONS_REQUIRED) return "lost"
     this.#sinceMs = nowMs
     this.#endsTooEarly = false
     return "reattach"

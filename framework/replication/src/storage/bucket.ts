@@ -37,12 +37,12 @@ export function bucketOfRow(id: string): number {
 }
 
 /** Returns the row id under which a replica stores its shard of a bucket. */
-export function shardId(index: number, slot: number): string {
+export function shardRowId(index: number, slot: number): string {
   return `${SHARD}${index}\0${slot}`
 }
 
 /** Returns the shard index in a shard's row id; undefined for other rows. */
-export function shardSlotOf(id: string): number | undefined {
+export function shardIndexOfRowId(id: string): number | undefined {
   return id.startsWith(SHARD) ? Number(id.split("\0")[2]) : undefined
 }
 

@@ -1,13 +1,13 @@
-import { type Digest, Malformed, RecentMap, type SessionId, StateTree } from "@lockstep/core"
+import { type Digest, Malformed, ApproximateLruCache, type SessionId, StateTree } from "@lockstep/core"
 import {
   RESIDENT_ACTOR_BYTES_MAX,
   type Checkpoint,
-  CHECKPOINT_COMMANDS_MAX,
+  COMMANDS_BETWEEN_CHECKPOINTS_MAX,
   CHECKPOINT_ROWS_PER_STEP,
   type CheckpointChanges,
 } from "../protocol/checkpoint.ts"
 import type { ReplicaOptions } from "../protocol/mode.ts"
-import { actorOf, damagedRowError, isActorRowId, sessionOf } from "./row.ts"
+import { parseActorRow, damagedRowError, isActorRowId, parseSessionRowId } from "./row.ts"
 import { DirtyRows } from "./dirty-rows.ts"
 import { IncrementalCheckpoint } from "./incremental-checkpoint.ts"
 
@@ -22,7 +22,7 @@ const PERSIST_TIMEOUT_TICKS = 40
 const CHECKPOINT_EVERY = 1000
 
 /** The journal position and the log position that a checkpoint covers. */
-export interface CheckpointExtent {
+export interface CheckpointedPositions {
   readonly position: number
   /**
    * Position of the last entry of the shared log that the checkpoint covers; 0 if the replica had read no
@@ -46,7 +46,7 @@ export class CheckpointedRows {
    * Recently used rows that are unchanged on disk. Cached, because a disk read takes longer than executing a
    * command.
    */
-  readonly #cache: RecentMap<string, Uint8Array>
+  readonly #cache: ApproximateLruCache<string, Uint8Array>
   /** Bucket digests computed since the last checkpoint began. */
   #buckets = new Map<number, Digest>()
   #actors = 0
@@ -54,7 +54,7 @@ export class CheckpointedRows {
    * The positions covered by the most recently started checkpoint. The counters below count from the start of
    * that checkpoint.
    */
-  #taken: CheckpointExtent = { position: 0, log: 0 }
+  #taken: CheckpointedPositions = { position: 0, log: 0 }
   #commands = 0
   #bytes = 0
   #logBytes = 0
@@ -67,7 +67,7 @@ export class CheckpointedRows {
   /** Whether a checkpoint is being taken or written to disk. */
   #isPersisting = false
   /** Checkpoints not yet confirmed on disk. There are several if the disk is slow. */
-  #unpersisted: ReadonlyArray<CheckpointExtent> = []
+  #unpersisted: ReadonlyArray<CheckpointedPositions> = []
   /** Ticks since the last checkpoint was handed to the disk. */
   #waited = 0
   /**
@@ -79,7 +79,7 @@ export class CheckpointedRows {
   constructor(options: ReplicaOptions) {
     this.#options = options
     this.#every = options.checkpointEveryBatches ?? CHECKPOINT_EVERY
-    this.#cache = new RecentMap(options.actorBytesMax ?? RESIDENT_ACTOR_BYTES_MAX, bytesInMemory)
+    this.#cache = new ApproximateLruCache(options.actorBytesMax ?? RESIDENT_ACTOR_BYTES_MAX, bytesInMemory)
   }
 
   get actors(): number {
@@ -90,7 +90,7 @@ export class CheckpointedRows {
    * The journal and log positions covered by the latest checkpoint on disk. `before` is the journal position
    * of the previous checkpoint.
    */
-  get lastPersisted(): CheckpointExtent & { readonly before: number } {
+  get lastPersisted(): CheckpointedPositions & { readonly before: number } {
     return this.#lastPersisted
   }
 
@@ -102,7 +102,7 @@ export class CheckpointedRows {
     const sessions = new Map<SessionId, Uint8Array>()
     for (const [id, bytes] of checkpoint.rows) {
       this.#tree.set(id, bytes)
-      if (actorOf(id, bytes) === undefined) sessions.set(sessionOf(id), bytes)
+      if (parseActorRow(id, bytes) === undefined) sessions.set(parseSessionRowId(id), bytes)
       else {
         this.#actors++
         if (this.#options.shelf === undefined) this.#rows.pin(id, bytes)
@@ -115,7 +115,7 @@ export class CheckpointedRows {
   }
 
   /** Records the journal and log positions covered by the checkpoint that the replica starts from. */
-  startAt(extent: CheckpointExtent): void {
+  startAt(extent: CheckpointedPositions): void {
     this.#taken = extent
     this.#lastPersisted = { ...extent, before: extent.position }
   }
@@ -178,13 +178,13 @@ export class CheckpointedRows {
    * Whether a checkpoint should begin now, given the committed journal position and the log position. Always
    * false for a replica without a disk, which keeps all rows in memory.
    */
-  isDue({ position, log }: CheckpointExtent): boolean {
+  isDue({ position, log }: CheckpointedPositions): boolean {
     if (this.#options.shelf === undefined || this.#isPersisting) return false
     return this.wantsCheckpoint || this.#progress(position) >= 1 || log - this.#taken.log >= LOG_ENTRIES_MAX
   }
 
   /** Begins a checkpoint of the committed rows. `seal` encodes its header from the root digest. */
-  begin(extent: CheckpointExtent, seal: (root: Digest) => Buffer): void {
+  begin(extent: CheckpointedPositions, seal: (root: Digest) => Buffer): void {
     const { position } = extent
     const [rows, buckets, tree] = [this.#rows.take(), this.#buckets, this.#tree]
     this.#buckets = new Map()
@@ -263,7 +263,7 @@ export class CheckpointedRows {
     const { checkpointEveryBytes = Number.POSITIVE_INFINITY } = this.#options
     return Math.max(
       (position - this.#taken.position) / this.#every,
-      this.#commands / CHECKPOINT_COMMANDS_MAX,
+      this.#commands / COMMANDS_BETWEEN_CHECKPOINTS_MAX,
       this.#bytes / checkpointEveryBytes,
       this.#logBytes / checkpointEveryBytes,
     )

@@ -27,7 +27,7 @@ export function sessionRowId(session: SessionId): string {
 }
 
 /** Parses an actor's row. Returns undefined for other rows. */
-export function actorOf(id: string, bytes: Uint8Array): ActorRow | undefined {
+export function parseActorRow(id: string, bytes: Uint8Array): ActorRow | undefined {
   if (!isActorRowId(id)) return undefined
   const end = id.indexOf("\0", ACTOR.length)
   if (end < 0) throw new Malformed("an actor's row id has no key")
@@ -42,7 +42,7 @@ export function damagedRowError(id: string): Malformed {
 }
 
 /** Parses a session's row id. Throws Malformed for other ids. */
-export function sessionOf(id: string): SessionId {
+export function parseSessionRowId(id: string): SessionId {
   const [kind, number] = id.split("\0")
   if (kind !== "session")
     throw new Malformed(`the checkpoint contains an invalid row id ${JSON.stringify(id)}`)

@@ -9,7 +9,7 @@ import type { TransferReply, TransferRequest } from "../protocol/checkpoint.ts"
  * Maximum number of checkpoint bytes in one transfer message. Stays below the default NATS message limit of 1
  * MB.
  */
-export const PIECE_BYTES_MAX = 256 * 1024
+export const TRANSFER_CHUNK_BYTES_MAX = 256 * 1024
 /**
  * Approximate limit on the checkpoint bytes sent in reply to one request, so that the requesting peer is not
  * flooded.
@@ -42,10 +42,10 @@ export function* transferRepliesTo(
   let sent = 0
   for (const { index, part: first } of request.wanted.slice(0, BUCKETS_PER_REQUEST_MAX)) {
     const bytes = encodeBucket(library.bucket(seq, index))
-    const parts = Math.max(1, Math.ceil(bytes.length / PIECE_BYTES_MAX))
+    const parts = Math.max(1, Math.ceil(bytes.length / TRANSFER_CHUNK_BYTES_MAX))
     if (first >= parts) break // a correct peer never requests this
     for (let part = first; part < parts && sent < TRANSFER_REPLY_BYTES_MAX; part++) {
-      const piece = bytes.subarray(part * PIECE_BYTES_MAX, (part + 1) * PIECE_BYTES_MAX)
+      const piece = bytes.subarray(part * TRANSFER_CHUNK_BYTES_MAX, (part + 1) * TRANSFER_CHUNK_BYTES_MAX)
       sent += piece.length
       yield { _tag: "Piece", seq, index, part, parts, bytes: piece }
     }

@@ -20,7 +20,7 @@ export interface Codec<Value> {
   read(reader: ByteReader): Value
 }
 
-export type ValueOf<Of> = Of extends Codec<infer Value> ? Value : never
+export type CodecValue<Of> = Of extends Codec<infer Value> ? Value : never
 
 export const varint: Codec<number> = { write: (to, value) => to.varint(value), read: (from) => from.varint() }
 export const uint64: Codec<bigint> = { write: (to, value) => to.uint64(value), read: (from) => from.uint64() }
@@ -36,7 +36,7 @@ export const flag: Codec<boolean> = {
  * Codec for a boolean in one byte. Unlike the strict boolean codec, it decodes a byte above 1 as false
  * instead of rejecting it.
  */
-export const lenientFlag: Codec<boolean> = { ...flag, read: (from) => from.byte() === 1 }
+export const lenientBooleanCodec: Codec<boolean> = { ...flag, read: (from) => from.byte() === 1 }
 export const text: Codec<string> = { write: (to, value) => to.string(value), read: (from) => from.string() }
 
 /** Codec for a byte array. Decoding returns a view of the message, not a copy. */
@@ -66,10 +66,10 @@ export const versionVector: Codec<VersionVector> = {
   write: (to, value) => value.encode(to),
   read: (from) => VersionVector.decode(from),
 }
-export const changedRows: Codec<ReadonlyArray<ChangedRow>> = { write: writeRows, read: readRows }
+export const changedRowsCodec: Codec<ReadonlyArray<ChangedRow>> = { write: writeRows, read: readRows }
 
 /** An optional number in one varint: 0 for undefined, otherwise the number + 1. */
-export const optionalVarint: Codec<number | undefined> = convert(varint, {
+export const optionalVarint: Codec<number | undefined> = mapCodec(varint, {
   toWire: (value) => (value === undefined ? 0 : value + 1),
   fromWire: (next) => (next === 0 ? undefined : next - 1),
 })
@@ -82,7 +82,7 @@ export const optionalReplica: Codec<ReplicaId | undefined> = {
 const OptionalReplicaId = (name: string): ReplicaId | undefined => (name === "" ? undefined : ReplicaId(name))
 
 /** Codec for a roster without its `previous` field. */
-export const currentRoster: Codec<Roster> = { write: writeRoster, read: readRoster }
+export const rosterWithoutPreviousCodec: Codec<Roster> = { write: writeRoster, read: readRoster }
 
 export const roster: Codec<Roster> = {
   write(to, value) {
@@ -96,7 +96,7 @@ export const roster: Codec<Roster> = {
 }
 
 /** Codec for a value that is encoded as another type. `fromWire` may throw {@link Malformed}. */
-export function convert<Wire, Value>(
+export function mapCodec<Wire, Value>(
   codec: Codec<Wire>,
   { toWire, fromWire }: { toWire: (value: Value) => NoInfer<Wire>; fromWire: (wire: Wire) => Value },
 ): Codec<Value> {
@@ -104,7 +104,7 @@ export function convert<Wire, Value>(
 }
 
 /** Adds a check to decoding: a value that fails `isValid` throws {@link Malformed} with `problem`. */
-export function checked<Value>(
+export function withValidation<Value>(
   codec: Codec<Value>,
   isValid: (value: Value) => boolean,
   problem: string,
@@ -161,7 +161,7 @@ export function pair<A, B>(first: Codec<A>, second: Codec<B>): Codec<readonly [A
 }
 
 type Fields = Readonly<Record<string, Codec<unknown>>>
-type Struct<Of extends Fields> = { readonly [Name in keyof Of]: ValueOf<Of[Name]> }
+type Struct<Of extends Fields> = { readonly [Name in keyof Of]: CodecValue<Of[Name]> }
 
 /** Codec for an object. Fields are encoded in the order in which they are declared. */
 export function struct<Of extends Fields>(fields: Of): Codec<Struct<Of>> {
@@ -179,7 +179,11 @@ export function struct<Of extends Fields>(fields: Of): Codec<Struct<Of>> {
 }
 
 /** Codec for a format byte followed by an object. `name` identifies the format in error messages. */
-export function versioned<Of extends Fields>(format: number, name: string, fields: Of): Codec<Struct<Of>> {
+export function versionedStruct<Of extends Fields>(
+  format: number,
+  name: string,
+  fields: Of,
+): Codec<Struct<Of>> {
   const body = struct(fields)
   return {
     write(to, value) {

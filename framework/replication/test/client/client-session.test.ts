@@ -16,7 +16,7 @@ import {
 import { describe, expect, it } from "vitest"
 import { ClientBatch } from "../../src/client/client-batch.ts"
 import { ClientSession } from "../../src/client/client-session.ts"
-import { CLIENT_LIMITS } from "../../src/protocol/limits.ts"
+import { DEFAULT_CLIENT_LIMITS } from "../../src/protocol/limits.ts"
 import type { SubmittedCall } from "../../src/protocol/mode.ts"
 
 /** The minimal batch that a mode can define. */
@@ -54,7 +54,7 @@ function opened(): ClientSession<SubmittedCall, Sent> {
       partition: Partition(0),
       logId: "log",
       roster: { epoch: Epoch(1), voters: [ReplicaId("r0")], standbys: [] },
-      limits: CLIENT_LIMITS,
+      limits: DEFAULT_CLIENT_LIMITS,
     },
     (batch) => new Sent(batch),
   )

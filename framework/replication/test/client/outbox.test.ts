@@ -8,7 +8,7 @@ import {
   sliceOf,
 } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
-import { CLIENT_LIMITS } from "../../src/protocol/limits.ts"
+import { DEFAULT_CLIENT_LIMITS } from "../../src/protocol/limits.ts"
 import type { SubmittedCall } from "../../src/protocol/mode.ts"
 import { Outbox } from "../../src/client/outbox.ts"
 
@@ -22,7 +22,7 @@ function submission(argsBytes: number, trace?: string): SubmittedCall {
 }
 
 function outbox() {
-  const box = new Outbox<SubmittedCall>({ ...CLIENT_LIMITS, batchBytesMax: BATCH_BYTES_MAX })
+  const box = new Outbox<SubmittedCall>({ ...DEFAULT_CLIENT_LIMITS, batchBytesMax: BATCH_BYTES_MAX })
   const add = (argsBytes: number, trace: string | undefined) => box.add(submission(argsBytes, trace), 0)
   const sealed = (): ReadonlyArray<{ readonly bytes: number; readonly traces: number }> => {
     const batches: Array<{ bytes: number; traces: number }> = []
@@ -44,7 +44,7 @@ function sealedOf(box: Outbox<SubmittedCall>): Buffer {
 
 describe("the outbox", () => {
   it("limits the number of queued commands", () => {
-    const limits = { ...CLIENT_LIMITS, commandsMax: 5000, bytesMax: 5000 * 3 }
+    const limits = { ...DEFAULT_CLIENT_LIMITS, commandsMax: 5000, bytesMax: 5000 * 3 }
     const box = new Outbox<SubmittedCall>(limits)
     for (let i = 0; i < 5000; i++) expect(box.add(submission(3), 0)).toBeUndefined()
     expect(box.add(submission(0), 0)).toBeInstanceOf(Overloaded)
@@ -52,7 +52,7 @@ describe("the outbox", () => {
   })
 
   it("limits the bytes of queued arguments", () => {
-    const box = new Outbox<SubmittedCall>({ ...CLIENT_LIMITS, bytesMax: 1000 })
+    const box = new Outbox<SubmittedCall>({ ...DEFAULT_CLIENT_LIMITS, bytesMax: 1000 })
     expect(box.add(submission(999), 0)).toBeUndefined()
     expect(box.add(submission(2), 0)).toBeInstanceOf(Overloaded)
     expect(box.add(submission(1), 0)).toBeUndefined()
@@ -63,20 +63,20 @@ describe("the outbox", () => {
 
 describe("an expired command", () => {
   it("is dropped even behind a requeued command with a later deadline", () => {
-    const box = new Outbox<SubmittedCall>(CLIENT_LIMITS)
+    const box = new Outbox<SubmittedCall>(DEFAULT_CLIENT_LIMITS)
     box.add(submission(3), 0)
     const payload = sealedOf(box)
     box.add(submission(4), 100)
-    box.putBack(payload, { calls: [submission(3)], deadlineMs: 2 * CLIENT_LIMITS.deadlineMs })
-    expect(box.dropExpired(CLIENT_LIMITS.deadlineMs + 200).map(({ bytes }) => bytes)).toEqual([4])
-    expect(box.dropExpired(2 * CLIENT_LIMITS.deadlineMs).map(({ bytes }) => bytes)).toEqual([3])
+    box.putBack(payload, { calls: [submission(3)], deadlineMs: 2 * DEFAULT_CLIENT_LIMITS.deadlineMs })
+    expect(box.dropExpired(DEFAULT_CLIENT_LIMITS.deadlineMs + 200).map(({ bytes }) => bytes)).toEqual([4])
+    expect(box.dropExpired(2 * DEFAULT_CLIENT_LIMITS.deadlineMs).map(({ bytes }) => bytes)).toEqual([3])
     expect(box.isEmpty).toBe(true)
   })
 })
 
 describe("a requeued batch", () => {
   it("keeps only calls that are still awaited, from the given index on", () => {
-    const box = new Outbox<SubmittedCall>(CLIENT_LIMITS)
+    const box = new Outbox<SubmittedCall>(DEFAULT_CLIENT_LIMITS)
     const calls = [1, 2, 3, 4].map((bytes) => submission(bytes))
     for (const call of calls) box.add(call, 0)
     const payload = sealedOf(box)
@@ -111,8 +111,8 @@ describe("a batch with traces", () => {
 
 describe("a queued command", () => {
   it("has its own deadline, independent of earlier queued commands", () => {
-    const { deadlineMs } = CLIENT_LIMITS
-    const box = new Outbox<SubmittedCall>(CLIENT_LIMITS)
+    const { deadlineMs } = DEFAULT_CLIENT_LIMITS
+    const box = new Outbox<SubmittedCall>(DEFAULT_CLIENT_LIMITS)
     for (const nowMs of [0, 1, deadlineMs - 1]) box.add(submission(1), nowMs)
     expect(box.dropExpired(deadlineMs).map(({ calls }) => calls.length)).toEqual([2])
     expect(box.dropExpired(2 * deadlineMs - 2)).toEqual([])

@@ -1,10 +1,10 @@
 import { sliceOf } from "@lockstep/core"
 import { expect, it } from "vitest"
-import { CLIENT_LIMITS } from "../../src/protocol/limits.ts"
+import { DEFAULT_CLIENT_LIMITS } from "../../src/protocol/limits.ts"
 import { Outboxes } from "../../src/client/outboxes.ts"
 
 it("does not leak an outbox per distinct staleness bound, but keeps those with queued queries", () => {
-  const outboxes = new Outboxes(CLIENT_LIMITS)
+  const outboxes = new Outboxes(DEFAULT_CLIENT_LIMITS)
   const query = { type: "t", member: "m", key: "k", args: sliceOf(Buffer.alloc(1)), trace: undefined }
   outboxes.for({ maxStalenessMs: 0 }).add(query, 0)
   // For example, a bound computed from a request's remaining time.

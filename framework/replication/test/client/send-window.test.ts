@@ -1,6 +1,6 @@
 import type { Outcome } from "@lockstep/core"
 import { expect, it } from "vitest"
-import { executedOutcomesOf, SendWindow } from "../../src/client/send-window.ts"
+import { withoutPostponedOutcomes, SendWindow } from "../../src/client/send-window.ts"
 
 /** Returns a window, and a function that counts the batches it admits when all replies are expected soon. */
 function windowOf(max: number) {
@@ -50,7 +50,7 @@ it("reports a full session when batches keep being postponed and no other reply 
 it("separates executed outcomes from postponed ones", () => {
   const done: Outcome = { _tag: "Returned", value: 1 }
   const postponed: Outcome = { _tag: "Refused", reason: "Postponed", detail: "" }
-  expect(executedOutcomesOf([done, done])).toEqual([done, done])
-  expect(executedOutcomesOf([done, postponed, postponed])).toEqual([done])
-  expect(executedOutcomesOf([postponed])).toEqual([])
+  expect(withoutPostponedOutcomes([done, done])).toEqual([done, done])
+  expect(withoutPostponedOutcomes([done, postponed, postponed])).toEqual([done])
+  expect(withoutPostponedOutcomes([postponed])).toEqual([])
 })

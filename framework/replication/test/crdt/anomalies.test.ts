@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest"
 import { runs } from "../../../core/test/runs.ts"
-import { crdtFields } from "../../src/crdt/index.ts"
+import { crdtFieldsAdapter } from "../../src/crdt/index.ts"
 import { Garden } from "./garden.ts"
 import { Peer } from "./group.ts"
 
@@ -9,7 +9,7 @@ import { Peer } from "./group.ts"
 type Replica = Peer<Garden>
 
 const group = (): readonly [Replica, Replica, Replica] => [replica("a"), replica("b"), replica("c")]
-const replica = (name: string, life?: string): Replica => new Peer(name, crdtFields, Garden, life)
+const replica = (name: string, life?: string): Replica => new Peer(name, crdtFieldsAdapter, Garden, life)
 const put = (garden: Garden): void => garden.sets.at("x").add("y")
 const remove = (garden: Garden): void => garden.sets.remove("x")
 

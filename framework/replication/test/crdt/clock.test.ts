@@ -2,7 +2,7 @@ import { ReplicaId } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "../../../core/test/runs.ts"
-import { compareStamps, HybridClock, type HlcStamp, WriterId } from "../../src/crdt/index.ts"
+import { compareHlcTimestamps, HybridClock, type HlcTimestamp, WriterId } from "../../src/crdt/index.ts"
 
 const [a, b] = [WriterId(ReplicaId("a"), "1"), WriterId(ReplicaId("b"), "1")]
 
@@ -12,13 +12,13 @@ describe("a hybrid clock", () => {
     const heard = fc.record({ ms: fc.nat(20), count: fc.nat(3), writer: fc.constant(b) })
     const law = fc.property(fc.array(fc.tuple(wall, fc.option(heard))), (steps) => {
       const clock = new HybridClock(a)
-      let last: HlcStamp = { ms: 0, count: 0, writer: a }
+      let last: HlcTimestamp = { ms: 0, count: 0, writer: a }
       let latestMs = 0
       for (const [wallMs, stamp] of steps) {
         if (stamp !== null) clock.observe(stamp)
         const next = clock.tick(wallMs)
-        expect(compareStamps(next, last)).toBeGreaterThan(0)
-        expect(compareStamps(next, stamp ?? last)).toBeGreaterThan(0)
+        expect(compareHlcTimestamps(next, last)).toBeGreaterThan(0)
+        expect(compareHlcTimestamps(next, stamp ?? last)).toBeGreaterThan(0)
         latestMs = Math.max(latestMs, Math.floor(wallMs), stamp?.ms ?? 0)
         expect(next.ms).toBe(latestMs)
         last = next
@@ -29,7 +29,7 @@ describe("a hybrid clock", () => {
 
   it("flags a stamp that is further ahead than the clock error bound", () => {
     const clock = new HybridClock(a, { clockErrorMs: 500 })
-    const at = (ms: number): HlcStamp => ({ ms, count: 0, writer: b })
+    const at = (ms: number): HlcTimestamp => ({ ms, count: 0, writer: b })
     expect(clock.isTooFarAhead(at(1500), 1000)).toBe(false)
     expect(clock.isTooFarAhead(at(1501), 1000)).toBe(true)
   })

@@ -3,13 +3,13 @@ import fc from "fast-check"
 import { expect, it } from "vitest"
 import { runs } from "../../../core/test/runs.ts"
 import { type NodeChange, encodeChanges } from "../../src/crdt/change.ts"
-import { CrdtDocument, type ChangeOrigin } from "../../src/crdt/document.ts"
+import { CrdtDocument, type ChangeCausalMetadata } from "../../src/crdt/document.ts"
 import { NodeKind } from "../../src/crdt/node-kind.ts"
 import { nodeName } from "../../src/crdt/map-node.ts"
 import { toByteString } from "../../src/crdt/byte-string.ts"
 import { VersionVector, WriterId } from "../../src/crdt/version.ts"
 
-interface Made extends ChangeOrigin {
+interface Made extends ChangeCausalMetadata {
   readonly operations: Uint8Array
   readonly stable: VersionVector
   readonly plan: Uint8Array

@@ -1,14 +1,20 @@
 import { type ActorClass, Command, type CrdtAdapter, defineActor, Replicated } from "@lockstep/actor"
 import type { Mode } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
-import { crdtFields, lastWriteWinsFields, ORMap, ORSet, PNCounter } from "../../src/crdt/index.ts"
+import {
+  crdtFieldsAdapter,
+  lastWriteWinsFieldsAdapter,
+  ORMap,
+  ORSet,
+  PNCounter,
+} from "../../src/crdt/index.ts"
 
 function modeOf(state: CrdtAdapter): Mode {
   const traits = { executes: "any", decides: "primary", reads: ["eventual"] } as const
   return Object.assign({ kind: "multi-master", replicas: 2, traits }, { state })
 }
 
-const [crdt, lastWriteWins] = [modeOf(crdtFields), modeOf(lastWriteWinsFields)]
+const [crdt, lastWriteWins] = [modeOf(crdtFieldsAdapter), modeOf(lastWriteWinsFieldsAdapter)]
 
 /** Returns the definition error for a class with this field, or "none". */
 function definitionErrorOf(mode: Mode, make: () => unknown): string {

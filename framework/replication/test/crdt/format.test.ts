@@ -2,7 +2,7 @@ import { Malformed, ReplicaId } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "../../../core/test/runs.ts"
-import { crdtFields, CrdtDocument, VersionVector, WriterId } from "../../src/crdt/index.ts"
+import { crdtFieldsAdapter, CrdtDocument, VersionVector, WriterId } from "../../src/crdt/index.ts"
 import { Garden } from "./garden.ts"
 import { type Made, Peer } from "./group.ts"
 
@@ -11,7 +11,7 @@ const origin = { dot: { writer, seq: 1 }, stamp: { ms: 5, count: 0, writer }, af
 
 /** Writes every field type on two replicas. Returns one replica's row and its last operations. */
 function populated(): { readonly row: Buffer; readonly operations: Uint8Array } {
-  const [a, b] = [new Peer("a", crdtFields, Garden), new Peer("b", crdtFields, Garden)]
+  const [a, b] = [new Peer("a", crdtFieldsAdapter, Garden), new Peer("b", crdtFieldsAdapter, Garden)]
   const populate = (by: Peer<Garden>, value: number): Made | undefined =>
     by.run((garden) => {
       for (const counter of [garden.counter, garden.counters.at("x")]) counter.add(value)
@@ -60,7 +60,7 @@ describe("a document's encoding", () => {
   })
 
   it("takes under 20 bytes for a register overwritten ten times, and none for a removed one", () => {
-    const [a, b] = [new Peer("a", crdtFields, Garden), new Peer("b", crdtFields, Garden)]
+    const [a, b] = [new Peer("a", crdtFieldsAdapter, Garden), new Peer("b", crdtFieldsAdapter, Garden)]
     const keys = Array.from({ length: 1000 }, (_, i) => `key-${i + 1000}`)
     for (let value = 0; value <= 10; value++)
       b.hear(a.run((garden) => keys.forEach((key) => garden.lasts.at(key).set(value)), value))
@@ -83,7 +83,7 @@ describe("encoded operations", () => {
   })
 
   it("take under 170 bytes for 10 changed keys of 10,000, and under 5,000 bytes for 1,000", () => {
-    const a = new Peer("a", crdtFields, Garden)
+    const a = new Peer("a", crdtFieldsAdapter, Garden)
     const keys = Array.from({ length: 10_000 }, (_, i) => `key-${i}`)
     a.run((garden) => keys.forEach((key) => garden.lasts.at(key).set(1)))
     const changing = (every: number): number => {

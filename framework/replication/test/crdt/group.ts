@@ -3,14 +3,14 @@ import { ReplicaId } from "@lockstep/core"
 import {
   CrdtDocument,
   HybridClock,
-  type LostAssignment,
-  type ChangeOrigin,
+  type OverwrittenAssignment,
+  type ChangeCausalMetadata,
   VersionVector,
   WriterId,
 } from "../../src/crdt/index.ts"
 
 /** One replica's change to the actor. */
-export interface Made extends ChangeOrigin {
+export interface Made extends ChangeCausalMetadata {
   readonly operations: Uint8Array
 }
 
@@ -18,7 +18,7 @@ export interface Made extends ChangeOrigin {
 export class Peer<Actor extends object> {
   readonly name: WriterId
   readonly seen = new VersionVector()
-  readonly lost: Array<LostAssignment> = []
+  readonly lost: Array<OverwrittenAssignment> = []
   document = CrdtDocument.empty()
   readonly #state: CrdtAdapter
   readonly #definition: ActorDefinition

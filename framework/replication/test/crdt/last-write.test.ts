@@ -1,7 +1,7 @@
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "../../../core/test/runs.ts"
-import { compareStamps, lastWriteWinsFields } from "../../src/crdt/index.ts"
+import { compareHlcTimestamps, lastWriteWinsFieldsAdapter } from "../../src/crdt/index.ts"
 import { type Made, Peer } from "./group.ts"
 
 class Profile {
@@ -25,7 +25,7 @@ const act = fc.record({
 describe("under lastWriteWins()", () => {
   it("each field takes the assignment with the greatest stamp, from any replica", () => {
     const law = fc.property(fc.array(act, { maxLength: 40 }), (acts) => {
-      const peers = NAMES.map((name) => new Peer(name, lastWriteWinsFields, Profile))
+      const peers = NAMES.map((name) => new Peer(name, lastWriteWinsFieldsAdapter, Profile))
       const made: Array<Made & { readonly field: (typeof FIELDS)[number]; readonly value: number }> = []
       for (const [value, each] of acts.entries()) {
         const { field, wallMs } = each
@@ -39,7 +39,7 @@ describe("under lastWriteWins()", () => {
       const winnerOf = (field: string): number =>
         made
           .filter((one) => one.field === field)
-          .toSorted((x, y) => compareStamps(x.stamp, y.stamp))
+          .toSorted((x, y) => compareHlcTimestamps(x.stamp, y.stamp))
           .at(-1)?.value ?? 0
       const winners = { name: winnerOf("name"), age: winnerOf("age") }
       expect(new Set(peers.map(({ row }) => row.toString("hex"))).size).toBe(1)
@@ -53,7 +53,10 @@ describe("under lastWriteWins()", () => {
   })
 
   it("a causally later write wins even if its replica's clock is behind", () => {
-    const [a, b] = [new Peer("a", lastWriteWinsFields, Profile), new Peer("b", lastWriteWinsFields, Profile)]
+    const [a, b] = [
+      new Peer("a", lastWriteWinsFieldsAdapter, Profile),
+      new Peer("b", lastWriteWinsFieldsAdapter, Profile),
+    ]
     b.hear(a.run((profile) => (profile.age = 1), 1000))
     a.hear(b.run((profile) => (profile.age = 2), 600))
     expect([a.actor.age, b.actor.age]).toEqual([2, 2])
@@ -61,7 +64,7 @@ describe("under lastWriteWins()", () => {
   })
 
   it("an undeclared field persists until it is deleted", () => {
-    const a = new Peer("a", lastWriteWinsFields, Profile)
+    const a = new Peer("a", lastWriteWinsFieldsAdapter, Profile)
     a.run((profile) => Object.assign(profile, { nick: "Al" }))
     expect(a.actor).toMatchObject({ nick: "Al" })
     a.run((profile) => Reflect.deleteProperty(profile, "nick"))
@@ -69,7 +72,7 @@ describe("under lastWriteWins()", () => {
   })
 
   it("a non-serializable value is reported with its path and is not stored", () => {
-    const a = new Peer("a", lastWriteWinsFields, Profile)
+    const a = new Peer("a", lastWriteWinsFieldsAdapter, Profile)
     const spoil = (profile: Profile): void => void Object.assign(profile.tags, { run: () => 0 })
     expect(() => a.run(spoil)).toThrow("state.tags.run is a function")
     expect(a.document.isEmpty).toBe(true)

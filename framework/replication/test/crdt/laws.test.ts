@@ -1,7 +1,7 @@
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "../../../core/test/runs.ts"
-import { crdtFields, CrdtDocument, VersionVector } from "../../src/crdt/index.ts"
+import { crdtFieldsAdapter, CrdtDocument, VersionVector } from "../../src/crdt/index.ts"
 import { Garden, perform, picture, type Step } from "./garden.ts"
 import { type Made, Peer } from "./group.ts"
 import { type Past, pictureOf } from "./model.ts"
@@ -66,7 +66,7 @@ function actsOf(steps: fc.Arbitrary<Step>): fc.Arbitrary<ReadonlyArray<Act>> {
 
 /** Replicas that perform acts, plus the history that the model needs. */
 class World {
-  readonly peers = NAMES.map((name) => new Peer(name, crdtFields, Garden))
+  readonly peers = NAMES.map((name) => new Peer(name, crdtFieldsAdapter, Garden))
   readonly #records: Array<{ readonly made: Made; readonly past: Past }> = []
   /** Per replica: the last version vector it received from each peer. */
   readonly #told = NAMES.map(() => NAMES.map(() => new VersionVector()))

@@ -1,7 +1,7 @@
 import { describe, expect, it } from "vitest"
 import {
-  crdtFields,
-  lastWriteWinsFields,
+  crdtFieldsAdapter,
+  lastWriteWinsFieldsAdapter,
   LWWRegister,
   MVRegister,
   ORMap,
@@ -18,7 +18,7 @@ class Lists {
 }
 
 function filled(name = "a", n = 1): Peer<Lists> {
-  const peer = new Peer(name, crdtFields, Lists)
+  const peer = new Peer(name, crdtFieldsAdapter, Lists)
   peer.run(({ last, several, set, map }) => {
     for (const register of [last, several, map.at([0])]) register.set([n])
     set.add([n])
@@ -57,7 +57,7 @@ describe("under crdt()", () => {
   it("a query reads its own copy", () => {
     const made = filled().run((lists) => {
       lists.last.value?.push(2)
-      crdtFields.endCall?.(lists, "query")
+      crdtFieldsAdapter.endCall?.(lists, "query")
       expect(lists.last.value).toEqual([1])
     })
     expect(made).toBeUndefined()
@@ -89,7 +89,10 @@ describe("under lastWriteWins()", () => {
   }
 
   it("a deleted field stays deleted, also against an earlier concurrent assignment", () => {
-    const [a, b] = [new Peer("a", lastWriteWinsFields, Session), new Peer("b", lastWriteWinsFields, Session)]
+    const [a, b] = [
+      new Peer("a", lastWriteWinsFieldsAdapter, Session),
+      new Peer("b", lastWriteWinsFieldsAdapter, Session),
+    ]
     a.run((session) => (session.added = 1), 1)
     a.run((session) => delete session.user && delete session.added, 3)
     a.hear(b.run((session) => (session.user = "bob"), 2))
@@ -97,7 +100,7 @@ describe("under lastWriteWins()", () => {
   })
 
   it("an assignment after a delete takes effect", () => {
-    const a = new Peer("a", lastWriteWinsFields, Session)
+    const a = new Peer("a", lastWriteWinsFieldsAdapter, Session)
     a.run((session) => delete session.user && (session.user = "ann"))
     expect(a.actor.user).toBe("ann")
   })

@@ -1,11 +1,11 @@
 import fc from "fast-check"
 import { expect, it } from "vitest"
 import { runs } from "../../../core/test/runs.ts"
-import { SortedTree, type TreeSummary } from "../../src/crdt/sorted-tree.ts"
+import { SortedTree, type TreeAggregator } from "../../src/crdt/sorted-tree.ts"
 
 const compare = (a: number, b: number): number => a - b
 const evens = (length: number): ReadonlyArray<number> => Array.from({ length }, (_, i) => 2 * i)
-const MAX: TreeSummary<number, number> = { of: (n) => n, combine: (all) => Math.max(...all) }
+const MAX: TreeAggregator<number, number> = { of: (n) => n, combine: (all) => Math.max(...all) }
 
 it("behaves like a sorted set, and leaves earlier versions unchanged", () => {
   const ranges = fc.array(fc.tuple(fc.nat(2000), fc.nat(2000), fc.boolean()), { maxLength: 5 })

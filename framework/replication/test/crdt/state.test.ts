@@ -1,5 +1,12 @@
 import { describe, expect, it } from "vitest"
-import { crdtFields, lastWriteWinsFields, MVRegister, ORMap, ORSet, PNCounter } from "../../src/crdt/index.ts"
+import {
+  crdtFieldsAdapter,
+  lastWriteWinsFieldsAdapter,
+  MVRegister,
+  ORMap,
+  ORSet,
+  PNCounter,
+} from "../../src/crdt/index.ts"
 import { Peer } from "./group.ts"
 
 class Cart {
@@ -13,7 +20,7 @@ class Cart {
 }
 
 describe("an actor under crdt()", () => {
-  const pair = () => [new Peer("a", crdtFields, Cart), new Peer("b", crdtFields, Cart)] as const
+  const pair = () => [new Peer("a", crdtFieldsAdapter, Cart), new Peer("b", crdtFieldsAdapter, Cart)] as const
 
   it("reflects the commands of all replicas", () => {
     const [a, b] = pair()
@@ -54,7 +61,10 @@ class Profile {
 
 describe("an actor under lastWriteWins()", () => {
   const pair = () =>
-    [new Peer("a", lastWriteWinsFields, Profile), new Peer("b", lastWriteWinsFields, Profile)] as const
+    [
+      new Peer("a", lastWriteWinsFieldsAdapter, Profile),
+      new Peer("b", lastWriteWinsFieldsAdapter, Profile),
+    ] as const
 
   it("takes the later assignment of each field, and reports the lost one", () => {
     const [a, b] = pair()

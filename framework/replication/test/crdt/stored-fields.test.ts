@@ -1,5 +1,5 @@
 import { expect, it } from "vitest"
-import { crdtFields, MVRegister, ORMap, PNCounter } from "../../src/crdt/index.ts"
+import { crdtFieldsAdapter, MVRegister, ORMap, PNCounter } from "../../src/crdt/index.ts"
 import { Peer } from "./group.ts"
 
 class Cart {
@@ -13,7 +13,7 @@ it.each([
   class Retyped {
     readonly lines = make()
   }
-  const [old, next] = [new Peer("a", crdtFields, Cart), new Peer("b", crdtFields, Retyped)]
+  const [old, next] = [new Peer("a", crdtFieldsAdapter, Cart), new Peer("b", crdtFieldsAdapter, Retyped)]
   next.hear(old.run((cart) => cart.lines.at("book").add(2)))
   expect(() => next.actor).toThrow(`\`lines\` changed from ORMap of PNCounter to ${type}`)
 })

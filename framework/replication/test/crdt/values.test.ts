@@ -1,5 +1,13 @@
 import { describe, expect, it } from "vitest"
-import { crdtFields, EWFlag, LWWRegister, MVRegister, ORMap, ORSet, PNCounter } from "../../src/crdt/index.ts"
+import {
+  crdtFieldsAdapter,
+  EWFlag,
+  LWWRegister,
+  MVRegister,
+  ORMap,
+  ORSet,
+  PNCounter,
+} from "../../src/crdt/index.ts"
 import { Garden } from "./garden.ts"
 import { Peer } from "./group.ts"
 
@@ -57,7 +65,7 @@ describe("sets and maps", () => {
 
 describe("a CRDT field", () => {
   it("cannot be reassigned, because the assignment would not replicate", () => {
-    const a = new Peer("a", crdtFields, Garden)
+    const a = new Peer("a", crdtFieldsAdapter, Garden)
     expect(() => a.run((garden) => Object.assign(garden, { set: new ORSet() }))).toThrow(
       "state.set was reassigned",
     )
@@ -70,7 +78,7 @@ describe("a CRDT field", () => {
     class Newer {
       readonly count = new ORSet<string>()
     }
-    const [old, young] = [new Peer("a", crdtFields, Older), new Peer("b", crdtFields, Newer)]
+    const [old, young] = [new Peer("a", crdtFieldsAdapter, Older), new Peer("b", crdtFieldsAdapter, Newer)]
     const [first, second] = [old.run(({ count }) => count.add(2)), young.run(({ count }) => count.add("x"))]
     old.hear(second)
     young.hear(first)

@@ -1,5 +1,5 @@
 import type { ActorDefinition } from "@lockstep/actor"
-import { encodeShared, type LockstepError, NoQuorum, OutcomeUnknown } from "@lockstep/core"
+import { encodeIntoSharedBuffer, type LockstepError, NoQuorum, OutcomeUnknown } from "@lockstep/core"
 import type { ClientInput, ClientOutput, ClientProtocol, Reads } from "@lockstep/replication"
 import { Call } from "./call.ts"
 import type { Network } from "./network.ts"
@@ -29,7 +29,7 @@ export class Client {
   issue(member: string, key: string, ...args: ReadonlyArray<unknown>): Call {
     const [[type = "", definition] = []] = this.#definitions
     const isQuery = definition?.members.get(member)?.kind === "query"
-    const sent = { type, member, key, args: encodeShared(args), trace: this.trace }
+    const sent = { type, member, key, args: encodeIntoSharedBuffer(args), trace: this.trace }
     const call = new Call({ ...sent, isLong: member === "linger", ...(isQuery && { reads: this.reads }) })
     this.step({ _tag: "Submit", calls: [call], nowMs: this.#around.nowMs })
     return call

@@ -1,8 +1,8 @@
 import { type ActorClass, type ActorDefinition, defineActors, type CommandObserver } from "@lockstep/actor"
-import { ClientId, genesisRoster, GroupName, Partition, ReplicaId } from "@lockstep/core"
+import { ClientId, initialRoster, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import {
   transferRepliesTo,
-  CLIENT_LIMITS,
+  DEFAULT_CLIENT_LIMITS,
   type ClientLimits,
   type ClockReading,
   type ReplicaInput,
@@ -74,7 +74,7 @@ export class Cluster implements Surroundings {
 
   #newClient(session?: Uint8Array): Client {
     const client = this.#callers[0] ?? ClientId("client")
-    const limits = { ...CLIENT_LIMITS, ...this.#limits }
+    const limits = { ...DEFAULT_CLIENT_LIMITS, ...this.#limits }
     const options = { ...this.membership, client, limits, ...(session && { session }) }
     return new Client(this.#mode.client<Call>(options), this.#definitions, this)
   }
@@ -89,7 +89,7 @@ export class Cluster implements Surroundings {
 
   /** The initial membership of replicas and clients. */
   get membership() {
-    const roster = genesisRoster(this.names)
+    const roster = initialRoster(this.names)
     return { group: GroupName("group"), partition: Partition(0), roster, logId: "log" }
   }
 

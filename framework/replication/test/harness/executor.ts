@@ -1,5 +1,5 @@
 import { type ExecutionResult, type ExecutionRequest, Executor } from "@lockstep/actor"
-import { ByteWriter, decode, encode, writeRefused, writeReturned } from "@lockstep/core"
+import { ByteWriter, decode, encode, writeRefusedOutcome, writeReturnedOutcome } from "@lockstep/core"
 import type { Build } from "./node.ts"
 
 /** Executes a request as the shell would. */
@@ -21,12 +21,12 @@ function count({ token, actors, commands, room }: ExecutionRequest): ExecutionRe
   const before = [...values]
   for (const { actor, member, args } of commands) {
     if (writer.length >= room) {
-      writeRefused(writer, "Postponed", "")
+      writeRefusedOutcome(writer, "Postponed", "")
       continue
     }
     const [amount] = decode(args) as ReadonlyArray<number> // tests pass numbers
     if (member === "add") values[actor] = (values[actor] ?? 0) + (amount ?? 0)
-    writeReturned(writer, member === "print" ? "x".repeat(amount ?? 0) : values[actor])
+    writeReturnedOutcome(writer, member === "print" ? "x".repeat(amount ?? 0) : values[actor])
   }
   const rows = values.map((value, i) => (value === before[i] ? undefined : encode(value)))
   return { token, outcomes: writer.take(), rows }

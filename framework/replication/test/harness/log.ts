@@ -29,7 +29,7 @@ export function writerOf(payload: Uint8Array): string {
   try {
     const envelope = decodeEnvelope(payload)
     if (["Reconfiguration", "Upgrade", "Waiver"].includes(envelope._tag)) return OPERATOR
-    if (envelope._tag === "ModeEntry") return "replica.anybody"
+    if (envelope._tag === "ModeSpecificEntry") return "replica.anybody"
     return "replica" in envelope
       ? `replica.${envelope.replica}`
       : "client" in envelope

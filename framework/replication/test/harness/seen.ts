@@ -3,7 +3,7 @@ import type {
   ClientOutput,
   HaltReport,
   LateVote,
-  PrimaryNotice,
+  PrimaryLifecycleEvent,
   ReplicaEvent,
   ReplicaOutput,
   TermStarted,
@@ -23,7 +23,7 @@ export class Seen {
   readonly waits: Array<{ readonly replica: ReplicaId; readonly detail: string }> = []
   readonly terms: Array<{ readonly report: TermStarted }> = []
   /** Operator notices from primaries. */
-  readonly notices: Array<{ readonly from: ReplicaId; readonly notice: PrimaryNotice }> = []
+  readonly notices: Array<{ readonly from: ReplicaId; readonly notice: PrimaryLifecycleEvent }> = []
   /** All other operator events. */
   readonly events: Array<{ readonly from: ReplicaId; readonly event: ReplicaEvent }> = []
   /** Peer messages, including dropped ones. */

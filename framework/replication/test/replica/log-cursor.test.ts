@@ -1,4 +1,4 @@
-import { type Digest, type Entry, extendChain, genesisChain } from "@lockstep/core"
+import { type Digest, type Entry, extendHashChain, initialChainHash } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import { type EntryCheckResult, LogCursor } from "../../src/replica/log-cursor.ts"
 
@@ -8,7 +8,10 @@ const entries = [1, 2, 3, 4].map((seq): Entry => ({
   source: "client.c",
   payload: Buffer.from(`${seq}`),
 }))
-const chain = entries.reduce<Digest>((before, entry) => extendChain(before, entry), genesisChain("log"))
+const chain = entries.reduce<Digest>(
+  (before, entry) => extendHashChain(before, entry),
+  initialChainHash("log"),
+)
 const follow = (cursor: LogCursor, log: ReadonlyArray<Entry>): ReadonlyArray<EntryCheckResult> =>
   log.map((entry) => cursor.follow(entry))
 

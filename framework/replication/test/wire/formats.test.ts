@@ -5,7 +5,10 @@ import { LeaderlessPeerMessage } from "../../src/modes/leaderless/message.ts"
 import { LeaderlessCheckpointHeader, LeaderlessJournalRecord } from "../../src/modes/leaderless/record.ts"
 import { LeaderlessReply, LeaderlessRequest } from "../../src/modes/leaderless/request.ts"
 import { CausalHistory } from "../../src/modes/multi-master/causal-history.ts"
-import { decodeJoinEntry, encodeJoinEntry } from "../../src/modes/multi-master/join-entry.ts"
+import {
+  decodeCheckpointMergeEntry,
+  encodeCheckpointMergeEntry,
+} from "../../src/modes/multi-master/checkpoint-merge-entry.ts"
 import * as mmMessage from "../../src/modes/multi-master/message.ts"
 import * as mmRecord from "../../src/modes/multi-master/record.ts"
 import * as mmRequest from "../../src/modes/multi-master/request.ts"
@@ -15,7 +18,11 @@ import * as pbRecord from "../../src/modes/primary-backup/record.ts"
 import * as pbRequest from "../../src/modes/primary-backup/request.ts"
 import { primaryBackupRulesOf } from "../../src/modes/primary-backup/rules.ts"
 import * as pbSnapshot from "../../src/modes/primary-backup/snapshot.ts"
-import { decodeTermEntry, encodeCandidacy, encodeRenewal } from "../../src/modes/primary-backup/term-entry.ts"
+import {
+  decodeTermEntry,
+  encodeCandidacy,
+  encodeLeaseRenewal,
+} from "../../src/modes/primary-backup/term-entry.ts"
 import { TermTracker } from "../../src/modes/primary-backup/term-tracker.ts"
 import { decodeCheckpointHeader, encodeCheckpointHeader } from "../../src/modes/state-machine/checkpoint.ts"
 import { actorRowId } from "../../src/storage/row.ts"
@@ -114,8 +121,8 @@ describe("primary-backup", () => {
   ])
 
   function encodeMessage(message: pbMessage.PeerMessage): Buffer {
-    if (message._tag === "Ship") return pbMessage.encodeShip(message)
-    if (message._tag === "Plea") return pbMessage.encodeCheckpointSearch(message)
+    if (message._tag === "Ship") return pbMessage.encodeReplicateRecordsMessage(message)
+    if (message._tag === "Plea") return pbMessage.encodeCheckpointSearchRequest(message)
     if (message._tag === "Offer") return pbMessage.encodeCheckpointOffer(message)
     return pbMessage.encodeAcknowledgement(message)
   }
@@ -166,7 +173,8 @@ describe("primary-backup", () => {
   } as const
   pin<ReturnType<typeof decodeTermEntry>>(
     "log entry",
-    (entry) => (entry._tag === "Renewal" ? encodeRenewal(entry) : encodeCandidacy(entry as typeof candidacy)),
+    (entry) =>
+      entry._tag === "Renewal" ? encodeLeaseRenewal(entry) : encodeCandidacy(entry as typeof candidacy),
     decodeTermEntry,
     [
       [renewal, "4c050272300169010203020272300169027231016a0005060007"],
@@ -258,7 +266,7 @@ describe("multi-master", () => {
     ],
   ])
 
-  pin("join entry", encodeJoinEntry, decodeJoinEntry, [
+  pin("join entry", encodeCheckpointMergeEntry, decodeCheckpointMergeEntry, [
     [{ position: 1, seen, ms: 2, rows: [["x", data]] }, "4a01010472307e7702020101680201690201017802da7a"],
   ])
 

@@ -1,4 +1,4 @@
-import { encodeBuildWaiver, GroupName, OPERATOR, Partition } from "@lockstep/core"
+import { encodeAbandonBuildEntry, GroupName, OPERATOR, Partition } from "@lockstep/core"
 import {
   append,
   checkSigningKey,
@@ -55,7 +55,7 @@ export async function abandonBuild(options: AbandonBuildOptions): Promise<void> 
     const result = await append(
       connection,
       { group, partition, writer: OPERATOR },
-      encodeBuildWaiver(options.through),
+      encodeAbandonBuildEntry(options.through),
     )
     if (result._tag !== "Appended")
       throw new LogUnavailable(

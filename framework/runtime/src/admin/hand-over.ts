@@ -7,8 +7,12 @@ import {
   type LogRef,
   openConnection,
 } from "@lockstep/nats"
-import { handOverSubject, peerSenderOf, primaryViewSubject } from "../transport/subjects.ts"
-import { decodePrimaryView, encodeHandOverRequest, type PrimaryView } from "../transport/hand-over-request.ts"
+import { handOverSubject, peerSenderOf, currentPrimaryReportSubject } from "../transport/subjects.ts"
+import {
+  decodeCurrentPrimaryReport,
+  encodeHandOverRequest,
+  type CurrentPrimaryReport,
+} from "../transport/hand-over-request.ts"
 
 /** Options for {@link handOver}. */
 export interface HandOverOptions extends Omit<ConnectionOptions, "name"> {
@@ -40,7 +44,7 @@ export class HandOverUnfinished extends Error {
   /** @deprecated Use `primary`. */
   readonly master: string | undefined
 
-  constructor(partition: Partition, to: ReplicaId, views: ReadonlyMap<string, PrimaryView>) {
+  constructor(partition: Partition, to: ReplicaId, views: ReadonlyMap<string, CurrentPrimaryReport>) {
     const newest = [...views.values()].toSorted((a, b) => b.term - a.term)[0]
     super(
       `Hand-over of partition ${partition} to ${to} was not confirmed in time: ${describeViews(to, views, newest)}. The request was sent and may still complete. Check that ${to} and the primary are running and that ${to} is in sync, then retry.`,
@@ -109,11 +113,14 @@ async function requestHandOver(
   to: ReplicaId,
   deadlineMs: number,
 ): Promise<number> {
-  const views = new Map<string, PrimaryView>()
-  const stop = connection.subscribe(primaryViewSubject(log.group, log.partition, "*"), (subject, bytes) => {
-    const view = decodePrimaryView(bytes)
-    if (view !== undefined) views.set(peerSenderOf(subject), view)
-  })
+  const views = new Map<string, CurrentPrimaryReport>()
+  const stop = connection.subscribe(
+    currentPrimaryReportSubject(log.group, log.partition, "*"),
+    (subject, bytes) => {
+      const view = decodeCurrentPrimaryReport(bytes)
+      if (view !== undefined) views.set(peerSenderOf(subject), view)
+    },
+  )
   try {
     const untilMs = performance.now() + deadlineMs
     let sentAtMs = Number.NEGATIVE_INFINITY
@@ -134,8 +141,8 @@ async function requestHandOver(
 
 function describeViews(
   to: ReplicaId,
-  views: ReadonlyMap<string, PrimaryView>,
-  newest: PrimaryView | undefined,
+  views: ReadonlyMap<string, CurrentPrimaryReport>,
+  newest: CurrentPrimaryReport | undefined,
 ): string {
   if (newest === undefined) return "no replica in primaryBackup mode replied to the status request"
   const { term, primary, inSync } = newest

@@ -1,6 +1,6 @@
 import type { GroupName, Partition } from "@lockstep/core"
 import { type Connection, readLogSize, truncateLog } from "@lockstep/nats"
-import { automaticCutoffOf, needsTruncation } from "./truncation-policy.ts"
+import { automaticTruncationPositionOf, needsTruncation } from "./truncation-policy.ts"
 
 /**
  * Automatic truncation pauses this long after a failure, because this NATS user may not have permission to
@@ -49,6 +49,6 @@ export class LogTruncator {
   async #automaticCutoff(seq: number): Promise<number> {
     if (performance.now() < this.#pausedUntilMs) return 0
     const size = await readLogSize(this.#connection, this.#log)
-    return needsTruncation(size) ? automaticCutoffOf(seq, size.firstSeq) : 0
+    return needsTruncation(size) ? automaticTruncationPositionOf(seq, size.firstSeq) : 0
   }
 }

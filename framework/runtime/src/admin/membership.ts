@@ -12,14 +12,14 @@ import {
   checkSigningKey,
   type Connection,
   type ConnectionOptions,
-  writeRosterCopy,
+  writeRosterToStreamMetadata,
   describeGroup,
   type GroupDescriptor,
   type LogRef,
   LogUnavailable,
   openConnection,
-  readRosterCopy,
-  readLoggedRoster,
+  readRosterFromStreamMetadata,
+  readCurrentRosterFromLog,
   appendRoster,
   streamName,
   readStreamState,
@@ -28,7 +28,7 @@ import type { RebalanceRules, ReplicationMode } from "@lockstep/replication"
 import { parseReplicaIds } from "./create.ts"
 import { RebalanceMonitor } from "./rebalance.ts"
 import { subscribeToPeerReports, PEER_REPORT_TIMEOUT_MS } from "../transport/reports.ts"
-import { SiteChangeMonitor } from "./site-change-monitor.ts"
+import { MultiMasterMembershipMonitor } from "./site-change-monitor.ts"
 
 /** Options for {@link changeMembership}. */
 export interface ChangeMembershipOptions extends Omit<ConnectionOptions, "name"> {
@@ -51,7 +51,7 @@ export interface ChangeMembershipOptions extends Omit<ConnectionOptions, "name">
 }
 
 /** A requested voter that is unreachable, behind the log or on probation. */
-export interface UnfitReplica {
+export interface UnhealthyVoter {
   readonly replica: ReplicaId
   /** Position of the last log entry that the replica executed. Undefined if it sent no report. */
   readonly applied: number | undefined
@@ -76,13 +76,13 @@ export class MarginTooSmall extends Error {
   /** Number of healthy voters (running, caught up and not on probation) minus the quorum. */
   readonly margin: number
   /** Requested voters that are unreachable, behind or on probation. */
-  readonly unfit: ReadonlyArray<UnfitReplica>
+  readonly unfit: ReadonlyArray<UnhealthyVoter>
 
   constructor(found: {
     readonly partition: Partition
     readonly lastSeq: number
     readonly margin: number
-    readonly unfit: ReadonlyArray<UnfitReplica>
+    readonly unfit: ReadonlyArray<UnhealthyVoter>
   }) {
     const { partition, lastSeq, margin, unfit } = found
     const who = unfit.map(({ replica, applied, onProbation }) => {
@@ -215,7 +215,7 @@ async function changeVoters(
     logs.map(async (log, index) => {
       const copy = rosters[index] as Roster // one per partition
       const collected = await collectReports(connection, log, wanted.voters)
-      const { roster } = await readLoggedRoster(connection, log, copy, quorum)
+      const { roster } = await readCurrentRosterFromLog(connection, log, copy, quorum)
       const current = newerRoster(roster, reportedRoster(collected.heard, wanted.voters, quorum))
       if (!isSameMembership(wanted, current)) checkMargin(log, collected, { current, wanted, quorum })
       return current
@@ -231,13 +231,17 @@ async function changeSites(
   { group, rosters }: GroupDescriptor,
   { wanted, mode, deadlineMs }: MembershipChange & { readonly deadlineMs: number },
 ): Promise<void> {
-  const sites = new SiteChangeMonitor(connection, group)
+  const sites = new MultiMasterMembershipMonitor(connection, group)
   const logs = rosters.map((known, index) => ({ group, partition: Partition(index), known }))
   for (const { partition, known } of logs)
     if (!isSameMembership(wanted, known)) await sites.checkCanBegin(partition, known, wanted.voters)
   for (const { known, ...log } of logs) await commitRoster(connection, log, { wanted, known, mode })
   for (const log of logs)
-    await sites.waitUntilComplete(log.partition, await readRosterCopy(connection, log), deadlineMs)
+    await sites.waitUntilComplete(
+      log.partition,
+      await readRosterFromStreamMetadata(connection, log),
+      deadlineMs,
+    )
 }
 
 /**
@@ -259,14 +263,22 @@ async function rebalanceActors(
       const move = new RebalanceMonitor(connection, log, moves)
       // These replicas follow the roster in the stream metadata. A roster that is only in the log has not
       // taken effect.
-      const known = await copyUntilCurrent(connection, log, await readRosterCopy(connection, log), mode)
+      const known = await copyUntilCurrent(
+        connection,
+        log,
+        await readRosterFromStreamMetadata(connection, log),
+        mode,
+      )
       if (!isSameMembership(wanted, known)) await move.checkCanBegin(known, wanted.voters)
       return { log, move, known }
     }),
   )
   for (const { log, known } of checked) await commitRoster(connection, log, { wanted, known, mode })
   const moving = await Promise.all(
-    checked.map(async ({ log, move }) => ({ move, roster: await readRosterCopy(connection, log) })),
+    checked.map(async ({ log, move }) => ({
+      move,
+      roster: await readRosterFromStreamMetadata(connection, log),
+    })),
   )
   await Promise.all(moving.map(({ move, roster }) => move.waitUntilComplete(roster, deadlineMs)))
 }
@@ -375,8 +387,8 @@ async function commitRoster(
 ): Promise<void> {
   const { wanted, known, mode } = asked
   const { quorum } = mode
-  const copy = newerRoster(await readRosterCopy(connection, log), known)
-  let { roster: current } = await readLoggedRoster(connection, log, copy, quorum)
+  const copy = newerRoster(await readRosterFromStreamMetadata(connection, log), known)
+  let { roster: current } = await readCurrentRosterFromLog(connection, log, copy, quorum)
   // A rebalance may only start from the roster whose own rebalance was verified as complete.
   if (mode.moves !== undefined && current.epoch > known.epoch && !isSameMembership(wanted, current))
     throw new MembershipConflict(log.partition, current)
@@ -386,7 +398,7 @@ async function commitRoster(
     const result = await appendRoster(connection, log, nextRoster(before, wanted))
     if (result._tag === "Refused")
       throw new LogUnavailable(connection.nats.getServer(), result.detail, RETRY_ADVICE, MAYBE_RECORDED)
-    current = (await readLoggedRoster(connection, log, current, quorum)).roster
+    current = (await readCurrentRosterFromLog(connection, log, current, quorum)).roster
     if (current.epoch > before.epoch) break
   }
   // Also copies another operator's roster: any operator completes an interrupted change.
@@ -416,13 +428,13 @@ async function copyUntilCurrent(
   { quorum, moves }: ReplicationMode,
 ): Promise<Roster> {
   for (;;) {
-    const copy = await readRosterCopy(connection, log)
-    const found = await readLoggedRoster(connection, log, copy, quorum)
+    const copy = await readRosterFromStreamMetadata(connection, log)
+    const found = await readCurrentRosterFromLog(connection, log, copy, quorum)
     const stated: typeof found =
       known.epoch > found.roster.epoch ? { roster: known, since: undefined } : found
     if (stated.roster.epoch === copy.epoch) return copy
     const previous = moves && stated.before?.voters
-    await writeRosterCopy(connection, log, {
+    await writeRosterToStreamMetadata(connection, log, {
       ...stated,
       roster: { ...stated.roster, ...(previous && { previous }) },
     })

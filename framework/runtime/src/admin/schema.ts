@@ -2,7 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { type ActorClass, defineActor, defineActors } from "@lockstep/actor"
 import {
   GroupName,
-  isSameVersions,
+  areClassVersionsEqual,
   schemaRejectionReason,
   OPERATOR,
   Partition,
@@ -18,8 +18,8 @@ import {
   type LogRef,
   LogUnavailable,
   openConnection,
-  readLoggedRoster,
-  readLoggedSchemas,
+  readCurrentRosterFromLog,
+  readSchemaUpgradesFromLog,
   appendSchema,
 } from "@lockstep/nats"
 import { quorumSizesOf } from "../group/hosting.ts"
@@ -163,7 +163,7 @@ export async function upgradeSchema(options: UpgradeOptions): Promise<ReadonlyAr
     const partitions = await Promise.all(
       descriptor.rosters.map(async (copy, index) => {
         const log = { group, partition: Partition(index) }
-        const { voters } = (await readLoggedRoster(connection, log, copy, quorum)).roster
+        const { voters } = (await readCurrentRosterFromLog(connection, log, copy, quorum)).roster
         return new PartitionUpgrade(connection, log, { voters, needed, deadlineMs })
       }),
     )
@@ -214,7 +214,7 @@ class PartitionUpgrade {
    */
   async prepare(wanted: Versions): Promise<void> {
     this.#current = await this.#reportedSchema()
-    await this.#readLoggedSchemas()
+    await this.#readSchemaUpgradesFromLog()
     const { number, versions } = this.#current
     if (number === 0) await this.#appendSchema({ number: 1, versions })
     const objection = this.#objectionTo(wanted)
@@ -224,7 +224,7 @@ class PartitionUpgrade {
         "Pass all classes of the new build in `actors`, and check their versions",
       )
     const { needed } = this.#options
-    const isUpToDate = isSameVersions(this.#current.versions, wanted)
+    const isUpToDate = areClassVersionsEqual(this.#current.versions, wanted)
     const holders = isUpToDate ? [] : await this.#waitForHolders()
     if (!isUpToDate && holders.length < needed)
       throw this.#refusal(
@@ -235,7 +235,7 @@ class PartitionUpgrade {
 
   /** Appends the new schema unless it is already in the log, and waits for the checkpoint at that entry. */
   async upgrade(wanted: Versions): Promise<number | undefined> {
-    if (!isSameVersions(this.#current.versions, wanted))
+    if (!areClassVersionsEqual(this.#current.versions, wanted))
       await this.#appendSchema({ number: this.#current.number + 1, versions: wanted })
     const { needed } = this.#options
     const holders = await this.#waitForHolders()
@@ -246,7 +246,7 @@ class PartitionUpgrade {
 
   #objectionTo(wanted: Versions): string | undefined {
     const { number, versions } = this.#current
-    if (isSameVersions(versions, wanted)) return undefined
+    if (areClassVersionsEqual(versions, wanted)) return undefined
     return schemaRejectionReason(
       { number: number + 1, versions: wanted },
       { source: OPERATOR, current: this.#current },
@@ -289,8 +289,8 @@ class PartitionUpgrade {
   }
 
   /** Reads the schema entries in the log, and updates the current schema to the latest valid one. */
-  async #readLoggedSchemas(): Promise<void> {
-    for (const { seq, schema } of await readLoggedSchemas(this.#connection, this.#log)) {
+  async #readSchemaUpgradesFromLog(): Promise<void> {
+    for (const { seq, schema } of await readSchemaUpgradesFromLog(this.#connection, this.#log)) {
       const isNext = schemaRejectionReason(schema, { source: OPERATOR, current: this.#current }) === undefined
       if (!isNext && !(schema.number > 0 && isSameSchema(schema, this.#current))) continue
       if (isNext || this.#seq === undefined) this.#seq = seq
@@ -304,7 +304,7 @@ class PartitionUpgrade {
       // Retrying is safe: a duplicate entry takes effect only once.
       const result = await appendSchema(this.#connection, this.#log, next)
       if (result._tag === "Refused") throw this.#unavailable(result.detail)
-      await this.#readLoggedSchemas()
+      await this.#readSchemaUpgradesFromLog()
     }
     if (this.#current.number === before)
       throw this.#unavailable("NATS did not acknowledge the log entry that records the schema upgrade")
@@ -347,7 +347,7 @@ class PartitionUpgrade {
 }
 
 function isSameSchema(a: Schema, b: Schema): boolean {
-  return a.number === b.number && isSameVersions(a.versions, b.versions)
+  return a.number === b.number && areClassVersionsEqual(a.versions, b.versions)
 }
 
 function describeVersions(versions: Versions): string {

@@ -5,9 +5,9 @@ import type { Connection } from "@lockstep/nats"
 import { MoveRefused, MoveUnfinished } from "./rebalance.ts"
 import {
   type ReplicaReport,
-  reportSubject,
-  subscribeToReports,
-  surveySubject,
+  statusReportSubject,
+  subscribeToStatusReports,
+  statusRequestSubject,
 } from "../host/replica-report.ts"
 import { PEER_REPORT_TIMEOUT_MS } from "../transport/reports.ts"
 
@@ -20,7 +20,7 @@ type Finding = readonly [replica: ReplicaId, obstacle: string | undefined]
  * Polls the status of the replicas while an operator adds or removes replicas of a `multiMaster` group. In
  * that mode, every replica holds all actors and none reads the log.
  */
-export class SiteChangeMonitor {
+export class MultiMasterMembershipMonitor {
   readonly #connection: Connection
   readonly #group: GroupName
   /** The latest report of each replica, by subject. */
@@ -30,7 +30,7 @@ export class SiteChangeMonitor {
   constructor(connection: Connection, group: GroupName) {
     this.#connection = connection
     this.#group = group
-    subscribeToReports(connection, group, (subject, bytes) => {
+    subscribeToStatusReports(connection, group, (subject, bytes) => {
       try {
         const report: ReplicaReport = JSON.parse(Buffer.from(bytes).toString())
         if (Array.isArray(report.partitions)) this.#reports.set(subject, report)
@@ -78,7 +78,7 @@ export class SiteChangeMonitor {
   }
 
   #whyAbsent(replica: ReplicaId): string | undefined {
-    const subject = reportSubject(this.#group, replica)
+    const subject = statusReportSubject(this.#group, replica)
     const report = this.#reports.get(subject)
     if (report === undefined)
       return `is not responding (it is down, or is not permitted to publish on ${subject})`
@@ -89,7 +89,7 @@ export class SiteChangeMonitor {
 
   #whyNotReady(replica: ReplicaId, partition: Partition, epoch = 1): string | undefined {
     const absent = this.#whyAbsent(replica)
-    const status = this.#reports.get(reportSubject(this.#group, replica))?.partitions[partition]
+    const status = this.#reports.get(statusReportSubject(this.#group, replica))?.partitions[partition]
     if (absent !== undefined || status === undefined) return absent ?? "does not host this partition"
     if (status.epoch < epoch)
       return `has not yet applied the membership change (it is still on roster epoch ${status.epoch})`
@@ -109,7 +109,7 @@ export class SiteChangeMonitor {
         findObstacles().flatMap(([replica, why]) => (why === undefined ? [] : [[replica, why]])),
       )
       if (obstacles.size === 0 || waitedMs > ms) return obstacles
-      this.#connection.publish(surveySubject(this.#group), Buffer.from(randomUUID()))
+      this.#connection.publish(statusRequestSubject(this.#group), Buffer.from(randomUUID()))
       await sleep(SURVEY_MS)
     }
   }

@@ -10,8 +10,8 @@ import {
   readLogSize,
   truncateLog,
 } from "@lockstep/nats"
-import type { CheckpointCertificates, ReplicationMode } from "@lockstep/replication"
-import { automaticCutoffOf, needsTruncation } from "./truncation-policy.ts"
+import type { DurableCheckpointFinder, ReplicationMode } from "@lockstep/replication"
+import { automaticTruncationPositionOf, needsTruncation } from "./truncation-policy.ts"
 
 /** Options for {@link truncateLogs}. */
 export interface TruncateOptions extends Omit<ConnectionOptions, "name"> {
@@ -65,7 +65,7 @@ export interface TruncatedLog {
  */
 export async function truncateLogs(options: TruncateOptions): Promise<ReadonlyArray<TruncatedLog>> {
   const { marginEntries } = options
-  checkMarginEntries(marginEntries)
+  checkTruncationMargin(marginEntries)
   return await truncatePartitions(options, {
     isDue: () => Promise.resolve(true),
     cutoffOf: (checkpointSeq) => checkpointSeq - marginEntries,
@@ -77,12 +77,12 @@ export async function truncateLogs(options: TruncateOptions): Promise<ReadonlyAr
  * Unlike {@link truncateLogs}, it takes no fixed number of entries to retain. The result lists only the logs
  * that were at least half full.
  */
-export function truncateFillingLogs(
+export function truncateLogsIfHalfFull(
   options: Omit<TruncateOptions, "marginEntries">,
 ): Promise<ReadonlyArray<TruncatedLog>> {
   return truncatePartitions(options, {
     isDue: async (connection, log) => needsTruncation(await readLogSize(connection, log)),
-    cutoffOf: automaticCutoffOf,
+    cutoffOf: automaticTruncationPositionOf,
   })
 }
 
@@ -124,7 +124,7 @@ async function truncatePartitions(
  * Throws TypeError unless the truncation margin is a non-negative integer. A negative margin would remove
  * entries that no checkpoint covers.
  */
-export function checkMarginEntries(entries: number): void {
+export function checkTruncationMargin(entries: number): void {
   if (!Number.isSafeInteger(entries) || entries < 0)
     throw new TypeError(
       `The truncation margin must be a non-negative integer number of entries; got ${entries}.`,
@@ -144,12 +144,12 @@ async function readCertificates(
   partition: Partition,
   mode: ReplicationMode,
 ): Promise<{
-  readonly certificates: CheckpointCertificates
+  readonly certificates: DurableCheckpointFinder
   readonly firstSeq: number
   readonly lastSeq: number
 }> {
   const read = Promise.withResolvers<Awaited<ReturnType<typeof readCertificates>>>()
-  let log: { certificates: CheckpointCertificates; firstSeq: number; lastSeq: number } | undefined
+  let log: { certificates: DurableCheckpointFinder; firstSeq: number; lastSeq: number } | undefined
   let [reached, reason] = [0, "timed out reading the log"]
   const giveUp = setTimeout(
     () =>

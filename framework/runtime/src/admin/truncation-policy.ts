@@ -26,7 +26,7 @@ export function needsTruncation({ bytes, bytesMax }: LogSize): boolean {
  * Returns the position below which to remove entries from a log that starts at `firstSeq`, given that no
  * replica needs the entries below `checkpointSeq`. Returns 0 if no entry is removable.
  */
-export function automaticCutoffOf(checkpointSeq: number, firstSeq: number): number {
+export function automaticTruncationPositionOf(checkpointSeq: number, firstSeq: number): number {
   if (checkpointSeq <= firstSeq) return 0
   return Math.floor(checkpointSeq - RETAINED_FRACTION * (checkpointSeq - firstSeq))
 }

@@ -1,7 +1,11 @@
 import { type ActorClass, defineActors } from "@lockstep/actor"
 import { type Build, invariant, type Partition, ReplicaId } from "@lockstep/core"
 import { type Connection, type GroupDescriptor, openLogTail, type LogTail } from "@lockstep/nats"
-import { BuildGate, type BuildGateInput, type BuildGateStatus } from "@lockstep/replication"
+import {
+  CandidateBuildVerifier,
+  type BuildVerifierInput,
+  type BuildVerifierStatus,
+} from "@lockstep/replication"
 import { quorumSizesOf } from "../group/hosting.ts"
 import { voteSenderOf } from "../transport/subjects.ts"
 import { allowTelemetryInCommands } from "../telemetry/traces/in-commands.ts"
@@ -41,8 +45,8 @@ const TICK_MS = 250
  * compares the results with those of the code that is currently deployed. It needs an operator's permissions,
  * and holds all actors in memory.
  */
-export class UpgradeGateHost implements Disposable {
-  readonly #gate: BuildGate
+export class PreUpgradeCheckRunner implements Disposable {
+  readonly #gate: CandidateBuildVerifier
   readonly #tail: LogTail
   readonly #transfers: CheckpointTransfers
   readonly #stops: ReadonlyArray<() => void>
@@ -75,7 +79,7 @@ export class UpgradeGateHost implements Disposable {
     const place = { group, partition, replica: GATE_REPLICA_ID }
     const { quorum: votes, holders } = quorumSizesOf(actors, of.group)
     const callers = of.group.authority === undefined ? "anonymous" : "named"
-    this.#gate = new BuildGate(
+    this.#gate = new CandidateBuildVerifier(
       { ...place, roster, logId, build, callers, definitions: defineActors(actors), determinism: "guarded" },
       { votes, holders, from, stated: stated && defineActors(stated.actors) },
     )
@@ -105,7 +109,7 @@ export class UpgradeGateHost implements Disposable {
    * Returns the progress of the pre-upgrade check. If the check has failed, throws the error that stopped it,
    * such as WrongBuild.
    */
-  status(): BuildGateStatus {
+  status(): BuildVerifierStatus {
     if (this.#failure !== undefined) throw this.#failure.cause
     return this.#gate.status
   }
@@ -116,7 +120,7 @@ export class UpgradeGateHost implements Disposable {
     this.#tail.close()
   }
 
-  #step(input: BuildGateInput): void {
+  #step(input: BuildVerifierInput): void {
     if (this.#failure !== undefined) return
     try {
       for (const output of this.#gate.step(input))

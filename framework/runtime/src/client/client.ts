@@ -2,23 +2,23 @@ import { type ActorClass, type ActorClient, createClientMethods, defineActor } f
 import { clientClosedError, type Diverged, type NoQuorum, type OutcomeUnknown } from "@lockstep/core"
 import type { GroupDescriptor } from "@lockstep/nats"
 import {
-  CLIENT_LIMITS,
+  DEFAULT_CLIENT_LIMITS,
   type ClientCounts,
   type ReadQuorumOf,
   type Reads,
   type ReadsOf,
   type ReplicationMode,
 } from "@lockstep/replication"
-import type { AgreedMode } from "./contract-watch.ts"
+import type { AgreedReplicationMode } from "./contract-watch.ts"
 import {
-  checkSupportsConverged,
-  checkHostedReads,
+  checkModeCanAwaitConvergence,
+  checkGroupSupportsReadConsistency,
   checkReadQuorum,
-  checkReads,
+  checkReadConsistency,
   checkCompatibleModes,
-  defaultReads,
-  hostableModeOf,
-  modeNotHostedError,
+  defaultReadConsistencyOf,
+  validatedReplicationModeOf,
+  replicationModeMismatchError,
 } from "../group/hosting.ts"
 import { retry } from "./retry.ts"
 import type { CallRequest } from "./pending-call.ts"
@@ -116,7 +116,7 @@ interface ClientBackend {
    * Returns the replication mode that the group's replicas report, or undefined if too few have reported it.
    * `own` is the mode of the caller's class, which determines how many reports are needed.
    */
-  readonly agreedMode?: (own: ReplicationMode) => AgreedMode
+  readonly agreedMode?: (own: ReplicationMode) => AgreedReplicationMode
   readonly counts: () => ClientCounts
   readonly session: () => string
   readonly converged: (deadlineMs: number) => Promise<void>
@@ -143,18 +143,20 @@ export function createClient(caller: ClientBackend, first?: ActorClass): Client 
       { reads, r, idempotencyKey }: ActorOptions = {},
     ): ActorClient<Instance> {
       const definition = defineActor(actorClass)
-      const mode = hostableModeOf(actorClass, group)
+      const mode = validatedReplicationModeOf(actorClass, group)
       if (first !== undefined) checkCompatibleModes(actorClass, first)
       const agreed = caller.agreedMode?.(mode)
       if (agreed !== undefined && agreed.kind !== mode.kind)
-        throw modeNotHostedError(definition, { group: group.group, kind: agreed.kind })
+        throw replicationModeMismatchError(definition, { group: group.group, kind: agreed.kind })
       latest = actorClass
-      if (reads !== undefined) checkReads(reads, actorClass, mode)
-      if (reads !== undefined && agreed !== undefined) checkHostedReads(reads, actorClass, agreed.reads)
+      if (reads !== undefined) checkReadConsistency(reads, actorClass, mode)
+      if (reads !== undefined && agreed !== undefined)
+        checkGroupSupportsReadConsistency(reads, actorClass, agreed.reads)
       if (r !== undefined) checkReadQuorum(r, reads, actorClass, mode)
       const call = callTo({ type: definition.type, key }, mode)
       // Only modes that execute on a single replica route queries differently from commands.
-      const queryReads = mode.traits.executes === "all" ? undefined : (reads ?? defaultReads(mode))
+      const queryReads =
+        mode.traits.executes === "all" ? undefined : (reads ?? defaultReadConsistencyOf(mode))
       const methods = createClientMethods(
         definition,
         key,
@@ -173,8 +175,8 @@ export function createClient(caller: ClientBackend, first?: ActorClass): Client 
     get session() {
       return caller.session()
     },
-    async converged({ deadlineMs = CLIENT_LIMITS.deadlineMs } = {}) {
-      if (latest !== undefined) checkSupportsConverged(latest, group)
+    async converged({ deadlineMs = DEFAULT_CLIENT_LIMITS.deadlineMs } = {}) {
+      if (latest !== undefined) checkModeCanAwaitConvergence(latest, group)
       return caller.converged(deadlineMs)
     },
     get counts() {

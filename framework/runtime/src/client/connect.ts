@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto"
-import { ClientId, genesisRoster, GroupName, type Partition, partitionOf } from "@lockstep/core"
+import { ClientId, initialRoster, GroupName, type Partition, partitionOf } from "@lockstep/core"
 import {
   checkSigningKey,
   type Connection,
@@ -7,17 +7,17 @@ import {
   type GroupDescriptor,
   logIdentityOf,
   openConnection,
-  signerOf,
+  messageSignerForLog,
 } from "@lockstep/nats"
 import {
-  CLIENT_LIMITS,
+  DEFAULT_CLIENT_LIMITS,
   type ClientCounts,
   type ClientLimits,
   type Dissent,
   type ReplicationMode,
 } from "@lockstep/replication"
 import { type Client, createClient } from "./client.ts"
-import { ContractWatch } from "./contract-watch.ts"
+import { ReplicaContractPoller } from "./contract-watch.ts"
 import { sumClientCounts } from "./counts.ts"
 import { findGroup } from "../group/find-group.ts"
 import { PartitionClient } from "./partition-client.ts"
@@ -134,7 +134,7 @@ type ResolvedConnectOptions = ConnectOptions & { readonly limits: ClientLimits }
 
 /** Holds one {@link PartitionClient} per partition and mode, each created on first use. */
 class PartitionClients {
-  readonly contracts: ContractWatch
+  readonly contracts: ReplicaContractPoller
   readonly #connection: Connection
   readonly #group: GroupDescriptor
   readonly #options: ResolvedConnectOptions
@@ -153,7 +153,7 @@ class PartitionClients {
     this.#client = `${caller === undefined ? "c" : `${caller}--`}${randomBytes(12).toString("hex")}`
     this.#options = options
     this.#initialSession = decodeSession(options.session ?? "", group)
-    this.contracts = new ContractWatch(connection, group, ClientId(`${this.#client}-c`), () => {
+    this.contracts = new ReplicaContractPoller(connection, group, ClientId(`${this.#client}-c`), () => {
       for (const partitionClient of this.#all.values()) partitionClient.checkMode()
     })
   }
@@ -190,14 +190,14 @@ class PartitionClients {
       mode,
       connection: this.#connection,
       contracts: this.contracts,
-      signer: signerOf(this.#connection.key, logIdentityOf(this.#group, partition)),
+      signer: messageSignerForLog(this.#connection.key, logIdentityOf(this.#group, partition)),
       onDissent,
       baggage,
       traceKeys,
       options: {
         group,
         partition,
-        roster: rosters[partition] ?? genesisRoster(replicas),
+        roster: rosters[partition] ?? initialRoster(replicas),
         logId: logIds[partition] ?? "",
         // The underscore signals to replicas that this client understands outcome format 2. See
         // `readsFormat2`.
@@ -228,7 +228,7 @@ function resolveLimits(limits: Partial<ClientLimits> = {}) {
     if (!(typeof value === "number" && value >= min))
       throw new TypeError(`limits.${name} must be a number of at least ${min}; got ${String(value)}.`)
   }
-  return { ...CLIENT_LIMITS, ...Object.fromEntries(given) }
+  return { ...DEFAULT_CLIENT_LIMITS, ...Object.fromEntries(given) }
 }
 
 /**

@@ -7,7 +7,12 @@ import {
   type ReplicationMode,
   ReplicaContracts,
 } from "@lockstep/replication"
-import { contractSubject, voteSenderOf, voteSubject, allVotesSubject } from "../transport/subjects.ts"
+import {
+  replicaContractRequestSubject,
+  voteSenderOf,
+  voteSubject,
+  allVotesSubject,
+} from "../transport/subjects.ts"
 
 /**
  * How long `connect()` waits for the replicas' contracts (descriptions of the classes and mode that they
@@ -24,7 +29,7 @@ const REFRESH_MS = 2000
  * Fetches each replica's contract (a description of the classes and replication mode that it hosts) for one
  * client. Refreshes the contracts for as long as the client makes calls.
  */
-export class ContractWatch {
+export class ReplicaContractPoller {
   readonly stated: ReplicaContracts
   readonly #group: GroupName
   readonly #request: Buffer
@@ -45,7 +50,7 @@ export class ContractWatch {
    * Cached results of `agreedMode()`, keyed by the `clientKey` of the mode passed to it. Cleared when the
    * group's membership changes, or a replica reports which classes it hosts.
    */
-  readonly #agreed = new Map<string, AgreedMode>()
+  readonly #agreed = new Map<string, AgreedReplicationMode>()
   #requestedMs = 0
   #isSettled = false
 
@@ -89,7 +94,7 @@ export class ContractWatch {
    * the caller's mode. It determines how many reports are needed before the client may reject a call because
    * the two modes differ.
    */
-  agreedMode(own: ReplicationMode): AgreedMode {
+  agreedMode(own: ReplicationMode): AgreedReplicationMode {
     if (!this.#agreed.has(own.clientKey))
       this.#agreed.set(own.clientKey, this.stated.agreedMode(own, this.#voters))
     return this.#agreed.get(own.clientKey)
@@ -151,7 +156,7 @@ export class ContractWatch {
       this.#silent.set(replica, replica)
     }
     this.#asker.send(
-      contractSubject(this.#group, replica),
+      replicaContractRequestSubject(this.#group, replica),
       this.#request,
       this.#requestedReplicas.indexOf(replica),
     )
@@ -166,19 +171,19 @@ export class ContractWatch {
 }
 
 /** The mode that a group's replicas agree on. Undefined until enough replicas have reported it. */
-export type AgreedMode = Pick<ModeContract, "kind" | "reads"> | undefined
+export type AgreedReplicationMode = Pick<ModeContract, "kind" | "reads"> | undefined
 
 /**
  * Replies to clients that ask for this replica's contract (a description of the classes and replication mode
  * that it hosts), until the connection closes.
  */
-export function serveContract(
+export function serveReplicaContract(
   connection: Connection,
   { group, replica }: { readonly group: GroupName; readonly replica: ReplicaId },
   contract: Contract,
 ): void {
   const bytes = encodeContract(contract)
-  connection.subscribe(contractSubject(group, replica), (_, request) => {
+  connection.subscribe(replicaContractRequestSubject(group, replica), (_, request) => {
     const client = decodeClientId(request)
     if (client !== undefined && !connection.isCongested)
       connection.publish(voteSubject(group, replica, client), bytes)

@@ -8,7 +8,7 @@ import {
   LogUnavailable,
   openLogAppender,
   openRequestSender,
-  readRosterCopy,
+  readRosterFromStreamMetadata,
 } from "@lockstep/nats"
 import type {
   ClientCounts,
@@ -19,13 +19,13 @@ import type {
   ReplicationMode,
 } from "@lockstep/replication"
 import { ROOT_CONTEXT } from "@opentelemetry/api"
-import type { ContractWatch } from "./contract-watch.ts"
-import { modeNotHostedError } from "../group/hosting.ts"
+import type { ReplicaContractPoller } from "./contract-watch.ts"
+import { replicationModeMismatchError } from "../group/hosting.ts"
 import { notifyListener } from "../group/listener.ts"
 import { rememberFailedCall } from "./retry.ts"
 import {
   clientRequestSubject,
-  dissentNoticeSubject,
+  retroactiveTraceRequestSubject,
   voteSenderOf,
   allVotesSubject,
 } from "../transport/subjects.ts"
@@ -33,8 +33,8 @@ import { CallTracer } from "../telemetry/traces/call-tracer.ts"
 import { NoQuorumLogger } from "../telemetry/traces/unsampled/no-quorum-logger.ts"
 import { ClientMetrics } from "../telemetry/metrics/client-metrics.ts"
 import { registeredTracer } from "../telemetry/traces/in-commands.ts"
-import { hasUsedForeignSpan, callerContext } from "../telemetry/traces/foreign-span.ts"
-import { isNoticeReply } from "../telemetry/traces/unsampled/notice.ts"
+import { hasUsedForeignSpan, callerTraceContext } from "../telemetry/traces/foreign-span.ts"
+import { isRetroactiveTraceReply } from "../telemetry/traces/unsampled/notice.ts"
 import { type CallRequest, type EventLoopTurn, PendingCall } from "./pending-call.ts"
 
 /** Interval between protocol ticks while calls are pending. */
@@ -51,7 +51,7 @@ export class PartitionClient {
   readonly #options: ClientOptions
   readonly #connection: Connection
   readonly #mode: ReplicationMode
-  readonly #contracts: ContractWatch
+  readonly #contracts: ReplicaContractPoller
   /**
    * The kind of replication mode that the group runs, if it is known to differ from this client's mode.
    * Otherwise undefined.
@@ -85,7 +85,7 @@ export class PartitionClient {
     readonly mode: ReplicationMode
     readonly options: ClientOptions
     readonly connection: Connection
-    readonly contracts: ContractWatch
+    readonly contracts: ReplicaContractPoller
     readonly signer: MessageSigner | undefined
     readonly onDissent: (dissent: Dissent) => void
     readonly baggage: ReadonlyArray<string>
@@ -102,7 +102,8 @@ export class PartitionClient {
       replicas: partitionClient.options.roster.voters.length,
       baggage: partitionClient.baggage,
       traceKeys: partitionClient.traceKeys,
-      notify: (notice) => partitionClient.connection.publish(dissentNoticeSubject(group, partition), notice),
+      notify: (notice) =>
+        partitionClient.connection.publish(retroactiveTraceRequestSubject(group, partition), notice),
     })
     const { voters } = partitionClient.options.roster
     this.#metrics = ClientMetrics.of({
@@ -126,7 +127,7 @@ export class PartitionClient {
       partitionClient.connection.subscribe(allVotesSubject(group, client), (subject, bytes) => {
         const from = voteSenderOf(subject)
         this.#contracts.received(from)
-        if (isNoticeReply(bytes)) return this.#calls.handleNoticeReply(from, bytes)
+        if (isRetroactiveTraceReply(bytes)) return this.#calls.handleNoticeReply(from, bytes)
         const { server } = this.#connection
         return this.#step({ _tag: "Reply", from, bytes, server, nowMs: performance.now() })
       }),
@@ -184,7 +185,7 @@ export class PartitionClient {
       }
       const turn = this.#turn
       const made = {
-        parent: turn.isTraced || hasUsedForeignSpan() ? callerContext() : ROOT_CONTEXT,
+        parent: turn.isTraced || hasUsedForeignSpan() ? callerTraceContext() : ROOT_CONTEXT,
         turn,
         place,
       }
@@ -261,7 +262,7 @@ export class PartitionClient {
     rememberFailedCall(error, this, waiting.request)
     const [{ group }, kind] = [this.#options, this.#otherKind]
     waiting.reject(
-      kind === undefined ? error : modeNotHostedError(waiting.callee.definition, { group, kind }),
+      kind === undefined ? error : replicationModeMismatchError(waiting.callee.definition, { group, kind }),
     )
   }
 
@@ -305,7 +306,7 @@ export class PartitionClient {
     if (this.#refreshing) return
     this.#refreshing = true
     try {
-      const roster = await readRosterCopy(this.#connection, this.#options)
+      const roster = await readRosterFromStreamMetadata(this.#connection, this.#options)
       this.#contracts.follow(this.partition, roster)
       this.#step({ _tag: "Roster", roster, nowMs: performance.now() })
     } catch (cause) {

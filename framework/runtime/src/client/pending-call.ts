@@ -1,4 +1,4 @@
-import { type Callee, decodeResult } from "@lockstep/actor"
+import { type ActorCallTarget, decodeResult } from "@lockstep/actor"
 import {
   ActorError,
   type CanonicalValue,
@@ -12,14 +12,14 @@ import {
 import type { Reads, SubmittedCall } from "@lockstep/replication"
 import type { Context } from "@opentelemetry/api"
 import type { CallTrace } from "../telemetry/traces/call-tracer.ts"
-import type { UnsampledTurn } from "../telemetry/traces/unsampled/unsampled.ts"
+import type { UnsampledCallTraceData } from "../telemetry/traces/unsampled/unsampled.ts"
 
 /**
  * The parameters of one actor call: the method to call, the encoded arguments, the read consistency and the
  * read quorum. The read consistency is set only for a query that a single replica executes.
  */
 export type CallRequest = readonly [
-  callee: Callee,
+  callee: ActorCallTarget,
   args: ByteSlice,
   reads: Reads | undefined,
   r?: number | undefined,
@@ -29,7 +29,7 @@ export type CallRequest = readonly [
 export interface EventLoopTurn {
   readonly startMs: number
   /** The calls of this turn that were not sampled for tracing, if any. */
-  overlooked: UnsampledTurn | undefined
+  overlooked: UnsampledCallTraceData | undefined
   /** Whether a tracer was registered when the turn started. */
   readonly isTraced: boolean
 }
@@ -39,7 +39,7 @@ export interface EventLoopTurn {
  * matter with thousands of calls in flight.
  */
 export class PendingCall implements SubmittedCall {
-  readonly callee: Callee
+  readonly callee: ActorCallTarget
   readonly args: ByteSlice
   readonly reads: Reads | undefined
   readonly r: number | undefined
@@ -121,7 +121,10 @@ export class PendingCall implements SubmittedCall {
   }
 }
 
-function actorErrorOf(callee: Callee, { code, data, isUndone }: Outcome & { _tag: "Threw" }): ActorError {
+function actorErrorOf(
+  callee: ActorCallTarget,
+  { code, data, isUndone }: Outcome & { _tag: "Threw" },
+): ActorError {
   const isUnchanged = isUndone === true || callee.member.kind === "query"
   return new ActorError({
     code,
@@ -132,7 +135,7 @@ function actorErrorOf(callee: Callee, { code, data, isUndone }: Outcome & { _tag
 }
 
 function refusalErrorOf(
-  callee: Callee,
+  callee: ActorCallTarget,
   { reason, detail, isUndone }: Outcome & { _tag: "Refused" },
 ): LockstepError {
   switch (reason) {
@@ -167,6 +170,6 @@ function refusalErrorOf(
 const CHANGES_KEPT =
   'State changes made before the error were kept. Set onError: "rollback" on the class to undo them.'
 
-function describeCallee(callee: Callee): string {
+function describeCallee(callee: ActorCallTarget): string {
   return `${callee.definition.type}(${JSON.stringify(callee.key)}).${callee.member.name}`
 }

@@ -16,7 +16,7 @@ interface FailedCall {
   retried?: Promise<unknown> | undefined
   /** The error with which the retry failed, if the retry also ended without a known outcome. */
   undecided?: LockstepError
-  isAnsweredByRetry?: boolean
+  hasRetryObtainedResult?: boolean
 }
 
 const calls = new WeakMap<LockstepError, FailedCall>()
@@ -44,10 +44,10 @@ export async function retry(error: LockstepError): Promise<unknown> {
     error.command === undefined ? sender.invoke(...request) : sender.retry(error.command.number, request))
   try {
     const answer = await retried
-    failure.isAnsweredByRetry = true
+    failure.hasRetryObtainedResult = true
     return answer
   } catch (cause) {
-    failure.isAnsweredByRetry = cause instanceof ActorError
+    failure.hasRetryObtainedResult = cause instanceof ActorError
     if (isUndecided(cause)) failure.undecided = cause
     else if (cause instanceof LockstepError && cause.tookEffect === "no" && failure.retried === retried)
       failure.retried = undefined
@@ -56,10 +56,10 @@ export async function retry(error: LockstepError): Promise<unknown> {
 }
 
 /** Whether a retry has since obtained the result of the call that failed with `error`. */
-export function isAnsweredByRetry(error: LockstepError): boolean {
+export function hasRetryObtainedResult(error: LockstepError): boolean {
   const failure = calls.get(error)
-  if (failure?.undecided !== undefined) return isAnsweredByRetry(failure.undecided)
-  return failure?.isAnsweredByRetry === true
+  if (failure?.undecided !== undefined) return hasRetryObtainedResult(failure.undecided)
+  return failure?.hasRetryObtainedResult === true
 }
 
 function isUndecided(error: unknown): error is NoQuorum | OutcomeUnknown | Diverged {

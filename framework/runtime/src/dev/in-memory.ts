@@ -3,7 +3,7 @@ import {
   type ActorClass,
   type ActorDefinition,
   ActorTable,
-  type Callee,
+  type ActorCallTarget,
   defineActors,
   Executor,
 } from "@lockstep/actor"
@@ -12,7 +12,7 @@ import {
   ByteWriter,
   bytesOf,
   decodeOutcomes,
-  genesisRoster,
+  initialRoster,
   GroupName,
   NoQuorum,
   type Outcome,
@@ -25,14 +25,14 @@ import type { GroupDescriptor } from "@lockstep/nats"
 import type { ClientCounts, ReplicationMode } from "@lockstep/replication"
 import { ROOT_CONTEXT } from "@opentelemetry/api"
 import { type Client, createClient } from "../client/client.ts"
-import { checkCompatibleModes, hostableModeOf } from "../group/hosting.ts"
+import { checkCompatibleModes, validatedReplicationModeOf } from "../group/hosting.ts"
 import { rememberFailedCall } from "../client/retry.ts"
 import { SingleCrdtWriter } from "./single-crdt-writer.ts"
 import { PendingCall } from "../client/pending-call.ts"
 
 /** A call to execute in memory, with the current time. */
 interface InMemoryCall {
-  readonly callee: Callee
+  readonly callee: ActorCallTarget
   readonly client: string
   /** The argument list in canonical encoding. */
   readonly args: Buffer
@@ -89,14 +89,18 @@ export function createInMemoryClient(
   const definitions = defineActors(actors)
   const group = groupOf(definitions)
   for (const actorClass of actors) {
-    hostableModeOf(actorClass, group)
+    validatedReplicationModeOf(actorClass, group)
     checkCompatibleModes(actorClass, actors[0] ?? actorClass)
   }
   const stateMachineRunner = new StateMachineRunner(definitions)
   const singleReplicaRunner = new SingleReplicaRunner(definitions, clock)
   let number = 0
   let nowMs = 0
-  const invoke = (callee: Callee, given: ByteSlice, { traits, state }: ReplicationMode): Promise<unknown> => {
+  const invoke = (
+    callee: ActorCallTarget,
+    given: ByteSlice,
+    { traits, state }: ReplicationMode,
+  ): Promise<unknown> => {
     const args = Buffer.from(bytesOf(given)) // copied: the next call reuses the buffer
     const executor = traits.executes === "all" ? stateMachineRunner : singleReplicaRunner
     nowMs = Math.max(nowMs, clock())
@@ -123,7 +127,7 @@ export function createInMemoryClient(
     }
     return attempt(1)
   }
-  const callTo = (_: unknown, mode: ReplicationMode) => (callee: Callee, args: ByteSlice) =>
+  const callTo = (_: unknown, mode: ReplicationMode) => (callee: ActorCallTarget, args: ByteSlice) =>
     invoke(callee, args, mode)
   return createClient({ group, callTo, ...NO_REPLICATION }, actors[0])
 }
@@ -239,7 +243,7 @@ const NO_REPLICATION = {
 
 function unknownTargetOutcome(
   reason: "UnknownActor" | "UnknownMethod",
-  { definition, member }: Callee,
+  { definition, member }: ActorCallTarget,
 ): Outcome {
   return { _tag: "Refused", reason, detail: `this group does not host ${definition.type}.${member.name}` }
 }
@@ -268,7 +272,7 @@ function groupOf(definitions: ReadonlyMap<string, ActorDefinition>): GroupDescri
   return {
     group: GroupName("main"),
     replicas,
-    rosters: [genesisRoster(replicas)],
+    rosters: [initialRoster(replicas)],
     partitions: 1,
     logIds: ["memory"],
     entryBytesMax: 1024 * 1024,

@@ -9,7 +9,7 @@ import { replaceFileAtomically } from "../storage/synced.ts"
  * metadata. If the replication mode stores no data in the log, the copy lets the replica start while the log
  * is unavailable.
  */
-export class CachedGroup {
+export class GroupDescriptorCache {
   readonly #file: string
 
   constructor(directory: string, of: { readonly group: GroupName; readonly replica: ReplicaId }) {

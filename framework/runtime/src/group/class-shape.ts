@@ -28,7 +28,7 @@ interface FieldShape {
 
 /** Returns a class's shape (its name, version and fields), found by inspecting a newly constructed actor. */
 export function classShapeOf(definition: ActorDefinition): ClassShape {
-  const state = mergingStateOf(definition)
+  const state = crdtStateAdapterOf(definition)
   const fields = Object.entries(newActor(definition.actorClass)).flatMap(([path, value]) =>
     state === undefined ? plainFields(path, value) : Object.assign({ path }, state.describeField?.(value)),
   )
@@ -45,13 +45,13 @@ export function checkClassShapes(
 ): void {
   for (const definition of definitions) {
     const earlier = history.filter(({ type }) => type === definition.type)
-    if (mergingStateOf(definition) === undefined) checkVersioned(definition, earlier)
+    if (crdtStateAdapterOf(definition) === undefined) checkVersioned(definition, earlier)
     else checkMerging(classShapeOf(definition), earlier)
   }
 }
 
 /** Whether parsed JSON is a valid list of class shapes. */
-export function areClassShapes(value: unknown): value is ReadonlyArray<ClassShape> {
+export function isClassShapeArray(value: unknown): value is ReadonlyArray<ClassShape> {
   return (
     Array.isArray(value) &&
     value.every(
@@ -167,6 +167,6 @@ function plainFields(path: string, value: unknown): ReadonlyArray<FieldShape> {
  * Returns the adapter with which the class's replication mode stores actor state as CRDTs. Returns undefined
  * if the mode stores plain fields.
  */
-export function mergingStateOf({ mode }: ActorDefinition): ReplicationMode["state"] {
+export function crdtStateAdapterOf({ mode }: ActorDefinition): ReplicationMode["state"] {
   return (mode as Partial<ReplicationMode>).state // only replication modes have `state`
 }

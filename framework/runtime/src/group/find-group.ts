@@ -8,7 +8,7 @@ import {
   type GroupDescriptor,
   LogUnavailable,
 } from "@lockstep/nats"
-import { decodeGroupDescriptor, encodeGroupDescriptor, type CachedGroup } from "./cached-group.ts"
+import { decodeGroupDescriptor, encodeGroupDescriptor, type GroupDescriptorCache } from "./cached-group.ts"
 import { groupLookupSubject, voteSubject, allVotesSubject } from "../transport/subjects.ts"
 
 // The log's metadata is the authoritative description of a group. While the log is unavailable, modes that do
@@ -42,8 +42,8 @@ export async function findGroup(connection: Connection, group: GroupName): Promi
  * of the configuration from the log's metadata. If that read succeeds, its result is cached and returned. If
  * the log is slow or unavailable, the cached copy is returned, if there is one.
  */
-export async function findGroupOrCached(
-  known: CachedGroup,
+export async function findGroupWithCacheFallback(
+  known: GroupDescriptorCache,
   stated: Promise<GroupDescriptor>,
 ): Promise<GroupDescriptor> {
   const found = await unlessLogUnavailable(stated, REPLICA_TIMEOUT_MS)

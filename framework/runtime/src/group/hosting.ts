@@ -13,7 +13,7 @@ import type { QuorumSizes, Reads, ReplicationMode } from "@lockstep/replication"
  * Returns the class's replication mode. Throws DefinitionError if the mode is unsupported or needs more
  * replicas than the group has.
  */
-export function hostableModeOf(actorClass: ActorClass, group: GroupDescriptor): ReplicationMode {
+export function validatedReplicationModeOf(actorClass: ActorClass, group: GroupDescriptor): ReplicationMode {
   const { mode } = defineActor(actorClass)
   if (!isReplicationMode(mode))
     throw new DefinitionError({
@@ -41,7 +41,7 @@ export function usesLog(actorClass: ActorClass): boolean {
  * class may be faulty for all. Throws DefinitionError.
  */
 export function quorumSizesOf(actors: ReadonlyArray<ActorClass>, group: GroupDescriptor): QuorumSizes {
-  const modes = actors.map((actorClass) => hostableModeOf(actorClass, group))
+  const modes = actors.map((actorClass) => validatedReplicationModeOf(actorClass, group))
   return {
     quorum: Math.max(...modes.map(({ quorum }) => quorum)),
     holders: Math.max(...modes.map(({ holders }) => holders)),
@@ -68,7 +68,7 @@ export function checkCompatibleModes(actorClass: ActorClass, first: ActorClass):
  * Builds the error for a call to a class whose replication mode (such as `primaryBackup`) is not the one that
  * the group runs.
  */
-export function modeNotHostedError(
+export function replicationModeMismatchError(
   { type, mode }: ActorDefinition,
   hosted: { readonly group: string; readonly kind: string },
 ): DefinitionError {
@@ -88,15 +88,16 @@ export function classWarningsOf(
   actors: ReadonlyArray<ActorClass>,
   group: GroupDescriptor,
 ): ReadonlyArray<string> {
-  const ofModes = [...Map.groupBy(actors, (actorClass) => hostableModeOf(actorClass, group).warning)].flatMap(
-    ([warning, classes]) =>
-      warning === undefined ? [] : `${classes.map(({ name }) => name).join(", ")}: ${warning}`,
+  const ofModes = [
+    ...Map.groupBy(actors, (actorClass) => validatedReplicationModeOf(actorClass, group).warning),
+  ].flatMap(([warning, classes]) =>
+    warning === undefined ? [] : `${classes.map(({ name }) => name).join(", ")}: ${warning}`,
   )
   return [...ofModes, ...actors.flatMap((actorClass) => schemaWarnings(defineActor(actorClass)))]
 }
 
 /** Throws TypeError if the `reads` option is invalid or the class's mode does not support it. */
-export function checkReads(
+export function checkReadConsistency(
   reads: Reads,
   { name }: ActorClass,
   { kind, traits, lacks }: ReplicationMode,
@@ -117,7 +118,11 @@ export function checkReads(
  * Throws TypeError if the group's version of the class does not support the `reads` option, even though the
  * caller's version does.
  */
-export function checkHostedReads(reads: Reads, { name }: ActorClass, hosted: ReadonlyArray<string>): void {
+export function checkGroupSupportsReadConsistency(
+  reads: Reads,
+  { name }: ActorClass,
+  hosted: ReadonlyArray<string>,
+): void {
   const consistency = typeof reads === "object" ? "bounded" : reads
   if (!hosted.includes(consistency))
     throw new TypeError(
@@ -141,8 +146,8 @@ export function checkReadQuorum(
 }
 
 /** Throws TypeError if the class's mode does not support `client.converged()`. */
-export function checkSupportsConverged(actorClass: ActorClass, group: GroupDescriptor): void {
-  const { kind, lacks } = hostableModeOf(actorClass, group)
+export function checkModeCanAwaitConvergence(actorClass: ActorClass, group: GroupDescriptor): void {
+  const { kind, lacks } = validatedReplicationModeOf(actorClass, group)
   if (lacks?.converged !== undefined)
     throw new TypeError(
       `converged() is not supported for ${actorClass.name}, which uses ${kind} mode. ${lacks.converged}`,
@@ -150,7 +155,7 @@ export function checkSupportsConverged(actorClass: ActorClass, group: GroupDescr
 }
 
 /** Returns the read consistency of a query whose caller does not set `reads`. */
-export function defaultReads(mode: ReplicationMode): Reads {
+export function defaultReadConsistencyOf(mode: ReplicationMode): Reads {
   return mode.defaultReads ?? (mode.traits.reads.includes("linearizable") ? "linearizable" : "eventual")
 }
 

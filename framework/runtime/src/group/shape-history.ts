@@ -2,10 +2,10 @@ import { existsSync, mkdirSync, readFileSync } from "node:fs"
 import { dirname, join } from "node:path"
 import type { ReplicaStatus } from "@lockstep/replication"
 import {
-  areClassShapes,
+  isClassShapeArray,
   checkClassShapes,
   type ClassShape,
-  mergingStateOf,
+  crdtStateAdapterOf,
   classShapeOf,
 } from "./class-shape.ts"
 import type { ReplicaSetup } from "../host/replica-parts.ts"
@@ -23,7 +23,7 @@ const PEER_TIMEOUT_MS = 1000
  * history is stored in a file in the replica's `dataDir`. A replica without that file fetches the history
  * from its peers.
  */
-export class ShapeHistory {
+export class ClassShapeHistory {
   readonly #replica: Replica
   readonly #shapes: History
 
@@ -37,12 +37,12 @@ export class ShapeHistory {
    * Rejects with WrongBuild if those classes would misread the actors that the group has stored. Writes
    * nothing to disk.
    */
-  static async check(replica: Replica): Promise<ShapeHistory> {
+  static async check(replica: Replica): Promise<ClassShapeHistory> {
     const definitions = [...replica.definitions.values()]
     const stored = read(replica)
     const histories = stored === undefined ? await fetchPeerHistories(replica) : [stored]
     for (const history of histories) checkClassShapes(definitions, history)
-    return new ShapeHistory(replica, histories.flat())
+    return new ClassShapeHistory(replica, histories.flat())
   }
 
   /**
@@ -55,7 +55,7 @@ export class ShapeHistory {
     const { connection, group, replica, definitions } = this.#replica
     for (const [type, definition] of definitions)
       if (!this.#shapes.some((shape) => shape.type === type))
-        mergingStateOf(definition)?.checkStored?.(definition, documentsOf(type, partitions))
+        crdtStateAdapterOf(definition)?.checkStored?.(definition, documentsOf(type, partitions))
     const shapes = withoutRepeats([...this.#shapes, ...Array.from(definitions.values(), classShapeOf)])
     const text = `${JSON.stringify({ format: FORMAT, logId: group.logIds[0], shapes })}\n`
     const file = fileOf(this.#replica)
@@ -121,7 +121,7 @@ async function fetchPeerHistories(asking: Replica): Promise<ReadonlyArray<Histor
 function decode(bytes: Uint8Array, { group }: Replica): History | undefined {
   try {
     const { format, logId, shapes }: Record<string, unknown> = JSON.parse(Buffer.from(bytes).toString())
-    return format === FORMAT && logId === group.logIds[0] && areClassShapes(shapes) ? shapes : undefined
+    return format === FORMAT && logId === group.logIds[0] && isClassShapeArray(shapes) ? shapes : undefined
   } catch {
     return undefined
   }

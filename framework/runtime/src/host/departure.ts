@@ -8,7 +8,7 @@ const POLL_MS = 5
  * Repeatedly announces that this replica is shutting down. Resolves when its peers have taken over, or cannot
  * do so.
  */
-export async function announceDeparture(replicaHost: {
+export async function announceShutdownToPeers(replicaHost: {
   /**
    * Returns the replica's status. Returns an empty object if the replica should shut down without waiting for
    * its peers to take over.

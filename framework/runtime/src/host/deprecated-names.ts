@@ -1,4 +1,10 @@
-import type { PrimaryNotice, ReplicaStatus, TermStarted, TermReport, TermStatus } from "@lockstep/replication"
+import type {
+  PrimaryLifecycleEvent,
+  ReplicaStatus,
+  TermStarted,
+  TermReport,
+  TermStatus,
+} from "@lockstep/replication"
 
 // Deprecated aliases in events and status, for programs that read them: `reign` and `epoch` for the term, and
 // `master` for the primary.
@@ -20,12 +26,12 @@ export interface HostStatus extends ReplicaStatus {
 /**
  * The event that reports a new primary term: a {@link TermStarted}, plus deprecated aliases of its fields.
  */
-export type TermBegunEvent = TermStarted & ReignReport & DeprecatedIsMaster
+export type TermStartedEvent = TermStarted & ReignReport & DeprecatedIsMaster
 /**
- * An event that only the primary replica emits: a {@link PrimaryNotice}, plus the field `epoch` as a
+ * An event that only the primary replica emits: a {@link PrimaryLifecycleEvent}, plus the field `epoch` as a
  * deprecated alias of `term`.
  */
-export type PrimaryEvent = PrimaryNotice & Pick<ReignReport, "epoch">
+export type PrimaryReplicaEvent = PrimaryLifecycleEvent & Pick<ReignReport, "epoch">
 
 interface DeprecatedIsMaster {
   /** @deprecated Use `isPrimary`. */

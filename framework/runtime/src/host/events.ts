@@ -1,6 +1,6 @@
 import type { Partition } from "@lockstep/core"
 import type { HaltReport, OverwrittenValue, ReplicaEvent, ReplicaRole } from "@lockstep/replication"
-import { type PrimaryEvent, type TermBegunEvent, withDeprecatedNames } from "./deprecated-names.ts"
+import { type PrimaryReplicaEvent, type TermStartedEvent, withDeprecatedNames } from "./deprecated-names.ts"
 
 /** An operational event from a running replica, delivered to the `onEvent` option of `host()`. */
 export type HostEvent =
@@ -66,12 +66,12 @@ export type HostEvent =
    */
   | { readonly event: "waits"; readonly partition: number; readonly detail: string }
   /** A new term began, possibly with a different primary. */
-  | ({ readonly event: "reign"; readonly partition: number } & TermBegunEvent)
+  | ({ readonly event: "reign"; readonly partition: number } & TermStartedEvent)
   /**
    * Events that only the primary emits: it has started serving requests, or the set of in-sync backups has
    * changed.
    */
-  | ({ readonly partition: number } & PrimaryEvent)
+  | ({ readonly partition: number } & PrimaryReplicaEvent)
   /** A journal write failed. The replica keeps retrying, and acknowledges nothing in the meantime. */
   | { readonly event: "journal-failed"; readonly partition: number; readonly error: string }
   /**

@@ -12,25 +12,30 @@ import {
   type LogSettings,
   openConnection,
 } from "@lockstep/nats"
-import { CLIENT_LIMITS, contractOf } from "@lockstep/replication"
-import { serveContract } from "../client/contract-watch.ts"
+import { DEFAULT_CLIENT_LIMITS, contractOf } from "@lockstep/replication"
+import { serveReplicaContract } from "../client/contract-watch.ts"
 import { CHECKPOINT_EVERY_BATCHES, parseReplicaIds } from "../admin/create.ts"
-import { DiskMarker } from "../storage/disk-marker.ts"
+import { DiskLossMarker } from "../storage/disk-marker.ts"
 import type { HostEvent } from "./events.ts"
 import { type HostStatus, hostStatusOf } from "./deprecated-names.ts"
 import type { HostOptions } from "./host-options.ts"
-import { findGroupOrCached, serveGroupDescriptor } from "../group/find-group.ts"
-import { checkCompatibleModes, hostableModeOf, usesLog, classWarningsOf } from "../group/hosting.ts"
-import { CachedGroup } from "../group/cached-group.ts"
+import { findGroupWithCacheFallback, serveGroupDescriptor } from "../group/find-group.ts"
+import {
+  checkCompatibleModes,
+  validatedReplicationModeOf,
+  usesLog,
+  classWarningsOf,
+} from "../group/hosting.ts"
+import { GroupDescriptorCache } from "../group/cached-group.ts"
 import { notifyListener } from "../group/listener.ts"
-import { type LogStatus, LogWatch } from "./log-watch.ts"
+import { type LogStatus, LogStatusPoller } from "./log-watch.ts"
 import { defaultActorBytesMax } from "./memory-limits.ts"
-import { RosterWatch } from "./roster-watch.ts"
+import { RosterPoller } from "./roster-watch.ts"
 import { ReplicaHost } from "./replica-host.ts"
 import type { ReplicaSetup } from "./replica-parts.ts"
-import { answerSurveys, type ReplicaReport, replicaReportOf } from "./replica-report.ts"
-import { ShapeHistory } from "../group/shape-history.ts"
-import { checkMarginEntries } from "../admin/truncate.ts"
+import { serveStatusRequests, type ReplicaReport, replicaReportOf } from "./replica-report.ts"
+import { ClassShapeHistory } from "../group/shape-history.ts"
+import { checkTruncationMargin } from "../admin/truncate.ts"
 import type { ClockOffsets } from "../dev/clock-offsets.ts"
 import { allowTelemetryInCommands } from "../telemetry/traces/in-commands.ts"
 import { FailoverTracer } from "../telemetry/traces/failover-tracer.ts"
@@ -80,7 +85,11 @@ const SETTINGS_SUBJECT = "lockstep.settings"
  * Default log settings for a group created by `host()`: a single copy of up to 1 GiB, suitable for
  * development.
  */
-export const DEVELOPMENT_LOG: LogSettings = { copies: 1, maxBytes: 1024 ** 3, maxEntryBytes: 1024 * 1024 }
+export const DEVELOPMENT_LOG_SETTINGS: LogSettings = {
+  copies: 1,
+  maxBytes: 1024 ** 3,
+  maxEntryBytes: 1024 * 1024,
+}
 
 /**
  * Runs one replica of a group in this process, for all partitions, until `drain()` is called.
@@ -117,15 +126,17 @@ export async function hostWithClockOffsets(options: HostOptions, ahead?: ClockOf
   const definitions = defineActors(options.actors)
   const replica = ReplicaId(options.replica)
   checkNames(options, replica)
-  if (options.truncateMarginEntries !== undefined) checkMarginEntries(options.truncateMarginEntries)
+  if (options.truncateMarginEntries !== undefined) checkTruncationMargin(options.truncateMarginEntries)
   for (const actorClass of options.actors) checkCompatibleModes(actorClass, options.actors[0] ?? actorClass)
   const hosted: Array<HostedPartition> = []
   // Events that concern the whole replica are counted under the first partition, once it exists.
   const onEvent = (event: HostEvent): void => notifyListener(hosted[0]?.onEvent ?? options.onEvent, event)
   const connection = await openReplicaConnection(options, replica, onEvent)
-  let watch: LogWatch | undefined
-  let rosters: RosterWatch | undefined
-  const drain: Host["drain"] = async ({ deadlineMs = options.drainMs ?? CLIENT_LIMITS.deadlineMs } = {}) => {
+  let watch: LogStatusPoller | undefined
+  let rosters: RosterPoller | undefined
+  const drain: Host["drain"] = async ({
+    deadlineMs = options.drainMs ?? DEFAULT_CLIENT_LIMITS.deadlineMs,
+  } = {}) => {
     watch?.close()
     rosters?.close()
     await Promise.all(hosted.map(({ replicaHost }) => replicaHost.close(deadlineMs)))
@@ -138,17 +149,21 @@ export async function hostWithClockOffsets(options: HostOptions, ahead?: ClockOf
     )
     checkSigningKey(connection.key, group, `replica-${replica}`)
     if (options.standby !== true) checkReplicaIsListed(group, replica)
-    const contract = contractOf(options.actors.map((one) => [defineActor(one), hostableModeOf(one, group)]))
+    const contract = contractOf(
+      options.actors.map((one) => [defineActor(one), validatedReplicationModeOf(one, group)]),
+    )
     const environment = options.environment ?? currentEnvironment()
     const determinism = options.determinism ?? (environment === "production" ? "guarded" : "checked")
     const { describeBuild } = await import("../build/build.ts") // slow to load, and clients never need it
     const onWarning = (detail: string): void => onEvent({ event: "build-warning", detail })
     const build = describeBuild(definitions, { determinism, name: options.build, onWarning })
     const all = { connection, group, replica, definitions, options, determinism, build, environment, ahead }
-    const shapes = await ShapeHistory.check(all)
-    const hasJournal = options.actors.some((one) => hostableModeOf(one, group).uses.includes("journal"))
+    const shapes = await ClassShapeHistory.check(all)
+    const hasJournal = options.actors.some((one) =>
+      validatedReplicationModeOf(one, group).uses.includes("journal"),
+    )
     const disks = hasJournal && !needsLog(options) ? await openDiskMarkers(all) : []
-    serveContract(connection, { group: group.group, replica }, contract)
+    serveReplicaContract(connection, { group: group.group, replica }, contract)
     for (let index = 0; index < group.partitions; index++)
       hosted.push(
         hostPartition({ ...all, partition: Partition(index), disk: disks[index] }, () => watch?.logs[index]),
@@ -156,11 +171,11 @@ export async function hostWithClockOffsets(options: HostOptions, ahead?: ClockOf
     shapes.commit(hosted.map(({ replicaHost }) => replicaHost.status))
     for (const detail of classWarningsOf(options.actors, group)) onEvent({ event: "mode-warning", detail })
     if (!needsLog(options)) rosters = watchRosters(all, hosted)
-    watch = new LogWatch(connection, group, (event) =>
+    watch = new LogStatusPoller(connection, group, (event) =>
       notifyListener(hosted[event.partition]?.onEvent, event),
     )
     const running = hostOf({ ...all, watch, replicaHosts: hosted.map((one) => one.replicaHost), drain })
-    answerSurveys(connection, running)
+    serveStatusRequests(connection, running)
     return running
   } catch (cause) {
     await drain()
@@ -178,11 +193,14 @@ function openDiskMarkers({
   group: descriptor,
   replica,
   options: { actors, dataDir, acceptDataLoss: acceptedLosses = [] },
-}: Pick<ReplicaSetup, "connection" | "group" | "replica" | "options">): Promise<ReadonlyArray<DiskMarker>> {
+}: Pick<ReplicaSetup, "connection" | "group" | "replica" | "options">): Promise<
+  ReadonlyArray<DiskLossMarker>
+> {
   const { group, logIds, replicas: founders } = descriptor
   // A new replica must copy its peers' state, unless the mode's rebalancing delivers its actors.
   const mustCopy =
-    !founders.includes(replica) && actors.some((one) => hostableModeOf(one, descriptor).moves === undefined)
+    !founders.includes(replica) &&
+    actors.some((one) => validatedReplicationModeOf(one, descriptor).moves === undefined)
   const disk = {
     group,
     replica,
@@ -193,7 +211,7 @@ function openDiskMarkers({
   }
   return Promise.all(
     logIds.map((logId, index) =>
-      DiskMarker.open(connection, { ...disk, logId, partition: Partition(index) }),
+      DiskLossMarker.open(connection, { ...disk, logId, partition: Partition(index) }),
     ),
   )
 }
@@ -205,8 +223,8 @@ function openDiskMarkers({
 function watchRosters(
   { connection, group, replica, options }: Pick<ReplicaSetup, "connection" | "group" | "replica" | "options">,
   hosted: ReadonlyArray<HostedPartition>,
-): RosterWatch {
-  const watch = new RosterWatch(connection, group, {
+): RosterPoller {
+  const watch = new RosterPoller(connection, group, {
     known: cachedGroupOf(options),
     onRoster: (partition, roster) => hosted[partition]?.replicaHost.follow(roster),
   })
@@ -224,7 +242,7 @@ function hostOf({
   options,
 }: Pick<Host, "group" | "replica" | "build" | "drain"> & {
   readonly options: HostOptions
-  readonly watch: LogWatch
+  readonly watch: LogStatusPoller
   readonly replicaHosts: ReadonlyArray<ReplicaHost>
 }): Host {
   return {
@@ -349,17 +367,17 @@ function joinGroup(
 ): Promise<GroupDescriptor> {
   const stated = createOrDescribeGroup(connection, options, onDifference)
   const known = cachedGroupOf(options)
-  return known === undefined ? stated : findGroupOrCached(known, stated)
+  return known === undefined ? stated : findGroupWithCacheFallback(known, stated)
 }
 
 /**
  * Returns the on-disk cache of the group descriptor. Undefined if the mode needs the log or there is no
  * `dataDir`.
  */
-function cachedGroupOf(options: HostOptions): CachedGroup | undefined {
+function cachedGroupOf(options: HostOptions): GroupDescriptorCache | undefined {
   if (needsLog(options) || options.dataDir === undefined) return undefined
   const of = { group: GroupName(options.group ?? "main"), replica: ReplicaId(options.replica) }
-  return new CachedGroup(options.dataDir, of)
+  return new GroupDescriptorCache(options.dataDir, of)
 }
 
 function createOrDescribeGroup(
@@ -376,7 +394,7 @@ function createOrDescribeGroup(
     replicas: parseReplicaIds(options.create.replicas),
     partitions: options.create.partitions ?? 1,
     checkpointEveryBatches: checkpointEveryBatches ?? CHECKPOINT_EVERY_BATCHES,
-    log: { ...DEVELOPMENT_LOG, ...options.create.log },
+    log: { ...DEVELOPMENT_LOG_SETTINGS, ...options.create.log },
     ...safety,
     adjustment: { how: "leave", wanted: { ...options.create.log, checkpointEveryBatches }, onDifference },
   })

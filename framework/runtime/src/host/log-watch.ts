@@ -1,4 +1,9 @@
-import { type Connection, type GroupDescriptor, type LogCopy, readLogCopies } from "@lockstep/nats"
+import {
+  type Connection,
+  type GroupDescriptor,
+  type ServerLogCopyState,
+  readServerLogCopyStates,
+} from "@lockstep/nats"
 import type { HostEvent } from "./events.ts"
 
 /** Size and health of one partition's log, as reported by the NATS servers. */
@@ -18,7 +23,7 @@ export interface LogStatus {
   readonly damaged: ReadonlyArray<LogCopyStatus>
 }
 
-export type LogCopyStatus = Pick<LogCopy, "server" | "missing" | "isLeader">
+export type LogCopyStatus = Pick<ServerLogCopyState, "server" | "missing" | "isLeader">
 
 /** Interval between polls of the NATS servers. */
 const POLL_MS = 30_000
@@ -34,7 +39,7 @@ const FULL_FRACTION = 0.95
  * Polls the NATS servers for the size and health of a group's logs. Polling is the only way to detect that a
  * log is filling up, or that one server has lost old entries that no replica is reading.
  */
-export class LogWatch {
+export class LogStatusPoller {
   readonly #connection: Connection
   readonly #group: GroupDescriptor
   readonly #onEvent: (event: HostEvent & { readonly partition: number }) => void
@@ -71,13 +76,13 @@ export class LogWatch {
 
   async #poll(): Promise<void> {
     try {
-      const copies = await readLogCopies(this.#connection, this.#group)
+      const copies = await readServerLogCopyStates(this.#connection, this.#group)
       if (this.#isClosed) return
       // Keep the previous status of a log that cannot be read now.
       this.#logs = copies.map((found, index) => logStatusOf(found) ?? this.#logs[index] ?? UNKNOWN)
       for (const [partition, log] of this.#logs.entries()) this.#report(partition, log)
     } catch {
-      // The log is unavailable. `FollowedLog` reports that.
+      // The log is unavailable. `ReplicaLogClient` reports that.
     }
     if (!this.#isClosed) this.#schedulePoll(POLL_MS)
   }
@@ -110,7 +115,7 @@ const UNKNOWN: LogStatus = {
   damaged: [],
 }
 
-export function logStatusOf(found: ReadonlyArray<LogCopy>): LogStatus | undefined {
+export function logStatusOf(found: ReadonlyArray<ServerLogCopyState>): LogStatus | undefined {
   const leader = found.find(({ isLeader }) => isLeader) ?? found[0]
   if (leader === undefined) return undefined
   const { bytes, bytesMax } = leader

@@ -1,5 +1,5 @@
 import { invariant, type ReplicaId, type Roster, splitVote, type MessageVerifier } from "@lockstep/core"
-import { type Connection, logIdentityOf, signerOf, verifierOf } from "@lockstep/nats"
+import { type Connection, logIdentityOf, messageSignerForLog, signatureVerifierForLog } from "@lockstep/nats"
 import type {
   HaltReport,
   ReplicaInput,
@@ -8,16 +8,16 @@ import type {
   ReplicaStatus,
   ReplicationMode,
 } from "@lockstep/replication"
-import { announceDeparture } from "./departure.ts"
-import type { DiskMarker } from "../storage/disk-marker.ts"
+import { announceShutdownToPeers } from "./departure.ts"
+import type { DiskLossMarker } from "../storage/disk-marker.ts"
 import { hostEventOf, type HostEvent } from "./events.ts"
-import { FollowedLog } from "./followed-log.ts"
-import { hostableModeOf } from "../group/hosting.ts"
+import { ReplicaLogClient } from "./replica-log-client.ts"
+import { validatedReplicationModeOf } from "../group/hosting.ts"
 import { notifyListener } from "../group/listener.ts"
-import { subscribeToHandOvers, subscribeToDissentNotices } from "../transport/notices.ts"
+import { subscribeToHandOverRequests, subscribeToRetroactiveTraceRequests } from "../transport/notices.ts"
 import { scheduleNextSlice } from "./time-slicer.ts"
 import { PeerChannel } from "../transport/peer-channel.ts"
-import { ReplicaParts, type ReplicaSetup } from "./replica-parts.ts"
+import { ReplicaComponents, type ReplicaSetup } from "./replica-parts.ts"
 import { clientRequestSubject, voteSubject } from "../transport/subjects.ts"
 import { ExecutionTracer } from "../telemetry/traces/execution-tracer.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
@@ -31,8 +31,8 @@ import { ReplicationTracer } from "../telemetry/traces/replication-tracer.ts"
  */
 export class ReplicaHost {
   #protocol: ReplicaProtocol
-  readonly #parts: ReplicaParts
-  readonly #log: FollowedLog | undefined
+  readonly #parts: ReplicaComponents
+  readonly #log: ReplicaLogClient | undefined
   readonly #peers: PeerChannel
   readonly #connection: Connection
   readonly #place: ReplicaLocation
@@ -45,7 +45,7 @@ export class ReplicaHost {
    * only for that protocol instance, and is dropped if the instance has since been replaced.
    */
   readonly #inputs: Array<{ readonly input: ReplicaInput; readonly by: ReplicaProtocol | undefined }> = []
-  readonly #disk: DiskMarker | undefined
+  readonly #disk: DiskLossMarker | undefined
   /** The error that is currently blocking journal writes, if any. */
   #journalError: string | undefined
   #isStepping = false
@@ -62,7 +62,7 @@ export class ReplicaHost {
     this.#disk = started.disk
     const [actorClass] = options.actors
     invariant(actorClass !== undefined, "a host must have at least one actor class")
-    const mode = hostableModeOf(actorClass, group)
+    const mode = validatedReplicationModeOf(actorClass, group)
     const replications = new ReplicationTracer(place, mode.traits)
     const onEvent = (this.#onEvent = (event) => {
       replications.event(event)
@@ -72,7 +72,7 @@ export class ReplicaHost {
     const { traceKeys = false, truncateMarginEntries } = options
     const executed = { mode, definitions, build: build.digest, traceKeys, ...place }
     const observer = new ExecutionTracer(executed, replications)
-    this.#parts = new ReplicaParts(started, { mode, observer, replications }, { onInput, onEvent })
+    this.#parts = new ReplicaComponents(started, { mode, observer, replications }, { onInput, onEvent })
     const { protocol, isRestored } = this.#parts.createFirstProtocol()
     this.#protocol = protocol
     const { applied: seq, actors } = protocol.status
@@ -80,10 +80,14 @@ export class ReplicaHost {
     this.#reportLoss()
     const identity = logIdentityOf(group, partition)
     if (mode.uses.includes("log"))
-      this.#log = new FollowedLog(
+      this.#log = new ReplicaLogClient(
         connection,
         place,
-        { truncateMarginEntries, ahead: started.ahead, signer: signerOf(connection.key, identity) },
+        {
+          truncateMarginEntries,
+          ahead: started.ahead,
+          signer: messageSignerForLog(connection.key, identity),
+        },
         {
           from: () => this.#protocol.status.from,
           onInput,
@@ -95,7 +99,7 @@ export class ReplicaHost {
     this.#peers = new PeerChannel(connection, place, mode.traits, (from, bytes) =>
       this.#step({ _tag: "Peer", from, bytes }),
     )
-    this.#stops = this.#listen(mode, observer, verifierOf(identity))
+    this.#stops = this.#listen(mode, observer, signatureVerifierForLog(identity))
     this.#reportCaughtUp() // without a log, it may be caught up already
   }
 
@@ -129,8 +133,10 @@ export class ReplicaHost {
             server: connection.server,
           })
       }),
-      ...(traits.decides === "votes" ? [subscribeToDissentNotices(connection, place, observer)] : []),
-      ...(traits.decides === "primary" ? [subscribeToHandOvers(connection, place, this)] : []),
+      ...(traits.decides === "votes"
+        ? [subscribeToRetroactiveTraceRequests(connection, place, observer)]
+        : []),
+      ...(traits.decides === "primary" ? [subscribeToHandOverRequests(connection, place, this)] : []),
     ]
   }
 
@@ -181,7 +187,7 @@ export class ReplicaHost {
   }
 
   async #close(drainMs: number): Promise<void> {
-    await announceDeparture({
+    await announceShutdownToPeers({
       drainMs,
       // While the log is unavailable, the departure cannot be announced.
       status: () => (this.#failed || this.#log?.isAway === true ? {} : this.status),

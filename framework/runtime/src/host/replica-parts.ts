@@ -2,7 +2,7 @@ import { randomUUID } from "node:crypto"
 import { type ActorDefinition, type CallerIdentityMode, type Determinism, Executor } from "@lockstep/actor"
 import {
   type Build,
-  genesisRoster,
+  initialRoster,
   LEGACY_SEMANTICS_VERSION,
   type Partition,
   type ReplicaId,
@@ -16,12 +16,12 @@ import {
   type ReplicationMode,
 } from "@lockstep/replication"
 import { ReplicaCheckpoints } from "./checkpoints.ts"
-import type { DiskMarker } from "../storage/disk-marker.ts"
+import type { DiskLossMarker } from "../storage/disk-marker.ts"
 import { hostEventOf, type HostEvent } from "./events.ts"
 import type { HostOptions } from "./host-options.ts"
 import { quorumSizesOf } from "../group/hosting.ts"
 import type { ReplicaJournal } from "../storage/journal.ts"
-import { ExecutedLogs, describeLostLog } from "../storage/executed-logs.ts"
+import { LogExecutionHistory, describeLostLog } from "../storage/executed-logs.ts"
 import { openJournal } from "../storage/locked-journal.ts"
 import type { ExecutionTracer } from "../telemetry/traces/execution-tracer.ts"
 import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
@@ -49,7 +49,7 @@ export interface ReplicaSetup {
    * Records whether this replica has lost data on disk. Set only in replication modes whose replicas write a
    * local journal and do not read the shared log.
    */
-  readonly disk: DiskMarker | undefined
+  readonly disk: DiskLossMarker | undefined
   /** Timing metrics. Undefined if metrics are disabled. */
   readonly times: ReplicaTimings | undefined
 }
@@ -65,13 +65,13 @@ interface ModeAndObservers {
  * Opens the local components that a replica's mode uses (journal, checkpoints, executor), and creates
  * protocol instances on top of them.
  */
-export class ReplicaParts {
+export class ReplicaComponents {
   readonly checkpoints: ReplicaCheckpoints | undefined
   readonly journal: ReplicaJournal | undefined
   /** Runs commands in modes in which one replica executes and the others receive the resulting state. */
   readonly executor: Executor | undefined
   /** Records which logs this replica has executed. Undefined without a `dataDir`. */
-  readonly executedLogs: ExecutedLogs | undefined
+  readonly executedLogs: LogExecutionHistory | undefined
   /**
    * A stand-in for the replica protocol that does nothing. Set only if the log that this replica executed
    * earlier is missing from the NATS servers.
@@ -96,7 +96,9 @@ export class ReplicaParts {
     const uses = new Set(mode.uses)
     const place = this.#place
     const executedLogs =
-      uses.has("log") && options.dataDir !== undefined ? new ExecutedLogs(options.dataDir, place) : undefined
+      uses.has("log") && options.dataDir !== undefined
+        ? new LogExecutionHistory(options.dataDir, place)
+        : undefined
     const lost = executedLogs?.findLostLog(options.forgetLogs ?? [])
     if (lost === undefined) this.executedLogs = executedLogs
     else {
@@ -205,7 +207,7 @@ export class ReplicaParts {
   /** The replica's identity, its initial roster and the id of its log. */
   get #place(): Pick<AnyReplicaOptions, "group" | "partition" | "replica" | "roster" | "logId"> {
     const { group, partition, replica } = this.#setup
-    const first = genesisRoster(group.replicas)
+    const first = initialRoster(group.replicas)
     // A replica that reads no log cannot replay roster changes, so it starts with the latest roster.
     const roster = this.#modeAndObservers.mode.uses.includes("log")
       ? first

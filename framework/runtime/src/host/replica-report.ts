@@ -2,10 +2,10 @@ import { defineActor } from "@lockstep/actor"
 import { statfsSync } from "node:fs"
 import type { Build } from "@lockstep/core"
 import type { Connection, GroupDescriptor } from "@lockstep/nats"
-import { CLIENT_LIMITS } from "@lockstep/replication"
+import { DEFAULT_CLIENT_LIMITS } from "@lockstep/replication"
 import type { HostStatus } from "./deprecated-names.ts"
 import type { HostOptions } from "./host-options.ts"
-import { hostableModeOf } from "../group/hosting.ts"
+import { validatedReplicationModeOf } from "../group/hosting.ts"
 import type { LogStatus } from "./log-watch.ts"
 import { Fragmenter } from "../transport/fragmenter.ts"
 import { type ClassShape, classShapeOf } from "../group/class-shape.ts"
@@ -71,12 +71,12 @@ interface Reporter {
  * Subject on which operators request status reports from all replicas. The payload is a request id, which
  * each reply echoes as `survey`.
  */
-export function surveySubject(group: string): string {
+export function statusRequestSubject(group: string): string {
   return `status.${group}`
 }
 
 /** Subject for one replica's status reports. NATS permissions let each replica publish only on its own. */
-export function reportSubject(group: string, replica: string): string {
+export function statusReportSubject(group: string, replica: string): string {
   return `status.${group}.${replica}`
 }
 
@@ -88,14 +88,14 @@ const REPORT_BYTES_MAX = 4 * 1024 * 1024
  * Replies to operators' status requests with this replica's status report, until the connection closes.
  * Replies are rate-limited.
  */
-export function answerSurveys(connection: Connection, host: Reporter): void {
+export function serveStatusRequests(connection: Connection, host: Reporter): void {
   const { group } = host.group
   const rate = new RateLimiter(ANSWERS_PER_SECOND)
-  connection.subscribe(surveySubject(group), (_, surveyId) => {
+  connection.subscribe(statusRequestSubject(group), (_, surveyId) => {
     if (surveyId.length > SURVEY_ID_BYTES_MAX || !rate.take()) return
     const answer = Buffer.from(JSON.stringify({ survey: Buffer.from(surveyId).toString(), ...host.report() }))
     for (const part of new Fragmenter().split(answer, connection.payloadBytesMax))
-      connection.publishUnlessCongested(reportSubject(group, host.replica), part)
+      connection.publishUnlessCongested(statusReportSubject(group, host.replica), part)
   })
 }
 
@@ -103,13 +103,13 @@ export function answerSurveys(connection: Connection, host: Reporter): void {
  * Subscribes to the status reports of a group's replicas, reassembling fragmented ones. Returns a function
  * that unsubscribes.
  */
-export function subscribeToReports(
+export function subscribeToStatusReports(
   connection: Connection,
   group: string,
   onReport: (subject: string, bytes: Uint8Array) => void,
 ): () => void {
   const fragmenter = new Fragmenter(REPORT_BYTES_MAX)
-  return connection.subscribe(reportSubject(group, "*"), (subject, part) => {
+  return connection.subscribe(statusReportSubject(group, "*"), (subject, part) => {
     const bytes = fragmenter.reassemble(subject, part)
     if (bytes !== undefined) onReport(subject, bytes)
   })
@@ -117,7 +117,7 @@ export function subscribeToReports(
 
 export function replicaReportOf(host: Reporter, { actors, dataDir, drainMs }: HostOptions): ReplicaReport {
   const { kind, traits, quorum, uses } = actors
-    .map((actorClass) => hostableModeOf(actorClass, host.group))
+    .map((actorClass) => validatedReplicationModeOf(actorClass, host.group))
     .reduce((most, other) => (other.quorum > most.quorum ? other : most))
   return {
     replica: host.replica,
@@ -131,7 +131,7 @@ export function replicaReportOf(host: Reporter, { actors, dataDir, drainMs }: Ho
     caughtUp: host.caughtUp,
     clockMs: Date.now(),
     disk: dataDir === undefined ? undefined : diskOf(dataDir),
-    drainMs: drainMs ?? CLIENT_LIMITS.deadlineMs,
+    drainMs: drainMs ?? DEFAULT_CLIENT_LIMITS.deadlineMs,
     partitions: host.status.map((status, partition) =>
       partitionReportOf(status, partition, host.logs[partition]),
     ),

@@ -1,6 +1,6 @@
 import { Partition, type Roster } from "@lockstep/core"
-import { type Connection, type GroupDescriptor, readRosterCopy } from "@lockstep/nats"
-import type { CachedGroup } from "../group/cached-group.ts"
+import { type Connection, type GroupDescriptor, readRosterFromStreamMetadata } from "@lockstep/nats"
+import type { GroupDescriptorCache } from "../group/cached-group.ts"
 
 const POLL_MS = 1000
 
@@ -9,7 +9,7 @@ const POLL_MS = 1000
  * configuration, and a callback.
  */
 interface RosterListeners {
-  readonly known: CachedGroup | undefined
+  readonly known: GroupDescriptorCache | undefined
   readonly onRoster: (partition: Partition, roster: Roster) => void
 }
 
@@ -17,7 +17,7 @@ interface RosterListeners {
  * Polls the NATS stream metadata for each partition's roster (membership list). A replica that does not read
  * the log learns of membership changes this way.
  */
-export class RosterWatch {
+export class RosterPoller {
   readonly #connection: Connection
   readonly #listeners: RosterListeners
   readonly #timer = setTimeout(() => void this.#poll(), POLL_MS).unref()
@@ -56,7 +56,10 @@ export class RosterWatch {
   }
 
   async #read(partition: Partition, known: Roster): Promise<void> {
-    const roster = await readRosterCopy(this.#connection, { group: this.#group.group, partition })
+    const roster = await readRosterFromStreamMetadata(this.#connection, {
+      group: this.#group.group,
+      partition,
+    })
     if (this.#isClosed || roster.epoch < known.epoch) return
     if (roster.epoch > known.epoch)
       this.#group = { ...this.#group, rosters: this.#group.rosters.with(partition, roster) }

@@ -5,7 +5,7 @@ import {
   Malformed,
   type Partition,
   type ReplicaId,
-  ROSTER_NAMES_MAX,
+  ROSTER_REPLICAS_MAX,
 } from "@lockstep/core"
 import {
   transferRepliesTo,
@@ -276,8 +276,8 @@ export class CheckpointPersister {
    * size.
    */
   #mayRead(peer: string): boolean {
-    if (this.#pinned.size >= ROSTER_NAMES_MAX) this.#oldestPinned() // evicts expired pins
-    return this.#pinned.has(peer) || this.#pinned.size < ROSTER_NAMES_MAX
+    if (this.#pinned.size >= ROSTER_REPLICAS_MAX) this.#oldestPinned() // evicts expired pins
+    return this.#pinned.has(peer) || this.#pinned.size < ROSTER_REPLICAS_MAX
   }
 
   /** Returns the oldest position whose checkpoint a peer may still request. */

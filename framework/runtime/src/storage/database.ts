@@ -6,12 +6,12 @@ import { loadSqlite } from "./sqlite.ts"
  * Selects the SQLite page size. Erasure-coded shards use `"large"`, because a page that fits fewer than four
  * rows wastes much of its space.
  */
-export type RowSize = "small" | "large"
+export type RowSizeCategory = "small" | "large"
 
 /**
  * Opens a checkpoint database, creating it if necessary. An existing file is not validated until it is read.
  */
-export function openDatabase(file: string, rows: RowSize): DatabaseSync {
+export function openDatabase(file: string, rows: RowSizeCategory): DatabaseSync {
   if (!existsSync(file) || statSync(file).size === 0) createDatabase(file, rows)
   return new (loadSqlite().DatabaseSync)(file)
 }
@@ -20,7 +20,7 @@ export function openDatabase(file: string, rows: RowSize): DatabaseSync {
  * Creates the database under a temporary name and then renames it, so a crash leaves no file that looks
  * corrupt.
  */
-function createDatabase(file: string, rows: RowSize): void {
+function createDatabase(file: string, rows: RowSizeCategory): void {
   const unfinished = `${file}.new`
   rmSync(unfinished, { force: true })
   // Remove leftover WAL files, which SQLite would apply to the new database.

@@ -1,6 +1,6 @@
 import { existsSync, mkdirSync, readdirSync, renameSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { type Connection, recordStart } from "@lockstep/nats"
+import { type Connection, recordFirstReplicaStart } from "@lockstep/nats"
 import type { ReplicaOptions } from "@lockstep/replication"
 import { hasJournal } from "./journal.ts"
 import { fsyncPath } from "./synced.ts"
@@ -28,7 +28,7 @@ interface Disk extends ReplicaLocation {
  * acknowledged. Used in modes whose replicas do not read the shared log (see design decision 19). The file is
  * empty and its name encodes the state, because a rename is atomic and works on a full disk.
  */
-export class DiskMarker {
+export class DiskLossMarker {
   readonly #disk: Disk
   readonly #prefix: string
   /**
@@ -54,17 +54,17 @@ export class DiskMarker {
    * nor a journal, asks the NATS servers whether this replica has ever started before. Rejects with
    * LogUnavailable if that request fails.
    */
-  static async open(connection: Connection, disk: Disk): Promise<DiskMarker> {
-    const marker = new DiskMarker(disk)
+  static async open(connection: Connection, disk: Disk): Promise<DiskLossMarker> {
+    const marker = new DiskLossMarker(disk)
     if (marker.#state === undefined && disk.dataDir !== undefined && hasJournal(disk.dataDir, disk))
       marker.#set("intact") // written by a release without markers
     if (marker.#state === undefined) {
-      marker.#isFirstStart = (await recordStart(connection, disk, disk.replica)) && !disk.mustCopy
+      marker.#isFirstStart = (await recordFirstReplicaStart(connection, disk, disk.replica)) && !disk.mustCopy
       marker.#set(marker.#isFirstStart ? "empty" : `lost-${disk.lossId}`)
     } else {
       // Record the start in case an earlier release did not. If the log is unavailable, the next start
       // retries.
-      recordStart(connection, disk, disk.replica).catch(() => undefined)
+      recordFirstReplicaStart(connection, disk, disk.replica).catch(() => undefined)
       if (marker.isLost) marker.markLost() // adds an id to a hand-written `lost` marker
     }
     return marker

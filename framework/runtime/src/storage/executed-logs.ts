@@ -27,7 +27,7 @@ export interface LostLog extends ExecutedPosition {
  * that its log was lost or has lost entries. Checkpoints are not enough, because a replica can execute many
  * entries before its first one.
  */
-export class ExecutedLogs {
+export class LogExecutionHistory {
   readonly #directory: string
   readonly #name: string
   readonly #logId: string

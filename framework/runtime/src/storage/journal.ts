@@ -13,9 +13,9 @@ import { type FileHandle, open, readFile, rm } from "node:fs/promises"
 import { join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { type GroupName, invariant, type Partition, type ReplicaId } from "@lockstep/core"
-import { swapInFilesOfLog } from "./set-aside.ts"
+import { switchDataFilesToLog } from "./set-aside.ts"
 import { decodeSegmentHeader, encodeFrames, encodeSegmentHeader, framesOf, isTornWrite } from "./segment.ts"
-import { openSynced, fsyncPath, writeSynced } from "./synced.ts"
+import { openForDurableWrites, fsyncPath, writeDurably } from "./synced.ts"
 
 /** A write that replaces everything in the journal from position `from` onwards with `records`. */
 export interface JournalWrite {
@@ -200,7 +200,7 @@ export class Journal {
       logId: decodeSegmentHeader(readFileSync(file))?.logId,
     }))
     const isOurs = (name: string): boolean => this.#firstOf(name) !== undefined
-    if (swapInFilesOfLog(this.#directory, files, this.#logId, isOurs)) fsyncPath(this.#directory)
+    if (switchDataFilesToLog(this.#directory, files, this.#logId, isOurs)) fsyncPath(this.#directory)
   }
 
   /** Loads the segments up to the first torn or corrupt record, and discards the rest. */
@@ -322,8 +322,8 @@ export class Journal {
     const last = this.#segments.at(-1)
     if (last !== undefined && last.bytes < this.#segmentBytesMax) {
       const frames = encodeFrames(records, from, last.chain)
-      this.#handle ??= await openSynced(last.file)
-      await writeSynced(this.#handle, frames.bytes, last.bytes)
+      this.#handle ??= await openForDurableWrites(last.file)
+      await writeDurably(this.#handle, frames.bytes, last.bytes)
       last.bytes += frames.bytes.length
       last.end = from + records.length
       last.chain = frames.chain
@@ -334,8 +334,8 @@ export class Journal {
       const frames = encodeFrames(records, from, before)
       const bytes = Buffer.concat([header, frames.bytes])
       const file = this.#file(from)
-      this.#handle = await openSynced(file, constants.O_CREAT | constants.O_TRUNC)
-      await writeSynced(this.#handle, bytes, 0)
+      this.#handle = await openForDurableWrites(file, constants.O_CREAT | constants.O_TRUNC)
+      await writeDurably(this.#handle, bytes, 0)
       await this.#syncDirectory()
       const end = from + records.length
       this.#segments.push({ file, first: from, end, bytes: bytes.length, chain: frames.chain })
@@ -363,7 +363,7 @@ export class Journal {
       const before = frames.find(({ position }) => position === begin - 1)
       if (before === undefined)
         throw new Error(`cannot truncate the journal at position ${begin}: ${last.file} is corrupt`)
-      this.#handle = await openSynced(last.file)
+      this.#handle = await openForDurableWrites(last.file)
       await this.#handle.truncate(before.end)
       await this.#handle.sync()
       last.end = begin

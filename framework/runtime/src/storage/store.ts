@@ -18,7 +18,7 @@ import {
   type StagedBucket,
   type StagedCheckpoint,
 } from "@lockstep/replication"
-import { openDatabase, type RowSize } from "./database.ts"
+import { openDatabase, type RowSizeCategory } from "./database.ts"
 import { decodeRowId, ID_AS_BLOB_SQL, DELETE_OLD_VERSIONS_SQL, PreparedStatements } from "./statements.ts"
 import { fsyncPath } from "./synced.ts"
 
@@ -33,7 +33,7 @@ export class CheckpointStore implements CheckpointReader, TransferSource {
   #database: DatabaseSync
   #prepared: PreparedStatements | undefined
   readonly #logId: string
-  readonly #rows: RowSize
+  readonly #rows: RowSizeCategory
   /** Path to which the last `load()` moved a database that belonged to another log, if any. */
   aside: string | undefined
   /**
@@ -51,7 +51,7 @@ export class CheckpointStore implements CheckpointReader, TransferSource {
       readonly partition: Partition
       readonly logId: string
     },
-    rows: RowSize = "small",
+    rows: RowSizeCategory = "small",
   ) {
     mkdirSync(directory, { recursive: true })
     this.#file = join(directory, `${of.group}-${of.partition}-${of.replica}.sqlite`)

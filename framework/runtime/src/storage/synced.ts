@@ -8,15 +8,15 @@ import { dirname } from "node:path"
  */
 const USES_DSYNC = process.platform === "linux"
 
-/** Opens a file for use with {@link writeSynced}. */
-export function openSynced(file: string, flags = 0): Promise<FileHandle> {
+/** Opens a file for use with {@link writeDurably}. */
+export function openForDurableWrites(file: string, flags = 0): Promise<FileHandle> {
   return open(file, constants.O_RDWR | flags | (USES_DSYNC ? constants.O_DSYNC : 0))
 }
 
 /**
- * Writes `bytes` at offset `at` to a file opened with {@link openSynced}. Resolves when the data is durable.
+ * Writes `bytes` at offset `at` to a file opened with {@link openForDurableWrites}. Resolves when the data is durable.
  */
-export async function writeSynced(handle: FileHandle, bytes: Buffer, at: number): Promise<void> {
+export async function writeDurably(handle: FileHandle, bytes: Buffer, at: number): Promise<void> {
   for (let done = 0; done < bytes.length;) {
     const { bytesWritten } = await handle.write(bytes, done, bytes.length - done, at + done)
     done += bytesWritten

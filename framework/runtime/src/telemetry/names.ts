@@ -8,7 +8,7 @@ export const INSTRUMENTATION_SCOPE = "lockstep"
  * creates them only to obtain the SDK's instrument classes, whose methods it wraps so that commands may call
  * them.
  */
-export const PROBE_SCOPE = "lockstep/probe"
+export const DUMMY_INSTRUMENTATION_SCOPE = "lockstep/probe"
 
 /** Attribute names for spans, metrics and log records. */
 export const ATTRIBUTES = {

@@ -6,7 +6,7 @@ const TERM = "epoch"
 const PRIMARY = "master"
 
 /** One replica's view of the current term and primary, sent in reply to a hand-over request. */
-export interface PrimaryView {
+export interface CurrentPrimaryReport {
   /** The term number, which increases with each new primary. */
   readonly term: number
   readonly primary: string | undefined
@@ -28,14 +28,14 @@ export function decodeHandOverRequest(bytes: Uint8Array): ReplicaId | undefined 
   return tryDecode(() => ReplicaId(String(fieldsOf(bytes)["handOverTo"])))
 }
 
-export function encodePrimaryView(replica: ReplicaId, term: TermStatus): Buffer {
+export function encodeCurrentPrimaryReport(replica: ReplicaId, term: TermStatus): Buffer {
   const { primary, inSync, leased } = term
   const isSure = leased && primary === replica
   return encode({ [TERM]: term.term, [PRIMARY]: primary ?? "", inSync: [...inSync], isSure })
 }
 
-/** Decodes a {@link PrimaryView}. Returns undefined if the message is malformed. */
-export function decodePrimaryView(bytes: Uint8Array): PrimaryView | undefined {
+/** Decodes a {@link CurrentPrimaryReport}. Returns undefined if the message is malformed. */
+export function decodeCurrentPrimaryReport(bytes: Uint8Array): CurrentPrimaryReport | undefined {
   return tryDecode(() => {
     const { [TERM]: term, [PRIMARY]: primary, inSync, isSure } = fieldsOf(bytes)
     if (!Array.isArray(inSync)) throw new Malformed("invalid primary view: inSync is not an array")

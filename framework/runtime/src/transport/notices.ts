@@ -1,8 +1,13 @@
 import type { ReplicaId } from "@lockstep/core"
 import type { Connection } from "@lockstep/nats"
 import type { ReplicaStatus } from "@lockstep/replication"
-import { decodeHandOverRequest, encodePrimaryView } from "./hand-over-request.ts"
-import { handOverSubject, dissentNoticeSubject, primaryViewSubject, voteSubject } from "./subjects.ts"
+import { decodeHandOverRequest, encodeCurrentPrimaryReport } from "./hand-over-request.ts"
+import {
+  handOverSubject,
+  retroactiveTraceRequestSubject,
+  currentPrimaryReportSubject,
+  voteSubject,
+} from "./subjects.ts"
 import type { ExecutionTracer } from "../telemetry/traces/execution-tracer.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 
@@ -11,12 +16,12 @@ import type { ReplicaLocation } from "../telemetry/replica-location.ts"
  * disagreed. Each reply is sent on the NATS subject on which that client receives votes. Returns a function
  * that unsubscribes.
  */
-export function subscribeToDissentNotices(
+export function subscribeToRetroactiveTraceRequests(
   connection: Connection,
   { group, partition, replica }: ReplicaLocation,
   executions: ExecutionTracer,
 ): () => void {
-  return connection.subscribe(dissentNoticeSubject(group, partition), (_, bytes) =>
+  return connection.subscribe(retroactiveTraceRequestSubject(group, partition), (_, bytes) =>
     executions.handleNotice(bytes, (client, reply) =>
       connection.publish(voteSubject(group, replica, client), reply),
     ),
@@ -27,7 +32,7 @@ export function subscribeToDissentNotices(
  * Handles operators' hand-over requests. The primary starts the hand-over, and every replica replies with its
  * view of the current primary. Returns a function that unsubscribes.
  */
-export function subscribeToHandOvers(
+export function subscribeToHandOverRequests(
   connection: Connection,
   { group, partition, replica }: ReplicaLocation,
   replicaHost: { readonly status: ReplicaStatus; handOver(to: ReplicaId): void },
@@ -38,6 +43,9 @@ export function subscribeToHandOvers(
     if (replicaHost.status.term?.primary !== to) replicaHost.handOver(to)
     const { term } = replicaHost.status
     if (term !== undefined)
-      connection.publish(primaryViewSubject(group, partition, replica), encodePrimaryView(replica, term))
+      connection.publish(
+        currentPrimaryReportSubject(group, partition, replica),
+        encodeCurrentPrimaryReport(replica, term),
+      )
   })
 }

@@ -2,16 +2,16 @@ import { type CanonicalValue, decode, encode, Malformed } from "@lockstep/core"
 import type { TransferReply, TransferRequest } from "@lockstep/replication"
 
 /** A request or reply that peers exchange during a checkpoint transfer. */
-export type TransferMessage =
+export type CheckpointTransferMessage =
   | { readonly _tag: "Asks"; readonly request: TransferRequest }
   | { readonly _tag: "Answers"; readonly answer: TransferReply }
 
-export function encodeTransfer(message: TransferMessage): Buffer {
+export function encodeCheckpointTransferMessage(message: CheckpointTransferMessage): Buffer {
   return encode(message)
 }
 
 /** Decodes and validates a checkpoint transfer message. Throws {@link Malformed}. */
-export function decodeTransfer(bytes: Uint8Array): TransferMessage {
+export function decodeCheckpointTransferMessage(bytes: Uint8Array): CheckpointTransferMessage {
   const message = record(decode(bytes))
   if (message["_tag"] === "Asks") return { _tag: "Asks", request: requestOf(record(message["request"])) }
   if (message["_tag"] === "Answers") return { _tag: "Answers", answer: answerOf(record(message["answer"])) }

@@ -3,8 +3,12 @@ import type { Connection } from "@lockstep/nats"
 import type { TransferReply, TransferRequest } from "@lockstep/replication"
 import type { CheckpointPersister } from "../storage/checkpoint-persister.ts"
 import { Fragmenter } from "./fragmenter.ts"
-import { transferSenderOf, transferSubject } from "./subjects.ts"
-import { decodeTransfer, encodeTransfer, type TransferMessage } from "./transfer.ts"
+import { checkpointTransferSenderOf, checkpointTransferSubject } from "./subjects.ts"
+import {
+  decodeCheckpointTransferMessage,
+  encodeCheckpointTransferMessage,
+  type CheckpointTransferMessage,
+} from "./transfer.ts"
 
 /**
  * Maximum size of a reassembled message, because a peer may be faulty. The largest valid message is a
@@ -34,8 +38,10 @@ export class CheckpointTransfers {
     this.#of = of
     this.#persister = persister
     this.#onAnswer = onAnswer
-    const subject = transferSubject(of.group, of.partition, of.replica, "*")
-    this.#stop = connection.subscribe(subject, (from, bytes) => this.#receive(transferSenderOf(from), bytes))
+    const subject = checkpointTransferSubject(of.group, of.partition, of.replica, "*")
+    this.#stop = connection.subscribe(subject, (from, bytes) =>
+      this.#receive(checkpointTransferSenderOf(from), bytes),
+    )
   }
 
   ask(to: ReplicaId, request: TransferRequest): void {
@@ -51,7 +57,7 @@ export class CheckpointTransfers {
     if (bytes === undefined) return
     try {
       const other = ReplicaId(from)
-      const message = decodeTransfer(bytes)
+      const message = decodeCheckpointTransferMessage(bytes)
       if (message._tag === "Answers") this.#onAnswer(other, message.answer)
       else if (!this.#connection.isCongested)
         for (const answer of this.#persister?.read(other, message.request) ?? [])
@@ -63,11 +69,14 @@ export class CheckpointTransfers {
     }
   }
 
-  #send(to: ReplicaId, message: TransferMessage): void {
+  #send(to: ReplicaId, message: CheckpointTransferMessage): void {
     const { group, partition, replica } = this.#of
-    const subject = transferSubject(group, partition, to, replica)
+    const subject = checkpointTransferSubject(group, partition, to, replica)
     // Earlier releases do not reassemble on this subject, so only what the server would refuse is split.
-    for (const part of this.#fragmenter.split(encodeTransfer(message), this.#connection.payloadBytesMax))
+    for (const part of this.#fragmenter.split(
+      encodeCheckpointTransferMessage(message),
+      this.#connection.payloadBytesMax,
+    ))
       this.#connection.publish(subject, part)
   }
 }

@@ -1,5 +1,5 @@
 import { digest, encodePeerReport, Epoch, GroupName, Partition, ReplicaId } from "@lockstep/core"
-import { openConnection, readRosterCopy, appendRoster } from "@lockstep/nats"
+import { openConnection, readRosterFromStreamMetadata, appendRoster } from "@lockstep/nats"
 import {
   changeMembership,
   connect,
@@ -66,11 +66,11 @@ describe("a membership change", () => {
   it("that was interrupted is completed by a retry", async () => {
     await using connection = await openConnection({ servers: server.url, name: "an operator who dies" })
     const log = { group: GroupName("main"), partition: Partition(0) }
-    const { epoch } = await readRosterCopy(connection, log)
+    const { epoch } = await readRosterFromStreamMetadata(connection, log)
     const voters = ["r0", "r1", "r4"].map(ReplicaId)
     await appendRoster(connection, log, { epoch: Epoch(epoch + 1), voters, standbys: [] })
     await expect.poll(() => hosts[4]?.status[0]?.role, soon).toBe("voter")
-    expect((await readRosterCopy(connection, log)).epoch).toBe(epoch)
+    expect((await readRosterFromStreamMetadata(connection, log)).epoch).toBe(epoch)
     const { rosters } = await change(["r0", "r1", "r4"])
     expect(rosters.map((roster) => roster.epoch)).toEqual([epoch + 1, epoch + 1])
     expect(rosters.map((roster) => roster.voters)).toEqual([voters, voters])

@@ -1,6 +1,6 @@
 import { setFlagsFromString } from "node:v8"
 import { runInNewContext } from "node:vm"
-import { decodeStatement, decodeVote, encode, encodeVoteRequest } from "@lockstep/core"
+import { decodeVoteStatement, decodeVote, encode, encodeVoteRequest } from "@lockstep/core"
 import { connect } from "lockstep"
 import { type Development, develop } from "lockstep/develop"
 import { afterAll, afterEach, beforeAll, expect, it, vi } from "vitest"
@@ -39,7 +39,7 @@ it("a hundred simultaneous requests for a result of megabytes get only a few rep
   /** Keyed by batch number. */
   const bytesOfVotes = new Map<number, number>()
   connection.subscribe("vote.main.r0.intruder", (_, bytes) => {
-    const { number } = decodeStatement(decodeVote(bytes).statement)
+    const { number } = decodeVoteStatement(decodeVote(bytes).statement)
     bytesOfVotes.set(number, (bytesOfVotes.get(number) ?? 0) + bytes.length)
   })
   const heard = (number: number) =>
@@ -61,7 +61,7 @@ it("resending a batch with a result of megabytes does not exhaust the replicas' 
   const batch = intruder.batch({ number: 20, methods: [{ type: "test/Book", member: "print" }], commands })
   let isHeard = false
   connection.subscribe("vote.main.r0.intruder", (_, bytes) => {
-    isHeard ||= decodeStatement(decodeVote(bytes).statement).number === 30
+    isHeard ||= decodeVoteStatement(decodeVote(bytes).statement).number === 30
   })
   const beforeKb = process.resourceUsage().maxRSS
   for (let i = 0; i < 300; i++) connection.publish("cmd.main.0.client.intruder", batch)

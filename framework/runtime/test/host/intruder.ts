@@ -3,10 +3,10 @@ import {
   BatchWriter,
   ClientId,
   decodeOutcomes,
-  decodeStatement,
+  decodeVoteStatement,
   decodeVote,
   encode,
-  encodeSessionOpening,
+  encodeOpenSessionEntry,
   type Outcome,
   SessionId,
   sliceOf,
@@ -45,7 +45,7 @@ export async function intrude(servers: string): Promise<Intruder> {
     const ack = await connection.nats.request("cmd.main.0.client.intruder", payload, { timeout: 60_000 })
     return ack.json<{ readonly seq: number }>().seq
   }
-  const session = SessionId(await append(encodeSessionOpening({ client, number: 0 })))
+  const session = SessionId(await append(encodeOpenSessionEntry({ client, number: 0 })))
   let number = 1
   const batch = (given: Partial<Sent>): Buffer =>
     seal({
@@ -63,7 +63,7 @@ export async function intrude(servers: string): Promise<Intruder> {
     const latest = given.number ?? number - 1
     const stop = connection.subscribe(`vote.main.*.${given.client ?? client}`, (_, bytes) => {
       const vote = decodeVote(bytes)
-      const statement = decodeStatement(vote.statement)
+      const statement = decodeVoteStatement(vote.statement)
       if (statement.number === latest) resolve(decodeOutcomes(vote.bytes, statement.count))
     })
     await append(payload)

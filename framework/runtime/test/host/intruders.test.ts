@@ -2,13 +2,13 @@ import { type Client, connect } from "lockstep"
 import { type Development, develop } from "lockstep/develop"
 import {
   ClientId,
-  decodeStatement,
+  decodeVoteStatement,
   decodeVote,
   digest,
   encode,
   encodeVoteRequest,
   encodePeerReport,
-  encodeStatement,
+  encodeVoteStatement,
   encodeVote,
   Epoch,
   GroupName,
@@ -58,6 +58,11 @@ afterAll(async () => {
 
 async function expectCorrectCalls(count: number): Promise<void> {
   for (let i = 0; i < count; i++) expect(await client.actor(Counter, "real").add(1)).toBe(++calls)
+}
+
+/** A client also receives the replicas' contracts on vote subjects, under its id with the suffix "-c". */
+function isVote(subject: string): boolean {
+  return !subject.endsWith("-c")
 }
 
 function dissenters(): ReadonlyArray<string> {
@@ -135,8 +140,7 @@ describe("forged votes", () => {
   async function overheard(): Promise<ReadonlyMap<string, Uint8Array>> {
     const votes = new Map<string, Uint8Array>()
     const stop = intruder.connection.subscribe("vote.main.>", (subject, bytes) => {
-      // a client also receives the replicas' contracts, under its id with the suffix "-c"
-      if (!subject.endsWith(".intruder") && !subject.endsWith("-c")) votes.set(subject, bytes)
+      if (!subject.endsWith(".intruder") && isVote(subject)) votes.set(subject, bytes)
     })
     await intruder.connection.flush()
     await expectCorrectCalls(1)
@@ -147,7 +151,7 @@ describe("forged votes", () => {
 
   const forged = (bytes: Uint8Array, replica: string, change: Partial<VoteStatement> = {}): Buffer => {
     const statement = { ...statementOf(bytes), ...change }
-    const [vote] = encodeVote(ReplicaId(replica), encodeStatement(statement), decodeVote(bytes).bytes)
+    const [vote] = encodeVote(ReplicaId(replica), encodeVoteStatement(statement), decodeVote(bytes).bytes)
     return vote ?? Buffer.alloc(0)
   }
 
@@ -216,7 +220,9 @@ describe("invalid vote requests", () => {
 
   it("get no reply unless the client issued the command", async () => {
     const heard: Array<string> = []
-    const stop = intruder.connection.subscribe("vote.main.r0.>", (subject) => heard.push(subject))
+    const stop = intruder.connection.subscribe("vote.main.r0.>", (subject) => {
+      if (isVote(subject)) heard.push(subject)
+    })
     const { client: asking, session } = intruder
     await intruder.ask({ number: 1_000_000 })
     // Wait for the vote: a replica cannot reply before it has executed the command.
@@ -283,7 +289,9 @@ describe("random bytes", () => {
   it("in place of entries, votes, requests and reports do no harm", async () => {
     let vote = NO_VOTE
     // Forge votes and reports for one replica only: the group masks only one fault.
-    intruder.connection.subscribe("vote.main.r0.>", (subject, bytes) => (vote = [subject, bytes]))
+    intruder.connection.subscribe("vote.main.r0.>", (subject, bytes) => {
+      if (isVote(subject)) vote = [subject, bytes]
+    })
     const sound = (kind: string): readonly [subject: string, bytes: Uint8Array] => {
       const { client: asking, session } = intruder
       if (kind === "entry") return ["cmd.main.0.client.intruder", intruder.batch({})]
@@ -334,5 +342,5 @@ function report(change: Partial<PeerReport> = {}): Buffer {
 }
 
 function statementOf(vote: Uint8Array): VoteStatement {
-  return decodeStatement(decodeVote(vote).statement)
+  return decodeVoteStatement(decodeVote(vote).statement)
 }

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { describe, expect, it } from "vitest"
 import type { HostEvent } from "../../src/host/events.ts"
-import { LogWatch, logStatusOf } from "../../src/host/log-watch.ts"
+import { LogStatusPoller, logStatusOf } from "../../src/host/log-watch.ts"
 
 const log = { copies: 1, maxBytes: 1024 ** 2, maxEntryBytes: 64 * 1024 } as const
 
@@ -25,7 +25,7 @@ describe("LogWatch", () => {
     for (const index of globSync(join(storeDir, "**/LOG_main_0/msgs/index.db"))) rmSync(index)
     await server.restart()
     const events: Array<HostEvent> = []
-    const watch = new LogWatch(connection, group, (event) => events.push(event))
+    const watch = new LogStatusPoller(connection, group, (event) => events.push(event))
     await expect.poll(() => events.length, { timeout: 20_000 }).toBe(2)
     watch.close()
     const partition = 0

@@ -12,7 +12,7 @@ import {
 } from "@lockstep/nats"
 import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest"
 import { createGroup } from "../../src/admin/create.ts"
-import { DiskMarker } from "../../src/storage/disk-marker.ts"
+import { DiskLossMarker } from "../../src/storage/disk-marker.ts"
 import { Journal } from "../../src/storage/journal.ts"
 
 let server: Server
@@ -49,7 +49,7 @@ async function replica() {
   const start = async (
     options: { acceptedLosses?: Array<string>; dataDir?: undefined; writesAt?: number } = {},
   ) => {
-    const marker = await DiskMarker.open(connection, {
+    const marker = await DiskLossMarker.open(connection, {
       ...place,
       dataDir,
       lossId: `d${++starts}`,

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { afterEach, beforeEach, describe, expect, it } from "vitest"
-import { ExecutedLogs, describeLostLog } from "../../src/storage/executed-logs.ts"
+import { LogExecutionHistory, describeLostLog } from "../../src/storage/executed-logs.ts"
 import { CheckpointStore } from "../../src/storage/store.ts"
 
 let folder = ""
@@ -14,11 +14,11 @@ beforeEach(() => {
 afterEach(() => rmSync(folder, { recursive: true, force: true }))
 
 const place = { group: GroupName("g"), replica: ReplicaId("r0"), partition: Partition(0) }
-const logs = (logId: string): ExecutedLogs => new ExecutedLogs(folder, { ...place, logId })
+const logs = (logId: string): LogExecutionHistory => new LogExecutionHistory(folder, { ...place, logId })
 const at = (applied: number, executed = applied): ReplicaStatus =>
   ({ applied, chain: digest(`${applied}`), actors: 0, sessions: 0, executed }) as ReplicaStatus // only these fields are read
 
-describe("ExecutedLogs", () => {
+describe("LogExecutionHistory", () => {
   it("reports a replaced log as lost until the operator forgets it", () => {
     logs("a").recordFirstUse({ status: at(7) })
     expect(logs("a").findLostLog([])).toBeUndefined()

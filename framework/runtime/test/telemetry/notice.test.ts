@@ -2,12 +2,12 @@ import { ClientId, encode, NAME_LENGTH_MAX } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import {
-  decodeDissentNotice,
-  decodeNoticeReply,
-  encodeDissentNotice,
-  encodeNoticeReply,
-  isNoticeReply,
-  NOTICE_CALLS_MAX,
+  decodeRetroactiveTraceRequest,
+  decodeRetroactiveTraceReply,
+  encodeRetroactiveTraceRequest,
+  encodeRetroactiveTraceReply,
+  isRetroactiveTraceReply,
+  CALLS_PER_TRACE_REQUEST_MAX,
 } from "../../src/telemetry/traces/unsampled/notice.ts"
 import { RateLimiter } from "../../src/telemetry/rate-limiter.ts"
 import { runs } from "../../../core/test/runs.ts"
@@ -22,13 +22,13 @@ const call = fc.record({
 const notice = fc.record({
   client: fc.stringMatching(/^[A-Za-z0-9_-]{1,64}$/).map(ClientId),
   seq: fc.maxSafeNat(),
-  calls: fc.array(call, { maxLength: NOTICE_CALLS_MAX }),
+  calls: fc.array(call, { maxLength: CALLS_PER_TRACE_REQUEST_MAX }),
 })
 
 describe("a dissent notice", () => {
   it("round-trips", () => {
     const law = fc.property(notice, (said) => {
-      expect(decodeDissentNotice(encodeDissentNotice(said))).toEqual(said)
+      expect(decodeRetroactiveTraceRequest(encodeRetroactiveTraceRequest(said))).toEqual(said)
     })
     fc.assert(law)
   })
@@ -39,7 +39,7 @@ describe("a dissent notice", () => {
       fc.jsonValue().map((value) => encode(value)),
     )
     fc.assert(
-      fc.property(nonsense, (bytes) => decodeDissentNotice(bytes) === undefined),
+      fc.property(nonsense, (bytes) => decodeRetroactiveTraceRequest(bytes) === undefined),
       { numRuns: runs(1000) },
     )
   })
@@ -56,26 +56,30 @@ describe("a dissent notice", () => {
     ["a fractional position", { client: "c", seq: 1.5, calls: [] }],
     ["an invalid client id", { client: "vote.>", seq: 1, calls: [] }],
   ])("is rejected with %s", (_, fields) => {
-    expect(decodeDissentNotice(encode(fields))).toBeUndefined()
+    expect(decodeRetroactiveTraceRequest(encode(fields))).toBeUndefined()
   })
 
   it("is rejected if oversized", () => {
     const padded = { client: "c", seq: 1, calls: [], more: "x".repeat(8 * 1024) }
-    expect(decodeDissentNotice(encode({ ...padded, more: "x" }))).toEqual({ client: "c", seq: 1, calls: [] })
-    expect(decodeDissentNotice(encode(padded))).toBeUndefined()
+    expect(decodeRetroactiveTraceRequest(encode({ ...padded, more: "x" }))).toEqual({
+      client: "c",
+      seq: 1,
+      calls: [],
+    })
+    expect(decodeRetroactiveTraceRequest(encode(padded))).toBeUndefined()
   })
 })
 
 describe("a notice reply", () => {
   it("round-trips, and cannot be mistaken for a vote", () => {
     const spans = fc.dictionary(fc.nat().map(String), fc.stringMatching(/^[0-9a-f]{16}$/), {
-      maxKeys: NOTICE_CALLS_MAX,
+      maxKeys: CALLS_PER_TRACE_REQUEST_MAX,
     })
     const law = fc.property(fc.maxSafeNat(), spans, (seq, byIndex) => {
       const told = { seq, spans: new Map(Object.entries(byIndex).map(([index, id]) => [Number(index), id])) }
-      const bytes = encodeNoticeReply(told)
-      expect([isNoticeReply(bytes), bytes[0] === 0x56 || bytes[0] === 0x57]).toEqual([true, false])
-      expect(decodeNoticeReply(bytes)).toEqual(told)
+      const bytes = encodeRetroactiveTraceReply(told)
+      expect([isRetroactiveTraceReply(bytes), bytes[0] === 0x56 || bytes[0] === 0x57]).toEqual([true, false])
+      expect(decodeRetroactiveTraceReply(bytes)).toEqual(told)
     })
     fc.assert(law)
   })
@@ -83,7 +87,7 @@ describe("a notice reply", () => {
   it("decodes arbitrary bytes to undefined, without throwing", () => {
     const nonsense = fc.uint8Array({ maxLength: 200 })
     fc.assert(
-      fc.property(nonsense, (bytes) => decodeNoticeReply(bytes) === undefined),
+      fc.property(nonsense, (bytes) => decodeRetroactiveTraceReply(bytes) === undefined),
       { numRuns: runs(1000) },
     )
   })

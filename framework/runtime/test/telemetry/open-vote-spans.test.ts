@@ -1,29 +1,35 @@
-import { ReplicaId, type VoteSpans } from "@lockstep/core"
+import { ReplicaId, type VoteTraceSpanIds } from "@lockstep/core"
 import type { Decision } from "@lockstep/replication"
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest"
 import {
-  OPEN_VOTE_SPANS_MAX,
-  OpenVoteSpan,
-  OpenVoteSpans,
+  UNFINISHED_VOTING_SPANS_MAX,
+  UnfinishedVotingSpan,
+  UnfinishedVotingSpanBuffer,
 } from "../../src/telemetry/traces/unsampled/open-vote-spans.ts"
 import { RecordedSpan } from "../recorder.ts"
 
 const [r0, r1, r2] = [ReplicaId("r0"), ReplicaId("r1"), ReplicaId("r2")]
 const id = (digit: number): string => `${digit}`.repeat(16)
-const named = (spanId: string, index = 0): VoteSpans => new Map([[index, spanId]])
+const named = (spanId: string, index = 0): VoteTraceSpanIds => new Map([[index, spanId]])
 
 /** A decision with two votes; r2 has not voted. */
-function decision(spans: ReadonlyMap<ReplicaId, VoteSpans>): Decision {
+function decision(spans: ReadonlyMap<ReplicaId, VoteTraceSpanIds>): Decision {
   return { firstVoteMs: 1, match: [r0, r1], dissent: [], missing: [r2], spans }
 }
 
 function open(
-  votes: OpenVoteSpans,
+  votes: UnfinishedVotingSpanBuffer,
   of: { readonly seq: number; readonly decision?: Decision },
 ): RecordedSpan {
   const span = new RecordedSpan()
   votes.add(
-    new OpenVoteSpan({ index: 0, decision: decision(new Map()), ...of, span, endTime: 1000 + of.seq }),
+    new UnfinishedVotingSpan({
+      index: 0,
+      decision: decision(new Map()),
+      ...of,
+      span,
+      endTime: 1000 + of.seq,
+    }),
   )
   return span
 }
@@ -37,7 +43,7 @@ afterEach(() => {
 
 describe("a vote span", () => {
   it("links to each voter's span, and ends at the decision time even if the last vote is late", () => {
-    const votes = new OpenVoteSpans()
+    const votes = new UnfinishedVotingSpanBuffer()
     const spans = new Map([
       [r0, named(id(1))],
       [r1, named(id(2))],
@@ -59,19 +65,22 @@ describe("a vote span", () => {
   })
 
   it("labels a late, differing vote as a dissent", () => {
-    const votes = new OpenVoteSpans()
+    const votes = new UnfinishedVotingSpanBuffer()
     const span = open(votes, { seq: 7 })
     votes.late({ replica: r2, seq: 7, isMatch: false, spans: named(id(3)) })
     expect(span.linked).toEqual([[id(3), { "lockstep.replica": "r2", "lockstep.vote": "dissent" }]])
   })
 
   it("ends at once if all replicas have voted", () => {
-    const span = open(new OpenVoteSpans(), { seq: 7, decision: { ...decision(new Map()), missing: [] } })
+    const span = open(new UnfinishedVotingSpanBuffer(), {
+      seq: 7,
+      decision: { ...decision(new Map()), missing: [] },
+    })
     expect(span.ends).toEqual([1007])
   })
 
   it("waits one second for missing votes", () => {
-    const votes = new OpenVoteSpans()
+    const votes = new UnfinishedVotingSpanBuffer()
     const first = open(votes, { seq: 7 })
     vi.advanceTimersByTime(900)
     const second = open(votes, { seq: 8 })
@@ -85,7 +94,7 @@ describe("a vote span", () => {
   })
 
   it("ends when the client closes, and later spans end at once", () => {
-    const votes = new OpenVoteSpans()
+    const votes = new UnfinishedVotingSpanBuffer()
     const span = open(votes, { seq: 7 })
     votes.close()
     expect(span.ends).toEqual([1007])
@@ -94,8 +103,8 @@ describe("a vote span", () => {
   })
 
   it("ends early, oldest first, if too many are open", () => {
-    const votes = new OpenVoteSpans()
-    const spans = Array.from({ length: OPEN_VOTE_SPANS_MAX + 2 }, (_, seq) => open(votes, { seq }))
+    const votes = new UnfinishedVotingSpanBuffer()
+    const spans = Array.from({ length: UNFINISHED_VOTING_SPANS_MAX + 2 }, (_, seq) => open(votes, { seq }))
     expect(spans.filter(({ ends }) => ends.length > 0)).toEqual(spans.slice(0, 2))
     votes.close()
   })
@@ -109,14 +118,17 @@ describe("a vote span", () => {
     "?".repeat(16),
     `${"1".repeat(16)}\n`,
   ])("does not link to an invalid span id: %j", (spanId) => {
-    const votes = new OpenVoteSpans()
+    const votes = new UnfinishedVotingSpanBuffer()
     const span = open(votes, { seq: 7, decision: decision(new Map([[r0, named(spanId)]])) })
     votes.late({ replica: r2, seq: 7, isMatch: true, spans: named(spanId) })
     expect([span.links, span.ends]).toEqual([[], [1007]])
   })
 
   it("does not link to another command's span", () => {
-    const span = open(new OpenVoteSpans(), { seq: 7, decision: decision(new Map([[r0, named(id(1), 1)]])) })
+    const span = open(new UnfinishedVotingSpanBuffer(), {
+      seq: 7,
+      decision: decision(new Map([[r0, named(id(1), 1)]])),
+    })
     expect(span.links).toEqual([])
   })
 })

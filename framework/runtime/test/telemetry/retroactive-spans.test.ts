@@ -1,13 +1,21 @@
 import { Command, defineActors, Replicated } from "@lockstep/actor"
-import { ByteWriter, ClientId, digest, GroupName, Partition, ReplicaId, writeReturned } from "@lockstep/core"
+import {
+  ByteWriter,
+  ClientId,
+  digest,
+  GroupName,
+  Partition,
+  ReplicaId,
+  writeReturnedOutcome,
+} from "@lockstep/core"
 import { stateMachine } from "@lockstep/replication"
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest"
-import { NOTICES_PER_SECOND } from "../../src/telemetry/traces/unsampled/retroactive-spans.ts"
+import { TRACE_REQUESTS_PER_SECOND_MAX } from "../../src/telemetry/traces/unsampled/retroactive-spans.ts"
 import { ExecutionTracer } from "../../src/telemetry/traces/execution-tracer.ts"
 import {
-  decodeNoticeReply,
-  encodeDissentNotice,
-  type DissentNoticeCall,
+  decodeRetroactiveTraceReply,
+  encodeRetroactiveTraceRequest,
+  type CallToTraceRetroactively,
 } from "../../src/telemetry/traces/unsampled/notice.ts"
 import { ReplicationTracer } from "../../src/telemetry/traces/replication-tracer.ts"
 import { Recorder } from "../recorder.ts"
@@ -25,7 +33,7 @@ class Box {
 const client = ClientId("c0")
 const TRACE = "0af7651916cd43dd8448eb211c80319c"
 const PARENT = "b7ad6b7169203331"
-const call = (of: Partial<DissentNoticeCall> = {}): DissentNoticeCall => ({
+const call = (of: Partial<CallToTraceRetroactively> = {}): CallToTraceRetroactively => ({
   index: 0,
   type: "test/Box",
   member: "put",
@@ -36,7 +44,7 @@ const call = (of: Partial<DissentNoticeCall> = {}): DissentNoticeCall => ({
 /** Encodes these values as returned outcomes. */
 function returned(...values: ReadonlyArray<number>): Buffer {
   const writer = new ByteWriter(16)
-  for (const value of values) writeReturned(writer, value)
+  for (const value of values) writeReturnedOutcome(writer, value)
   return writer.take()
 }
 
@@ -46,7 +54,7 @@ function replica() {
     { mode, definitions: defineActors([Box]), build: "c0ffee", traceKeys: true, ...place },
     new ReplicationTracer(place, { executes: "all" }),
   )
-  const told: Array<ReturnType<typeof decodeNoticeReply>> = []
+  const told: Array<ReturnType<typeof decodeRetroactiveTraceReply>> = []
   return {
     told,
     execute(seq: number, ...results: ReadonlyArray<number>): void {
@@ -54,10 +62,10 @@ function replica() {
       vi.advanceTimersByTime(40)
       executions.batchEnds(returned(...results), results.length)
     },
-    notice(seq: number, ...calls: ReadonlyArray<DissentNoticeCall>): void {
-      executions.handleNotice(encodeDissentNotice({ client, seq, calls }), (to, bytes) => {
+    notice(seq: number, ...calls: ReadonlyArray<CallToTraceRetroactively>): void {
+      executions.handleNotice(encodeRetroactiveTraceRequest({ client, seq, calls }), (to, bytes) => {
         expect(to).toBe(client)
-        told.push(decodeNoticeReply(bytes))
+        told.push(decodeRetroactiveTraceReply(bytes))
       })
     },
     hear: (bytes: Uint8Array) => executions.handleNotice(bytes, () => told.push(undefined)),
@@ -141,10 +149,10 @@ describe("a replica that receives a dissent notice", () => {
     const r1 = replica()
     for (let seq = 1; seq <= 300; seq++) r1.execute(seq, 10)
     for (let seq = 1; seq <= 300; seq++) r1.notice(seq, call())
-    expect(recorder.named("process cmd.main.0")).toHaveLength(NOTICES_PER_SECOND)
+    expect(recorder.named("process cmd.main.0")).toHaveLength(TRACE_REQUESTS_PER_SECOND_MAX)
     vi.advanceTimersByTime(1000)
     for (let seq = 101; seq <= 300; seq++) r1.notice(seq, call())
-    expect(recorder.named("process cmd.main.0")).toHaveLength(2 * NOTICES_PER_SECOND)
+    expect(recorder.named("process cmd.main.0")).toHaveLength(2 * TRACE_REQUESTS_PER_SECOND_MAX)
   })
 
   it("remembers no execution while no tracer is registered", () => {

@@ -1,6 +1,6 @@
 import { setFlagsFromString } from "node:v8"
 import { runInNewContext } from "node:vm"
-import { type Callee, Command, defineActor, Replicated } from "@lockstep/actor"
+import { type ActorCallTarget, Command, defineActor, Replicated } from "@lockstep/actor"
 import {
   ClientId,
   digest,
@@ -17,10 +17,13 @@ import { type Decision, stateMachine } from "@lockstep/replication"
 import { context, type Context, trace, TraceFlags } from "@opentelemetry/api"
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest"
 import { CallTracer } from "../../src/telemetry/traces/call-tracer.ts"
-import { decodeDissentNotice, encodeNoticeReply } from "../../src/telemetry/traces/unsampled/notice.ts"
 import {
-  RETROACTIVE_CALLS_PER_BATCH_MAX,
-  RETROACTIVE_CALLS_PER_SECOND,
+  decodeRetroactiveTraceRequest,
+  encodeRetroactiveTraceReply,
+} from "../../src/telemetry/traces/unsampled/notice.ts"
+import {
+  RETROACTIVE_TRACES_PER_BATCH_MAX,
+  RETROACTIVE_TRACES_PER_SECOND_MAX,
   UNSAMPLED_CALLS_MAX,
 } from "../../src/telemetry/traces/unsampled/unsampled.ts"
 import { type EventLoopTurn, PendingCall } from "../../src/client/pending-call.ts"
@@ -48,7 +51,7 @@ class Box {
 const definition = defineActor(Box)
 const member = definition.members.get("put")
 if (member === undefined) throw new Error("the class has lost its method")
-const callee: Callee = { definition, member, key: "k" }
+const callee: ActorCallTarget = { definition, member, key: "k" }
 const args = sliceOf(Buffer.of())
 
 /** Three of five replicas cast matching votes. */
@@ -61,7 +64,7 @@ const decision: Decision = {
 }
 
 function partitionClient() {
-  const notices: Array<NonNullable<ReturnType<typeof decodeDissentNotice>>> = []
+  const notices: Array<NonNullable<ReturnType<typeof decodeRetroactiveTraceRequest>>> = []
   const calls = new CallTracer({
     mode,
     group: GroupName("main"),
@@ -71,7 +74,7 @@ function partitionClient() {
     baggage: [],
     traceKeys: true,
     notify: (bytes) => {
-      const notice = decodeDissentNotice(bytes)
+      const notice = decodeRetroactiveTraceRequest(bytes)
       if (notice === undefined) throw new Error("a notice that nobody understands")
       notices.push(notice)
     },
@@ -186,7 +189,7 @@ describe("an unsampled call", () => {
   it("is traced once for several dissents, and its vote span links to each replica's span in any order", () => {
     const { calls, decide, dissents, notices } = partitionClient()
     const told = (replica: ReplicaId, spanId: string): void =>
-      calls.handleNoticeReply(replica, encodeNoticeReply({ seq: 7, spans: new Map([[0, spanId]]) }))
+      calls.handleNoticeReply(replica, encodeRetroactiveTraceReply({ seq: 7, spans: new Map([[0, spanId]]) }))
     decide(7)
     calls.handleLateVote({ replica: r3, seq: 7, isMatch: false, spans: undefined })
     dissents(r3, 7)
@@ -234,7 +237,7 @@ describe("an unsampled call", () => {
     dissents(r3, 7)
     dissents(r4, 7)
     expect(notices.map(({ calls }) => calls.map(({ index }) => index))).toEqual([
-      Array.from({ length: RETROACTIVE_CALLS_PER_BATCH_MAX }, (_, index) => index),
+      Array.from({ length: RETROACTIVE_TRACES_PER_BATCH_MAX }, (_, index) => index),
     ])
   })
 
@@ -268,11 +271,11 @@ describe("an unsampled call", () => {
       decide(seq)
       dissents(r3, seq)
     }
-    expect(named("test/Box/put")).toHaveLength(RETROACTIVE_CALLS_PER_SECOND)
+    expect(named("test/Box/put")).toHaveLength(RETROACTIVE_TRACES_PER_SECOND_MAX)
     vi.advanceTimersByTime(1000)
     decide(201)
     dissents(r3, 201)
-    expect(named("test/Box/put")).toHaveLength(RETROACTIVE_CALLS_PER_SECOND + 1)
+    expect(named("test/Box/put")).toHaveLength(RETROACTIVE_TRACES_PER_SECOND_MAX + 1)
   })
 
   it.each([
@@ -326,8 +329,8 @@ describe("an unsampled call without a quorum", () => {
     calls.flush()
     calls.flush()
     const told = named("test/Box/put")
-    expect(told).toHaveLength(RETROACTIVE_CALLS_PER_BATCH_MAX)
-    expect(contexts.filter((each) => each !== undefined)).toHaveLength(RETROACTIVE_CALLS_PER_BATCH_MAX)
+    expect(told).toHaveLength(RETROACTIVE_TRACES_PER_BATCH_MAX)
+    expect(contexts.filter((each) => each !== undefined)).toHaveLength(RETROACTIVE_TRACES_PER_BATCH_MAX)
     expect(contexts[0] && trace.getSpanContext(contexts[0])).toEqual(told[0]?.spanContext())
     expect(told[0]?.attributes).toMatchObject({
       "error.type": "Diverged",
@@ -342,7 +345,7 @@ describe("an unsampled call without a quorum", () => {
     expect(send?.times).toEqual(times(10, 15))
     const { traceId, spanId } = send?.spanContext() ?? {}
     expect(notices.map(({ seq, calls: noticed }) => [seq, noticed.map(({ index }) => index)])).toEqual([
-      [7, Array.from({ length: RETROACTIVE_CALLS_PER_BATCH_MAX }, (_, i) => i + 3)],
+      [7, Array.from({ length: RETROACTIVE_TRACES_PER_BATCH_MAX }, (_, i) => i + 3)],
     ])
     expect(notices[0]?.calls[0]?.trace).toBe(`00-${traceId}-${spanId}-01`)
   })
@@ -367,7 +370,7 @@ describe("an unsampled call without a quorum", () => {
       calls.failed({ call: waiting, error: new NoQuorum({ ...undecided, seq }), calls: made }, 30)
       calls.flush()
     }
-    expect(named("test/Box/put")).toHaveLength(RETROACTIVE_CALLS_PER_SECOND)
+    expect(named("test/Box/put")).toHaveLength(RETROACTIVE_TRACES_PER_SECOND_MAX)
   })
 })
 

@@ -1,10 +1,14 @@
 import { Malformed } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { decodeTransfer, encodeTransfer, type TransferMessage } from "../../src/transport/transfer.ts"
+import {
+  decodeCheckpointTransferMessage,
+  encodeCheckpointTransferMessage,
+  type CheckpointTransferMessage,
+} from "../../src/transport/transfer.ts"
 import { runs } from "../../../core/test/runs.ts"
 
-const messages: ReadonlyArray<TransferMessage> = [
+const messages: ReadonlyArray<CheckpointTransferMessage> = [
   { _tag: "Asks", request: { _tag: "Manifest", seq: 7 } },
   {
     _tag: "Asks",
@@ -28,12 +32,12 @@ const messages: ReadonlyArray<TransferMessage> = [
 
 describe("a transfer message", () => {
   it.each(messages)("round-trips: %j", (message) => {
-    expect(decodeTransfer(encodeTransfer(message))).toEqual(message)
+    expect(decodeCheckpointTransferMessage(encodeCheckpointTransferMessage(message))).toEqual(message)
   })
 
   it("throws only Malformed on corrupt bytes", () => {
     const damaged = fc
-      .tuple(fc.constantFrom(...messages.map(encodeTransfer)), fc.nat(), fc.nat(255))
+      .tuple(fc.constantFrom(...messages.map(encodeCheckpointTransferMessage)), fc.nat(), fc.nat(255))
       .map(([bytes, at, value]) => Buffer.from(bytes).fill(value, at % bytes.length, (at % bytes.length) + 1))
     fc.assert(
       fc.property(fc.oneof(fc.uint8Array({ maxLength: 60 }), damaged), (bytes) => {
@@ -47,7 +51,7 @@ describe("a transfer message", () => {
 /** Returns the error that decoding these bytes throws, if any. */
 function complaintOf(bytes: Uint8Array): unknown {
   try {
-    decodeTransfer(bytes)
+    decodeCheckpointTransferMessage(bytes)
     return undefined
   } catch (cause) {
     return cause

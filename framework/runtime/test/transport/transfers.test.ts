@@ -5,7 +5,10 @@ import { openConnection } from "@lockstep/nats"
 import { Command, connect, host, Replicated, stateMachine } from "lockstep"
 import { startServer } from "lockstep/develop"
 import { expect, it } from "vitest"
-import { decodeTransfer, encodeTransfer } from "../../src/transport/transfer.ts"
+import {
+  decodeCheckpointTransferMessage,
+  encodeCheckpointTransferMessage,
+} from "../../src/transport/transfer.ts"
 
 @Replicated({ name: "test/Alone", version: 1, mode: stateMachine({ faults: 0, faultModel: "crash" }) })
 class Alone {
@@ -30,7 +33,7 @@ it("a replica serves checkpoint requests from new peers, however many peers came
     for (const name of names)
       peers.publish(
         `transfer.main.0.r0.${name}`,
-        encodeTransfer({ _tag: "Asks", request: { _tag: "Manifest", seq: 7 } }),
+        encodeCheckpointTransferMessage({ _tag: "Asks", request: { _tag: "Manifest", seq: 7 } }),
       )
     await expect.poll(() => answered, { timeout: 60_000 }).toEqual(names)
   }
@@ -49,13 +52,13 @@ it("a replica reads a bounded number of buckets per request, however many a peer
     await using peer = await openConnection({ servers: server.url, name: "peer" })
     const answers: Array<string> = []
     peer.subscribe("transfer.main.0.r1.r0", (_, bytes) => {
-      const message = decodeTransfer(bytes)
+      const message = decodeCheckpointTransferMessage(bytes)
       answers.push(message._tag === "Answers" ? message.answer._tag : message._tag)
     })
     const wanted = Array.from({ length: 20_000 }, (_, index) => ({ index, part: 0 }))
     const seq = alone.status[0]?.durable ?? 0
     const request = { _tag: "Pieces", seq, wanted } as const
-    peer.publish("transfer.main.0.r0.r1", encodeTransfer({ _tag: "Asks", request }))
+    peer.publish("transfer.main.0.r0.r1", encodeCheckpointTransferMessage({ _tag: "Asks", request }))
     await expect.poll(() => answers.at(-1), { timeout: 60_000 }).toBe("Paused")
     expect(answers).toHaveLength(512 + 1)
   }

@@ -38,7 +38,10 @@ export class Findings {
  * Checks the run's history for linearizability and reports a violation to `findings`. Returns undefined if
  * the workload has no model for this history.
  */
-export function checkRunHistory(world: World, findings: Findings): LinearizabilityVerdict | undefined {
+export function checkRunLinearizability(
+  world: World,
+  findings: Findings,
+): LinearizabilityVerdict | undefined {
   // the model does not cover idempotency keys or their expiry
   if (
     world.records.some(
@@ -55,7 +58,7 @@ export function checkRunHistory(world: World, findings: Findings): Linearizabili
 }
 
 /** Counts the calls that returned a result, definitely failed, or have an unknown outcome. */
-export function countCalls(records: ReadonlyArray<CallRecord>): {
+export function countCallsByOutcome(records: ReadonlyArray<CallRecord>): {
   readonly answered: number
   readonly failed: number
   readonly indeterminate: number
@@ -66,7 +69,7 @@ export function countCalls(records: ReadonlyArray<CallRecord>): {
 }
 
 /** Returns a message for each replica that stopped because it violated an internal invariant. */
-export function brokenInvariants(world: World): ReadonlyArray<string> {
+export function describeReplicaInvariantFailures(world: World): ReadonlyArray<string> {
   return world.replicas.flatMap(({ replica, failure }) =>
     failure === undefined ? [] : [`${replica}: ${failure.message}`],
   )

@@ -1,6 +1,6 @@
 import { type ActorDefinition, defineActors } from "@lockstep/actor"
 import type { Findings } from "./findings.ts"
-import { buildWithCommandHook, type Workload } from "../workloads/workload.ts"
+import { withAfterCommandHook, type Workload } from "../workloads/workload.ts"
 
 /**
  * Checks a class's own invariants after every command, on the replica that executes it. Used by modes that
@@ -15,7 +15,7 @@ export class InvariantChecker {
    * must execute these.
    */
   instrument({ actorClass, invariants }: Workload): ReadonlyMap<string, ActorDefinition> {
-    return buildWithCommandHook(defineActors([actorClass]), (actor, member) => {
+    return withAfterCommandHook(defineActors([actorClass]), (actor, member) => {
       for (const [name, holds] of invariants)
         if (!this.#broken.has(name) && !holds(actor)) this.#broken.set(name, member)
     })

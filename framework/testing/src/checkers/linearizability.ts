@@ -1,4 +1,4 @@
-import { UnplacedCalls, NO_INDEX } from "./unplaced-calls.ts"
+import { UnlinearizedCalls, NO_INDEX } from "./unlinearized-calls.ts"
 import { type Operation, assertOperation } from "./history.ts"
 
 /**
@@ -171,7 +171,7 @@ class Search<State, Input, Output> {
   steps = 0
   readonly #key: string
   readonly #model: SequentialModel<State, Input, Output>
-  readonly #calls: UnplacedCalls<Input, Output>
+  readonly #calls: UnlinearizedCalls<Input, Output>
   readonly #foresight: PruningHints<State, Input, Output> | undefined
   /**
    * The search nodes visited so far. A key encodes a node's linearized completed operations and its model
@@ -189,7 +189,7 @@ class Search<State, Input, Output> {
   ) {
     this.#key = key
     this.#model = model
-    this.#calls = new UnplacedCalls(operations)
+    this.#calls = new UnlinearizedCalls(operations)
     this.#foresight = model.foresight?.(operations.map(({ input }) => input))
   }
 

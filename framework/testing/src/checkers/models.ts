@@ -218,8 +218,8 @@ function isPrefix(list: ListState, of: ReadonlyArray<unknown>): boolean {
   return true
 }
 
-/** State of {@link boardModel}: an airport's departure statistics. */
-export interface BoardState {
+/** State of {@link departureBoardModel}: an airport's departure statistics. */
+export interface DepartureBoardState {
   readonly departures: number
   /** Number of flights that left at least 15 minutes late. */
   readonly delayed: number
@@ -232,27 +232,28 @@ const DELAYED_FROM_MINUTES = 15
 /**
  * Model of an airport's departures board, initially empty.
  * `depart({ date, delay, distance, origin, destination })` returns the number of departures; `board()`
- * returns a {@link BoardState}.
+ * returns a {@link DepartureBoardState}.
  */
-export const boardModel: SequentialModel<BoardState> = modelFromMethods<BoardState>({
-  name: "departures board",
-  initial: () => ({ departures: 0, delayed: 0, delayMinutes: 0 }),
-  methods: {
-    depart(board, [flight]) {
-      const delay = fieldOf(flight, "delay")
-      if (typeof delay !== "number") return undefined
-      const departures = board.departures + 1
-      const delayed = board.delayed + (delay >= DELAYED_FROM_MINUTES ? 1 : 0)
-      return [{ departures, delayed, delayMinutes: board.delayMinutes + delay }, { returned: departures }]
+export const departureBoardModel: SequentialModel<DepartureBoardState> =
+  modelFromMethods<DepartureBoardState>({
+    name: "departures board",
+    initial: () => ({ departures: 0, delayed: 0, delayMinutes: 0 }),
+    methods: {
+      depart(board, [flight]) {
+        const delay = fieldOf(flight, "delay")
+        if (typeof delay !== "number") return undefined
+        const departures = board.departures + 1
+        const delayed = board.delayed + (delay >= DELAYED_FROM_MINUTES ? 1 : 0)
+        return [{ departures, delayed, delayMinutes: board.delayMinutes + delay }, { returned: departures }]
+      },
+      board: (board) => [board, { returned: board }],
     },
-    board: (board) => [board, { returned: board }],
-  },
-  past: {
-    depart: ({ departures }, returned) => isBelow(returned, departures + 1),
-    board: ({ departures }, returned) => isBelow(fieldOf(returned, "departures"), departures),
-  },
-  identify: ({ departures, delayed, delayMinutes }) => `${departures}/${delayed}/${delayMinutes}`,
-})
+    past: {
+      depart: ({ departures }, returned) => isBelow(returned, departures + 1),
+      board: ({ departures }, returned) => isBelow(fieldOf(returned, "departures"), departures),
+    },
+    identify: ({ departures, delayed, delayMinutes }) => `${departures}/${delayed}/${delayMinutes}`,
+  })
 
 function fieldOf(value: unknown, name: string): unknown {
   return typeof value === "object" && value !== null ? Reflect.get(value, name) : undefined

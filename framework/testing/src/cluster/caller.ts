@@ -2,8 +2,8 @@ import { type ActorDefinition, defineActor } from "@lockstep/actor"
 import {
   Diverged,
   encode,
-  encodeShared,
-  type Effect,
+  encodeIntoSharedBuffer,
+  type CommandEffect,
   type LockstepError,
   NoQuorum,
   OutcomeUnknown,
@@ -11,7 +11,7 @@ import {
   sliceOf,
 } from "@lockstep/core"
 import type { Reads } from "@lockstep/replication"
-import type { SimulatedClientCommand, CommandSettlement, SimulatedClient } from "./client.ts"
+import type { SimulatedClientCommand, SimulatedCommandResult, SimulatedClient } from "./client.ts"
 import type { Random } from "../simulator/random.ts"
 import type { EventSchedule } from "../simulator/schedule.ts"
 import type { CallOutput, Workload, WorkloadCall } from "../workloads/workload.ts"
@@ -38,7 +38,7 @@ export interface CallRecord {
   /** Arrival time of each entry of `errors`. */
   readonly failedAtMs: Array<number>
   /** Whether the call took effect, as far as the caller knows. */
-  tookEffect: Effect
+  tookEffect: CommandEffect
 }
 
 export interface SimulatedCallerOptions {
@@ -171,7 +171,7 @@ export class SimulatedCaller {
   #handleSettlement(
     record: CallRecord,
     command: SimulatedClientCommand,
-    settlement: CommandSettlement,
+    settlement: SimulatedCommandResult,
   ): void {
     const { client, schedule, random, name, isHopeless } = this.#options
     if (settlement._tag === "Failed") {
@@ -208,7 +208,7 @@ export class SimulatedCaller {
 }
 
 function bytesOfCall({ args, idempotencyKey: key }: WorkloadCall): ByteSlice {
-  return key === undefined ? encodeShared(args) : sliceOf(encode({ args, key }))
+  return key === undefined ? encodeIntoSharedBuffer(args) : sliceOf(encode({ args, key }))
 }
 
 /**

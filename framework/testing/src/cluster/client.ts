@@ -11,14 +11,14 @@ import {
   type ClientLimits,
   type ClientOutput,
   type ClientProtocol,
-  type Membership,
+  type PartitionMembership,
   type Reads,
   type ReplicationMode,
   ReplicaContracts,
   type SubmittedCall,
 } from "@lockstep/replication"
 import type { SimulatedLog } from "./log.ts"
-import { traceOfCommandId } from "./command-trace.ts"
+import { encodeCommandIdAsTraceparent } from "./command-trace.ts"
 import type { SimulatedNetwork } from "./network.ts"
 import type { Random } from "../simulator/random.ts"
 import type { EventSchedule } from "../simulator/schedule.ts"
@@ -42,7 +42,7 @@ export interface SimulatedClientCommand {
 }
 
 /** The outcome of a submitted command, as its caller sees it. */
-export type CommandSettlement =
+export type SimulatedCommandResult =
   | { readonly _tag: "Settled"; readonly outcome: Outcome; readonly seq: number | undefined }
   | { readonly _tag: "Failed"; readonly error: LockstepError }
   /** The client process crashed while the command was pending. */
@@ -52,7 +52,7 @@ export type CommandSettlement =
  * The version of the actor classes that one client was built with. Used to simulate a client whose classes
  * declare a different replication mode than the replicas run.
  */
-export interface ClientClassCopy {
+export interface ClientModeOverride {
   readonly mode: ReplicationMode
   /**
    * Returns the encoded contract (a description of the classes and their replication mode) that `replica`
@@ -64,8 +64,8 @@ export interface ClientClassCopy {
 export interface SimulatedClientOptions {
   readonly name: string
   readonly mode: ReplicationMode
-  readonly copy?: ClientClassCopy | undefined
-  readonly membership: Membership
+  readonly copy?: ClientModeOverride | undefined
+  readonly membership: PartitionMembership
   readonly limits: ClientLimits
   readonly schedule: EventSchedule
   readonly network: SimulatedNetwork
@@ -79,7 +79,7 @@ export interface SimulatedClientOptions {
 
 interface PendingCall extends SubmittedCall {
   readonly command: SimulatedClientCommand
-  readonly settle: (settlement: CommandSettlement) => void
+  readonly settle: (settlement: SimulatedCommandResult) => void
 }
 
 /** A simulated client process. Runs the production client protocol, has its own clock, and can crash. */
@@ -129,7 +129,7 @@ export class SimulatedClient {
   #addPending(command: SimulatedClientCommand, settle: PendingCall["settle"]): PendingCall {
     const { id, type, member, key, args, reads, isLong = false } = command
     // the sampling flag only matters in modes where all replicas execute and vote
-    const trace = this.#options.mode.traits.executes === "all" ? traceOfCommandId(id) : id
+    const trace = this.#options.mode.traits.executes === "all" ? encodeCommandIdAsTraceparent(id) : id
     const pending = { command, settle, type, member, key, args, trace, reads, isLong }
     this.#pending.add(pending)
     return pending
@@ -236,7 +236,7 @@ export class SimulatedClient {
     })
   }
 
-  #settle(pending: PendingCall, settlement: CommandSettlement): void {
+  #settle(pending: PendingCall, settlement: SimulatedCommandResult): void {
     if (!this.#pending.delete(pending)) throw new Error(`call ${pending.command.id} was completed twice`)
     pending.settle(settlement)
   }

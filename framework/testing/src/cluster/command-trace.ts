@@ -8,7 +8,7 @@ const TRACE_FLAGS_OFFSET = 53
  * Returns a stub of the production tracing observer. The stub records nothing. It only assigns each command a
  * span id, made of the replica's id and a counter.
  */
-export function spanNamingObserver(replica: ReplicaId): CommandObserver {
+export function stubTracingObserver(replica: ReplicaId): CommandObserver {
   let count = 0
   return {
     begin: () => ({ span: `${replica}-${++count}`, run: (command) => command(), end: () => undefined }),
@@ -17,11 +17,11 @@ export function spanNamingObserver(replica: ReplicaId): CommandObserver {
 }
 
 /** Encodes a command id as a fake traceparent. Every second command is flagged as sampled. */
-export function traceOfCommandId(id: string): string {
+export function encodeCommandIdAsTraceparent(id: string): string {
   return `${id.padEnd(TRACE_FLAGS_OFFSET)}0${id.charCodeAt(id.length - 1) % 2}`
 }
 
-/** Extracts the command id from a trace made by {@link traceOfCommandId}. */
-export function commandIdOfTrace(trace: string): string {
+/** Extracts the command id from a trace made by {@link encodeCommandIdAsTraceparent}. */
+export function decodeCommandIdFromTraceparent(trace: string): string {
   return trace.slice(0, TRACE_FLAGS_OFFSET).trimEnd()
 }

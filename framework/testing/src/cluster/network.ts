@@ -29,7 +29,7 @@ export function generateNetworkRates(random: Random): NetworkRates {
  * Like {@link generateNetworkRates}, but sometimes adds so much latency that a round trip exceeds the
  * protocols' short timeouts.
  */
-export function generateWideAreaRates(random: Random): NetworkRates {
+export function generateWideAreaNetworkRates(random: Random): NetworkRates {
   return { ...generateNetworkRates(random), latencyMs: random.pick([0, 0, 0, 40, 150]) }
 }
 

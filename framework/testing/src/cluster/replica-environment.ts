@@ -2,7 +2,7 @@ import type { ExecutionResult, ExecutionRequest } from "@lockstep/actor"
 import type { ClientId, ReplicaId, Roster } from "@lockstep/core"
 import type {
   TransferSource,
-  Membership,
+  PartitionMembership,
   ClockReading,
   ReplicaInput,
   AnyReplicaOptions,
@@ -69,7 +69,7 @@ export interface SimulatedReplicaHooks {
 export interface SimulatedReplicaOptions extends SimulatedReplicaEnvironment {
   readonly replica: ReplicaId
   readonly mode: ReplicationMode
-  readonly membership: Membership
+  readonly membership: PartitionMembership
   readonly hooks: SimulatedReplicaHooks
   readonly settings: Pick<
     AnyReplicaOptions,

@@ -20,7 +20,10 @@ const ASSIGNMENTS = new Set<string>(["latest", ...LWW_FIELDS])
  *
  * Generates nothing if `ops` contains no such write.
  */
-export function* alternativeHistoriesOf(ops: WriteOps, compacted: VersionVector): Generator<WriteOps> {
+export function* acceptableHistoriesAfterDiskLoss(
+  ops: WriteOps,
+  compacted: VersionVector,
+): Generator<WriteOps> {
   const ambiguities = new Map<string, (ops: WriteOps) => WriteOps>()
   for (const late of ops.filter(({ isAfterLoss }) => isAfterLoss))
     for (const missed of ops) {

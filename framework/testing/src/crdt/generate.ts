@@ -1,7 +1,11 @@
 import { crdt, lastWriteWins } from "@lockstep/replication"
-import { generateWideAreaRates } from "../cluster/network.ts"
-import { UNREACHABLE_LIMIT, Random } from "../simulator/random.ts"
-import { MEMBERSHIP_CHANGES, type MembershipChange, type ScenarioConstraints } from "../simulator/scenario.ts"
+import { generateWideAreaNetworkRates } from "../cluster/network.ts"
+import { EFFECTIVELY_UNLIMITED, Random } from "../simulator/random.ts"
+import {
+  MEMBERSHIP_CHANGE_KINDS,
+  type MembershipChange,
+  type ScenarioConstraints,
+} from "../simulator/scenario.ts"
 import { generateSessionLimits } from "../simulator/session-limits.ts"
 import { generateLogAndClientFaults, type Fault, DISK_LOSS_FAULTS } from "../faults/faults.ts"
 import { CRDT_FAULTS, type CrdtScenario, type CrdtSetting } from "./scenario.ts"
@@ -38,15 +42,15 @@ export function generateCrdtScenario(seed: number, limits: ScenarioConstraints):
     callersPerClient: random.integer(1, 3),
     operations: limits.operations ?? random.integer(30, 90),
     durationMs,
-    network: generateWideAreaRates(random),
+    network: generateWideAreaNetworkRates(random),
     events: events.filter(({ atMs }) => atMs < durationMs).toSorted((a, b) => a.atMs - b.atMs),
     brokenLog: undefined,
     deadlineMs: random.pick([2000, 10_000]),
     windowMax: random.pick([1, 4, 64]),
     sessionLimits: generateSessionLimits(seed),
-    checkpointEveryBatches: random.pick([3, 10, 30, UNREACHABLE_LIMIT]),
-    truncationMargin: UNREACHABLE_LIMIT,
-    actorBytesMax: random.pick([0, 1000, UNREACHABLE_LIMIT]),
+    checkpointEveryBatches: random.pick([3, 10, 30, EFFECTIVELY_UNLIMITED]),
+    truncationMargin: EFFECTIVELY_UNLIMITED,
+    actorBytesMax: random.pick([0, 1000, EFFECTIVELY_UNLIMITED]),
     spares,
     sparesFromMs: (random.real() * durationMs) / 2,
     changes,
@@ -71,7 +75,7 @@ function generateSetting(random: Random, rules: ScenarioConstraints["rules"]): C
 
 function generateMembershipChange(random: Random, worldMs: number): MembershipChange {
   return {
-    kind: random.pick(MEMBERSHIP_CHANGES),
+    kind: random.pick(MEMBERSHIP_CHANGE_KINDS),
     atMs: random.real() * worldMs,
     target: undefined,
     copiedAfterMs: random.pick([10, 1000, 3000]),

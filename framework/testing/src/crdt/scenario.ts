@@ -1,5 +1,5 @@
 import type { Conflicts } from "@lockstep/replication"
-import { REPLICA_FAULTS, SERVING_REPLICA_FAULTS } from "../faults/faults.ts"
+import { REPLICA_FAULTS, CLIENT_FACING_REPLICA_FAULTS } from "../faults/faults.ts"
 import type { Scenario } from "../simulator/scenario.ts"
 
 /** A scenario for a CRDT mode: multi-master, or the base of a leaderless scenario. */
@@ -22,10 +22,10 @@ export interface CrdtSetting {
  * Faults specific to CRDT modes: a network partition, a power failure of all replicas at once, and a
  * temporary clock error far beyond the allowed bound.
  */
-export const SITE_FAULTS = ["split", "power-failure", "clock"] as const
+export const SPLIT_POWER_AND_CLOCK_FAULTS = ["split", "power-failure", "clock"] as const
 
 export const CRDT_FAULTS = [
   ...REPLICA_FAULTS.filter((kind) => kind !== "consumer-lost"), // these modes read no log
-  ...SERVING_REPLICA_FAULTS,
-  ...SITE_FAULTS,
+  ...CLIENT_FACING_REPLICA_FAULTS,
+  ...SPLIT_POWER_AND_CLOCK_FAULTS,
 ] as const

@@ -14,13 +14,13 @@ import {
 import type { Random } from "../simulator/random.ts"
 import type { Workload } from "../workloads/workload.ts"
 import {
-  type CommandReport,
+  type CrdtWorkloadCommandResult,
   compareByName,
   LWW_FIELDS,
   lastWriteWinsModel,
   crdtFieldsModel,
   type CrdtModel,
-  type QueryReport,
+  type CrdtWorkloadQueryResult,
 } from "./write-ops.ts"
 
 type OnError = "keep" | "rollback"
@@ -44,7 +44,13 @@ function mergedClass(onError: OnError): ActorClass {
     flag = new EWFlag()
 
     @Command()
-    act(name: string, act: string, of: string, amount: number, context: ActorContext): CommandReport {
+    act(
+      name: string,
+      act: string,
+      of: string,
+      amount: number,
+      context: ActorContext,
+    ): CrdtWorkloadCommandResult {
       const saw = [...this.deeds]
       const deed = newOpId(name, context)
       this.deeds.add(deed)
@@ -55,7 +61,7 @@ function mergedClass(onError: OnError): ActorClass {
     }
 
     @Query()
-    look(): QueryReport {
+    look(): CrdtWorkloadQueryResult {
       const { count, things, tallies, title, latest, flag } = this
       return {
         saw: [...this.deeds],
@@ -84,7 +90,7 @@ interface MergedFields {
 
 function change(
   actor: MergedFields,
-  { act, of, amount }: Pick<CommandReport, "act" | "of" | "amount">,
+  { act, of, amount }: Pick<CrdtWorkloadCommandResult, "act" | "of" | "amount">,
 ): void {
   switch (act) {
     case "count":
@@ -133,7 +139,13 @@ function latestClass(onError: OnError): ActorClass {
     blue: string | null = null
 
     @Command()
-    act(name: string, act: string, of: string, amount: number, context: ActorContext): CommandReport {
+    act(
+      name: string,
+      act: string,
+      of: string,
+      amount: number,
+      context: ActorContext,
+    ): CrdtWorkloadCommandResult {
       const saw = opIdsOf(this)
       const deed = newOpId(name, context)
       Object.assign(this, { [deed]: true, [act]: of })
@@ -143,7 +155,7 @@ function latestClass(onError: OnError): ActorClass {
     }
 
     @Query()
-    look(): QueryReport {
+    look(): CrdtWorkloadQueryResult {
       return { saw: opIdsOf(this), value: LWW_FIELDS.map((field) => this[field]) }
     }
   }

@@ -1,12 +1,12 @@
 import type { CanonicalValue } from "@lockstep/core"
-import { compareStamps, type decodeOperationRecord, type HlcStamp } from "@lockstep/replication"
+import { compareHlcTimestamps, type decodeOperationRecord, type HlcTimestamp } from "@lockstep/replication"
 
 /**
  * The value that a command of a CRDT test workload returns: the operation it performed, and the ids of the
  * earlier operations that it saw. The actor stores the id of every operation, so that later calls can list
  * the operations that they saw.
  */
-export type CommandReport = {
+export type CrdtWorkloadCommandResult = {
   /** Operation id. Unique to each execution, even of the same call. */
   readonly deed: string
   /**
@@ -23,16 +23,18 @@ export type CommandReport = {
 }
 
 /** The result of a CRDT workload query: the actor's value and the ids of the operations it contains. */
-export type QueryReport = { readonly saw: ReadonlyArray<string>; readonly value: CanonicalValue }
+export type CrdtWorkloadQueryResult = { readonly saw: ReadonlyArray<string>; readonly value: CanonicalValue }
 
 /**
- * One executed write: the {@link CommandReport} that the command returned, plus the causal metadata (unique
+ * One executed write: the {@link CrdtWorkloadCommandResult} that the command returned, plus the causal metadata (unique
  * id, dependencies and timestamp) of the journal record that holds the write.
  */
 export interface WriteOp
-  extends Omit<CommandReport, "saw">, Pick<ReturnType<typeof decodeOperationRecord>, "dot" | "after"> {
+  extends
+    Omit<CrdtWorkloadCommandResult, "saw">,
+    Pick<ReturnType<typeof decodeOperationRecord>, "dot" | "after"> {
   readonly saw: ReadonlySet<string>
-  readonly stamp: HlcStamp
+  readonly stamp: HlcTimestamp
   /** Virtual time at which the operation was recorded. */
   readonly atMs?: number
   /** True if the writing replica ran on a restored disk, ran with `acceptDataLoss`, or was retired. */
@@ -41,11 +43,11 @@ export interface WriteOp
   readonly index: number
 }
 
-export function isCommandReport(value: unknown): value is CommandReport {
+export function isCrdtWorkloadCommandResult(value: unknown): value is CrdtWorkloadCommandResult {
   return typeof value === "object" && value !== null && "deed" in value && "saw" in value
 }
 
-export function isQueryReport(value: unknown): value is QueryReport {
+export function isCrdtWorkloadQueryResult(value: unknown): value is CrdtWorkloadQueryResult {
   return typeof value === "object" && value !== null && "value" in value && "saw" in value
 }
 
@@ -93,7 +95,7 @@ function notRemoved(ops: ReadonlyArray<WriteOp>, removals: ReadonlyArray<WriteOp
  */
 function latestOf(ops: ReadonlyArray<WriteOp>): string | null {
   const standing = ops.filter(({ deed }) => !ops.some(({ saw }) => saw.has(deed)))
-  const [latest] = standing.toSorted((a, b) => compareStamps(b.stamp, a.stamp) || b.index - a.index)
+  const [latest] = standing.toSorted((a, b) => compareHlcTimestamps(b.stamp, a.stamp) || b.index - a.index)
   return latest?.of ?? null
 }
 

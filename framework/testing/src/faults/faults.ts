@@ -32,7 +32,7 @@ export const REPLICA_FAULTS = [
  * Extra faults for modes whose replicas serve clients directly: slow syncs that delay replies (`disk-slow`),
  * a replica that only clients can reach (`aside`), and a graceful stop (`stop`).
  */
-export const SERVING_REPLICA_FAULTS = ["disk-slow", "aside", "stop"] as const
+export const CLIENT_FACING_REPLICA_FAULTS = ["disk-slow", "aside", "stop"] as const
 
 /** Faults that destroy data on a disk. */
 export const DISK_LOSS_FAULTS: ReadonlySet<string> = new Set(["disk-lost", "disk-rotten", "disk-rolled-back"])

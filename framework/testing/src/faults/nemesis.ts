@@ -1,7 +1,7 @@
 import { stopGracefully } from "../cluster/graceful-stop.ts"
 import type { SimulatedDisk } from "../cluster/disk.ts"
 import { type Fault, LOG_AND_CLIENT_FAULTS } from "./faults.ts"
-import type { ApplyFault, ModeRun } from "../simulator/mode.ts"
+import type { ApplyFault, ModeSpecificRunHooks } from "../simulator/mode.ts"
 import type { Random } from "../simulator/random.ts"
 import type { SimulatedReplica } from "../cluster/replica.ts"
 import type { BrokenLogSnapshot, World } from "../simulator/world.ts"
@@ -18,10 +18,10 @@ type OnFaultEnd = (undo: () => void) => void
 export class Nemesis {
   breakage: BrokenLogSnapshot | undefined
   readonly #world: World
-  readonly #mode: ModeRun
+  readonly #mode: ModeSpecificRunHooks
   readonly #random: Random
 
-  constructor(world: World, mode: ModeRun, random: Random) {
+  constructor(world: World, mode: ModeSpecificRunHooks, random: Random) {
     this.#world = world
     this.#mode = mode
     this.#random = random

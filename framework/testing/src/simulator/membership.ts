@@ -1,6 +1,6 @@
 import { type Fault, REPLICA_FAULTS } from "../faults/faults.ts"
 import { Random } from "./random.ts"
-import { MEMBERSHIP_CHANGES, type Scenario } from "./scenario.ts"
+import { MEMBERSHIP_CHANGE_KINDS, type Scenario } from "./scenario.ts"
 
 /**
  * Randomly adds spare replicas and roster changes to a scenario. This happens for about a third of the
@@ -18,7 +18,7 @@ export function withMembershipChanges<Of extends Scenario>(
   const spares = random.integer(1, 2)
   const { durationMs } = world
   const generated = Array.from({ length: random.integer(1, 4) }, () => ({
-    kind: random.pick(MEMBERSHIP_CHANGES),
+    kind: random.pick(MEMBERSHIP_CHANGE_KINDS),
     atMs: random.integer(durationMs / 10, (durationMs * 9) / 10),
     target: undefined,
     copiedAfterMs: random.pick([0, 50, random.exponential(1000), random.exponential(5000)]),

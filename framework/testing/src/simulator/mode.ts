@@ -1,7 +1,7 @@
 import type { ReplicaId, Roster } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
 import type { SimulatedCallerOptions } from "../cluster/caller.ts"
-import type { ClientClassCopy } from "../cluster/client.ts"
+import type { ClientModeOverride } from "../cluster/client.ts"
 import type { Fault } from "../faults/faults.ts"
 import type { CheckReport } from "../checkers/check-report.ts"
 import type { Random } from "./random.ts"
@@ -14,7 +14,10 @@ import type { World } from "./world.ts"
  * A replication mode's plug-in for the simulator: generates scenarios, takes part in a run, and checks the
  * result. Each mode has a folder in `modes/` and is listed in `modes/index.ts`.
  */
-export interface SimulatedMode<Of extends Scenario = Scenario, Part extends ModeRun = ModeRun> {
+export interface SimulatedMode<
+  Of extends Scenario = Scenario,
+  Part extends ModeSpecificRunHooks = ModeSpecificRunHooks,
+> {
   /**
    * Name of the replication mode that this plug-in simulates, such as `"leaderless"`. Equals the `kind`
    * property of the production mode.
@@ -42,7 +45,7 @@ export interface SimulatedMode<Of extends Scenario = Scenario, Part extends Mode
 }
 
 /** The mode-specific behaviour and state of one simulated run. */
-export interface ModeRun {
+export interface ModeSpecificRunHooks {
   /**
    * Maximum difference between the clocks of two successive leaders of the log's server cluster. Entry
    * timestamps can jump by this much when the leader changes.
@@ -75,7 +78,7 @@ export interface ModeRun {
    * Returns the version of the actor classes that this client uses, to simulate a client that declares a
    * different replication mode than the replicas. By default, a client uses the same classes as the replicas.
    */
-  classCopyOf?(client: string): ClientClassCopy | undefined
+  classCopyOf?(client: string): ClientModeOverride | undefined
   /** Called when a client sends a request to a replica. The request may still be lost. */
   onRequest?(replica: ReplicaId, bytes: Uint8Array): void
   /** Called after the scenario's faults are scheduled, to schedule events that are not a {@link Fault}. */

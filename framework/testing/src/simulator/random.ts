@@ -1,5 +1,5 @@
 /** A limit that no run reaches. Stands in for infinity, which a scenario's JSON cannot represent. */
-export const UNREACHABLE_LIMIT = 1_000_000_000
+export const EFFECTIVELY_UNLIMITED = 1_000_000_000
 
 /**
  * A seeded pseudo-random generator. A seed gives the same sequence on every platform and in every release.

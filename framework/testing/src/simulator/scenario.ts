@@ -42,7 +42,7 @@ export interface Scenario {
   readonly checkpointEveryBatches: number
   /**
    * Number of log entries that truncation keeps before the position of a checkpoint. The log is truncated
-   * only after f+1 replicas have stored that checkpoint. `UNREACHABLE_LIMIT` disables truncation.
+   * only after f+1 replicas have stored that checkpoint. `EFFECTIVELY_UNLIMITED` disables truncation.
    */
   readonly truncationMargin: number
   /** Memory budget for caching actors that are already on disk. */
@@ -61,7 +61,7 @@ export interface Scenario {
 
 /** A scheduled roster change by a simulated operator. */
 export interface MembershipChange {
-  readonly kind: (typeof MEMBERSHIP_CHANGES)[number]
+  readonly kind: (typeof MEMBERSHIP_CHANGE_KINDS)[number]
   readonly atMs: number
   /** Index of the voter to remove. Undefined picks a random voter. */
   readonly target: number | undefined
@@ -74,7 +74,7 @@ export interface MembershipChange {
   readonly isContested: boolean
 }
 
-export const MEMBERSHIP_CHANGES = ["replace", "add", "remove"] as const
+export const MEMBERSHIP_CHANGE_KINDS = ["replace", "add", "remove"] as const
 
 /**
  * Scenario properties that the caller specifies. The simulator generates all other properties from the seed.

@@ -22,7 +22,7 @@ export function generateSessionLimits(seed: number, sessionsMax = SESSION_LIMITS
  * learn the outcome of a batch of commands, because the replicas or the client discard the batch's results to
  * free space.
  */
-export function mayForgetBatches(limits: SessionLimits): boolean {
+export function canSessionLimitsEvictResults(limits: SessionLimits): boolean {
   const { sessionsMax, answerBytesMax, answerBytesTotalMax } = SESSION_LIMITS
   return (
     limits.sessionsMax < sessionsMax ||

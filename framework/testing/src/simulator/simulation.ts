@@ -1,7 +1,7 @@
-import { genesisRoster, GroupName, Partition, ReplicaId, type Roster } from "@lockstep/core"
+import { initialRoster, GroupName, Partition, ReplicaId, type Roster } from "@lockstep/core"
 import {
-  CLIENT_LIMITS,
-  type Membership,
+  DEFAULT_CLIENT_LIMITS,
+  type PartitionMembership,
   type ReplicationMode,
   type TransferRequest,
 } from "@lockstep/replication"
@@ -9,12 +9,12 @@ import { SimulatedCaller, type CallRecord } from "../cluster/caller.ts"
 import { SimulatedClient } from "../cluster/client.ts"
 import { SimulatedDisk } from "../cluster/disk.ts"
 import { SimulatedLog } from "../cluster/log.ts"
-import type { ModeRun, SimulatedMode } from "./mode.ts"
-import { spanNamingObserver } from "../cluster/command-trace.ts"
+import type { ModeSpecificRunHooks, SimulatedMode } from "./mode.ts"
+import { stubTracingObserver } from "../cluster/command-trace.ts"
 import { Nemesis } from "../faults/nemesis.ts"
 import { SimulatedNetwork } from "../cluster/network.ts"
 import { SimulatedOperator } from "../cluster/operator.ts"
-import { UNREACHABLE_LIMIT, Random } from "./random.ts"
+import { EFFECTIVELY_UNLIMITED, Random } from "./random.ts"
 import { SimulatedReplica } from "../cluster/replica.ts"
 import type { Scenario } from "./scenario.ts"
 import { EventSchedule } from "./schedule.ts"
@@ -32,7 +32,7 @@ const QUIET_MS = 20_000
  * scenario fully determines the run. This class only executes the run. The replication mode's plug-in checks
  * the result.
  */
-export class Simulation<Part extends ModeRun = ModeRun> implements World {
+export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks> implements World {
   readonly scenario: Scenario
   readonly workload: Workload
   readonly mode: ReplicationMode
@@ -61,7 +61,7 @@ export class Simulation<Part extends ModeRun = ModeRun> implements World {
     this.log = new SimulatedLog(this.schedule, random.fork("log"), this.network, scenario.timeRate)
     const mode = (this.mode = simulated.replication(scenario))
     const names = Array.from({ length: mode.replicas + scenario.spares }, (_, i) => ReplicaId(`r${i}`))
-    this.genesis = genesisRoster(names.slice(0, mode.replicas))
+    this.genesis = initialRoster(names.slice(0, mode.replicas))
     const modeRun = (this.modeRun = simulated.createRun(this, random))
     this.operator = new SimulatedOperator({
       schedule: this.schedule,
@@ -131,17 +131,17 @@ export class Simulation<Part extends ModeRun = ModeRun> implements World {
       hooks,
       settings: {
         determinism: workload.determinism,
-        observer: spanNamingObserver(replica),
+        observer: stubTracingObserver(replica),
         sessionLimits,
         actorBytesMax,
         ...(checkpointEveryBatches > 0 && {
           checkpointEveryBatches,
           checkpointEveryBytes: new Random(`bytes ${seed}`).pick([
             2000,
-            UNREACHABLE_LIMIT,
-            UNREACHABLE_LIMIT,
+            EFFECTIVELY_UNLIMITED,
+            EFFECTIVELY_UNLIMITED,
           ]),
-          checkpointRows: new Random(`rows ${seed}/${index}`).pick([1, 3, UNREACHABLE_LIMIT]),
+          checkpointRows: new Random(`rows ${seed}/${index}`).pick([1, 3, EFFECTIVELY_UNLIMITED]),
         }),
       },
       disk,
@@ -163,7 +163,7 @@ export class Simulation<Part extends ModeRun = ModeRun> implements World {
       mode,
       copy: this.modeRun.classCopyOf?.(name),
       membership: this.#membership,
-      limits: { ...CLIENT_LIMITS, deadlineMs, windowMax },
+      limits: { ...DEFAULT_CLIENT_LIMITS, deadlineMs, windowMax },
       schedule,
       network,
       log,
@@ -193,7 +193,7 @@ export class Simulation<Part extends ModeRun = ModeRun> implements World {
     })
   }
 
-  get #membership(): Membership {
+  get #membership(): PartitionMembership {
     return {
       group: GroupName("simulated"),
       partition: Partition(0),

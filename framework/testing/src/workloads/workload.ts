@@ -61,7 +61,7 @@ export function linearizabilityCheckerFor<State>(model: SequentialModel<State>):
 
 /**
  * A switch that triggers a simulated memory bit flip. After `isArmed` is set to true, the next method call
- * first corrupts its actor and resets `isArmed`. See {@link buildWithBitFlips}.
+ * first corrupts its actor and resets `isArmed`. See {@link withMemoryBitFlips}.
  */
 export interface BitFlipTrigger {
   isArmed: boolean
@@ -71,7 +71,7 @@ export interface BitFlipTrigger {
  * Wraps actor class definitions to simulate faulty memory. Each time `memory.isArmed` is set to true, the
  * next method call first corrupts one field of its actor.
  */
-export function buildWithBitFlips(
+export function withMemoryBitFlips(
   definitions: ReadonlyMap<string, ActorDefinition>,
   memory: BitFlipTrigger,
   random: Random,
@@ -89,7 +89,7 @@ export function buildWithBitFlips(
  * Returns the same definitions with every method marked as asynchronous, so that replicas expect slow
  * executions.
  */
-export function buildMarkedAsynchronous(
+export function withMethodsMarkedAsynchronous(
   definitions: ReadonlyMap<string, ActorDefinition>,
 ): ReadonlyMap<string, ActorDefinition> {
   return wrapped(definitions, {}, { isAsynchronous: true })
@@ -99,7 +99,7 @@ export function buildMarkedAsynchronous(
  * Wraps definitions to simulate a buggy build: with probability `rate`, a method call first corrupts one
  * field of its actor.
  */
-export function faultyBuild(
+export function withRandomStateCorruption(
   definitions: ReadonlyMap<string, ActorDefinition>,
   random: Random,
   rate: number,
@@ -112,7 +112,7 @@ export function faultyBuild(
 }
 
 /** Wraps definitions so that `watch` is called with the actor after each command that returns. */
-export function buildWithCommandHook(
+export function withAfterCommandHook(
   definitions: ReadonlyMap<string, ActorDefinition>,
   watch: (actor: object, member: string) => void,
 ): ReadonlyMap<string, ActorDefinition> {

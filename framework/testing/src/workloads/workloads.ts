@@ -1,7 +1,7 @@
 import { type ActorClass, type ActorContext, Command, Query, Replicated } from "@lockstep/actor"
 import { ActorError } from "@lockstep/core"
 import { stateMachine } from "@lockstep/replication"
-import { bankModel, boardModel, counterModel, listModel, registerModel } from "../checkers/models.ts"
+import { bankModel, departureBoardModel, counterModel, listModel, registerModel } from "../checkers/models.ts"
 import type { Random } from "../simulator/random.ts"
 import { linearizabilityCheckerFor, type Workload, type WorkloadCall } from "./workload.ts"
 
@@ -252,7 +252,7 @@ export const WORKLOADS: ReadonlyArray<Workload> = [
   workload({
     name: "departures",
     actorClass: Board,
-    checkHistory: linearizabilityCheckerFor(boardModel),
+    checkHistory: linearizabilityCheckerFor(departureBoardModel),
     unmodelled: ["divert"],
     next(random) {
       const origin = random.pick(AIRPORTS)

@@ -1,6 +1,6 @@
 import {
   bankModel,
-  boardModel,
+  departureBoardModel,
   counterModel,
   listModel,
   modelFromMethods,
@@ -366,6 +366,6 @@ export const KNOWN_HISTORIES: ReadonlyArray<KnownHistory> = [
   ...known(counterModel, COUNTER),
   ...known(listModel, LIST),
   ...known(bankModel, BANK),
-  ...known(boardModel, BOARD),
+  ...known(departureBoardModel, BOARD),
   ...LONG,
 ]

@@ -1,6 +1,6 @@
 import {
   bankModel,
-  boardModel,
+  departureBoardModel,
   counterModel,
   listModel,
   type MethodOutput,
@@ -193,7 +193,7 @@ const bank: SequentialObject = {
 }
 
 const board: SequentialObject = {
-  model: boardModel,
+  model: departureBoardModel,
   create: methods(() => {
     const delays: Array<number> = []
     return {

@@ -7,7 +7,7 @@ import {
   SessionId,
 } from "@lockstep/core"
 import { ReplyCounts } from "../../client/reply-counts.ts"
-import { backoffMs, RETRY_MS } from "../../client/backoff.ts"
+import { backoffMs, INITIAL_RETRY_DELAY_MS } from "../../client/backoff.ts"
 import { receiveReply, ReplyAssembler, type ReplyMessage } from "../../client/replies.ts"
 import { ClientSession } from "../../client/client-session.ts"
 import type {
@@ -21,9 +21,9 @@ import type {
 import { RosterRefreshBackoff } from "../../client/roster-refresh-backoff.ts"
 import { actorRowId } from "../../storage/row.ts"
 import { decode, encode } from "../../wire/codec.ts"
-import { ReplicaPresence } from "./replica-presence.ts"
+import { ReplicaReachability } from "./replica-reachability.ts"
 import { LeaderlessRequest, LeaderlessReply } from "./request.ts"
-import { PlacementRing, type RangeRoute } from "./placement-ring.ts"
+import { PlacementRing, type HashRangeReplicas } from "./placement-ring.ts"
 import type { QuorumRules } from "./rules.ts"
 import { type ClientAttempt, InFlightBatch } from "./in-flight-batch.ts"
 import { effectiveQuorumRules } from "./effective-rules.ts"
@@ -61,7 +61,7 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
   #rules: QuorumRules
   #revision: number | undefined
   readonly #session: ClientSession<Call, InFlightBatch<Call>>
-  readonly #presence = new ReplicaPresence()
+  readonly #presence = new ReplicaReachability()
   readonly #answers = new ReplyCounts()
   readonly #rosterNews = new RosterRefreshBackoff()
   readonly #counts = { strangers: 0, appendedAgain: 0, asked: 0 }
@@ -336,7 +336,7 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
   #abandonAttempt(batch: InFlightBatch<Call>, { coordinator }: ClientAttempt): void {
     this.#presence.recordDecline(coordinator, this.#nowMs)
     batch.attempt = undefined
-    batch.retryAtMs = this.#nowMs + (batch.attempts < this.#rules.n ? 0 : RETRY_MS)
+    batch.retryAtMs = this.#nowMs + (batch.attempts < this.#rules.n ? 0 : INITIAL_RETRY_DELAY_MS)
   }
 
   #handleNoResponders(token: number): void {
@@ -415,7 +415,7 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
     })
   }
 
-  #routeOf({ ranges: [range = 0] }: InFlightBatch<Call>): RangeRoute {
+  #routeOf({ ranges: [range = 0] }: InFlightBatch<Call>): HashRangeReplicas {
     return this.#ring.route(range)
   }
 

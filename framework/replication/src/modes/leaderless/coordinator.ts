@@ -1,15 +1,20 @@
 import type { ExecutionResult } from "@lockstep/actor"
-import { BATCH_OUTCOME_BYTES_MAX, invariant, RecentMap, type ReplicaId } from "@lockstep/core"
+import { BATCH_OUTCOME_BYTES_MAX, invariant, ApproximateLruCache, type ReplicaId } from "@lockstep/core"
 import type { Dot, WriterId } from "../../crdt/version.ts"
 import { ActorLocks } from "../../replica/actor-locks.ts"
-import { clientEnvelopeOf, isQuery, type BatchWork, batchWorkOf } from "../../replica/batch-work.ts"
+import {
+  decodeClientEnvelope,
+  hasOnlyQueries,
+  type PreparedBatch,
+  prepareBatchForExecution,
+} from "../../replica/prepared-batch.ts"
 import type { ReadRounds } from "./read-rounds.ts"
 import type { LeaderlessReplicaState } from "./replica-state.ts"
 import type { AttemptId, LeaderlessRequest } from "./request.ts"
-import type { RangeRoute } from "./placement-ring.ts"
+import type { HashRangeReplicas } from "./placement-ring.ts"
 import type { ActorRow } from "./row.ts"
-import { commandReadQuorum } from "./rules.ts"
-import type { AttemptState, TakenAttempt } from "./replica-sessions.ts"
+import { readQuorumSizeForCommand } from "./rules.ts"
+import type { BatchAttemptState, AppliedBatchAttempt } from "./replica-sessions.ts"
 import type { RowUpdate } from "./update.ts"
 import type { QuorumWrite, WriteRounds } from "./write-rounds.ts"
 
@@ -20,11 +25,11 @@ import type { QuorumWrite, WriteRounds } from "./write-rounds.ts"
 const STABLE_CACHE_ACTORS_MAX = 65_536
 
 /** A batch that this replica is coordinating. */
-interface Job extends BatchWork {
+interface Job extends PreparedBatch {
   readonly request: LeaderlessRequest<"Execute">
   readonly kind: "command" | "query"
   readonly ids: ReadonlyArray<string>
-  readonly route: RangeRoute
+  readonly route: HashRangeReplicas
   readonly epoch: number
   /** Releases the locks on the batch's actors. */
   release: () => void
@@ -50,7 +55,7 @@ export class Coordinator {
   readonly #writes: WriteRounds
   readonly #locks = new ActorLocks()
   readonly #running = new Map<number, RunningJob>()
-  readonly #stable = new RecentMap<string, Dot>(STABLE_CACHE_ACTORS_MAX, () => 1)
+  readonly #stable = new ApproximateLruCache<string, Dot>(STABLE_CACHE_ACTORS_MAX, () => 1)
 
   constructor(state: LeaderlessReplicaState, reads: ReadRounds, writes: WriteRounds) {
     this.#state = state
@@ -69,9 +74,9 @@ export class Coordinator {
     if (known === "stranger") return state.reply(client, { _tag: "Stranger", attempt, copy })
     if (known === "over") return
     if (known !== "new") return this.#handleDuplicate(request, known)
-    const batch = clientEnvelopeOf(client, request.envelope)
+    const batch = decodeClientEnvelope(client, request.envelope)
     if (batch?._tag !== "Batch") return
-    const work = batchWorkOf(batch)
+    const work = prepareBatchForExecution(batch)
     const ids = work.actors.map(({ id }) => id)
     const [first = ""] = ids
     const { ring } = state.placement
@@ -81,7 +86,7 @@ export class Coordinator {
     const isBusy = state.inUse.size >= state.limits.jobsMax || state.isBacklogged
     const detail = isBusy ? "has too much work in progress" : declineReasonFor(first)
     if (detail !== undefined) return this.#decline(request, detail)
-    const kind = isQuery(batch, state.options.definitions) ? "query" : "command"
+    const kind = hasOnlyQueries(batch, state.options.definitions) ? "query" : "command"
     this.#begin({ ...work, request, kind, ids, route, epoch: state.epoch, release: () => undefined })
   }
 
@@ -120,7 +125,7 @@ export class Coordinator {
     job.release = () => {
       if (inUse.delete(ids)) lock.end()
     }
-    const needed = job.kind === "query" ? request.r : commandReadQuorum(rules, request.r)
+    const needed = job.kind === "query" ? request.r : readQuorumSizeForCommand(rules, request.r)
     const onFailed = (missing: ReadonlyArray<ReplicaId>): void => {
       job.release()
       this.#decline(request, "could not reach a read quorum", missing)
@@ -169,8 +174,8 @@ export class Coordinator {
     const { outcomes } = executed
     const changes = this.#changesOf(run, executed)
     const ids = changes.rows.map(([id]) => id)
-    const taken: TakenAttempt = { _tag: "Taken", ids, outcomes, holders: new Set(), stage: "idle" }
-    const proposed: AttemptState = { _tag: "Proposed" }
+    const taken: AppliedBatchAttempt = { _tag: "Taken", ids, outcomes, holders: new Set(), stage: "idle" }
+    const proposed: BatchAttemptState = { _tag: "Proposed" }
     state.sessions.set(request, proposed)
     proposed.waive = this.#writes.begin({
       ...changes,
@@ -239,7 +244,7 @@ export class Coordinator {
    * rows to a quorum of the replicas that now own its actors. A read round runs first. After a membership
    * change, that read ensures that the former owners cannot form a quorum any more.
    */
-  #finishWrite(id: AttemptId, taken: TakenAttempt): void {
+  #finishWrite(id: AttemptId, taken: AppliedBatchAttempt): void {
     const { placement, epoch, store } = this.#state
     const groups = Map.groupBy(taken.ids, (actor) => placement.ring.routeOf(actor).name)
     let [open, isShort] = [groups.size, false]
@@ -284,7 +289,7 @@ export class Coordinator {
    * Handles an `Execute` or `Fence` request for a client attempt that this replica has seen before. Replies
    * according to the attempt's current state, and does not execute the batch again.
    */
-  #handleDuplicate(id: LeaderlessRequest<"Execute" | "Fence">, known: AttemptState): void {
+  #handleDuplicate(id: LeaderlessRequest<"Execute" | "Fence">, known: BatchAttemptState): void {
     const { client, attempt } = id
     switch (known._tag) {
       case "Begun":
@@ -307,7 +312,7 @@ export class Coordinator {
     }
   }
 
-  #acknowledge({ client, attempt }: AttemptId, taken: TakenAttempt): void {
+  #acknowledge({ client, attempt }: AttemptId, taken: AppliedBatchAttempt): void {
     taken.stage = "acknowledged"
     this.#state.reply(client, { _tag: "Answered", attempt }, taken.outcomes)
   }

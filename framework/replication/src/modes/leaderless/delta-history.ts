@@ -39,17 +39,17 @@ export function deltasBetween(
   const count = ours.entries().reduce((sum, [writer, seq]) => sum + Math.max(0, seq - theirs.last(writer)), 0)
   const found: Array<RowDelta> = []
   for (let at = history; at !== undefined && found.length < count; at = at.earlier)
-    if (!theirs.has(dotOf(at.delta))) found.push(at.delta)
+    if (!theirs.has(dotOfDelta(at.delta))) found.push(at.delta)
   if (found.length < count) return undefined
   const [deltas, reached] = [found.toReversed(), theirs.copy()]
   for (const delta of deltas) {
     if (!canApplyDelta(delta, reached)) return undefined
-    reached.advance(dotOf(delta))
+    reached.advance(dotOfDelta(delta))
   }
   return deltas
 }
 
-export function dotOf({ writer, after }: RowDelta): Dot {
+export function dotOfDelta({ writer, after }: RowDelta): Dot {
   return { writer, seq: after.last(writer) + 1 }
 }
 

@@ -1,7 +1,7 @@
 import { invariant, type ReplicaId } from "@lockstep/core"
 import type { QuorumStatus } from "../../protocol/quorum.ts"
 import type { LeaderlessReplicaState } from "./replica-state.ts"
-import { rangeOf, type RangeRoute } from "./placement-ring.ts"
+import { rangeOf, type HashRangeReplicas } from "./placement-ring.ts"
 import { type ActorRow, Row } from "./row.ts"
 import type { WriteRounds } from "./write-rounds.ts"
 
@@ -35,7 +35,10 @@ export class HintedHandoff {
    * The actors that this replica stores but does not own, grouped by the replicas that own them (keyed by
    * route name).
    */
-  #foreign = new Map<string, { readonly route: RangeRoute; readonly ids: Set<string>; isSent: boolean }>()
+  #foreign = new Map<
+    string,
+    { readonly route: HashRangeReplicas; readonly ids: Set<string>; isSent: boolean }
+  >()
   #convergedMs = 0
 
   constructor(state: LeaderlessReplicaState, writes: WriteRounds) {
@@ -138,7 +141,7 @@ export class HintedHandoff {
     })
   }
 
-  #handOffForeignRows(route: RangeRoute, ids: Set<string>, onEnd: () => void): void {
+  #handOffForeignRows(route: HashRangeReplicas, ids: Set<string>, onEnd: () => void): void {
     const state = this.#state
     const { epoch, store } = state
     const rows = this.#nextRows(ids)

@@ -1,5 +1,5 @@
 import type { ReplicaId } from "@lockstep/core"
-import { ClientBatch, type SealedBatch } from "../../client/client-batch.ts"
+import { ClientBatch, type EncodedClientBatch } from "../../client/client-batch.ts"
 import type { SubmittedCall } from "../../protocol/mode.ts"
 import type { ReplyAssembler } from "../../client/replies.ts"
 import { actorRowId } from "../../storage/row.ts"
@@ -53,7 +53,7 @@ export class InFlightBatch<Call extends SubmittedCall> extends ClientBatch<Call>
   /** The reason why a coordinator last declined the batch. */
   declined: { readonly detail: string; readonly missing: ReadonlyArray<ReplicaId> } | undefined
 
-  constructor(batch: SealedBatch<Call>) {
+  constructor(batch: EncodedClientBatch<Call>) {
     super(batch)
     for (const call of batch.calls)
       if (call !== undefined) this.ranges.add(rangeOf(actorRowId(call.type, call.key)))

@@ -9,7 +9,7 @@ import {
   struct,
   text,
   union,
-  type ValueOf,
+  type CodecValue,
   varint,
 } from "../../wire/codec.ts"
 import { Format } from "../../wire/formats.ts"
@@ -92,6 +92,6 @@ export const LeaderlessPeerMessage = union(Format.LeaderlessPeer, {
 })
 
 export type LeaderlessPeerMessage<Tag = string> = Extract<
-  ValueOf<typeof LeaderlessPeerMessage>,
+  CodecValue<typeof LeaderlessPeerMessage>,
   { readonly _tag: Tag }
 >

@@ -1,4 +1,4 @@
-import { crdtFields, lastWriteWinsFields } from "../../crdt/state.ts"
+import { crdtFieldsAdapter, lastWriteWinsFieldsAdapter } from "../../crdt/state.ts"
 import type { ClientOptions, Reads, ReplicationMode, SubmittedCall } from "../../protocol/mode.ts"
 import { LeaderlessClient } from "./client.ts"
 import { rebalancingRulesOf } from "./rebalancing.ts"
@@ -51,7 +51,7 @@ export function leaderless<const Options extends LeaderlessOptions>(
     holders: w,
     uses: ["journal", "checkpoints"],
     storage: "copies",
-    state: conflicts.kind === "crdt" ? crdtFields : lastWriteWinsFields,
+    state: conflicts.kind === "crdt" ? crdtFieldsAdapter : lastWriteWinsFieldsAdapter,
     tickMs: 50,
     checkReadQuorum: (size, reads) => {
       checkQuorumSize("r", size, n)

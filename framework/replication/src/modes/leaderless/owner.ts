@@ -1,7 +1,7 @@
 import type { ReplicaId } from "@lockstep/core"
 import type { LeaderlessPeerMessage } from "./message.ts"
 import type { LeaderlessReplicaState } from "./replica-state.ts"
-import { UpdateForm, type RowUpdate, updateVersionOf } from "./update.ts"
+import { RowUpdateKind, type RowUpdate, decodeVersionOfUpdate } from "./update.ts"
 
 // Handlers for peer requests that read, write or compare this replica's rows.
 
@@ -11,7 +11,7 @@ import { UpdateForm, type RowUpdate, updateVersionOf } from "./update.ts"
  */
 const LISTED_ACTORS_MAX = 2048
 
-export function handleRead(
+export function handlePeerReadRequest(
   state: LeaderlessReplicaState,
   to: ReplicaId,
   { token, versions }: LeaderlessPeerMessage<"Read">,
@@ -21,15 +21,15 @@ export function handleRead(
   for (const [id, version] of versions) {
     const row = store.row(id)
     if (row.hasVersionOf(version)) continue
-    const [ours, theirs] = [row.version, updateVersionOf(version)]
+    const [ours, theirs] = [row.version, decodeVersionOfUpdate(version)]
     if (!theirs.covers(ours))
-      rows.push([id, version[0] === UpdateForm.Deltas ? row.updateSince(theirs) : row.bytes])
+      rows.push([id, version[0] === RowUpdateKind.Deltas ? row.updateSince(theirs) : row.bytes])
     if (!ours.covers(theirs)) stale.push(id)
   }
   state.sendToPeer(to, { _tag: "Rows", token, epoch, isReady, isFilled, rows, stale })
 }
 
-export function handleWrite(
+export function handlePeerWriteRequest(
   state: LeaderlessReplicaState,
   to: ReplicaId,
   write: LeaderlessPeerMessage<"Write">,
@@ -53,18 +53,18 @@ function missingBaseReply(
   { store }: LeaderlessReplicaState,
   { token, updates }: LeaderlessPeerMessage<"Write">,
 ): LeaderlessPeerMessage {
-  if (updates.every(([, update]) => update[0] !== UpdateForm.Deltas)) return { _tag: "Lacking", token }
+  if (updates.every(([, update]) => update[0] !== RowUpdateKind.Deltas)) return { _tag: "Lacking", token }
   return { _tag: "Behind", token, versions: updates.map(([id]) => [id, store.row(id).head]) }
 }
 
 function hasNoConcurrentWrites(state: LeaderlessReplicaState, updates: ReadonlyArray<RowUpdate>): boolean {
   const used = state.actorsInUse()
   const isCovered = ([id, update]: RowUpdate): boolean =>
-    !used.has(id) && updateVersionOf(update).covers(state.store.row(id).version)
+    !used.has(id) && decodeVersionOfUpdate(update).covers(state.store.row(id).version)
   return state.isReady && state.isFilled && updates.every(isCovered)
 }
 
-export function handleCompare(
+export function handleCompareDigestsRequest(
   state: LeaderlessReplicaState,
   to: ReplicaId,
   { token, digests }: LeaderlessPeerMessage<"Compare">,
@@ -75,7 +75,7 @@ export function handleCompare(
   state.sendToPeer(to, { _tag: "Compared", token, epoch, isReady, isFilled, ranges })
 }
 
-export function handleList(
+export function handleListActorsRequest(
   state: LeaderlessReplicaState,
   to: ReplicaId,
   list: LeaderlessPeerMessage<"List">,

@@ -9,7 +9,7 @@ export const RANGE_COUNT = 256
 export const BUCKETS_PER_RANGE = 16
 
 /** The replicas responsible for one range of actors. */
-export interface RangeRoute {
+export interface HashRangeReplicas {
   /** The n replicas that store the range, with the preferred coordinator first. */
   readonly owners: ReadonlyArray<ReplicaId>
   /** The preference list: the owners and, in a sloppy quorum, up to n substitutes. */
@@ -28,23 +28,23 @@ export interface RangeRoute {
 export class PlacementRing {
   readonly #seeds: ReadonlyArray<readonly [ReplicaId, number]>
   readonly #rules: QuorumRules
-  readonly #routes: Array<RangeRoute | undefined> = Array.from({ length: RANGE_COUNT })
+  readonly #routes: Array<HashRangeReplicas | undefined> = Array.from({ length: RANGE_COUNT })
 
   constructor(voters: ReadonlyArray<ReplicaId>, rules: QuorumRules) {
     this.#seeds = voters.toSorted().map((voter) => [voter, Number.parseInt(digest(voter).slice(0, 8), 16)])
     this.#rules = rules
   }
 
-  route(range: number): RangeRoute {
+  route(range: number): HashRangeReplicas {
     return (this.#routes[range] ??= this.#rank(range))
   }
 
   /** Returns the replicas that are responsible for the actor with this id. */
-  routeOf(id: string): RangeRoute {
+  routeOf(id: string): HashRangeReplicas {
     return this.route(rangeOf(id))
   }
 
-  #rank(range: number): RangeRoute {
+  #rank(range: number): HashRangeReplicas {
     const { n, sloppy } = this.#rules
     const weight = (seed: number): number => mixBits(seed ^ mixBits(range + 1))
     const ranked = this.#seeds.toSorted(([, a], [, b]) => weight(b) - weight(a)).map(([voter]) => voter)

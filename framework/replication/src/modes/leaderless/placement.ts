@@ -1,12 +1,12 @@
 import type { ReplicaId, Roster } from "@lockstep/core"
 import { PlacementRing } from "./placement-ring.ts"
-import { formerOwnerQuorum, type QuorumRules } from "./rules.ts"
+import { formerOwnersNeededForRebalance, type QuorumRules } from "./rules.ts"
 
 /**
  * The replicas that have replied during the current roster epoch. For each, `isFilled` states whether the
  * replica had finished copying the data of its hash ranges from their former owners.
  */
-export type EpochResponders = ReadonlyMap<ReplicaId, { readonly isFilled: boolean }>
+export type RespondingReplicasInEpoch = ReadonlyMap<ReplicaId, { readonly isFilled: boolean }>
 
 /**
  * Reports whether a silent peer is presumed stopped (`isGone`), and whether an operator has accepted the loss
@@ -35,7 +35,7 @@ export class Placement {
     this.roster = roster
     this.ring = new PlacementRing(roster.voters, rules)
     this.#former = roster.previous && new PlacementRing(roster.previous, rules)
-    this.#formerQuorum = formerOwnerQuorum(rules)
+    this.#formerQuorum = formerOwnersNeededForRebalance(rules)
     this.#formerHolders = rules.n - rules.w + 1
   }
 
@@ -49,7 +49,7 @@ export class Placement {
   /**
    * Whether the responders together hold every write to the range that was acknowledged in earlier epochs.
    */
-  holdEarlierWrites(range: number, responders: EpochResponders): boolean {
+  holdEarlierWrites(range: number, responders: RespondingReplicasInEpoch): boolean {
     const former = this.formerOwners(range).filter((replica) => responders.has(replica))
     return former.length >= this.#formerHolders || this.#hasFilledOwner(range, responders)
   }
@@ -58,7 +58,7 @@ export class Placement {
    * Whether enough replicas have responded for the new owners to take over the hash range after a roster
    * change. This requires that the former owners that have not responded cannot form a quorum on their own.
    */
-  completesTransfer(range: number, responders: EpochResponders, absent: AbsentPeers): boolean {
+  completesTransfer(range: number, responders: RespondingReplicasInEpoch, absent: AbsentPeers): boolean {
     if (this.#hasFilledOwner(range, responders)) return true
     const former = this.formerOwners(range)
     const missing = former.filter((replica) => !responders.has(replica))
@@ -71,7 +71,7 @@ export class Placement {
     )
   }
 
-  #hasFilledOwner(range: number, responders: EpochResponders): boolean {
+  #hasFilledOwner(range: number, responders: RespondingReplicasInEpoch): boolean {
     return this.ring.route(range).owners.some((owner) => responders.get(owner)?.isFilled === true)
   }
 }

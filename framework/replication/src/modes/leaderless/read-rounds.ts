@@ -3,7 +3,7 @@ import type { QuorumRoundResult } from "../../protocol/quorum.ts"
 import type { LeaderlessPeerMessage } from "./message.ts"
 import type { Placement } from "./placement.ts"
 import type { LeaderlessReplicaState } from "./replica-state.ts"
-import { rangeOf, type RangeRoute } from "./placement-ring.ts"
+import { rangeOf, type HashRangeReplicas } from "./placement-ring.ts"
 import type { RowUpdate } from "./update.ts"
 
 /**
@@ -15,7 +15,7 @@ const TIMEOUT_MS = 1500
 
 /** A read that `needed` replicas must reply to. Their rows are merged into the coordinator's store. */
 export interface QuorumRead {
-  readonly route: RangeRoute
+  readonly route: HashRangeReplicas
   readonly ids: ReadonlyArray<string>
   readonly needed: number
   readonly traces: ReadonlyArray<string>

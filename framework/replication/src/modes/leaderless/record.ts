@@ -8,7 +8,7 @@ import {
   struct,
   text,
   union,
-  type ValueOf,
+  type CodecValue,
   varint,
 } from "../../wire/codec.ts"
 import { Format } from "../../wire/formats.ts"
@@ -19,7 +19,7 @@ import { Format } from "../../wire/formats.ts"
  */
 const standing = struct({ roster, isFilled: flag })
 
-export type RosterState = ValueOf<typeof standing>
+export type RosterState = CodecValue<typeof standing>
 
 /** One record of a leaderless replica's journal. */
 export const LeaderlessJournalRecord = union(Format.LeaderlessRecord, {
@@ -36,7 +36,7 @@ export const LeaderlessJournalRecord = union(Format.LeaderlessRecord, {
   Updates: { position: varint, updates: list(pair(text, bytes)) },
 })
 
-export type LeaderlessJournalRecord = ValueOf<typeof LeaderlessJournalRecord>
+export type LeaderlessJournalRecord = CodecValue<typeof LeaderlessJournalRecord>
 
 /** Checkpoint metadata stored alongside the rows. `root` is the digest of the rows. */
 export const LeaderlessCheckpointHeader = union(Format.LeaderlessCheckpoint, {

@@ -1,6 +1,6 @@
 import { invariant, type ReplicaId } from "@lockstep/core"
 import type { PeerReadiness } from "./anti-entropy.ts"
-import type { EpochResponders } from "./placement.ts"
+import type { RespondingReplicasInEpoch } from "./placement.ts"
 import type { LeaderlessReplicaState } from "./replica-state.ts"
 import { RANGE_COUNT } from "./placement-ring.ts"
 
@@ -123,7 +123,7 @@ export class Recovery {
     })
   }
 
-  get #ready(): EpochResponders {
+  get #ready(): RespondingReplicasInEpoch {
     return new Map([...this.#compared].filter(([, { isReady }]) => isReady))
   }
 }

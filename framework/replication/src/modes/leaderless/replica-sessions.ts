@@ -16,7 +16,7 @@ const ACTOR_BYTES = 64
  * coordinator of the attempt or a witness. A witness is a replica that must accept the write before the
  * coordinator applies it.
  */
-export type AttemptState =
+export type BatchAttemptState =
   /** Waiting for a read quorum, for the actor locks or for execution. */
   | { readonly _tag: "Begun" }
   /** This replica will never execute or accept the attempt. */
@@ -35,15 +35,15 @@ export type AttemptState =
       readonly _tag: "Withheld"
       readonly rows: ReadonlyArray<ActorRow>
       readonly size: number
-      readonly taken: TakenAttempt
+      readonly taken: AppliedBatchAttempt
     }
-  | TakenAttempt
+  | AppliedBatchAttempt
 
 /**
  * A client's attempt to execute a batch, after this replica has applied the resulting changes to its store.
  * `ids` lists the changed actors.
  */
-export interface TakenAttempt {
+export interface AppliedBatchAttempt {
   readonly _tag: "Taken"
   readonly ids: ReadonlyArray<string>
   readonly outcomes: Uint8Array
@@ -54,7 +54,7 @@ export interface TakenAttempt {
 
 interface Session {
   readonly name: string
-  readonly attempts: Map<number, AttemptState>
+  readonly attempts: Map<number, BatchAttemptState>
   /** Number of the client's latest probe. */
   probe: number
   open: ReadonlySet<number>
@@ -99,13 +99,13 @@ export class ReplicaSessions {
    * Returns an attempt's state, or `"new"` if it is unknown, `"over"` if the client has finished with it, or
    * `"stranger"` if the session is unknown.
    */
-  find({ client, session: name, attempt }: AttemptId): AttemptState | "new" | "over" | "stranger" {
+  find({ client, session: name, attempt }: AttemptId): BatchAttemptState | "new" | "over" | "stranger" {
     const session = this.#sessions.get(client)
     if (session?.name !== name) return "stranger"
     return session.attempts.get(attempt) ?? (isOver(session, attempt) ? "over" : "new")
   }
 
-  set({ client, session: name, attempt: number }: AttemptId, attempt: AttemptState): void {
+  set({ client, session: name, attempt: number }: AttemptId, attempt: BatchAttemptState): void {
     const session = this.#sessions.get(client)
     if (session?.name !== name) return
     const before = session.attempts.get(number)
@@ -132,7 +132,7 @@ function isOver({ probe, open }: Session, attempt: number): boolean {
   return attempt < probe && !open.has(attempt)
 }
 
-function bytesOf(attempt: AttemptState): number {
+function bytesOf(attempt: BatchAttemptState): number {
   if (attempt._tag === "Withheld") return attempt.size + bytesOf(attempt.taken)
   return (
     ATTEMPT_BYTES +

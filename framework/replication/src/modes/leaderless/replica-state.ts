@@ -8,7 +8,7 @@ import { LeaderlessPeerMessage } from "./message.ts"
 import { PeerLiveness } from "./peer-liveness.ts"
 import { Placement } from "./placement.ts"
 import { LeaderlessReply } from "./request.ts"
-import type { RangeRoute } from "./placement-ring.ts"
+import type { HashRangeReplicas } from "./placement-ring.ts"
 import type { QuorumRules } from "./rules.ts"
 import { ReplicaSessions } from "./replica-sessions.ts"
 import type { LeaderlessReplicaOptions } from "./options.ts"
@@ -127,7 +127,7 @@ export class LeaderlessReplicaState {
    * Returns the replicas that count towards a quorum: the owners and, in a sloppy quorum, one substitute for
    * each unreachable owner.
    */
-  membersOf({ owners, preferred }: RangeRoute): ReadonlyArray<ReplicaId> {
+  membersOf({ owners, preferred }: HashRangeReplicas): ReadonlyArray<ReplicaId> {
     if (preferred.length === owners.length) return owners
     const reachable = preferred.filter((other) => other === this.replica || this.peers.isPresent(other))
     return [...new Set([...owners, ...reachable.slice(0, owners.length)])]

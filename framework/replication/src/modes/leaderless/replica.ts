@@ -9,7 +9,12 @@ import { Coordinator } from "./coordinator.ts"
 import { HintedHandoff } from "./hinted-handoff.ts"
 import { DEFAULT_LEADERLESS_LIMITS, type LeaderlessLimits } from "./limits.ts"
 import { LeaderlessPeerMessage } from "./message.ts"
-import { handleCompare, handleList, handleRead, handleWrite } from "./owner.ts"
+import {
+  handleCompareDigestsRequest,
+  handleListActorsRequest,
+  handlePeerReadRequest,
+  handlePeerWriteRequest,
+} from "./owner.ts"
 import { Placement } from "./placement.ts"
 import { ReadRounds } from "./read-rounds.ts"
 import { Recovery } from "./recovery.ts"
@@ -176,16 +181,16 @@ export class LeaderlessReplica implements ReplicaProtocol {
         this.#compareClocks(from, message)
         return this.#adoptRoster(message.roster)
       case "Read":
-        return handleRead(state, from, message)
+        return handlePeerReadRequest(state, from, message)
       case "Write":
         if (message.updates.every(([id]) => this.#handoff.hasCapacityFor(id)))
-          return handleWrite(state, from, message)
+          return handlePeerWriteRequest(state, from, message)
         return state.sendToPeer(from, { _tag: "Rejected", token: message.token })
       case "Compare":
         this.#writes.handlePeerCompare(from)
-        return handleCompare(state, from, message)
+        return handleCompareDigestsRequest(state, from, message)
       case "List":
-        return handleList(state, from, message)
+        return handleListActorsRequest(state, from, message)
       case "Rows":
         this.#reads.answered(from, message)
         return this.#antiEntropy.handleReply(message)

@@ -9,7 +9,7 @@ import {
   roster,
   text,
   union,
-  type ValueOf,
+  type CodecValue,
   varint,
 } from "../../wire/codec.ts"
 import { Format } from "../../wire/formats.ts"
@@ -59,7 +59,7 @@ export const LeaderlessRequest = union(Format.LeaderlessCall, {
 })
 
 export type LeaderlessRequest<Tag = string> = Extract<
-  ValueOf<typeof LeaderlessRequest>,
+  CodecValue<typeof LeaderlessRequest>,
   { readonly _tag: Tag }
 >
 
@@ -83,4 +83,7 @@ export const LeaderlessReply = union(Format.LeaderlessCall, {
   Stranger: { attempt: varint, copy: varint },
 })
 
-export type LeaderlessReply<Tag = string> = Extract<ValueOf<typeof LeaderlessReply>, { readonly _tag: Tag }>
+export type LeaderlessReply<Tag = string> = Extract<
+  CodecValue<typeof LeaderlessReply>,
+  { readonly _tag: Tag }
+>

@@ -1,4 +1,4 @@
-import { RecentMap } from "@lockstep/core"
+import { ApproximateLruCache } from "@lockstep/core"
 import type { CheckpointedRows } from "../../storage/checkpointed-rows.ts"
 import { Row } from "./row.ts"
 
@@ -15,7 +15,7 @@ const MEMORY_FACTOR = 16
 export class RowCache {
   readonly #store: CheckpointedRows
   readonly #bytesMax: number
-  readonly #clean: RecentMap<string, Row>
+  readonly #clean: ApproximateLruCache<string, Row>
   /** Changed rows that are not yet written to the store. */
   readonly #dirty = new Map<string, { readonly row: Row; readonly position: number; readonly size: number }>()
   #dirtyBytes = 0
@@ -23,7 +23,7 @@ export class RowCache {
   constructor(store: CheckpointedRows, memoryBytesMax: number) {
     this.#store = store
     this.#bytesMax = memoryBytesMax / MEMORY_FACTOR
-    this.#clean = new RecentMap(this.#bytesMax, ({ size }) => size)
+    this.#clean = new ApproximateLruCache(this.#bytesMax, ({ size }) => size)
   }
 
   /** Estimated number of bytes that `flush` would encode. */

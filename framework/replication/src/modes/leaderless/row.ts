@@ -2,18 +2,18 @@ import type { ActorToExecute } from "@lockstep/actor"
 import { invariant } from "@lockstep/core"
 import { CrdtDocument } from "../../crdt/document.ts"
 import { VersionVector, type WriterId } from "../../crdt/version.ts"
-import type { ActorName } from "../../replica/batch-work.ts"
-import { canApplyDelta, deltasBetween, dotOf, appendDelta, type DeltaHistory } from "./delta-history.ts"
+import type { ActorName } from "../../replica/prepared-batch.ts"
+import { canApplyDelta, deltasBetween, dotOfDelta, appendDelta, type DeltaHistory } from "./delta-history.ts"
 import {
   type RowDelta,
   encodeDeltas,
   encodeRow,
-  encodeVersion,
-  UpdateForm,
+  encodeVersionOnlyUpdate,
+  RowUpdateKind,
   isSameVersion,
   readDeltas,
   readRow,
-  updateVersionOf,
+  decodeVersionOfUpdate,
 } from "./update.ts"
 
 /** A row of at least this size stays decoded in memory, and is journaled and sent as deltas. */
@@ -38,7 +38,7 @@ interface Content {
 }
 
 /** The change that one batch made to a row. */
-export interface BatchChange {
+export interface RowChangeFromBatch {
   readonly writer: WriterId
   readonly wallMs: number
   /**
@@ -76,17 +76,17 @@ export class Row {
 
   /** The row's version vector. Callers must not mutate it. */
   get version(): VersionVector {
-    return (this.#version ??= updateVersionOf(this.#update))
+    return (this.#version ??= decodeVersionOfUpdate(this.#update))
   }
 
   /** The row's version vector without its data, encoded as an update message for other replicas. */
   get head(): Uint8Array {
-    return encodeVersion(this.#update)
+    return encodeVersionOnlyUpdate(this.#update)
   }
 
   /** The full encoded row, which any replica can merge regardless of its own version. */
   get bytes(): Uint8Array {
-    if (this.#update[0] !== UpdateForm.Row && this !== Row.NONE) this.#encode()
+    if (this.#update[0] !== RowUpdateKind.Row && this !== Row.NONE) this.#encode()
     return this.#update
   }
 
@@ -117,7 +117,7 @@ export class Row {
    * Applies a batch's change and returns the resulting new row. The timestamp of the new row is later than
    * that of every write in this row, even if the wall clock is behind.
    */
-  withChange({ writer, wallMs, stable, operations }: BatchChange): Row {
+  withChange({ writer, wallMs, stable, operations }: RowChangeFromBatch): Row {
     const [time, after] = [this.#decoded, this.version]
     invariant(stable <= after.last(writer), "a row must contain every change that is marked stable")
     const [ms, count] = wallMs > time.ms ? [wallMs, 0] : [time.ms, time.count + 1]
@@ -139,21 +139,21 @@ export class Row {
    * a base version that this row does not have. Throws Malformed.
    */
   joined(update: Uint8Array): Row | undefined {
-    if (update[0] === UpdateForm.OldDelta) return undefined
+    if (update[0] === RowUpdateKind.OldDelta) return undefined
     if (this.hasVersionOf(update)) return this
-    const theirs = updateVersionOf(update)
+    const theirs = decodeVersionOfUpdate(update)
     if (this.version.covers(theirs)) return this
-    if (update[0] === UpdateForm.Row) {
+    if (update[0] === RowUpdateKind.Row) {
       const other = new Row(Buffer.from(update))
       other.#version = theirs
       const row = theirs.covers(this.version) ? other : this.#merged(other)
       if (row.isLarge) row.#history = this.#history
       return row
     }
-    if (update[0] !== UpdateForm.Deltas) return undefined
+    if (update[0] !== RowUpdateKind.Deltas) return undefined
     const row = readDeltas(update).reduce<Row>(
       (at, delta) =>
-        !at.version.has(dotOf(delta)) && canApplyDelta(delta, at.version) ? at.#applied(delta) : at,
+        !at.version.has(dotOfDelta(delta)) && canApplyDelta(delta, at.version) ? at.#applied(delta) : at,
       this,
     )
     return row.version.covers(theirs) ? row : undefined
@@ -170,7 +170,7 @@ export class Row {
 
   #applied(delta: RowDelta): Row {
     const { after, writer, ms, count, stable, operations } = delta
-    const [dot, version, document] = [dotOf(delta), this.version.copy(), this.#decoded.document.copy()]
+    const [dot, version, document] = [dotOfDelta(delta), this.version.copy(), this.#decoded.document.copy()]
     document.apply(operations, { dot, stamp: { ms, count, writer }, after })
     if (stable > 0) compactCounters(document, writer, stable)
     version.advance(dot)

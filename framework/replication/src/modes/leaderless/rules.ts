@@ -1,4 +1,4 @@
-import { ROSTER_NAMES_MAX } from "@lockstep/core"
+import { ROSTER_REPLICAS_MAX } from "@lockstep/core"
 import type { Conflicts } from "../../crdt/conflicts.ts"
 
 /** Options of {@link leaderless}: the replication factor, the quorum sizes and the conflict policy. */
@@ -23,9 +23,9 @@ export type QuorumRules = Required<LeaderlessOptions>
 
 /** Validates the options and applies defaults. Throws RangeError if n, r or w is out of range. */
 export function quorumRulesOf({ n, r, w, conflicts, sloppy = false }: LeaderlessOptions): QuorumRules {
-  if (!Number.isInteger(n) || n < 1 || n > ROSTER_NAMES_MAX)
+  if (!Number.isInteger(n) || n < 1 || n > ROSTER_REPLICAS_MAX)
     throw new RangeError(
-      `\`n\` must be an integer from 1 to ${ROSTER_NAMES_MAX}, but is ${JSON.stringify(n)}.`,
+      `\`n\` must be an integer from 1 to ${ROSTER_REPLICAS_MAX}, but is ${JSON.stringify(n)}.`,
     )
   checkQuorumSize("r", r, n)
   checkQuorumSize("w", w, n)
@@ -60,7 +60,7 @@ export function supportsLinearizableReads(rules: QuorumRules): boolean {
  * Fewer is unsafe after a roster change, because all the replicas read could be former owners that still use
  * the old roster.
  */
-export function commandReadQuorum({ w }: QuorumRules, r: number): number {
+export function readQuorumSizeForCommand({ w }: QuorumRules, r: number): number {
   return Math.min(r, w)
 }
 
@@ -69,7 +69,7 @@ export function commandReadQuorum({ w }: QuorumRules, r: number): number {
  * over the range. If read and write quorums overlap, that many former owners together hold every acknowledged
  * write, and the remaining former owners are too few to form a quorum.
  */
-export function formerOwnerQuorum(rules: QuorumRules): number {
+export function formerOwnersNeededForRebalance(rules: QuorumRules): number {
   return quorumsOverlap(rules) ? rules.n - Math.min(rules.r, rules.w) + 1 : 1
 }
 

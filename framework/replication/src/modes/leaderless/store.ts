@@ -13,7 +13,7 @@ import { DigestTree } from "./digest-tree.ts"
 import { LeaderlessCheckpointHeader, LeaderlessJournalRecord, type RosterState } from "./record.ts"
 import { RowCache } from "./row-cache.ts"
 import { type ActorRow, Row } from "./row.ts"
-import { UpdateForm, type RowUpdate } from "./update.ts"
+import { RowUpdateKind, type RowUpdate } from "./update.ts"
 
 /**
  * A routine checkpoint is deferred until the bytes written since the last checkpoint reach this factor times
@@ -215,7 +215,7 @@ export class ReplicaStore {
   #write(steps: ReadonlyArray<RowStep>): void {
     if (steps.length === 0) return
     const position = this.#position + 1
-    if (steps.some(([, , update]) => update[0] === UpdateForm.Deltas))
+    if (steps.some(([, , update]) => update[0] === RowUpdateKind.Deltas))
       this.#append({ _tag: "Updates", position, updates: steps.map(([id, , update]) => [id, update]) }, steps)
     else this.#append({ _tag: "Rows", position, rows: steps.map(([id, row]) => [id, row.bytes]) }, steps)
   }

@@ -1,12 +1,20 @@
 import { ByteReader, ByteWriter } from "@lockstep/core"
 import { VersionVector } from "../../crdt/version.ts"
-import { copiedBytes, list, struct, type ValueOf, varint, versionVector, writerId } from "../../wire/codec.ts"
+import {
+  copiedBytes,
+  list,
+  struct,
+  type CodecValue,
+  varint,
+  versionVector,
+  writerId,
+} from "../../wire/codec.ts"
 
 // An update is the stored or transmitted form of one actor: a form byte, a version vector and a body. Each
 // actor has its own vector, because replicas hold different actors. Rows with the same version have the same
 // bytes.
 
-export const UpdateForm = {
+export const RowUpdateKind = {
   /**
    * An update that carries only a version vector and no row data. Sent by older replicas that support only
    * version 1 of the data format.
@@ -50,7 +58,7 @@ const delta = struct({
 const deltas = list(delta)
 
 /** One batch's change to an actor, with its causal context and timestamp. */
-export type RowDelta = ValueOf<typeof delta>
+export type RowDelta = CodecValue<typeof delta>
 
 /** The body of a full row: the actor's hybrid logical clock and its encoded document. */
 export interface RowBody {
@@ -60,7 +68,7 @@ export interface RowBody {
 }
 
 export function encodeRow(version: VersionVector, { ms, count, document }: RowBody): Uint8Array {
-  begin(UpdateForm.Row, version)
+  begin(RowUpdateKind.Row, version)
   scratch.varint(ms)
   scratch.varint(count)
   scratch.raw(document)
@@ -68,22 +76,22 @@ export function encodeRow(version: VersionVector, { ms, count, document }: RowBo
 }
 
 export function encodeDeltas(version: VersionVector, all: ReadonlyArray<RowDelta>): Uint8Array {
-  begin(UpdateForm.Deltas, version)
+  begin(RowUpdateKind.Deltas, version)
   deltas.write(scratch, all)
   return scratch.take()
 }
 
 /** Returns an update with the same version and no deltas. */
-export function encodeVersion(update: Uint8Array): Uint8Array {
+export function encodeVersionOnlyUpdate(update: Uint8Array): Uint8Array {
   scratch.reset()
-  scratch.byte(UpdateForm.Deltas)
+  scratch.byte(RowUpdateKind.Deltas)
   scratch.raw(update.subarray(1, bodyOf(update).position))
   deltas.write(scratch, [])
   return scratch.take()
 }
 
 /** Decodes an update's version vector. Throws Malformed, like every function that reads an update. */
-export function updateVersionOf(update: Uint8Array): VersionVector {
+export function decodeVersionOfUpdate(update: Uint8Array): VersionVector {
   const reader = new ByteReader(update, 1)
   reader.varint()
   return VersionVector.decode(reader)

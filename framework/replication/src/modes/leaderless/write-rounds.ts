@@ -3,9 +3,9 @@ import type { QuorumRoundResult } from "../../protocol/quorum.ts"
 import type { LeaderlessPeerMessage } from "./message.ts"
 import type { LeaderlessReplicaState } from "./replica-state.ts"
 import type { AttemptId } from "./request.ts"
-import type { RangeRoute } from "./placement-ring.ts"
+import type { HashRangeReplicas } from "./placement-ring.ts"
 import type { ActorRow } from "./row.ts"
-import { type RowUpdate, updateVersionOf } from "./update.ts"
+import { type RowUpdate, decodeVersionOfUpdate } from "./update.ts"
 
 /**
  * Initial retry backoff for replicas that have not replied. Doubles until the round fails at `TIMEOUT_MS`.
@@ -20,7 +20,7 @@ const LINGER_MS = 500
 
 /** A write that `needed` replicas must persist. */
 export interface QuorumWrite {
-  readonly route: RangeRoute
+  readonly route: HashRangeReplicas
   /**
    * The roster epoch from which `route` was computed. A confirmation that a replica sends in another epoch
    * does not count towards the quorum. The new owners may already have copied that replica's data, and would
@@ -267,6 +267,6 @@ function missingUpdatesOf(
   const stated = new Map(versions)
   return rows.map(([id, row]) => {
     const theirs = stated.get(id)
-    return [id, theirs === undefined ? row.bytes : row.updateSince(updateVersionOf(theirs))]
+    return [id, theirs === undefined ? row.bytes : row.updateSince(decodeVersionOfUpdate(theirs))]
   })
 }

@@ -93,7 +93,7 @@ export class CausalHistory {
   }
 }
 
-export const causalHistory: Codec<CausalHistory> = {
+export const causalHistoryCodec: Codec<CausalHistory> = {
   write: (to, value) => value.encode(to),
   read: (from) => CausalHistory.decode(from),
 }

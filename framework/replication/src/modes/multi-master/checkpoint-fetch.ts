@@ -2,7 +2,7 @@ import type { ReplicaId } from "@lockstep/core"
 import type { TransferReply } from "../../protocol/checkpoint.ts"
 import { CheckpointDownload } from "../../storage/checkpoint-download.ts"
 import type { ReplicaOutput } from "../../protocol/mode.ts"
-import type { JoinEntry } from "./join-entry.ts"
+import type { CheckpointMergeEntry } from "./checkpoint-merge-entry.ts"
 import type { ReplicaStore } from "./store.ts"
 import { decodeSnapshot, type Snapshot } from "./snapshot.ts"
 
@@ -52,7 +52,7 @@ export class CheckpointFetch {
   }
 
   /** The fetched state, or undefined while the transfer is incomplete. */
-  get complete(): Omit<JoinEntry, "position"> | undefined {
+  get complete(): Omit<CheckpointMergeEntry, "position"> | undefined {
     if (this.#fetch.complete === undefined || this.#snapshot === undefined) return undefined
     const { seen, ms } = this.#snapshot
     return { seen, ms, rows: [...this.#rows] }

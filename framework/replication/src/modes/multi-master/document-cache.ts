@@ -1,7 +1,7 @@
 import type { ActorToExecute } from "@lockstep/actor"
-import { RecentMap } from "@lockstep/core"
+import { ApproximateLruCache } from "@lockstep/core"
 import { CrdtDocument } from "../../crdt/document.ts"
-import type { ActorName } from "../../replica/batch-work.ts"
+import type { ActorName } from "../../replica/prepared-batch.ts"
 
 /** Estimated memory per cached actor, in addition to its encoded row. */
 const OVERHEAD_BYTES = 512
@@ -39,7 +39,7 @@ interface CacheEntry {
  */
 export class DocumentCache {
   readonly #rows: RowStore
-  readonly #recent: RecentMap<string, CacheEntry>
+  readonly #recent: ApproximateLruCache<string, CacheEntry>
   readonly #dirty = new Map<string, CacheEntry>()
   readonly #dirtyBytesMax: number
   readonly #pinnedBytesMax: number
@@ -54,7 +54,7 @@ export class DocumentCache {
 
   constructor(rows: RowStore, bytesMax: number) {
     this.#rows = rows
-    this.#recent = new RecentMap(bytesMax, ({ bytes }) => bytes)
+    this.#recent = new ApproximateLruCache(bytesMax, ({ bytes }) => bytes)
     this.#dirtyBytesMax = Math.min(DIRTY_BYTES_MAX, bytesMax / 2)
     this.#pinnedBytesMax = bytesMax / 2
   }

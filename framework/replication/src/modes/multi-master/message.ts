@@ -2,7 +2,7 @@ import type { ReplicaId } from "@lockstep/core"
 import {
   bytes,
   type Codec,
-  convert,
+  mapCodec,
   decode,
   encode,
   flag,
@@ -11,7 +11,7 @@ import {
   replica,
   text,
   union,
-  type ValueOf,
+  type CodecValue,
   varint,
   versionVector,
 } from "../../wire/codec.ts"
@@ -25,7 +25,7 @@ import { Format } from "../../wire/formats.ts"
  */
 export type IncarnationId = string
 
-const incarnations: Codec<ReadonlyMap<ReplicaId, IncarnationId>> = convert(list(pair(replica, text)), {
+const incarnations: Codec<ReadonlyMap<ReplicaId, IncarnationId>> = mapCodec(list(pair(replica, text)), {
   toWire: (map) => [...map],
   fromWire: (entries) => new Map(entries),
 })
@@ -77,7 +77,7 @@ const PeerMessage = union(Format.MultiMasterPeer, {
   Echo: { nonce: text, run: text },
 })
 
-export type PeerMessage = ValueOf<typeof PeerMessage>
+export type PeerMessage = CodecValue<typeof PeerMessage>
 
 export function encodeMessage(message: PeerMessage): Buffer {
   return encode(PeerMessage, message)

@@ -1,4 +1,4 @@
-import { crdtFields, lastWriteWinsFields } from "../../crdt/state.ts"
+import { crdtFieldsAdapter, lastWriteWinsFieldsAdapter } from "../../crdt/state.ts"
 import type { ClientOptions, ReplicationMode, SubmittedCall } from "../../protocol/mode.ts"
 import { MultiMasterClient } from "./client.ts"
 import { MultiMasterReplica } from "./replica.ts"
@@ -43,7 +43,7 @@ export function multiMaster({ conflicts, replicas = 2 }: MultiMasterOptions): Mu
     holders: 1,
     uses: ["journal", "checkpoints"],
     storage: "copies",
-    state: conflicts.kind === "crdt" ? crdtFields : lastWriteWinsFields,
+    state: conflicts.kind === "crdt" ? crdtFieldsAdapter : lastWriteWinsFieldsAdapter,
     tickMs: 50,
     certificates: () => ({ read: () => undefined, durable: undefined }),
     replica: (init) => new MultiMasterReplica(init, conflicts),

@@ -1,11 +1,11 @@
 import type { ClientId, SessionId } from "@lockstep/core"
 import type { ChangedRow } from "../../storage/changed-row.ts"
-import type { ChangeOrigin } from "../../crdt/document.ts"
+import type { ChangeCausalMetadata } from "../../crdt/document.ts"
 import type { VersionVector } from "../../crdt/version.ts"
 import {
   buffer,
   bytes,
-  changedRows,
+  changedRowsCodec,
   client,
   decode,
   encode,
@@ -14,7 +14,7 @@ import {
   struct,
   text,
   varint,
-  versioned,
+  versionedStruct,
   versionVector,
   writerId,
 } from "../../wire/codec.ts"
@@ -25,7 +25,7 @@ import type { IncarnationId } from "./message.ts"
  * The outcomes and CRDT operations of one batch. The executing replica sends the record to its peers, and
  * every replica journals it.
  */
-export interface OperationRecord extends ChangeOrigin {
+export interface OperationRecord extends ChangeCausalMetadata {
   /** The incarnation that created the record. */
   readonly run: IncarnationId
   /**
@@ -56,7 +56,7 @@ export interface EncodedRecord {
   readonly bytes: Buffer
 }
 
-const codec = versioned(Format.MultiMasterRecord, "record", {
+const codec = versionedStruct(Format.MultiMasterRecord, "record", {
   dot: struct({ writer: writerId, seq: varint }),
   /**
    * The record's hybrid logical clock timestamp. The writer id of the timestamp is not encoded here, because
@@ -73,7 +73,7 @@ const codec = versioned(Format.MultiMasterRecord, "record", {
   count: varint,
   settledBelow: varint,
   outcomes: buffer,
-  rows: changedRows,
+  rows: changedRowsCodec,
 })
 
 export function encodeRecord(record: OperationRecord): Buffer {

@@ -4,7 +4,7 @@ import type { WriterIdentity } from "./writer-identity.ts"
 import type { ReplicaStore } from "./store.ts"
 import type { PeerTracker } from "./peer-tracker.ts"
 import type { Readiness } from "./readiness.ts"
-import type { ShipmentTracer } from "./shipment-tracer.ts"
+import type { RecordReplicationTracer } from "./record-replication-tracer.ts"
 
 /** State shared by the components of one multi-master replica. */
 export interface ReplicaState {
@@ -12,7 +12,7 @@ export interface ReplicaState {
   readonly identity: WriterIdentity
   readonly store: ReplicaStore
   readonly peers: PeerTracker
-  readonly shipments: ShipmentTracer
+  readonly shipments: RecordReplicationTracer
   /** The causally stable vector: the records that all replicas are known to have. */
   stable: VersionVector
   readonly readiness: Readiness

@@ -1,13 +1,13 @@
 import { encodeVote, Malformed, ReplicaId, type Roster } from "@lockstep/core"
 import type { HaltReport } from "../../protocol/halt.ts"
-import { HybridClock, type HlcStamp } from "../../crdt/clock.ts"
+import { HybridClock, type HlcTimestamp } from "../../crdt/clock.ts"
 import { VersionVector, WriterId } from "../../crdt/version.ts"
 import type { ClockReading, ReplicaInput, ReplicaOutput, ReplicaProtocol } from "../../protocol/mode.ts"
 import { initialStatus, type PeerLag, type ReplicaStatus } from "../../protocol/status.ts"
 import { CheckpointFetch } from "./checkpoint-fetch.ts"
 import { CausalBuffer } from "./causal-buffer.ts"
 import { RequestExecutor } from "./request-executor.ts"
-import { WriterIdentity, isWriterOf, replicaOfWriter } from "./writer-identity.ts"
+import { WriterIdentity, writerIdBelongsToReplica, replicaIdOfWriterId } from "./writer-identity.ts"
 import { StoreDamaged } from "../../storage/store-damaged.ts"
 import { ReplicaStore, type OverwrittenField } from "./store.ts"
 import { decodeMessage, encodeMessage, type PeerMessage } from "./message.ts"
@@ -17,7 +17,7 @@ import { decodeRecord, type EncodedRecord } from "./record.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { decodeRequest, encodeReply } from "./request.ts"
 import type { Conflicts } from "../../crdt/conflicts.ts"
-import { ShipmentTracer } from "./shipment-tracer.ts"
+import { RecordReplicationTracer } from "./record-replication-tracer.ts"
 import type { MultiMasterReplicaOptions } from "./options.ts"
 
 /**
@@ -94,7 +94,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
       identity: this.#identity,
       store: this.#store,
       peers: this.#peers,
-      shipments: new ShipmentTracer(options.shipments, this.#peers.members),
+      shipments: new RecordReplicationTracer(options.shipments, this.#peers.members),
       stable: new VersionVector(),
       readiness: this.#readiness,
       nowMs: 0,
@@ -356,14 +356,14 @@ export class MultiMasterReplica implements ReplicaProtocol {
    * Advances the local clock to a record's timestamp. A timestamp too far in the future is reported and
    * ignored, so that one wrong clock cannot skew the others.
    */
-  #observe(stamp: HlcStamp): void {
+  #observe(stamp: HlcTimestamp): void {
     const { wallMs, emit } = this.#state
     if (!this.#clock.isTooFarAhead(stamp, wallMs)) {
       this.#clock.observe(stamp)
       this.#clocksAhead.delete(stamp.writer)
     } else if (!this.#clocksAhead.has(stamp.writer)) {
       this.#clocksAhead.add(stamp.writer)
-      const [replica, aheadMs] = [replicaOfWriter(stamp.writer), Math.ceil(stamp.ms - wallMs)]
+      const [replica, aheadMs] = [replicaIdOfWriterId(stamp.writer), Math.ceil(stamp.ms - wallMs)]
       emit({ _tag: "Report", event: { event: "clock-ahead", replica, aheadMs } })
     }
   }
@@ -374,8 +374,8 @@ export class MultiMasterReplica implements ReplicaProtocol {
    */
   #reportOverwritten(lost: ReadonlyArray<OverwrittenField>): void {
     for (const { type, key, field, value, writer, to } of lost) {
-      if (!isWriterOf(writer, this.#options.replica)) continue
-      const overwritten = { type, key, field, value, by: replicaOfWriter(to) }
+      if (!writerIdBelongsToReplica(writer, this.#options.replica)) continue
+      const overwritten = { type, key, field, value, by: replicaIdOfWriterId(to) }
       this.#state.emit({ _tag: "Report", event: { event: "overwritten", ...overwritten } })
     }
   }
@@ -383,7 +383,9 @@ export class MultiMasterReplica implements ReplicaProtocol {
   #journaled(write: number): void {
     const written = this.#store.journaled(write)
     this.#executor.journaled(written)
-    const own = written.filter(({ record }) => isWriterOf(record.dot.writer, this.#options.replica))
+    const own = written.filter(({ record }) =>
+      writerIdBelongsToReplica(record.dot.writer, this.#options.replica),
+    )
     if (own.length === 0) return
     const records = own.map(({ bytes }) => bytes)
     this.#state.emit({

@@ -1,17 +1,17 @@
 import type { ExecutionResult } from "@lockstep/actor"
-import { type Batch, type ClientId, encodeVote, invariant, RecentMap } from "@lockstep/core"
+import { type Batch, type ClientId, encodeVote, invariant, ApproximateLruCache } from "@lockstep/core"
 import type { HybridClock } from "../../crdt/clock.ts"
 import { VersionVector } from "../../crdt/version.ts"
 import { ActorLocks } from "../../replica/actor-locks.ts"
 import {
-  changedRows,
-  clientEnvelopeOf,
-  isQuery,
+  collectChangedRows,
+  decodeClientEnvelope,
+  hasOnlyQueries,
   batchKeyOf,
-  encodeRefusals,
-  type BatchWork,
-  batchWorkOf,
-} from "../../replica/batch-work.ts"
+  encodeRefusedOutcomes,
+  type PreparedBatch,
+  prepareBatchForExecution,
+} from "../../replica/prepared-batch.ts"
 import { encodeRecord, type OperationRecord, type EncodedRecord } from "./record.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { type ExecuteRequest, encodeReply, type Reply } from "./request.ts"
@@ -64,13 +64,16 @@ export class RequestExecutor {
    * Recently sent refusals, by batch key. If a refused batch arrives again, the replica repeats the same
    * refusal.
    */
-  readonly #refusals = new RecentMap<string, Reply>(2 * REFUSALS_RETAINED, () => 1)
+  readonly #refusals = new ApproximateLruCache<string, Reply>(2 * REFUSALS_RETAINED, () => 1)
   /**
    * Tracks the batches that this replica turned away with an `Unavailable` reply. For each batch, holds the
    * highest transmission number (`copy`) that was turned away. This replica never executes a transmission
    * with that number or a lower one.
    */
-  readonly #redirected = new RecentMap<string, { readonly copy: number }>(2 * REFUSALS_RETAINED, () => 1)
+  readonly #redirected = new ApproximateLruCache<string, { readonly copy: number }>(
+    2 * REFUSALS_RETAINED,
+    () => 1,
+  )
   #announcedStable = EMPTY_VECTOR
   #announcedStableAtMs = Number.NEGATIVE_INFINITY
   #tokens = 0
@@ -102,10 +105,10 @@ export class RequestExecutor {
   }
 
   handleRequest(request: ExecuteRequest, sinceMs = this.#state.nowMs): void {
-    const batch = clientEnvelopeOf(request.client, request.envelope)
+    const batch = decodeClientEnvelope(request.client, request.envelope)
     if (batch?._tag !== "Batch") return
     const { store, nowMs, identity, readiness } = this.#state
-    const isRead = isQuery(batch, this.#state.options.definitions)
+    const isRead = hasOnlyQueries(batch, this.#state.options.definitions)
     if (!isRead && this.#handleIfDuplicate(batch, request)) return
     const key = batchKeyOf(batch)
     const refusal = this.#refusals.get(key)
@@ -162,7 +165,7 @@ export class RequestExecutor {
         return true
       case "Expired":
       case "Overlapping":
-        this.#replyWithOutcomes(batch, encodeRefusals(batch, found._tag))
+        this.#replyWithOutcomes(batch, encodeRefusedOutcomes(batch, found._tag))
         return true
       case "Fresh":
         if (request.run === this.#state.identity.run) return false
@@ -209,7 +212,7 @@ export class RequestExecutor {
           count: commands.length,
           settledBelow,
           outcomes,
-          rows: changedRows(actors, rows),
+          rows: collectChangedRows(actors, rows),
         }
         store.append([{ record, bytes: encodeRecord(record) }], emit)
         this.#state.shipments.recorded(record.dot, { position: store.position, traces: batch.traces })
@@ -250,11 +253,11 @@ export class RequestExecutor {
     batch: Batch,
     kind: "command" | "query",
     then: {
-      begin: (actors: BatchWork["actors"]) => void
-      end: (executed: ExecutionResult, actors: BatchWork["actors"]) => void
+      begin: (actors: PreparedBatch["actors"]) => void
+      end: (executed: ExecutionResult, actors: PreparedBatch["actors"]) => void
     },
   ): void {
-    const { actors, commands } = batchWorkOf(batch)
+    const { actors, commands } = prepareBatchForExecution(batch)
     const token = ++this.#tokens
     const { client, session, number } = batch
     let lock: ReturnType<ActorLocks["add"]> | undefined

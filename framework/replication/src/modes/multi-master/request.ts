@@ -8,11 +8,11 @@ import {
   replica,
   text,
   union,
-  type ValueOf,
+  type CodecValue,
   varint,
 } from "../../wire/codec.ts"
 import { Format } from "../../wire/formats.ts"
-import { causalHistory } from "./causal-history.ts"
+import { causalHistoryCodec } from "./causal-history.ts"
 
 // Requests from clients to multi-master replicas, and their replies. They travel over core NATS, so any of
 // them may be lost.
@@ -32,14 +32,14 @@ const ClientRequest = union(Format.MultiMasterCall, {
      */
     copy: varint,
     /** The writes that the client has observed. The replica waits until it has applied them. */
-    seen: causalHistory,
+    seen: causalHistoryCodec,
     envelope: remainingBytes,
   },
   /** Requests a `Here` reply from each replica that is ready to serve. */
   Locate: { client, requestId: varint },
 })
 
-export type ClientRequest = ValueOf<typeof ClientRequest>
+export type ClientRequest = CodecValue<typeof ClientRequest>
 export type ExecuteRequest = Extract<ClientRequest, { readonly _tag: "Execute" }>
 
 /**
@@ -51,7 +51,7 @@ const Reply = union(Format.MultiMasterCall, {
    * The batch was executed, and its outcomes accompany this reply. `seen` is the replica's persisted history
    * at that time.
    */
-  Answered: { run: text, number: varint, seen: causalHistory },
+  Answered: { run: text, number: varint, seen: causalHistoryCodec },
   /**
    * The replica has no record of the batch, and will not execute the transmission numbered `copy`. If
    * `isFinal` is true, no replica has a record of the batch, and none will unless the client submits the
@@ -67,7 +67,7 @@ const Reply = union(Format.MultiMasterCall, {
    * Reply to `Locate`. `durable` is the replica's persisted history, and `server` is the NATS server that it
    * is connected to.
    */
-  Here: { run: text, requestId: varint, server: text, durable: causalHistory },
+  Here: { run: text, requestId: varint, server: text, durable: causalHistoryCodec },
   /**
    * The replica refuses the batch, because it timed out waiting to receive writes that the client has already
    * observed. Those writes may have been lost on every replica. As with `Refused`, this replica process will
@@ -81,7 +81,7 @@ const Reply = union(Format.MultiMasterCall, {
   Unavailable: { run: text, number: varint, copy: varint },
 })
 
-export type Reply = ValueOf<typeof Reply>
+export type Reply = CodecValue<typeof Reply>
 
 export function encodeRequest(request: ClientRequest): Buffer {
   return encode(ClientRequest, request)

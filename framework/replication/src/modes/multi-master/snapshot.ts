@@ -6,12 +6,12 @@ import {
   hexDigest,
   optional,
   varint,
-  versioned,
+  versionedStruct,
   versionVector,
   writerId,
 } from "../../wire/codec.ts"
 import { Format } from "../../wire/formats.ts"
-import { type CausalHistory, causalHistory } from "./causal-history.ts"
+import { type CausalHistory, causalHistoryCodec } from "./causal-history.ts"
 
 /** The header of a multi-master checkpoint: everything except the rows. */
 export interface Snapshot {
@@ -37,13 +37,13 @@ export interface Snapshot {
 
 const fields = {
   position: varint,
-  seen: causalHistory,
+  seen: causalHistoryCodec,
   before: versionVector,
   writer: optional(writerId),
   ms: varint,
 }
-const withoutRoot = versioned(Format.MultiMasterCheckpoint, "checkpoint", fields)
-const withRoot = versioned(Format.MultiMasterCheckpoint, "checkpoint", { ...fields, root: hexDigest })
+const withoutRoot = versionedStruct(Format.MultiMasterCheckpoint, "checkpoint", fields)
+const withRoot = versionedStruct(Format.MultiMasterCheckpoint, "checkpoint", { ...fields, root: hexDigest })
 
 /**
  * Encodes a checkpoint header before the root digest of its rows is known. Returns a function that completes

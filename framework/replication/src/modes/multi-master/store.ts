@@ -1,6 +1,6 @@
 import type { ActorToExecute } from "@lockstep/actor"
 import {
-  type BatchAdmission,
+  type BatchDeduplicationResult,
   type Batch,
   BATCH_OUTCOME_BYTES_MAX,
   type Digest,
@@ -16,23 +16,27 @@ import {
   type CheckpointChanges,
 } from "../../protocol/checkpoint.ts"
 import { CheckpointedRows } from "../../storage/checkpointed-rows.ts"
-import { CrdtDocument, type LostAssignment } from "../../crdt/document.ts"
+import { CrdtDocument, type OverwrittenAssignment } from "../../crdt/document.ts"
 import { VersionVector, type WriterId } from "../../crdt/version.ts"
 import type { ReplicaOptions, ReplicaOutput } from "../../protocol/mode.ts"
-import { actorRowIdPrefix, isActorRowId, sessionRowId, sessionOf } from "../../storage/row.ts"
-import type { ActorName } from "../../replica/batch-work.ts"
+import { actorRowIdPrefix, isActorRowId, sessionRowId, parseSessionRowId } from "../../storage/row.ts"
+import type { ActorName } from "../../replica/prepared-batch.ts"
 import { StoreDamaged } from "../../storage/store-damaged.ts"
 import { DocumentCache } from "./document-cache.ts"
 import { isCausallyReady } from "./causal-buffer.ts"
 import { CausalHistory } from "./causal-history.ts"
-import { isWriterOf } from "./writer-identity.ts"
-import { decodeJoinEntry, encodeJoinEntry, type JoinEntry } from "./join-entry.ts"
+import { writerIdBelongsToReplica } from "./writer-identity.ts"
+import {
+  decodeCheckpointMergeEntry,
+  encodeCheckpointMergeEntry,
+  type CheckpointMergeEntry,
+} from "./checkpoint-merge-entry.ts"
 import { RecentRecords } from "./recent-records.ts"
 import { decodeRecord, type OperationRecord, type EncodedRecord } from "./record.ts"
 import { decodeSnapshot, prepareCheckpointHeader, type Snapshot } from "./snapshot.ts"
 
 /** A field assignment that was overwritten by a concurrent one, with the actor that it belongs to. */
-export interface OverwrittenField extends LostAssignment {
+export interface OverwrittenField extends OverwrittenAssignment {
   readonly type: string
   readonly key: string
 }
@@ -151,10 +155,15 @@ export class ReplicaStore {
   }
 
   /** Merges the state from a peer's checkpoint and emits its journal write. */
-  join(state: Omit<JoinEntry, "position">, emit: (output: ReplicaOutput) => void): void {
+  join(state: Omit<CheckpointMergeEntry, "position">, emit: (output: ReplicaOutput) => void): void {
     const join = { ...state, position: this.#position + 1 }
     this.#join(join)
-    emit(this.#journal(join.position, [encodeJoinEntry(join)], { written: [], joined: join.seen.vector }))
+    emit(
+      this.#journal(join.position, [encodeCheckpointMergeEntry(join)], {
+        written: [],
+        joined: join.seen.vector,
+      }),
+    )
   }
 
   /** Marks all journal writes up to `write` as synced, and returns their records. */
@@ -175,7 +184,7 @@ export class ReplicaStore {
   }
 
   /** Looks up a batch in the session table without modifying it. */
-  lookUp(batch: Batch): BatchAdmission {
+  lookUp(batch: Batch): BatchDeduplicationResult {
     return this.#sessions.isOpen(batch.client, batch.session) ? this.#sessions.peek(batch) : FRESH
   }
 
@@ -305,7 +314,7 @@ export class ReplicaStore {
 
   /** Replays one journal entry at startup. The restored checkpoint may already include it. */
   #replay(bytes: Uint8Array, snapshot: Snapshot | undefined): void {
-    const join = decodeJoinEntry(bytes)
+    const join = decodeCheckpointMergeEntry(bytes)
     if (join !== undefined) {
       if (join.position <= (snapshot?.position ?? 0)) return this.recent.startAfter(this.applied)
       if (join.position !== this.#position + 1) return // the entry was based on rows that were not restored
@@ -332,20 +341,20 @@ export class ReplicaStore {
       })
     this.history.advance(record.dot, record.run)
     this.#ms = Math.max(this.#ms, record.stamp.ms)
-    if (isWriterOf(record.dot.writer, this.#replica)) this.#writer = record.dot.writer
+    if (writerIdBelongsToReplica(record.dot.writer, this.#replica)) this.#writer = record.dot.writer
     this.#recordOutcomes(record)
     this.#rows.committed(record.count, bytes.length)
     return lost
   }
 
-  #join({ seen, ms, rows }: JoinEntry): void {
+  #join({ seen, ms, rows }: CheckpointMergeEntry): void {
     this.#position++
     for (const [id, bytes] of rows) {
       if (isActorRowId(id))
         this.#documents.change(id, bytes.length, (ours) =>
           ours.merge(CrdtDocument.decode(bytes), this.applied, seen.vector),
         )
-      else this.#sessions.join(sessionOf(id), bytes)
+      else this.#sessions.join(parseSessionRowId(id), bytes)
       this.#rows.committed(1, bytes.length)
     }
     this.history.merge(seen)
@@ -395,7 +404,7 @@ export class ReplicaStore {
   }
 }
 
-const FRESH: BatchAdmission = { _tag: "Fresh" }
+const FRESH: BatchDeduplicationResult = { _tag: "Fresh" }
 /**
  * Dummy value for the hash-chain field that the session table requires in each stored result. The
  * multi-master mode has no hash chain, because its replicas do not vote on results.

@@ -73,7 +73,9 @@ export class WriterIdentity {
     const isApplied = (vector: VersionVector): boolean =>
       vector
         .entries()
-        .every(([writer, seq]) => !isWriterOf(writer, this.#replica) || seq <= applied.last(writer))
+        .every(
+          ([writer, seq]) => !writerIdBelongsToReplica(writer, this.#replica) || seq <= applied.last(writer),
+        )
     const peers = this.#peers()
     const all = peers.flatMap((peer) => this.#peerReports.get(peer) ?? [])
     const hasAllCauses = ({ seen }: Seen): boolean => all.every(({ first }) => seen.covers(first.seen))
@@ -115,11 +117,11 @@ export class WriterIdentity {
 }
 
 /** Returns the replica that owns a writer name. */
-export function replicaOfWriter(writer: WriterId): ReplicaId {
+export function replicaIdOfWriterId(writer: WriterId): ReplicaId {
   return ReplicaId(writer.slice(0, writer.lastIndexOf("~")))
 }
 
 /** Whether the writer name belongs to `replica`. */
-export function isWriterOf(writer: WriterId, replica: string): boolean {
+export function writerIdBelongsToReplica(writer: WriterId, replica: string): boolean {
   return writer.startsWith(`${replica}~`)
 }

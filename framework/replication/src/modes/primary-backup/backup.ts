@@ -1,12 +1,16 @@
 import type { ExecutionResult } from "@lockstep/actor"
 import { Malformed, type ReplicaId } from "@lockstep/core"
 import type { ReplicaState } from "./replica-state.ts"
-import { encodeAcknowledgement, type ShipMessage } from "./message.ts"
+import { encodeAcknowledgement, type ReplicateRecordsMessage } from "./message.ts"
 import { decodeRecord } from "./record.ts"
 import type { ClientRequest } from "./request.ts"
-import { answeredReplyFor, sendReply } from "./reply.ts"
+import { createBatchResultReply, sendReply } from "./reply.ts"
 import { ActorLocks } from "../../replica/actor-locks.ts"
-import { clientEnvelopeOf, isQuery, batchWorkOf } from "../../replica/batch-work.ts"
+import {
+  decodeClientEnvelope,
+  hasOnlyQueries,
+  prepareBatchForExecution,
+} from "../../replica/prepared-batch.ts"
 import { encodeCandidacy } from "./term-entry.ts"
 
 /** Interval at which a backup repeats its acknowledgement or its candidacy. */
@@ -100,7 +104,7 @@ export class Backup {
    * Handles records or a heartbeat from the primary. Returns a checkpoint to fetch if this replica cannot
    * continue from its own history.
    */
-  handleShip(from: ReplicaId, ship: ShipMessage): CheckpointSource | undefined {
+  handleShip(from: ReplicaId, ship: ReplicateRecordsMessage): CheckpointSource | undefined {
     const { terms, nowMs, store, identity } = this.#state
     const { term, primary } = terms.current
     const isPrimary = primary?.replica === from && primary.incarnation === ship.incarnation
@@ -149,20 +153,20 @@ export class Backup {
   /** Serves a bounded-staleness query, or replies `Stale` if this replica cannot meet the bound. */
   handleRequest(request: ClientRequest & { readonly _tag: "Read" }): void {
     const { client, maxStalenessMs, atLeast } = request
-    const batch = clientEnvelopeOf(client, request.envelope)
+    const batch = decodeClientEnvelope(client, request.envelope)
     const { options, nowMs, store, emit, terms } = this.#state
-    if (batch?._tag !== "Batch" || !isQuery(batch, options.definitions)) return
+    if (batch?._tag !== "Batch" || !hasOnlyQueries(batch, options.definitions)) return
     const isFresh = nowMs - this.#fresh.atMs <= (maxStalenessMs ?? -1) && store.committed >= atLeast
     const { term } = terms.current
     if (!isFresh || this.#executing.size >= READS_MAX)
       return sendReply(this.#state, client, { _tag: "Stale", term, number: batch.number })
-    const { actors, commands } = batchWorkOf(batch)
+    const { actors, commands } = prepareBatchForExecution(batch)
     const token = ++this.#state.executions
     const { session, number } = batch
     let lock: ReturnType<ActorLocks["add"]> | undefined
     let position = 0
     this.#executing.set(token, ({ outcomes }) => {
-      sendReply(this.#state, client, answeredReplyFor(batch, term, position), outcomes)
+      sendReply(this.#state, client, createBatchResultReply(batch, term, position), outcomes)
       lock?.end()
     })
     lock = this.#locks.add({
@@ -188,7 +192,7 @@ export class Backup {
     return this.#promise?.term === term && this.#promise.after === number
   }
 
-  #appendRecords(ship: ShipMessage): void {
+  #appendRecords(ship: ReplicateRecordsMessage): void {
     const { store, emit } = this.#state
     const { last } = store.history
     if (ship.from > last + 1 || ship.from + ship.records.length <= last + 1) return

@@ -23,7 +23,11 @@ import type {
 import { PrimaryLocator } from "./primary-locator.ts"
 import { InFlightBatch } from "./in-flight-batch.ts"
 import { decodeReply, encodeRequest, type Reply } from "./request.ts"
-import { OUTCOME_UNKNOWN_ADVICE, SUPERSEDED_DETAIL, UNRECORDED_DETAIL } from "./outcome-unknown.ts"
+import {
+  OUTCOME_UNKNOWN_ADVICE,
+  RETRY_SUPERSEDED_MESSAGE,
+  NO_RECORD_OF_COMMAND_MESSAGE,
+} from "./outcome-unknown.ts"
 
 /** After this many sends without a reply, the primary may be down, and the client locates it again. */
 const SENDS_BEFORE_LOCATE = 2
@@ -207,7 +211,7 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
         return this.#send(pending, nowMs)
       case "Unrecorded":
         if (pending.kind === "command" && pending.sentInTerm !== undefined && pending.sentInTerm < reply.term)
-          this.#session.giveUp(pending, this.#outcomeUnknown(UNRECORDED_DETAIL))
+          this.#session.giveUp(pending, this.#outcomeUnknown(NO_RECORD_OF_COMMAND_MESSAGE))
         return
       case "Refused":
         return this.#handleRefused(pending, reply, nowMs)
@@ -306,7 +310,7 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
    * Handles `retry(error)`: from now on the batch may be executed again if the primary has no record of it.
    */
   #retry(number: number, call: Call, nowMs: number): void {
-    const pending = this.#session.retry(number, call, nowMs, this.#outcomeUnknown(SUPERSEDED_DETAIL))
+    const pending = this.#session.retry(number, call, nowMs, this.#outcomeUnknown(RETRY_SUPERSEDED_MESSAGE))
     if (pending === undefined) return
     pending.resetForRetry()
     this.#send(pending, nowMs)

@@ -1,10 +1,10 @@
 import type { ReplicaId } from "@lockstep/core"
-import type { DepartureReason } from "../../protocol/term.ts"
+import type { InSyncRemovalReason } from "../../protocol/term.ts"
 import type { ReplicaState } from "./replica-state.ts"
-import { type Acknowledgement, encodeShip } from "./message.ts"
+import { type Acknowledgement, encodeReplicateRecordsMessage } from "./message.ts"
 import type { JournalRecord } from "./record.ts"
 import { isSameIncarnation, type TermState } from "./term-tracker.ts"
-import { ShipmentTracer } from "./shipment-tracer.ts"
+import { RecordReplicationTracer } from "./record-replication-tracer.ts"
 import type { Incarnation } from "./term-entry.ts"
 
 /** Approximate size limit of one `Ship` message. */
@@ -61,12 +61,12 @@ export class Followers {
   readonly #state: ReplicaState
   readonly #term: number
   readonly #followers = new Map<ReplicaId, Follower>()
-  readonly #shipments: ShipmentTracer
+  readonly #shipments: RecordReplicationTracer
 
   constructor(state: ReplicaState, term: number) {
     this.#state = state
     this.#term = term
-    this.#shipments = new ShipmentTracer(state.options.shipments)
+    this.#shipments = new RecordReplicationTracer(state.options.shipments)
   }
 
   /**
@@ -111,12 +111,12 @@ export class Followers {
   }
 
   /** Ends the open tracing spans for replication to a backup that has left the in-sync set. */
-  left(identity: Incarnation, why: DepartureReason): void {
+  left(identity: Incarnation, why: InSyncRemovalReason): void {
     this.#shipments.left(identity, why)
   }
 
   /** Ends the open tracing spans for replication to all backups. Called when the primary's term ends. */
-  end(why: DepartureReason): void {
+  end(why: InSyncRemovalReason): void {
     this.#shipments.end(why)
   }
 
@@ -214,12 +214,12 @@ export class Followers {
         this.#state.emit({
           _tag: "SendToPeer",
           to: replica,
-          bytes: this.#encodeShip(undefined, [], 0, false),
+          bytes: this.#encodeReplicateRecordsMessage(undefined, [], 0, false),
         })
   }
 
   #send(follower: Follower, records: ReadonlyArray<Buffer>, committed: number, fresh: boolean): void {
-    const bytes = this.#encodeShip(follower, records, committed, fresh)
+    const bytes = this.#encodeReplicateRecordsMessage(follower, records, committed, fresh)
     follower.sent += records.length
     if (records.length > 0) {
       follower.inFlight.push({ last: follower.sent, bytes: bytes.length })
@@ -229,7 +229,7 @@ export class Followers {
     this.#state.emit({ _tag: "SendToPeer", to: follower.identity.replica, bytes })
   }
 
-  #encodeShip(
+  #encodeReplicateRecordsMessage(
     follower: Follower | undefined,
     records: ReadonlyArray<Buffer>,
     committed: number,
@@ -238,7 +238,7 @@ export class Followers {
     const { store, identity } = this.#state
     const { history, checkpointed } = store
     const from = (follower?.sent ?? history.last) + 1
-    return encodeShip({
+    return encodeReplicateRecordsMessage({
       to: follower?.identity.incarnation ?? "",
       incarnation: identity.incarnation,
       term: this.#term,

@@ -3,7 +3,7 @@ import { acknowledgedPosition, type Followers, durablePositionOf } from "./follo
 import type { ReplicaState } from "./replica-state.ts"
 import { InSyncTracker } from "./in-sync-tracker.ts"
 import type { TermState } from "./term-tracker.ts"
-import { encodeRenewal, type Incarnation } from "./term-entry.ts"
+import { encodeLeaseRenewal, type Incarnation } from "./term-entry.ts"
 
 /**
  * With asynchronous replication, each lease renewal declares a horizon: the highest record position that the
@@ -270,6 +270,6 @@ export class Lease {
       successor,
       logBelow: this.#inSync.logBelow(inSync),
     }
-    emit({ _tag: "Attest", bytes: encodeRenewal(renewal) })
+    emit({ _tag: "Attest", bytes: encodeLeaseRenewal(renewal) })
   }
 }

@@ -4,13 +4,13 @@ import {
   decode,
   encode,
   float64,
-  lenientFlag,
+  lenientBooleanCodec,
   list,
   optionalVarint,
   struct,
   text,
   union,
-  type ValueOf,
+  type CodecValue,
   varint,
 } from "../../wire/codec.ts"
 import { Format } from "../../wire/formats.ts"
@@ -22,12 +22,14 @@ import { Format } from "../../wire/formats.ts"
  * The range of record positions that were created in one term. The range starts after the end of the previous
  * range in the list, and ends at `last`, inclusive.
  */
-export interface TermSpan {
+export interface TermPositionRange {
   readonly term: number
   readonly last: number
 }
 
-export const termSpans: Codec<ReadonlyArray<TermSpan>> = list(struct({ term: varint, last: varint }))
+export const termPositionRangesCodec: Codec<ReadonlyArray<TermPositionRange>> = list(
+  struct({ term: varint, last: varint }),
+)
 
 const PeerMessage = union(Format.PrimaryBackupPeer, {
   /** Carries the next records from the primary to a backup. Without records, it is a heartbeat. */
@@ -46,7 +48,7 @@ const PeerMessage = union(Format.PrimaryBackupPeer, {
      * Whether `committed` covers every write acknowledged so far, which requires that the primary holds a
      * valid lease.
      */
-    fresh: lenientFlag,
+    fresh: lenientBooleanCodec,
     /**
      * The clock reading that the backup sent in its latest acknowledgement, or −1 if it has sent none. From
      * this value the backup knows that the primary sent this message no earlier than that time on the
@@ -57,7 +59,7 @@ const PeerMessage = union(Format.PrimaryBackupPeer, {
      * The range of record positions that each recent term created in the primary's history. The backup uses
      * these ranges to find where its own records diverge.
      */
-    spans: termSpans,
+    spans: termPositionRangesCodec,
     /**
      * The first position that the primary can still ship. A backup that is missing earlier records must fetch
      * the primary's checkpoint.
@@ -91,7 +93,7 @@ const PeerMessage = union(Format.PrimaryBackupPeer, {
     /** The backup's monotonic clock, in milliseconds. */
     clock: float64,
     /** Whether the backup is shutting down, so that the primary should not wait for it. */
-    leaving: lenientFlag,
+    leaving: lenientBooleanCodec,
   },
   /**
    * Broadcast by a replica that has fallen behind the truncated log. `firstSeq` is the first entry that the
@@ -106,10 +108,10 @@ const PeerMessage = union(Format.PrimaryBackupPeer, {
   Offer: { checkpoint: varint, log: varint },
 })
 
-export type PeerMessage = ValueOf<typeof PeerMessage>
-export type ShipMessage = Extract<PeerMessage, { readonly _tag: "Ship" }>
+export type PeerMessage = CodecValue<typeof PeerMessage>
+export type ReplicateRecordsMessage = Extract<PeerMessage, { readonly _tag: "Ship" }>
 export type Acknowledgement = Extract<PeerMessage, { readonly _tag: "Acknowledgement" }>
-export type CheckpointSearch = Extract<PeerMessage, { readonly _tag: "Plea" }>
+export type CheckpointSearchRequest = Extract<PeerMessage, { readonly _tag: "Plea" }>
 export type CheckpointOffer = Extract<PeerMessage, { readonly _tag: "Offer" }>
 
 /**
@@ -120,7 +122,7 @@ export function decodeMessage(bytes: Uint8Array): PeerMessage | undefined {
   return bytes.length > 0 && bytes[0] !== Format.PrimaryBackupPeer ? undefined : decode(PeerMessage, bytes)
 }
 
-export function encodeShip(ship: Omit<ShipMessage, "_tag">): Buffer {
+export function encodeReplicateRecordsMessage(ship: Omit<ReplicateRecordsMessage, "_tag">): Buffer {
   return encode(PeerMessage, { _tag: "Ship", ...ship })
 }
 
@@ -128,7 +130,7 @@ export function encodeAcknowledgement(acknowledgement: Omit<Acknowledgement, "_t
   return encode(PeerMessage, { _tag: "Acknowledgement", ...acknowledgement })
 }
 
-export function encodeCheckpointSearch({ firstSeq }: Omit<CheckpointSearch, "_tag">): Buffer {
+export function encodeCheckpointSearchRequest({ firstSeq }: Omit<CheckpointSearchRequest, "_tag">): Buffer {
   return encode(PeerMessage, { _tag: "Plea", firstSeq })
 }
 

@@ -1,12 +1,12 @@
 import type {
-  CheckpointCertificates,
+  DurableCheckpointFinder,
   ClientOptions,
   ReplicationMode,
   SubmittedCall,
 } from "../../protocol/mode.ts"
 import { PrimaryBackupClient } from "./client.ts"
 import { PrimaryBackupReplica } from "./replica.ts"
-import { RenewalCertificates } from "./renewal-certificates.ts"
+import { LogTruncationTracker } from "./log-truncation-tracker.ts"
 import { type PrimaryBackupOptions, primaryBackupRulesOf } from "./rules.ts"
 
 /**
@@ -43,7 +43,7 @@ export function primaryBackup(options: PrimaryBackupOptions): PrimaryBackupMode 
     uses: ["log", "journal", "checkpoints"],
     storage: "copies",
     tickMs: 50,
-    certificates: ({ roster }): CheckpointCertificates => new RenewalCertificates(rules, roster),
+    certificates: ({ roster }): DurableCheckpointFinder => new LogTruncationTracker(rules, roster),
     replica: (init) => new PrimaryBackupReplica(init, rules),
     client: <Call extends SubmittedCall>(init: ClientOptions) => new PrimaryBackupClient<Call>(init),
   } satisfies PrimaryBackupMode)

@@ -1,20 +1,20 @@
-import type { DepartureReason } from "../../protocol/term.ts"
+import type { InSyncRemovalReason } from "../../protocol/term.ts"
 import type { Followers } from "./followers.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { isSameIncarnation } from "./term-tracker.ts"
-import { type Promotion, termReport } from "./term-report.ts"
+import { type PromotionToPrimary, termReport } from "./term-report.ts"
 import type { Incarnation } from "./term-entry.ts"
 
 /** Emits a primary's events for operators: changes of the in-sync set, and the start of service. */
 export class PrimaryEvents {
   readonly #state: ReplicaState
   readonly #followers: Followers
-  readonly #accession: Promotion
+  readonly #accession: PromotionToPrimary
   /** The in-sync set at the time of the last `in-sync` event, used to detect changes. */
   #inSync: ReadonlyArray<Incarnation>
   #hasServed = false
 
-  constructor(state: ReplicaState, followers: Followers, accession: Promotion) {
+  constructor(state: ReplicaState, followers: Followers, accession: PromotionToPrimary) {
     this.#state = state
     this.#followers = followers
     this.#accession = accession
@@ -25,7 +25,7 @@ export class PrimaryEvents {
   }
 
   /** Emits an `in-sync` event if the in-sync set in the log has changed since the last report. */
-  inSync(reasonOf = (identity: Incarnation): DepartureReason => this.#reasonOf(identity)): void {
+  inSync(reasonOf = (identity: Incarnation): InSyncRemovalReason => this.#reasonOf(identity)): void {
     const { inSync: now, term } = this.#state.terms.current
     const before = this.#inSync
     const joined = notIn(before, now)
@@ -59,7 +59,7 @@ export class PrimaryEvents {
     emit({ _tag: "Report", event: { event: "serves", ...about, silentMs: nowMs - silentSinceMs } })
   }
 
-  #reasonOf(identity: Incarnation): DepartureReason {
+  #reasonOf(identity: Incarnation): InSyncRemovalReason {
     if (!this.#state.terms.roster.voters.includes(identity.replica)) return "removed"
     const follower = this.#followers.get(identity)
     if (follower?.isLeaving === true) return "leaving"

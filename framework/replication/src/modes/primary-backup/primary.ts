@@ -3,22 +3,22 @@ import {
   type Batch,
   type ClientId,
   invariant,
-  type SessionOpening,
+  type OpenSessionEntry,
   type ReplicaId,
   SessionId,
 } from "@lockstep/core"
-import type { DepartureReason } from "../../protocol/term.ts"
+import type { InSyncRemovalReason } from "../../protocol/term.ts"
 import { Followers } from "./followers.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import type { Acknowledgement } from "./message.ts"
 import { PrimaryEvents } from "./primary-events.ts"
-import type { Promotion } from "./term-report.ts"
+import type { PromotionToPrimary } from "./term-report.ts"
 import { encodeRecord, type JournalRecord, batchKeyOfRecord } from "./record.ts"
-import { answeredReplyFor, sendReply } from "./reply.ts"
+import { createBatchResultReply, sendReply } from "./reply.ts"
 import type { ClientRequest, Reply } from "./request.ts"
 import { Lease } from "./lease.ts"
 import {
-  QUEUED_UNTIL_DEADLINE,
+  REFUSAL_DEADLINE_EXPIRED_IN_QUEUE,
   PRIMARY_BUSY,
   NOT_STARTED_BY_DEADLINE,
   type BatchRefusal,
@@ -28,16 +28,16 @@ import {
 } from "./refusals.ts"
 import { ActorLocks } from "../../replica/actor-locks.ts"
 import {
-  changedRows,
-  clientEnvelopeOf,
-  isAsynchronous,
-  isQuery,
+  collectChangedRows,
+  decodeClientEnvelope,
+  hasAsynchronousCall,
+  hasOnlyQueries,
   batchKeyOf,
   EMPTY_BATCH,
-  encodeRefusals,
-  type BatchWork,
-  batchWorkOf,
-} from "../../replica/batch-work.ts"
+  encodeRefusedOutcomes,
+  type PreparedBatch,
+  prepareBatchForExecution,
+} from "../../replica/prepared-batch.ts"
 
 /** Maximum number of batches that are executing or waiting for actor locks. */
 const EXECUTING_MAX = 4096
@@ -83,7 +83,7 @@ export class Primary {
   #held: Array<Exclude<ClientRequest, { _tag: "Locate" }>> = []
   #heartbeatAtMs = Number.NEGATIVE_INFINITY
 
-  constructor(state: ReplicaState, accession: Promotion) {
+  constructor(state: ReplicaState, accession: PromotionToPrimary) {
     invariant(
       state.store.history.last === state.terms.current.start,
       "a new primary's last position must equal the start position of its term",
@@ -152,13 +152,13 @@ export class Primary {
 
   /** Handles a client request that is addressed to this term. */
   handleRequest(request: Exclude<ClientRequest, { _tag: "Locate" }>): void {
-    const envelope = clientEnvelopeOf(request.client, request.envelope)
+    const envelope = decodeClientEnvelope(request.client, request.envelope)
     if (envelope === undefined) return
     if (request._tag === "Withdraw") return envelope._tag === "Batch" ? this.#withdraw(envelope) : undefined
     // during a hand-over, hold requests until they can be redirected or the hand-over fails
     if (this.#lease.isEnding) return this.#hold(request)
     if (envelope._tag === "Opening") return this.#open(envelope)
-    if (request._tag === "Read" || isQuery(envelope, this.#state.options.definitions))
+    if (request._tag === "Read" || hasOnlyQueries(envelope, this.#state.options.definitions))
       return this.#isForSuccessor(envelope) ? this.#hold(request) : this.#read(envelope)
     this.#execute(envelope, request)
   }
@@ -215,7 +215,7 @@ export class Primary {
    * Ends the open tracing spans for replication to the backups. Called when another replica becomes the
    * primary.
    */
-  end(why: DepartureReason): void {
+  end(why: InSyncRemovalReason): void {
     this.#followers.end(why)
   }
 
@@ -229,7 +229,7 @@ export class Primary {
 
   /** Whether this primary never started the batch. The result is final once the term has ended. */
   neverStarted(client: ClientId, envelope: Uint8Array): boolean {
-    const batch = clientEnvelopeOf(client, envelope)
+    const batch = decodeClientEnvelope(client, envelope)
     if (batch === undefined || batch._tag === "Opening") return true
     return !this.#inFlight.has(batchKeyOf(batch)) && this.#state.store.lookUp(batch)._tag === "Fresh"
   }
@@ -247,7 +247,7 @@ export class Primary {
     return [...voters, ...standbys]
   }
 
-  #open(opening: SessionOpening): void {
+  #open(opening: OpenSessionEntry): void {
     const key = batchKeyOf({ client: opening.client, session: 0, number: opening.number })
     if (this.#inFlight.has(key)) return
     const refusal = this.#refusal()
@@ -285,7 +285,11 @@ export class Primary {
     if (leave === undefined && !isFresh) return
     this.#held = others
     this.#refused.add(key)
-    this.#refuse(client, number, leave === undefined ? NOT_STARTED_BY_DEADLINE : QUEUED_UNTIL_DEADLINE)
+    this.#refuse(
+      client,
+      number,
+      leave === undefined ? NOT_STARTED_BY_DEADLINE : REFUSAL_DEADLINE_EXPIRED_IN_QUEUE,
+    )
     leave?.()
   }
 
@@ -311,7 +315,7 @@ export class Primary {
       return this.#replyWithOutcomes(client, {
         batch,
         position: 0,
-        outcomes: encodeRefusals(batch, found._tag),
+        outcomes: encodeRefusedOutcomes(batch, found._tag),
       })
     if (how === "Execute" && this.#isForSuccessor(batch)) return this.#hold(request)
     const isDone = how === "Execute" && this.#refused.has(key) // the client already got a refusal
@@ -335,7 +339,7 @@ export class Primary {
         settledBelow: batch.settledBelow,
         traces: batch.traces,
         outcomes,
-        rows: changedRows(actors, rows),
+        rows: collectChangedRows(actors, rows),
       })
     })
   }
@@ -350,7 +354,7 @@ export class Primary {
     }
     this.#launch(batch, "query", ({ outcomes }) => {
       const position = this.#state.store.history.last
-      const reply = answeredReplyFor(batch, this.term, position)
+      const reply = createBatchResultReply(batch, this.term, position)
       this.#reads.push({ position, client: batch.client, reply, outcomes })
       this.#advance()
     })
@@ -363,12 +367,12 @@ export class Primary {
   #launch(
     batch: Batch,
     kind: "command" | "query",
-    then: (executed: ExecutionResult, actors: BatchWork["actors"]) => void,
+    then: (executed: ExecutionResult, actors: PreparedBatch["actors"]) => void,
   ): void {
-    const { actors, commands } = batchWorkOf(batch)
+    const { actors, commands } = prepareBatchForExecution(batch)
     const token = ++this.#state.executions
     const { client, session, number } = batch
-    const isAsync = isAsynchronous(batch, this.#state.options.definitions)
+    const isAsync = hasAsynchronousCall(batch, this.#state.options.definitions)
     if (isAsync) this.#lease.executing++
     const isLongQuery = isAsync && kind === "query"
     let hasBegun = false
@@ -452,7 +456,7 @@ export class Primary {
    * requested and the batch calls an `async` method, which could delay the hand-over.
    */
   #isForSuccessor(batch: Batch): boolean {
-    return this.#lease.isLeaving && isAsynchronous(batch, this.#state.options.definitions)
+    return this.#lease.isLeaving && hasAsynchronousCall(batch, this.#state.options.definitions)
   }
 
   /** Retries the held requests after a hand-over has failed or this primary has caught up. */
@@ -486,7 +490,7 @@ export class Primary {
     sendReply(
       this.#state,
       client,
-      answeredReplyFor(answer.batch, this.term, answer.position),
+      createBatchResultReply(answer.batch, this.term, answer.position),
       answer.outcomes,
     )
   }
@@ -497,7 +501,7 @@ function isRequestFor(
   { client, envelope }: Exclude<ClientRequest, { _tag: "Locate" }>,
   key: string,
 ): boolean {
-  const batch = clientEnvelopeOf(client, envelope)
+  const batch = decodeClientEnvelope(client, envelope)
   return batch?._tag === "Batch" && batchKeyOf(batch) === key
 }
 

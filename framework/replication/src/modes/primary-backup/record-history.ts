@@ -1,5 +1,5 @@
 import { invariant } from "@lockstep/core"
-import type { TermSpan } from "./message.ts"
+import type { TermPositionRange } from "./message.ts"
 import type { JournalRecord } from "./record.ts"
 
 /** A record together with its encoding, as shipped to backups and stored in the journal. */
@@ -29,13 +29,13 @@ export class RecordHistory {
    */
   #before: number
   #records: Array<Slot> = []
-  #spans: ReadonlyArray<TermSpan>
+  #spans: ReadonlyArray<TermPositionRange>
 
   /**
    * Creates an empty history that starts after position `before`. `spans` gives the terms of the records up
    * to that position.
    */
-  constructor(before = 0, spans: ReadonlyArray<TermSpan> = []) {
+  constructor(before = 0, spans: ReadonlyArray<TermPositionRange> = []) {
     this.#before = before
     this.#spans = spans
   }
@@ -55,7 +55,7 @@ export class RecordHistory {
     return this.#before + 1
   }
 
-  get spans(): ReadonlyArray<TermSpan> {
+  get spans(): ReadonlyArray<TermPositionRange> {
     return this.#spans
   }
 
@@ -63,8 +63,8 @@ export class RecordHistory {
    * Returns the range of record positions that each term created, considering only the records up to
    * `position`.
    */
-  spansUpTo(position: number): ReadonlyArray<TermSpan> {
-    const spans: Array<TermSpan> = []
+  spansUpTo(position: number): ReadonlyArray<TermPositionRange> {
+    const spans: Array<TermPositionRange> = []
     let start = 0
     for (const { term, last } of this.#spans) {
       if (start >= position) break
@@ -144,7 +144,7 @@ export class RecordHistory {
    * a single primary creates all records of a term. Returns undefined if the remembered ranges do not reach
    * back far enough.
    */
-  commonPrefixWith(others: ReadonlyArray<TermSpan>): number | undefined {
+  commonPrefixWith(others: ReadonlyArray<TermPositionRange>): number | undefined {
     for (const [i, { term, last }] of [...this.#spans.entries()].toReversed()) {
       const other = others.find((span) => span.term === term)
       if (other !== undefined) return Math.min(last, other.last)

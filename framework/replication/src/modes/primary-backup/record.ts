@@ -1,9 +1,9 @@
 import type { ClientId, SessionId } from "@lockstep/core"
 import type { ChangedRow } from "../../storage/changed-row.ts"
-import { batchKeyOf } from "../../replica/batch-work.ts"
+import { batchKeyOf } from "../../replica/prepared-batch.ts"
 import {
   buffer,
-  changedRows,
+  changedRowsCodec,
   client,
   decode,
   encode,
@@ -11,7 +11,7 @@ import {
   session,
   text,
   varint,
-  versioned,
+  versionedStruct,
 } from "../../wire/codec.ts"
 import { Format } from "../../wire/formats.ts"
 
@@ -45,7 +45,7 @@ export function batchKeyOfRecord(record: JournalRecord): string {
   return batchKeyOf(record.count === 0 ? { ...record, session: 0 } : record)
 }
 
-const codec = versioned(Format.PrimaryBackupRecord, "record", {
+const codec = versionedStruct(Format.PrimaryBackupRecord, "record", {
   position: varint,
   term: varint,
   client,
@@ -55,7 +55,7 @@ const codec = versioned(Format.PrimaryBackupRecord, "record", {
   settledBelow: varint,
   traces: list(text),
   outcomes: buffer,
-  rows: changedRows,
+  rows: changedRowsCodec,
 })
 
 export function encodeRecord(record: JournalRecord): Buffer {

@@ -11,7 +11,7 @@ export const PRIMARY_BUSY: BatchRefusal = {
   reason: "Overloaded",
   detail: "The primary is at its limit of pending batches",
 }
-export const QUEUED_UNTIL_DEADLINE: BatchRefusal = {
+export const REFUSAL_DEADLINE_EXPIRED_IN_QUEUE: BatchRefusal = {
   reason: "Overloaded",
   detail: "The call was queued behind other calls on the same actor until its deadline",
 }

@@ -11,23 +11,23 @@ import type {
 } from "../../protocol/mode.ts"
 import type { ReplicaStatus } from "../../protocol/status.ts"
 import { type LogViolation, LogCursor } from "../../replica/log-cursor.ts"
-import { clientEnvelopeOf } from "../../replica/batch-work.ts"
+import { decodeClientEnvelope } from "../../replica/prepared-batch.ts"
 import { Backup, type CheckpointSource } from "./backup.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { ReplicaStore } from "./store.ts"
 import { decodeMessage, encodeCheckpointOffer } from "./message.ts"
 import type { PrimaryBackupRules } from "./rules.ts"
-import type { Promotion } from "./term-report.ts"
+import type { PromotionToPrimary } from "./term-report.ts"
 import { Primary } from "./primary.ts"
-import { authenticTermEntry } from "./term-entry.ts"
+import { decodeAndVerifyTermEntry } from "./term-entry.ts"
 import { isSameIncarnation, TermTracker } from "./term-tracker.ts"
 import { termStartReport } from "./term-report.ts"
-import { encodeOwnPeerReport, termStatus, supportedSchemaOf, rosterRoleOf } from "./term-status.ts"
+import { encodeStatusReportForPeers, termStatus, supportedSchemaOf, rosterRoleOf } from "./term-status.ts"
 import { sendReply } from "./reply.ts"
 import { decodeRequest, type ClientRequest } from "./request.ts"
 import { SettingMismatches } from "./setting-mismatches.ts"
 import { decodeSnapshot, encodeSnapshot } from "./snapshot.ts"
-import { LaggingReplica } from "./lagging-replica.ts"
+import { CheckpointFinder } from "./checkpoint-finder.ts"
 
 /** Interval between a replica's status broadcasts. */
 const REPORT_MS = 1000
@@ -59,7 +59,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
    * The search for a checkpoint to recover from. Set only while log entries that this replica has not yet
    * read have been deleted from the log.
    */
-  #lagging: LaggingReplica | undefined
+  #lagging: CheckpointFinder | undefined
   /** The first entry after a gap in the log, or 0 if no gap was found. */
   #firstSeqAfterGap = 0
   #outputs: Array<ReplicaOutput> = []
@@ -197,7 +197,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
       )
     const firstSeq = Math.max(log.firstSeq, this.#firstSeqAfterGap)
     const isBehind = firstSeq > Math.max(1, this.#logCursor.seq)
-    this.#lagging = isBehind ? new LaggingReplica(firstSeq) : undefined
+    this.#lagging = isBehind ? new CheckpointFinder(firstSeq) : undefined
     this.#replayUntil ??= this.#logCursor.replayUntil(log)
     if (!isBehind) this.#logCursor.attached(log, this.#state.nowMs)
     else if (this.#role instanceof Primary) this.#resign(this.#role, "failover")
@@ -214,7 +214,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     if (this.#fetch === undefined && (this.#role instanceof Primary || this.#isCaughtUp)) this.#role.tick()
     if (this.#state.nowMs - this.#reportedAtMs < REPORT_MS) return
     this.#reportedAtMs = this.#state.nowMs
-    this.#state.emit({ _tag: "SendToPeer", bytes: encodeOwnPeerReport(this.#state) })
+    this.#state.emit({ _tag: "SendToPeer", bytes: encodeStatusReportForPeers(this.#state) })
   }
 
   /**
@@ -239,7 +239,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
 
   #applyEntry(entry: Entry): void {
     this.#store.countLogEntry(entry)
-    const envelope = authenticTermEntry(entry)
+    const envelope = decodeAndVerifyTermEntry(entry)
     const before = this.#terms.current
     const change = envelope && this.#terms.apply(envelope, entry.source, entry.timeNs)
     if (envelope === undefined || change === undefined) {
@@ -262,7 +262,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
    * Handles an election or a renewal, and switches roles if this replica has become or ceased to be the
    * primary.
    */
-  #termChanged(change: "elected" | "renewed", how: Omit<Promotion, "silentSinceMs">): void {
+  #termChanged(change: "elected" | "renewed", how: Omit<PromotionToPrimary, "silentSinceMs">): void {
     const { identity } = this.#state
     const { primary } = this.#terms.current
     const role = this.#role
@@ -283,7 +283,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     if (this.#role instanceof Backup) this.#role.termChanged(change)
   }
 
-  #resign(role: Primary, cause: Promotion["cause"]): Backup {
+  #resign(role: Primary, cause: PromotionToPrimary["cause"]): Backup {
     role.end(cause === "hand-over" ? cause : "failover")
     this.#formerPrimary = role
     this.#store.hideUncommitted()
@@ -324,7 +324,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     const isNamed = request._tag !== "Locate"
     const wasMeant = isNamed && former?.term === request.term
     const untouched = wasMeant && former.term < term && former.neverStarted(request.client, request.envelope)
-    const number = isNamed ? clientEnvelopeOf(request.client, request.envelope)?.number : undefined
+    const number = isNamed ? decodeClientEnvelope(request.client, request.envelope)?.number : undefined
     const copy = "copy" in request && (!wasMeant || untouched) ? request.copy : undefined
     const about = { term, primary: primary?.replica, number, untouched, copy }
     sendReply(this.#state, request.client, { _tag: "Elsewhere", ...about })
@@ -438,7 +438,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     if (mayBeWhole) this.#state.emit({ _tag: "Reattach", complaint: this.#haltReport(reason, detail) })
     else if (goesOnAt === undefined) this.#halt(reason, detail)
     // a checkpoint from beyond the gap covers the missing entries
-    else this.#lagging = new LaggingReplica((this.#firstSeqAfterGap = goesOnAt))
+    else this.#lagging = new CheckpointFinder((this.#firstSeqAfterGap = goesOnAt))
   }
 
   #rejoin(reason: HaltReport["reason"], detail: string): void {

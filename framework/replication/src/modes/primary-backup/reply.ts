@@ -17,7 +17,7 @@ export function sendReply(
  * Creates the `Answered` reply, which tells a client that its batch was executed. `position` is the position
  * of the last record that the batch's results reflect.
  */
-export function answeredReplyFor(batch: Batch, term: number, position: number): Reply {
+export function createBatchResultReply(batch: Batch, term: number, position: number): Reply {
   const { session, number, commands } = batch
   return { _tag: "Answered", term, session, number, count: commands.length, position }
 }

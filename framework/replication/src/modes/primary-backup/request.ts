@@ -2,16 +2,16 @@ import { Malformed } from "@lockstep/core"
 import {
   client,
   type Codec,
-  convert,
+  mapCodec,
   decode,
   encode,
-  lenientFlag,
+  lenientBooleanCodec,
   optionalReplica,
   optionalVarint,
   remainingBytes,
   text,
   union,
-  type ValueOf,
+  type CodecValue,
   varint,
 } from "../../wire/codec.ts"
 import { Format } from "../../wire/formats.ts"
@@ -56,13 +56,13 @@ const ClientRequest = union(Format.PrimaryBackupCall, {
   Withdraw: { client, term: varint, envelope: remainingBytes },
 })
 
-export type ClientRequest = ValueOf<typeof ClientRequest>
+export type ClientRequest = CodecValue<typeof ClientRequest>
 
 /**
  * Codec for a batch number that must be present in a reply. The wire format encodes the number as optional in
  * all replies, but only the `Elsewhere` reply may omit it.
  */
-const batchNumber: Codec<number> = convert(optionalVarint, {
+const batchNumber: Codec<number> = mapCodec(optionalVarint, {
   toWire: (number) => number,
   fromWire(number) {
     if (number === undefined) throw new Malformed("reply has no batch number")
@@ -70,7 +70,7 @@ const batchNumber: Codec<number> = convert(optionalVarint, {
   },
 })
 
-const refusalReason: Codec<"NotEnoughReplicas" | "Overloaded"> = convert(lenientFlag, {
+const refusalReason: Codec<"NotEnoughReplicas" | "Overloaded"> = mapCodec(lenientBooleanCodec, {
   toWire: (reason) => reason === "Overloaded",
   fromWire: (isOverloaded) => (isOverloaded ? "Overloaded" : "NotEnoughReplicas"),
 })
@@ -91,7 +91,7 @@ const Reply = union(Format.PrimaryBackupCall, {
     number: optionalVarint,
     primary: optionalReplica,
     /** True if the batch was certainly not executed in the requested term, and never will be. */
-    untouched: lenientFlag,
+    untouched: lenientBooleanCodec,
     /**
      * The transmission number (`copy`) of the request that is being redirected. Set only if that transmission
      * was not executed and never will be.
@@ -109,7 +109,7 @@ const Reply = union(Format.PrimaryBackupCall, {
   Stale: { term: varint, number: batchNumber },
 })
 
-export type Reply = ValueOf<typeof Reply>
+export type Reply = CodecValue<typeof Reply>
 
 export function encodeRequest(request: ClientRequest): Buffer {
   return encode(ClientRequest, request)

@@ -8,7 +8,7 @@ import type { Primary } from "./primary.ts"
  * Describes the options that all replicas of a group must share, because they determine how the log elects
  * the primary and the in-sync set. Replicas compare this string.
  */
-export function describeSetting({
+export function describeSharedModeOptions({
   replication,
   acknowledgements,
   below,
@@ -41,7 +41,7 @@ export class SettingMismatches {
     const { replica, setting } = decodePeerReport(bytes)
     if (replica !== from) return false
     const before = this.#others.get(replica)
-    if (setting === describeSetting(this.#state.rules)) this.#others.delete(replica)
+    if (setting === describeSharedModeOptions(this.#state.rules)) this.#others.delete(replica)
     else this.#others.set(replica, setting)
     return this.#others.get(replica) !== before
   }
@@ -59,6 +59,6 @@ export class SettingMismatches {
       role instanceof Backup && role.isFollowingPrimary ? terms.current.primary?.replica : undefined
     if (others.length * 2 <= voters.length && !others.some((other) => other === leader)) return undefined
     const theirs = others.map((other) => `${other} with ${this.#others.get(other) ?? ""}`)
-    return `this replica was started with ${describeSetting(rules)}, but ${theirs.join("; ")}. Start all replicas of a group with the same mode options`
+    return `this replica was started with ${describeSharedModeOptions(rules)}, but ${theirs.join("; ")}. Start all replicas of a group with the same mode options`
   }
 }

@@ -1,15 +1,15 @@
 import { ByteReader, ByteWriter, type Digest } from "@lockstep/core"
 import type { LogCursorPosition } from "../../replica/log-cursor.ts"
-import { encode, hexDigest, struct, uint64, varint, versioned } from "../../wire/codec.ts"
+import { encode, hexDigest, struct, uint64, varint, versionedStruct } from "../../wire/codec.ts"
 import { Format } from "../../wire/formats.ts"
-import { type TermSpan, termSpans } from "./message.ts"
+import { type TermPositionRange, termPositionRangesCodec } from "./message.ts"
 import type { TermTracker } from "./term-tracker.ts"
 
 /** The header of a primary-backup checkpoint: everything except the rows. */
 export interface Snapshot {
   /** The position of the last record whose effects the checkpoint contains. */
   readonly position: number
-  readonly spans: ReadonlyArray<TermSpan>
+  readonly spans: ReadonlyArray<TermPositionRange>
   /** How far the replica had read the log. */
   readonly log: LogCursorPosition
   /** Root digest of all rows. */
@@ -20,9 +20,9 @@ export interface Snapshot {
  * Codec for the first part of a checkpoint header. In the encoded header, this part is followed by the root
  * digest of the rows, and then by the state of the `TermTracker`.
  */
-const beforeRoot = versioned(Format.PrimaryBackupCheckpoint, "checkpoint", {
+const beforeRoot = versionedStruct(Format.PrimaryBackupCheckpoint, "checkpoint", {
   position: varint,
-  spans: termSpans,
+  spans: termPositionRangesCodec,
   log: struct({ seq: varint, chain: hexDigest, chainBefore: hexDigest, timeNs: uint64 }),
 })
 

@@ -1,5 +1,5 @@
 import {
-  type BatchAdmission,
+  type BatchDeduplicationResult,
   type StoredBatchResult,
   type Batch,
   BATCH_OUTCOME_BYTES_MAX,
@@ -10,7 +10,7 @@ import {
   SessionTable,
 } from "@lockstep/core"
 import { type Checkpoint, type CheckpointChanges, ENTRY_OVERHEAD_BYTES } from "../../protocol/checkpoint.ts"
-import { type CheckpointExtent, CheckpointedRows } from "../../storage/checkpointed-rows.ts"
+import { type CheckpointedPositions, CheckpointedRows } from "../../storage/checkpointed-rows.ts"
 import type { ReplicaOptions, ReplicaOutput } from "../../protocol/mode.ts"
 import type { LogCursorPosition } from "../../replica/log-cursor.ts"
 import { sessionRowId } from "../../storage/row.ts"
@@ -66,7 +66,7 @@ export class ReplicaStore {
   }
 
   /** The record position and log position of the last persisted checkpoint. */
-  get lastCheckpoint(): CheckpointExtent {
+  get lastCheckpoint(): CheckpointedPositions {
     return this.#rows.lastPersisted
   }
 
@@ -170,7 +170,7 @@ export class ReplicaStore {
   }
 
   /** Looks up a batch in the session table without modifying it. */
-  lookUp(batch: Batch): BatchAdmission {
+  lookUp(batch: Batch): BatchDeduplicationResult {
     return this.#sessions.peek(batch)
   }
 

@@ -1,16 +1,16 @@
 import {
   decodeEnvelope,
-  encodeModeEntry,
+  encodeModeSpecificEntry,
   type Entry,
   type Envelope,
   Malformed,
-  type ModeEntry,
+  type ModeSpecificEntry,
   type ReplicaId,
-  ROSTER_NAMES_MAX,
+  ROSTER_REPLICAS_MAX,
 } from "@lockstep/core"
-import { authenticEnvelopeOf } from "../../replica/authentic-envelope.ts"
+import { decodeAuthenticatedEnvelope } from "../../replica/authentic-envelope.ts"
 import {
-  checked,
+  withValidation,
   type Codec,
   decode,
   list,
@@ -38,7 +38,7 @@ export interface Incarnation {
  * A log entry with which the primary renews its lease and declares the in-sync set. Takes effect only during
  * that primary's term.
  */
-export interface Renewal {
+export interface LeaseRenewal {
   readonly _tag: "Renewal"
   readonly primary: Incarnation
   readonly term: number
@@ -99,7 +99,7 @@ export interface Candidacy {
 }
 
 /** A decoded log entry of a primary-backup group. */
-export type TermEntry = Exclude<Envelope, ModeEntry> | Renewal | Candidacy
+export type TermEntry = Exclude<Envelope, ModeSpecificEntry> | LeaseRenewal | Candidacy
 
 const RENEWAL = 5
 const CANDIDACY = 6
@@ -107,21 +107,21 @@ const INCARNATION_LENGTH_MAX = 64
 
 export const incarnationCodec: Codec<Incarnation> = struct({
   replica: replicaId,
-  incarnation: checked(
+  incarnation: withValidation(
     text,
     (id) => id.length <= INCARNATION_LENGTH_MAX,
     `incarnation id is longer than ${INCARNATION_LENGTH_MAX} characters`,
   ),
 })
 
-export const inSyncCodec: Codec<ReadonlyArray<Incarnation>> = list(incarnationCodec, ROSTER_NAMES_MAX)
+export const inSyncSetCodec: Codec<ReadonlyArray<Incarnation>> = list(incarnationCodec, ROSTER_REPLICAS_MAX)
 
 const renewalCodec = struct({
   primary: incarnationCodec,
   term: varint,
   number: varint,
   leaseMs: varint,
-  inSync: inSyncCodec,
+  inSync: inSyncSetCodec,
   acknowledgements: varint,
   committed: varint,
   horizon: varint,
@@ -141,9 +141,9 @@ export const candidacyCodec: Codec<Omit<Candidacy, "_tag">> = struct({
  * Decodes a log entry, and verifies that the sender named inside the entry is the one that published it.
  * Returns undefined if the entry is malformed, is forged, or belongs to another replication mode.
  */
-export function authenticTermEntry(entry: Entry): TermEntry | undefined {
-  const envelope = authenticEnvelopeOf(entry)
-  if (envelope?._tag !== "ModeEntry") return envelope
+export function decodeAndVerifyTermEntry(entry: Entry): TermEntry | undefined {
+  const envelope = decodeAuthenticatedEnvelope(entry)
+  if (envelope?._tag !== "ModeSpecificEntry") return envelope
   try {
     const decoded = readTermEntry(envelope)
     const { replica } = decoded._tag === "Renewal" ? decoded.primary : decoded.candidate
@@ -157,18 +157,18 @@ export function authenticTermEntry(entry: Entry): TermEntry | undefined {
 /** Decodes a log entry without verifying its sender. Throws {@link Malformed} if the bytes are invalid. */
 export function decodeTermEntry(payload: Uint8Array): TermEntry {
   const envelope = decodeEnvelope(payload)
-  return envelope._tag === "ModeEntry" ? readTermEntry(envelope) : envelope
+  return envelope._tag === "ModeSpecificEntry" ? readTermEntry(envelope) : envelope
 }
 
-export function encodeRenewal(renewal: Omit<Renewal, "_tag">): Buffer {
-  return encodeModeEntry(RENEWAL, (writer) => renewalCodec.write(writer, renewal))
+export function encodeLeaseRenewal(renewal: Omit<LeaseRenewal, "_tag">): Buffer {
+  return encodeModeSpecificEntry(RENEWAL, (writer) => renewalCodec.write(writer, renewal))
 }
 
 export function encodeCandidacy(candidacy: Omit<Candidacy, "_tag">): Buffer {
-  return encodeModeEntry(CANDIDACY, (writer) => candidacyCodec.write(writer, candidacy))
+  return encodeModeSpecificEntry(CANDIDACY, (writer) => candidacyCodec.write(writer, candidacy))
 }
 
-function readTermEntry({ kind, body }: ModeEntry): Renewal | Candidacy {
+function readTermEntry({ kind, body }: ModeSpecificEntry): LeaseRenewal | Candidacy {
   if (kind === RENEWAL) return { _tag: "Renewal", ...decode(renewalCodec, body) }
   if (kind === CANDIDACY) return { _tag: "Candidacy", ...decode(candidacyCodec, body) }
   throw new Malformed(`log entry of kind ${kind} belongs to another replication mode`)

@@ -1,9 +1,9 @@
-import type { PrimarySuccession, TermStarted, TermReport } from "../../protocol/term.ts"
+import type { PrimaryChange, TermStarted, TermReport } from "../../protocol/term.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import type { TermState } from "./term-tracker.ts"
 
 /** Describes how a replica became the primary. */
-export interface Promotion extends Pick<PrimarySuccession, "cause"> {
+export interface PromotionToPrimary extends Pick<PrimaryChange, "cause"> {
   /** The state of the previous term. */
   readonly before: TermState
   /**
@@ -30,7 +30,7 @@ export function termReport({ terms, rules }: ReplicaState): TermReport {
 /** Builds the event that reports the start of a new term. */
 export function termStartReport(
   state: ReplicaState,
-  { before, cause, isPrimary }: Omit<Promotion, "silentSinceMs"> & Pick<TermStarted, "isPrimary">,
+  { before, cause, isPrimary }: Omit<PromotionToPrimary, "silentSinceMs"> & Pick<TermStarted, "isPrimary">,
 ): TermStarted {
   return { ...termReport(state), cause, before: before.primary?.replica, isPrimary }
 }

@@ -6,7 +6,7 @@ import type { ReplicaState } from "./replica-state.ts"
 import { Primary } from "./primary.ts"
 import { termReport } from "./term-report.ts"
 import { VOTERS_MIN } from "./term-tracker.ts"
-import { describeSetting } from "./setting-mismatches.ts"
+import { describeSharedModeOptions } from "./setting-mismatches.ts"
 
 /** Returns the status of the current term, including this replica's role and counters. */
 export function termStatus(state: ReplicaState, role: Primary | Backup): TermStatus {
@@ -43,7 +43,7 @@ export function supportedSchemaOf({ options }: ReplicaState): Schema {
  * Encodes this replica's periodic status report. Operators use it to check liveness and progress, and peers
  * use it to compare mode settings.
  */
-export function encodeOwnPeerReport(state: ReplicaState): Uint8Array {
+export function encodeStatusReportForPeers(state: ReplicaState): Uint8Array {
   const { group, partition, replica } = state.options
   const { seq, chain } = state.logCursor
   const { epoch } = state.terms.roster
@@ -56,7 +56,7 @@ export function encodeOwnPeerReport(state: ReplicaState): Uint8Array {
     chain,
     schema: supportedSchemaOf(state),
     onProbation: false, // this mode does not verify results
-    setting: describeSetting(state.rules),
+    setting: describeSharedModeOptions(state.rules),
     votersMin: VOTERS_MIN,
   })
 }

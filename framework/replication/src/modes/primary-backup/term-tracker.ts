@@ -5,15 +5,23 @@ import {
   type ReplicaId,
   type Roster,
 } from "@lockstep/core"
-import { currentRoster, lenientFlag, list, optional, struct, uint64, varint } from "../../wire/codec.ts"
+import {
+  rosterWithoutPreviousCodec,
+  lenientBooleanCodec,
+  list,
+  optional,
+  struct,
+  uint64,
+  varint,
+} from "../../wire/codec.ts"
 import type { PrimaryBackupRules } from "./rules.ts"
 import {
   type Candidacy,
   candidacyCodec,
   type Incarnation,
   incarnationCodec,
-  inSyncCodec,
-  type Renewal,
+  inSyncSetCodec,
+  type LeaseRenewal,
   type TermEntry,
 } from "./term-entry.ts"
 
@@ -63,12 +71,12 @@ const GRACE_NS = 200_000_000n
  * separately, directly after this state.
  */
 const savedState = struct({
-  roster: currentRoster,
+  roster: rosterWithoutPreviousCodec,
   current: struct({
     term: varint,
-    primary: optional(incarnationCodec, lenientFlag),
+    primary: optional(incarnationCodec, lenientBooleanCodec),
     number: varint,
-    inSync: inSyncCodec,
+    inSync: inSyncSetCodec,
     acknowledgements: varint,
     committed: varint,
     horizon: varint,
@@ -168,7 +176,7 @@ export class TermTracker {
     }
   }
 
-  renew(renewal: Renewal, timeNs: bigint): TermChange {
+  renew(renewal: LeaseRenewal, timeNs: bigint): TermChange {
     const current = this.#current
     const { primary, term, number, inSync } = renewal
     const isPrimary =
@@ -201,7 +209,7 @@ export class TermTracker {
    * Initialises the state from a lease renewal, for a reader that has not seen the earlier log entries. This
    * works because each renewal carries the full state of its term.
    */
-  startAt(renewal: Renewal, timeNs: bigint): void {
+  startAt(renewal: LeaseRenewal, timeNs: bigint): void {
     const { primary, term, number } = renewal
     this.#current = {
       ...this.#current,
@@ -372,7 +380,7 @@ export class TermTracker {
   }
 
   /** Whether a renewal's in-sync set and acknowledgement count are consistent with the rules. */
-  #isValid({ primary, inSync, acknowledgements }: Renewal): boolean {
+  #isValid({ primary, inSync, acknowledgements }: LeaseRenewal): boolean {
     const names = new Set(inSync.map(({ replica }) => replica))
     return (
       names.size === inSync.length &&

@@ -7,7 +7,7 @@ import {
   type Digest,
   type Envelope,
   invariant,
-  isSameVersions,
+  areClassVersionsEqual,
   Malformed,
   OPERATOR,
   readBuild,
@@ -30,7 +30,7 @@ const SETTLED_NS = 600_000_000_000n
  * Describes which build (version of the application code) executes the log, and at which log entry that build
  * became active.
  */
-export interface BuildStatement {
+export interface BuildActivation {
   readonly build: Build
   /**
    * The build starts from the checkpoint at this position and executes all later entries. 0 for the first
@@ -68,7 +68,7 @@ interface BuildAnnouncement {
 export class ActiveBuildTracker {
   readonly #votes: number
   #roster: Roster
-  #stated: BuildStatement | undefined
+  #stated: BuildActivation | undefined
   readonly #announcements = new Map<ReplicaId, BuildAnnouncement>()
   #certificates: AttestationTally
   /** Position of a requested checkpoint that is not yet certified; 0 if there is none. */
@@ -105,7 +105,7 @@ export class ActiveBuildTracker {
    * became active. Undefined until the first build is activated. Until then, each replica executes the log
    * with the build that it runs itself.
    */
-  get statement(): BuildStatement | undefined {
+  get statement(): BuildActivation | undefined {
     return this.#stated
   }
 
@@ -184,7 +184,7 @@ export class ActiveBuildTracker {
     timeNs: bigint,
     envelope: Envelope | undefined,
     source: string,
-  ): BuildStatement | undefined {
+  ): BuildActivation | undefined {
     if (envelope?._tag === "Runs") this.#handleAnnouncement(envelope, seq, timeNs)
     if (this.#stated === undefined) return envelope?._tag === "Runs" ? this.#begin(seq, timeNs) : undefined
     if (envelope?._tag === "Batch" || envelope?._tag === "Opening") {
@@ -212,7 +212,7 @@ export class ActiveBuildTracker {
   upgraded({ versions }: Schema): void {
     const { classes = new Map<string, ClassSummary>() } = this.#stated?.build ?? {}
     const own = new Map([...classes].map(([type, { version }]) => [type, version]))
-    if (this.#stated !== undefined && !isSameVersions(own, versions)) this.#hasEnded = true
+    if (this.#stated !== undefined && !areClassVersionsEqual(own, versions)) this.#hasEnded = true
   }
 
   /** Whether an attestation was made by the active build. */
@@ -249,7 +249,7 @@ export class ActiveBuildTracker {
   }
 
   /** Activates the first build, once all voters run it and each has seen the others' announcements. */
-  #begin(seq: number, timeNs: bigint): BuildStatement | undefined {
+  #begin(seq: number, timeNs: bigint): BuildActivation | undefined {
     const { voters } = this.#roster
     const announcements = voters.map((voter) => this.#announcements.get(voter))
     const build = announcements[0]?.build
@@ -284,13 +284,13 @@ export class ActiveBuildTracker {
    * most one of three things: activates a new build, goes back to replying immediately, or requests a
    * checkpoint so that withheld results can be released.
    */
-  #settle(seq: number, timeNs: bigint): BuildStatement | undefined {
+  #settle(seq: number, timeNs: bigint): BuildActivation | undefined {
     const certified = this.#certifiedSeq
     if (certified >= this.#mark) this.#mark = 0
     const successor = certified >= this.#answered ? this.#successor() : undefined
     if (successor !== undefined) {
       const before = this.#stated?.build
-      const isUpgrade = before !== undefined && !canSucceed(before.classes, successor.classes)
+      const isUpgrade = before !== undefined && !canTakeOverStateFromBuild(before.classes, successor.classes)
       this.#certificates.adopt(this.#roster.voters)
       this.#mark = this.#changedAt = seq
       this.#changedNs = timeNs
@@ -332,7 +332,8 @@ export class ActiveBuildTracker {
         found === undefined ||
         candidate.count > found.count ||
         (candidate.count === found.count && candidate.at > found.at)
-      const isAble = candidate.count >= this.#votes && canSucceed(build.classes, stated.classes)
+      const isAble =
+        candidate.count >= this.#votes && canTakeOverStateFromBuild(build.classes, stated.classes)
       if (isAhead && (isAble || build.digest === stated.digest)) found = candidate
     }
     return found?.build.digest === stated.digest ? undefined : found?.build
@@ -437,7 +438,7 @@ export class ActiveBuildTracker {
  * Whether a build that defines the classes `next` can use the state written by a build that defines the
  * classes `before`. True if `next` contains every class of `before`, at the same or a higher version.
  */
-export function canSucceed(
+export function canTakeOverStateFromBuild(
   next: ReadonlyMap<string, ClassSummary>,
   before: ReadonlyMap<string, ClassSummary>,
 ): boolean {

@@ -1,7 +1,7 @@
 import {
   type ActorTable,
   isSampled,
-  type CommandObservation,
+  type CommandTraceHandle,
   type CommandObserver,
   type CommandPosition,
   type Stopwatch,
@@ -12,15 +12,15 @@ import {
   type Batch,
   type BatchCommand,
   ByteWriter,
-  type SessionOpening,
+  type OpenSessionEntry,
   type RefusalReason,
   SessionId,
   type SessionTable,
   SPAN_ID_LENGTH_MAX,
   commandTraceOf,
-  VOTE_SPANS_MAX,
-  type VoteSpans,
-  writeRefused,
+  VOTE_TRACE_SPAN_IDS_MAX,
+  type VoteTraceSpanIds,
+  writeRefusedOutcome,
 } from "@lockstep/core"
 import type { LogCursor } from "../../replica/log-cursor.ts"
 
@@ -42,7 +42,7 @@ export class BatchExecutor {
    * For each batch result, the ids of the tracing spans of its commands. Span ids differ between replicas, so
    * they are kept outside the replicated state.
    */
-  readonly #spans = new WeakMap<StoredBatchResult, VoteSpans>()
+  readonly #spans = new WeakMap<StoredBatchResult, VoteTraceSpanIds>()
   #executed = 0
   #repeated = 0
 
@@ -73,12 +73,12 @@ export class BatchExecutor {
   }
 
   /** Returns this replica's span ids for the traced commands of a result. */
-  spansOf(answer: StoredBatchResult): VoteSpans | undefined {
+  spansOf(answer: StoredBatchResult): VoteTraceSpanIds | undefined {
     return this.#spans.get(answer)
   }
 
   /** Opens a session. Its id is the current log position. */
-  open(opening: SessionOpening): StoredBatchResult {
+  open(opening: OpenSessionEntry): StoredBatchResult {
     const session = SessionId(this.#cursor.seq)
     this.#sessions.open(session, opening.client)
     return this.#resultAtCursor(session, opening.number, 0, NO_OUTCOMES)
@@ -133,14 +133,14 @@ export class BatchExecutor {
     let spans: Map<number, string> | undefined
     for (let index = 0; index < batch.commands.length; index++) {
       if (writer.length >= room) {
-        writeRefused(writer, "Postponed", "")
+        writeRefusedOutcome(writer, "Postponed", "")
         continue
       }
       const command = batch.commands[index] as BatchCommand // the index is in bounds
       const target = targets[command.method] as ResolvedMethod | "UnknownActor" | "UnknownMethod" // the decoder checked the index
       if (typeof target === "string") {
         const name = batch.methods[command.method]
-        writeRefused(writer, target, `this group hosts no ${name?.type}/${name?.member}`)
+        writeRefusedOutcome(writer, target, `this group hosts no ${name?.type}/${name?.member}`)
         continue
       }
       position.index = index
@@ -159,7 +159,7 @@ export class BatchExecutor {
       observation.end(writer.view().subarray(start))
       if (!isNamed(observation.span)) continue
       spans ??= new Map()
-      if (spans.size < VOTE_SPANS_MAX) spans.set(index, observation.span)
+      if (spans.size < VOTE_TRACE_SPAN_IDS_MAX) spans.set(index, observation.span)
     }
     this.#executed += batch.commands.length
     const answer = this.#resultAtCursor(batch.session, batch.number, batch.commands.length, writer.take())
@@ -180,7 +180,7 @@ export class BatchExecutor {
       readonly command: BatchCommand
       readonly position: CommandPosition
     },
-  ): CommandObservation {
+  ): CommandTraceHandle {
     const { target, command, position } = run
     const { key } = command
     const { type } = target.definition
@@ -193,7 +193,7 @@ export class BatchExecutor {
   #refuse(batch: Batch, reason: RefusalReason, detail: string): StoredBatchResult {
     const writer = this.#outcomes
     writer.reset()
-    for (let i = 0; i < batch.commands.length; i++) writeRefused(writer, reason, detail)
+    for (let i = 0; i < batch.commands.length; i++) writeRefusedOutcome(writer, reason, detail)
     return this.#resultAtCursor(batch.session, batch.number, batch.commands.length, writer.take())
   }
 

@@ -5,9 +5,9 @@ import {
   type Build,
   type ClientId,
   type Digest,
-  buildDifferences,
+  describeBuildDifferences,
   encodeBuildAnnouncement,
-  encodeBuildWaiver,
+  encodeAbandonBuildEntry,
   type Envelope,
   type ReplicaId,
   type Roster,
@@ -18,7 +18,11 @@ import {
 import type { BuildStatus } from "../../protocol/status.ts"
 import type { CheckpointHeader } from "./checkpoint.ts"
 import type { StableCheckpoint } from "./attestation-tally.ts"
-import { canSucceed, ActiveBuildTracker, type BuildStatement } from "./active-build-tracker.ts"
+import {
+  canTakeOverStateFromBuild,
+  ActiveBuildTracker,
+  type BuildActivation,
+} from "./active-build-tracker.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 
 /** Retry interval, in ticks, for a build announcement that has not appeared in the log. */
@@ -145,7 +149,7 @@ export class BuildCutover {
   read(
     entry: { readonly seq: number; readonly timeNs: bigint; readonly source: string },
     envelope: Envelope | undefined,
-  ): BuildStatement | undefined {
+  ): BuildActivation | undefined {
     const change = this.#stated.read(entry.seq, entry.timeNs, envelope, entry.source)
     if (this.#takesOverAt !== undefined) {
       if (entry.seq < this.#takesOverAt) return change
@@ -259,7 +263,7 @@ export class BuildCutover {
     const { abandonedUpTo } = this.#stated
     if (!this.#mayWaive || abandonedUpTo === undefined || this.#ticks < ANNOUNCE_RETRY_TICKS) return undefined
     this.#ticks = 0
-    return encodeBuildWaiver(abandonedUpTo)
+    return encodeAbandonBuildEntry(abandonedUpTo)
   }
 
   get status(): BuildStatus | undefined {
@@ -293,7 +297,7 @@ export class BuildCutover {
     const { statement } = this.#stated
     return statement === undefined || this.#built === undefined
       ? []
-      : buildDifferences(statement.build, this.#built)
+      : describeBuildDifferences(statement.build, this.#built)
   }
 
   get #isOwnBuildActive(): boolean {
@@ -324,7 +328,7 @@ function assertCanSucceed(own: Build, stated: Build, seq: number): void {
         `raise the class to version ${version + 1}, and add a migration from version ${version} that produces the new fields`,
       )
   }
-  if (!canSucceed(own.classes, stated.classes))
+  if (!canTakeOverStateFromBuild(own.classes, stated.classes))
     throw new Error("internal error: an incompatible build passed the build checks")
 }
 

@@ -14,7 +14,7 @@ import {
   BUCKET_DIGESTS_PER_STEP,
   CHECKPOINT_ROWS_PER_STEP,
   type Checkpoint,
-  CHECKPOINT_COMMANDS_MAX,
+  COMMANDS_BETWEEN_CHECKPOINTS_MAX,
   type CheckpointChanges,
   ENTRY_OVERHEAD_BYTES,
 } from "../../protocol/checkpoint.ts"
@@ -77,11 +77,11 @@ export interface AttestationResult {
 }
 
 /** The fields of a checkpoint header that are known before its rows are digested. */
-export type CheckpointPosition = Omit<CheckpointHeader, "root">
+export type CheckpointHeaderWithoutRoot = Omit<CheckpointHeader, "root">
 
 /** A checkpoint whose rows are still being collected. */
 interface PartialCheckpoint {
-  readonly position: CheckpointPosition
+  readonly position: CheckpointHeaderWithoutRoot
   readonly slot: number
   readonly isReplayed: boolean
   readonly isAwaited: boolean
@@ -99,7 +99,7 @@ export class CheckpointTracker {
    * Returns the checkpoint header fields as of the last entry read. This is a callback so that the fields are
    * computed only when a checkpoint begins.
    */
-  readonly #currentPosition: () => CheckpointPosition
+  readonly #currentPosition: () => CheckpointHeaderWithoutRoot
   readonly #checkpointer: Checkpointer
   readonly #stability: AttestationTally
   /** This replica's checkpoints since the latest durable one, by position. */
@@ -138,7 +138,7 @@ export class CheckpointTracker {
     voter: Voter,
     actors: ActorTable,
     sessions: SessionTable,
-    here: () => CheckpointPosition,
+    here: () => CheckpointHeaderWithoutRoot,
   ) {
     this.#options = options
     this.#currentPosition = here
@@ -222,7 +222,7 @@ export class CheckpointTracker {
     const [batches, commands] = envelope?._tag === "Batch" ? [1, envelope.commands.length] : [0, 0]
     const share = Math.max(
       batches / checkpointEveryBatches,
-      commands / CHECKPOINT_COMMANDS_MAX,
+      commands / COMMANDS_BETWEEN_CHECKPOINTS_MAX,
       bytes / checkpointEveryBytes,
     )
     const complete = this.#takeRows(Math.ceil((this.#partial?.rows ?? 0) * share))
@@ -231,7 +231,7 @@ export class CheckpointTracker {
     this.#batches += batches
     const isDue =
       this.#batches >= checkpointEveryBatches ||
-      this.#commands >= CHECKPOINT_COMMANDS_MAX ||
+      this.#commands >= COMMANDS_BETWEEN_CHECKPOINTS_MAX ||
       this.#bytes >= checkpointEveryBytes
     if (!isDue) {
       this.#serializeIfLarge(bytes)

@@ -12,16 +12,22 @@ import {
 } from "@lockstep/core"
 import type { Checkpoint, CheckpointChanges, CheckpointReader } from "../../protocol/checkpoint.ts"
 import type { Coding } from "../../storage/erasure-coded.ts"
-import { actorRowId, actorOf, damagedRowError, sessionRowId, sessionOf } from "../../storage/row.ts"
+import {
+  actorRowId,
+  parseActorRow,
+  damagedRowError,
+  sessionRowId,
+  parseSessionRowId,
+} from "../../storage/row.ts"
 import {
   copiedBytes,
-  currentRoster,
+  rosterWithoutPreviousCodec,
   decode,
   encode,
   hexDigest,
   uint64,
   varint,
-  versioned,
+  versionedStruct,
 } from "../../wire/codec.ts"
 import { Format } from "../../wire/formats.ts"
 import { CheckpointShards } from "./shards.ts"
@@ -128,8 +134,8 @@ export class Checkpointer {
     for (const [id, bytes] of checkpoint.rows) {
       this.#tree.set(id, bytes)
       this.#shards?.restore(id, bytes)
-      const actor = actorOf(id, bytes)
-      if (actor === undefined) sessions.set(sessionOf(id), bytes)
+      const actor = parseActorRow(id, bytes)
+      if (actor === undefined) sessions.set(parseSessionRowId(id), bytes)
       else
         try {
           onActor(actor)
@@ -170,7 +176,7 @@ export class Checkpointer {
     }
     const rows = function* (): Generator<ActorRow> {
       for (const [id, bytes] of shelf.rows()) {
-        const actor = actorOf(id, bytes)
+        const actor = parseActorRow(id, bytes)
         if (actor !== undefined) yield actor
       }
     }
@@ -183,15 +189,15 @@ const commonFields = {
   chain: hexDigest,
   chainBefore: hexDigest,
   timeNs: uint64,
-  roster: currentRoster,
+  roster: rosterWithoutPreviousCodec,
   schema: { write: writeSchema, read: readSchema },
   since: varint,
 }
-const withoutBuilds = versioned(Format.StateMachineCheckpoint, "checkpoint", {
+const withoutBuilds = versionedStruct(Format.StateMachineCheckpoint, "checkpoint", {
   ...commonFields,
   root: hexDigest,
 })
-const withBuilds = versioned(Format.StateMachineCheckpointWithBuilds, "checkpoint", {
+const withBuilds = versionedStruct(Format.StateMachineCheckpointWithBuilds, "checkpoint", {
   ...commonFields,
   builds: copiedBytes,
   root: hexDigest,

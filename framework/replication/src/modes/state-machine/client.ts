@@ -17,7 +17,7 @@ import type {
   SubmittedCall,
 } from "../../protocol/mode.ts"
 import { type ReceivedVote, VoteInbox } from "./vote-inbox.ts"
-import { APPEND_RETRY_MS, PendingBatch, type VoteQuorum, type TickTimes } from "./pending-batch.ts"
+import { APPEND_RETRY_MS, PendingBatch, type VoteQuorum, type ClientTickTimestamps } from "./pending-batch.ts"
 import { RosterRefreshBackoff } from "../../client/roster-refresh-backoff.ts"
 import { VoteAudit } from "./vote-audit.ts"
 
@@ -309,7 +309,7 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
    * Resends a batch that the log has not acknowledged. Also requests any votes or encoded outcomes that are
    * missing and overdue. Encoded outcomes can be large, so they are requested from one replica at a time.
    */
-  #retryMissing(pending: PendingBatch<Call>, times: TickTimes): void {
+  #retryMissing(pending: PendingBatch<Call>, times: ClientTickTimestamps): void {
     const { ballot } = pending
     const { nowMs, heardMs } = times
     if (pending.unconfirmed && !ballot.ordered && heardMs >= pending.appendAtMs) this.#append(pending, nowMs)

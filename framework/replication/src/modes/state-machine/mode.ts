@@ -1,7 +1,7 @@
 import { type FaultModel, voteRequirementFor } from "@lockstep/core"
 import type { Coding } from "../../storage/erasure-coded.ts"
 import type { ReplicationMode, SubmittedCall } from "../../protocol/mode.ts"
-import { CertificateReader } from "./certificate-reader.ts"
+import { CheckpointCertificateScanner } from "./checkpoint-certificate-scanner.ts"
 import { StateMachineClient } from "./client.ts"
 import { StateMachineReplica } from "./replica.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
@@ -65,7 +65,7 @@ export function stateMachine(options: StateMachineOptions): StateMachineMode {
     traits: TRAITS,
     execution: "everywhere",
     tickMs: 500,
-    certificates: (log) => new CertificateReader({ ...log, quorum: holding }),
+    certificates: (log) => new CheckpointCertificateScanner({ ...log, quorum: holding }),
     replica: ({ caution, ...init }: StateMachineReplicaOptions) =>
       new StateMachineReplica(init, {
         votes: caution?.quorum ?? votes,

@@ -2,7 +2,7 @@ import {
   type StoredBatchResult,
   type Batch,
   decodeOutcomes,
-  decodeStatement,
+  decodeVoteStatement,
   decodeVote,
   invariant,
   Malformed,
@@ -10,7 +10,7 @@ import {
   splitOutcomes,
 } from "@lockstep/core"
 import type { ReplicaOptions } from "../../protocol/mode.ts"
-import { Ballot } from "./ballot.ts"
+import { BatchVoteCollector } from "./batch-vote-collector.ts"
 
 /** A call for which the build under test produced a different outcome than the voters. */
 export interface OutcomeDifference {
@@ -23,7 +23,7 @@ export interface OutcomeDifference {
 }
 
 /** Comparison results for one method: how many calls were compared, and how many differed. */
-export interface MethodComparison {
+export interface MethodOutcomeComparison {
   readonly compared: number
   readonly differing: number
   /** The differing call with the lowest log position. */
@@ -32,7 +32,7 @@ export interface MethodComparison {
 
 /** A batch that is still waiting for the voters' decision or for the local result. */
 interface OpenBatch {
-  readonly ballot: Ballot
+  readonly ballot: BatchVoteCollector
   own?: { readonly batch: Batch; readonly answer: StoredBatchResult }
   bytes: number
 }
@@ -51,7 +51,7 @@ export class OutcomeComparator {
   readonly #of: Pick<ReplicaOptions, "partition" | "roster">
   readonly #needed: number
   readonly #open = new Map<string, OpenBatch>()
-  readonly #methods = new Map<string, MethodComparison>()
+  readonly #methods = new Map<string, MethodOutcomeComparison>()
   #bytes = 0
 
   constructor(of: Pick<ReplicaOptions, "partition" | "roster">, needed: number) {
@@ -60,7 +60,7 @@ export class OutcomeComparator {
   }
 
   /** Comparison results for each actor method, keyed by `<class name>.<method name>`. */
-  get methods(): ReadonlyMap<string, MethodComparison> {
+  get methods(): ReadonlyMap<string, MethodOutcomeComparison> {
     return this.#methods
   }
 
@@ -76,7 +76,7 @@ export class OutcomeComparator {
     const { partition, roster } = this.#of
     try {
       const vote = decodeVote(bytes)
-      const statement = decodeStatement(vote.statement)
+      const statement = decodeVoteStatement(vote.statement)
       if (vote.replica !== from || !roster.voters.includes(vote.replica)) return
       if (statement.partition !== partition || statement.epoch !== roster.epoch) return
       const open = this.#grow(statement, bytes.length)
@@ -93,7 +93,11 @@ export class OutcomeComparator {
       this.#close(name)
     }
     const open = this.#open.get(nameOf(of)) ?? {
-      ballot: new Ballot({ needed: this.#needed, replicas: this.#of.roster.voters, count: of.count }),
+      ballot: new BatchVoteCollector({
+        needed: this.#needed,
+        replicas: this.#of.roster.voters,
+        count: of.count,
+      }),
       bytes: 0,
     }
     this.#open.set(nameOf(of), open)

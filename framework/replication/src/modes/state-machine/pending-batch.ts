@@ -9,8 +9,8 @@ import {
   type ReplicaId,
   type VoteStatement,
 } from "@lockstep/core"
-import { ClientBatch, type SealedBatch } from "../../client/client-batch.ts"
-import { Ballot } from "./ballot.ts"
+import { ClientBatch, type EncodedClientBatch } from "../../client/client-batch.ts"
+import { BatchVoteCollector } from "./batch-vote-collector.ts"
 
 /** Delay before resending an entry that the log has not acknowledged. */
 export const APPEND_RETRY_MS = 1000
@@ -34,7 +34,7 @@ const PARTS_GRACE_MS = 1000
 
 /** A batch that was sent to the log and is waiting for a quorum of votes. */
 export class PendingBatch<Call> extends ClientBatch<Call> {
-  ballot: Ballot
+  ballot: BatchVoteCollector
   /** Number of times the batch was sent to the log. */
   appends = 0
   ackedSeq: number | undefined
@@ -57,14 +57,14 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
    */
   #wasOrdered = false
 
-  constructor(batch: SealedBatch<Call>, quorum: VoteQuorum) {
+  constructor(batch: EncodedClientBatch<Call>, quorum: VoteQuorum) {
     super(batch)
     this.#quorum = quorum
     this.ballot = this.#newBallot()
   }
 
-  #newBallot(): Ballot {
-    return new Ballot({ ...this.#quorum, count: this.calls.length })
+  #newBallot(): BatchVoteCollector {
+    return new BatchVoteCollector({ ...this.#quorum, count: this.calls.length })
   }
 
   /**
@@ -124,7 +124,7 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
    * Whether to request missing votes now. `partMs` is when a non-final part of any multi-part vote last
    * arrived.
    */
-  shouldRequest({ nowMs, heardMs }: TickTimes, partMs: number): boolean {
+  shouldRequest({ nowMs, heardMs }: ClientTickTimestamps, partMs: number): boolean {
     const mayCome = nowMs < partMs + VOTE_REQUEST_MS && nowMs < (this.#graceUntilMs ?? 0)
     return heardMs >= this.requestAtMs && !mayCome
   }
@@ -215,7 +215,7 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
   }
 }
 
-export interface TickTimes {
+export interface ClientTickTimestamps {
   readonly nowMs: number
   /**
    * The time up to which the client is known to have received every message that the server had for it. A

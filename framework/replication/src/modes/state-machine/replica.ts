@@ -4,7 +4,7 @@ import {
   type ClientId,
   type Digest,
   decodeVoteRequest,
-  buildDifferences,
+  describeBuildDifferences,
   type Entry,
   type Envelope,
   Malformed,
@@ -17,15 +17,15 @@ import type { HaltReport } from "../../protocol/halt.ts"
 import type { LogAttached } from "../../protocol/log.ts"
 import type { ClockReading, ReplicaInput, ReplicaOutput, ReplicaProtocol } from "../../protocol/mode.ts"
 import type { ReplicaStatus } from "../../protocol/status.ts"
-import { authenticEnvelopeOf } from "../../replica/authentic-envelope.ts"
+import { decodeAuthenticatedEnvelope } from "../../replica/authentic-envelope.ts"
 import { SchemaTracker } from "./schema-tracker.ts"
 import { decodeCheckpointHeader } from "./checkpoint.ts"
 import { CheckpointTracker, type AttestationResult, type CheckpointPolicy } from "./checkpoint-tracker.ts"
 import { BatchExecutor } from "./batch-executor.ts"
-import { type VotePayload, Voter } from "./voter.ts"
+import { type VoteOutcomeInclusion, Voter } from "./voter.ts"
 import { type LogViolation, LogCursor } from "../../replica/log-cursor.ts"
 import { PeerGossip } from "./peer-gossip.ts"
-import type { BuildStatement } from "./active-build-tracker.ts"
+import type { BuildActivation } from "./active-build-tracker.ts"
 import { StateTransfer } from "./state-transfer.ts"
 import { BuildCutover } from "./build-cutover.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
@@ -390,7 +390,7 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   #execute(entry: Entry, outputs: Array<ReplicaOutput>): void {
-    const envelope = authenticEnvelopeOf(entry)
+    const envelope = decodeAuthenticatedEnvelope(entry)
     const { seq, source } = entry
     const change = this.#cutover.read({ seq, source, timeNs: this.#cursor.timeNs }, envelope)
     if (change !== undefined) this.#handleBuildChange(change, outputs)
@@ -405,16 +405,20 @@ export class StateMachineReplica implements ReplicaProtocol {
    * Handles a change of the active build. The new build may start at an entry that this replica has already
    * executed.
    */
-  #handleBuildChange(change: BuildStatement, outputs: Array<ReplicaOutput>): void {
+  #handleBuildChange(change: BuildActivation, outputs: Array<ReplicaOutput>): void {
     this.#build.handleBuildChange(change)
     if (this.#isReplaying) return
     const { build, since, before } = change
-    const report = { build: build.digest, since, differences: before ? buildDifferences(before, build) : [] }
+    const report = {
+      build: build.digest,
+      since,
+      differences: before ? describeBuildDifferences(before, build) : [],
+    }
     outputs.push({ _tag: "Report", event: { event: "build", ...report } })
   }
 
   #apply(envelope: Envelope | undefined, source: string, outputs: Array<ReplicaOutput>): void {
-    if (envelope === undefined || envelope._tag === "ModeEntry") return void this.#malformed++
+    if (envelope === undefined || envelope._tag === "ModeSpecificEntry") return void this.#malformed++
     if (envelope._tag === "Reconfiguration") return this.#reconfigure(envelope.roster, source, outputs)
     // A replica whose build is inactive skips commands, but still tracks rosters and attestations.
     if (envelope._tag === "Runs" || envelope._tag === "Waiver") return // already handled by the cutover
@@ -531,7 +535,12 @@ export class StateMachineReplica implements ReplicaProtocol {
     }
   }
 
-  #vote(client: ClientId, answer: StoredBatchResult, outputs: Array<ReplicaOutput>, send: VotePayload): void {
+  #vote(
+    client: ClientId,
+    answer: StoredBatchResult,
+    outputs: Array<ReplicaOutput>,
+    send: VoteOutcomeInclusion,
+  ): void {
     if (!this.#isBuildConfirmed) return
     for (const bytes of this.#voter.vote(client, answer, send, this.#execution.spansOf(answer)))
       outputs.push({ _tag: "Send", to: client, bytes })

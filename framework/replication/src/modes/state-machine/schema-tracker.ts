@@ -1,16 +1,16 @@
 import { type ActorDefinition, WrongBuild } from "@lockstep/actor"
 import {
   invariant,
-  isSameVersions,
+  areClassVersionsEqual,
   schemaRejectionReason,
   type Schema,
-  SCHEMA_TYPES_MAX,
+  SCHEMA_ACTOR_TYPES_MAX,
 } from "@lockstep/core"
 import type { CheckpointHeader } from "./checkpoint.ts"
-import type { BuildStatement } from "./active-build-tracker.ts"
+import type { BuildActivation } from "./active-build-tracker.ts"
 
 /** How a schema entry in the log affects this replica. */
-export type SchemaEffect =
+export type SchemaEntryResult =
   /** The entry is rejected, for example because another operator's upgrade came first. */
   | "ignored"
   /** The schema matches this build, which continues to execute. */
@@ -51,7 +51,7 @@ export class SchemaTracker {
 
   constructor(definitions: ReadonlyMap<string, ActorDefinition>) {
     invariant(
-      definitions.size <= SCHEMA_TYPES_MAX,
+      definitions.size <= SCHEMA_ACTOR_TYPES_MAX,
       "a group must not host more classes than a schema can hold",
     )
     this.#versions = new Map([...definitions].map(([type, { version }]) => [type, version]))
@@ -92,7 +92,7 @@ export class SchemaTracker {
 
   /** Whether a checkpoint's schema matches `versions` (default: this build's). */
   fits({ schema }: Pick<CheckpointHeader, "schema">, versions = this.#versions): boolean {
-    return isSameVersions(schema.versions, versions)
+    return areClassVersionsEqual(schema.versions, versions)
   }
 
   /**
@@ -105,7 +105,7 @@ export class SchemaTracker {
   }
 
   /** Applies a schema entry of the log, and returns its effect on this replica. */
-  follow(next: Schema, stated: { readonly source: string; readonly seq: number }): SchemaEffect {
+  follow(next: Schema, stated: { readonly source: string; readonly seq: number }): SchemaEntryResult {
     const { source, seq } = stated
     const current = this.#schema
     if (schemaRejectionReason(next, { source, current }) !== undefined) return "ignored"
@@ -116,7 +116,7 @@ export class SchemaTracker {
   }
 
   /** Handles a change of the active build, which may bring new class versions. */
-  handleBuildChange({ build, at, isUpgrade }: BuildStatement): void {
+  handleBuildChange({ build, at, isUpgrade }: BuildActivation): void {
     this.waitReason = undefined
     const versions = new Map([...build.classes].map(([type, { version }]) => [type, version]))
     // Until an operator declares a schema, each replica knows only its own versions.

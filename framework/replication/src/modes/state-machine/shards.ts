@@ -1,5 +1,11 @@
 import { bucketDigest, type Digest, ErasureCode, Malformed } from "@lockstep/core"
-import { decodeBucket, encodeBucket, bucketOfRow, shardId, shardSlotOf } from "../../storage/bucket.ts"
+import {
+  decodeBucket,
+  encodeBucket,
+  bucketOfRow,
+  shardRowId,
+  shardIndexOfRowId,
+} from "../../storage/bucket.ts"
 import type { Coding } from "../../storage/erasure-coded.ts"
 
 /** The shard index of a replica that stores no shard. */
@@ -47,9 +53,9 @@ export class CheckpointShards {
     const before = this.#slot
     this.#slot = slot
     for (const index of slot === before ? changed : this.#buckets.keys()) {
-      if (slot !== before && before !== NO_SLOT) rows.set(shardId(index, before), undefined)
+      if (slot !== before && before !== NO_SLOT) rows.set(shardRowId(index, before), undefined)
       const shard = this.#shard(index, slot)
-      if (slot !== NO_SLOT) rows.set(shardId(index, slot), shard)
+      if (slot !== NO_SLOT) rows.set(shardRowId(index, slot), shard)
     }
     return rows
   }
@@ -62,7 +68,7 @@ export class CheckpointShards {
     const rows = new Map<string, Uint8Array | undefined>()
     for (const index of this.#buckets.keys())
       for (let other = 0; other < this.#code.data + this.#code.parity; other++)
-        rows.set(shardId(index, other), undefined)
+        rows.set(shardRowId(index, other), undefined)
     for (const [id, bytes] of this.take(new Map(), slot)) rows.set(id, bytes)
     return rows
   }
@@ -115,7 +121,7 @@ function shardsOf(bytes: Uint8Array, index: number): ReadonlyArray<Shard> {
   try {
     // Take one shard per peer, which bounds the number of combinations.
     const [first] = decodeBucket(bytes, index)
-    const slot = first && shardSlotOf(first[0])
+    const slot = first && shardIndexOfRowId(first[0])
     return first === undefined || slot === undefined ? [] : [[slot, first[1]]]
   } catch (cause) {
     if (cause instanceof Malformed) return []

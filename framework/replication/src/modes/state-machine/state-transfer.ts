@@ -13,13 +13,13 @@ import { decodeBucket } from "../../storage/bucket.ts"
 import { BUCKETS_PER_REQUEST_MAX } from "../../storage/transfer-replies.ts"
 import type { StagedBucket, StagedCheckpoint, TransferReply } from "../../protocol/checkpoint.ts"
 import type { ReplicaOutput } from "../../protocol/mode.ts"
-import { CertificateReader } from "./certificate-reader.ts"
+import { CheckpointCertificateScanner } from "./checkpoint-certificate-scanner.ts"
 import type { SchemaTracker } from "./schema-tracker.ts"
 import { decodeCheckpointHeader } from "./checkpoint.ts"
 import type { CheckpointPolicy } from "./checkpoint-tracker.ts"
 import { TransferPeer } from "./transfer-peer.ts"
 import { CheckpointShards } from "./shards.ts"
-import { leftBehindMessage } from "../../replica/left-behind.ts"
+import { cannotCatchUpMessage } from "../../replica/left-behind.ts"
 import type { StableCheckpoint } from "./attestation-tally.ts"
 import type { BuildCutover } from "./build-cutover.ts"
 
@@ -60,7 +60,7 @@ interface Download {
 export class StateTransfer {
   readonly #replica: ReplicaId
   readonly #shards: CheckpointShards | undefined
-  readonly #certificates: CertificateReader
+  readonly #certificates: CheckpointCertificateScanner
   readonly #build: SchemaTracker
   /** Position of a checkpoint that this build cannot use; −1 if there is none. */
   #refused = -1
@@ -91,7 +91,7 @@ export class StateTransfer {
     this.#build = options.build
     this.#due = options.due
     this.#shards = holding.coding && new CheckpointShards(holding.coding)
-    this.#certificates = new CertificateReader({ from, roster, quorum: holding })
+    this.#certificates = new CheckpointCertificateScanner({ from, roster, quorum: holding })
     this.#staged = new Set(options.staged)
   }
 
@@ -118,7 +118,7 @@ export class StateTransfer {
 
   /** A message for operators if the transfer has stalled; undefined otherwise. */
   get waitReason(): string | undefined {
-    return this.#stalledTicks < STALLED_TICKS ? undefined : leftBehindMessage(this.from)
+    return this.#stalledTicks < STALLED_TICKS ? undefined : cannotCatchUpMessage(this.from)
   }
 
   /**

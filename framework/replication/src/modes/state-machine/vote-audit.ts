@@ -1,7 +1,7 @@
 import { FifoMap, invariant, type ReplicaId } from "@lockstep/core"
 import type { ClientCounts, ClientOutput } from "../../protocol/mode.ts"
 import type { Decision } from "../../protocol/decision.ts"
-import type { Ballot } from "./ballot.ts"
+import type { BatchVoteCollector } from "./batch-vote-collector.ts"
 import type { ReceivedVote } from "./vote-inbox.ts"
 import { VoterHealth } from "./voter-health.ts"
 import type { VoteQuorum } from "./pending-batch.ts"
@@ -25,7 +25,7 @@ export class VoteAudit {
   readonly #dissents = new Map<ReplicaId, number>()
   readonly #health = new VoterHealth()
   /** The vote tallies of batches that are already decided, but on which some replicas have not voted yet. */
-  readonly #open = new FifoMap<{ readonly ballot: Ballot; readonly bytes: number }>()
+  readonly #open = new FifoMap<{ readonly ballot: BatchVoteCollector; readonly bytes: number }>()
   #bytes = 0
 
   get counts(): Pick<ClientCounts, "matched" | "matches" | "dissents"> {
@@ -41,7 +41,7 @@ export class VoteAudit {
 
   /** Records a decision, and returns a `Dissent` output for each replica that voted differently. */
   decided(
-    { number, ballot }: { readonly number: number; readonly ballot: Ballot },
+    { number, ballot }: { readonly number: number; readonly ballot: BatchVoteCollector },
     { match, dissent, missing }: Decision,
     nowMs: number,
   ): ReadonlyArray<Dissent> {
@@ -74,7 +74,7 @@ export class VoteAudit {
     this.#health.clear()
   }
 
-  #remember(number: number, ballot: Ballot): void {
+  #remember(number: number, ballot: BatchVoteCollector): void {
     this.#forget(number)
     const bytes = ballot.bytes
     this.#open.set(number, { ballot, bytes })
@@ -93,7 +93,7 @@ export class VoteAudit {
     this.#health.matched(replica)
   }
 
-  #dissent(ballot: Ballot, replica: ReplicaId): Dissent {
+  #dissent(ballot: BatchVoteCollector, replica: ReplicaId): Dissent {
     countOne(this.#dissents, replica)
     this.#health.differed(replica)
     const [decided, voted] = [ballot.statement, ballot.statementOf(replica)]

@@ -1,5 +1,5 @@
 import {
-  decodeStatement,
+  decodeVoteStatement,
   decodeVote,
   Malformed,
   type Roster,
@@ -58,7 +58,7 @@ export class VoteInbox {
   }
 
   #parseStatement(text: string): VoteStatement | undefined {
-    const statement = decodeStatement(text)
+    const statement = decodeVoteStatement(text)
     const { group, partition, client } = this.#options
     const isOurs =
       statement.group === group && statement.partition === partition && statement.client === client

@@ -4,11 +4,11 @@ import {
   type ClientId,
   type Digest,
   digest,
-  encodeStatement,
+  encodeVoteStatement,
   encodeVote,
   rosterRejectionReason,
   type Roster,
-  type VoteSpans,
+  type VoteTraceSpanIds,
 } from "@lockstep/core"
 import type { ReplicaOptions } from "../../protocol/mode.ts"
 import type { Probation, ReplicaRole } from "../../protocol/status.ts"
@@ -18,13 +18,13 @@ import type { Probation, ReplicaRole } from "../../protocol/status.ts"
  * only the digest. `"designated"`: in full only if it is this replica's turn; the voters take turns by log
  * position.
  */
-export type VotePayload = "designated" | VoteRequest["wants"]
+export type VoteOutcomeInclusion = "designated" | VoteRequest["wants"]
 
 /**
  * Every replica sends outcomes up to this size with its vote. For larger ones, one replica sends the bytes
  * and the rest a digest.
  */
-export const INLINE_BYTES_MAX = 64 * 1024
+export const INLINE_OUTCOME_BYTES_MAX = 64 * 1024
 
 /**
  * Tracks whether this replica may vote, and in which epoch, and encodes its votes. The roster comes only from
@@ -112,16 +112,16 @@ export class Voter {
   vote(
     client: ClientId,
     answer: StoredBatchResult,
-    send: VotePayload,
-    spans: VoteSpans | undefined,
+    send: VoteOutcomeInclusion,
+    spans: VoteTraceSpanIds | undefined,
   ): ReadonlyArray<Buffer> {
     if (!this.mayVote) return []
     const { group, partition, replica } = this.#options
     const { epoch, voters } = this.#roster
     const { seq, chain, session, number, count, outcomes } = answer
-    const isLong = outcomes.length > INLINE_BYTES_MAX
+    const isLong = outcomes.length > INLINE_OUTCOME_BYTES_MAX
     // Fields are listed by hand: an object spread cost 10% of the time for a one-command entry.
-    const statement = encodeStatement({
+    const statement = encodeVoteStatement({
       group,
       epoch,
       partition,

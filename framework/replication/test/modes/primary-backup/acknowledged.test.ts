@@ -1,7 +1,7 @@
 import { encodeReconfiguration, Epoch, OutcomeUnknown, ReplicaId } from "@lockstep/core"
 import { primaryBackup, type PrimaryBackupOptions } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
-import { decodeMessage, encodeCheckpointSearch } from "../../../src/modes/primary-backup/message.ts"
+import { decodeMessage, encodeCheckpointSearchRequest } from "../../../src/modes/primary-backup/message.ts"
 import { decodeRequest } from "../../../src/modes/primary-backup/request.ts"
 import { decodeSnapshot } from "../../../src/modes/primary-backup/snapshot.ts"
 import { Checkpoints } from "../../harness/checkpoints.ts"
@@ -151,7 +151,7 @@ describe("an acknowledged write", () => {
     expect(group.term()?.inSync.toSorted()).toEqual([primary, first].toSorted())
     // A renewal that allows log truncation is in flight.
     group.log.late = []
-    const plea = encodeCheckpointSearch({ firstSeq: group.log.entries.length })
+    const plea = encodeCheckpointSearchRequest({ firstSeq: group.log.entries.length })
     for (const name of [primary, first]) group.tell(name, { _tag: "Peer", from: second, bytes: plea })
     group.advance(300)
     const disk = new Checkpoints()

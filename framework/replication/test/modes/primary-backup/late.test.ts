@@ -2,7 +2,7 @@ import { defineActor } from "@lockstep/actor"
 import { encodeReconfiguration, Epoch, ReplicaId } from "@lockstep/core"
 import { decodeTermEntry, primaryBackup, type PrimaryBackupOptions } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
-import { decodeMessage, encodeCheckpointSearch } from "../../../src/modes/primary-backup/message.ts"
+import { decodeMessage, encodeCheckpointSearchRequest } from "../../../src/modes/primary-backup/message.ts"
 import { DEFAULT_TIMING } from "../../../src/modes/primary-backup/rules.ts"
 import { decodeSnapshot } from "../../../src/modes/primary-backup/snapshot.ts"
 import { Counter } from "../../counter.ts"
@@ -297,7 +297,7 @@ describe("a restarted backup", () => {
     group.tell(primary, {
       _tag: "Peer",
       from: second,
-      bytes: encodeCheckpointSearch({ firstSeq: group.log.entries.length }),
+      bytes: encodeCheckpointSearchRequest({ firstSeq: group.log.entries.length }),
     })
     group.advance(500)
     const below = logRead(group, primary)

@@ -4,13 +4,13 @@ import {
   ClientId,
   decodeVote,
   encode,
-  encodeSessionOpening,
-  encodeShared,
+  encodeOpenSessionEntry,
+  encodeIntoSharedBuffer,
   encodeVote,
   ReplicaId,
   SESSION_LIMITS,
   SessionId,
-  writeReturned,
+  writeReturnedOutcome,
 } from "@lockstep/core"
 import { primaryBackup } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
@@ -105,7 +105,7 @@ describe("a reply", () => {
     const again = group.retry(lost)
     const term = group.term(second)?.term ?? 0
     const writer = new ByteWriter(16)
-    writeReturned(writer, encode(99))
+    writeReturnedOutcome(writer, encode(99))
     const outcomes = writer.take()
     for (let number = 0; number < 5; number++) {
       const about = { session: 1, number, count: 1, position: 3, term: term - 1 } as const
@@ -164,13 +164,13 @@ describe("an executed command whose reply was lost", () => {
       )
     }
     const [first, second] = [ClientId("first"), ClientId("second")]
-    const opened = ask(first, encodeSessionOpening({ client: first, number: 0 }))
+    const opened = ask(first, encodeOpenSessionEntry({ client: first, number: 0 }))
     const session = SessionId(opened._tag === "Answered" ? opened.session : 0)
     const writer = new BatchWriter()
-    writer.add("Counter", "add", "a", encodeShared([1]), undefined)
+    writer.add("Counter", "add", "a", encodeIntoSharedBuffer([1]), undefined)
     const batch = writer.seal({ client: first, session, number: 1, settledBelow: 0 })
     expect(ask(first, batch)).toMatchObject({ _tag: "Answered", number: 1 })
-    ask(second, encodeSessionOpening({ client: second, number: 0 }))
+    ask(second, encodeOpenSessionEntry({ client: second, number: 0 }))
     // The primary can no longer write or confirm that it is still the primary.
     group.network.partition([[primary, "c"], group.names.filter((name) => name !== primary)])
     group.advance(3000)

@@ -1,5 +1,5 @@
 import { ReplicaId } from "@lockstep/core"
-import { primaryBackup, type ReplicationMode, type ShipmentObserver } from "@lockstep/replication"
+import { primaryBackup, type ReplicationMode, type BackupReplicationObserver } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
 import { Cluster } from "../../harness/cluster.ts"
 
@@ -11,7 +11,7 @@ const NONE = ReplicaId("none")
 /** Starts an in-sync group with its notices cleared, and records the shipment events of traced commands. */
 function startGroup(mode: ReplicationMode) {
   const told: Array<string> = []
-  const shipments: ShipmentObserver = {
+  const shipments: BackupReplicationObserver = {
     recorded: ({ position }) => ({
       shipped: (backup) => {
         told.push(`${position} is sent to ${backup}`)

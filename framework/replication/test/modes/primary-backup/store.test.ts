@@ -1,4 +1,4 @@
-import { ClientId, digest, genesisRoster, GroupName, Partition, ReplicaId, SessionId } from "@lockstep/core"
+import { ClientId, digest, initialRoster, GroupName, Partition, ReplicaId, SessionId } from "@lockstep/core"
 import {
   encodeRecord,
   type JournalRecord,
@@ -10,7 +10,7 @@ import { ReplicaStore } from "../../../src/modes/primary-backup/store.ts"
 import { TermTracker } from "../../../src/modes/primary-backup/term-tracker.ts"
 import { actorRowId } from "../../../src/storage/row.ts"
 
-const roster = genesisRoster([ReplicaId("r0")])
+const roster = initialRoster([ReplicaId("r0")])
 const terms = new TermTracker(
   {
     replication: "asynchronous",

@@ -1,4 +1,4 @@
-import { ByteReader, ByteWriter, Epoch, genesisRoster, OPERATOR, ReplicaId } from "@lockstep/core"
+import { ByteReader, ByteWriter, Epoch, initialRoster, OPERATOR, ReplicaId } from "@lockstep/core"
 import {
   primaryBackup,
   type PrimaryBackupOptions,
@@ -9,9 +9,9 @@ import { describe, expect, it } from "vitest"
 import {
   type Candidacy,
   encodeCandidacy,
-  encodeRenewal,
+  encodeLeaseRenewal,
   type Incarnation,
-  type Renewal,
+  type LeaseRenewal,
 } from "../../../src/modes/primary-backup/term-entry.ts"
 
 const LEASE_MS = 1000
@@ -25,7 +25,7 @@ function group(options: PrimaryBackupOptions) {
   const rules = primaryBackupRulesOf(options)
   const names = Array.from({ length: rules.replicas }, (_, i) => ReplicaId(`r${i}`))
   const lives = names.map((replica): Incarnation => ({ replica, incarnation: "first" }))
-  const terms = new TermTracker(rules, genesisRoster(names))
+  const terms = new TermTracker(rules, initialRoster(names))
   const candidacy = (life: Incarnation | undefined, position: number): Candidacy => {
     const { term, number: after } = terms.current
     if (life === undefined) throw new Error("there are not so many")
@@ -34,7 +34,7 @@ function group(options: PrimaryBackupOptions) {
   for (const life of lives) if (terms.current.term === 0) terms.candidacy(candidacy(life, 0), atMs(0))
   const [primary = lives[0]] = terms.current.inSync
   if (primary === undefined) throw new Error("nobody is the primary")
-  const renewal: Renewal = {
+  const renewal: LeaseRenewal = {
     _tag: "Renewal",
     primary,
     term: 1,
@@ -103,22 +103,23 @@ describe("the log truncation point", () => {
   }))
 
   /** Returns how far a log with these entries, 600 ms apart, may be truncated. */
-  function below(envelopes: ReadonlyArray<Renewal | Candidacy>): number | undefined {
+  function below(envelopes: ReadonlyArray<LeaseRenewal | Candidacy>): number | undefined {
     const certificates = primaryBackup({ replication: "synchronous", replicas: 2 }).certificates({
       from: 1,
-      roster: genesisRoster([ReplicaId("r0"), ReplicaId("r1")]),
+      roster: initialRoster([ReplicaId("r0"), ReplicaId("r1")]),
     })
     certificates.read(
       envelopes.map((envelope, index) => {
         const writer = envelope._tag === "Candidacy" ? envelope.candidate : envelope.primary
-        const payload = envelope._tag === "Candidacy" ? encodeCandidacy(envelope) : encodeRenewal(envelope)
+        const payload =
+          envelope._tag === "Candidacy" ? encodeCandidacy(envelope) : encodeLeaseRenewal(envelope)
         return { seq: index + 1, timeNs: atMs(index * 600), source: `replica.${writer.replica}`, payload }
       }),
     )
     return certificates.durable?.seq
   }
 
-  function renewal(by: Incarnation | undefined, about: Partial<Renewal>): Renewal {
+  function renewal(by: Incarnation | undefined, about: Partial<LeaseRenewal>): LeaseRenewal {
     if (by === undefined || primary === undefined || backup === undefined) throw new Error("there are two")
     const inSync = about.inSync ?? [primary, backup]
     const rest = { committed: 0, horizon: 0, successor: undefined, logBelow: 0, leaseMs: LEASE_MS }

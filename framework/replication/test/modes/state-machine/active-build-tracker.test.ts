@@ -4,7 +4,7 @@ import {
   digest,
   type Envelope,
   Epoch,
-  genesisRoster,
+  initialRoster,
   ReplicaId,
 } from "@lockstep/core"
 import fc from "fast-check"
@@ -12,7 +12,7 @@ import { describe, expect, it } from "vitest"
 import { ActiveBuildTracker } from "../../../src/modes/state-machine/active-build-tracker.ts"
 
 const [r0, r1, r2] = ["r0", "r1", "r2"].map((name) => ReplicaId(name)) as [ReplicaId, ReplicaId, ReplicaId]
-const roster = genesisRoster([r0, r1, r2])
+const roster = initialRoster([r0, r1, r2])
 
 function built(name: string, version = 1): Build {
   const code = digest(Buffer.from(name))

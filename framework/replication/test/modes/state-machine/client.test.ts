@@ -1,9 +1,9 @@
 import {
-  decodeStatement,
+  decodeVoteStatement,
   decodeVote,
   digest,
   Diverged,
-  encodeStatement,
+  encodeVoteStatement,
   encodeVote,
   NoQuorum,
   OutcomeUnknown,
@@ -77,7 +77,7 @@ describe("a state machine client", () => {
     for (const message of w.network.toClient.splice(0)) {
       const { statement } = decodeVote(message.bytes)
       const garbage = Buffer.from([0xff])
-      const said = encodeStatement({ ...decodeStatement(statement), outcomes: digest(garbage) })
+      const said = encodeVoteStatement({ ...decodeVoteStatement(statement), outcomes: digest(garbage) })
       for (const bytes of encodeVote(r0, said, garbage)) w.network.toClient.push({ from: r0, bytes })
     }
     w.vote()

@@ -3,13 +3,13 @@ import {
   BatchWriter,
   ClientId,
   decodeEnvelope,
-  encodeShared,
-  encodeSessionOpening,
+  encodeIntoSharedBuffer,
+  encodeOpenSessionEntry,
   encodeReconfiguration,
-  encodeUpgrade,
+  encodeSchemaUpgradeEntry,
   type Entry,
   Epoch,
-  genesisRoster,
+  initialRoster,
   GroupName,
   OPERATOR,
   Partition,
@@ -30,7 +30,7 @@ import { at } from "../../harness/now.ts"
 
 const client = ClientId("someone")
 const voters = ["r0", "r1", "r2"].map(ReplicaId)
-const roster = genesisRoster(voters)
+const roster = initialRoster(voters)
 const coded = stateMachine({
   faults: 1,
   faultModel: "byzantine",
@@ -57,13 +57,13 @@ function entry(seq: number, payload: Uint8Array, source = `client.${client}`): E
 
 function batch(number = 1): Uint8Array {
   const writer = new BatchWriter()
-  writer.add("Counter", "add", "a", encodeShared([1]), undefined)
+  writer.add("Counter", "add", "a", encodeIntoSharedBuffer([1]), undefined)
   return writer.seal({ client, session: SessionId(1), number, settledBelow: 0 })
 }
 
 /** Returns a checkpoint after entry 2, as a peer with full copies stores it. */
 function checkpoint() {
-  const entries = [entry(1, encodeSessionOpening({ client, number: 0 })), entry(2, batch())]
+  const entries = [entry(1, encodeOpenSessionEntry({ client, number: 0 })), entry(2, batch())]
   const outputs = step(replica(byzantine), entries)
   const kept = outputs.find((output) => output._tag === "Persist")
   if (kept === undefined) throw new Error("a checkpoint was due")
@@ -116,8 +116,8 @@ describe("a checkpoint at an operator entry that fails to persist", () => {
     const keptAgain = (): ReadonlyArray<number> =>
       [1, 2, 3, 4].flatMap((nowMs) => persisted(protocol.step({ _tag: "Tick" }, at(nowMs))))
     step(protocol, [
-      entry(1, encodeSessionOpening({ client, number: 0 })),
-      entry(2, encodeUpgrade(schema), OPERATOR),
+      entry(1, encodeOpenSessionEntry({ client, number: 0 })),
+      entry(2, encodeSchemaUpgradeEntry(schema), OPERATOR),
     ])
     expect(keptAgain()).toEqual([2])
     expect(persisted(protocol.step({ _tag: "Entries", entries: [entry(3, batch())] }))).toEqual([3])

@@ -4,13 +4,13 @@ import {
   ClientId,
   type Digest,
   digest,
-  encodeShared,
+  encodeIntoSharedBuffer,
   encodeAttestation,
-  encodeSessionOpening,
-  encodeUpgrade,
+  encodeOpenSessionEntry,
+  encodeSchemaUpgradeEntry,
   type Entry,
   Epoch,
-  genesisRoster,
+  initialRoster,
   GroupName,
   OPERATOR,
   Partition,
@@ -27,7 +27,7 @@ const ACTORS = 10
 const OPTIONS = {
   group: GroupName("group"),
   partition: Partition(0),
-  roster: genesisRoster(["r0", "r1", "r2"].map(ReplicaId)),
+  roster: initialRoster(["r0", "r1", "r2"].map(ReplicaId)),
   logId: "log",
   replica: ReplicaId("r0"),
   definitions: defineActors([Counter]),
@@ -49,7 +49,7 @@ function replica(
     ...more,
   })
   protocol.step({ _tag: "Attached", logId: "log", firstSeq: 1, lastSeq: 0 })
-  read(protocol, entry(1, encodeSessionOpening({ client, number: 0 })))
+  read(protocol, entry(1, encodeOpenSessionEntry({ client, number: 0 })))
   return protocol
 }
 
@@ -60,7 +60,8 @@ function entry(seq: number, payload: Uint8Array, source = `client.${client}`): E
 /** Returns a batch with one command for each of `actors` actors. */
 function batch(seq: number, actors = ACTORS): Entry {
   const writer = new BatchWriter()
-  for (let i = 0; i < actors; i++) writer.add("Counter", "add", `key ${i}`, encodeShared([1]), undefined)
+  for (let i = 0; i < actors; i++)
+    writer.add("Counter", "add", `key ${i}`, encodeIntoSharedBuffer([1]), undefined)
   const number = 1 + (seq - 2) * ACTORS
   return entry(seq, writer.seal({ client, session: SessionId(1), number, settledBelow: 0 }))
 }
@@ -143,7 +144,7 @@ describe("an incremental checkpoint", () => {
   it("is completed immediately at an upgrade, because no more entries may follow", () => {
     const protocol = replica(1)
     const upgrade = (seq: number, number: number, version: number): Entry =>
-      entry(seq, encodeUpgrade({ number, versions: new Map([["Counter", version]]) }), OPERATOR)
+      entry(seq, encodeSchemaUpgradeEntry({ number, versions: new Map([["Counter", version]]) }), OPERATOR)
     read(protocol, upgrade(2, 1, 1), batch(3), batch(4))
     const outputs = read(protocol, upgrade(5, 2, 2))
     expect(kept(outputs).map(({ seq }) => seq)).toEqual([4, 5])
@@ -194,7 +195,11 @@ describe("a checkpoint triggered by log bytes", () => {
 
   it("is at the same position on a replica that started from an upgrade's checkpoint and skips that entry", () => {
     const options = { checkpointEveryBytes: 3 * size }
-    const upgrade = entry(2, encodeUpgrade({ number: 1, versions: new Map([["Counter", 1]]) }), OPERATOR)
+    const upgrade = entry(
+      2,
+      encodeSchemaUpgradeEntry({ number: 1, versions: new Map([["Counter", 1]]) }),
+      OPERATOR,
+    )
     const protocol = replica(undefined, 1000, options)
     const [first] = kept(read(protocol, upgrade))
     if (first === undefined) throw new Error("an upgrade has a checkpoint")

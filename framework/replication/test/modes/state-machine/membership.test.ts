@@ -1,8 +1,8 @@
 import {
-  decodeStatement,
+  decodeVoteStatement,
   decodeVote,
   encodeReconfiguration,
-  encodeStatement,
+  encodeVoteStatement,
   encodeVote,
   Epoch,
   OPERATOR,
@@ -50,14 +50,14 @@ function tell(w: Cluster, next: Roster): void {
 /** Lists the sender and epoch of each vote in flight to the client. */
 function votes(w: Cluster): ReadonlyArray<string> {
   return w.network.toClient.map(
-    ({ from, bytes }) => `${from} in ${decodeStatement(decodeVote(bytes).statement).epoch}`,
+    ({ from, bytes }) => `${from} in ${decodeVoteStatement(decodeVote(bytes).statement).epoch}`,
   )
 }
 
 /** Rewrites a vote with another replica's name and another epoch. */
 function claimed(bytes: Uint8Array, replica: ReplicaId, epoch: number): Uint8Array {
   const vote = decodeVote(bytes)
-  const statement = encodeStatement({ ...decodeStatement(vote.statement), epoch: Epoch(epoch) })
+  const statement = encodeVoteStatement({ ...decodeVoteStatement(vote.statement), epoch: Epoch(epoch) })
   const [message] = encodeVote(replica, statement, vote.bytes)
   if (message === undefined) throw new Error("a vote is a message")
   return message

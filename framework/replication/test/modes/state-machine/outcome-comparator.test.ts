@@ -3,19 +3,19 @@ import {
   ByteWriter,
   ClientId,
   digest,
-  encodeStatement,
+  encodeVoteStatement,
   encodeVote,
-  genesisRoster,
+  initialRoster,
   GroupName,
   Partition,
   ReplicaId,
   SessionId,
-  writeReturned,
+  writeReturnedOutcome,
 } from "@lockstep/core"
 import { beforeEach, expect, it } from "vitest"
 import { OutcomeComparator } from "../../../src/modes/state-machine/outcome-comparator.ts"
 
-const roster = genesisRoster(["r0", "r1", "r2"].map(ReplicaId))
+const roster = initialRoster(["r0", "r1", "r2"].map(ReplicaId))
 const call = { client: ClientId("c"), session: SessionId(1), number: 0 }
 let comparison: OutcomeComparator
 beforeEach(() => void (comparison = new OutcomeComparator({ partition: Partition(0), roster }, 2)))
@@ -23,7 +23,7 @@ const found = () => comparison.methods.get("Counter.add")
 
 function answerOf(seq: number, values: ReadonlyArray<number>) {
   const writer = new ByteWriter(64)
-  for (const value of values) writeReturned(writer, value)
+  for (const value of values) writeReturnedOutcome(writer, value)
   return { ...call, seq, chain: digest(""), count: values.length, outcomes: writer.take() }
 }
 
@@ -41,7 +41,7 @@ function vote(
 ): void {
   const { outcomes, ...answer } = answerOf(seq, values)
   const place = { group: GroupName("bank"), epoch: roster.epoch, partition: Partition(partition) }
-  const statement = encodeStatement({ ...answer, ...place, outcomes: digest(outcomes) })
+  const statement = encodeVoteStatement({ ...answer, ...place, outcomes: digest(outcomes) })
   for (const bytes of encodeVote(ReplicaId(replica), statement, outcomes)) comparison.handleVote(from, bytes)
 }
 

@@ -1,4 +1,4 @@
-import { decodeStatement, decodeVote } from "@lockstep/core"
+import { decodeVoteStatement, decodeVote } from "@lockstep/core"
 import { expect, it } from "vitest"
 import { byzantine } from "../../counter.ts"
 import { Cluster } from "../../harness/cluster.ts"
@@ -13,7 +13,7 @@ function runWithout(w: Cluster, number: number): void {
     while (w.network.toReplica.length > 0) w.ask()
     while (w.network.toClient.length > 0) {
       const [message] = w.network.toClient
-      if (message !== undefined && decodeStatement(decodeVote(message.bytes).statement).number === number)
+      if (message !== undefined && decodeVoteStatement(decodeVote(message.bytes).statement).number === number)
         w.network.toClient.shift()
       else w.vote()
     }

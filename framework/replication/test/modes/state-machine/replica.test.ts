@@ -2,11 +2,11 @@ import { type ActorContext, Command, Replicated } from "@lockstep/actor"
 import {
   BatchWriter,
   ClientId,
-  decodeStatement,
+  decodeVoteStatement,
   decodeVote,
-  encodeShared,
+  encodeIntoSharedBuffer,
   encodeVoteRequest,
-  encodeSessionOpening,
+  encodeOpenSessionEntry,
   type Entry,
   ReplicaId,
   SessionId,
@@ -28,15 +28,15 @@ function world(): Cluster {
 /** Returns a batch with one `add(1)` on actor "a", in the session opened by entry 1. */
 function add(number: number, settledBelow = 0): Uint8Array {
   const writer = new BatchWriter()
-  writer.add("Counter", "add", "a", encodeShared([1]), undefined)
+  writer.add("Counter", "add", "a", encodeIntoSharedBuffer([1]), undefined)
   return writer.seal({ client, session: SessionId(1), number, settledBelow })
 }
 
-const NO_ARGUMENTS = encodeShared([])
+const NO_ARGUMENTS = encodeIntoSharedBuffer([])
 
 function opened(): Cluster {
   const w = world()
-  w.put(encodeSessionOpening({ client, number: 0 }))
+  w.put(encodeOpenSessionEntry({ client, number: 0 }))
   w.read(r0)
   w.network.toClient.length = 0
   return w
@@ -70,7 +70,7 @@ describe("a state machine replica", () => {
     w.read(r0)
     const [first, second] = w.network.toClient.map(({ bytes }) => decodeVote(bytes))
     expect(second?.statement).toBe(first?.statement)
-    expect(decodeStatement(first?.statement ?? "").seq).toBe(2)
+    expect(decodeVoteStatement(first?.statement ?? "").seq).toBe(2)
     expect(w.replica(r0).status.executed).toBe(1)
   })
 
@@ -89,7 +89,7 @@ describe("a state machine replica", () => {
   it("refuses a batch in another client's session", () => {
     const w = opened()
     const writer = new BatchWriter()
-    writer.add("Counter", "add", "a", encodeShared([1]), undefined)
+    writer.add("Counter", "add", "a", encodeIntoSharedBuffer([1]), undefined)
     w.put(writer.seal({ client: ClientId("mallory"), session: SessionId(1), number: 1, settledBelow: 0 }))
     w.read(r0)
     expect(w.replica(r0).status.executed).toBe(0)

@@ -8,13 +8,13 @@ import {
   decodeEnvelope,
   digest,
   encodeAttestation,
-  encodeSessionOpening,
+  encodeOpenSessionEntry,
   encodeReconfiguration,
-  encodeShared,
+  encodeIntoSharedBuffer,
   type Entry,
   Epoch,
-  genesisChain,
-  genesisRoster,
+  initialChainHash,
+  initialRoster,
   GroupName,
   OPERATOR,
   Partition,
@@ -40,7 +40,7 @@ import { at } from "../../harness/now.ts"
 
 const client = ClientId("someone")
 const [r0, r1, r2, r3] = [ReplicaId("r0"), ReplicaId("r1"), ReplicaId("r2"), ReplicaId("r3")]
-const first = genesisRoster([r0, r1, r2])
+const first = initialRoster([r0, r1, r2])
 const coding = { data: 2, parity: 1 }
 const coded = stateMachine({ faults: 1, faultModel: "byzantine", checkpoints: erasureCoded(coding) })
 
@@ -80,7 +80,7 @@ function entry(seq: number, payload: Uint8Array, source = `client.${client}`): E
 
 function batch(number: number): Uint8Array {
   const writer = new BatchWriter()
-  writer.add("Counter", "add", "a", encodeShared([1]), undefined)
+  writer.add("Counter", "add", "a", encodeIntoSharedBuffer([1]), undefined)
   return writer.seal({ client, session: SessionId(1), number, settledBelow: 0 })
 }
 
@@ -97,7 +97,7 @@ function position(seq: number, roster: Roster, versions: ReadonlyMap<string, num
   return {
     seq,
     chain: digest("chain"),
-    chainBefore: genesisChain("log"),
+    chainBefore: initialChainHash("log"),
     timeNs: 1n,
     roster,
     schema,
@@ -110,7 +110,11 @@ describe("after a change of shard slots, shards", () => {
     const second: Roster = { epoch: Epoch(2), voters: [r0, r1, r3], standbys: [] }
     const protocol = replica({ replica: r3 })
     attach(protocol)
-    const outputs = read(protocol, entry(1, encodeSessionOpening({ client, number: 0 })), entry(2, batch(1)))
+    const outputs = read(
+      protocol,
+      entry(1, encodeOpenSessionEntry({ client, number: 0 })),
+      entry(2, batch(1)),
+    )
     const kept = outputs.filter((output) => output._tag === "Persist")
     expect(kept.map(({ changes }) => changes.rows.size)).toEqual([0]) // a non-voter stores no shard
     // The roster changes during the disk write.

@@ -4,7 +4,7 @@ import {
   encodeVote,
   ReplicaId,
   SPAN_ID_LENGTH_MAX,
-  writeReturned,
+  writeReturnedOutcome,
 } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import { byzantine, LyingCounter } from "../../counter.ts"
@@ -30,7 +30,7 @@ const spansOf = (bytes: Uint8Array): unknown => {
 
 function returned(result: number): Buffer {
   const writer = new ByteWriter(16)
-  writeReturned(writer, result)
+  writeReturnedOutcome(writer, result)
   return writer.take()
 }
 

@@ -4,12 +4,12 @@ import {
   ClientId,
   decodeEnvelope,
   decodeOutcomes,
-  decodeStatement,
+  decodeVoteStatement,
   decodeVote,
   encodeVoteRequest,
-  encodeSessionOpening,
-  encodeShared,
-  encodeUpgrade,
+  encodeOpenSessionEntry,
+  encodeIntoSharedBuffer,
+  encodeSchemaUpgradeEntry,
   type ReplicaId,
   SessionId,
 } from "@lockstep/core"
@@ -39,7 +39,7 @@ export class Tallies extends Cluster {
 
   constructor(mode: ReplicationMode, actor: ActorClass, how?: { readonly checkpoints: "none" }) {
     super(mode, { actors: [actor], ...(how === undefined && { checkpointEveryBatches: 3 }) })
-    this.#session = SessionId(this.put(encodeSessionOpening({ client, number: 0 })))
+    this.#session = SessionId(this.put(encodeOpenSessionEntry({ client, number: 0 })))
   }
 
   get members(): ReadonlyArray<Node> {
@@ -56,7 +56,7 @@ export class Tallies extends Cluster {
   add(amount: number): number {
     const writer = new BatchWriter()
     const number = this.commands.length + 1
-    writer.add("Tally", "add", "key", encodeShared([amount]), undefined)
+    writer.add("Tally", "add", "key", encodeIntoSharedBuffer([amount]), undefined)
     const batch = writer.seal({ client, session: this.#session, number, settledBelow: 0 })
     this.commands.push({ seq: this.put(batch), number, amount })
     return number
@@ -64,7 +64,7 @@ export class Tallies extends Cluster {
 
   /** Appends a schema with this `Tally` version, from `source` (default: the operator). */
   state(number: number, version: number, source?: string): number {
-    return this.put(encodeUpgrade({ number, versions: new Map([["Tally", version]]) }), source)
+    return this.put(encodeSchemaUpgradeEntry({ number, versions: new Map([["Tally", version]]) }), source)
   }
 
   /** Delivers all messages, including retries. */
@@ -94,7 +94,7 @@ export class Tallies extends Cluster {
   get said(): ReadonlyArray<Said> {
     return this.seen.sent.flatMap(({ from, bytes }) => {
       const vote = decodeVote(bytes)
-      const { number, count } = decodeStatement(vote.statement)
+      const { number, count } = decodeVoteStatement(vote.statement)
       const [outcome] = decodeOutcomes(vote.bytes ?? new Uint8Array(), count)
       if (outcome === undefined) return []
       const value = outcome._tag === "Returned" ? outcome.value : outcome._tag

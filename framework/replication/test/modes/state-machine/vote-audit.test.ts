@@ -1,9 +1,9 @@
 import {
   ClientId,
-  decodeStatement,
+  decodeVoteStatement,
   decodeVote,
   digest,
-  encodeStatement,
+  encodeVoteStatement,
   encodeVote,
   Epoch,
   GroupName,
@@ -12,7 +12,7 @@ import {
   SessionId,
 } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
-import { Ballot } from "../../../src/modes/state-machine/ballot.ts"
+import { BatchVoteCollector } from "../../../src/modes/state-machine/batch-vote-collector.ts"
 import type { ReceivedVote } from "../../../src/modes/state-machine/vote-inbox.ts"
 import { VoteAudit } from "../../../src/modes/state-machine/vote-audit.ts"
 
@@ -22,7 +22,7 @@ const [r0, r1, r2] = replicas as [ReplicaId, ReplicaId, ReplicaId] // three name
 /** Returns a freshly decoded vote. */
 function vote(replica: ReplicaId, outcomes: string, number = 1): ReceivedVote {
   const bytes = Buffer.from(outcomes)
-  const statement = encodeStatement({
+  const statement = encodeVoteStatement({
     group: GroupName("g"),
     epoch: Epoch(1),
     partition: Partition(0),
@@ -36,7 +36,7 @@ function vote(replica: ReplicaId, outcomes: string, number = 1): ReceivedVote {
   })
   const [message] = encodeVote(replica, statement, bytes)
   const read = decodeVote(message ?? bytes)
-  return { vote: read, statement: decodeStatement(read.statement) }
+  return { vote: read, statement: decodeVoteStatement(read.statement) }
 }
 
 describe("a late vote", () => {
@@ -44,7 +44,7 @@ describe("a late vote", () => {
     ["matches the decision if its outcomes are equal", "right", true],
     ["dissents if its outcomes differ", "wrong", false],
   ] as const)("%s", (_, says, isMatch) => {
-    const ballot = new Ballot({ needed: 2, replicas, count: 1 })
+    const ballot = new BatchVoteCollector({ needed: 2, replicas, count: 1 })
     for (const replica of [r0, r1]) ballot.add(vote(replica, "right"))
     const audit = new VoteAudit()
     audit.decided({ number: 1, ballot }, ballot.decision, 0)
@@ -58,7 +58,7 @@ describe("a late vote", () => {
     const large = "x".repeat(500_000)
     const audit = new VoteAudit()
     for (let number = 0; number < 100; number++) {
-      const ballot = new Ballot({ needed: 2, replicas, count: 1 })
+      const ballot = new BatchVoteCollector({ needed: 2, replicas, count: 1 })
       for (const replica of [r0, r1]) ballot.add(vote(replica, large, number))
       audit.decided({ number, ballot }, ballot.decision, 0)
     }

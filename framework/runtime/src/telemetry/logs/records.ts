@@ -1,6 +1,6 @@
 import { FifoMap, type GroupName, type Partition } from "@lockstep/core"
 import { type Attributes, type Context, logs, ROOT_CONTEXT, SeverityNumber } from "@opentelemetry/api"
-import type { DepartureReason, PrimaryNotice } from "@lockstep/replication"
+import type { InSyncRemovalReason, PrimaryLifecycleEvent } from "@lockstep/replication"
 import type { HostEvent } from "../../host/events.ts"
 import type { ClientOutput } from "@lockstep/replication"
 import { ATTRIBUTES, EVENTS, INSTRUMENTATION_SCOPE } from "../names.ts"
@@ -10,7 +10,7 @@ import { locationAttributes, type ReplicaLocation } from "../replica-location.ts
 const CONTEXTS_MAX = 128
 
 /** The client protocol's report that a replica's vote differs from the decision. */
-export type DissentOutput = ClientOutput<never> & { readonly _tag: "Dissent" }
+export type DissentingVoteReport = ClientOutput<never> & { readonly _tag: "Dissent" }
 
 /**
  * Emits an OpenTelemetry log record for each dissenting vote, attached to the trace of an affected call if
@@ -20,7 +20,7 @@ export class DissentLogger {
   readonly #attributes: Attributes
   /** Trace contexts of the most recent traced calls, by log position. */
   readonly #contexts = new FifoMap<Context>()
-  #pending: Array<DissentOutput> = []
+  #pending: Array<DissentingVoteReport> = []
 
   constructor({ group, partition }: { readonly group: GroupName; readonly partition: Partition }) {
     this.#attributes = { [ATTRIBUTES.group]: group, [ATTRIBUTES.partition]: partition }
@@ -32,7 +32,7 @@ export class DissentLogger {
     if (this.#contexts.size > CONTEXTS_MAX) this.#contexts.shift()
   }
 
-  add(dissent: DissentOutput): void {
+  add(dissent: DissentingVoteReport): void {
     this.#pending.push(dissent)
   }
 
@@ -41,7 +41,7 @@ export class DissentLogger {
    * batch. The callback `traceRetroactively` must create spans for the unsampled calls that a dissent
    * affects, and return the trace context of one of those calls.
    */
-  flush(traceRetroactively: (dissent: DissentOutput) => Context | undefined): void {
+  flush(traceRetroactively: (dissent: DissentingVoteReport) => Context | undefined): void {
     if (this.#pending.length === 0) return
     const pending = this.#pending
     this.#pending = []
@@ -194,7 +194,7 @@ function inSyncRecordsOf({
   inSync,
   joined,
   left,
-}: PrimaryNotice & { event: "in-sync" }): ReadonlyArray<LogRecordFields> {
+}: PrimaryLifecycleEvent & { event: "in-sync" }): ReadonlyArray<LogRecordFields> {
   const { WARN, INFO } = SeverityNumber
   const about = { [ATTRIBUTES.epoch]: term, [ATTRIBUTES.inSync]: inSync.length }
   return [
@@ -214,7 +214,7 @@ function inSyncRecordsOf({
 }
 
 /** Intentional reasons for leaving the in-sync set. They are logged at INFO instead of WARN. */
-const PLANNED_DEPARTURES: ReadonlySet<DepartureReason> = new Set(["leaving", "removed", "hand-over"])
+const PLANNED_DEPARTURES: ReadonlySet<InSyncRemovalReason> = new Set(["leaving", "removed", "hand-over"])
 
 function recordOf(event: HostEvent): LogRecordFields | undefined {
   const { ERROR, INFO } = SeverityNumber

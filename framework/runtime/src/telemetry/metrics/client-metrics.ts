@@ -1,4 +1,4 @@
-import type { Callee } from "@lockstep/actor"
+import type { ActorCallTarget } from "@lockstep/actor"
 import type { GroupName, LockstepError, Outcome, Partition, ReplicaId } from "@lockstep/core"
 import type { ClientCounts, Decision } from "@lockstep/replication"
 import type { Attributes, Histogram, Meter } from "@opentelemetry/api"
@@ -6,7 +6,7 @@ import { sumClientCounts } from "../../client/counts.ts"
 import {
   createDurationHistogram,
   registerMetricCollector,
-  type ReportMetric,
+  type ReportMetricCallback,
   registeredMeter,
 } from "./instruments.ts"
 import { errorTypeOf, CallAttributeCache } from "../call-attributes.ts"
@@ -63,7 +63,7 @@ export class ClientMetrics {
   }
 
   settled(
-    callee: Callee,
+    callee: ActorCallTarget,
     {
       outcome,
       decision,
@@ -82,7 +82,7 @@ export class ClientMetrics {
     this.#votes.record(seconds(nowMs - decision.firstVoteMs), this.#attributes)
   }
 
-  failed(callee: Callee, error: LockstepError, durationMs: number): void {
+  failed(callee: ActorCallTarget, error: LockstepError, durationMs: number): void {
     this.#record(callee, error._tag, durationMs)
   }
 
@@ -109,7 +109,7 @@ export class ClientMetrics {
     this.#unregister()
   }
 
-  #record({ definition, member }: Callee, errorType: string | undefined, durationMs: number): void {
+  #record({ definition, member }: ActorCallTarget, errorType: string | undefined, durationMs: number): void {
     this.#durations.record(seconds(durationMs), this.#methods.of(definition.type, member, errorType))
   }
 }
@@ -149,7 +149,7 @@ class PartitionClientTotals {
     return true
   }
 
-  #collect(report: ReportMetric): void {
+  #collect(report: ReportMetricCallback): void {
     const counts = sumClientCounts([
       this.#closed,
       ...[...this.#open].map((partitionClient) => partitionClient.counts()),

@@ -37,7 +37,10 @@ export function createDurationHistogram(meter: Meter, key: MetricKey, grain: "fi
  * Registers a callback that reports counter and gauge values on every metric collection. Returns a function
  * that unregisters it.
  */
-export function registerMetricCollector(meter: Meter, collect: (report: ReportMetric) => void): () => void {
+export function registerMetricCollector(
+  meter: Meter,
+  collect: (report: ReportMetricCallback) => void,
+): () => void {
   const observables = observablesOf(meter)
   const callback: Parameters<Meter["addBatchObservableCallback"]>[0] = (result) =>
     collect((key, value, attributes) => {
@@ -49,7 +52,7 @@ export function registerMetricCollector(meter: Meter, collect: (report: ReportMe
   return () => meter.removeBatchObservableCallback(callback, all)
 }
 
-export type ReportMetric = (
+export type ReportMetricCallback = (
   key: MetricKey,
   value: number,
   attributes: Readonly<Record<string, string | number>>,

@@ -8,7 +8,7 @@ import type {
 } from "@lockstep/replication"
 import type { HostEvent } from "../../host/events.ts"
 import type { LogStatus } from "../../host/log-watch.ts"
-import { registerMetricCollector, type ReportMetric, registeredMeter } from "./instruments.ts"
+import { registerMetricCollector, type ReportMetricCallback, registeredMeter } from "./instruments.ts"
 import { REPLICA_STATES } from "./metrics.ts"
 import { ATTRIBUTES } from "../names.ts"
 import { locationAttributes, type ReplicaLocation } from "../replica-location.ts"
@@ -68,7 +68,7 @@ export class ReplicaMetrics {
     this.#unregister = undefined
   }
 
-  #collect(report: ReportMetric, replicaHost: WatchedReplica): void {
+  #collect(report: ReportMetricCallback, replicaHost: WatchedReplica): void {
     const { status } = replicaHost
     const attributes = this.#attributes
     report("applied", status.applied, attributes)
@@ -97,7 +97,7 @@ export class ReplicaMetrics {
   }
 
   /** Reports the log's size and lost entries, as last read from the NATS servers. */
-  #collectLog(report: ReportMetric, log: LogStatus | undefined): void {
+  #collectLog(report: ReportMetricCallback, log: LogStatus | undefined): void {
     if (log === undefined) return
     report("logSize", log.bytes, this.#attributes)
     if (log.bytesMax < Number.POSITIVE_INFINITY) report("logLimit", log.bytesMax, this.#attributes)
@@ -106,7 +106,7 @@ export class ReplicaMetrics {
   }
 
   /** Reports the size, bytes written and age of the checkpoints on disk. */
-  #collectCheckpoints(report: ReportMetric, bytes: number | undefined): void {
+  #collectCheckpoints(report: ReportMetricCallback, bytes: number | undefined): void {
     if (bytes === undefined || this.times === undefined) return
     report("checkpointSize", bytes, this.#attributes)
     report("checkpointWritten", this.times.writtenBytes, this.#attributes)
@@ -114,7 +114,7 @@ export class ReplicaMetrics {
   }
 }
 
-function collectTerm(report: ReportMetric, attributes: MetricAttributes, term: TermStatus): void {
+function collectTerm(report: ReportMetricCallback, attributes: MetricAttributes, term: TermStatus): void {
   report("termNumber", term.term, attributes)
   report("termIsPrimary", term.isPrimary ? 1 : 0, attributes)
   report("termInSync", term.inSync.length, attributes)
@@ -130,7 +130,7 @@ function collectTerm(report: ReportMetric, attributes: MetricAttributes, term: T
 }
 
 function collectReplicationLag(
-  report: ReportMetric,
+  report: ReportMetricCallback,
   attributes: MetricAttributes,
   { peers, repairedBytes, retained }: ReplicationLag,
 ): void {
@@ -142,7 +142,11 @@ function collectReplicationLag(
   }
 }
 
-function collectQuorums(report: ReportMetric, attributes: MetricAttributes, quorums: QuorumStatus): void {
+function collectQuorums(
+  report: ReportMetricCallback,
+  attributes: MetricAttributes,
+  quorums: QuorumStatus,
+): void {
   report("quorumStale", quorums.stale, attributes)
   report("quorumHints", quorums.hints, attributes)
   report("quorumForeign", quorums.foreign, attributes)

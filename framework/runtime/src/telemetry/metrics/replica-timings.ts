@@ -1,5 +1,5 @@
 import type { FinishTiming, ActorMethod, Stopwatch } from "@lockstep/actor"
-import { decodeOutcomes, type Entry, isReturned } from "@lockstep/core"
+import { decodeOutcomes, type Entry, isSuccessOutcome } from "@lockstep/core"
 import type { CheckpointChanges } from "@lockstep/replication"
 import type { Attributes, Histogram, Meter } from "@opentelemetry/api"
 import { createDurationHistogram, registeredMeter } from "./instruments.ts"
@@ -65,7 +65,7 @@ export class ReplicaTimings implements Stopwatch {
   }
 
   #recordCall(type: string, member: ActorMethod, bytes: Uint8Array, durationMs: number): void {
-    const [failed] = isReturned(bytes) ? [] : decodeOutcomes(bytes, 1)
+    const [failed] = isSuccessOutcome(bytes) ? [] : decodeOutcomes(bytes, 1)
     const attributes = this.#methods.of(type, member, failed && errorTypeOf(failed))
     this.#calls.record(durationMs / 1000, attributes)
   }

@@ -11,7 +11,7 @@ import {
 } from "@opentelemetry/api"
 import { toWallClockMs } from "./clock.ts"
 import { ATTRIBUTES } from "../names.ts"
-import { OpenVoteSpan, type OpenVoteSpans } from "./unsampled/open-vote-spans.ts"
+import { UnfinishedVotingSpan, type UnfinishedVotingSpanBuffer } from "./unsampled/open-vote-spans.ts"
 import type { DissentLogger } from "../logs/records.ts"
 import { encodeTraceContext } from "./traceparent.ts"
 
@@ -36,7 +36,7 @@ export interface CallSpanSetup {
   readonly tracer: Tracer
   readonly method: TracedMethod
   readonly sending: { readonly name: string; readonly options: SpanOptions }
-  readonly votes: OpenVoteSpans
+  readonly votes: UnfinishedVotingSpanBuffer
 }
 
 /** The outcome of a completed call, with its log position and voting decision if the mode has them. */
@@ -109,7 +109,9 @@ export class CallSpan {
         { kind: SpanKind.INTERNAL, startTime, attributes },
         this.#context,
       )
-      votes.add(new OpenVoteSpan({ span, seq, index, decision, endTime: toWallClockMs(performance.now()) }))
+      votes.add(
+        new UnfinishedVotingSpan({ span, seq, index, decision, endTime: toWallClockMs(performance.now()) }),
+      )
       this.#call.setAttributes(attributes)
       this.#dissents.decided(seq, this.#context)
     }

@@ -1,4 +1,4 @@
-import type { Callee, ActorMethod } from "@lockstep/actor"
+import type { ActorCallTarget, ActorMethod } from "@lockstep/actor"
 import type { ClientId, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import type { LateVote, ReplicationMode } from "@lockstep/replication"
 import {
@@ -16,15 +16,15 @@ import { CallSpan, type TracedMethod, type CallSpanSetup } from "./call-span.ts"
 import { registeredTracer } from "./in-commands.ts"
 import { hasUsedForeignSpan } from "./foreign-span.ts"
 import { ATTRIBUTES, MESSAGING_SYSTEM, SPANS, RPC_SYSTEM } from "../names.ts"
-import { decodeNoticeReply } from "./unsampled/notice.ts"
-import { OpenVoteSpans } from "./unsampled/open-vote-spans.ts"
+import { decodeRetroactiveTraceReply } from "./unsampled/notice.ts"
+import { UnfinishedVotingSpanBuffer } from "./unsampled/open-vote-spans.ts"
 import { messagingDestinationOf } from "../replica-location.ts"
-import { DissentLogger, type DissentOutput } from "../logs/records.ts"
+import { DissentLogger, type DissentingVoteReport } from "../logs/records.ts"
 import { encodeTraceContext } from "./traceparent.ts"
 import {
   type FailedCall,
-  type CallInTurn,
-  type UnsampledTurn,
+  type CallInEventLoopTurn,
+  type UnsampledCallTraceData,
   type SettledCalls,
   UnsampledCalls,
 } from "./unsampled/unsampled.ts"
@@ -34,7 +34,7 @@ export type CallTrace = CallSpan | PropagatedTrace
 
 /** A call about to be sent, with the caller's trace context. */
 export interface OutgoingCall {
-  readonly callee: Callee
+  readonly callee: ActorCallTarget
   readonly parent: Context
   /** The call's tracing state. Undefined if the call is not traced. */
   span: CallTrace | undefined
@@ -78,14 +78,14 @@ export class CallTracer {
   readonly #sending: CallSpanSetup["sending"]
   readonly #baggage: ReadonlyArray<string>
   readonly #traceKeys: boolean
-  readonly #votes = new OpenVoteSpans()
+  readonly #votes = new UnfinishedVotingSpanBuffer()
   readonly #dissents: DissentLogger
   /**
    * Remembers recent unsampled calls, so that their spans can be created later if a replica's vote disagrees.
    * Undefined in replication modes without voting.
    */
   readonly #unsampled: UnsampledCalls | undefined
-  readonly #traceRetroactively = (dissent: DissentOutput): Context | undefined =>
+  readonly #traceRetroactively = (dissent: DissentingVoteReport): Context | undefined =>
     this.#unsampled?.traceDissent(dissent)
 
   constructor(partitionClient: {
@@ -224,7 +224,7 @@ export class CallTracer {
     this.#unsampled?.late(vote)
   }
 
-  handleDissent(dissent: DissentOutput): void {
+  handleDissent(dissent: DissentingVoteReport): void {
     this.#dissents.add(dissent)
   }
 
@@ -233,7 +233,7 @@ export class CallTracer {
    * lists the ids of the spans that the replica created.
    */
   handleNoticeReply(replica: string, bytes: Uint8Array): void {
-    const reply = decodeNoticeReply(bytes)
+    const reply = decodeRetroactiveTraceReply(bytes)
     if (reply !== undefined) this.#votes.handleNoticeReply(replica as ReplicaId, reply) // only used to look up voters
   }
 
@@ -256,7 +256,7 @@ export class CallTracer {
     return method.spanSetup
   }
 
-  #methodOf({ definition: { type }, member }: Callee): TracedMethod {
+  #methodOf({ definition: { type }, member }: ActorCallTarget): TracedMethod {
     if (this.#lastMethod?.of === member) return this.#lastMethod.method
     let method = this.#methods.get(member)
     if (method === undefined) {
@@ -279,7 +279,7 @@ export class CallTracer {
 }
 
 /** A call awaiting its result, whether sampled or not. */
-interface InFlightCall extends CallInTurn {
+interface InFlightCall extends CallInEventLoopTurn {
   readonly span: CallTrace | undefined
 }
 
@@ -288,7 +288,7 @@ interface InFlightCall extends CallInTurn {
  * the turn's unsampled calls later.
  */
 interface TracedTurn {
-  overlooked: UnsampledTurn | undefined
+  overlooked: UnsampledCallTraceData | undefined
 }
 
 function isUnsampled(context: SpanContext | undefined): boolean {

@@ -1,4 +1,4 @@
-import type { ActorDefinition, CommandObservation, CommandObserver, TracedCommand } from "@lockstep/actor"
+import type { ActorDefinition, CommandTraceHandle, CommandObserver, TracedCommand } from "@lockstep/actor"
 import { type ClientId, digest } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
 import {
@@ -11,7 +11,7 @@ import {
   SpanKind,
   trace,
 } from "@opentelemetry/api"
-import { RetroactiveSpans, type CommandSpans } from "./unsampled/retroactive-spans.ts"
+import { RetroactiveCommandTracer, type CommandSpans } from "./unsampled/retroactive-spans.ts"
 import { allowSpanInCommands, allowTracerInCommands, runInCommandContext } from "./in-commands.ts"
 import { ATTRIBUTES, MESSAGING_SYSTEM, INSTRUMENTATION_SCOPE, SPANS } from "../names.ts"
 import { locationAttributes, messagingDestinationOf, type ReplicaLocation } from "../replica-location.ts"
@@ -22,7 +22,7 @@ import { decodeTraceContext } from "./traceparent.ts"
 export class ExecutionTracer implements CommandObserver {
   readonly #destination: string
   readonly #attributes: Attributes
-  readonly #retroactiveSpans: RetroactiveSpans
+  readonly #retroactiveSpans: RetroactiveCommandTracer
   readonly #replications: ReplicationTracer
   readonly #traceKeys: boolean
 
@@ -44,7 +44,7 @@ export class ExecutionTracer implements CommandObserver {
       [ATTRIBUTES.mode]: mode.kind,
       [ATTRIBUTES.build]: build.slice(0, 8),
     }
-    this.#retroactiveSpans = new RetroactiveSpans(
+    this.#retroactiveSpans = new RetroactiveCommandTracer(
       (type, member) => definitions.get(type)?.members.has(member) === true,
       (command, startTime) => this.#start(command, startTime),
     )
@@ -54,7 +54,7 @@ export class ExecutionTracer implements CommandObserver {
     return context.with(UNTRACED_CONTEXT, command)
   }
 
-  begin(command: TracedCommand): CommandObservation {
+  begin(command: TracedCommand): CommandTraceHandle {
     const started = this.#start(command)
     return started === undefined ? UNTRACED_OBSERVATION : new RunningCommand(started)
   }
@@ -69,7 +69,7 @@ export class ExecutionTracer implements CommandObserver {
 
   /**
    * Handles a client's request to create spans for already executed, unsampled commands on which the
-   * replicas' votes disagreed. See {@link RetroactiveSpans}.
+   * replicas' votes disagreed. See {@link RetroactiveCommandTracer}.
    */
   handleNotice(notice: Uint8Array, reply: (to: ClientId, bytes: Uint8Array) => void): void {
     this.#retroactiveSpans.handleNotice(notice, reply)
@@ -118,7 +118,7 @@ type ExecutionTracerOptions = ReplicaLocation & {
 /** A command to create spans for. The actor key is unknown if the command is traced retroactively. */
 type CommandToTrace = Omit<TracedCommand, "key"> & Partial<Pick<TracedCommand, "key">>
 
-class RunningCommand implements CommandObservation {
+class RunningCommand implements CommandTraceHandle {
   readonly span: string | undefined
   readonly #process: Span
   readonly #apply: Span
@@ -155,7 +155,7 @@ const UNTRACED_CONTEXT = ROOT_CONTEXT.setValue(
  * A no-op observer for a command whose caller sent no valid trace context. It runs the command with span
  * creation suppressed.
  */
-const UNTRACED_OBSERVATION: CommandObservation = {
+const UNTRACED_OBSERVATION: CommandTraceHandle = {
   span: undefined,
   run: (command) => context.with(UNTRACED_CONTEXT, command),
   end: () => undefined,

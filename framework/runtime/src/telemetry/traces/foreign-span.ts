@@ -46,7 +46,7 @@ export function hasUsedForeignSpan(): boolean {
 let isUsed = false
 
 /** Returns the caller's current trace context, including a span set by {@link withForeignSpan}. */
-export function callerContext(): Context {
+export function callerTraceContext(): Context {
   const active = context.active()
   return active === ROOT_CONTEXT ? (fallbackStorage?.getStore() ?? active) : active
 }

@@ -1,4 +1,4 @@
-import { type ExemptCallHandler, determinismGuard } from "@lockstep/actor"
+import { type GuardExemptCallHandler, determinismGuard } from "@lockstep/actor"
 import {
   context,
   type Context,
@@ -15,7 +15,7 @@ import {
   trace,
   type Tracer,
 } from "@opentelemetry/api"
-import { PROBE_SCOPE, INSTRUMENTATION_SCOPE } from "../names.ts"
+import { DUMMY_INSTRUMENTATION_SCOPE, INSTRUMENTATION_SCOPE } from "../names.ts"
 
 /**
  * Lets actor commands use the registered OpenTelemetry SDK. The SDK reads clocks and random numbers, which
@@ -33,7 +33,7 @@ export function allowTelemetryInCommands(): void {
   const logger = logs.getLogger(INSTRUMENTATION_SCOPE)
   determinismGuard.admit(logger, ["emit"], emitInCommand)
   determinismGuard.admit(logger, ["enabled"], quietly(true))
-  const meter = metrics.getMeter(PROBE_SCOPE)
+  const meter = metrics.getMeter(DUMMY_INSTRUMENTATION_SCOPE)
   if (meter === createNoopMeter()) return
   // Creating instruments is the only way to reach their classes. Instruments that record nothing are not
   // exported.
@@ -117,7 +117,7 @@ const NO_SPAN = trace.wrapSpanContext(INVALID_SPAN_CONTEXT)
  * Wraps `startSpan` to force new spans under the command's span, even if `root` is requested. Otherwise each
  * replica would start a separate trace.
  */
-const startSpan: ExemptCallHandler = ({ args, isSilent, original }) => {
+const startSpan: GuardExemptCallHandler = ({ args, isSilent, original }) => {
   const [name, options, given] = args as Parameters<Tracer["startSpan"]> // wraps Tracer.startSpan
   const parent = parentOf(given)
   if (isSilent || parent === undefined) return NO_SPAN
@@ -125,7 +125,7 @@ const startSpan: ExemptCallHandler = ({ args, isSilent, original }) => {
   return span === undefined ? NO_SPAN : allowSpanInCommands(span)
 }
 
-const startActiveSpan: ExemptCallHandler = ({ self, args, isSilent }) => {
+const startActiveSpan: GuardExemptCallHandler = ({ self, args, isSilent }) => {
   const run = args.at(-1)
   if (typeof run !== "function") return undefined
   const [name, options, given] = args.slice(0, -1) as [string, SpanOptions?, Context?] // the arguments before the callback
@@ -137,7 +137,7 @@ const startActiveSpan: ExemptCallHandler = ({ self, args, isSilent }) => {
   )
 }
 
-const emitInCommand: ExemptCallHandler = ({ args, isSilent, original }) => {
+const emitInCommand: GuardExemptCallHandler = ({ args, isSilent, original }) => {
   if (isSilent) return
   const [record] = args as Parameters<ReturnType<typeof logs.getLogger>["emit"]> // wraps Logger.emit
   tryTelemetry(() =>
@@ -145,7 +145,7 @@ const emitInCommand: ExemptCallHandler = ({ args, isSilent, original }) => {
   )
 }
 
-function quietly(silent: unknown): ExemptCallHandler {
+function quietly(silent: unknown): GuardExemptCallHandler {
   return ({ isSilent, original }) => (isSilent ? silent : tryTelemetry(original))
 }
 

@@ -1,9 +1,9 @@
 import type { ReplicaId, ModeTraits } from "@lockstep/core"
 import type {
   OverwrittenValue,
-  RecordObservation,
-  ShipmentObservation,
-  ShipmentObserver,
+  RecordReplicationObserver,
+  RecordDeliveryObserver,
+  BackupReplicationObserver,
 } from "@lockstep/replication"
 import {
   type Attributes,
@@ -29,7 +29,7 @@ const CONTEXTS_MAX = 4096
  * Why the primary stopped waiting for a backup: a reason from the protocol, or `"ended"` if this replica
  * stops or rejoins.
  */
-type EndReason = Parameters<ShipmentObservation["end"]>[0] | "ended"
+type EndReason = Parameters<RecordDeliveryObserver["end"]>[0] | "ended"
 
 /** Intentional reasons to stop waiting for a backup. They do not mark the span as failed. */
 const PLANNED_END_REASONS: ReadonlySet<EndReason> = new Set(["leaving", "removed", "hand-over", "ended"])
@@ -43,7 +43,7 @@ const PLANNED_END_REASONS: ReadonlySet<EndReason> = new Set(["leaving", "removed
  * Also creates a `merge` span, in its own trace and without links, when a concurrent write overwrites a
  * value.
  */
-export class ReplicationTracer implements ShipmentObserver {
+export class ReplicationTracer implements BackupReplicationObserver {
   readonly #attributes: Attributes
   /**
    * The trace context of each executing command's `process` span, which becomes the parent of the command's
@@ -71,7 +71,10 @@ export class ReplicationTracer implements ShipmentObserver {
     }
   }
 
-  recorded({ position, traces }: Parameters<ShipmentObserver["recorded"]>[0]): RecordObservation | undefined {
+  recorded({
+    position,
+    traces,
+  }: Parameters<BackupReplicationObserver["recorded"]>[0]): RecordReplicationObserver | undefined {
     const parents = traces.flatMap((sent) => this.#contexts.get(sent) ?? [])
     for (const sent of traces) this.#contexts.delete(sent)
     if (parents.length === 0) return undefined
@@ -101,7 +104,7 @@ export class ReplicationTracer implements ShipmentObserver {
       .end()
   }
 
-  #begin(parents: ReadonlyArray<Context>, backup: ReplicaId, position: number): ShipmentObservation {
+  #begin(parents: ReadonlyArray<Context>, backup: ReplicaId, position: number): RecordDeliveryObserver {
     const attributes = {
       ...this.#attributes,
       [this.#usesSeparateTraces ? ATTRIBUTES.peer : ATTRIBUTES.backup]: backup,
@@ -128,7 +131,7 @@ function linkTo(parent: Context): ReadonlyArray<Link> {
  * The `replicate` spans for sending one record of state changes to one backup. A record can cover several
  * commands, and each traced command has its own span.
  */
-class ReplicationSpans implements ShipmentObservation {
+class ReplicationSpans implements RecordDeliveryObserver {
   readonly #spans: ReadonlyArray<Span>
   readonly #onEnd: () => void
 

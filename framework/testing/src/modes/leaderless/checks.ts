@@ -1,17 +1,22 @@
 import { encode } from "@lockstep/core"
-import { brokenInvariants, countCalls, Findings, refusedCommands } from "../../checkers/findings.ts"
+import {
+  describeReplicaInvariantFailures,
+  countCallsByOutcome,
+  Findings,
+  refusedCommands,
+} from "../../checkers/findings.ts"
 import type { CheckReport } from "../../checkers/check-report.ts"
 import type { LinearizabilityVerdict } from "../../checkers/linearizability.ts"
-import { alternativeHistoriesOf } from "../../crdt/alternative-histories.ts"
-import type { CrdtModel, QueryReport } from "../../crdt/write-ops.ts"
+import { acceptableHistoriesAfterDiskLoss } from "../../crdt/alternative-histories.ts"
+import type { CrdtModel, CrdtWorkloadQueryResult } from "../../crdt/write-ops.ts"
 import { CALLS_AFTER_HEALING } from "../../checkers/tail.ts"
 import { runUntilConverged } from "./convergence.ts"
 import { findMissedWrites } from "./freshness.ts"
-import { checkRegisters } from "./registers.ts"
+import { checkRegisterLinearizability } from "./registers.ts"
 import { diskContentsAsText } from "./rows.ts"
 import type { LeaderlessRun } from "./run.ts"
-import { guaranteesOf } from "./scenario.ts"
-import { runFinalQueries, type Observation, observationsOf } from "./observations.ts"
+import { quorumGuaranteesOf } from "./scenario.ts"
+import { runFinalQueries, type CallWithSeenWrites, callsWithSeenWritesOf } from "./observations.ts"
 import { LEADERLESS_WORKLOADS } from "./workloads.ts"
 
 /**
@@ -33,8 +38,8 @@ export function checkLeaderlessRun(run: LeaderlessRun): CheckReport {
   const unserved = callers.filter(({ isDone }) => !isDone)
   const problems = runUntilConverged(run)
   const { model } = Object.values(LEADERLESS_WORKLOADS).find(({ name }) => name === workload.name) ?? {}
-  const last = model === undefined ? new Map<string, QueryReport>() : runFinalQueries(world)
-  findings.report("no internal assertion of the framework fails", brokenInvariants(world))
+  const last = model === undefined ? new Map<string, CrdtWorkloadQueryResult>() : runFinalQueries(world)
+  findings.report("no internal assertion of the framework fails", describeReplicaInvariantFailures(world))
   findings.report("no command is rejected by the framework", refusedCommands(records))
   run.invariants.check(findings)
   run.availability.check(findings, run.attempts.stranded)
@@ -55,16 +60,16 @@ export function checkLeaderlessRun(run: LeaderlessRun): CheckReport {
     "an actor's owners converge to identical state, and no other replica stores the actor",
     problems,
   )
-  const observations = model === undefined ? [] : observationsOf(records)
+  const observations = model === undefined ? [] : callsWithSeenWritesOf(records)
   const unanswered = model === undefined ? [] : checkWriteOps(run, { model, observations, last }, findings)
-  const { isFresh } = guaranteesOf(scenario.setting)
+  const { isFresh } = quorumGuaranteesOf(scenario.setting)
   const verdict =
     isFresh && model !== undefined
       ? checkOrdering(run, [...observations, ...unanswered], findings)
       : undefined
   return {
     failures: findings.failures,
-    ...countCalls(records),
+    ...countCallsByOutcome(records),
     checked: {
       order: observations.length,
       linearizability: verdict?._tag === "Linearizable" ? verdict.operations : 0,
@@ -80,8 +85,8 @@ export function checkLeaderlessRun(run: LeaderlessRun): CheckReport {
 
 interface Evidence {
   readonly model: CrdtModel
-  readonly observations: ReadonlyArray<Observation>
-  readonly last: ReadonlyMap<string, QueryReport | undefined>
+  readonly observations: ReadonlyArray<CallWithSeenWrites>
+  readonly last: ReadonlyMap<string, CrdtWorkloadQueryResult | undefined>
 }
 
 /**
@@ -93,7 +98,7 @@ function checkWriteOps(
   { world, recorder, losses }: LeaderlessRun,
   { model, observations, last }: Evidence,
   findings: Findings,
-): ReadonlyArray<Observation> {
+): ReadonlyArray<CallWithSeenWrites> {
   const kept = world.replicas
     .map(({ isRetired }, i) => (isRetired ? "" : diskContentsAsText(world.disks[i])))
     .join()
@@ -112,7 +117,7 @@ function checkWriteOps(
       const ops = recorder.lookUp(saw)
       const matchesModel = (history: typeof ops): boolean => encode(model(history)).equals(encode(value))
       if (matchesModel(ops)) return []
-      if (![...alternativeHistoriesOf(ops, recorder.compactable)].some(matchesModel))
+      if (![...acceptableHistoriesAfterDiskLoss(ops, recorder.compactable)].some(matchesModel))
         return `${who}: got ${JSON.stringify(value)}, expected ${JSON.stringify(model(ops))}`
       findings.excuse(PARTLY_REMOVED)
       return []
@@ -141,7 +146,7 @@ function checkEffects(
   records: LeaderlessRun["world"]["records"],
   observed: ReturnType<LeaderlessRun["recorder"]["lookUp"]>,
   findings: Findings,
-): ReadonlyArray<Observation> {
+): ReadonlyArray<CallWithSeenWrites> {
   const byName = Map.groupBy(observed, ({ name }) => name)
   const commands = records.map((record) => ({
     record,
@@ -172,7 +177,7 @@ function checkEffects(
  */
 function checkOrdering(
   run: LeaderlessRun,
-  observations: ReadonlyArray<Observation>,
+  observations: ReadonlyArray<CallWithSeenWrites>,
   findings: Findings,
 ): LinearizabilityVerdict | undefined {
   const { world } = run
@@ -205,7 +210,7 @@ function checkOrdering(
     earlier: unchanging,
     later: queries,
   })
-  if (!guaranteesOf(world.scenario.setting).isOrdered) return undefined
+  if (!quorumGuaranteesOf(world.scenario.setting).isOrdered) return undefined
   const writtenBack = queries.filter(({ record }) => record.reads === "linearizable")
   checkVisibility("a command sees every write acknowledged before the command began", {
     earlier: commands,
@@ -215,7 +220,7 @@ function checkOrdering(
     earlier: writtenBack,
     later: observations,
   })
-  const verdict = checkRegisters(
+  const verdict = checkRegisterLinearizability(
     world.records.filter(
       ({ reads, call, returnedAtMs = 0 }) =>
         reads === undefined || returnedAtMs < (excusedMs.get(call.key) ?? Infinity),

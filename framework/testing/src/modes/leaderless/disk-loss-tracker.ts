@@ -3,7 +3,7 @@ import type { WriteOp } from "../../crdt/write-ops.ts"
 import type { World } from "../../simulator/world.ts"
 import type { WriteOpRecorder } from "./write-op-recorder.ts"
 import { diskContentsAsText } from "./rows.ts"
-import { type LeaderlessScenario, guaranteesOf } from "./scenario.ts"
+import { type LeaderlessScenario, quorumGuaranteesOf } from "./scenario.ts"
 
 interface Period {
   readonly fromMs: number
@@ -78,7 +78,7 @@ export class DiskLossTracker {
    * to new owners.
    */
   onRecovered(replica: number): void {
-    if (guaranteesOf(this.#world.scenario.setting).isFresh) this.#lost.delete(replica)
+    if (quorumGuaranteesOf(this.#world.scenario.setting).isFresh) this.#lost.delete(replica)
   }
 
   /**

@@ -1,6 +1,6 @@
 import type { CallRecord } from "../../cluster/caller.ts"
 import type { LeaderlessRun } from "./run.ts"
-import type { Observation } from "./observations.ts"
+import type { CallWithSeenWrites } from "./observations.ts"
 
 /**
  * A stale read: a call did not see a write, although another call had already returned that write to its
@@ -20,7 +20,7 @@ export interface MissedWrite {
  */
 export function findMissedWrites(
   { losses }: LeaderlessRun,
-  { earlier, later }: Readonly<Record<"earlier" | "later", ReadonlyArray<Observation>>>,
+  { earlier, later }: Readonly<Record<"earlier" | "later", ReadonlyArray<CallWithSeenWrites>>>,
 ): ReadonlyArray<MissedWrite> {
   const firstReportedBy = new Map<string, CallRecord>()
   for (const { record, deed, saw } of earlier)

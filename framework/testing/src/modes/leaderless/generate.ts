@@ -1,10 +1,10 @@
 import { DEFAULT_LEADERLESS_LIMITS, type LeaderlessLimits } from "@lockstep/replication/leaderless"
 import { type Fault, LOG_AND_CLIENT_FAULTS } from "../../faults/faults.ts"
 import { generateCrdtScenario } from "../../crdt/generate.ts"
-import { generateWideAreaRates } from "../../cluster/network.ts"
+import { generateWideAreaNetworkRates } from "../../cluster/network.ts"
 import { Random } from "../../simulator/random.ts"
 import {
-  MEMBERSHIP_CHANGES,
+  MEMBERSHIP_CHANGE_KINDS,
   type MembershipChange,
   type ScenarioConstraints,
 } from "../../simulator/scenario.ts"
@@ -45,7 +45,7 @@ export function generateLeaderlessScenario(seed: number, limits: ScenarioConstra
       ? fault.target
       : (targets[fault.target % targets.length] ?? 0),
   })
-  const network = generateWideAreaRates(random)
+  const network = generateWideAreaNetworkRates(random)
   const scenario: LeaderlessScenario = {
     ...world,
     network,
@@ -171,7 +171,7 @@ function generateFaultsAround(
 
 function generateMembershipChanges(random: Random, durationMs: number): ReadonlyArray<MembershipChange> {
   return Array.from({ length: random.integer(1, 5) }, () => ({
-    kind: random.pick([...MEMBERSHIP_CHANGES, "replace"] as const),
+    kind: random.pick([...MEMBERSHIP_CHANGE_KINDS, "replace"] as const),
     atMs: random.real() * durationMs,
     target: undefined,
     copiedAfterMs: random.pick([0, 50, 1000, 5000]),

@@ -7,7 +7,10 @@ import type { World } from "../../simulator/world.ts"
  * blocks links between replicas. The fault kind `client-links` blocks links from clients to replicas, so that
  * clients choose different replicas as coordinators.
  */
-export function cutLinks({ replicas, clients, network }: World, { kind, atMs, amount }: Fault): () => void {
+export function cutRandomNetworkLinks(
+  { replicas, clients, network }: World,
+  { kind, atMs, amount }: Fault,
+): () => void {
   const random = new Random(`${kind} ${atMs} ${amount}`)
   const names = replicas.map(({ replica }): string => replica)
   const [senders, share] =

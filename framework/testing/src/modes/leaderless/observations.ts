@@ -1,14 +1,18 @@
 import { defineActor } from "@lockstep/actor"
-import { encodeShared } from "@lockstep/core"
+import { encodeIntoSharedBuffer } from "@lockstep/core"
 import type { CallRecord } from "../../cluster/caller.ts"
-import { isCommandReport, isQueryReport, type QueryReport } from "../../crdt/write-ops.ts"
+import {
+  isCrdtWorkloadCommandResult,
+  isCrdtWorkloadQueryResult,
+  type CrdtWorkloadQueryResult,
+} from "../../crdt/write-ops.ts"
 import type { World } from "../../simulator/world.ts"
 
 /** Virtual time allowed for the final queries. */
 const FINAL_QUERY_TIMEOUT_MS = 30_000
 
 /** A completed call, with the ids of the writes that the actor's state contained when the call ran. */
-export interface Observation {
+export interface CallWithSeenWrites {
   readonly record: CallRecord
   readonly saw: ReadonlySet<string>
   /** Id of the call's own write, if the call is a command that wrote. */
@@ -16,18 +20,18 @@ export interface Observation {
   /**
    * The actor's value as the call returned it. Set only for calls that read the actor without changing it.
    */
-  readonly value?: QueryReport["value"]
+  readonly value?: CrdtWorkloadQueryResult["value"]
 }
 
 /**
- * Returns one {@link Observation} for each call whose result lists the writes that the call saw. Skips all
+ * Returns one {@link CallWithSeenWrites} for each call whose result lists the writes that the call saw. Skips all
  * other calls.
  */
-export function observationsOf(records: ReadonlyArray<CallRecord>): ReadonlyArray<Observation> {
+export function callsWithSeenWritesOf(records: ReadonlyArray<CallRecord>): ReadonlyArray<CallWithSeenWrites> {
   return records.flatMap((record) => {
     const result =
       record.output !== undefined && "returned" in record.output ? record.output.returned : undefined
-    return isCommandReport(result) || isQueryReport(result)
+    return isCrdtWorkloadCommandResult(result) || isCrdtWorkloadQueryResult(result)
       ? { record, ...result, saw: new Set(result.saw) }
       : []
   })
@@ -42,12 +46,14 @@ export function runFinalQueries({
   workload,
   records,
   clients: [client],
-}: World): ReadonlyMap<string, QueryReport | undefined> {
-  const views = new Map<string, QueryReport | undefined>(records.map(({ call }) => [call.key, undefined]))
+}: World): ReadonlyMap<string, CrdtWorkloadQueryResult | undefined> {
+  const views = new Map<string, CrdtWorkloadQueryResult | undefined>(
+    records.map(({ call }) => [call.key, undefined]),
+  )
   const look = {
     type: defineActor(workload.actorClass).type,
     member: "look",
-    args: encodeShared([]),
+    args: encodeIntoSharedBuffer([]),
     reads: "eventual",
   } as const
   let open = views.size
@@ -55,7 +61,8 @@ export function runFinalQueries({
     client?.invoke({ id: `the last look at ${key}`, key, ...look }, (settlement) => {
       if (settlement._tag !== "Settled") return sendQuery(key) // retry: slow queries can time out
       const { outcome } = settlement
-      if (outcome._tag === "Returned" && isQueryReport(outcome.value)) views.set(key, outcome.value)
+      if (outcome._tag === "Returned" && isCrdtWorkloadQueryResult(outcome.value))
+        views.set(key, outcome.value)
       open--
     })
   client?.crash()

@@ -6,7 +6,7 @@ import {
   type LinearizabilityVerdict,
 } from "../../checkers/linearizability.ts"
 import { LWW_FIELDS } from "../../crdt/write-ops.ts"
-import { observationsOf } from "./observations.ts"
+import { callsWithSeenWritesOf } from "./observations.ts"
 
 /** The input of a read operation. Any other input is a value to write. */
 const READ = "read"
@@ -20,8 +20,8 @@ const register: SequentialModel<string> = {
  * Checks that each last-write-wins field of each actor behaves as a linearizable register. The checked
  * history consists of the commands that assign the field and the queries that requested linearizable reads.
  */
-export function checkRegisters(records: ReadonlyArray<CallRecord>): LinearizabilityVerdict {
-  const reads = observationsOf(records.filter((record) => record.reads === "linearizable")).flatMap(
+export function checkRegisterLinearizability(records: ReadonlyArray<CallRecord>): LinearizabilityVerdict {
+  const reads = callsWithSeenWritesOf(records.filter((record) => record.reads === "linearizable")).flatMap(
     ({ record, value }) =>
       registersIn(value).map(([field, held]) =>
         Object.assign(operationOf(record, field), {

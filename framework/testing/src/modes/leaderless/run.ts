@@ -6,18 +6,18 @@ import type { SimulatedCallerOptions } from "../../cluster/caller.ts"
 import { SimulatedExecutor } from "../../cluster/executor.ts"
 import type { Fault } from "../../faults/faults.ts"
 import { InvariantChecker } from "../../checkers/invariants.ts"
-import type { ApplyFault, ModeRun } from "../../simulator/mode.ts"
-import { SiteFaults } from "../../crdt/site-faults.ts"
+import type { ApplyFault, ModeSpecificRunHooks } from "../../simulator/mode.ts"
+import { CrdtFaultInjector } from "../../crdt/crdt-fault-injector.ts"
 import { Random } from "../../simulator/random.ts"
 import type { SimulatedReplicaHooks } from "../../cluster/replica-environment.ts"
 import type { World } from "../../simulator/world.ts"
-import { AttemptTracker } from "./attempt-tracker.ts"
+import { CallCoordinatorTracker } from "./call-coordinator-tracker.ts"
 import { LeaderlessAvailabilityChecker } from "./availability.ts"
 import { WriteOpRecorder } from "./write-op-recorder.ts"
-import { cutLinks } from "./links.ts"
+import { cutRandomNetworkLinks } from "./links.ts"
 import { DiskLossTracker } from "./disk-loss-tracker.ts"
 import { LeaderlessOperator } from "./operator.ts"
-import { type LeaderlessScenario, guaranteesOf } from "./scenario.ts"
+import { type LeaderlessScenario, quorumGuaranteesOf } from "./scenario.ts"
 
 /**
  * Simulated time after which replicas stop waiting for an unresponsive peer. Equals one minute on the slowest
@@ -33,7 +33,7 @@ const CLOCK_ERRORS_MS = [15_000, 86_400_000]
  * The leaderless part of one simulated run. Injects faults into any number of replicas while the roster
  * changes, and records all executions and disk losses for the checkers.
  */
-export class LeaderlessRun implements ModeRun {
+export class LeaderlessRun implements ModeSpecificRunHooks {
   readonly world: World<LeaderlessScenario>
   readonly operator: LeaderlessOperator
   readonly recorder = new WriteOpRecorder()
@@ -46,13 +46,13 @@ export class LeaderlessRun implements ModeRun {
    * replicas converge.
    */
   readonly quietMs = 0
-  readonly attempts: AttemptTracker
-  readonly #sites: SiteFaults
+  readonly attempts: CallCoordinatorTracker
+  readonly #sites: CrdtFaultInjector
 
   constructor(world: World<LeaderlessScenario>) {
     this.world = world
     this.operator = new LeaderlessOperator(world)
-    this.attempts = new AttemptTracker(world)
+    this.attempts = new CallCoordinatorTracker(world)
     const { type } = defineActor(world.workload.actorClass)
     const ownersOf = (key: string): ReadonlyArray<string> =>
       this.operator.ring.routeOf(actorRowId(type, key)).owners
@@ -61,7 +61,7 @@ export class LeaderlessRun implements ModeRun {
       ownersOf,
       epoch: () => this.operator.roster.epoch,
     })
-    this.#sites = new SiteFaults(world, CLOCK_ERRORS_MS)
+    this.#sites = new CrdtFaultInjector(world, CLOCK_ERRORS_MS)
   }
 
   /**
@@ -87,7 +87,7 @@ export class LeaderlessRun implements ModeRun {
     const { seed, setting } = this.world.scenario
     const random = new Random(`habits ${seed}/${client}.${caller}`)
     return {
-      reads: guaranteesOf(setting).isOrdered && random.chance(0.7) ? "linearizable" : "eventual",
+      reads: quorumGuaranteesOf(setting).isOrdered && random.chance(0.7) ? "linearizable" : "eventual",
       isLong: setting.lingering > 0 && random.chance(0.3),
       isHopeless: (record) => this.attempts.classifyUndecided(record) === "hopeless",
     }
@@ -145,7 +145,7 @@ export class LeaderlessRun implements ModeRun {
   inject(fault: Fault, applyFault: ApplyFault): void {
     this.availability.onFault(fault)
     if (fault.kind === "links" || fault.kind === "client-links")
-      return applyFault(fault, (end) => end(cutLinks(this.world, fault)))
+      return applyFault(fault, (end) => end(cutRandomNetworkLinks(this.world, fault)))
     if (fault.kind === "disk-lost" || fault.kind === "disk-rotten") this.losses.onDiskLoss(fault.target)
     this.#sites.inject(fault, applyFault)
   }

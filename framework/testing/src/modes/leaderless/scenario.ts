@@ -17,7 +17,7 @@ export type QuorumSettings = Required<Omit<LeaderlessOptions, "conflicts">>
  * overlaps every write quorum. `isOrdered` means that write quorums also overlap each other. This function
  * shares no code with the protocol, because the simulator uses it to check the protocol.
  */
-export function guaranteesOf({ n, r, w, sloppy }: QuorumSettings): {
+export function quorumGuaranteesOf({ n, r, w, sloppy }: QuorumSettings): {
   readonly isFresh: boolean
   readonly isOrdered: boolean
 } {

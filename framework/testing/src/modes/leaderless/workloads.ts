@@ -1,5 +1,5 @@
 import { Command, defineActor, Replicated } from "@lockstep/actor"
-import type { CrdtModel, QueryReport } from "../../crdt/write-ops.ts"
+import type { CrdtModel, CrdtWorkloadQueryResult } from "../../crdt/write-ops.ts"
 import { CRDT_WORKLOADS } from "../../crdt/workloads.ts"
 import type { Workload } from "../../workloads/workload.ts"
 
@@ -23,12 +23,12 @@ export const LEADERLESS_WORKLOADS = {
 
 function adaptForLeaderless(workload: ModelledWorkload): ModelledWorkload {
   const { type, mode } = defineActor(workload.actorClass)
-  const Base = workload.actorClass as new () => { look(): QueryReport } // both classes have this query
+  const Base = workload.actorClass as new () => { look(): CrdtWorkloadQueryResult } // both classes have this query
 
   @Replicated({ name: type, version: 1, mode })
   class Confirming extends Base {
     @Command()
-    confirm(): QueryReport {
+    confirm(): CrdtWorkloadQueryResult {
       return this.look()
     }
   }

@@ -1,8 +1,8 @@
 import type { ExecutionResult, ExecutionRequest } from "@lockstep/actor"
 import { decodeOutcomes } from "@lockstep/core"
-import { compareStamps } from "@lockstep/replication"
+import { compareHlcTimestamps } from "@lockstep/replication"
 import { VersionVector, type WriterId } from "@lockstep/replication/crdt"
-import { type WriteOp, isCommandReport } from "../../crdt/write-ops.ts"
+import { type WriteOp, isCrdtWorkloadCommandResult } from "../../crdt/write-ops.ts"
 
 /**
  * Records every execution of a command, whether or not it took effect. The recorder computes each write's dot
@@ -25,14 +25,14 @@ export class WriteOpRecorder {
     if (execution.writer === undefined) return
     const writer = execution.writer as WriterId // set by the coordinator
     const reports = decodeOutcomes(outcomes, execution.commands.length).flatMap((outcome) =>
-      outcome._tag === "Returned" && isCommandReport(outcome.value) ? [outcome.value] : [],
+      outcome._tag === "Returned" && isCrdtWorkloadCommandResult(outcome.value) ? [outcome.value] : [],
     )
     for (const ofActor of Map.groupBy(reports, ({ key }) => key).values()) {
       const after = new VersionVector()
       let stamp = { ms: Math.floor(wallMs), count: 0, writer }
       for (const cause of this.lookUp(ofActor[0]?.saw ?? [])) {
         const next = { ms: cause.stamp.ms, count: cause.stamp.count + 1, writer }
-        if (compareStamps(next, stamp) > 0) stamp = next
+        if (compareHlcTimestamps(next, stamp) > 0) stamp = next
         after.raise(cause.dot)
       }
       this.compactable.raise({ writer, seq: after.last(writer) })

@@ -11,7 +11,7 @@ import {
 import { decodeMultiMasterReply, decodeMultiMasterRequest } from "@lockstep/replication"
 import type { CallRecord } from "../../cluster/caller.ts"
 import type { Findings } from "../../checkers/findings.ts"
-import { mayForgetBatches } from "../../simulator/session-limits.ts"
+import { canSessionLimitsEvictResults } from "../../simulator/session-limits.ts"
 import type { World } from "../../simulator/world.ts"
 import type { CrdtScenario } from "../../crdt/scenario.ts"
 
@@ -127,7 +127,7 @@ export class MultiMasterAvailabilityChecker {
   #explain(error: LockstepError, client: string, period: Period, lossAtMs: number): string | undefined {
     const { replicas, scenario } = this.#world
     if (error instanceof SessionExpired)
-      return mayForgetBatches(scenario.sessionLimits) ? TABLE_FULL : undefined
+      return canSessionLimitsEvictResults(scenario.sessionLimits) ? TABLE_FULL : undefined
     const requests = (this.#requests.get(client) ?? []).filter(({ atMs }) => atMs <= period.untilMs)
     const hasMoved = requests.some(({ replica }) => replica !== requests[0]?.replica)
     const mayLag = lossAtMs <= period.untilMs || (hasMoved && this.#wasOut(PEERS, period, CATCH_UP_MS))

@@ -1,24 +1,24 @@
 import { defineActor } from "@lockstep/actor"
-import { encode, encodeShared } from "@lockstep/core"
-import { compareStamps } from "@lockstep/replication"
+import { encode, encodeIntoSharedBuffer } from "@lockstep/core"
+import { compareHlcTimestamps } from "@lockstep/replication"
 import type { CallRecord } from "../../cluster/caller.ts"
 import {
-  brokenInvariants,
-  countCalls,
+  describeReplicaInvariantFailures,
+  countCallsByOutcome,
   countCallsAfterHealing,
   Findings,
   refusedCommands,
 } from "../../checkers/findings.ts"
 import type { CheckReport } from "../../checkers/check-report.ts"
 import { checkTail } from "../../checkers/tail.ts"
-import { alternativeHistoriesOf } from "../../crdt/alternative-histories.ts"
+import { acceptableHistoriesAfterDiskLoss } from "../../crdt/alternative-histories.ts"
 import type { JournalTracker } from "./journal-tracker.ts"
 import {
   type WriteOp,
-  isCommandReport,
-  isQueryReport,
+  isCrdtWorkloadCommandResult,
+  isCrdtWorkloadQueryResult,
   type CrdtModel,
-  type QueryReport,
+  type CrdtWorkloadQueryResult,
 } from "../../crdt/write-ops.ts"
 import type { MultiMasterRun } from "./run.ts"
 import { CRDT_WORKLOADS } from "../../crdt/workloads.ts"
@@ -31,7 +31,7 @@ export function checkMultiMasterRun(run: MultiMasterRun): CheckReport {
   const { world } = run
   const { records, workload } = world
   const findings = new Findings()
-  findings.report("no internal assertion of the framework fails", brokenInvariants(world))
+  findings.report("no internal assertion of the framework fails", describeReplicaInvariantFailures(world))
   run.invariants.check(findings)
   findings.report("no command is rejected by the framework", refusedCommands(records))
   findings.report("no replica halts unexpectedly", unexplainedHalts(run, findings))
@@ -55,7 +55,7 @@ export function checkMultiMasterRun(run: MultiMasterRun): CheckReport {
   return {
     failures: findings.failures,
     excused: findings.excused,
-    ...countCalls(records),
+    ...countCallsByOutcome(records),
     checked: {
       order: known === undefined ? 0 : records.length,
       linearizability: 0, // this mode is not linearizable
@@ -91,14 +91,14 @@ function checkStatesEqual({ operator }: MultiMasterRun): ReadonlyArray<string> {
 /** Checks all query results, during the run and at its end, against the recorded writes. */
 function checkWriteOps(
   run: MultiMasterRun,
-  { model, last }: { readonly model: CrdtModel; readonly last: ReadonlyMap<string, QueryReport> },
+  { model, last }: { readonly model: CrdtModel; readonly last: ReadonlyMap<string, CrdtWorkloadQueryResult> },
   findings: Findings,
 ): void {
   const { journals, world } = run
   const { records } = world
   const views = records.flatMap(({ id, call, output }) => {
     const view = returned(output)
-    return isQueryReport(view) ? [{ who: `${id} (${call.key})`, view }] : []
+    return isCrdtWorkloadQueryResult(view) ? [{ who: `${id} (${call.key})`, view }] : []
   })
   for (const [key, view] of last) views.push({ who: `the final query of actor ${key}`, view })
   findings.report(
@@ -120,7 +120,7 @@ function checkWriteOps(
 }
 
 function checkQueryReport(
-  { saw, value }: QueryReport,
+  { saw, value }: CrdtWorkloadQueryResult,
   { ops, compacted }: JournalTracker,
   model: CrdtModel,
   findings: Findings,
@@ -130,7 +130,7 @@ function checkQueryReport(
   const matchesModel = (history: ReadonlyArray<WriteOp>): boolean =>
     encode(model(history)).equals(encode(value))
   if (matchesModel(seen)) return []
-  if (![...alternativeHistoriesOf(seen, compacted)].some(matchesModel))
+  if (![...acceptableHistoriesAfterDiskLoss(seen, compacted)].some(matchesModel))
     return [`got ${JSON.stringify(value)}, expected ${JSON.stringify(model(seen))}`]
   findings.excuse("write made without seeing compacted records")
   return []
@@ -138,18 +138,18 @@ function checkQueryReport(
 
 /** Queries every actor on each voter in turn, from a restarted client that can reach only that voter. */
 function runFinalQueries({ world, operator }: MultiMasterRun): {
-  readonly views: ReadonlyMap<string, QueryReport>
+  readonly views: ReadonlyMap<string, CrdtWorkloadQueryResult>
   readonly silent: ReadonlyArray<string>
 } {
   const { schedule, workload, network, replicas, records, clients } = world
   const { type, members } = defineActor(workload.actorClass)
   const query = [...members.values()].find(({ kind }) => kind === "query")
-  const views = new Map<string, QueryReport>()
+  const views = new Map<string, CrdtWorkloadQueryResult>()
   const silent: Array<string> = []
   const [client] = clients
   if (client === undefined || query === undefined) return { views, silent }
   const keys = [...new Set(records.map(({ call }) => call.key))]
-  const look = { type, member: query.name, args: encodeShared([]), reads: "eventual" } as const
+  const look = { type, member: query.name, args: encodeIntoSharedBuffer([]), reads: "eventual" } as const
   for (const { replica } of operator.voters) {
     const others = replicas.filter((other) => other.replica !== replica)
     for (const other of others) network.cut("c0", other.replica)
@@ -161,7 +161,8 @@ function runFinalQueries({ world, operator }: MultiMasterRun): {
         if (settlement._tag === "Abandoned") return
         answers++
         const { outcome } = settlement
-        if (outcome._tag === "Returned" && isQueryReport(outcome.value)) views.set(key, outcome.value)
+        if (outcome._tag === "Returned" && isCrdtWorkloadQueryResult(outcome.value))
+          views.set(key, outcome.value)
       })
     for (const key of keys) sendQuery(key)
     schedule.run(schedule.nowMs + FINAL_QUERY_TIMEOUT_MS, () => answers === keys.length)
@@ -174,12 +175,13 @@ function runFinalQueries({ world, operator }: MultiMasterRun): {
 /** Returns a message for each acknowledged command that is missing from its actor's final state. */
 function lostWrites(
   { journals, world }: MultiMasterRun,
-  last: ReadonlyMap<string, QueryReport>,
+  last: ReadonlyMap<string, CrdtWorkloadQueryResult>,
   findings: Findings,
 ): ReadonlyArray<string> {
   return world.records.flatMap(({ id, call, output }) => {
     const report = returned(output)
-    if (!isCommandReport(report) || last.get(call.key)?.saw.includes(report.deed) !== false) return []
+    if (!isCrdtWorkloadCommandResult(report) || last.get(call.key)?.saw.includes(report.deed) !== false)
+      return []
     if (!journals.lostEverywhere.has(report.deed))
       return [`call ${id} (${report.act} ${report.of}) was acknowledged but is missing from the final state`]
     findings.excuse("write lost with the only replica that stored it")
@@ -189,7 +191,7 @@ function lostWrites(
 
 function duplicatedWrites(
   { journals }: MultiMasterRun,
-  last: ReadonlyMap<string, QueryReport>,
+  last: ReadonlyMap<string, CrdtWorkloadQueryResult>,
 ): ReadonlyArray<string> {
   return [...last].flatMap(([key, { saw }]) => {
     const names = saw.map((deed) => journals.ops.get(deed)?.name)
@@ -210,8 +212,10 @@ function checkSessionGuarantees(
   const refusals = records.filter((record) => availability.failedAtLaggingReplica(record))
   const answered = records.flatMap((record) => {
     const value = returned(record.output)
-    if (!isCommandReport(value) && !isQueryReport(value)) return []
-    return [{ ...record, value, told: isCommandReport(value) ? [...value.saw, value.deed] : value.saw }]
+    if (!isCrdtWorkloadCommandResult(value) && !isCrdtWorkloadQueryResult(value)) return []
+    return [
+      { ...record, value, told: isCrdtWorkloadCommandResult(value) ? [...value.saw, value.deed] : value.saw },
+    ]
   })
   return answered.flatMap(({ id, client, call, calledAtMs, returnedAtMs = Infinity, value }) => {
     const known = answered
@@ -241,7 +245,7 @@ function checkClockCondition(
   return [...ops.values()].flatMap(({ deed, saw, stamp, index, atMs = 0 }) => {
     const later = [...saw].find((name) => {
       const cause = ops.get(name)
-      return cause !== undefined && (compareStamps(cause.stamp, stamp) || cause.index - index) >= 0
+      return cause !== undefined && (compareHlcTimestamps(cause.stamp, stamp) || cause.index - index) >= 0
     })
     if (later === undefined) return []
     if (atMs < wrongSinceMs) return [`write ${deed} saw write ${later} but does not have a later timestamp`]

@@ -1,6 +1,6 @@
 import { decodeOutcomes, invariant } from "@lockstep/core"
 import {
-  decodeJoinEntry,
+  decodeCheckpointMergeEntry,
   decodeMultiMasterSnapshot,
   decodeOperationRecord,
   type OperationRecord,
@@ -9,7 +9,7 @@ import {
 } from "@lockstep/replication"
 import { VersionVector } from "@lockstep/replication/crdt"
 import type { EventSchedule } from "../../simulator/schedule.ts"
-import { type WriteOp, isCommandReport } from "../../crdt/write-ops.ts"
+import { type WriteOp, isCrdtWorkloadCommandResult } from "../../crdt/write-ops.ts"
 
 /**
  * Observes the journals of all replicas. Tracks every write, and which disks are certain to store that write.
@@ -48,7 +48,7 @@ export class JournalTracker {
     const has = snapshot?.seen.vector ?? new VersionVector()
     let position = snapshot?.position ?? 0
     for (const bytes of journal) {
-      const join = decodeJoinEntry(bytes)
+      const join = decodeCheckpointMergeEntry(bytes)
       if (join === undefined) {
         const { dot, after } = this.#read(bytes, replica)
         if (dot.seq !== has.last(dot.writer) + 1 || !has.covers(after)) continue
@@ -68,7 +68,7 @@ export class JournalTracker {
     if (output._tag !== "Journal") return
     const adds = new VersionVector()
     for (const bytes of output.records) {
-      const join = decodeJoinEntry(bytes)
+      const join = decodeCheckpointMergeEntry(bytes)
       if (join === undefined) adds.raise(this.#read(bytes, replica).dot)
       else adds.merge(join.seen.vector)
     }
@@ -160,7 +160,7 @@ export class JournalTracker {
     }
     this.compacted.merge(stable)
     for (const [index, outcome] of decodeOutcomes(outcomes, count).entries()) {
-      if (outcome._tag !== "Returned" || !isCommandReport(outcome.value)) continue
+      if (outcome._tag !== "Returned" || !isCrdtWorkloadCommandResult(outcome.value)) continue
       const { value } = outcome
       this.ops.set(value.deed, { ...value, ...origin, saw: new Set(value.saw), index })
     }

@@ -10,16 +10,16 @@ import type { SimulatedDisk } from "../../cluster/disk.ts"
 import { SimulatedExecutor } from "../../cluster/executor.ts"
 import { type Fault, DISK_LOSS_FAULTS } from "../../faults/faults.ts"
 import { InvariantChecker } from "../../checkers/invariants.ts"
-import type { ApplyFault, ModeRun } from "../../simulator/mode.ts"
+import type { ApplyFault, ModeSpecificRunHooks } from "../../simulator/mode.ts"
 import { Random } from "../../simulator/random.ts"
 import type { SimulatedReplicaHooks } from "../../cluster/replica-environment.ts"
-import { buildMarkedAsynchronous } from "../../workloads/workload.ts"
+import { withMethodsMarkedAsynchronous } from "../../workloads/workload.ts"
 import type { World } from "../../simulator/world.ts"
 import { JournalTracker } from "./journal-tracker.ts"
 import { MultiMasterAvailabilityChecker } from "./availability.ts"
 import { MultiMasterOperator } from "./operator.ts"
 import type { CrdtScenario } from "../../crdt/scenario.ts"
-import { SiteFaults } from "../../crdt/site-faults.ts"
+import { CrdtFaultInjector } from "../../crdt/crdt-fault-injector.ts"
 
 /**
  * The possible bounds on an injected clock error: 15 seconds or one day. Each clock fault picks one of them.
@@ -34,7 +34,7 @@ const SLOWING_FAULTS: ReadonlySet<string> = new Set(["slow", "disk-slow", "disk-
  * The multi-master part of one simulated run. Every replica accepts writes independently, so the run observes
  * all journals to know which writes exist and where they are stored.
  */
-export class MultiMasterRun implements ModeRun {
+export class MultiMasterRun implements ModeSpecificRunHooks {
   readonly world: World<CrdtScenario>
   readonly journals: JournalTracker
   /** Zero, because this mode does not use the log's clock. */
@@ -55,11 +55,11 @@ export class MultiMasterRun implements ModeRun {
    * condition of its disk when it started.
    */
   readonly #starting = new Map<number, DiskState>()
-  readonly #sites: SiteFaults
+  readonly #sites: CrdtFaultInjector
 
   constructor(world: World<CrdtScenario>) {
     this.world = world
-    this.#sites = new SiteFaults(world, CLOCK_ERRORS_MS)
+    this.#sites = new CrdtFaultInjector(world, CLOCK_ERRORS_MS)
     this.journals = new JournalTracker(
       world.scenario.setting.replicas + world.scenario.spares,
       world.schedule,
@@ -92,7 +92,7 @@ export class MultiMasterRun implements ModeRun {
     const { scenario, schedule, workload, disks, mode } = this.world
     const { lingering, conflicts, bufferedRecordsMax, acceptsDataLoss } = scenario.setting
     const classes = this.invariants.instrument(workload)
-    const definitions = lingering > 0 ? buildMarkedAsynchronous(classes) : classes
+    const definitions = lingering > 0 ? withMethodsMarkedAsynchronous(classes) : classes
     const executor = new SimulatedExecutor({
       schedule,
       replica,

@@ -5,23 +5,23 @@ import type { CallRecord } from "../../cluster/caller.ts"
 import { historyUpTo, type TermAnnouncement } from "./history-recorder.ts"
 import { checkConvergence } from "../../checkers/convergence.ts"
 import {
-  brokenInvariants,
-  countCalls,
+  describeReplicaInvariantFailures,
+  countCallsByOutcome,
   countCallsAfterHealing,
   Findings,
-  checkRunHistory,
+  checkRunLinearizability,
   operationsOf,
   refusedCommands,
 } from "../../checkers/findings.ts"
-import { checkFreshness } from "./freshness.ts"
+import { checkBoundedStaleness } from "./freshness.ts"
 import type { CheckReport } from "../../checkers/check-report.ts"
 import { checkLossWasReported, lostCalls } from "./loss.ts"
-import { checkOnePrimary, checkSuccession } from "./primaries.ts"
+import { checkOnePrimaryPerTerm, checkNewPrimariesContinueHistory } from "./primaries.ts"
 import { checkResultsAgainstLog, checkLogOrder } from "../../checkers/order.ts"
 import { commandsExecutedIn, type ReplayResult, replayHistory } from "./replay.ts"
 import type { PrimaryBackupRun } from "./run.ts"
 import { clockErrorBounds, type PrimaryBackupScenario } from "./scenario.ts"
-import { mayForgetBatches } from "../../simulator/session-limits.ts"
+import { canSessionLimitsEvictResults } from "../../simulator/session-limits.ts"
 import { checkTail } from "../../checkers/tail.ts"
 
 /** Runs all checkers on a finished primary-backup simulation. */
@@ -31,9 +31,9 @@ export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
   const findings = new Findings()
   const survives = scenario.purpose === "survive"
 
-  findings.report("no internal assertion of the framework fails", brokenInvariants(world))
+  findings.report("no internal assertion of the framework fails", describeReplicaInvariantFailures(world))
   if (survives) findings.report("no command is rejected by the framework", refusedCommands(records))
-  findings.report("each term has at most one primary", checkOnePrimary(announcementsOf(run)))
+  findings.report("each term has at most one primary", checkOnePrimaryPerTerm(announcementsOf(run)))
   if (scenario.purpose === "broken-log")
     findings.report("replicas detect a corrupted log and halt", checkBrokenLogDetected(world))
   else {
@@ -50,12 +50,12 @@ export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
   const mayReturn =
     scenario.setting.replication === "asynchronous" && (run.world.faults["disk-rolled-back"] ?? 0) > 0
   const isWhole = survives && lost.length === 0 && !mayReturn
-  const linearizable = isWhole ? checkRunHistory(world, findings) : undefined
+  const linearizable = isWhole ? checkRunLinearizability(world, findings) : undefined
   if (survives) {
     if (!mayReturn)
       findings.report(
         "a new primary starts from a prefix of the previous primary's records",
-        checkSuccession(recorder.terms, recorder.announcements, {
+        checkNewPrimariesContinueHistory(recorder.terms, recorder.announcements, {
           // any replica that holds all acknowledged writes may become the next primary, even one that missed
           // an election
           mayPassOver: scenario.setting.replication !== "asynchronous",
@@ -73,7 +73,7 @@ export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
   }
   return {
     failures: findings.failures,
-    ...countCalls(records),
+    ...countCallsByOutcome(records),
     checked: {
       order: survives ? records.length : 0,
       linearizability: linearizable === undefined ? 0 : operationsOf(world).length,
@@ -114,7 +114,7 @@ function checkResults(run: PrimaryBackupRun, findings: Findings): ReadonlyArray<
     const rateError = clockErrorBounds(setting).rate
     findings.report(
       "no query returns data older than its staleness bound",
-      checkFreshness(records, { rateError }),
+      checkBoundedStaleness(records, { rateError }),
     )
     return []
   }
@@ -246,7 +246,7 @@ function findUnexplainedErrors(
   const { events, changes, network, deadlineMs, setting, sessionLimits } = scenario
   const isDisturbed = events.length > 0 || changes.length > 0 || network.loss > 0 || network.straggling > 0
   const isSlow = deadlineMs < 5000 && ((setting.lingering ?? 0) > 0 || network.delayMeanMs > 5)
-  const evicts = mayForgetBatches(sessionLimits)
+  const evicts = canSessionLimitsEvictResults(sessionLimits)
   const isExplained = (error: LockstepError): boolean => {
     if (error instanceof Diverged) return false
     if (error instanceof NotEnoughReplicas) return isDisturbed

@@ -1,7 +1,7 @@
 import { decodeTermEntry, type ReplicaOutput } from "@lockstep/replication"
 import { Random } from "../../simulator/random.ts"
 import {
-  PRIMARY_FAULTS,
+  PRIMARY_BACKUP_REPLICA_FAULTS,
   type PrimaryBackupScenario,
   type PrimaryBackupFault,
   type FailoverStep,
@@ -43,7 +43,7 @@ export function addFailoverFaults(world: PrimaryBackupScenario, replicas: number
     for (let struck = 0; struck < 2; struck++)
       if (struck === 0 || random.chance(0.3))
         faults.push({
-          kind: random.chance(0.5) ? "disk-lost" : random.pick(PRIMARY_FAULTS),
+          kind: random.chance(0.5) ? "disk-lost" : random.pick(PRIMARY_BACKUP_REPLICA_FAULTS),
           atMs: atMs + 1,
           durationMs: random.exponential(random.pick([300, 3000])),
           target,

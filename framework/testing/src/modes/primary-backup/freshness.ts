@@ -6,7 +6,7 @@ import type { CallRecord } from "../../cluster/caller.ts"
  * positions in the primary's history. Other checkers verify that each result matches the state at its
  * position.
  */
-export function checkFreshness(
+export function checkBoundedStaleness(
   records: ReadonlyArray<CallRecord>,
   clocks: {
     /** Maximum clock drift, as a fraction of elapsed time. */

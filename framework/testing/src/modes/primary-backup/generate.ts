@@ -3,15 +3,15 @@ import { generateBrokenLogFault } from "../../faults/broken-log-fault.ts"
 import { generateLogAndClientFaults } from "../../faults/faults.ts"
 import { withMembershipChanges } from "../../simulator/membership.ts"
 import { generateNetworkRates } from "../../cluster/network.ts"
-import { UNREACHABLE_LIMIT, Random } from "../../simulator/random.ts"
+import { EFFECTIVELY_UNLIMITED, Random } from "../../simulator/random.ts"
 import type { ScenarioConstraints } from "../../simulator/scenario.ts"
 import { generateSessionLimits } from "../../simulator/session-limits.ts"
 import { WORKLOADS } from "../../workloads/workloads.ts"
 import { addFailoverFaults } from "./failover-faults.ts"
 import {
   ISOLATING_FAULTS,
-  GROUP_FAULTS,
-  PRIMARY_FAULTS,
+  WHOLE_GROUP_FAULTS,
+  PRIMARY_BACKUP_REPLICA_FAULTS,
   type PrimaryBackupScenario,
   type PrimaryBackupFault,
   type PrimaryBackupSetting,
@@ -56,10 +56,10 @@ export function generatePrimaryBackupScenario(
     deadlineMs: random.pick([2000, 10_000]),
     windowMax: random.pick([1, 4, 64]),
     sessionLimits: generateSessionLimits(seed, random.chance(0.15) ? random.integer(1, 6) : undefined),
-    checkpointEveryBatches: random.pick([3, 10, 30, UNREACHABLE_LIMIT]),
-    truncationMargin: breaks ? UNREACHABLE_LIMIT : random.pick([UNREACHABLE_LIMIT, 0, 5, 60]),
+    checkpointEveryBatches: random.pick([3, 10, 30, EFFECTIVELY_UNLIMITED]),
+    truncationMargin: breaks ? EFFECTIVELY_UNLIMITED : random.pick([EFFECTIVELY_UNLIMITED, 0, 5, 60]),
     // a separate generator, so that this choice does not affect the rest of the scenario
-    actorBytesMax: new Random(`memory ${seed}`).pick([0, 1000, UNREACHABLE_LIMIT]),
+    actorBytesMax: new Random(`memory ${seed}`).pick([0, 1000, EFFECTIVELY_UNLIMITED]),
     spares: 0,
     sparesFromMs: 0,
     changes: [],
@@ -130,7 +130,9 @@ function generateReplicaFaults(
     readonly leaseMs: number
   },
 ): ReadonlyArray<PrimaryBackupFault> {
-  const drawn = random.shuffle(PRIMARY_FAULTS).slice(0, random.integer(1, PRIMARY_FAULTS.length))
+  const drawn = random
+    .shuffle(PRIMARY_BACKUP_REPLICA_FAULTS)
+    .slice(0, random.integer(1, PRIMARY_BACKUP_REPLICA_FAULTS.length))
   // a read-only client keeps querying a primary that the "aside" fault has cut off
   const kinds = hasReader ? [...drawn, "aside" as const] : drawn
   const faults: Array<PrimaryBackupFault> = []
@@ -180,7 +182,7 @@ function generateGroupFaults(
     const atMs = Math.min(earlier.atMs + earlier.durationMs + random.exponential(1000), durationMs)
     return { atMs, amount: (1 + random.real()) / 2 }
   }
-  return GROUP_FAULTS.filter(() => random.chance(0.4)).flatMap((kind) =>
+  return WHOLE_GROUP_FAULTS.filter(() => random.chance(0.4)).flatMap((kind) =>
     Array.from({ length: random.integer(1, 3) }, () => ({
       kind,
       ...generateTiming(),

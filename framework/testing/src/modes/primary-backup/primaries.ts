@@ -3,7 +3,9 @@ import type { TermReport } from "@lockstep/replication"
 import { recordLabelOf, type HistoryNode, type TermAnnouncement } from "./history-recorder.ts"
 
 /** Checks that all replicas agree on each term's primary and start position. */
-export function checkOnePrimary(announcements: ReadonlyArray<TermAnnouncement>): ReadonlyArray<string> {
+export function checkOnePrimaryPerTerm(
+  announcements: ReadonlyArray<TermAnnouncement>,
+): ReadonlyArray<string> {
   const known = new Map<number, TermAnnouncement>()
   return announcements.flatMap((announcement) => {
     const { replica, report } = announcement
@@ -17,7 +19,7 @@ export function checkOnePrimary(announcements: ReadonlyArray<TermAnnouncement>):
 }
 
 /** The range of records that the primary of one term created. */
-export interface TermRecords {
+export interface TermRecordRange {
   readonly term: number
   readonly first: HistoryNode
   readonly last: HistoryNode
@@ -33,8 +35,8 @@ export interface TermRecords {
  * created. Any backup may take over from such a primary, even a backup whose history comes from an earlier
  * term.
  */
-export function checkSuccession(
-  terms: ReadonlyArray<TermRecords>,
+export function checkNewPrimariesContinueHistory(
+  terms: ReadonlyArray<TermRecordRange>,
   announcements: ReadonlyArray<Pick<TermAnnouncement, "report">>,
   { mayPassOver = false }: { readonly mayPassOver?: boolean } = {},
 ): ReadonlyArray<string> {
@@ -58,7 +60,7 @@ export function checkSuccession(
   })
 }
 
-function acknowledgedItsOwn({ first, acknowledged }: TermRecords): boolean {
+function acknowledgedItsOwn({ first, acknowledged }: TermRecordRange): boolean {
   return acknowledged >= first.record.position
 }
 

@@ -1,4 +1,4 @@
-import { type ActorDefinition, activateRow } from "@lockstep/actor"
+import { type ActorDefinition, decodeActorFromRow } from "@lockstep/actor"
 import { ActorError, type CanonicalValue, decode, decodeOutcomes, encode, type Outcome } from "@lockstep/core"
 import { callAtomically } from "../../checkers/atomically.ts"
 import type { CallRecord } from "../../cluster/caller.ts"
@@ -97,7 +97,7 @@ export function replayHistory(
       made.filter((call) => isNondeterministic(call, definition)).map(({ key }) => key),
     )
     for (const { key, bytes } of record.rows)
-      if (trustedKeys.has(key)) actors.set(key, activateRow(definition, bytes).actor)
+      if (trustedKeys.has(key)) actors.set(key, decodeActorFromRow(definition, bytes).actor)
     for (const { id, index, outcome } of executed) {
       const call = calls.get(id)
       const recorded = recordedOutputOf(outcome)

@@ -1,16 +1,16 @@
 import { defineActors } from "@lockstep/actor"
 import type { ReplicaId } from "@lockstep/core"
-import { LEAVE_WAIT_MS_MAX } from "@lockstep/replication"
+import { SHUTDOWN_HANDOVER_WAIT_MS_MAX } from "@lockstep/replication"
 import { AgreementChecker } from "../../checkers/agreement.ts"
 import type { SimulatedCallerOptions } from "../../cluster/caller.ts"
 import { DRAIN_TIMEOUT_MS } from "../../cluster/graceful-stop.ts"
 import type { SimulatedDisk } from "../../cluster/disk.ts"
 import { SimulatedExecutor } from "../../cluster/executor.ts"
 import { DISK_LOSS_FAULTS } from "../../faults/faults.ts"
-import type { ApplyFault, ModeRun } from "../../simulator/mode.ts"
+import type { ApplyFault, ModeSpecificRunHooks } from "../../simulator/mode.ts"
 import { Random } from "../../simulator/random.ts"
 import type { SimulatedReplicaHooks } from "../../cluster/replica-environment.ts"
-import { buildMarkedAsynchronous } from "../../workloads/workload.ts"
+import { withMethodsMarkedAsynchronous } from "../../workloads/workload.ts"
 import type { World } from "../../simulator/world.ts"
 import { failoverStepOf } from "./failover-faults.ts"
 import { HistoryRecorder } from "./history-recorder.ts"
@@ -19,7 +19,7 @@ import { FaultBudget } from "./fault-budget.ts"
 import {
   clockErrorBounds,
   ISOLATING_FAULTS,
-  PRIMARY_FAULTS,
+  PRIMARY_BACKUP_REPLICA_FAULTS,
   type PrimaryBackupScenario,
   type PrimaryBackupFault,
   type FailoverStep,
@@ -36,7 +36,7 @@ const COPY_AGE_MAX_MS = 5000
  * The primary-backup part of a simulation: records every replica's history, and aims faults at the current
  * primary.
  */
-export class PrimaryBackupRun implements ModeRun {
+export class PrimaryBackupRun implements ModeSpecificRunHooks {
   readonly world: World<PrimaryBackupScenario>
   readonly agreement = new AgreementChecker()
   /** The histories and term announcements of all replicas. */
@@ -105,7 +105,7 @@ export class PrimaryBackupRun implements ModeRun {
     const { scenario, schedule, workload, disks } = world
     const { lingering } = scenario.setting
     const classes = defineActors([workload.actorClass])
-    const definitions = lingering > 0 ? buildMarkedAsynchronous(classes) : classes
+    const definitions = lingering > 0 ? withMethodsMarkedAsynchronous(classes) : classes
     // the value is unused, but removing this call would change the run of every seed
     this.#random.bits()
     const executor = (this.#executors[index] = new SimulatedExecutor({
@@ -186,14 +186,14 @@ export class PrimaryBackupRun implements ModeRun {
   #strike(fault: PrimaryBackupFault, happen: ApplyFault): void {
     if (fault.kind === "power-failure") return this.#cutPower(fault, happen)
     if (fault.kind === "hand-over") return happen(fault, () => this.#handOver(fault.target))
-    if (!PRIMARY_FAULTS.some((kind) => kind === fault.kind)) return happen(fault)
+    if (!PRIMARY_BACKUP_REPLICA_FAULTS.some((kind) => kind === fault.kind)) return happen(fault)
     const { schedule } = this.world
     const budget = this.#faultBudget
     const target = (fault.ofPrimary === true ? budget.primary : undefined) ?? fault.target
     if (!budget.allows(fault.kind, target)) return schedule.note(`${fault.kind} ${target} would be too much`)
     budget.begin(fault.kind, target)
     happen({ ...fault, target })
-    const leavingMs = fault.kind === "stop" ? DRAIN_TIMEOUT_MS + LEAVE_WAIT_MS_MAX : 0
+    const leavingMs = fault.kind === "stop" ? DRAIN_TIMEOUT_MS + SHUTDOWN_HANDOVER_WAIT_MS_MAX : 0
     schedule.after(leavingMs + fault.durationMs, `${target} may recover`, () => {
       budget.end(target)
       if (ISOLATING_FAULTS.has(fault.kind)) this.#backUpDisk(target)

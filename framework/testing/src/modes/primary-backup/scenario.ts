@@ -1,5 +1,5 @@
 import type { PrimaryBackupOptions, Timing } from "@lockstep/replication"
-import { type Fault, REPLICA_FAULTS, SERVING_REPLICA_FAULTS } from "../../faults/faults.ts"
+import { type Fault, REPLICA_FAULTS, CLIENT_FACING_REPLICA_FAULTS } from "../../faults/faults.ts"
 import type { Scenario } from "../../simulator/scenario.ts"
 
 /** The parameters and faults of one primary-backup simulation. */
@@ -58,12 +58,12 @@ export interface FaultTrigger {
   readonly laterMs: number
 }
 
-export const PRIMARY_FAULTS = [...REPLICA_FAULTS, ...SERVING_REPLICA_FAULTS] as const
+export const PRIMARY_BACKUP_REPLICA_FAULTS = [...REPLICA_FAULTS, ...CLIENT_FACING_REPLICA_FAULTS] as const
 /**
  * Events that affect the whole group: a power failure, which may also damage one disk, and an operator's
  * hand-over request.
  */
-export const GROUP_FAULTS = ["power-failure", "hand-over"] as const
+export const WHOLE_GROUP_FAULTS = ["power-failure", "hand-over"] as const
 
 /** Network faults after which a primary can return with records that no other replica has. */
 export const ISOLATING_FAULTS: ReadonlySet<string> = new Set(["isolate", "deaf", "mute", "aside"])

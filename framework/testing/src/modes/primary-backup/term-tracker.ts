@@ -3,7 +3,7 @@ import {
   type Candidacy,
   decodeTermEntry,
   type Incarnation,
-  type Renewal,
+  type LeaseRenewal,
   type PrimaryBackupRules,
   primaryBackupRulesOf,
   type TermState,
@@ -35,7 +35,7 @@ export class TermObserver {
   #read = 0
   #timeNs = 0n
   /** Lease renewals that a primary has sent and that may still be appended to the log. */
-  #pendingRenewals: Array<Renewal> = []
+  #pendingRenewals: Array<LeaseRenewal> = []
   /**
    * The requests to become primary that replicas have sent during the current term, whether or not these
    * requests have reached the log.
@@ -105,7 +105,7 @@ export class TermObserver {
    * Returns the term state that would follow `now` if the lease renewal `renewal` were the next entry in the
    * log.
    */
-  #afterRenewal(renewal: Renewal, now: TermTracker): TermTracker {
+  #afterRenewal(renewal: LeaseRenewal, now: TermTracker): TermTracker {
     const terms = this.#copy(now)
     terms.renew(renewal, this.#timeNs)
     return terms

@@ -12,11 +12,11 @@ import { checkBrokenLogDetected } from "../../checkers/broken-log.ts"
 import type { CallRecord } from "../../cluster/caller.ts"
 import { checkConvergence } from "../../checkers/convergence.ts"
 import {
-  brokenInvariants,
-  countCalls,
+  describeReplicaInvariantFailures,
+  countCallsByOutcome,
   countCallsAfterHealing,
   Findings,
-  checkRunHistory,
+  checkRunLinearizability,
   operationsOf,
   refusedCommands,
 } from "../../checkers/findings.ts"
@@ -24,8 +24,8 @@ import type { CheckReport } from "../../checkers/check-report.ts"
 import { checkLogOrder } from "../../checkers/order.ts"
 import { ReferenceExecutor } from "./reference.ts"
 import type { StateMachineScenario } from "./scenario.ts"
-import { withBuildTags, simulatedBuild, buildTimeline } from "./rollout.ts"
-import { mayForgetBatches } from "../../simulator/session-limits.ts"
+import { withBuildNumberInResults, createFakeBuildDescriptor, buildDigestByLogPosition } from "./rollout.ts"
+import { canSessionLimitsEvictResults } from "../../simulator/session-limits.ts"
 import type { StateMachineRun } from "./run.ts"
 import { checkTail } from "../../checkers/tail.ts"
 
@@ -37,11 +37,11 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
   const survives = scenario.purpose === "survive"
   const isWhole = scenario.purpose !== "broken-log"
 
-  findings.report("no internal assertion of the framework fails", brokenInvariants(world))
+  findings.report("no internal assertion of the framework fails", describeReplicaInvariantFailures(world))
   if (survives) findings.report("no command is rejected by the framework", refusedCommands(records))
   findings.report("correct replicas have the same state at every log position", agreement.disagreements)
   if (isWhole) {
-    const reference = replayOnReference(run)
+    const reference = replayLogOnReferenceExecutor(run)
     findings.report(
       "each call executes at most once, and its result matches a replay of the log",
       checkLogOrder(records, reference.executions),
@@ -67,7 +67,7 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
     )
   }
   // the linearizability model does not account for build changes
-  const linearizable = run.rollout === undefined ? checkRunHistory(world, findings) : undefined
+  const linearizable = run.rollout === undefined ? checkRunLinearizability(world, findings) : undefined
   findings.report("an injected fault explains every client error", findUnexplainedErrors(records, scenario))
   if (survives) {
     findings.report("a replica with corrupted state halts", findUnstoppedDivergence(run))
@@ -81,7 +81,7 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
   }
   return {
     failures: findings.failures,
-    ...countCalls(records),
+    ...countCallsByOutcome(records),
     checked: {
       order: isWhole ? records.length : 0,
       linearizability: linearizable === undefined ? 0 : operationsOf(world).length,
@@ -94,7 +94,7 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
 }
 
 /** Replays the run's log up to `lastSeq` on the sequential reference implementation. */
-export function replayOnReference(
+export function replayLogOnReferenceExecutor(
   run: StateMachineRun,
   lastSeq = Number.POSITIVE_INFINITY,
 ): ReferenceExecutor {
@@ -120,12 +120,12 @@ function definitionsAt(
   const { quorum: votes } = run.world.mode
   const builds = new Map(
     [0, 1, 2].map((number) => [
-      simulatedBuild(definitions, number).digest,
-      withBuildTags(definitions, number),
+      createFakeBuildDescriptor(definitions, number).digest,
+      withBuildNumberInResults(definitions, number),
     ]),
   )
-  const first = withBuildTags(definitions, 0)
-  const buildAt = buildTimeline(run.world.log.entries(), { votes, roster: run.world.genesis })
+  const first = withBuildNumberInResults(definitions, 0)
+  const buildAt = buildDigestByLogPosition(run.world.log.entries(), { votes, roster: run.world.genesis })
   return (seq) => builds.get(buildAt(seq) as Digest) ?? first // undefined until the log records a build
 }
 
@@ -223,7 +223,7 @@ function findUnexplainedErrors(
   const waits = scenario.upgrade !== undefined || scenario.rollout !== undefined
   const networkFails =
     waits || isLate || network.loss > 0 || network.straggling > 0 || scenario.deadlineMs < 5000
-  const evicts = mayForgetBatches(sessionLimits)
+  const evicts = canSessionLimitsEvictResults(sessionLimits)
   const isExplained = (error: LockstepError): boolean => {
     if (purpose !== "survive") return true
     if (error instanceof Diverged) return false

@@ -1,9 +1,9 @@
 import {
   decodeEnvelope,
-  decodeStatement,
+  decodeVoteStatement,
   decodeVote,
   encodeAttestation,
-  encodeStatement,
+  encodeVoteStatement,
   encodeVote,
   Epoch,
   Malformed,
@@ -20,7 +20,7 @@ import type { Random } from "../../simulator/random.ts"
  * A copied vote claims either the current or the previous roster epoch. Receivers then get the same wrong
  * result from two replicas, and must not count the copy from the removed replica.
  */
-export function echoAsAccomplice(
+export function copyOutputWithOtherSender(
   output: ReplicaOutput,
   accomplice: ReplicaId,
   random: Random,
@@ -28,9 +28,9 @@ export function echoAsAccomplice(
   try {
     if (output._tag === "Send") {
       const { statement: said, parts, bytes } = decodeVote(output.bytes)
-      const statement = decodeStatement(said)
+      const statement = decodeVoteStatement(said)
       const epoch = random.chance(0.5) ? statement.epoch : Epoch(statement.epoch - 1)
-      const claimed = encodeStatement({ ...statement, epoch })
+      const claimed = encodeVoteStatement({ ...statement, epoch })
       const [vote] = encodeVote(accomplice, claimed, parts === 1 ? bytes : undefined)
       return vote && { ...output, bytes: vote }
     }

@@ -1,5 +1,5 @@
 import { inspect } from "node:util"
-import { replayOnReference } from "./checks.ts"
+import { replayLogOnReferenceExecutor } from "./checks.ts"
 import type { StateMachineRun } from "./run.ts"
 
 /** Maximum number of calls that a failure description lists. Older calls are omitted. */
@@ -10,7 +10,7 @@ const CALLS_MAX = 12
  * resulting state.
  */
 export function describeCallsBeforeFailure(run: StateMachineRun): ReadonlyArray<string> {
-  const reference = replayOnReference(run)
+  const reference = replayLogOnReferenceExecutor(run)
   const [broken] = reference.broken
   const calls = new Map(run.world.records.map((record) => [record.id, record]))
   const all = [...reference.executions]
@@ -24,7 +24,7 @@ export function describeCallsBeforeFailure(run: StateMachineRun): ReadonlyArray<
     return `entry ${at}: ${member}(${args}) → ${result}`
   })
   const omitted = preceding.length > CALLS_MAX ? [`… ${preceding.length - CALLS_MAX} earlier calls`] : []
-  const state = replayOnReference(run, seq).actorOf(key ?? "")
+  const state = replayLogOnReferenceExecutor(run, seq).actorOf(key ?? "")
   const lies = run.world.scenario.liars.map(
     ({ replica, lies: told }) => `r${replica} lies: ${told.join(", ") || "wrong state"}`,
   )

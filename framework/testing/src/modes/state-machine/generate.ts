@@ -3,13 +3,13 @@ import { generateBrokenLogFault } from "../../faults/broken-log-fault.ts"
 import { generateLogAndClientFaults, type Fault, REPLICA_FAULTS } from "../../faults/faults.ts"
 import { withMembershipChanges, isReplicaFault } from "../../simulator/membership.ts"
 import { generateNetworkRates } from "../../cluster/network.ts"
-import { UNREACHABLE_LIMIT, Random } from "../../simulator/random.ts"
+import { EFFECTIVELY_UNLIMITED, Random } from "../../simulator/random.ts"
 import type { MembershipChange, ScenarioPurpose, ScenarioConstraints } from "../../simulator/scenario.ts"
 import { generateSessionLimits } from "../../simulator/session-limits.ts"
 import { WORKLOADS } from "../../workloads/workloads.ts"
 import { LIES } from "./liar.ts"
-import { maybeAddRollout } from "./rollout.ts"
-import { type LyingReplica, MEMORY_FLIP, type StateMachineScenario } from "./scenario.ts"
+import { maybeAddRollingRestart } from "./rollout.ts"
+import { type LyingReplica, MEMORY_BIT_FLIP_FAULT, type StateMachineScenario } from "./scenario.ts"
 import { maybeAddUpgrade } from "./upgrade.ts"
 
 /** Time allowed for a replica to recover fully after its fault has ended. */
@@ -42,7 +42,7 @@ export function generateStateMachineScenario(
     }),
     ...(purpose === "broken-log" ? [] : generateLogAndClientFaults(random, { clients, durationMs })),
   ].toSorted((a, b) => a.atMs - b.atMs)
-  const flips = events.some(({ kind }) => kind === MEMORY_FLIP)
+  const flips = events.some(({ kind }) => kind === MEMORY_BIT_FLIP_FAULT)
   const scenario: StateMachineScenario = {
     seed,
     mode: "state-machine",
@@ -64,8 +64,8 @@ export function generateStateMachineScenario(
     sessionLimits: generateSessionLimits(seed, random.chance(0.25) ? random.integer(1, 6) : undefined),
     checkpointEveryBatches: random.pick(flips ? [3, 10] : [0, 3, 10, 30]),
     truncationMargin:
-      purpose === "broken-log" ? UNREACHABLE_LIMIT : random.pick([UNREACHABLE_LIMIT, 0, 5, 60]),
-    actorBytesMax: random.pick([0, 2000, UNREACHABLE_LIMIT]),
+      purpose === "broken-log" ? EFFECTIVELY_UNLIMITED : random.pick([EFFECTIVELY_UNLIMITED, 0, 5, 60]),
+    actorBytesMax: random.pick([0, 2000, EFFECTIVELY_UNLIMITED]),
     dataShards: faultModel === "byzantine" && random.chance(0.3) ? random.integer(2, faults + 1) : 0,
     spares: 0,
     sparesFromMs: 0,
@@ -76,7 +76,7 @@ export function generateStateMachineScenario(
     withSuccessorLiar(scenario, replicas, drawn),
   )
   const upgraded = maybeAddUpgrade(changed, replicas, workload)
-  return limits.oneBuild === true ? upgraded : maybeAddRollout(upgraded, replicas)
+  return limits.oneBuild === true ? upgraded : maybeAddRollingRestart(upgraded, replicas)
 }
 
 function generateLiars(
@@ -127,7 +127,7 @@ function generateReplicaFaults(
   if (options.mayFlip && random.chance(0.15))
     return [
       {
-        kind: MEMORY_FLIP,
+        kind: MEMORY_BIT_FLIP_FAULT,
         atMs: options.durationMs / 4,
         durationMs: 0,
         target: random.pick(honest),

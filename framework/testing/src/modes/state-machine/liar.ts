@@ -6,20 +6,20 @@ import {
   decodeEnvelope,
   decodeOutcomes,
   decodePeerReport,
-  decodeStatement,
+  decodeVoteStatement,
   decodeVote,
   digest,
   encodeAttestation,
   encodePeerReport,
-  encodeStatement,
+  encodeVoteStatement,
   encodeVote,
   type Outcome,
   ReplicaId,
   rootDigestOf,
   type VoteStatement,
-  writeRefused,
-  writeReturned,
-  writeThrew,
+  writeRefusedOutcome,
+  writeReturnedOutcome,
+  writeThrewOutcome,
 } from "@lockstep/core"
 import {
   decodeCheckpointHeader,
@@ -213,13 +213,13 @@ export class Liar {
     change: (outcomes: ReadonlyArray<Outcome>) => ReadonlyArray<Outcome>,
   ): ReplicaOutput & { _tag: "Send" } {
     const vote = decodeVote(honest.bytes)
-    const statement = decodeStatement(vote.statement)
+    const statement = decodeVoteStatement(vote.statement)
     if (vote.parts !== 1 || statement.count === 0)
       return this.#withStatement(honest, ({ outcomes }) => ({ outcomes: this.#wrongDigest(outcomes) }))
     const wrong = encodeAll(change(decodeOutcomes(vote.bytes, statement.count)))
     const [bytes] = encodeVote(
       vote.replica,
-      encodeStatement({ ...statement, outcomes: digest(wrong) }),
+      encodeVoteStatement({ ...statement, outcomes: digest(wrong) }),
       wrong,
     )
     return bytes === undefined ? honest : { ...honest, bytes }
@@ -234,15 +234,15 @@ export class Liar {
     claim: (statement: VoteStatement) => Partial<VoteStatement>,
   ): ReplicaOutput & { _tag: "Send" } {
     const vote = decodeVote(honest.bytes)
-    const statement = decodeStatement(vote.statement)
-    const claimed = encodeStatement({ ...statement, ...claim(statement) })
+    const statement = decodeVoteStatement(vote.statement)
+    const claimed = encodeVoteStatement({ ...statement, ...claim(statement) })
     const [bytes] = encodeVote(vote.replica, claimed, vote.parts === 1 ? vote.bytes : undefined)
     return bytes === undefined ? honest : { ...honest, bytes }
   }
 
   #wrongOutcomes(outcomes: ReadonlyArray<Outcome>): ReadonlyArray<Outcome> {
     return outcomes.map((outcome) => {
-      if (outcome._tag === "Returned") return { ...outcome, value: wrongValue(outcome.value, this.#salt) }
+      if (outcome._tag === "Returned") return { ...outcome, value: falsifyValue(outcome.value, this.#salt) }
       return { _tag: "Returned", value: this.#salt }
     })
   }
@@ -253,7 +253,7 @@ export class Liar {
 }
 
 /** Returns a plausible value that differs from `value`. Different salts give different values. */
-export function wrongValue(value: CanonicalValue, salt: number): CanonicalValue {
+export function falsifyValue(value: CanonicalValue, salt: number): CanonicalValue {
   switch (typeof value) {
     case "number":
       return value + 1 + salt
@@ -271,9 +271,9 @@ export function wrongValue(value: CanonicalValue, salt: number): CanonicalValue 
 function encodeAll(outcomes: ReadonlyArray<Outcome>): Buffer {
   const writer = new ByteWriter()
   for (const outcome of outcomes) {
-    if (outcome._tag === "Returned") writeReturned(writer, outcome.value)
-    else if (outcome._tag === "Threw") writeThrew(writer, outcome.code, outcome.data)
-    else writeRefused(writer, outcome.reason, outcome.detail)
+    if (outcome._tag === "Returned") writeReturnedOutcome(writer, outcome.value)
+    else if (outcome._tag === "Threw") writeThrewOutcome(writer, outcome.code, outcome.data)
+    else writeRefusedOutcome(writer, outcome.reason, outcome.detail)
   }
   return writer.take()
 }

@@ -9,7 +9,7 @@ import {
   type Entry,
   encode,
   type Envelope,
-  isSameVersions,
+  areClassVersionsEqual,
   schemaRejectionReason,
   type Schema,
   type SessionId,
@@ -17,7 +17,7 @@ import {
   commandTraceOf,
 } from "@lockstep/core"
 import { callAtomically } from "../../checkers/atomically.ts"
-import { commandIdOfTrace } from "../../cluster/command-trace.ts"
+import { decodeCommandIdFromTraceparent } from "../../cluster/command-trace.ts"
 import type { ReferenceExecution } from "../../checkers/order.ts"
 import type { CallOutput } from "../../workloads/workload.ts"
 import type { WorkloadVersions } from "./upgrade.ts"
@@ -94,7 +94,7 @@ export class ReferenceExecutor {
     this.#schema = schema
     const [first, next] = this.#builds.definitions
     const [, versions] = this.#builds.versions
-    if (this.#definitions !== first || !isSameVersions(schema.versions, versions)) return
+    if (this.#definitions !== first || !areClassVersionsEqual(schema.versions, versions)) return
     this.#definitions = next
     for (const [name, actor] of this.#actors) {
       const definition = next.get(name.split("\0")[0] ?? "")
@@ -146,7 +146,7 @@ export class ReferenceExecutor {
       if (definition === undefined || member === undefined) continue
       const { key } = command
       const trace = commandTraceOf(batch, command)
-      const id = trace === undefined ? `${seq}/${index}` : commandIdOfTrace(trace)
+      const id = trace === undefined ? `${seq}/${index}` : decodeCommandIdFromTraceparent(trace)
       const actor = this.#actor(definition, key)
       const nowMs = Number(this.#timeNs / 1_000_000n)
       const { client: caller, session, number: first } = batch

@@ -1,12 +1,12 @@
 import type { ActorDefinition } from "@lockstep/actor"
 import { type Build, digest, type Entry, type Roster } from "@lockstep/core"
-import { authenticEnvelopeOf, ActiveBuildTracker } from "@lockstep/replication"
+import { decodeAuthenticatedEnvelope, ActiveBuildTracker } from "@lockstep/replication"
 import { stopGracefully } from "../../cluster/graceful-stop.ts"
 import { isReplicaFault } from "../../simulator/membership.ts"
 import { Random } from "../../simulator/random.ts"
 import type { SimulatedReplica } from "../../cluster/replica.ts"
 import {
-  MEMORY_FLIP,
+  MEMORY_BIT_FLIP_FAULT,
   type PlannedRestart,
   type RollingRestart,
   type StateMachineScenario,
@@ -19,7 +19,7 @@ const POLL_INTERVAL_MS = 50
 const DRAIN_TIMEOUT_MS = 5000
 
 /** Randomly adds a rolling restart with new code to a scenario that can tolerate one. */
-export function maybeAddRollout(world: StateMachineScenario, replicas: number): StateMachineScenario {
+export function maybeAddRollingRestart(world: StateMachineScenario, replicas: number): StateMachineScenario {
   // a separate generator, so that the rest of the scenario is the same with or without a rollout
   const random = new Random(`rollout ${world.seed}`)
   const { purpose, durationMs, dataShards, checkpointEveryBatches, faults, liars } = world
@@ -57,7 +57,7 @@ export function maybeAddRollout(world: StateMachineScenario, replicas: number): 
   return {
     ...world,
     // a restarting replica uses up the fault budget, so drop the other replica faults
-    events: world.events.filter((event) => !isReplicaFault(event) && event.kind !== MEMORY_FLIP),
+    events: world.events.filter((event) => !isReplicaFault(event) && event.kind !== MEMORY_BIT_FLIP_FAULT),
     rollout: { fromMs: random.integer(0, durationMs / 2), restarts },
   }
 }
@@ -140,7 +140,10 @@ export class SimulatedRollout {
 }
 
 /** Returns a synthetic build descriptor whose digest is derived from `number`. */
-export function simulatedBuild(definitions: ReadonlyMap<string, ActorDefinition>, number: number): Build {
+export function createFakeBuildDescriptor(
+  definitions: ReadonlyMap<string, ActorDefinition>,
+  number: number,
+): Build {
   const code = digest(Buffer.from(`build ${number}`))
   const classes = new Map([...definitions].map(([type, { version }]) => [type, { version, fields: [] }]))
   return { digest: code, code, classes, parts: new Map([["code", `number ${number}`]]) }
@@ -152,7 +155,7 @@ export function simulatedBuild(definitions: ReadonlyMap<string, ActorDefinition>
  * executes a log entry with a different build than its peers then returns a different result, even if that
  * happened while replaying the log.
  */
-export function withBuildTags(
+export function withBuildNumberInResults(
   definitions: ReadonlyMap<string, ActorDefinition>,
   number: number,
 ): ReadonlyMap<string, ActorDefinition> {
@@ -178,7 +181,7 @@ export function withBuildTags(
  * Returns a function that maps a log position to the digest of the build (code version) in effect at that
  * position. The function returns undefined for positions before the log first records a build.
  */
-export function buildTimeline(
+export function buildDigestByLogPosition(
   entries: ReadonlyArray<Entry>,
   of: { readonly votes: number; readonly roster: Roster },
 ): (seq: number) => string | undefined {
@@ -187,7 +190,7 @@ export function buildTimeline(
   let timeNs = 0n
   for (const entry of entries) {
     timeNs = entry.timeNs > timeNs ? entry.timeNs : timeNs + 1n
-    const news = stated.read(entry.seq, timeNs, authenticEnvelopeOf(entry), entry.source)
+    const news = stated.read(entry.seq, timeNs, decodeAuthenticatedEnvelope(entry), entry.source)
     if (news !== undefined) terms.push({ since: news.since, digest: news.build.digest })
   }
   return (seq) => terms.findLast(({ since }) => since < seq)?.digest

@@ -2,26 +2,30 @@ import type { ActorDefinition } from "@lockstep/actor"
 import { digest, invariant, type ReplicaId } from "@lockstep/core"
 import { transferRepliesTo, type ReplicaOutput, type ReplicaStatus } from "@lockstep/replication"
 import { AgreementChecker } from "../../checkers/agreement.ts"
-import type { ClientClassCopy } from "../../cluster/client.ts"
+import type { ClientModeOverride } from "../../cluster/client.ts"
 import type { Fault } from "../../faults/faults.ts"
-import type { ApplyFault, ModeRun } from "../../simulator/mode.ts"
+import type { ApplyFault, ModeSpecificRunHooks } from "../../simulator/mode.ts"
 import { Random } from "../../simulator/random.ts"
 import type { SimulatedReplicaHooks } from "../../cluster/replica-environment.ts"
-import { faultyBuild, buildWithBitFlips, type BitFlipTrigger } from "../../workloads/workload.ts"
+import {
+  withRandomStateCorruption,
+  withMemoryBitFlips,
+  type BitFlipTrigger,
+} from "../../workloads/workload.ts"
 import type { World } from "../../simulator/world.ts"
-import { echoAsAccomplice } from "./collusion.ts"
+import { copyOutputWithOtherSender } from "./collusion.ts"
 import { Liar } from "./liar.ts"
 import { DiskLossBudget } from "./disk-loss-budget.ts"
-import { withBuildTags, simulatedBuild, SimulatedRollout } from "./rollout.ts"
-import { MEMORY_FLIP, type StateMachineScenario } from "./scenario.ts"
+import { withBuildNumberInResults, createFakeBuildDescriptor, SimulatedRollout } from "./rollout.ts"
+import { MEMORY_BIT_FLIP_FAULT, type StateMachineScenario } from "./scenario.ts"
 import { WorkloadVersions, SimulatedUpgrade } from "./upgrade.ts"
-import { weakClassCopyFor } from "./weak-copy.ts"
+import { maybeClientClassesWithWeakerFaultModel } from "./misconfigured-client.ts"
 
 /**
  * The part of a simulated run that is specific to state machine replication. Injects Byzantine behaviour,
  * memory bit flips and code changes, and checks that the correct replicas always agree.
  */
-export class StateMachineRun implements ModeRun {
+export class StateMachineRun implements ModeSpecificRunHooks {
   readonly world: World<StateMachineScenario>
   readonly agreement = new AgreementChecker()
   readonly builds: WorkloadVersions
@@ -73,7 +77,7 @@ export class StateMachineRun implements ModeRun {
       onStart: () => ({
         definitions: definitions(),
         ...(rollout && {
-          build: simulatedBuild(this.builds.definitions[0], rollout.buildOf(index)),
+          build: createFakeBuildDescriptor(this.builds.definitions[0], rollout.buildOf(index)),
         }),
       }),
       step: (protocol, input, now) => {
@@ -103,8 +107,10 @@ export class StateMachineRun implements ModeRun {
     }
   }
 
-  classCopyOf(client: string): ClientClassCopy | undefined {
-    return weakClassCopyFor(client, this.world, [...this.builds.definitions[0].values()])
+  classCopyOf(client: string): ClientModeOverride | undefined {
+    return maybeClientClassesWithWeakerFaultModel(client, this.world, [
+      ...this.builds.definitions[0].values(),
+    ])
   }
 
   schedule(): void {
@@ -125,7 +131,7 @@ export class StateMachineRun implements ModeRun {
     const { kind, target } = fault
     if (!this.allowsFault(kind, target))
       return this.world.schedule.note(`${kind} ${target} would be too much`)
-    if (kind !== MEMORY_FLIP) return happen(fault)
+    if (kind !== MEMORY_BIT_FLIP_FAULT) return happen(fault)
     happen(fault, () => {
       const memory = this.#memories.get(target)
       if (memory !== undefined) memory.isArmed = true
@@ -152,7 +158,8 @@ export class StateMachineRun implements ModeRun {
   hasFlipped(index: number): boolean {
     const { scenario, schedule } = this.world
     return scenario.events.some(
-      ({ kind, target, atMs }) => kind === MEMORY_FLIP && target === index && schedule.nowMs >= atMs,
+      ({ kind, target, atMs }) =>
+        kind === MEMORY_BIT_FLIP_FAULT && target === index && schedule.nowMs >= atMs,
     )
   }
 
@@ -183,7 +190,7 @@ export class StateMachineRun implements ModeRun {
     return (output) => {
       const accomplice = this.world.replicas[heirOf]
       if (accomplice?.isUp !== true || !this.#hasSeenRemoval(index, heirOf)) return
-      const echoed = echoAsAccomplice(output, accomplice.replica, random)
+      const echoed = copyOutputWithOtherSender(output, accomplice.replica, random)
       if (echoed !== undefined) accomplice.emit(echoed)
     }
   }
@@ -201,7 +208,7 @@ export class StateMachineRun implements ModeRun {
       index,
       new Random(`next build ${this.world.scenario.seed}`),
     )
-    if (rollout !== undefined) return () => withBuildTags(build, rollout.buildOf(index))
+    if (rollout !== undefined) return () => withBuildNumberInResults(build, rollout.buildOf(index))
     return () => (this.#upgrade?.isUpgraded(index) === true ? nextBuild : build)
   }
 
@@ -219,10 +226,10 @@ export class StateMachineRun implements ModeRun {
     if (liar === undefined) {
       const memory = this.#memories.get(index) ?? { isArmed: false }
       this.#memories.set(index, memory)
-      return buildWithBitFlips(definitions, memory, random.fork(`memory of ${index}`))
+      return withMemoryBitFlips(definitions, memory, random.fork(`memory of ${index}`))
     }
     if (liar.damageRate === 0) return definitions
-    return faultyBuild(definitions, random.fork(`build of ${index}`), liar.damageRate)
+    return withRandomStateCorruption(definitions, random.fork(`build of ${index}`), liar.damageRate)
   }
 
   /**

@@ -18,7 +18,7 @@ export interface StateMachineScenario extends Scenario {
  * because the simulator cannot predict how long the replica stays faulty. The corruption lasts until a
  * checkpoint comparison reveals it and the replica has repaired its state.
  */
-export const MEMORY_FLIP = "memory-flip"
+export const MEMORY_BIT_FLIP_FAULT = "memory-flip"
 
 /** A replica that is Byzantine for the whole run, or until it is restarted manually. */
 export interface LyingReplica {

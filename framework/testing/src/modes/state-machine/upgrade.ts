@@ -1,7 +1,7 @@
 import { type ActorDefinition, defineActors } from "@lockstep/actor"
 import {
   decodeEnvelope,
-  encodeUpgrade,
+  encodeSchemaUpgradeEntry,
   type Entry,
   type Envelope,
   Malformed,
@@ -15,7 +15,7 @@ import type { SimulatedLog } from "../../cluster/log.ts"
 import type { SimulatedNetwork } from "../../cluster/network.ts"
 import { Random } from "../../simulator/random.ts"
 import type { SimulatedReplica } from "../../cluster/replica.ts"
-import { MEMORY_FLIP, type StateMachineScenario, type UpgradePlan } from "./scenario.ts"
+import { MEMORY_BIT_FLIP_FAULT, type StateMachineScenario, type UpgradePlan } from "./scenario.ts"
 import type { EventSchedule } from "../../simulator/schedule.ts"
 import type { Workload } from "../../workloads/workload.ts"
 
@@ -36,7 +36,7 @@ export function maybeAddUpgrade(
   const { purpose, durationMs, dataShards, liars, checkpointEveryBatches, spares } = world
   // with erasure coding every shard is needed: too few are stored if a replica lies, is on probation, or was
   // not assigned a shard at the checkpoint
-  const isFlipped = world.events.some(({ kind }) => kind === MEMORY_FLIP)
+  const isFlipped = world.events.some(({ kind }) => kind === MEMORY_BIT_FLIP_FAULT)
   const isHopeless =
     checkpointEveryBatches === 0 || (dataShards > 0 && (liars.length > 0 || isFlipped || spares > 0))
   if (purpose !== "survive" || workload?.nextClass === undefined || isHopeless || !random.chance(0.8))
@@ -125,7 +125,7 @@ export class SimulatedUpgrade {
   #appendSchema(schema: Schema, source = OPERATOR): void {
     const { network, log } = this.#options
     network.send(source, "log", "schema", "connection", () =>
-      log.append(source, source, encodeUpgrade(schema)),
+      log.append(source, source, encodeSchemaUpgradeEntry(schema)),
     )
   }
 

@@ -5,7 +5,7 @@ import {
   Partition,
   ReplicaId,
   SessionId,
-  writeReturned,
+  writeReturnedOutcome,
 } from "@lockstep/core"
 import { encodeRecord, type JournalRecord, type TermReport } from "@lockstep/replication"
 import type { CallRecord } from "../../../src/cluster/caller.ts"
@@ -18,7 +18,7 @@ export function recordOf(
   returned: unknown = null,
 ): JournalRecord {
   const writer = new ByteWriter(64)
-  writeReturned(writer, returned)
+  writeReturnedOutcome(writer, returned)
   return {
     ...of,
     client: ClientId("c"),

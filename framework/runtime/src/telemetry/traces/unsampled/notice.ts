@@ -5,7 +5,7 @@ import { TRACEPARENT_LENGTH, TRACESTATE_LENGTH_MAX } from "../traceparent.ts"
  * Maximum number of calls that a client can list in one request that asks the replicas to trace unsampled
  * calls retroactively.
  */
-export const NOTICE_CALLS_MAX = 8
+export const CALLS_PER_TRACE_REQUEST_MAX = 8
 const BYTES_MAX = 8 * 1024
 /**
  * Maximum length of one call's encoded trace context in a request for retroactive tracing. It allows for a
@@ -17,15 +17,15 @@ const TRACE_LENGTH_MAX = TRACEPARENT_LENGTH + 1 + TRACESTATE_LENGTH_MAX
  * A message in which a client asks the replicas to create spans for calls that were not sampled for tracing.
  * The client sends it after the replicas' votes on those calls disagreed.
  */
-export interface DissentNotice {
+export interface RetroactiveTraceRequest {
   /** The client to reply to. */
   readonly client: ClientId
   /** The log position of the disputed batch. */
   readonly seq: number
-  readonly calls: ReadonlyArray<DissentNoticeCall>
+  readonly calls: ReadonlyArray<CallToTraceRetroactively>
 }
 
-export interface DissentNoticeCall {
+export interface CallToTraceRetroactively {
   /** The call's index in the batch. */
   readonly index: number
   readonly type: string
@@ -38,12 +38,12 @@ export interface DissentNoticeCall {
  * A replica's reply to a client's request to trace calls retroactively. `spans` maps each command's index in
  * the batch to the id of the span that the replica created.
  */
-export interface DissentNoticeReply {
+export interface RetroactiveTraceReply {
   readonly seq: number
   readonly spans: ReadonlyMap<number, string>
 }
 
-export function encodeDissentNotice({ client, seq, calls }: DissentNotice): Buffer {
+export function encodeRetroactiveTraceRequest({ client, seq, calls }: RetroactiveTraceRequest): Buffer {
   return encode({
     client,
     seq,
@@ -55,7 +55,7 @@ export function encodeDissentNotice({ client, seq, calls }: DissentNotice): Buff
  * Decodes a client's request to trace calls retroactively. Returns undefined if the request is malformed. The
  * input is untrusted, because any client can publish such a request.
  */
-export function decodeDissentNotice(bytes: Uint8Array): DissentNotice | undefined {
+export function decodeRetroactiveTraceRequest(bytes: Uint8Array): RetroactiveTraceRequest | undefined {
   return tryDecode(bytes, (fields) => {
     const client = ClientId(textOf(fields["client"], 64))
     const calls = arrayOf(fields["calls"]).map((call) => {
@@ -72,25 +72,25 @@ export function decodeDissentNotice(bytes: Uint8Array): DissentNotice | undefine
 }
 
 /**
- * Encodes a replica's reply to a {@link DissentNotice} (a request to trace calls retroactively). The reply is
+ * Encodes a replica's reply to a {@link RetroactiveTraceRequest} (a request to trace calls retroactively). The reply is
  * sent on the same NATS subject as the replica's votes, so its first byte distinguishes it from a vote.
  */
-export function encodeNoticeReply({ seq, spans }: DissentNoticeReply): Buffer {
+export function encodeRetroactiveTraceReply({ seq, spans }: RetroactiveTraceReply): Buffer {
   return Buffer.concat([
     Buffer.of(NOTICE_REPLY_TAG),
     encode({ seq, calls: [...spans].map(([index, id]) => [index, id]) }),
   ])
 }
 
-export function isNoticeReply(bytes: Uint8Array): boolean {
+export function isRetroactiveTraceReply(bytes: Uint8Array): boolean {
   return bytes[0] === NOTICE_REPLY_TAG
 }
 
 /**
- * Decodes a replica's reply to a {@link DissentNotice} (a request to trace calls retroactively). Returns
+ * Decodes a replica's reply to a {@link RetroactiveTraceRequest} (a request to trace calls retroactively). Returns
  * undefined if the reply is malformed.
  */
-export function decodeNoticeReply(bytes: Uint8Array): DissentNoticeReply | undefined {
+export function decodeRetroactiveTraceReply(bytes: Uint8Array): RetroactiveTraceReply | undefined {
   return tryDecode(bytes.subarray(1), (fields) => {
     const spans = arrayOf(fields["calls"]).map((call): readonly [number, string] => {
       const [index, id] = arrayOf(call)
@@ -123,8 +123,10 @@ function tryDecode<Value>(
 }
 
 function arrayOf(value: unknown): ReadonlyArray<unknown> {
-  if (!Array.isArray(value) || value.length > NOTICE_CALLS_MAX)
-    throw new Malformed(`a list in a trace notice is not an array of at most ${NOTICE_CALLS_MAX} items`)
+  if (!Array.isArray(value) || value.length > CALLS_PER_TRACE_REQUEST_MAX)
+    throw new Malformed(
+      `a list in a trace notice is not an array of at most ${CALLS_PER_TRACE_REQUEST_MAX} items`,
+    )
   return value as ReadonlyArray<unknown> // `unknown` instead of `any`
 }
 

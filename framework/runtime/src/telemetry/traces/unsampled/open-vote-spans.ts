@@ -1,8 +1,8 @@
-import { FifoMap, type ReplicaId, type VoteSpans } from "@lockstep/core"
+import { FifoMap, type ReplicaId, type VoteTraceSpanIds } from "@lockstep/core"
 import type { Decision, LateVote } from "@lockstep/replication"
 import { type Span, TraceFlags } from "@opentelemetry/api"
 import { ATTRIBUTES } from "../../names.ts"
-import type { DissentNoticeReply } from "./notice.ts"
+import type { RetroactiveTraceReply } from "./notice.ts"
 
 /** How long a vote span stays open for replicas that have not voted yet. */
 const WAIT_MS = 1000
@@ -10,7 +10,7 @@ const WAIT_MS = 1000
  * Maximum number of vote spans held open for late votes. On overflow, those of the oldest position are ended
  * first.
  */
-export const OPEN_VOTE_SPANS_MAX = 4096
+export const UNFINISHED_VOTING_SPANS_MAX = 4096
 
 /**
  * How a replica's vote compares with the decision. `late` is a matching vote that arrived after the decision.
@@ -22,7 +22,7 @@ export type VoteVerdict = "match" | "dissent" | "late"
  * end timestamp is already fixed. Ending the span is delayed, so that it can still link to the spans of
  * replicas that respond later.
  */
-export class OpenVoteSpan {
+export class UnfinishedVotingSpan {
   readonly seq: number
   readonly #index: number
   readonly #span: Span
@@ -38,7 +38,7 @@ export class OpenVoteSpan {
    * The ids of retroactively created spans, by replica, for replicas that reported these ids before their
    * vote arrived.
    */
-  readonly #earlySpans = new Map<ReplicaId, VoteSpans>()
+  readonly #earlySpans = new Map<ReplicaId, VoteTraceSpanIds>()
   #dissents: number
   #isEnded = false
 
@@ -85,7 +85,7 @@ export class OpenVoteSpan {
    * Adds a link from this vote span to the span that `replica` created retroactively for the same call. If
    * that replica's vote has not arrived yet, the link is added when it does.
    */
-  handleNoticeReply(replica: ReplicaId, spans: VoteSpans): void {
+  handleNoticeReply(replica: ReplicaId, spans: VoteTraceSpanIds): void {
     const verdict = this.#verdicts.get(replica)
     if (verdict !== undefined) this.#linkVote(replica, verdict, spans)
     else if (this.#missing.has(replica)) this.#earlySpans.set(replica, spans)
@@ -96,7 +96,7 @@ export class OpenVoteSpan {
     this.#isEnded = true
   }
 
-  #linkVote(replica: ReplicaId, verdict: VoteVerdict, spans: VoteSpans | undefined): void {
+  #linkVote(replica: ReplicaId, verdict: VoteVerdict, spans: VoteTraceSpanIds | undefined): void {
     const spanId = spans?.get(this.#index)
     if (spanId === undefined || !SPAN_ID.test(spanId)) return void this.#verdicts.set(replica, verdict)
     this.#verdicts.delete(replica)
@@ -112,7 +112,7 @@ export class OpenVoteSpan {
 /**
  * Holds vote spans open until the remaining replicas have voted, subject to a time limit and a size limit.
  */
-export class OpenVoteSpans {
+export class UnfinishedVotingSpanBuffer {
   /** Open spans by log position. Spans at one position belong to one batch and wait for the same replicas. */
   readonly #bySeq = new FifoMap<SpansAtPosition>()
   #size = 0
@@ -120,14 +120,14 @@ export class OpenVoteSpans {
   #isClosed = false
 
   /** Ends the span now if it is complete; otherwise holds it open. */
-  add(vote: OpenVoteSpan): void {
+  add(vote: UnfinishedVotingSpan): void {
     if (vote.isComplete || this.#isClosed) return vote.end()
     const waiting = this.#bySeq.get(vote.seq)
     if (waiting === undefined)
       this.#bySeq.set(vote.seq, { untilMs: performance.now() + WAIT_MS, votes: [vote] })
     else waiting.votes.push(vote)
     this.#size++
-    if (this.#size > OPEN_VOTE_SPANS_MAX) this.#endOldest()
+    if (this.#size > UNFINISHED_VOTING_SPANS_MAX) this.#endOldest()
     // The timer does not keep the process alive. Closing the client ends the remaining spans.
     this.#timer ??= setTimeout(() => this.#tick(), WAIT_MS).unref()
   }
@@ -136,7 +136,7 @@ export class OpenVoteSpans {
     this.#updateAt(late.seq, (vote) => vote.late(late))
   }
 
-  handleNoticeReply(replica: ReplicaId, { seq, spans }: DissentNoticeReply): void {
+  handleNoticeReply(replica: ReplicaId, { seq, spans }: RetroactiveTraceReply): void {
     this.#updateAt(seq, (vote) => vote.handleNoticeReply(replica, spans))
   }
 
@@ -147,7 +147,7 @@ export class OpenVoteSpans {
     while (this.#size > 0) this.#endOldest()
   }
 
-  #updateAt(seq: number, update: (vote: OpenVoteSpan) => void): void {
+  #updateAt(seq: number, update: (vote: UnfinishedVotingSpan) => void): void {
     const waiting = this.#bySeq.get(seq)
     if (waiting === undefined) return
     for (const vote of waiting.votes) {
@@ -179,7 +179,7 @@ export class OpenVoteSpans {
 
 interface SpansAtPosition {
   readonly untilMs: number
-  votes: Array<OpenVoteSpan>
+  votes: Array<UnfinishedVotingSpan>
 }
 
 /** A valid W3C Trace Context span id: 16 hex digits, not all zero. */

@@ -4,7 +4,11 @@ import type { Context, Span } from "@opentelemetry/api"
 import { toWallClockMs } from "../clock.ts"
 import { registeredTracer } from "../in-commands.ts"
 import { ATTRIBUTES } from "../../names.ts"
-import { decodeDissentNotice, encodeNoticeReply, type DissentNotice } from "./notice.ts"
+import {
+  decodeRetroactiveTraceRequest,
+  encodeRetroactiveTraceReply,
+  type RetroactiveTraceRequest,
+} from "./notice.ts"
 import { RateLimiter } from "../../rate-limiter.ts"
 import { RECENT_EXECUTIONS_MAX, type RecentExecution, RecentExecutions } from "./recent-executions.ts"
 
@@ -12,7 +16,7 @@ import { RECENT_EXECUTIONS_MAX, type RecentExecution, RecentExecutions } from ".
  * Maximum number of requests for retroactive tracing that a replica handles per second. The rate is limited
  * because any client can send such requests.
  */
-export const NOTICES_PER_SECOND = 64
+export const TRACE_REQUESTS_PER_SECOND_MAX = 64
 /**
  * Maximum number of buffered requests to trace a batch that this replica has not executed yet. On overflow,
  * the oldest request is dropped.
@@ -34,11 +38,11 @@ type SendReply = (to: ClientId, bytes: Uint8Array) => void
  * the replicas' votes on those commands disagreed. Retains data about recent batches for this purpose, but
  * only if a tracer is registered.
  */
-export class RetroactiveSpans {
+export class RetroactiveCommandTracer {
   readonly #hostsMethod: (type: string, member: string) => boolean
   readonly #start: (command: Omit<TracedCommand, "key">, startTime: number) => CommandSpans | undefined
-  readonly #rate = new RateLimiter(NOTICES_PER_SECOND)
-  readonly #earlyNotices = new Map<DissentNotice, SendReply>()
+  readonly #rate = new RateLimiter(TRACE_REQUESTS_PER_SECOND_MAX)
+  readonly #earlyNotices = new Map<RetroactiveTraceRequest, SendReply>()
   #recent: RecentExecutions | undefined
   /** Log position of the current or most recent batch. */
   #seq = 0
@@ -76,7 +80,7 @@ export class RetroactiveSpans {
 
   handleNotice(bytes: Uint8Array, reply: SendReply): void {
     if (this.#recent === undefined || !this.#rate.take()) return
-    const notice = decodeDissentNotice(bytes)
+    const notice = decodeRetroactiveTraceRequest(bytes)
     if (notice === undefined) return
     if (notice.seq <= this.#seq) return this.#emitSpans(notice, reply)
     if (notice.seq > this.#seq + RECENT_EXECUTIONS_MAX) return
@@ -87,7 +91,7 @@ export class RetroactiveSpans {
     }
   }
 
-  #emitSpans({ client, seq, calls }: DissentNotice, reply: SendReply): void {
+  #emitSpans({ client, seq, calls }: RetroactiveTraceRequest, reply: SendReply): void {
     const execution = this.#recent?.find(seq)
     if (execution === undefined) return
     const spans = new Map<number, string>()
@@ -105,7 +109,7 @@ export class RetroactiveSpans {
       spans.set(index, started.process.spanContext().spanId)
       endSpans(started, execution, outcomes[index])
     }
-    if (spans.size > 0) reply(client, encodeNoticeReply({ seq, spans }))
+    if (spans.size > 0) reply(client, encodeRetroactiveTraceReply({ seq, spans }))
   }
 }
 

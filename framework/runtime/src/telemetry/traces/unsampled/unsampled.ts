@@ -19,21 +19,25 @@ import {
 import { toWallClockMs } from "../clock.ts"
 import { ATTRIBUTES } from "../../names.ts"
 import { failedCommandSeqOf } from "./no-quorum-logger.ts"
-import { encodeDissentNotice, NOTICE_CALLS_MAX, type DissentNoticeCall } from "./notice.ts"
-import { OpenVoteSpan } from "./open-vote-spans.ts"
+import {
+  encodeRetroactiveTraceRequest,
+  CALLS_PER_TRACE_REQUEST_MAX,
+  type CallToTraceRetroactively,
+} from "./notice.ts"
+import { UnfinishedVotingSpan } from "./open-vote-spans.ts"
 import { RateLimiter } from "../../rate-limiter.ts"
-import type { DissentOutput } from "../../logs/records.ts"
+import type { DissentingVoteReport } from "../../logs/records.ts"
 import { encodeTraceContext } from "../traceparent.ts"
 
 /** Maximum number of completed calls that a client retains for retroactive tracing. */
 export const UNSAMPLED_CALLS_MAX = 4096
 /** Maximum number of calls per batch that are traced retroactively after a dissent. */
-export const RETROACTIVE_CALLS_PER_BATCH_MAX = NOTICE_CALLS_MAX
+export const RETROACTIVE_TRACES_PER_BATCH_MAX = CALLS_PER_TRACE_REQUEST_MAX
 /** Maximum number of calls per second that are traced retroactively after dissents. */
-export const RETROACTIVE_CALLS_PER_SECOND = 64
+export const RETROACTIVE_TRACES_PER_SECOND_MAX = 64
 
 /** Calls that were decided together, with their outcomes at the same indexes. */
-export interface SettledCalls<Waiting extends CallInTurn = CallInTurn> {
+export interface SettledCalls<Waiting extends CallInEventLoopTurn = CallInEventLoopTurn> {
   readonly calls: ReadonlyArray<Waiting | undefined>
   readonly outcomes: ReadonlyArray<Outcome>
   readonly seq?: number | undefined
@@ -41,7 +45,7 @@ export interface SettledCalls<Waiting extends CallInTurn = CallInTurn> {
 }
 
 /** A call that failed without a result. `calls` is the batch it was sent in, if known. */
-export interface FailedCall<Waiting extends CallInTurn = CallInTurn> {
+export interface FailedCall<Waiting extends CallInEventLoopTurn = CallInEventLoopTurn> {
   readonly call: Waiting
   readonly error: LockstepError
   readonly calls?: ReadonlyArray<Waiting | undefined>
@@ -51,7 +55,7 @@ export interface FailedCall<Waiting extends CallInTurn = CallInTurn> {
  * Trace data for the calls of one event loop turn, at least one of which was not sampled. The arrays are
  * indexed by the call's position in the turn.
  */
-export interface UnsampledTurn {
+export interface UnsampledCallTraceData {
   /**
    * For each unsampled call, a span context that identifies the call's trace: either the context of the
    * parent span, or that of the call's own non-recording span. Undefined for a sampled call.
@@ -63,8 +67,10 @@ export interface UnsampledTurn {
   readonly keys: ReadonlyArray<string>
 }
 
-export interface CallInTurn {
-  readonly turn: { readonly startMs: number; readonly overlooked: UnsampledTurn | undefined } | undefined
+export interface CallInEventLoopTurn {
+  readonly turn:
+    | { readonly startMs: number; readonly overlooked: UnsampledCallTraceData | undefined }
+    | undefined
   /** The call's index within its event loop turn. */
   readonly place: number
 }
@@ -73,7 +79,7 @@ export interface CallInTurn {
  * Consecutive calls of a batch that were made in the same event loop turn. Most batches consist of a single
  * such range.
  */
-interface CallRange extends UnsampledTurn {
+interface CallRange extends UnsampledCallTraceData {
   /** Index of the range's first call in the batch. */
   readonly index: number
   readonly startMs: number
@@ -112,12 +118,12 @@ export class UnsampledCalls {
   /** First send time of each in-flight batch, keyed by its array of calls. */
   readonly #sentMs = new WeakMap<object, number>()
   readonly #batches = new FifoMap<Batch>()
-  readonly #rate = new RateLimiter(RETROACTIVE_CALLS_PER_SECOND)
+  readonly #rate = new RateLimiter(RETROACTIVE_TRACES_PER_SECOND_MAX)
   /**
    * The calls that failed to reach a quorum, by log position. They are collected so that `flush()` sends the
    * replicas only one tracing request per batch.
    */
-  readonly #undecided = new Map<number, Array<DissentNoticeCall>>()
+  readonly #undecided = new Map<number, Array<CallToTraceRetroactively>>()
   #size = 0
 
   constructor(of: {
@@ -132,7 +138,7 @@ export class UnsampledCalls {
   }
 
   /** Records when calls were first sent to the log. Resends are ignored. */
-  sent(calls: ReadonlyArray<CallInTurn | undefined>, nowMs: number): void {
+  sent(calls: ReadonlyArray<CallInEventLoopTurn | undefined>, nowMs: number): void {
     if (!this.#sentMs.has(calls)) this.#sentMs.set(calls, nowMs)
   }
 
@@ -170,18 +176,18 @@ export class UnsampledCalls {
    * asks the replicas to do the same. Returns the trace context of one of those calls, or undefined if none
    * was traced.
    */
-  traceDissent({ seq, differing }: DissentOutput): Context | undefined {
+  traceDissent({ seq, differing }: DissentingVoteReport): Context | undefined {
     const batch = this.#batches.get(seq)
     if (batch === undefined) return undefined
     const indices = new Set(differing())
-    const calls: Array<DissentNoticeCall> = []
+    const calls: Array<CallToTraceRetroactively> = []
     let known: Context | undefined
     for (const overlooked of unsampledCallsOf(batch)) {
       const { index, above, method } = overlooked
       if (indices.size > 0 && !indices.has(index)) continue
       if (!batch.tracedContexts.has(index)) {
         if (
-          batch.tracedContexts.size >= RETROACTIVE_CALLS_PER_BATCH_MAX ||
+          batch.tracedContexts.size >= RETROACTIVE_TRACES_PER_BATCH_MAX ||
           !isSpanContextValid(above) ||
           !this.#rate.take()
         )
@@ -192,7 +198,7 @@ export class UnsampledCalls {
       }
       known ??= batch.tracedContexts.get(index)
     }
-    if (calls.length > 0) this.#notify(encodeDissentNotice({ client: this.#client, seq, calls }))
+    if (calls.length > 0) this.#notify(encodeRetroactiveTraceRequest({ client: this.#client, seq, calls }))
     return known
   }
 
@@ -204,7 +210,7 @@ export class UnsampledCalls {
     const seq = failedCommandSeqOf(error) ?? 0
     const noticed = this.#undecided.get(seq) ?? []
     if (above === undefined || method === undefined || !isSpanContextValid(above)) return undefined
-    if (noticed.length >= RETROACTIVE_CALLS_PER_BATCH_MAX || !this.#rate.take()) return undefined
+    if (noticed.length >= RETROACTIVE_TRACES_PER_BATCH_MAX || !this.#rate.take()) return undefined
     const sentMs = this.#sentMs.get(calls) ?? nowMs
     const begun = this.#begin({ above, method, key: overlooked?.keys[call.place], startMs, sentMs })
     if (begun === undefined) return undefined
@@ -227,7 +233,7 @@ export class UnsampledCalls {
   flush(): void {
     if (this.#undecided.size === 0) return
     for (const [seq, calls] of this.#undecided)
-      this.#notify(encodeDissentNotice({ client: this.#client, seq, calls }))
+      this.#notify(encodeRetroactiveTraceRequest({ client: this.#client, seq, calls }))
     this.#undecided.clear()
   }
 
@@ -258,7 +264,7 @@ export class UnsampledCalls {
       startTime: toWallClockMs(decision.firstVoteMs),
       attributes: voteAttributesOf(known),
     }
-    const vote = new OpenVoteSpan({
+    const vote = new UnfinishedVotingSpan({
       span: tracer.startSpan(method.voteSpanName, voting, within),
       seq,
       index,
@@ -329,8 +335,8 @@ function callRangesOf(calls: SettledCalls["calls"]): ReadonlyArray<CallRange> {
  * Usually all remaining calls were. Calls keep their order, so the function detects that case by checking
  * only the last call.
  */
-function callRangeLength(calls: SettledCalls["calls"], from: number, first: CallInTurn): number {
-  const isNext = (call: CallInTurn | undefined, at: number): boolean =>
+function callRangeLength(calls: SettledCalls["calls"], from: number, first: CallInEventLoopTurn): number {
+  const isNext = (call: CallInEventLoopTurn | undefined, at: number): boolean =>
     call !== undefined && call.turn === first.turn && call.place - first.place === at - from
   if (isNext(calls.at(-1), calls.length - 1)) return calls.length - from
   let to = from + 1

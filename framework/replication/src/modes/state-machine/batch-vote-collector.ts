@@ -5,12 +5,12 @@ import {
   type Outcome,
   type ReplicaId,
   splitOutcomes,
-  type TallyStatus,
+  type VoteTallyStatus,
   type VoteStatement,
-  Tally,
+  VoteTally,
   type Testimony,
   type Vote,
-  type VoteSpans,
+  type VoteTraceSpanIds,
 } from "@lockstep/core"
 import type { Decision } from "../../protocol/decision.ts"
 import type { ReceivedVote } from "./vote-inbox.ts"
@@ -20,14 +20,14 @@ import type { ReceivedVote } from "./vote-inbox.ts"
  * encoded result is sent alongside it. Once a quorum agrees on a digest, a result that matches the digest is
  * trusted, even if only one replica sent it.
  */
-export class Ballot {
+export class BatchVoteCollector {
   readonly #needed: number
   readonly #count: number
-  readonly #tally: Tally
+  readonly #tally: VoteTally
   /** The decoded content of each distinct vote, keyed by its encoded text. */
   readonly #statements = new Map<string, VoteStatement>()
   readonly #bodies = new Map<ReplicaId, OutcomeParts>()
-  readonly #spans = new Map<ReplicaId, VoteSpans>()
+  readonly #spans = new Map<ReplicaId, VoteTraceSpanIds>()
   #outcomes: Buffer | undefined
   #firstVoteMs = 0
 
@@ -38,10 +38,10 @@ export class Ballot {
   }) {
     this.#needed = options.needed
     this.#count = options.count
-    this.#tally = new Tally(options)
+    this.#tally = new VoteTally(options)
   }
 
-  get standing(): TallyStatus {
+  get standing(): VoteTallyStatus {
     return this.#tally.status
   }
 
@@ -54,7 +54,7 @@ export class Ballot {
     return this.#tally.votes.size >= this.#needed
   }
 
-  add({ vote, statement }: ReceivedVote, nowMs = 0): ReturnType<Tally["add"]> {
+  add({ vote, statement }: ReceivedVote, nowMs = 0): ReturnType<VoteTally["add"]> {
     if (this.#tally.votes.size === 0) this.#firstVoteMs = nowMs
     const result = this.#tally.add(vote.replica, vote.statement, statement.seq)
     if (result !== "counted" && result !== "repeated") return result

@@ -9,7 +9,7 @@ type Session = readonly [replica: ReplicaId, name: string]
  * Tracks, for each call, the replicas that can determine its outcome, and whether those replicas are still
  * running. They are the coordinator, which executes the call, and the call's witnesses.
  */
-export class AttemptTracker {
+export class CallCoordinatorTracker {
   /**
    * Ids of the calls whose outcome cannot be determined, because the coordinating replica became unavailable.
    * If the call had witnesses (other replicas that can confirm the outcome), at least one witness became

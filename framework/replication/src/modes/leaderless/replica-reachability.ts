@@ -21,7 +21,7 @@ interface ProbeState {
 }
 
 /** Tracks which replicas a client can reach, and the client's session at each. */
-export class ReplicaPresence {
+export class ReplicaReachability {
   readonly #states = new Map<ReplicaId, ProbeState>()
 
   recordProbe(replica: ReplicaId, nowMs: number): void {

@@ -1,6 +1,9 @@
 import type { ReplicaId } from "@lockstep/core"
 import type { Dot, VersionVector } from "../../crdt/version.ts"
-import type { ShipmentObservation, ShipmentObserver } from "../../protocol/shipment.ts"
+import type {
+  RecordDeliveryObserver,
+  BackupReplicationObserver,
+} from "../../protocol/replication-observer.ts"
 
 /** Maximum number of records traced at once. Needed because a peer may be unreachable for a long time. */
 const TRACED_RECORDS_MAX = 1024
@@ -8,19 +11,19 @@ const TRACED_RECORDS_MAX = 1024
 /** A traced record, and the peers that have not yet confirmed it. */
 interface Shipment {
   readonly dot: Dot
-  readonly lacking: Map<ReplicaId, ShipmentObservation>
+  readonly lacking: Map<ReplicaId, RecordDeliveryObserver>
 }
 
 /**
  * Reports to the tracing observer how the records of traced commands propagate to each peer. Holds no state
  * if tracing is off.
  */
-export class ShipmentTracer {
-  readonly #observer: ShipmentObserver | undefined
+export class RecordReplicationTracer {
+  readonly #observer: BackupReplicationObserver | undefined
   #peers: ReadonlyArray<ReplicaId>
   #shipments: Array<Shipment> = []
 
-  constructor(observer: ShipmentObserver | undefined, peers: ReadonlyArray<ReplicaId>) {
+  constructor(observer: BackupReplicationObserver | undefined, peers: ReadonlyArray<ReplicaId>) {
     this.#observer = observer
     this.#peers = peers
   }
@@ -40,7 +43,7 @@ export class ShipmentTracer {
   }
 
   /** Starts tracing a record that this replica created. */
-  recorded(dot: Dot, record: Parameters<ShipmentObserver["recorded"]>[0]): void {
+  recorded(dot: Dot, record: Parameters<BackupReplicationObserver["recorded"]>[0]): void {
     if (record.traces.length === 0 || this.#shipments.length >= TRACED_RECORDS_MAX) return
     const observation = this.#observer?.recorded(record)
     if (observation === undefined) return

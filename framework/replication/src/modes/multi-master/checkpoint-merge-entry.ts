@@ -1,5 +1,5 @@
 import {
-  checked,
+  withValidation,
   copiedBytes,
   decode,
   encode,
@@ -7,16 +7,16 @@ import {
   pair,
   text,
   varint,
-  versioned,
+  versionedStruct,
 } from "../../wire/codec.ts"
 import { Format } from "../../wire/formats.ts"
-import { type CausalHistory, causalHistory } from "./causal-history.ts"
+import { type CausalHistory, causalHistoryCodec } from "./causal-history.ts"
 
 /**
  * A journal entry with state merged from a peer's checkpoint, used when the peer has discarded the records
  * that this replica is missing. A single entry makes the merge atomic.
  */
-export interface JoinEntry {
+export interface CheckpointMergeEntry {
   /** Position of this entry in the journal. */
   readonly position: number
   /** The records that the peer's checkpoint includes. */
@@ -26,18 +26,18 @@ export interface JoinEntry {
   readonly rows: ReadonlyArray<readonly [id: string, bytes: Uint8Array]>
 }
 
-const codec = versioned(Format.MultiMasterJoinEntry, "join entry", {
-  position: checked(
+const codec = versionedStruct(Format.MultiMasterJoinEntry, "join entry", {
+  position: withValidation(
     varint,
     (position) => position > 0,
     "join entry has position 0, but journal positions start at 1",
   ),
-  seen: causalHistory,
+  seen: causalHistoryCodec,
   ms: varint,
   rows: list(pair(text, copiedBytes)),
 })
 
-export function encodeJoinEntry(entry: JoinEntry): Buffer {
+export function encodeCheckpointMergeEntry(entry: CheckpointMergeEntry): Buffer {
   return encode(codec, entry)
 }
 
@@ -45,6 +45,6 @@ export function encodeJoinEntry(entry: JoinEntry): Buffer {
  * Decodes a journal entry that holds state merged from a peer's checkpoint. Returns undefined if the journal
  * entry is an ordinary record. Throws `Malformed` if the bytes are invalid.
  */
-export function decodeJoinEntry(bytes: Uint8Array): JoinEntry | undefined {
+export function decodeCheckpointMergeEntry(bytes: Uint8Array): CheckpointMergeEntry | undefined {
   return bytes[0] === Format.MultiMasterJoinEntry ? decode(codec, bytes) : undefined
 }

@@ -1,14 +1,14 @@
 import type { Entry, Roster } from "@lockstep/core"
-import type { CheckpointCertificates } from "../../protocol/mode.ts"
+import type { DurableCheckpointFinder } from "../../protocol/mode.ts"
 import type { PrimaryBackupRules } from "./rules.ts"
-import { authenticTermEntry } from "./term-entry.ts"
+import { decodeAndVerifyTermEntry } from "./term-entry.ts"
 import { isSameIncarnation, TermTracker } from "./term-tracker.ts"
 
 /**
  * Reads the primaries' lease renewals from the log to determine how far the log can be truncated. Ignores a
  * renewal from a primary that had already been replaced when the renewal was appended.
  */
-export class RenewalCertificates implements CheckpointCertificates {
+export class LogTruncationTracker implements DurableCheckpointFinder {
   readonly #terms: TermTracker
 
   constructor(rules: PrimaryBackupRules, roster: Roster) {
@@ -17,7 +17,7 @@ export class RenewalCertificates implements CheckpointCertificates {
 
   read(entries: ReadonlyArray<Entry>): void {
     for (const entry of entries) {
-      const envelope = authenticTermEntry(entry)
+      const envelope = decodeAndVerifyTermEntry(entry)
       if (envelope === undefined) continue
       const { term, primary } = this.#terms.current
       // the log may have been truncated past this primary's election

@@ -1,8 +1,12 @@
 import type { ReplicaId } from "@lockstep/core"
 import type { CheckpointSource } from "./backup.ts"
-import { leftBehindMessage } from "../../replica/left-behind.ts"
+import { cannotCatchUpMessage } from "../../replica/left-behind.ts"
 import type { ReplicaOutput } from "../../protocol/mode.ts"
-import { encodeCheckpointSearch, type CheckpointOffer, type ShipMessage } from "./message.ts"
+import {
+  encodeCheckpointSearchRequest,
+  type CheckpointOffer,
+  type ReplicateRecordsMessage,
+} from "./message.ts"
 
 /** Interval between checkpoint searches, which is also how long offers are collected. */
 const SEARCH_INTERVAL_MS = 300
@@ -17,7 +21,7 @@ const NOTHING: ReadonlyArray<never> = []
  * checkpoint is used. Otherwise any peer's checkpoint that covers the deleted entries is used, because
  * electing a primary may require this replica.
  */
-export class LaggingReplica {
+export class CheckpointFinder {
   /** The first entry that the log still holds. */
   readonly #firstSeq: number
   readonly #offers = new Map<ReplicaId, CheckpointOffer>()
@@ -30,7 +34,7 @@ export class LaggingReplica {
 
   /** A message for operators once the search has failed for a long time, otherwise undefined. */
   get waitReason(): string | undefined {
-    return this.#failedSearches < SEARCHES_BEFORE_REPORT ? undefined : leftBehindMessage(this.#firstSeq)
+    return this.#failedSearches < SEARCHES_BEFORE_REPORT ? undefined : cannotCatchUpMessage(this.#firstSeq)
   }
 
   /**
@@ -46,12 +50,15 @@ export class LaggingReplica {
     if (best !== undefined) return { from: best[0], checkpoint: best[1].checkpoint }
     const detail = ++this.#failedSearches === SEARCHES_BEFORE_REPORT ? this.waitReason : undefined
     return [
-      { _tag: "SendToPeer", bytes: encodeCheckpointSearch({ firstSeq: this.#firstSeq }) },
+      { _tag: "SendToPeer", bytes: encodeCheckpointSearchRequest({ firstSeq: this.#firstSeq }) },
       ...(detail === undefined ? NOTHING : [{ _tag: "Report", event: { event: "waits", detail } } as const]),
     ]
   }
 
-  handleMessage(from: ReplicaId, message: CheckpointOffer | ShipMessage): CheckpointSource | undefined {
+  handleMessage(
+    from: ReplicaId,
+    message: CheckpointOffer | ReplicateRecordsMessage,
+  ): CheckpointSource | undefined {
     if (message._tag === "Ship") return { from, checkpoint: message.checkpoint }
     if (message.log + 1 >= this.#firstSeq) this.#offers.set(from, message)
     return undefined

@@ -5,10 +5,10 @@ import {
   ClientId,
   decodeEnvelope,
   Malformed,
-  type SessionOpening,
+  type OpenSessionEntry,
   SessionId,
   commandTraceOf,
-  writeRefused,
+  writeRefusedOutcome,
 } from "@lockstep/core"
 import type { ChangedRow } from "../storage/changed-row.ts"
 import { actorRowIdPrefix } from "../storage/row.ts"
@@ -17,7 +17,7 @@ import { actorRowIdPrefix } from "../storage/row.ts"
  * A batch prepared for execution. `actors` lists each actor that the batch calls once, and each command
  * refers to its actor by index in that list.
  */
-export interface BatchWork {
+export interface PreparedBatch {
   readonly batch: Batch
   readonly actors: ReadonlyArray<ActorName>
   readonly commands: ExecutionRequest["commands"]
@@ -46,7 +46,7 @@ export const EMPTY_BATCH: Batch = {
 }
 
 /** Resolves the actors and methods of a batch's commands. Throws Malformed for an invalid method index. */
-export function batchWorkOf(batch: Batch): BatchWork {
+export function prepareBatchForExecution(batch: Batch): PreparedBatch {
   const indexes = new Map<string, number>()
   const actors: Array<ActorName> = []
   const ids = batch.methods.map(({ type }) => actorRowIdPrefix(type))
@@ -67,8 +67,8 @@ export function batchWorkOf(batch: Batch): BatchWork {
 }
 
 /** Pairs an execution's result rows with their actors, and omits the actors that did not change. */
-export function changedRows(
-  actors: BatchWork["actors"],
+export function collectChangedRows(
+  actors: PreparedBatch["actors"],
   rows: ReadonlyArray<Uint8Array | undefined>,
 ): ReadonlyArray<ChangedRow> {
   const changed: Array<ChangedRow> = []
@@ -80,14 +80,17 @@ export function changedRows(
 }
 
 /** Whether every call in the batch is a query. */
-export function isQuery(batch: Batch, definitions: ReadonlyMap<string, ActorDefinition>): boolean {
+export function hasOnlyQueries(batch: Batch, definitions: ReadonlyMap<string, ActorDefinition>): boolean {
   return batch.methods.every(
     ({ type, member }) => definitions.get(type)?.members.get(member)?.kind === "query",
   )
 }
 
 /** Whether any call in the batch is to an asynchronous method, which may run for long. */
-export function isAsynchronous(batch: Batch, definitions: ReadonlyMap<string, ActorDefinition>): boolean {
+export function hasAsynchronousCall(
+  batch: Batch,
+  definitions: ReadonlyMap<string, ActorDefinition>,
+): boolean {
   return batch.methods.some(
     ({ type, member }) => definitions.get(type)?.members.get(member)?.isAsynchronous === true,
   )
@@ -97,7 +100,10 @@ export function isAsynchronous(batch: Batch, definitions: ReadonlyMap<string, Ac
  * Decodes a client's request: either a request to open a session, or a batch of commands. Returns undefined
  * if the bytes are anything else, or if the request names a client other than `client`.
  */
-export function clientEnvelopeOf(client: string, bytes: Uint8Array): SessionOpening | Batch | undefined {
+export function decodeClientEnvelope(
+  client: string,
+  bytes: Uint8Array,
+): OpenSessionEntry | Batch | undefined {
   try {
     const envelope = decodeEnvelope(bytes)
     if (envelope._tag !== "Opening" && envelope._tag !== "Batch") return undefined
@@ -121,13 +127,13 @@ export function batchKeyOf(batch: {
  * Encodes a "refused" outcome for every command of a batch. Used if the batch's session has expired, or if
  * its command sequence numbers overlap those of another batch.
  */
-export function encodeRefusals(batch: Batch, found: "Expired" | "Overlapping"): Buffer {
+export function encodeRefusedOutcomes(batch: Batch, found: "Expired" | "Overlapping"): Buffer {
   const [reason, detail] =
     found === "Expired"
       ? (["SessionExpired", "the client's session or the batch's cached result was evicted"] as const)
       : (["NumberReused", "this batch reuses command numbers of a different batch"] as const)
   writer.reset()
-  for (let i = 0; i < batch.commands.length; i++) writeRefused(writer, reason, detail)
+  for (let i = 0; i < batch.commands.length; i++) writeRefusedOutcome(writer, reason, detail)
   return writer.take()
 }
 

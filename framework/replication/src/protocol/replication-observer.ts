@@ -1,8 +1,8 @@
 import type { ReplicaId } from "@lockstep/core"
-import type { DepartureReason } from "./term.ts"
+import type { InSyncRemovalReason } from "./term.ts"
 
 /** Observes the replication of traced commands to the backups, without affecting it. */
-export interface ShipmentObserver {
+export interface BackupReplicationObserver {
   /**
    * Called when the primary has created the replication record at `position` for commands that it executed.
    * `traces` holds the W3C traceparent of each traced command. Returns an observer for that record, or
@@ -11,20 +11,20 @@ export interface ShipmentObserver {
   recorded(record: {
     readonly position: number
     readonly traces: ReadonlyArray<string>
-  }): RecordObservation | undefined
+  }): RecordReplicationObserver | undefined
 }
 
 /** Observes one record until every in-sync backup has it. */
-export interface RecordObservation {
+export interface RecordReplicationObserver {
   /** Called when the record is first sent to this backup. */
-  shipped(backup: ReplicaId): ShipmentObservation
+  shipped(backup: ReplicaId): RecordDeliveryObserver
 }
 
 /** Observes the delivery of one record to one backup. */
-export interface ShipmentObservation {
+export interface RecordDeliveryObserver {
   /**
    * Called once: with `"held"` when the backup has persisted the record, or with the reason why the primary
    * stopped waiting.
    */
-  end(how: "held" | DepartureReason): void
+  end(how: "held" | InSyncRemovalReason): void
 }

@@ -13,7 +13,7 @@ const STOPPED_MS_MAX = 5000
  * Simulates the replicas' wall clocks, and injects the faults that are specific to the CRDT modes: network
  * partitions, power failures and large clock errors.
  */
-export class SiteFaults {
+export class CrdtFaultInjector {
   readonly #world: World<CrdtScenario>
   readonly #errorsMsMax: ReadonlyArray<number>
   /** Constant clock skew by replica. Without a fault, any two clocks are within `clockErrorMs`. */

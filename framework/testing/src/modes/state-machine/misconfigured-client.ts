@@ -1,7 +1,7 @@
 import type { ReplicaId } from "@lockstep/core"
 import { contractOf, encodeContract, type ReplicationMode, stateMachine } from "@lockstep/replication"
 import type { ActorDefinition } from "@lockstep/actor"
-import type { ClientClassCopy } from "../../cluster/client.ts"
+import type { ClientModeOverride } from "../../cluster/client.ts"
 import { Random } from "../../simulator/random.ts"
 import type { World } from "../../simulator/world.ts"
 import type { StateMachineScenario } from "./scenario.ts"
@@ -14,11 +14,11 @@ import type { StateMachineScenario } from "./scenario.ts"
  * Correct replicas announce the true replication settings to such a client. Byzantine replicas announce
  * either the weaker model or a quorum size that the group cannot reach.
  */
-export function weakClassCopyFor(
+export function maybeClientClassesWithWeakerFaultModel(
   client: string,
   { scenario, mode, replicas }: World<StateMachineScenario>,
   definitions: ReadonlyArray<ActorDefinition>,
-): ClientClassCopy | undefined {
+): ClientModeOverride | undefined {
   const { seed, faults, faultModel, purpose, liars } = scenario
   const random = new Random(`class copy ${seed}/${client}`)
   if (faultModel !== "byzantine" || purpose !== "survive" || !random.chance(0.4)) return undefined

@@ -16,7 +16,7 @@ const ROSTER_REFRESH_TICKS = 8
  * Finds certified checkpoints by scanning the log without executing it. A checkpoint is certified by f+1
  * equal attestations.
  */
-export class CertificateReader {
+export class CheckpointCertificateScanner {
   /** The position to scan from: the start of the part of the log that still exists. */
   from: number
   readonly #quorum: CheckpointQuorum

@@ -1,6 +1,10 @@
 import type { ReplicaId } from "@lockstep/core"
-import type { DepartureReason } from "../../protocol/term.ts"
-import type { RecordObservation, ShipmentObservation, ShipmentObserver } from "../../protocol/shipment.ts"
+import type { InSyncRemovalReason } from "../../protocol/term.ts"
+import type {
+  RecordReplicationObserver,
+  RecordDeliveryObserver,
+  BackupReplicationObserver,
+} from "../../protocol/replication-observer.ts"
 import type { JournalRecord } from "./record.ts"
 import type { Incarnation } from "./term-entry.ts"
 
@@ -10,12 +14,12 @@ const TRACED_RECORDS_MAX = 8192
 /** A traced record that a backup has not yet persisted. */
 interface Shipment {
   readonly position: number
-  readonly record: RecordObservation
+  readonly record: RecordReplicationObserver
   /**
    * The tracing span for replicating the record to the backup. Undefined until the record is first sent to
    * that backup.
    */
-  observation: ShipmentObservation | undefined
+  observation: RecordDeliveryObserver | undefined
 }
 
 /** The traced records that one incarnation of a backup has not yet persisted, in position order. */
@@ -33,11 +37,11 @@ interface Outstanding {
  * Reports to the tracing observer how the records of traced commands propagate to each backup. Holds no state
  * if tracing is off.
  */
-export class ShipmentTracer {
-  readonly #observer: ShipmentObserver | undefined
+export class RecordReplicationTracer {
+  readonly #observer: BackupReplicationObserver | undefined
   readonly #outstanding = new Map<ReplicaId, Outstanding>()
 
-  constructor(observer: ShipmentObserver | undefined) {
+  constructor(observer: BackupReplicationObserver | undefined) {
     this.#observer = observer
   }
 
@@ -94,7 +98,7 @@ export class ShipmentTracer {
   }
 
   /** Ends the open tracing spans for replication to a backup that has left the in-sync set. */
-  left(identity: Incarnation, why: DepartureReason): void {
+  left(identity: Incarnation, why: InSyncRemovalReason): void {
     const outstanding = this.#of(identity)
     if (outstanding === undefined) return
     this.#outstanding.delete(identity.replica)
@@ -102,7 +106,7 @@ export class ShipmentTracer {
   }
 
   /** Ends the open tracing spans for replication to all backups. Called when the primary's term ends. */
-  end(why: DepartureReason): void {
+  end(why: InSyncRemovalReason): void {
     for (const { identity } of this.#outstanding.values()) this.left(identity, why)
   }
 

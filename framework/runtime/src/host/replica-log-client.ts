@@ -28,7 +28,7 @@ interface LogListener {
  * One replica's access to a partition's log. It reads entries, appends reports of the replica's checkpoints
  * (attestations), and truncates the log.
  */
-export class FollowedLog {
+export class ReplicaLogClient {
   readonly #connection: Connection
   readonly #place: ReplicaLocation
   readonly #listener: LogListener

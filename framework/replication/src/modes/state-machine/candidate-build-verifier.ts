@@ -7,33 +7,33 @@ import {
   SEMANTICS_VERSION,
   SessionTable,
 } from "@lockstep/core"
-import { authenticEnvelopeOf } from "../../replica/authentic-envelope.ts"
+import { decodeAuthenticatedEnvelope } from "../../replica/authentic-envelope.ts"
 import type { Checkpoint, TransferReply } from "../../protocol/checkpoint.ts"
 import type { LogAttached } from "../../protocol/log.ts"
 import { LogCursor } from "../../replica/log-cursor.ts"
 import { InMemoryStaging } from "../../storage/in-memory-staging.ts"
 import { SchemaTracker } from "./schema-tracker.ts"
 import { Checkpointer, decodeCheckpointHeader } from "./checkpoint.ts"
-import { OutcomeComparator, type MethodComparison } from "./outcome-comparator.ts"
+import { OutcomeComparator, type MethodOutcomeComparison } from "./outcome-comparator.ts"
 import { BatchExecutor } from "./batch-executor.ts"
 import type { CheckpointQuorum } from "./attestation-tally.ts"
 import { type TransferRequestOutput, StateTransfer } from "./state-transfer.ts"
 import { BuildCutover } from "./build-cutover.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 
-/** Inputs of a `BuildGate`: log entries, checkpoint transfer replies, the voters' votes, and ticks. */
-export type BuildGateInput =
+/** Inputs of a `CandidateBuildVerifier`: log entries, checkpoint transfer replies, the voters' votes, and ticks. */
+export type BuildVerifierInput =
   | { readonly _tag: "Attached"; readonly log: Pick<LogAttached, "lastSeq"> }
   | { readonly _tag: "Entries"; readonly entries: ReadonlyArray<Entry> }
   | { readonly _tag: "Answer"; readonly from: ReplicaId; readonly answer: TransferReply }
   | { readonly _tag: "Reply"; readonly from: string; readonly bytes: Uint8Array }
   | { readonly _tag: "Tick" }
 
-/** Outputs of a `BuildGate`. It only reads from peers and the log, and never appends. */
-export type BuildGateOutput = TransferRequestOutput | { readonly _tag: "Reattach" }
+/** Outputs of a `CandidateBuildVerifier`. It only reads from peers and the log, and never appends. */
+export type BuildVerifierOutput = TransferRequestOutput | { readonly _tag: "Reattach" }
 
-/** A `BuildGate`'s progress and comparison results. */
-export interface BuildGateStatus {
+/** A `CandidateBuildVerifier`'s progress and comparison results. */
+export interface BuildVerifierStatus {
   /** The log position to read from. */
   readonly from: number
   /** Position of the checkpoint that the gate started from; undefined while it is being fetched. */
@@ -42,14 +42,14 @@ export interface BuildGateStatus {
   /** Number of calls executed. */
   readonly executed: number
   /** Comparison results for each actor method, keyed by `<class name>.<method name>`. */
-  readonly methods: ReadonlyMap<string, MethodComparison>
+  readonly methods: ReadonlyMap<string, MethodOutcomeComparison>
 }
 
 /**
  * Tests a candidate build against one partition of a live group. Starting from a checkpoint that a quorum has
  * attested, it executes the log without voting, and compares its results with those of the voting replicas.
  */
-export class BuildGate {
+export class CandidateBuildVerifier {
   readonly #options: StateMachineReplicaOptions
   readonly #votes: number
   readonly #transfer: StateTransfer
@@ -90,7 +90,7 @@ export class BuildGate {
     this.#comparison = new OutcomeComparator(options, quorum.votes)
   }
 
-  get status(): BuildGateStatus {
+  get status(): BuildVerifierStatus {
     const checkpoint = this.#checkpoint
     return {
       from: checkpoint === undefined ? this.#transfer.from : this.#cursor.seq + 1,
@@ -105,7 +105,7 @@ export class BuildGate {
    * Handles one input and returns the resulting outputs. Throws WrongBuild if replicas would refuse to start
    * with the candidate build. Throws Error if the log skips entries.
    */
-  step(input: BuildGateInput): ReadonlyArray<BuildGateOutput> {
+  step(input: BuildVerifierInput): ReadonlyArray<BuildVerifierOutput> {
     const isFetching = this.#checkpoint === undefined
     switch (input._tag) {
       case "Attached":
@@ -125,7 +125,7 @@ export class BuildGate {
     }
   }
 
-  #fetch(from: ReplicaId, answer: TransferReply): ReadonlyArray<BuildGateOutput> {
+  #fetch(from: ReplicaId, answer: TransferReply): ReadonlyArray<BuildVerifierOutput> {
     const { staged, asks } = this.#transfer.handleReply(from, answer)
     if (staged !== undefined) this.#stage.add(staged)
     const { complete } = this.#transfer
@@ -187,7 +187,7 @@ class ShadowState {
 
   /** Executes an entry. Returns undefined unless it holds a batch that was not executed before. */
   execute(entry: Entry): { readonly batch: Batch; readonly answer: StoredBatchResult } | undefined {
-    const envelope = authenticEnvelopeOf(entry)
+    const envelope = decodeAuthenticatedEnvelope(entry)
     if (envelope?._tag === "Opening") this.#execution.open(envelope)
     if (envelope?._tag !== "Batch") return undefined
     const before = this.executed

@@ -10,7 +10,7 @@ export const NO_INDEX = -1
  * time. A removed call keeps its neighbour links, so calls can be restored in reverse order (Knuth's dancing
  * links).
  */
-export class UnplacedCalls<Input, Output> {
+export class UnlinearizedCalls<Input, Output> {
   readonly count: number
   /**
    * Number of completed calls. Completed calls have the ids from 0 to `returned - 1`. Calls with an unknown
