@@ -14,7 +14,8 @@ export function openForDurableWrites(file: string, flags = 0): Promise<FileHandl
 }
 
 /**
- * Writes `bytes` at offset `at` to a file opened with {@link openForDurableWrites}. Resolves when the data is durable.
+ * Writes `bytes` at offset `at` to a file opened with {@link openForDurableWrites}. Resolves when the data is
+ * durable.
  */
 export async function writeDurably(handle: FileHandle, bytes: Buffer, at: number): Promise<void> {
   for (let done = 0; done < bytes.length;) {

@@ -26,8 +26,8 @@ export type CrdtWorkloadCommandResult = {
 export type CrdtWorkloadQueryResult = { readonly saw: ReadonlyArray<string>; readonly value: CanonicalValue }
 
 /**
- * One executed write: the {@link CrdtWorkloadCommandResult} that the command returned, plus the causal metadata (unique
- * id, dependencies and timestamp) of the journal record that holds the write.
+ * One executed write: the {@link CrdtWorkloadCommandResult} that the command returned, plus the causal
+ * metadata (unique id, dependencies and timestamp) of the journal record that holds the write.
  */
 export interface WriteOp
   extends

@@ -21,7 +21,10 @@ import { type TransferRequestOutput, StateTransfer } from "./state-transfer.ts"
 import { BuildCutover } from "./build-cutover.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 
-/** Inputs of a `CandidateBuildVerifier`: log entries, checkpoint transfer replies, the voters' votes, and ticks. */
+/**
+ * Inputs of a `CandidateBuildVerifier`: log entries, checkpoint transfer replies, the voters' votes, and
+ * ticks.
+ */
 export type BuildVerifierInput =
   | { readonly _tag: "Attached"; readonly log: Pick<LogAttached, "lastSeq"> }
   | { readonly _tag: "Entries"; readonly entries: ReadonlyArray<Entry> }

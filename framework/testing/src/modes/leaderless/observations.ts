@@ -24,8 +24,8 @@ export interface CallWithSeenWrites {
 }
 
 /**
- * Returns one {@link CallWithSeenWrites} for each call whose result lists the writes that the call saw. Skips all
- * other calls.
+ * Returns one {@link CallWithSeenWrites} for each call whose result lists the writes that the call saw. Skips
+ * all other calls.
  */
 export function callsWithSeenWritesOf(records: ReadonlyArray<CallRecord>): ReadonlyArray<CallWithSeenWrites> {
   return records.flatMap((record) => {

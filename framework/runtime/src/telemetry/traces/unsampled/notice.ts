@@ -72,8 +72,9 @@ export function decodeRetroactiveTraceRequest(bytes: Uint8Array): RetroactiveTra
 }
 
 /**
- * Encodes a replica's reply to a {@link RetroactiveTraceRequest} (a request to trace calls retroactively). The reply is
- * sent on the same NATS subject as the replica's votes, so its first byte distinguishes it from a vote.
+ * Encodes a replica's reply to a {@link RetroactiveTraceRequest} (a request to trace calls retroactively).
+ * The reply is sent on the same NATS subject as the replica's votes, so its first byte distinguishes it from
+ * a vote.
  */
 export function encodeRetroactiveTraceReply({ seq, spans }: RetroactiveTraceReply): Buffer {
   return Buffer.concat([
@@ -87,8 +88,8 @@ export function isRetroactiveTraceReply(bytes: Uint8Array): boolean {
 }
 
 /**
- * Decodes a replica's reply to a {@link RetroactiveTraceRequest} (a request to trace calls retroactively). Returns
- * undefined if the reply is malformed.
+ * Decodes a replica's reply to a {@link RetroactiveTraceRequest} (a request to trace calls retroactively).
+ * Returns undefined if the reply is malformed.
  */
 export function decodeRetroactiveTraceReply(bytes: Uint8Array): RetroactiveTraceReply | undefined {
   return tryDecode(bytes.subarray(1), (fields) => {
