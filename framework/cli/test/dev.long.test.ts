@@ -38,7 +38,7 @@ it("keeps the old code running after broken edits, and reports the line at which
   for (const [edit, message] of [
     [`${source}\nconst = 1`, "actors.ts:11:7"],
     [`${source}\nthrow new Error("while loading")`, "while loading"],
-    [`${source}\nprocess.exit(0)`, "the module exited while loading"],
+    [`${source}\nprocess.exit(0)`, "the actors module exited while it was being imported"],
     [source.replace(VOTING, WITH_PRIMARY), "--fresh"],
     [source.replace("count = 0", "count = 0; notes = []"), "raise the class to version 2"],
     [source.replace("./step.js", "./later.ts"), "later.ts"],

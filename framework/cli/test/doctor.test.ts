@@ -80,7 +80,7 @@ describe("lockstep doctor", () => {
       containing("configured with 1 copies, but the manifest specifies 3", "is missing entries"),
     )
     expect(findingsOf(checkReplicaHealth(SURVEY))).toEqual(
-      containing("r0 has halted: a gap", "r1 is on probation", "r2 is running but is not a voter"),
+      containing("r0 has halted: a gap", "r1 is on probation", "r2 is running but is not a voting member"),
     )
     expect(findingsOf(checkDiskSpace(manifest, [SERVER], SURVEY))).toEqual(
       containing("need 260 MiB", "60 MiB of 64 MiB"),

@@ -104,7 +104,9 @@ describe("the fault tolerance of a class", () => {
     [
       "copies: 3",
       "copies: 1",
-      ["needs 3 log copies to tolerate its declared faults, but the manifest specifies 1"],
+      [
+        "needs 3 log copies for the fault tolerance that its replication mode declares, but the manifest specifies 1",
+      ],
     ],
   ])("is checked against a manifest in which %s is replaced by %j", (right, wrong, expected) => {
     const found = findFaultToleranceGaps(read(CLEAN.replace(right, wrong)), { actors: [Account], mode })

@@ -127,8 +127,8 @@ describe("a group of rendered units, step by step", () => {
       "n2 acknowledges",
       "ok +copies",
       "r1 does not respond",
-      "n2 can store 32 MiB",
-      "killed after 10 s",
+      "n2 has a storage limit of 32 MiB",
+      "sends SIGKILL after 10 s",
     ]
     await expect
       .poll(doctor, LONG_POLL)

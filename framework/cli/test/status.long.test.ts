@@ -113,7 +113,9 @@ it("reports the status of a signed group from before its creation until it is do
   await r1.drain()
   expect(await project.run("status")).toMatchObject({
     code: 1,
-    stdout: containing("needs 2 votes, but only 1 of its replicas can vote"),
+    stdout: containing(
+      "needs 2 votes (matching results from replicas) to complete a call, but only 1 of its replicas can vote",
+    ),
   })
   await server.kill()
   await expect

@@ -27,8 +27,8 @@ describe("a state-machine group", { timeout: 180_000 }, () => {
     const renamed = log.servers.map((one) => ({ ...one, name: one.name.replace("2", "3") }))
     for (const [change, why] of [
       [{ partitions: 2 }, "partitions of an existing group cannot be changed"],
-      [{ log: { ...log, maxBytes: "32MiB" } }, "higher maxBytes, which cannot be lowered"],
-      [{ log: { ...log, servers: renamed } }, "list a server named n2 in the manifest again"],
+      [{ log: { ...log, maxBytes: "32MiB" } }, "this setting cannot be lowered"],
+      [{ log: { ...log, servers: renamed } }, "add server n2 back to the manifest"],
       [
         { replicas: [...manifest.replicas, { name: "r3", host: "localhost", zone: "d" }] },
         "r3 does not respond",
@@ -52,7 +52,7 @@ describe("a state-machine group", { timeout: 180_000 }, () => {
     await using caller = await group.caller()
     await caller.add("ada")
     expect(await group.upgrade(BONUS, "--watch", "0", "--old", "actors.js").ended).toMatchObject(
-      refused("--old is build"),
+      refused("--old is not the code that the replicas run"),
     )
     expect(await group.upgrade(BONUS).ended).toMatchObject(
       refused(/"ada"\s+method +add\s+voted +1\s+new +2\n/),

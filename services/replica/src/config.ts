@@ -82,32 +82,35 @@ const SETTINGS = {
   HEALTH_HOST: "the address for the health server to listen on (default: 127.0.0.1)",
   HEALTH_PORT: "a port from 0 to 65535 for the health server (0 picks a free port)",
   STANDBY:
-    "true or false: whether this replica may start before it is a member of the group. It then replicates without voting until an operator adds it",
+    "true or false: whether this replica may start as a standby, before it is a member of the group. A standby copies the group's state but does not vote until an operator adds the standby to the group",
   CREATE_REPLICAS: "a comma-separated list of replica names, used when creating the group",
   CREATE_CHECKPOINT_EVERY_BATCHES:
-    "an integer: the number of batches between checkpoints, used when creating the group",
+    "an integer: the number of batches of calls to execute between two checkpoints (state snapshots). Used only when creating the group",
   CREATE_COPIES: "1, 3 or 5: the number of servers that store each log entry, used when creating the group",
   CREATE_PARTITIONS: "an integer: the number of partitions, used when creating the group",
-  ACCEPT: `a comma-separated list of unsafe settings to accept, from: ${Object.keys(RISKS).join(", ")}`,
+  ACCEPT: `a comma-separated list of risks that you accept, so that the replica starts despite them. Valid values: ${Object.keys(RISKS).join(", ")}`,
   FORGET_LOGS:
-    "a comma-separated list of ids of permanently lost logs, as printed in this replica's `waits` event. The replica sets aside the state that it built from those logs",
+    "a comma-separated list of ids of replication logs that are permanently lost. Copy the ids from the `waits` event in this replica's output. The replica then stops using the local state that came from those logs",
   ACCEPT_DATA_LOSS:
-    "a comma-separated list of ids from this replica's `disk-lost` event. The replica then recovers without waiting for unreachable replicas, which may lose acknowledged writes",
-  DATA_DIR: "a folder for checkpoints and the journal, used only by this replica",
+    "a comma-separated list of ids, copied from the `disk-lost` event in this replica's output. With this setting, the replica recovers from the loss of its disk without waiting for unreachable replicas. Acknowledged writes may be lost",
+  DATA_DIR:
+    "the path of the folder in which this replica stores its state (checkpoints and journal). Do not share the folder between replicas",
   ACTOR_BYTES_MAX:
-    "an integer: the approximate size, in bytes per partition, of the in-memory cache for actors stored in DATA_DIR",
+    "an integer: the approximate memory limit, in bytes per partition, for caching actors that are stored on disk in LOCKSTEP_DATA_DIR",
   TRUNCATE_MARGIN_ENTRIES:
-    "a non-negative integer: how many log entries before the checkpoint to keep when this replica truncates the log",
+    "a non-negative integer: when this replica deletes old log entries, the number of entries to keep from just before the checkpoint",
   DRAIN_MS:
-    "a non-negative integer: the milliseconds that asynchronous commands may keep running during shutdown",
+    "a non-negative integer: how long a stopping replica waits for running asynchronous commands to finish, in milliseconds",
   DETERMINISM:
     '"guarded" or "checked": how strictly commands are checked for nondeterminism. Use the same value on all replicas',
   BUILD:
-    "a name for this build, used instead of a digest of its code. All replicas with this build must use the same name",
-  TRACE_KEYS: "true or false: whether command spans may include actor keys, which can be personal data",
+    "a name for the code version (build) that this replica runs; the default is a hash of the code. Give all replicas that run the same code the same name",
+  TRACE_KEYS:
+    "true or false: whether OpenTelemetry spans may include the key (id) of the called actor. Actor keys can be personal data",
   USER: "the user name for the NATS servers",
   PASSWORD: "the password for the NATS servers",
-  KEY_FILE: "the path of this replica's key file, used instead of a user and password",
+  KEY_FILE:
+    "the path of the private key file with which this replica logs in to NATS, instead of with a user name and password",
   TLS_CA_FILE: "the path of the PEM file of the CA that signed the servers' certificates",
   TLS_CERT_FILE: "the path of the PEM file of this replica's client certificate, if the servers require one",
   TLS_KEY_FILE: "the path of the PEM file of the client certificate's private key",
@@ -145,7 +148,9 @@ function invalidSetting(
 function settingsOf(env: Environment): ConfigProvider.ConfigProvider {
   for (const name of Object.keys(SETTINGS))
     if (env[`LOCKSTEP_${name}`]?.includes(REPLACEMENT_CHARACTER) === true)
-      throw new WrongSetting(`LOCKSTEP_${name} is not valid UTF-8. Set it from a UTF-8 file or terminal.`)
+      throw new WrongSetting(
+        `LOCKSTEP_${name} is not valid UTF-8. Set the variable again from a file or terminal that uses UTF-8.`,
+      )
   const fromEnv = ConfigProvider.fromEnvRecord({ ...env }).pipe(ConfigProvider.nested("LOCKSTEP"))
   const file = env["LOCKSTEP_CONFIG"] ?? ""
   return file === "" ? fromEnv : fromEnv.pipe(ConfigProvider.orElse(fromFile(file)))

@@ -156,7 +156,11 @@ describe("a setting is rejected by name", () => {
     ["HEALTH_PORT", "-1", /0 to 65535/],
     ["CREATE_PARTITIONS", "many", /Expected an integer: the number of partitions/],
     ["CREATE_REPLICAS", "r0,,r2", /Expected a comma-separated list of replica names/],
-    ["TRUNCATE_MARGIN_ENTRIES", "-1", /Expected a non-negative integer: .* this replica truncates/],
+    [
+      "TRUNCATE_MARGIN_ENTRIES",
+      "-1",
+      /Expected a non-negative integer: when this replica deletes old log entries/,
+    ],
     ["DETERMINISM", "yes", /Expected "guarded" or "checked": .* Use the same value on all replicas/],
     [
       "ACCEPT",

@@ -9,4 +9,8 @@ export const applyCommand = Command.make(
     const { applyManifest } = await import("./apply.ts")
     await applyManifest({ ...flags, timeoutMs: 1000 * timeout })
   }),
-).pipe(Command.withDescription("Create the group, or update its logs and voters to match the manifest."))
+).pipe(
+  Command.withDescription(
+    "Create the replica group, or update its log settings and voting replicas to match the manifest.",
+  ),
+)

@@ -5,7 +5,11 @@ export const dryRunFlag = Flag.Boolean("dry-run").pipe(
   Flag.withDefault(false),
 )
 
-export const timeoutFlag = wholeNumberFlag("timeout", "Seconds to wait for each step", 120)
+export const timeoutFlag = wholeNumberFlag(
+  "timeout",
+  "Maximum time to wait for each step of this command, in seconds",
+  120,
+)
 
 /**
  * Defines a command-line flag that accepts an integer from 0 to 1,000,000. The upper bound ensures that a

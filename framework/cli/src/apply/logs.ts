@@ -35,7 +35,7 @@ export async function planGroupCreation({
   if (survivor !== undefined)
     throw new Failure(
       "refused",
-      `a log of group ${group} is missing from the NATS servers, but replica ${survivor.replica} is running, so the log existed before. Nothing was changed.`,
+      `a log of group ${group} is missing from the NATS servers. Replica ${survivor.replica} is still running, so the log was probably lost, and an empty log will not be created in its place. Nothing was changed.`,
       "restore the log from a backup (docs/operating/backup.md)",
     )
   return {
@@ -61,7 +61,7 @@ export function checkNoServerRemoved(
   throw new Failure(
     "refused",
     `${placeOf("log", "servers")}: server ${gone.server} holds a copy of the log but is not in the manifest. Nothing was changed.`,
-    `list a server named ${gone.server} in the manifest again (a replacement on another host must reuse the name), run lockstep keys and lockstep render, then run the same command again`,
+    `add server ${gone.server} back to the manifest (to replace that server, keep the name and change the host). Then run lockstep keys, lockstep render and lockstep apply`,
   )
 }
 
@@ -78,7 +78,7 @@ export function planLogGrowth(
     throw new Failure(
       "refused",
       `${placeOf("partitions")}: the number of partitions of an existing group cannot be changed. Nothing was changed.`,
-      `set partitions: ${logs.length}, or use a new group name`,
+      `set partitions: ${logs.length} in the manifest, or create a separate group under a new name`,
     )
   const found = { copies: logs.map((one) => one.copiesWanted), maxBytes: logs.map((one) => one.bytesMax) }
   const growths = (["copies", "maxBytes"] as const).flatMap((name) => {
@@ -86,7 +86,7 @@ export function planLogGrowth(
     if (most > log[name])
       throw new Failure(
         "refused",
-        `${placeOf("log", name)}: the existing log has a higher ${name}, which cannot be lowered. Nothing was changed.`,
+        `${placeOf("log", name)}: the manifest sets log.${name} to ${log[name]}, but the existing log has ${most}, and this setting cannot be lowered. Nothing was changed.`,
         `set ${name}: ${most} or higher`,
       )
     return least < log[name] ? `${name} from ${least} to ${log[name]}` : []

@@ -34,15 +34,18 @@ function unreadyReasonOf(
   if (halted !== undefined) return `has halted: ${halted.detail}`
   if (onProbation) return "is on probation"
   if (!caughtUp) return waits === undefined ? "has not caught up" : `is waiting: ${waits}`
-  if (log?.isFull === true) return "reports that the log is full"
+  if (log?.isFull === true)
+    return "reports that the group's replication log has reached its size limit (log.maxBytes)"
   if (role === "voter" && term?.inSync.some((one) => one === name) === false) return "is not in sync"
   if (build === undefined) return undefined
   if (build.own === build.stated && !build.executes)
-    return "runs the group's build but has not started executing yet"
+    return "has the same code version (build) as the group, but has not started executing calls yet"
   const isLate = survey.replicas.some(
     ({ partitions }) => (partitions[partition]?.build?.since ?? 0) > build.since,
   )
-  return isLate ? "has not yet reached the log entry that switches the group to its latest build" : undefined
+  return isLate
+    ? "is behind the other replicas: it has not yet processed the group's latest switch of code version (build)"
+    : undefined
 }
 
 /** Whether the voters of every partition are exactly `names`. */

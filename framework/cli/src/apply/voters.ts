@@ -33,7 +33,9 @@ export async function planVoterChanges(
   const listed = new Set(rosters.flatMap(({ voters, standbys }) => [...voters, ...standbys]))
   const removed = [...listed].filter((name) => !names.includes(name))
   if (hasExactlyTheseVoters(names, survey) && removed.length === 0)
-    return isMembershipChanging(survey) ? [{ text: "finish the previous membership change", run }] : []
+    return isMembershipChanging(survey)
+      ? [{ text: "finish the membership change that was started earlier and is still incomplete", run }]
+      : []
   const added = names.filter((name) => rosters.some(({ voters }) => !voters.some((voter) => voter === name)))
   const obstacles = await deployment.waitFor((now) => {
     const [wrong] = added.flatMap((name) => describeMisconfiguration(name, now, deployment) ?? [])
@@ -71,9 +73,9 @@ function describeMisconfiguration(
   if (report === undefined) return undefined
   const builds = activeBuildIdsOf(survey)
   if (report.mode.kind !== classes.mode.kind)
-    return `${name} runs in mode ${report.mode.kind}, but the classes use ${classes.mode.kind}`
+    return `replica ${name} runs in mode ${report.mode.kind}, but the manifest's actor classes declare mode ${classes.mode.kind}`
   if (builds.size > 0 && !builds.has(report.build))
-    return `${name} runs build ${report.build} (Node ${report.engine}), but the group runs ${[...builds].join(" and ")}`
+    return `${name} runs build ${report.build} (Node ${report.engine}), but the group runs build ${[...builds].join(" and ")} (a build id identifies the code and the Node version)`
   return report.disk === undefined ? `${name} has no data directory` : undefined
 }
 
@@ -81,6 +83,6 @@ function refusal(why: string): Failure {
   return new Failure(
     "refused",
     `${why}. Nothing was changed: the group keeps its current voters.`,
-    "check that replica's log, start it with its rendered configuration and the group's build, then run the same command again",
+    "check the output of the replica named above. Start that replica with the configuration from lockstep render and the same code as the other replicas, then run lockstep apply again",
   )
 }

@@ -9,7 +9,7 @@ export const devCommand = Command.make(
       Argument.withDescription("TypeScript or JavaScript module that exports `actors`"),
     ),
     fresh: Flag.Boolean("fresh").pipe(
-      Flag.withDescription("Delete the state of earlier runs"),
+      Flag.withDescription("Start empty: delete the actor state saved by earlier runs of lockstep dev"),
       Flag.withDefault(false),
     ),
     port: portFlag("port", "Port that clients connect to (default: the previous port, or a free one)"),

@@ -21,8 +21,8 @@ export class DevStateFolder implements Disposable {
     if (holder !== undefined && isOtherLiveProcess(Number(holder)))
       throw new Failure(
         "refused",
-        `lockstep dev is already running this file as process ${holder}. Nothing was changed.`,
-        `stop that process; if it is not lockstep dev, delete ${this.path(LOCK_FILE)}`,
+        `another lockstep dev (process ${holder}) is already running this actors module. Nothing was changed.`,
+        `stop that process; if that process is not lockstep dev, delete the stale lock file ${this.path(LOCK_FILE)}`,
       )
     if (holder !== undefined) rmSync(this.path(LOCK_FILE))
     writeFileSync(this.path(LOCK_FILE), String(process.pid), { flag: "wx" })

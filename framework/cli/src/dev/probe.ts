@@ -32,7 +32,13 @@ export function loadGroupRequirementsInWorker(
   worker
     .on("message", resolve)
     .on("error", reject)
-    .on("exit", () => reject(new Error("the module exited while loading")))
+    .on("exit", () =>
+      reject(
+        new Error(
+          "the actors module exited while it was being imported; check its top-level code for process.exit() or an await that never resolves",
+        ),
+      ),
+    )
   return promise.finally(() => {
     clearTimeout(timer)
     signal.removeEventListener("abort", reject)

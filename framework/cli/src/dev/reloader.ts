@@ -53,7 +53,7 @@ export class Reloader {
       await replicas.run(LAST_WORKING_BUNDLE_FILE).catch((cause: unknown) => {
         this.#signal.throwIfAborted()
         printStderr(
-          `The previous run's code failed to start, so the new code will re-execute the calls since the last checkpoint: ${errorMessageOf(cause)}`,
+          `Could not start the code of the previous lockstep dev run to take a checkpoint. The new code will therefore re-execute the calls made since the last checkpoint. Cause: ${errorMessageOf(cause)}`,
         )
       })
     await replicas.run(CANDIDATE_BUNDLE_FILE)
@@ -68,7 +68,7 @@ export class Reloader {
       await this.#compile()
       if (this.#code !== this.#folder.read(LAST_WORKING_BUNDLE_FILE)) await this.#replace(replicas)
       else if (this.problem !== undefined)
-        printStderr("The source files are back to the code that is already running, so no reload is needed.")
+        printStderr("The source files match the running code again, so no reload is needed.")
       this.problem = undefined
     } catch (cause) {
       if (this.#signal.aborted || cause instanceof Failure) throw cause

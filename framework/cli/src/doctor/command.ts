@@ -31,6 +31,6 @@ export const doctorCommand = Command.make(
   }),
 ).pipe(
   Command.withDescription(
-    "Check the deployment and suggest remedies. Exits with 0 if it is safe to restart one server or replica.",
+    "Check the deployment for problems and suggest fixes. Exits with 0 if the group can safely tolerate the restart of one server or replica.",
   ),
 )

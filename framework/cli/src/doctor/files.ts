@@ -27,13 +27,13 @@ export function* checkKeyPermissions({ folder, keys }: Manifest, out: string): G
 export function* checkCertificates(manifest: Manifest, nowMs: number): Generator<DoctorFinding> {
   const authority = caCertificatePath(manifest)
   if (authority === undefined) return
-  const renewal = "run `lockstep keys`, render again, and reload the servers"
+  const renewal = "run `lockstep keys`, run `lockstep render`, and reload the NATS servers (SIGHUP)"
   const fault = certificateProblemOf(authority, nowMs)
   if (fault !== undefined)
     yield {
       found: `${authority} ${fault}`,
       remedy: existsSync(authority)
-        ? `distribute a new CA certificate to all servers, replicas and callers; or delete the CA and server certificates, ${renewal}`
+        ? `issue a new CA certificate and distribute it to all servers, replicas and callers. Or have Lockstep generate one: delete the CA and server certificates, ${renewal}`
         : "lockstep keys",
     }
   for (const { name, host } of manifest.log.servers) {

@@ -28,14 +28,14 @@ export function* checkLogCopies(
       yield {
         found: `only ${current.length} of ${copiesWanted} copies of the log of partition ${partition} are up to date (${current.join(", ")})`,
         remedy:
-          "start the servers whose copies are out of date; until they have caught up, do not restart the up-to-date servers",
+          "start the servers whose copy of the log is out of date; do not restart any other server until all copies are up to date",
       }
     const damaged = replicas.flatMap(({ partitions }) => partitions[partition]?.log?.damaged ?? [])
     for (const server of new Set(damaged.map((copy) => copy.server)))
       yield {
         found: `server ${server} is missing entries in its copy of the log of partition ${partition}`,
         remedy:
-          'make the server fetch its copy again (docs/operating/replica.md, "A copy of the log that lacks entries")',
+          'make the server download the log again from the other servers (docs/operating/replica.md, "A copy of the log that lacks entries")',
       }
   }
 }
@@ -48,13 +48,15 @@ export function* checkReplicaHealth({
   for (const name of silent)
     yield {
       found: `replica ${name} does not respond`,
-      remedy: "start the replica and check its log; or replace it in the manifest and run lockstep apply",
+      remedy:
+        "start the replica and check its output for errors; if the replica is lost for good, replace its entry in the manifest and run lockstep apply",
     }
   for (const { replica, partitions } of replicas) {
     if (rosters.some((roster) => !roster.voters.some((voter) => voter === replica)))
       yield {
-        found: `replica ${replica} is running but is not a voter`,
-        remedy: "run lockstep apply to make the replica a voter, or stop the replica if it was replaced",
+        found: `replica ${replica} is running but is not a voting member of the group`,
+        remedy:
+          "run lockstep apply to make the replica a voting member; if another replica has taken its place, stop the old replica instead",
       }
     for (const report of partitions) {
       const trouble = partitionFindingOf(replica, report)
@@ -69,11 +71,12 @@ function partitionFindingOf(
   { halted, onProbation, caughtUp, waits, term }: PartitionReport,
 ): DoctorFinding | undefined {
   const remedy =
-    "do not restart another replica until this one has recovered; follow it with lockstep status --watch"
+    "do not restart another replica until this one has recovered; to watch the recovery, run lockstep status --watch"
   if (halted !== undefined)
     return {
       found: `has halted: ${halted.detail}`,
-      remedy: "repair or restore the log (docs/operating/backup.md); a restart alone does not help",
+      remedy:
+        "repair the group's replication log, or restore that log from a backup (docs/operating/backup.md); restarting the replica is not enough",
     }
   if (onProbation) return { found: "is on probation", remedy }
   if (!caughtUp) return { found: waits === undefined ? "has not caught up" : `is waiting: ${waits}`, remedy }
@@ -89,12 +92,12 @@ export function* checkDiskSpace(
 ): Generator<DoctorFinding> {
   const { log, partitions } = manifest
   const { logs = [], replicas = [] } = survey ?? {}
-  const remedy = "use a larger disk, or a smaller log.maxBytes"
+  const remedy = "use a larger disk, or lower log.maxBytes in the manifest"
   const bound = Math.ceil((partitions * log.copies) / log.servers.length) * log.maxBytes
   for (const { name, storeBytesMax } of servers)
     if (storeBytesMax < bound)
       yield {
-        found: `server ${name} can store ${formatBytes(storeBytesMax)}, but its logs may grow to ${formatBytes(bound)}`,
+        found: `server ${name} has a storage limit of ${formatBytes(storeBytesMax)}, but the logs on that server may grow to ${formatBytes(bound)}`,
         remedy,
       }
   // servers do not report free disk space, but a replica on the same host has its data folder next to theirs
@@ -108,7 +111,7 @@ export function* checkDiskSpace(
       .reduce((sum, bytes) => sum + bytes, FREE_BYTES_MIN)
     if (disk !== undefined && disk.freeBytes < needed)
       yield {
-        found: `the disk of replica ${replica} has ${formatBytes(disk.freeBytes)} free, but the checkpoints and logs on it need ${formatBytes(needed)}`,
+        found: `the disk of replica ${replica} has ${formatBytes(disk.freeBytes)} free, but needs ${formatBytes(needed)} free so that checkpoints and logs can grow`,
         remedy,
       }
   }
@@ -135,7 +138,7 @@ export function* checkClockSkew(
     if (Math.abs(aheadMs) > SKEW_MS_MAX)
       yield {
         found: `the clock of ${who} is ${Math.round(Math.abs(aheadMs) / 1000)} s ${aheadMs > 0 ? "ahead of" : "behind"} this machine's`,
-        remedy: "enable NTP on both machines: timedatectl set-ntp true",
+        remedy: "enable NTP on this machine and on the host whose clock differs: timedatectl set-ntp true",
       }
 }
 
@@ -146,9 +149,9 @@ export function* checkDrainTimes(
   for (const { replica, drainMs } of replicas)
     if (drainMs + MARGIN_MS > killMs)
       yield {
-        found: `on shutdown, replica ${replica} waits up to ${drainMs / 1000} s for running commands and needs another ${MARGIN_MS / 1000} s to exit, but is killed after ${killMs / 1000} s`,
+        found: `on shutdown, replica ${replica} may be killed too early: it needs up to ${drainMs / 1000} s for running commands plus ${MARGIN_MS / 1000} s to exit, but its process supervisor sends SIGKILL after ${killMs / 1000} s`,
         remedy:
-          "set drainMs in the manifest and remove any override of it, run lockstep render, and restart the replica",
+          "set drainMs only in the manifest (remove any LOCKSTEP_DRAIN_MS that you set by hand), run lockstep render, and restart the replica",
       }
 }
 

@@ -52,7 +52,7 @@ export function* checkServersReplied(
     if (!reports.some((one) => one.name === name))
       yield {
         found: `server ${name} does not respond`,
-        remedy: `start the server on ${host}, and make sure the other servers can reach its routePort`,
+        remedy: `start the NATS server on ${host}, and make sure the other servers can reach that server's routePort`,
       }
 }
 
@@ -62,7 +62,7 @@ export function* checkServerVersions(servers: ReadonlyArray<ServerReport>): Gene
   for (const { name, version } of servers)
     if (!isSupportedServerVersion(version))
       yield {
-        found: `server ${name} runs nats-server ${version}, which can lose streams`,
+        found: `server ${name} runs nats-server ${version}, a version that can lose JetStream streams and their data`,
         remedy: SERVER_UPGRADE_REMEDY,
       }
 }

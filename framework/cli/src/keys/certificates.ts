@@ -26,7 +26,7 @@ export async function planCertificates(
     throw new Failure(
       "refused",
       missingKeyFailure(caFile).message,
-      "put the certificate of the CA that signed the server certificates at that path",
+      "find the certificate of the CA that signed the existing server certificates, and copy it to the path shown above",
     )
   const uncertified = servers.filter(
     (one) => rotate === `server-${one.name}` || !isCertified(one, pemOf(one)),
@@ -38,7 +38,7 @@ export async function planCertificates(
     throw new Failure(
       "refused",
       `cannot issue server certificates: ${caKeyFile} is missing or is not the P-256 key of ${caFile}. Nothing was changed.`,
-      `have your CA issue ${uncertified.map(pemOf).join(", ")} for server and client authentication, and put each .key file next to its certificate`,
+      `have your own CA issue the certificates ${uncertified.map(pemOf).join(", ")}, valid for both TLS server and TLS client authentication. Put each certificate's private key in the same folder, with the extension .key`,
     )
   const files = isFirst ? filesOf(ca, caKeyFile, caFile) : []
   for (const server of uncertified) {

@@ -3,12 +3,14 @@ import { toCommandHandler, manifestFlag } from "../subcommand.ts"
 
 const rotate = Flag.String("rotate").pipe(
   Flag.withDescription(
-    "Issue a new key for this replica, caller, server or operator; the old key stays valid",
+    "Name of a replica, caller, server or operator to issue a new key for; the old key stays valid",
   ),
   Flag.withDefault(undefined),
 )
 const retire = Flag.String("retire").pipe(
-  Flag.withDescription("Revoke the old keys of this replica, caller or operator"),
+  Flag.withDescription(
+    "Name of a replica, caller or operator whose old keys to revoke, after --rotate has issued a new key",
+  ),
   Flag.withDefault(undefined),
 )
 

@@ -31,7 +31,7 @@ export function readKeyFile<Value>(path: string, parse: (text: string) => Value)
     return existsSync(path) ? parse(readFileSync(path, "utf8")) : undefined
   } catch (cause) {
     const message = `${path} cannot be used: ${errorMessageOf(cause)}. Nothing was changed.`
-    throw new Failure("refused", message, "restore it from your backup")
+    throw new Failure("refused", message, "restore the file from your backup")
   }
 }
 

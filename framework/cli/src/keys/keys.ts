@@ -24,7 +24,9 @@ export async function runKeysCommand({
   if (written.length === 0) return printStderr("All keys already exist. Nothing was changed.")
   printStderr("Next: run lockstep render, and reload any running servers (SIGHUP).")
   if (changes.rotate !== undefined && !changes.retire && written.some((file) => file.endsWith(".pub")))
-    printStderr(`Then distribute the new key, and run: lockstep keys --retire ${changes.rotate}`)
+    printStderr(
+      `Then distribute the new key. Once the new key is in use, revoke the old key with: lockstep keys --retire ${changes.rotate}`,
+    )
 }
 
 /**

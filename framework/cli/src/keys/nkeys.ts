@@ -57,7 +57,7 @@ function* planAuthority(manifest: Manifest, holders: ReadonlyArray<KeyHolder>): 
   if (files.some((file) => existsSync(file)))
     throw new Failure(
       "refused",
-      `${path} does not exist. That file holds the key that signed the existing keys, and new keys cannot be issued without it. Nothing was changed.`,
+      `${path} does not exist. New keys cannot be issued without the signing key in that file, which also signed the existing keys. Nothing was changed.`,
       "restore that file, then run the same command again",
     )
   const text = generateKeyFileText()

@@ -27,7 +27,7 @@ export async function loadClasses({ folder, actors: module, placeOf }: Manifest)
     throw new Failure("usage", message, "build your project, then run the same command again")
   }
   const message = `${placeOf("actors")}: ${module} does not export an \`actors\` array of classes.`
-  throw new Failure("usage", message, "add to that module: export const actors = [YourClass]")
+  throw new Failure("usage", message, "add this line to the actors module: export const actors = [YourClass]")
 }
 
 /**
@@ -57,11 +57,11 @@ export function findFaultToleranceGaps(
     if (!mode.uses.includes("log") || faults === 0) return found
     if (log.copies < copies)
       found.push(
-        `${placeOf("log", "copies")}: ${name} needs ${copies} log copies to tolerate its declared faults, but the manifest specifies ${log.copies}`,
+        `${placeOf("log", "copies")}: class ${name} needs ${copies} log copies for the fault tolerance that its replication mode declares, but the manifest specifies ${log.copies}`,
       )
     else if (2 * crowdedLog.size >= log.copies)
       found.push(
-        `${placeOf("log", "servers")}: zone ${crowdedLog.zone} may hold ${crowdedLog.size} of the log's ${log.copies} copies, so losing that zone would stop ${name}: use more zones`,
+        `${placeOf("log", "servers")}: zone ${crowdedLog.zone} may hold ${crowdedLog.size} of the log's ${log.copies} copies, so losing that zone would make class ${name} unavailable: spread the servers over more zones`,
       )
     return found
   })

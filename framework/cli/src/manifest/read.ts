@@ -59,7 +59,7 @@ function readManifestText(file: string): string {
     throw new Failure(
       "usage",
       `manifest ${file} does not exist.`,
-      "create it (docs/operating/deploy.md), or pass another path with --manifest",
+      "create the manifest (docs/operating/deploy.md), or pass the path of an existing one with --manifest",
     )
   if (found.size > BYTES_MAX)
     throw invalidManifest([`${file}: the file has ${found.size} bytes; the maximum is ${BYTES_MAX}`])

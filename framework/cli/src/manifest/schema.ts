@@ -49,7 +49,9 @@ const server = z.strictObject({
   host,
   zone: zone.optional(),
   port: port.default(4222).describe("Port that replicas and callers connect to."),
-  routePort: port.default(6222).describe("Port that the other servers connect to."),
+  routePort: port
+    .default(6222)
+    .describe("Port on which this NATS server accepts cluster connections from the other NATS servers."),
 })
 
 const replica = z.strictObject({
@@ -68,7 +70,9 @@ export const ManifestSchema = z.strictObject({
     copies: z.preprocess(parseNumber, z.literal([1, 3, 5], "must be 1, 3 or 5")).default(3),
     maxBytes: size
       .prefault("10GiB")
-      .describe("Maximum size of each partition's log, on each server that holds a copy."),
+      .describe(
+        "Maximum size of one partition's log. Each server that stores a copy of the log needs this much disk space for the copy.",
+      ),
     servers: z.array(server).min(1, "must list at least one server"),
   }),
   replicas: z

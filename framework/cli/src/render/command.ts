@@ -22,7 +22,7 @@ export const renderCommand = Command.make(
     ),
     root: Flag.String("root").pipe(
       Flag.withDescription(
-        "systemd only: path of the manifest's folder on the hosts (default: its local path)",
+        "systemd only: the project folder (which holds the manifest) on the target hosts (default: the same path as on this machine)",
       ),
       Flag.optional,
     ),
@@ -50,6 +50,8 @@ export const truncateCommand = Command.make(
     await runTruncationLoop(readManifest(manifest), shutdownSignal())
   }),
 ).pipe(
-  Command.withDescription("Keep deleting old log entries that are already included in a checkpoint."),
+  Command.withDescription(
+    "Run until stopped, periodically deleting old log entries that a checkpoint already covers.",
+  ),
   Command.unlisted,
 )

@@ -44,7 +44,7 @@ export function render(manifest: Manifest, { out, root }: RenderPaths): RenderRe
     throw new Failure(
       "usage",
       `the path ${JSON.stringify(outOnHost)} cannot be used in a systemd unit. Nothing was changed.`,
-      "use --root or --out to choose a path without control characters or a trailing space or backslash",
+      "use --root or --out to choose a path that has no control characters and does not end in a space or a backslash",
     )
   const hosts = new Set([...log.servers, ...replicas].map(({ host }) => host))
   const files = [...hosts].flatMap((host) => {
@@ -57,9 +57,9 @@ export function render(manifest: Manifest, { out, root }: RenderPaths): RenderRe
       SYSUSERS,
     ])
   })
-  const next = `Each host needs node, nats-server, the built project in ${root} without its keys, and its own folder in ${outOnHost}.
-${OPERATOR_FOLDER} holds the log truncation service: install it on one host that you trust with the operator's key.
-Next, as root in each folder: systemd-sysusers "$PWD/users.conf" && systemctl enable --now "$PWD"/*.service
+  const next = `Each host needs node, nats-server, a copy of the built project in ${root} (omit the keys folder), and the folder rendered for that host in ${outOnHost}.
+${OPERATOR_FOLDER} holds the service that deletes old log entries: install that service on one host that you trust with the operator's key.
+Next, run as root in each rendered folder: systemd-sysusers "$PWD/users.conf" && systemctl enable --now "$PWD"/*.service
 Then, on this machine: lockstep apply`
   const truncation = truncationFiles(manifest, { root, out: join(outOnHost, OPERATOR_FOLDER) })
   return { files: [...files, ...placeFilesInFolder(OPERATOR_FOLDER, truncation)], next }

@@ -20,6 +20,6 @@ export const statusCommand = Command.make(
   toCommandHandler(async (options) => (await import("./status.ts")).showStatus(options)),
 ).pipe(
   Command.withDescription(
-    "Show the group's health. Exits with 1 if the group is down, or 5 if replicas have diverged.",
+    "Show the group's health. Exits with 1 if the group is down, or with 5 if replicas disagree about state or results (diverged).",
   ),
 )

@@ -71,7 +71,7 @@ function* partitionProblems(
   if (able.length < mode.quorum)
     yield {
       health: "down",
-      text: `partition ${partition} needs ${mode.quorum} votes, but only ${able.length} of its replicas can vote`,
+      text: `partition ${partition} needs ${mode.quorum} votes (matching results from replicas) to complete a call, but only ${able.length} of its replicas can vote`,
     }
   for (const [applied, level] of Map.groupBy(voters, (voter) => voter.applied))
     if (new Set(level.map(({ chain }) => chain)).size > 1)
@@ -87,7 +87,7 @@ function* replicaProblems({
   partitions,
 }: ReplicaReportWithClockSkew): Generator<HealthProblem> {
   if (!live && partitions.every(({ halted }) => halted === undefined))
-    yield degraded(`${replica} has failed; see its log for the cause`)
+    yield degraded(`${replica} has failed; see that replica's output for the cause`)
   for (const report of partitions) {
     const [reason, why] = [notServingReasonOf(report), report.halted?.detail ?? report.waits]
     if (reason === undefined) continue

@@ -40,7 +40,7 @@ export async function showStatus(options: StatusOptions): Promise<void> {
     throw cause instanceof UnknownGroup
       ? new Failure(
           "failed",
-          `group ${manifest.group} does not exist on the manifest's servers.`,
+          `group ${manifest.group} does not exist on the NATS servers listed in the manifest.`,
           "lockstep apply",
         )
       : cause
@@ -73,8 +73,8 @@ function throwIfUnhealthy({ group, health }: GroupOverview): void {
   if (health === "diverged")
     throw new Failure(
       "diverged",
-      `the replicas of group ${group} have diverged.`,
-      "check the log of the replica that differs, and run lockstep status --watch to see its results",
+      `the replicas of group ${group} have diverged: they disagree about state, results or log contents.`,
+      "check the output of the replica that disagrees with the others; lockstep status --watch shows the differing results of new calls",
     )
   if (health === "down")
     throw new Failure(

@@ -125,8 +125,8 @@ function dissentTable({ dissents, replicas: [first] }: GroupOverview): StatusTab
   })
   const empty =
     dissents === undefined
-      ? "Dissenting votes cannot be shown: the NATS key in use has no permission to subscribe to the replicas' votes."
-      : "No dissenting votes were seen while this command ran."
+      ? "Dissenting votes (results that differ between replicas) cannot be shown: this command's NATS key has no permission to subscribe to the replicas' votes."
+      : "No dissenting votes (results that differ between replicas) were seen while this command ran."
   return { title: "Dissents", columns: ["Entry", "Call", "Replicas", "Vote", "Answer"], rows, empty }
 }
 

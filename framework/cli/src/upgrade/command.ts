@@ -15,12 +15,14 @@ export const upgradeCommand = Command.make(
     ),
     old: Flag.String("old").pipe(
       Flag.withDescription(
-        "Path to a copy of the actors module that the replicas run now; lets the upgrade also compare past calls, back to the last checkpoint",
+        "Path of a copy of the actors module that the replicas run now. With this option, the old and new code are also compared on the calls made since the last checkpoint",
       ),
       Flag.optional,
     ),
     accept: Flag.String("accept").pipe(
-      Flag.withDescription("Method whose results are expected to change, as Type.method (repeatable)"),
+      Flag.withDescription(
+        "Allow this method to return different results in the new code. Format: Type.method (repeatable)",
+      ),
       Flag.atLeast(0),
     ),
     watch: wholeNumberFlag(
@@ -30,7 +32,7 @@ export const upgradeCommand = Command.make(
     ),
     minCalls: wholeNumberFlag(
       "min-calls",
-      "Minimum number of calls on which the old and new builds must be compared; with fewer, the upgrade is refused",
+      "Refuse the upgrade unless the old and new code's results were compared for at least this many calls",
       1,
     ),
     timeout: timeoutFlag,

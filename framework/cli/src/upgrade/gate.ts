@@ -37,7 +37,7 @@ export function checkAcceptFlagValues(
   if (unknown !== undefined)
     throw new Failure(
       "usage",
-      `--accept ${unknown} is not a method of ${types.join(" or ")}.`,
+      `--accept ${unknown} does not name a method of a known actor type. Known types: ${types.join(", ")}.`,
       `use the form ${types[0]}.method`,
     )
 }
@@ -67,7 +67,9 @@ export async function compareNewBuildWithRunning(
   })
   const findings = statuses.flatMap(({ methods }) => [...methods])
   const compared = sum(findings.map(([, found]) => found.compared))
-  print(`new build: ${sum(statuses.map(({ executed }) => executed))} calls executed, ${compared} compared`)
+  print(
+    `new build: ${sum(statuses.map(({ executed }) => executed))} calls executed, ${compared} compared with the old build's results`,
+  )
   for (const [method, all] of Map.groupBy(findings, ([name]) => name)) {
     const [calls, differing] = [
       sum(all.map(([, one]) => one.compared)),
@@ -83,7 +85,7 @@ export async function compareNewBuildWithRunning(
     throw new Failure(
       "refused",
       `only ${compared} calls could be compared, but --min-calls is ${options.minCalls}. Nothing was changed.`,
-      "compare past calls with --old, wait longer for live calls with --watch, or skip this requirement with --min-calls 0",
+      "get more calls to compare: add past calls with --old <currently deployed module>, or wait longer for live calls with --watch <seconds>. To upgrade without a minimum, pass --min-calls 0",
     )
 }
 
@@ -107,13 +109,15 @@ async function runComparison(
   const readStatuses = (): ReadonlyArray<BuildVerifierStatus> => {
     if (forbidden.size > 0)
       throw new Error(
-        `the operator's key has no permission for the NATS subjects ${[...forbidden].join(", ")} (to compare results without reading the replicas' votes, pass the running module with --old)`,
+        `the operator's key has no permission for the NATS subjects ${[...forbidden].join(", ")} (the comparison reads the replicas' results from NATS; to compute those results locally instead, pass --old with the actors module that the replicas run now)`,
       )
     return gates.map((gate) => gate.status())
   }
   try {
     if (!(await waitUntil(timeoutMs, () => readStatuses().every(({ caughtUp }) => caughtUp))))
-      throw new Error("the new build did not fetch a checkpoint and catch up with the log within --timeout")
+      throw new Error(
+        "timed out (--timeout) while this command's trial run of the new code was loading the group's checkpoint and replaying the log",
+      )
     printStderr(
       "The new build has caught up with the log. Comparing its results with those of the running replicas.",
     )
@@ -141,7 +145,7 @@ async function findStartPositions(deployment: Deployment): Promise<ReadonlyArray
     })
     return found.every(Number.isFinite)
       ? []
-      : ["no replica is executing commands with the group's current build"]
+      : ["no replica is executing calls with the code version (build) that the group is set to run"]
   })
   if (obstacles !== undefined) throw new Error(obstacles)
   return found
@@ -181,7 +185,7 @@ function differenceFailure({
     `voted   ${formatOutcome(voted)}`,
     `new     ${formatOutcome(own)}`,
   ]
-  const next = `fix the new build (the difference may stem from an earlier call or a migration); if the different result is intended, add --accept ${type}.${member}`
+  const next = `if the different result is intended, add --accept ${type}.${member}. Otherwise fix the new code; the bug may be in this method, in an earlier call that changed the actor's state, or in a migration`
   return new Failure("refused", lines.join("\n  "), next)
 }
 

@@ -72,7 +72,7 @@ async function unfinishedFailure(deployment: Deployment, why: string): Promise<F
   return new Failure(
     "unfinished",
     `${why}. No more replicas will be restarted. ${state}`,
-    "check that replica's log, then run the same command again: with the new build to continue, or with the old build to roll back",
+    "check the output of the replica named above. To continue the upgrade, run lockstep upgrade again. To roll back, restore the old code and then run lockstep upgrade",
   )
 }
 
@@ -84,5 +84,5 @@ function describeAvailability({ names, classes: { mode } }: Deployment, survey: 
   const builds = [...activeBuildIdsOf(survey)].join(" and ")
   return length >= mode.quorum
     ? `Build ${builds} is serving calls.`
-    : "Too few replicas run the same build: calls are blocked until a quorum does."
+    : "The group cannot serve calls: too few replicas run the same code version to form a quorum."
 }

@@ -24,7 +24,7 @@ export async function checkClassChanges(
   }
   if (running.length === 0)
     printStderr(
-      "Cannot check the new classes' fields against the running ones, because no replica reports its fields. To run this check, pass the running module with --old.",
+      "Skipping the check that the new classes can read existing actor state, because no running replica reports the fields of its classes. To run the check, pass --old with the actors module that the replicas run now.",
     )
   try {
     for (const shapes of running) checkClassShapes(classes.actors.map(defineActor), shapes)

@@ -39,10 +39,12 @@ export async function upgradeGroup(options: UpgradeOptions): Promise<void> {
   const engine = survey.replicas.find((one) => one.engine !== candidate.build.parts.get("Node"))?.engine
   if (engine !== undefined)
     printStderr(
-      `The replicas run Node ${engine}, but this command runs Node ${process.versions.node}. The Node version is part of a build's identity, so restart the replicas with Node ${process.versions.node}.`,
+      `The replicas run Node ${engine}, but this command runs Node ${process.versions.node}. The upgrade expects every restarted replica to use the same Node version as this command, so restart the replicas with Node ${process.versions.node}.`,
     )
   if (classes.mode.traits.decides !== "votes")
-    printStderr(`Skipping the comparison of results: mode ${classes.mode.kind} has no votes to compare with.`)
+    printStderr(
+      `Skipping the comparison of the old and new code's results: in mode ${classes.mode.kind}, replicas do not publish results (votes) to compare against.`,
+    )
   else if (executing.size !== 1 || !executing.has(build)) {
     // each restart takes a checkpoint, so on a resumed upgrade an idle group has no calls left to compare
     const hasBegun = outdatedReplicas(names, build, survey).length < names.length
@@ -64,19 +66,22 @@ export async function upgradeGroup(options: UpgradeOptions): Promise<void> {
 
 function checkRollable({ names, classes: { mode } }: Deployment, survey: GroupStatusSnapshot): void {
   if (!hasExactlyTheseVoters(names, survey))
-    throw refusal("the group's voters differ from the replicas in the manifest", "lockstep apply")
+    throw refusal(
+      "the replicas listed in the manifest are not the group's current voting members",
+      "lockstep apply",
+    )
   if (
     survey.replicas.length > 0 &&
     !survey.replicas.some((one) => one.mode.kind === mode.kind && one.mode.quorum === mode.quorum)
   )
     throw refusal(
-      "the new build uses a different mode or quorum than the group",
+      "the new code declares a different replication mode or quorum size than the running group uses",
       "keep the current mode and quorum, or create a new group",
     )
   if (mode.storage === "shards")
     throw refusal(
       "a group with erasure-coded checkpoints does not support rolling upgrades",
-      "use upgradeSchema (docs/guides/new-version.md)",
+      "upgrade the group with the upgradeSchema() function instead (docs/guides/new-version.md)",
     )
 }
 
@@ -95,8 +100,8 @@ async function loadRunningBuild(
   const build = old.build.digest.slice(0, 8)
   if (executing.has(build)) return old
   throw refusal(
-    `the module passed with --old is build ${build} on this Node version, but the voters run ${[...executing].join(" and ") || "none"}`,
-    "pass a copy of the module that the voters run, or omit --old",
+    `the module passed with --old is not the code that the replicas run: with this Node version its build id is ${build}, but the replicas report ${[...executing].join(" and ") || "none"}`,
+    "pass --old a copy of the actors module that the replicas run now, or omit --old",
   )
 }
 
