@@ -83,7 +83,7 @@ describe("lockstep doctor", () => {
       containing("r0 has halted: a gap", "r1 is on probation", "r2 is running but is not a voting member"),
     )
     expect(findingsOf(checkDiskSpace(manifest, [SERVER], SURVEY))).toEqual(
-      containing("need 260 MiB", "60 MiB of 64 MiB"),
+      containing("needs 260 MiB", "60 MiB of 64 MiB"),
     )
   })
 })

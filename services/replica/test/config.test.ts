@@ -165,12 +165,12 @@ describe("a setting is rejected by name", () => {
     [
       "ACCEPT",
       "all",
-      /from: single-copy-log, sync-interval, unverified-sync-interval, other-engine, unverified-callers$/,
+      /Valid values: single-copy-log, sync-interval, unverified-sync-interval, other-engine, unverified-callers$/,
     ],
     [
       "ACCEPT",
       "single-copy-log,sync",
-      /from: single-copy-log, sync-interval, unverified-sync-interval, other-engine, unverified-callers$/,
+      /Valid values: single-copy-log, sync-interval, unverified-sync-interval, other-engine, unverified-callers$/,
     ],
   ])("if it is invalid: LOCKSTEP_%s=%s", ([name, given, wanted]) =>
     Effect.gen(function* () {

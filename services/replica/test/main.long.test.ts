@@ -115,7 +115,7 @@ describe("the replica program exits with 1 and logs one line with the reason", (
     [
       "a risk is unknown",
       () => ({ ACCEPT: "all" }),
-      /invalid value "all"\. .* from: single-copy-log, sync-interval, unver/,
+      /invalid value "all"\. .* Valid values: single-copy-log, sync-interval, unver/,
     ],
     [
       "there is no module",
