@@ -138,7 +138,7 @@ export class ActorTable {
         this.#invoker.report({
           target: `${type}(${JSON.stringify(key)})`,
           seq,
-          error: `the actor's state cannot be stored in a checkpoint as it is. It was converted to plain data if possible; otherwise the actor now refuses all calls. Cause: ${message}`,
+          error: `the actor's state cannot be stored in a checkpoint unchanged. Lockstep tried to convert the state to plain data; if the conversion failed, the actor now refuses all calls. Cause: ${message}`,
         }),
     ))
   }

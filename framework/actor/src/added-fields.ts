@@ -24,7 +24,7 @@ export function decodeActorAddingMissingFields(
   if (undeclared !== undefined)
     throw new WrongBuild(
       type,
-      `at version ${version}, but this build adds \`${missing[0]}\` and removes \`${undeclared}\` at the same version`,
+      `at version ${version}, but this build adds \`${missing[0]}\` and removes \`${undeclared}\` without raising the class's version`,
       `raise the class to version ${version + 1}, and add a migration from version ${version} that produces the new fields`,
     )
   for (const name of missing) Reflect.set(actor, name, Reflect.get(fresh, name))

@@ -87,7 +87,10 @@ export class ChangeTracker {
    * previous checkpoint started. `take()` must already have returned all rows of the previous checkpoint.
    */
   mark(seq: number): void {
-    invariant(this.owed === 0, "all rows of a checkpoint must be taken before the next checkpoint starts")
+    invariant(
+      this.owed === 0,
+      "a new checkpoint must not start until take() has returned every actor row of the previous checkpoint",
+    )
     this.#markedSeq = seq
     for (const touched of this.#types.values()) {
       for (const resident of touched.since) resident.change = "owed"

@@ -122,7 +122,7 @@ function addRejectingStub(methods: object, name: string, { type }: ActorDefiniti
     Promise.reject(
       new InvalidArgument(
         `${type}/${name}`,
-        "clients cannot call a method without a decorator; add @Command() or @Query() to it",
+        "clients cannot call a method without a decorator; add @Command() or @Query() to the method",
       ),
     )
   Object.defineProperty(methods, name, { value })

@@ -137,23 +137,23 @@ function readOptions(actorClass: ActorClass): ReplicatedOptions {
   if (!isMode(mode))
     return fail(
       "the class has no replication mode",
-      'Add one to @Replicated, such as mode: stateMachine({ faults: 1, faultModel: "byzantine" })',
+      'Add a mode to @Replicated, such as mode: stateMachine({ faults: 1, faultModel: "byzantine" })',
     )
   if (isMode(own) && own !== mode)
     fail(
       "@Replicated and the static `mode` property specify different modes",
-      "Specify the mode in only one of the two places",
+      "Specify the mode either in @Replicated or in the static `mode` property, not in both",
     )
   if (actorClass.length > 0)
     fail(
       "the constructor takes arguments",
-      "Actors are created on first use, without arguments: initialise them in a command instead",
+      "Remove the constructor's parameters, and pass initial values to a command instead. Lockstep constructs each actor without arguments on its first call",
     )
   const privateField = findPrivateField(actorClass)
   if (privateField !== undefined)
     fail(
-      `the class keeps state in ${privateField}, which checkpoints cannot read`,
-      "Use TypeScript's private, or a public field, instead of a #private field or a WeakMap; #private methods are fine",
+      `the class keeps state in ${privateField}, which Lockstep cannot read and so cannot save in a checkpoint`,
+      "Store the state in a public field or a field with TypeScript's `private` modifier, not in a #private field or a WeakMap. #private methods are allowed",
     )
   return { ...options, mode }
 }
@@ -199,16 +199,16 @@ function isPrototype(value: unknown): value is object {
 }
 
 const NO_METHOD = [
-  "the decorated member is not a method",
+  "the class member with @Command() or @Query() is not a method",
   "Use @Command() and @Query() only on methods",
 ] as const
 const OVERRIDE = [
   "the method overrides a command or query but has no decorator",
-  "Add @Command() or @Query() to the override, or rename it",
+  "Add @Command() or @Query() to the overriding method, or rename that method",
 ] as const
 const STATIC = [
   "a command or query cannot be static",
-  "Make it an instance method, or a function outside the class",
+  "Remove `static` from the method, or remove the decorator and move the function out of the class",
 ] as const
 
 function failMember(actorClass: ActorClass, member: string, problem: string, remedy: string): never {
@@ -231,30 +231,33 @@ function readMember(
   if (mode.traits.executes === "all" && isAsynchronous)
     fail(
       `a ${recorded.kind} cannot be asynchronous in a mode where every replica executes it`,
-      "Make it synchronous and pass the results of any I/O as arguments, or choose a mode that executes on one replica, such as primaryBackup({ … })",
+      "Make the method synchronous and pass the results of any I/O as arguments. Alternatively, choose a mode that executes on one replica, such as primaryBackup({ … })",
     )
   if (kind === "GeneratorFunction" || kind === "AsyncGeneratorFunction")
     fail("a command or query cannot be a generator", `Return an array from the ${recorded.kind} instead`)
   if (name === "then")
-    fail('a method named "then" would make the actor\'s client look like a Promise', "Rename the method")
+    fail(
+      'a command or query cannot be named "then", because `await` would mistake the actor\'s client for a Promise',
+      "Rename the method",
+    )
   const { args, returns, allow } = recorded.options
   if (allow !== undefined && !(Array.isArray(allow) && allow.every((caller) => typeof caller === "string")))
     fail(
       "`allow` must be an array of caller names",
-      'List callers from the manifest, such as allow: ["backoffice"]',
+      'List caller names that the deployment manifest declares, such as allow: ["backoffice"]',
     )
   for (const schema of [...(args ?? []), ...(returns === undefined ? [] : [returns])])
     if (typeof schema?.["~standard"]?.validate !== "function")
       fail(
         "a schema in `args` or `returns` is not a Standard Schema",
-        "For an Effect schema, wrap it in Schema.toStandardSchemaV1(…)",
+        "Use a schema library that implements Standard Schema, such as Zod. Wrap an Effect schema in Schema.toStandardSchemaV1(…)",
       )
   for (const [i, schema] of (args ?? []).entries()) {
     const wanted = findUnserializableClassName(schema)
     if (wanted !== undefined)
       fail(
         `the schema of argument ${i + 1} expects an instance of ${wanted}, which cannot be serialised`,
-        "Accept plain data and build the instance in the method. For an Option, use Schema.UndefinedOr(…); for your own class, use Schema.Class or a Zod object with a transform",
+        "Declare the argument as plain data, and construct the instance inside the method. For an Effect Option, use Schema.UndefinedOr(…). For your own class, use Schema.Class or a Zod object with a transform",
       )
   }
   const signature = readParameters(at, name, implementation.length, args?.length, fail)
@@ -295,7 +298,7 @@ function readParameters(
     if (parameters !== length)
       fail(
         "the method has a default value or a rest parameter, but no schemas in `args`",
-        "Add one schema to `args` for each parameter except the context, and use an array instead of a rest parameter",
+        "Add one schema to `args` for each method parameter except the context parameter. Replace a rest parameter with an array parameter",
       )
     // The context is an interface, which the compiler's metadata records as Object.
     const mayTakeContext = parameterTypes === undefined || parameterTypes.at(-1) === Object
@@ -304,7 +307,7 @@ function readParameters(
   if (schemas < parameters - 1 || (schemas > parameters && parameterTypes !== undefined))
     fail(
       `\`args\` has ${schemas} schemas, but the method has ${parameters} parameters`,
-      "Provide one schema for each parameter except the context",
+      "Put one schema in `args` for each method parameter. The context parameter needs no schema",
     )
   return { parameters, argumentsMin: schemas, hints }
 }
@@ -331,14 +334,14 @@ export function checkPlainFields(actorClass: ActorClass): void {
     const second = newActor(actorClass)
     if (!state.equals(encodeState(second, "state")))
       fail(
-        "two new instances of the class have different state",
-        "Use constant initial values, and set the others in a command",
+        "two new instances of the class have different initial state, but every replica must construct the same state",
+        "Give every field a constant initial value. Set values that vary, such as times or random ids, in a command",
       )
     const shared = encodedStateOf(second, visited)
     if (shared instanceof Unsupported)
       fail(
-        `all instances share the object at ${shared.path}, so one actor could change the others`,
-        "Create a separate object for each instance, for example with structuredClone",
+        `all instances share the object at ${shared.path}, so a change to one actor would also change the other actors`,
+        "Create a separate object for each actor instance, for example with structuredClone",
       )
   } catch (cause) {
     if (!(cause instanceof Unsupported)) throw cause
@@ -351,7 +354,7 @@ export function checkPlainFields(actorClass: ActorClass): void {
   if (!Object.isExtensible(instance))
     fail(
       "instances of the class are frozen or sealed",
-      "Do not freeze or seal an actor: recovery replaces its fields",
+      "Do not call Object.freeze() or Object.seal() on an actor: Lockstep must overwrite the actor's fields to restore saved state",
     )
 }
 
@@ -363,7 +366,8 @@ export function newActor(actorClass: ActorClass): object {
     throw new DefinitionError({
       actorClass: actorClass.name,
       problem: `the constructor threw: ${cause instanceof Error ? cause.message : String(cause)}`,
-      remedy: "Make the constructor work without arguments: actors are created on first use",
+      remedy:
+        "Make the constructor work without arguments, because Lockstep constructs each actor on its first call",
       cause,
     })
   }

@@ -74,7 +74,7 @@ export class ExecutorContext implements ActorContext {
   #live(): ExecutorOptions {
     if (!this.#hasEnded) return this.#options
     throw new Error(
-      "an actor's context was used after its command had ended: read what you need during the command",
+      "an actor's context was used after its command had ended. Copy the values that you need from the context while the command runs",
     )
   }
 }

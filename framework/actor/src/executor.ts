@@ -300,7 +300,7 @@ export class Executor {
     if (next instanceof Unsupported)
       return refuse(
         "StateUnsupported",
-        `the actor's state cannot be stored, so the batch's commands on this actor were rolled back: ${next.message}`,
+        `the actor's state cannot be stored, so all commands that this request batch ran on the actor were rolled back: ${next.message}`,
       )
     if (next === undefined) return undefined
     const isChanged = state !== undefined || row === undefined || !isSame(row, next)

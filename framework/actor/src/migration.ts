@@ -140,14 +140,14 @@ export function readMigrations(
     if (!Number.isSafeInteger(from) || String(from) !== key || from < 1 || from >= version)
       fail(
         `the migration key ${JSON.stringify(key)} must be a positive integer below the class's version (${version})`,
-        "Key each migration by the version that it migrates from",
+        "Use the old version as the key: the migration at key 1 converts version 1 to version 2",
       )
     if (typeof migration !== "function")
       return fail(`the migration from version ${key} is not a function`, EXAMPLE)
     if (migration.constructor.name !== "Function")
       fail(
         `the migration from version ${key} is asynchronous or a generator`,
-        "Return the new fields synchronously, computed only from the old fields",
+        "Make the migration a synchronous function that computes the new fields only from the old fields",
       )
     migrations.set(from, migration as Migration) // its result is checked when it runs
   }
@@ -155,14 +155,14 @@ export function readMigrations(
   for (let from = oldest; from < version; from++)
     if (!migrations.has(from))
       fail(
-        `migrations start at version ${oldest}, but the one from version ${from} to ${from + 1} is missing`,
-        "Provide a migration for every version, starting from the oldest that a checkpoint still contains",
+        `\`migrations\` starts at version ${oldest}, but the migration from version ${from} to ${from + 1} is missing`,
+        "Provide one migration for each version step, from the oldest version of any stored actor to the class's current version",
       )
   return migrations
 }
 
 const EXAMPLE =
-  'Write migrations: { 1: (state) => ({ ...state, currency: "EUR" }) } to go from version 1 to 2'
+  'For example, migrations: { 1: (state) => ({ ...state, currency: "EUR" }) } converts version 1 to version 2'
 
 interface Bivariant {
   // Method syntax lets users declare a narrower parameter type. An interface matches an index signature only

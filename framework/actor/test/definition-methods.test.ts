@@ -61,7 +61,7 @@ describe("a method is rejected, with its class name and a remedy,", () => {
       }
     }
     expect(definitionErrorOf(asActor(Account, "then"))).toMatch(
-      /^Account\.then: a method named "then" would make the actor's client look like a Promise\. Rename the method/,
+      /^Account\.then: a command or query cannot be named "then", because `await` would mistake the actor's client for a Promise\. Rename the method/,
     )
   })
 
@@ -75,11 +75,11 @@ describe("a method is rejected, with its class name and a remedy,", () => {
     const decorate = Command() as unknown as (target: object, member: string) => void
     decorate(Account, "open")
     expect(definitionErrorOf(asActor(Account))).toMatch(
-      /^Account\.open: a command or query cannot be static\. Make/,
+      /^Account\.open: a command or query cannot be static\. Remove `static`/,
     )
     decorate(Account.prototype, "balance")
     expect(definitionErrorOf(asActor(Account))).toMatch(
-      /^Account\.balance: the decorated member is not a method\. Use @Command/,
+      /^Account\.balance: the class member with @Command\(\) or @Query\(\) is not a method\. Use @Command/,
     )
   })
 })
@@ -96,7 +96,7 @@ describe("schemas are rejected", () => {
       }
     }
     const expected =
-      /^Account\.open: a schema in `args` or `returns` is not a Standard Schema\. For an Effect schema, wrap it in/
+      /^Account\.open: a schema in `args` or `returns` is not a Standard Schema\. Use a schema library .* Wrap an Effect schema in/
     expect(definitionErrorOf(asActor(Account, "open", { args: [schema] }))).toMatch(expected)
     expect(definitionErrorOf(asActor(Account, "open", { args: [undefined] }))).toMatch(expected)
     expect(definitionErrorOf(asActor(Account, "open", { returns: schema }))).toMatch(expected)
@@ -113,7 +113,7 @@ describe("schemas are rejected", () => {
       return definitionErrorOf(asActor(Account, "transfer", { args }, [String, String, Number]))
     }
     expect(told(4)).toMatch(
-      /^Account\.transfer: `args` has 4 schemas, but the method has 3 parameters\. Provide one schema for each/,
+      /^Account\.transfer: `args` has 4 schemas, but the method has 3 parameters\. Put one schema in `args` for each/,
     )
     expect(told(1)).toMatch(/^Account\.transfer: `args` has 1 schemas, but the method has 3 parameters/)
     expect(told(3)).toBe("accepted")

@@ -148,7 +148,7 @@ describe("a class is rejected, with its name and a remedy,", () => {
 
   it.each([undefined, null, {}, { kind: 1 }])("with the mode %j", (none) => {
     expect(definitionErrorOf(account({ mode: none }))).toMatch(
-      /^Account: the class has no replication mode\. Add one to @Replicated/,
+      /^Account: the class has no replication mode\. Add a mode to @Replicated/,
     )
   })
 
@@ -162,7 +162,7 @@ describe("a class is rejected, with its name and a remedy,", () => {
       }
     }
     expect(definitionErrorOf(Account)).toMatch(
-      /^Account: @Replicated and the static `mode` property specify different modes\. Specify the mode in only one/,
+      /^Account: @Replicated and the static `mode` property specify different modes\. Specify the mode either in/,
     )
   })
 
@@ -180,7 +180,7 @@ describe("a class is rejected, with its name and a remedy,", () => {
       }
     }
     expect(definitionErrorOf(asActor(Owned))).toMatch(
-      /^Owned: the constructor takes arguments\. Actors are created on/,
+      /^Owned: the constructor takes arguments\. Remove the constructor's parameters/,
     )
     expect(definitionErrorOf(asActor(Broken))).toMatch(
       /^Broken: the constructor threw: no database\. Make the constructor work/,
@@ -242,7 +242,7 @@ describe("an initial state is rejected, with the field and a remedy, when it hol
       }
     }
     expect(definitionErrorOf(asActor(Holder, "read"))).toMatch(
-      /^Holder: the class keeps state in #cents, which checkpoints cannot read\. Use TypeScript's private/,
+      /^Holder: the class keeps state in #cents, which Lockstep cannot read .*\. Store the state in a public field/,
     )
   })
 
@@ -259,10 +259,10 @@ describe("an initial state is rejected, with the field and a remedy, when it hol
       }
     }
     expect(definitionErrorOf(asActor(Numbered))).toMatch(
-      /^Numbered: two new instances of the class have different state\. Use constant initial values/,
+      /^Numbered: two new instances of the class have different initial state, .*\. Give every field a constant initial value/,
     )
     expect(definitionErrorOf(asActor(Frozen))).toMatch(
-      /^Frozen: instances of the class are frozen or sealed\. Do not freeze/,
+      /^Frozen: instances of the class are frozen or sealed\. Do not call Object\.freeze/,
     )
   })
 })

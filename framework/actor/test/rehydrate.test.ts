@@ -202,7 +202,7 @@ describe("the definition check for schemas", () => {
       }
     }
     expect(definitionErrorOf(asActor(Actor, "take", { args: [schema] }))).toMatch(
-      `Actor.take: the schema of argument 1 expects an instance of ${name}, which cannot be serialised. Accept plain data and`,
+      `Actor.take: the schema of argument 1 expects an instance of ${name}, which cannot be serialised. Declare the argument as plain data, and`,
     )
   })
 

@@ -65,7 +65,7 @@ describe("in guarded mode, an actor whose state would not survive a restore unch
       expect(stage.actors.takeUncaught()).toMatchObject([
         {
           target: 'Queue("alice")',
-          error: expect.stringMatching(/^the actor's state cannot be stored in a checkpoint as it is/),
+          error: expect.stringMatching(/^the actor's state cannot be stored in a checkpoint unchanged/),
         },
       ])
       for (const next of [stage, restored]) {

@@ -69,7 +69,7 @@ describe("a method without a decorator", () => {
     const called = client.forgotten()
     await expect(called).rejects.toBeInstanceOf(InvalidArgument)
     await expect(called).rejects.toThrow(
-      "Account/forgotten: clients cannot call a method without a decorator; add @Command() or @Query() to it",
+      "Account/forgotten: clients cannot call a method without a decorator; add @Command() or @Query() to the method",
     )
     expect(sent).toEqual([])
   })

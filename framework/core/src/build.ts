@@ -78,7 +78,10 @@ function readUniqueName(reader: ByteReader, known: ReadonlyMap<string, unknown>)
 
 function readCount(reader: ByteReader): number {
   const count = reader.count()
-  if (count > ITEMS_MAX) throw new Malformed(`the build has more than ${ITEMS_MAX} classes, fields or parts`)
+  if (count > ITEMS_MAX)
+    throw new Malformed(
+      `a list in the encoded build description (actor classes, fields or code components) has ${count} items, more than the limit of ${ITEMS_MAX}`,
+    )
   return count
 }
 

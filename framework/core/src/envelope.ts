@@ -442,7 +442,7 @@ function readBatch(reader: ByteReader, bytes: Buffer): Batch {
   const settledBelow = reader.varint()
   if (settledBelow > number)
     throw new Malformed(
-      "the batch marks its own first command as already completed (settledBelow is too high)",
+      "invalid batch: `settledBelow` (the number below which the client has all results) is greater than the number of the batch's first command",
     )
   const traces: Array<string> = []
   for (let left = reader.count(); left > 0; left--) traces.push(reader.string())
@@ -462,9 +462,9 @@ function readBatch(reader: ByteReader, bytes: Buffer): Batch {
     const start = reader.position
     reader.skip(length)
     if (method >= methods.length || trace >= traces.length)
-      throw new Malformed("a command's method or trace index is out of range")
+      throw new Malformed("a command refers to a method or trace context that its batch does not list")
     if (key.length === 0 || key.length > ACTOR_KEY_LENGTH_MAX)
-      throw new Malformed("an actor key is empty or too long")
+      throw new Malformed(`an actor key is empty or longer than ${ACTOR_KEY_LENGTH_MAX} characters`)
     commands.push(new BatchCommand(method, key, trace, bytes, start, reader.position))
   }
   return { _tag: "Batch", client, session, number, settledBelow, traces, methods, commands }
@@ -473,6 +473,6 @@ function readBatch(reader: ByteReader, bytes: Buffer): Batch {
 function readName(reader: ByteReader): string {
   const name = reader.string()
   if (name.length === 0 || name.length > NAME_LENGTH_MAX)
-    throw new Malformed("an actor type or method name is empty or too long")
+    throw new Malformed(`an actor type or method name is empty or longer than ${NAME_LENGTH_MAX} characters`)
   return name
 }

@@ -28,9 +28,13 @@ export class ErasureCode {
   constructor(options: { readonly data: number; readonly parity: number }) {
     const { data, parity } = options
     if (!Number.isSafeInteger(data) || data < 1)
-      throw new RangeError(`\`data\` must be a positive integer, got ${String(data)}`)
+      throw new RangeError(
+        `\`data\` (the number of data shards) must be a positive integer, got ${String(data)}`,
+      )
     if (!Number.isSafeInteger(parity) || parity < 0)
-      throw new RangeError(`\`parity\` must be a non-negative integer, got ${String(parity)}`)
+      throw new RangeError(
+        `\`parity\` (the number of parity shards) must be a non-negative integer, got ${String(parity)}`,
+      )
     if (data + parity > SHARDS_MAX)
       throw new RangeError(`\`data\` (${data}) plus \`parity\` (${parity}) must be at most ${SHARDS_MAX}`)
     this.data = data
@@ -67,7 +71,8 @@ export class ErasureCode {
     if (given.length < this.data)
       throw new Malformed(`decoding needs ${this.data} shards, but only ${given.length} are available`)
     const length = given[0]?.[1].length ?? 0
-    if (given.some(([, shard]) => shard.length !== length)) throw new Malformed("the shards differ in length")
+    if (given.some(([, shard]) => shard.length !== length))
+      throw new Malformed("the erasure-coded shards must all have the same length")
     const restored = this.#restore(given.slice(0, this.data))
     return this.data === 1 ? restored : unmark(restored, this.data)
   }
@@ -111,7 +116,7 @@ function unmark(marked: Buffer, pieces: number): Buffer {
   const end = marked.findLastIndex((byte) => byte !== 0)
   if (marked[end] !== END || marked.length - end > pieces)
     throw new Malformed(
-      "the decoded bytes have no end marker: a shard is corrupt or was encoded with other parameters",
+      "the bytes decoded from the shards have no end marker: a shard is corrupt, or was encoded with different `data` and `parity` counts",
     )
   return marked.subarray(0, end)
 }

@@ -197,8 +197,8 @@ export class NoQuorum extends UndecidedError {
     super(
       undecided,
       undecided.seq === undefined
-        ? "The command was not executed; call client.retry(error) to send it."
-        : "The command is in the log; call client.retry(error) to wait for its result without executing it twice.",
+        ? "The command was not executed; call client.retry(error) to send the command."
+        : "The command is in the log; call client.retry(error) to wait for the result. A retry never executes the command twice.",
     )
     this.seq = undecided.seq
     this.tookEffect = undecided.seq === undefined ? "no" : "unknown"
@@ -220,7 +220,7 @@ export class Diverged extends UndecidedError {
   constructor(undecided: UndecidedDetails) {
     super(
       undecided,
-      "More replicas are faulty than the group can tolerate. Do not trust any of these results; an operator must investigate.",
+      "More replicas are faulty than the group can tolerate. Do not trust any of the results listed here; an operator must investigate why the replicas disagree.",
     )
   }
 }
@@ -240,7 +240,7 @@ export class OutcomeUnknown extends UndecidedError {
 
   constructor(
     undecided: UndecidedDetails,
-    advice = "The command may or may not take effect; call client.retry(error) to get its result without executing it twice.",
+    advice = "The command may or may not take effect; call client.retry(error) to get the result. A retry never executes the command twice.",
   ) {
     super(undecided, advice)
   }
@@ -261,7 +261,7 @@ export class SessionExpired extends LockstepError {
 
   constructor(target: string) {
     super(
-      `${target}: the client's session was evicted, so it is unknown whether the command was executed. Check the actor's state before repeating the command.`,
+      `${target}: the replicas have discarded this client's session, which records the results of its commands. It is unknown whether the command was executed. Check the actor's state before repeating the command.`,
     )
   }
 }

@@ -51,7 +51,8 @@ export function invertMatrix(matrix: Matrix): Matrix {
   for (let column = 0; column < size; column++) {
     const at = work.findIndex((row, i) => i >= column && row[column] !== 0)
     const pivot = work[at]
-    if (pivot === undefined) throw new RangeError("the matrix is singular and cannot be inverted")
+    if (pivot === undefined)
+      throw new RangeError("cannot invert the erasure-code matrix, because the matrix is singular")
     work[at] = work[column] as Uint8Array // column < size
     const scale = inverse(pivot[column] as number) // the pivot is non-zero
     const scaled = pivot.map((element) => multiply(element, scale))

@@ -28,7 +28,7 @@ export const Epoch = (number: number): Epoch => natural("epoch", number) as Epoc
 function subjectToken(what: string, name: string): string {
   if (typeof name === "string" && SUBJECT_TOKEN.test(name)) return name
   throw new TypeError(
-    `Invalid ${what} ${JSON.stringify(name)}. Use 1 to 64 letters, digits, "-" or "_", because it becomes part of a NATS subject.`,
+    `Invalid ${what} ${JSON.stringify(name)}. Use 1 to 64 letters, digits, "-" or "_", because the name becomes part of a NATS subject.`,
   )
 }
 

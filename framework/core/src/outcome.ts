@@ -179,7 +179,10 @@ function readFailure(kind: number, reader: ByteReader): Exclude<Outcome, { reado
     }
     case Kind.Refused: {
       const reason = REFUSALS[reader.byte()]
-      if (reason === undefined) throw new Malformed("unknown refusal reason in an outcome")
+      if (reason === undefined)
+        throw new Malformed(
+          "an encoded command outcome has an unknown code for the reason why the command was refused",
+        )
       return { _tag: "Refused", reason, detail: reader.string() }
     }
     default:

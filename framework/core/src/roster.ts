@@ -54,12 +54,12 @@ export function rosterRejectionReason(
   const names = [...next.voters, ...next.standbys]
   if (source !== OPERATOR) return `${source} is not an operator`
   if (next.epoch !== current.epoch + 1)
-    return `the new roster has epoch ${next.epoch}, expected ${current.epoch + 1}`
+    return `the new roster has epoch ${next.epoch}, expected ${current.epoch + 1} (the current epoch plus 1)`
   if (new Set(names).size < names.length) return "the new roster lists a replica twice"
   if (names.length > ROSTER_REPLICAS_MAX)
     return `the new roster has ${names.length} replicas, more than the maximum of ${ROSTER_REPLICAS_MAX}`
   if (next.voters.length < quorum)
-    return `the new roster has ${next.voters.length} voters, but a decision needs ${quorum}`
+    return `the new roster has ${next.voters.length} voters, but the group needs at least ${quorum} voters for a quorum`
   return undefined
 }
 

@@ -33,14 +33,15 @@ export function schemaRejectionReason(
   const { source, current } = context
   if (source !== OPERATOR) return `${source} is not an operator`
   if (next.number !== current.number + 1)
-    return `the new schema has number ${next.number}, expected ${current.number + 1}`
+    return `the new schema has number ${next.number}, expected ${current.number + 1} (the current schema's number plus 1)`
   if (next.versions.size === 0) return "the new schema lists no classes"
   for (const [type, version] of next.versions)
     if (version < 1) return `the version of ${type} must be a positive integer, got ${version}`
   if (current.number === 0) return undefined // the log records no earlier versions to compare with
   for (const [type, version] of current.versions) {
     const after = next.versions.get(type)
-    if (after === undefined) return `the new schema omits ${type}, which may have stored actors`
+    if (after === undefined)
+      return `the new schema omits ${type}, but the group may still store actors of that class`
     if (after < version) return `the new schema would downgrade ${type} from version ${version} to ${after}`
   }
   return areClassVersionsEqual(current.versions, next.versions)
@@ -74,7 +75,8 @@ export function readSchema(reader: ByteReader): Schema {
   for (let left = count; left > 0; left--) {
     const type = reader.string()
     if (type <= last) throw new Malformed("the schema's classes are not sorted by name")
-    if (type.length > TYPE_LENGTH_MAX) throw new Malformed("a class name in the schema is too long")
+    if (type.length > TYPE_LENGTH_MAX)
+      throw new Malformed(`an actor class name in the schema is longer than ${TYPE_LENGTH_MAX} characters`)
     versions.set(type, reader.varint())
     last = type
   }

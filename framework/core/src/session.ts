@@ -129,7 +129,10 @@ export class SessionTable {
    * table is full.
    */
   open(session: SessionId, client: ClientId): void {
-    invariant(!this.#sessions.has(session), "a log position must open at most one session")
+    invariant(
+      !this.#sessions.has(session),
+      "a client session with this id (the log position that opened the session) already exists",
+    )
     this.#sessions.set(session, new Session(client, session))
     this.#changed?.add(session)
     if (this.#sessions.size <= this.#limits.sessionsMax) return
@@ -201,7 +204,7 @@ export class SessionTable {
     const session = this.#sessions.get(answer.session)
     invariant(
       session !== undefined,
-      "a batch's result must be stored in the client session that accepted the batch",
+      "cannot store a batch's result: the client session that accepted the batch does not exist",
     )
     const before = session.memoryBytes
     session.record(answer, this.#limits)

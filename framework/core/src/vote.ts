@@ -165,7 +165,9 @@ export function decodeVote(bytes: Uint8Array): Vote {
   const part = reader.varint()
   const isTooLong = parts * Math.max(bytes.length, PART_BYTES_MIN) > VOTE_BYTES_MAX
   if (isTooLong || (parts === 0 ? part !== 0 : part >= parts))
-    throw new Malformed("the vote's part number is out of range, or the vote is too large")
+    throw new Malformed(
+      `a replica's vote (its reply to a batch) is invalid: either part index ${part} is out of range for ${parts} parts, or the parts together exceed ${VOTE_BYTES_MAX} bytes`,
+    )
   const spans = version === TRACED ? readSpans(reader) : undefined
   if (parts === 0) reader.end()
   return { replica, statement, parts, part, bytes: reader.raw(reader.remaining), spans }
@@ -221,15 +223,20 @@ function writeSpans(spans: VoteTraceSpanIds): void {
 function readSpans(reader: ByteReader): VoteTraceSpanIds {
   const count = reader.count()
   if (count === 0 || count > VOTE_TRACE_SPAN_IDS_MAX)
-    throw new Malformed("a traced vote has no span ids, or too many")
+    throw new Malformed(
+      `a replica's vote carries ${count} tracing span ids, expected 1 to ${VOTE_TRACE_SPAN_IDS_MAX}`,
+    )
   const spans = new Map<number, string>()
   let next = 0
   for (let left = count; left > 0; left--) {
     const index = reader.varint()
     const id = reader.string()
-    if (index < next) throw new Malformed("the vote's span ids are not in command order")
+    if (index < next)
+      throw new Malformed("the tracing span ids in a replica's vote are not sorted by command index")
     if (id.length === 0 || id.length > SPAN_ID_LENGTH_MAX)
-      throw new Malformed("a span id is empty or too long")
+      throw new Malformed(
+        `a tracing span id in a replica's vote is empty or longer than ${SPAN_ID_LENGTH_MAX} characters`,
+      )
     spans.set(index, id)
     next = index + 1
   }

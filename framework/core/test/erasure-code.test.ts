@@ -136,14 +136,16 @@ describe("shards are malformed", () => {
 
   it("when they differ in length", () => {
     const given = pick(shards, [0, 1]).set(4, Buffer.alloc(4))
-    expect(() => some.decode(given)).toThrow(/^the shards differ in length$/)
+    expect(() => some.decode(given)).toThrow(/^the erasure-coded shards must all have the same length$/)
   })
 
   it.for(["000000 000000 000000", "800000 000000 000000", "616263 646566 676801", "  "])(
     "when the end marker is missing or misplaced: %s",
     (hex) => {
       const given = new Map(hex.split(" ").map((shard, i) => [i, Buffer.from(shard, "hex")]))
-      expect(() => some.decode(given)).toThrow("the decoded bytes have no end marker: a shard is corrupt")
+      expect(() => some.decode(given)).toThrow(
+        "the bytes decoded from the shards have no end marker: a shard is corrupt",
+      )
     },
   )
 
@@ -169,11 +171,15 @@ describe("shards are malformed", () => {
 
 describe("an invalid code is rejected, naming the wrong number,", () => {
   it.for([
-    [0, 1, "`data` must be a positive integer, got 0"],
-    [1.5, 1, "`data` must be a positive integer, got 1.5"],
-    [NaN, 1, "`data` must be a positive integer, got NaN"],
-    [1, -1, "`parity` must be a non-negative integer, got -1"],
-    [1, undefined as never, "`parity` must be a non-negative integer, got undefined"],
+    [0, 1, "`data` (the number of data shards) must be a positive integer, got 0"],
+    [1.5, 1, "`data` (the number of data shards) must be a positive integer, got 1.5"],
+    [NaN, 1, "`data` (the number of data shards) must be a positive integer, got NaN"],
+    [1, -1, "`parity` (the number of parity shards) must be a non-negative integer, got -1"],
+    [
+      1,
+      undefined as never,
+      "`parity` (the number of parity shards) must be a non-negative integer, got undefined",
+    ],
     [254, 2, "`data` (254) plus `parity` (2) must be at most 255"],
   ] as const)("with %d data and %d parity shards", ([data, parity, message]) => {
     expect(() => new ErasureCode({ data, parity })).toThrow(new RangeError(message))

@@ -52,7 +52,12 @@ const errors: ReadonlyArray<readonly [string, LockstepError, CommandEffect, Read
     "NoQuorum",
     new NoQuorum({ ...undecided, seq: 7 }),
     "unknown",
-    [/^The group did not answer in time\./, /is in the log/, /retry\(error\)/, /without executing it twice/],
+    [
+      /^The group did not answer in time\./,
+      /is in the log/,
+      /retry\(error\)/,
+      /never executes the command twice/,
+    ],
   ],
   [
     "Diverged",
@@ -62,7 +67,7 @@ const errors: ReadonlyArray<readonly [string, LockstepError, CommandEffect, Read
       /^The group did not answer/,
       /faulty than the group can tolerate/,
       /an operator must investigate/,
-      /Do not trust any of these results/,
+      /Do not trust any of the results listed here/,
     ],
   ],
   [
@@ -73,7 +78,7 @@ const errors: ReadonlyArray<readonly [string, LockstepError, CommandEffect, Read
       /^The group did not answer/,
       /may or may not take effect/,
       /retry\(error\)/,
-      /without executing it twice/,
+      /never executes the command twice/,
     ],
   ],
   [
@@ -81,7 +86,7 @@ const errors: ReadonlyArray<readonly [string, LockstepError, CommandEffect, Read
     new SessionExpired("bank/Account.deposit"),
     "unknown",
     [
-      /^bank\/Account\.deposit: the client's session was evicted/,
+      /^bank\/Account\.deposit: the replicas have discarded this client's session/,
       /unknown whether the command was executed/,
       /Check the actor's state/,
     ],

@@ -134,7 +134,7 @@ describe("a matrix over GF(256)", () => {
           [2, multiply(2, 2)],
         ]),
       ),
-    ).toThrow("the matrix is singular and cannot be inverted")
+    ).toThrow("cannot invert the erasure-code matrix, because the matrix is singular")
   })
 })
 

@@ -56,7 +56,7 @@ describe("a roster in the log", () => {
     ["an epoch that skips one", { epoch: Epoch(3) }, /has epoch 3, expected 2/],
     ["a voter twice", { voters: names("r0", "r1", "r0") }, /twice/],
     ["a voter that is a standby", { standbys: names("r1") }, /twice/],
-    ["too few voters to decide", { voters: names("r0") }, /1 voters, but a decision needs 2/],
+    ["too few voters to decide", { voters: names("r0") }, /1 voters, but the group needs at least 2 voters/],
     [
       "too many replicas",
       { standbys: Array.from({ length: ROSTER_REPLICAS_MAX }, (_, i) => ReplicaId(`s${i}`)) },

@@ -139,7 +139,7 @@ describe("a vote", () => {
     ["more parts than outcomes can fill", 65_537, 0],
     ["2^53 − 1 parts", 2 ** 53 - 1, 5],
   ] as const)("that claims %s is malformed", ([, parts, part]) => {
-    expect(() => decodeVote(voteOf(parts, part, Buffer.of()))).toThrow(/part number is out of range/)
+    expect(() => decodeVote(voteOf(parts, part, Buffer.of()))).toThrow(/part index \d+ is out of range/)
   })
 
   it("without parts is malformed if it has outcome bytes", () => {

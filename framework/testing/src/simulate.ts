@@ -93,7 +93,7 @@ export class SimulationFailed extends Error {
           .story()
           .map((line) => `    ${line}\n`)
           .join("") +
-        `  smallest scenario: clients: ${clients}, callers per client: ${callersPerClient}; ${faults.join("; ") || "no faults"}\n` +
+        `  smallest scenario that still fails: clients: ${clients}, callers per client: ${callersPerClient}; ${faults.join("; ") || "no faults"}\n` +
         `  to reproduce: simulate(${actorClass}, { …, firstSeed: ${seed}, seeds: 1 })`,
     )
     this.seed = seed
@@ -172,7 +172,7 @@ function modeConstraintsOf(actorClass: ActorClass): Pick<ScenarioConstraints, "m
   for (const [name, { implementation }] of members)
     if (implementation.constructor.name === "AsyncFunction")
       throw new TypeError(
-        `${actorClass.name}.${name} is asynchronous, but simulate() supports only synchronous methods. Simulate a class that takes external results as arguments, and test the I/O separately.`,
+        `${actorClass.name}.${name} is asynchronous, but simulate() supports only synchronous methods. Move the I/O out of the method, pass the I/O results as arguments, and test the I/O separately.`,
       )
   const { rules } = mode as ReplicationMode // true of all simulated modes
   return { mode: mode.kind, rules }
@@ -261,7 +261,7 @@ function recordCall<Instance extends object>(
   const [call, ...others] = calls
   if (call === undefined || others.length > 0)
     throw new TypeError(
-      `Each function in simulate()'s commands option must synchronously make exactly one call with valid arguments, but ${String(command)} made ${calls.length}`,
+      `Each function in simulate()'s commands option must synchronously make exactly one call with valid arguments, but ${String(command)} made ${calls.length} calls`,
     )
   const [{ member }, encoded, idempotencyKey] = call
   const args = decode(bytesOf(encoded)) as ReadonlyArray<unknown> // an encoded argument list

@@ -130,9 +130,11 @@ describe("simulate", () => {
       simulate(Purse, { commands: [(purse) => purse.put(3n)], keys: ["ann"], seeds: 1, invariants }),
     )
     expect(String(failure)).toMatch(
-      /entry \d+: put\(3n\) → 3n\n +entry \d+: put\(3n\) → 6n\n +entry \d+: put\(3n\) → 9n\n +resulting state of "ann" on every correct replica: Purse \{ coins: 9n \}/,
+      /entry \d+: put\(3n\) → 3n\n +entry \d+: put\(3n\) → 6n\n +entry \d+: put\(3n\) → 9n\n +state of actor "ann" on every correct replica after these commands: Purse \{ coins: 9n \}/,
     )
-    expect(String(failure)).toContain("smallest scenario: clients: 1, callers per client: 1; no faults")
+    expect(String(failure)).toContain(
+      "smallest scenario that still fails: clients: 1, callers per client: 1; no faults",
+    )
   })
 
   it.each([mode, primaryBackup({ replication: "synchronous" })])(

@@ -132,5 +132,5 @@ function validatorsOf(
 }
 
 function warning({ target }: ActorMethod, index: number, gap: string): string {
-  return `${target}, argument ${index + 1}: replicas cannot enforce ${gap}. Only clients built with this version of the class run this validation. If the actor's state depends on it, validate in the method instead.`
+  return `${target}, argument ${index + 1}: replicas cannot enforce ${gap}. That part of the schema is checked only by clients built with this version of the class, so other clients can bypass the check. If the actor's state must be protected, repeat the check inside the method.`
 }

@@ -31,10 +31,10 @@ export function validatorOf(schema: StandardSchemaV1, onSkip: SchemaCheckSkipped
   }
   if (standard.vendor === "valibot")
     return [...nodesOf(schema)].some(isCallerOnly)
-      ? unchecked("a Valibot schema that transforms, is lazy or is asynchronous")
+      ? unchecked("a Valibot schema that transforms its input, is lazy or is asynchronous")
       : whole
   return unchecked(
-    `a schema from the library ${JSON.stringify(standard.vendor)}, because it may transform its input`,
+    `a schema from the library ${JSON.stringify(standard.vendor)}, because such a schema may transform its input`,
   )
 }
 

@@ -88,7 +88,7 @@ class OutputSchemas {
     const open = this.#open.get(schema)
     if (open !== undefined) return open
     if (this.#open.size > NESTING_DEPTH_MAX || ++this.#count > SCHEMAS_MAX)
-      return this.#skip(schema, "the most deeply nested parts of the schema", [])
+      return this.#skip(schema, "the remaining parts of a schema that is too large or too deeply nested", [])
     this.#open.set(
       schema,
       withRun(schema, (payload, context) => derived._zod.run(payload, context)),
@@ -107,7 +107,11 @@ class OutputSchemas {
       return this.#skip(schema, "a transform", path)
     if (overwrite >= 0) this.#note("a transform", path)
     if (bag.Class === Buffer)
-      return this.#skip(schema, "a Buffer check (the value arrives as a Uint8Array)", path)
+      return this.#skip(
+        schema,
+        "a check that the argument is a Buffer (replicas receive a Buffer as a plain Uint8Array)",
+        path,
+      )
     if (isAsync(def["fn"])) return this.#skip(schema, "an asynchronous check", path)
     const gapsBefore = this.gaps.length
     const parts = this.#parts(schema, path)

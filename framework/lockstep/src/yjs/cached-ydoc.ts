@@ -143,7 +143,10 @@ export class CachedYDoc {
     const changed = this.#values.takeChanges()
     if (changed.size > 0) this.#isTainted = true
     if (changed.has("read") && kind === "command")
-      throw new Unsupported("a plain value in a YDoc", "was mutated in place. Set it again, or use a Y.Map")
+      throw new Unsupported(
+        "a plain value in a YDoc",
+        "was mutated in place, which Yjs cannot track. Store the changed value with set(), or use a Y.Map instead of a plain value",
+      )
     this.#store(ref)
     this.#values.takeChanges() // compaction reads every value
     this.#isInCall = false
@@ -172,7 +175,7 @@ export class CachedYDoc {
     this.#ref?.draft.afterCall(() => {
       throw new Unsupported(
         "a subdocument of a YDoc",
-        "cannot be stored. Put its content in a separate YDoc field",
+        "cannot be stored. Put the subdocument's content in a separate YDoc field of the actor",
       )
     })
   }

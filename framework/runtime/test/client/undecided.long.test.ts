@@ -64,7 +64,7 @@ describe("a call with too few replies", () => {
       { replica: "r0", seq: error.seq, outcome: { _tag: "Returned", value: 3 } },
     ])
     expect(error.message).toMatch(/r0 answered 3 .*at position \d+, r1 did not reply, r2 did not reply\./)
-    expect(error.message).toMatch(/retry\(error\) to wait for its result/)
+    expect(error.message).toMatch(/retry\(error\) to wait for the result/)
   })
 
   it("fails a retry at once after its client is closed", async () => {

@@ -52,7 +52,7 @@ export function checkRunLinearizability(
   const verdict = world.workload.checkHistory?.(operationsOf(world), { stepsMax: STEPS_MAX })
   if (verdict?._tag === "NotLinearizable")
     findings.report("histories are linearizable", [
-      `key ${verdict.key}: no valid order exists for the operations ${JSON.stringify(verdict.stuck, bigintReplacer)}`,
+      `the calls on key ${verdict.key} are not linearizable: no valid order exists for the operations ${JSON.stringify(verdict.stuck, bigintReplacer)}`,
     ])
   return verdict
 }

@@ -193,7 +193,9 @@ function containerToJson(value: object, depth: number): Json {
   if (value instanceof Uint8Array) return { $bytes: Buffer.from(value).toString("base64") }
   const prototype: unknown = Object.getPrototypeOf(value)
   if (prototype !== Object.prototype && prototype !== null)
-    throw new TypeError("a history cannot hold an instance of a class")
+    throw new TypeError(
+      "a call history can contain only plain data, but an input or output contains a class instance",
+    )
   const keys = Object.keys(value).toSorted()
   return Object.fromEntries(
     keys.map((key) => [key.startsWith("$") ? `$${key}` : key, toJson(Reflect.get(value, key), depth)]),
@@ -210,7 +212,8 @@ function fromJson(json: unknown, depth = 0): unknown {
     return Object.fromEntries(
       keys.map((key) => [key.startsWith("$") ? key.slice(1) : key, fromJson(json[key], depth + 1)]),
     )
-  if (keys.length > 1) throw new TypeError(`the type tag ${tag} must be the only key of its object`)
+  if (keys.length > 1)
+    throw new TypeError(`an object with the type tag ${tag} as a key must have no other keys`)
   return fromTaggedJson(tag, json[tag], depth + 1)
 }
 

@@ -292,7 +292,7 @@ class Search<State, Input, Output> {
     const state = this.#step(current.state, id)
     if (state === undefined)
       throw new TypeError(
-        "The model's step() returned undefined for a call with unknown output. It must return the next state when output is undefined.",
+        "The model's step() returned undefined for a call whose output is unknown. When the `output` argument is undefined, step() must return the next state.",
       )
     const { first, ahead, run } = current
     const spent = current.spent | (1n << BigInt(id - this.#calls.returned))

@@ -52,7 +52,7 @@ export function modelFromMethods<State>(object: MethodSpecs<State>): SequentialM
       if (output === undefined) return next
       if (!isMethodOutput(output))
         throw new TypeError(
-          `The ${name} model expects the output { returned } or { threw }, but got ${canonicalJsonOf(output)}`,
+          `The ${name} model expects each call's output to have the form { returned } or { threw }, but got ${canonicalJsonOf(output)}`,
         )
       return isSame(expected, output) ? next : undefined
     },

@@ -78,13 +78,19 @@ function checkResult(record: CallRecord, executed: ReadonlyArray<ReferenceExecut
     ]
   if (first === undefined) {
     if (output !== undefined) return [`call ${id} returned ${show(output)} but was never executed`]
-    return tookEffect === "yes" ? [`call ${id} was reported to have taken effect but was never executed`] : []
+    return tookEffect === "yes"
+      ? [`call ${id} was never executed, but the client was told that the call took effect`]
+      : []
   }
   if (tookEffect === "no")
-    return [`call ${id} was reported not to have taken effect but was executed at position ${first.seq}`]
+    return [
+      `call ${id} was executed at position ${first.seq}, but the client was told that the call had no effect`,
+    ]
   if (output === undefined) return []
   if (record.seq !== first.seq)
-    return [`call ${id} was reported at position ${record.seq} but was executed at position ${first.seq}`]
+    return [
+      `call ${id} was executed at position ${first.seq}, but the client was told position ${record.seq}`,
+    ]
   if (encode(output).equals(encode(first.output))) return []
   return [
     `call ${id} (${record.call.member}) returned ${show(output)}, but the correct result at position ${first.seq} is ${show(first.output)}`,
@@ -117,7 +123,9 @@ function checkRealTime(
     )
       if (done.position > latest.position) latest = { position: done.position, id: done.record.id }
     if (position < latest.position)
-      wrong.push(`call ${record.id} started after call ${latest.id} returned, but precedes it in the log`)
+      wrong.push(
+        `call ${record.id} started after call ${latest.id} returned, but the log has the two calls in the opposite order`,
+      )
   }
   return wrong
 }

@@ -221,7 +221,9 @@ export class SimulatedLog {
   #branch(node: string): Branch {
     const branch = this.#branches[this.#branchOf.get(node) ?? 0]
     if (branch === undefined)
-      throw new RangeError(`the simulated log has no branch (view of the entries) for ${node}`)
+      throw new RangeError(
+        `the simulated log has no branch for node ${node} (a branch is the copy of the log that a node reads)`,
+      )
     return branch
   }
 

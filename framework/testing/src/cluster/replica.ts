@@ -196,7 +196,10 @@ export class SimulatedReplica {
       const outputs = hooks.step(this.#protocol, input, this.#now())
       const end = outputs.findIndex(({ _tag }) => _tag === "Halt" || _tag === "Rejoin" || _tag === "Install")
       const isLast = end < 0 || outputs.slice(end + 1).every(({ _tag }) => _tag === "Report")
-      invariant(isLast, "only Report outputs may follow a Halt, Rejoin or Install output")
+      invariant(
+        isLast,
+        "after a protocol step emits a Halt, Rejoin or Install output, the step may emit only Report outputs",
+      )
       for (const output of outputs) {
         hooks.onOutput?.(output)
         this.emit(output)

@@ -124,7 +124,7 @@ describe("a history file", () => {
       "must both be set",
     ],
     ["an unknown tag", addLine.replace("returned", "$regexp"), "unknown type tag $regexp"],
-    ["a tag beside other keys", addLine.replace("3", `3,"$set":[]`), "$set must be the only key"],
+    ["a tag beside other keys", addLine.replace("3", `3,"$set":[]`), "$set as a key must have no other keys"],
   ])("with %s is rejected, and the error names the line", (_, line, detail) => {
     const reading = (): unknown => readHistory(`${addLine}\n\n${line}\n`)
     expect(reading).toThrow(MalformedHistory)
@@ -139,7 +139,7 @@ describe("a history file", () => {
     expect(() => writeHistory([{ ...add, input: [() => 1] }])).toThrow(
       "operation 0: a history cannot hold a function",
     )
-    expect(() => writeHistory([{ ...add, input: new Error("?") }])).toThrow("an instance of a class")
+    expect(() => writeHistory([{ ...add, input: new Error("?") }])).toThrow("contains a class instance")
     const cyclic: Array<unknown> = []
     cyclic.push(cyclic)
     expect(() => writeHistory([{ ...add, input: cyclic }])).toThrow("nested deeper than 100 levels")

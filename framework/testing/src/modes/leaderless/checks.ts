@@ -23,9 +23,9 @@ import { LEADERLESS_WORKLOADS } from "./workloads.ts"
  * Names of the leaderless mode's documented limitations. The checker counts an anomaly that a limitation
  * allows under that name, instead of reporting a failure.
  */
-const LOST = "acknowledged write lost after w disk losses"
-const STALE = "stale read after w disk losses"
-const PARTLY_REMOVED = "counter not removed after w disk losses"
+const LOST = "acknowledged write lost after losing a write quorum of disks"
+const STALE = "stale read after losing a write quorum of disks"
+const PARTLY_REMOVED = "counter not removed after losing a write quorum of disks"
 
 /**
  * Runs all checkers on a finished leaderless simulation. Individual writes are checked only for the built-in
@@ -57,7 +57,7 @@ export function checkLeaderlessRun(run: LeaderlessRun): CheckReport {
     ),
   ])
   findings.report(
-    "an actor's owners converge to identical state, and no other replica stores the actor",
+    "the replicas assigned to an actor converge to identical state, and no other replica stores the actor",
     problems,
   )
   const observations = model === undefined ? [] : callsWithSeenWritesOf(records)
@@ -128,7 +128,7 @@ function checkWriteOps(
     observations.flatMap(({ record: { id, call }, deed }) => {
       if (deed === undefined || kept.includes(deed)) return []
       if (!losses.forfeited.has(deed))
-        return `call ${id} was acknowledged, but its write ${deed} to actor ${call.key} is on no disk`
+        return `call ${id} was acknowledged, but no replica has the call's write ${deed} to actor ${call.key} on disk`
       findings.excuse(LOST)
       return []
     }),
@@ -206,7 +206,7 @@ function checkOrdering(
     later: queries,
   })
   const unchanging = observations.filter(({ record }) => record.call.member === "confirm")
-  checkVisibility("a query sees every write that an earlier no-op command saw", {
+  checkVisibility("a query sees every write that was seen by an earlier command that changed nothing", {
     earlier: unchanging,
     later: queries,
   })
@@ -228,7 +228,7 @@ function checkOrdering(
   )
   if (verdict._tag === "NotLinearizable")
     findings.report("registers are linearizable", [
-      `register ${verdict.key}: no valid order exists for the operations ${JSON.stringify(verdict.stuck)}`,
+      `the calls on register ${verdict.key} are not linearizable: no valid order exists for the operations ${JSON.stringify(verdict.stuck)}`,
     ])
   return verdict
 }

@@ -27,10 +27,12 @@ function unsettledReplicas({ world, operator }: LeaderlessRun): ReadonlyArray<st
   return world.replicas.flatMap(({ replica, protocol, isRetired }) => {
     if (protocol === undefined) return isRetired ? [] : `${replica} is down`
     const { roster, caughtUp, quorums } = protocol.status
-    if (roster.epoch !== operator.roster.epoch) return `${replica} is still in the old epoch ${roster.epoch}`
-    if (!caughtUp || quorums?.().isFilled !== true) return `${replica} has not fetched all the actors it owns`
+    if (roster.epoch !== operator.roster.epoch)
+      return `${replica} still uses an outdated roster (list of replicas), of epoch ${roster.epoch}`
+    if (!caughtUp || quorums?.().isFilled !== true)
+      return `${replica} has not finished fetching its assigned actors from the other replicas`
     return quorums().hints > 0
-      ? `${replica} still holds writes for other replicas (hints) that it has not delivered`
+      ? `${replica} still holds undelivered hints (writes kept for replicas that were unreachable)`
       : []
   })
 }
@@ -45,7 +47,7 @@ function misplacedRows({ world, operator }: LeaderlessRun): ReadonlyArray<string
     [...rows].flatMap(([id, row]) => {
       const { owners } = operator.ring.routeOf(id)
       if (!owners.includes(replica))
-        return `${replica} stores actor ${JSON.stringify(id)} but does not own it`
+        return `${replica} stores actor ${JSON.stringify(id)}, but is not one of the replicas assigned to that actor`
       return owners
         .filter((owner) => Buffer.compare(row, disks.get(owner)?.get(id) ?? Buffer.alloc(0)) !== 0)
         .map((owner) => `actor ${JSON.stringify(id)} differs between ${owner} and ${replica}`)

@@ -32,7 +32,7 @@ export function findMissedWrites(
       .filter(([deed, by]) => endOf(by) < record.calledAtMs && !saw.has(deed))
       .map(([deed, by]) => ({
         record,
-        detail: `call ${record.id}, started at ${Math.round(record.calledAtMs)} ms, did not see write ${deed} to actor ${record.call.key}, which call ${by.id} had returned at ${Math.round(endOf(by))} ms`,
+        detail: `stale read: call ${record.id} started at ${Math.round(record.calledAtMs)} ms and did not see write ${deed} to actor ${record.call.key}, although call ${by.id} had made or seen that write and had completed at ${Math.round(endOf(by))} ms`,
         isExcused: losses.excuses(deed, record),
       })),
   )

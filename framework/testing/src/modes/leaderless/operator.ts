@@ -114,7 +114,7 @@ export class LeaderlessOperator {
     } else if (replica.isRetired && this.#isAwaited(replica)) {
       replica.isRetired = false
       replica.start()
-      this.#world.count("retired replica restarted for a peer to fetch its rows")
+      this.#world.count("retired replica restarted so that a peer can fetch the retired replica's actors")
     }
     this.#world.schedule.after(
       isRemoved && !replica.isRetired ? POLL_MS : 5 * POLL_MS,

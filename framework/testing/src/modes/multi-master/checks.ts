@@ -42,9 +42,13 @@ export function checkMultiMasterRun(run: MultiMasterRun): CheckReport {
   )
   run.availability.check(findings, run.journals.lossAtMs)
   if (world.scenario.setting.acceptsDataLoss) findings.excuse("accepted data loss", run.unrecovered.length)
-  else findings.report("a replica that lost its disk recovers before it is ready", run.unrecovered)
+  else
+    findings.report(
+      "a replica that lost its disk fetches its peers' writes before reporting ready",
+      run.unrecovered,
+    )
   findings.report(
-    "a wrong clock affects only its own replica's timestamps, and only until it is corrected",
+    "a wrong clock affects only its own replica's timestamps, and only until the clock is corrected",
     run.postdated,
   )
   const last = runFinalQueries(run)
@@ -114,7 +118,7 @@ function checkWriteOps(
     checkSessionGuarantees(run, findings),
   )
   findings.report(
-    "a command's timestamp is later than that of every write it saw",
+    "a command's timestamp is later than the timestamp of every write that the command saw",
     checkClockCondition(run, findings),
   )
 }
@@ -126,7 +130,8 @@ function checkQueryReport(
   findings: Findings,
 ): ReadonlyArray<string> {
   const seen = saw.flatMap((name) => ops.get(name) ?? [])
-  if (seen.length < saw.length) return ["the actor contains a write that no replica has journaled"]
+  if (seen.length < saw.length)
+    return ["the actor's state contains a write that no replica ever recorded in its journal"]
   const matchesModel = (history: ReadonlyArray<WriteOp>): boolean =>
     encode(model(history)).equals(encode(value))
   if (matchesModel(seen)) return []
@@ -248,7 +253,10 @@ function checkClockCondition(
       return cause !== undefined && (compareHlcTimestamps(cause.stamp, stamp) || cause.index - index) >= 0
     })
     if (later === undefined) return []
-    if (atMs < wrongSinceMs) return [`write ${deed} saw write ${later} but does not have a later timestamp`]
+    if (atMs < wrongSinceMs)
+      return [
+        `the command that made write ${deed} had seen write ${later}, but the timestamp of ${deed} is not later than the timestamp of ${later}`,
+      ]
     findings.excuse("wrong clocks")
     return []
   })

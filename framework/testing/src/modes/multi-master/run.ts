@@ -140,7 +140,7 @@ export class MultiMasterRun implements ModeSpecificRunHooks {
       const { ms, writer } = decodeOperationRecord(bytes).stamp
       if (ms > limitMs)
         this.postdated.push(
-          `${writer} issued a timestamp ${Math.ceil(ms - limitMs)} ms beyond the allowed clock error`,
+          `${writer} gave a write a timestamp that is ${Math.ceil(ms - limitMs)} ms further in the future than the allowed clock error permits`,
         )
     }
   }
@@ -149,7 +149,7 @@ export class MultiMasterRun implements ModeSpecificRunHooks {
     if (!caughtUp || role !== "voter") return
     if (this.#starting.get(index) === "lost" && !this.journals.hasRecovered(index, this.#voters))
       this.unrecovered.push(
-        `r${index} reported ready at ${Math.round(this.world.schedule.nowMs)} ms while missing writes that its peers held`,
+        `replica r${index} lost its disk and reported ready at ${Math.round(this.world.schedule.nowMs)} ms, before fetching all the writes that its peers stored`,
       )
     this.#starting.delete(index)
   }

@@ -38,7 +38,10 @@ export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
     findings.report("replicas detect a corrupted log and halt", checkBrokenLogDetected(world))
   else {
     findings.report("replicas that read the same log agree on its contents", run.agreement.disagreements)
-    findings.report("a record and its predecessors are identical on all replicas", recorder.disagreements)
+    findings.report(
+      "replicas that store the same record agree on its bytes and on all earlier records",
+      recorder.disagreements,
+    )
     findings.report("no command appears twice in a replica's records", findDuplicateCommands(run))
     findings.report(
       "each acknowledged write is on the required number of disks",
@@ -54,7 +57,7 @@ export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
   if (survives) {
     if (!mayReturn)
       findings.report(
-        "a new primary starts from a prefix of the previous primary's records",
+        "a new primary's history is a prefix of the previous primary's history",
         checkNewPrimariesContinueHistory(recorder.terms, recorder.announcements, {
           // any replica that holds all acknowledged writes may become the next primary, even one that missed
           // an election
@@ -64,7 +67,7 @@ export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
     findings.report("no replica halts while the log is intact", findUnexpectedHalts(run))
     findings.report("an injected fault explains every client error", findUnexplainedErrors(records, scenario))
     findings.report(
-      "a replica that is no longer a voter is neither the primary nor in sync",
+      "a replica that was removed from the voters is neither the primary nor an in-sync backup",
       findNonVotersInSync(run),
     )
     findings.report("replicas converge", checkConvergence(finalStates(run), { lastSeq: committedOf(run) }))
@@ -126,7 +129,7 @@ function checkResults(run: PrimaryBackupRun, findings: Findings): ReadonlyArray<
     (query) => checkResultsAgainstLog([query], final.executions).length > 0,
   )
   findings.report(
-    "every acknowledged write lost in a failover is reported",
+    "a failover that loses an acknowledged write reports the possible loss",
     checkLossWasReported([...lost, ...queriesOfLostWrites], recorder.announcements),
   )
   findings.report("each call's result matches a replay of the primary's records", [
@@ -212,7 +215,10 @@ function findNonVotersInSync(run: PrimaryBackupRun): ReadonlyArray<string> {
   const counted = new Set([...(last?.inSync ?? []), ...(last?.primary === undefined ? [] : [last.primary])])
   return [...counted]
     .filter((replica) => !voters.includes(replica))
-    .map((replica) => `${replica} is not a voter, but is still in sync or the primary in term ${last?.term}`)
+    .map(
+      (replica) =>
+        `${replica} is not a voter, but term ${last?.term} still lists ${replica} as the primary or as an in-sync backup`,
+    )
 }
 
 /**

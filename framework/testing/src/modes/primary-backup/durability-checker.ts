@@ -31,10 +31,12 @@ export class DurabilityChecker {
     const others = current.inSync.filter((other) => other !== replica)
     const holders = others.filter((other) => this.#holds(other, committed)).length
     if (!this.#holds(replica, committed))
-      this.violations.push(`${replica} acknowledged position ${committed}, which is not on its own disk`)
+      this.violations.push(
+        `${replica} acknowledged the write at position ${committed} before storing the write on its own disk`,
+      )
     if (holders < this.#needed(current, others.length))
       this.violations.push(
-        `${replica} acknowledged position ${committed}, which is on the disks of only ${holders} backups`,
+        `${replica} acknowledged the write at position ${committed} when too few backups (${holders}) had the write on disk`,
       )
   }
 

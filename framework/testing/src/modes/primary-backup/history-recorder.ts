@@ -63,7 +63,7 @@ export class HistoryRecorder {
     while (last !== undefined && last.record.position >= from) last = last.before
     if (positionOf(last) !== from - 1)
       this.disagreements.push(
-        `${replica} wrote at position ${from}, but its history ends at ${positionOf(last)}`,
+        `${replica} wrote a record at position ${from}, leaving a gap: the replica's previous record is at position ${positionOf(last)}`,
       )
     for (const bytes of records) last = this.#nodeFor(replica, bytes, last)
     this.#last.set(replica, last)
@@ -75,7 +75,7 @@ export class HistoryRecorder {
     while (last !== undefined && last.record.position > seq) last = last.before
     if (positionOf(last) !== seq)
       this.disagreements.push(
-        `${replica} took a checkpoint at position ${seq}, but its history ends at ${positionOf(last)}`,
+        `${replica} took a checkpoint at position ${seq}, but the replica's records end at position ${positionOf(last)}`,
       )
     this.#checkpoints.set(digest(header), last)
   }
@@ -129,7 +129,7 @@ export class HistoryRecorder {
     if (known === undefined) {
       if (before !== undefined && before.record.term > term)
         this.disagreements.push(
-          `${replica}: record ${id} follows a record of the later term ${before.record.term}`,
+          `${replica}: record ${id} is stored after a record from a later term (${before.record.term}), but terms must never decrease`,
         )
       const node = { record, bytes, before }
       this.#nodes.set(id, node)
@@ -140,7 +140,7 @@ export class HistoryRecorder {
     if (known.before === before) return known
     const [theirs, ours] = [known.before, before].map((node) => recordLabelOf(node))
     this.disagreements.push(
-      `${replica}: record ${id} follows ${ours}, but in another history it follows ${theirs}`,
+      `${replica}: the record before ${id} is ${ours}, but was ${theirs} when a replica first stored ${id}`,
     )
     return { record, bytes, before }
   }

@@ -33,7 +33,7 @@ export function checkLossWasReported(
     return isReported
       ? []
       : [
-          `${id} was acknowledged at position ${seq} and then lost, but no failover reported a possible loss there`,
+          `${id} was acknowledged at position ${seq} and then lost, but no failover reported a possible loss at that position`,
         ]
   })
 }

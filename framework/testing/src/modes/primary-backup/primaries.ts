@@ -46,7 +46,7 @@ export function checkNewPrimariesContinueHistory(
     const start = starts.get(term)
     if (start !== undefined && start !== position - 1)
       return [
-        `the primary of term ${term} should have continued after position ${start}, but its first record is at ${position}`,
+        `the first record of the primary of term ${term} is at position ${position}, but should directly follow position ${start}, where the term began`,
       ]
     const before = terms[i - 1]?.last
     const since = mayPassOver ? terms.slice(0, i).findLastIndex(acknowledgedItsOwn) : i - 1

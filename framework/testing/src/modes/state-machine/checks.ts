@@ -62,7 +62,7 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
   } else {
     findings.report("replicas detect a corrupted log and halt", checkBrokenLogDetected(world))
     findings.report(
-      "a halted replica rejoins if f+1 other replicas keep making progress",
+      "a halted replica rejoins the group if more than `faults` other replicas keep making progress",
       findStrandedReplicas(run),
     )
   }
@@ -76,7 +76,10 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
       checkConvergence(finalStates(run), { lastSeq: run.world.log.entries().length }),
     )
     findings.report("every caller is served after the last fault", checkTail(countCallsAfterHealing(world)))
-    findings.report("a replica that repaired its corrupted state votes again", findUnrepairedReplicas(run))
+    findings.report(
+      "a replica resumes voting after repairing its corrupted state",
+      findUnrepairedReplicas(run),
+    )
     findings.report("some calls complete while faults are being injected", checkProgress(run))
   }
   return {
@@ -140,7 +143,7 @@ function findUnstoppedDivergence(run: StateMachineRun): ReadonlyArray<string> {
     return replica === undefined || !isStable || replica.halts.length > 0
       ? []
       : [
-          `${replica.replica} kept running although its checkpoint at position ${seq} differs from the stable checkpoint`,
+          `${replica.replica} kept running although its checkpoint at position ${seq} differs from the checkpoint that a quorum of replicas confirmed`,
         ]
   })
 }
@@ -154,7 +157,9 @@ function findUnrepairedReplicas(run: StateMachineRun): ReadonlyArray<string> {
   return run.world.replicas.flatMap(({ replica, protocol, repairs, repairedAtSeq }, i) => {
     const hadTime = entries - repairedAtSeq > 20 * run.world.scenario.checkpointEveryBatches
     return run.hasFlipped(i) && repairs > 0 && hadTime && protocol?.status.onProbation !== false
-      ? [`${replica} repaired its state long ago but is still on probation (not voting)`]
+      ? [
+          `${replica} repaired its state more than 20 checkpoint intervals ago, but is still on probation (not voting)`,
+        ]
       : []
   })
 }
@@ -253,7 +258,9 @@ function findStrandedReplicas(run: StateMachineRun): ReadonlyArray<string> {
     const isFinal = halted === undefined || halted.reason === "log-recreated" || repairs > 0
     return isFinal || ahead.length <= run.world.scenario.faults
       ? []
-      : [`${replica} is still halted at position ${applied}`]
+      : [
+          `${replica} is still halted at position ${applied}, although enough other replicas have advanced for ${replica} to rejoin`,
+        ]
   })
 }
 

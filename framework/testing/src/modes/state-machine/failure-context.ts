@@ -32,7 +32,7 @@ export function describeCallsBeforeFailure(run: StateMachineRun): ReadonlyArray<
     ...lies,
     ...omitted,
     ...lines,
-    `resulting state of ${JSON.stringify(key)} on every correct replica: ${formatValue(state)}`,
+    `state of actor ${JSON.stringify(key)} on every correct replica after these commands: ${formatValue(state)}`,
   ]
 }
 

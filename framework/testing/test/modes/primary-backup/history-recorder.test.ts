@@ -38,7 +38,7 @@ describe("HistoryRecorder", () => {
     recorder.onJournalWrite(r0, 1, [bytesOf(1, 1), bytesOf(2, 2)])
     recorder.onJournalWrite(r1, 1, [bytesOf(2, 1), bytesOf(2, 2)])
     expect(recorder.disagreements).toEqual([
-      "r1: record 2/2 follows 2/1, but in another history it follows 1/1",
+      "r1: the record before 2/2 is 2/1, but was 1/1 when a replica first stored 2/2",
     ])
   })
 
@@ -48,8 +48,8 @@ describe("HistoryRecorder", () => {
     recorder.onJournalWrite(r0, 3, [bytesOf(2, 3)])
     recorder.onJournalWrite(r1, 1, [bytesOf(2, 1), bytesOf(1, 2)])
     expect(recorder.disagreements).toEqual([
-      "r0 wrote at position 3, but its history ends at 1",
-      "r1: record 1/2 follows a record of the later term 2",
+      "r0 wrote a record at position 3, leaving a gap: the replica's previous record is at position 1",
+      "r1: record 1/2 is stored after a record from a later term (2), but terms must never decrease",
     ])
   })
 
@@ -57,7 +57,9 @@ describe("HistoryRecorder", () => {
     const recorder = new HistoryRecorder()
     recorder.onJournalWrite(r0, 1, [bytesOf(1, 1)])
     recorder.onCheckpoint(r0, 2, header)
-    expect(recorder.disagreements).toEqual(["r0 took a checkpoint at position 2, but its history ends at 1"])
+    expect(recorder.disagreements).toEqual([
+      "r0 took a checkpoint at position 2, but the replica's records end at position 1",
+    ])
   })
 
   it("tracks the first and last record of each term", () => {

@@ -26,8 +26,8 @@ describe("lost calls", () => {
     const failover = announcement({ term: 2, position: 3, lossWindow: 2 })
     const lost = [3, 6].map((seq) => answered(`call ${seq}`, { seq, at: [0, 1] }))
     expect(checkLossWasReported(lost, [failover])).toEqual([
-      "call 3 was acknowledged at position 3 and then lost, but no failover reported a possible loss there",
-      "call 6 was acknowledged at position 6 and then lost, but no failover reported a possible loss there",
+      "call 3 was acknowledged at position 3 and then lost, but no failover reported a possible loss at that position",
+      "call 6 was acknowledged at position 6 and then lost, but no failover reported a possible loss at that position",
     ])
     expect(checkLossWasReported([told], [announcement({ term: 1, position: 0 })])).toHaveLength(1)
   })

@@ -71,7 +71,7 @@ describe("a new primary's starting history", () => {
   it("must end at the position announced in the log", () => {
     const terms = [termChanged(1, before), termChanged(2, historyOf(2, 1, at(before, 8)))]
     expect(checkNewPrimariesContinueHistory(terms, [announcement({ term: 2, position: 9 })])).toEqual([
-      "the primary of term 2 should have continued after position 9, but its first record is at 9",
+      "the first record of the primary of term 2 is at position 9, but should directly follow position 9, where the term began",
     ])
   })
 })

@@ -74,7 +74,7 @@ describe("replaying a primary-backup history", () => {
       invariants,
     })
     expect(checkResultsAgainstLog([refused], executions)).toEqual([
-      "call first was reported not to have taken effect but was executed at position 1",
+      "call first was executed at position 1, but the client was told that the call had no effect",
     ])
   })
 })
