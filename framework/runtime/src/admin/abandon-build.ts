@@ -62,7 +62,7 @@ export async function abandonBuild(options: AbandonBuildOptions): Promise<void> 
         connection.nats.getServer(),
         result.detail,
         "Call `abandonBuild()` again; repeating it is safe.",
-        "The request to abandon the build may have been recorded in the log.",
+        "The `abandonBuild()` request may or may not have been recorded in the log.",
       )
   } finally {
     await connection.close()

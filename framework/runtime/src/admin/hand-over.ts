@@ -47,7 +47,7 @@ export class HandOverUnfinished extends Error {
   constructor(partition: Partition, to: ReplicaId, views: ReadonlyMap<string, CurrentPrimaryReport>) {
     const newest = [...views.values()].toSorted((a, b) => b.term - a.term)[0]
     super(
-      `Hand-over of partition ${partition} to ${to} was not confirmed in time: ${describeViews(to, views, newest)}. The request was sent and may still complete. Check that ${to} and the primary are running and that ${to} is in sync, then retry.`,
+      `Hand-over of the primary role for partition ${partition} to ${to} was not confirmed in time: ${describeViews(to, views, newest)}. The hand-over may still complete. Check that ${to} and the current primary are running and that ${to} has caught up with the primary, then retry.`,
     )
     this.partition = partition
     this.primary = this.master = newest?.primary

@@ -88,14 +88,14 @@ export class MarginTooSmall extends Error {
     const who = unfit.map(({ replica, applied, onProbation }) => {
       if (applied === undefined) return `${replica} is not responding`
       if (!onProbation) return `${replica} has executed only ${applied} of ${lastSeq} log entries`
-      return `${replica} is on probation after diverging (its votes do not count until its checkpoint matches the other replicas')`
+      return `${replica} is on probation: its state diverged, and it cannot vote until its rebuilt state matches that of the other replicas`
     })
     const why =
       margin < 0
-        ? `the requested voters would need ${-margin} more healthy replica(s) to form a quorum`
-        : "a new voter is not ready"
+        ? `the requested membership is ${-margin} healthy voter(s) short of a quorum`
+        : "a replica that would become a voter is not ready"
     super(
-      `Membership was not changed. In partition ${partition}, ${why}: ${who.join(", ")}. Start the missing replicas (new ones as standbys), let them catch up, then retry.`,
+      `Membership was not changed. In partition ${partition}, ${why}: ${who.join(", ")}. Start any of these replicas that is not running (a new replica with \`standby: true\`). Wait for the replicas to catch up, then retry.`,
     )
     this.partition = partition
     this.margin = margin
@@ -121,7 +121,7 @@ export class MembershipConflict extends Error {
   constructor(partition: Partition, roster: Roster) {
     const { epoch, voters, standbys } = roster
     super(
-      `Another operator changed the membership of partition ${partition} concurrently, so this change was not applied there. Epoch ${epoch} has voters ${voters.join(", ")} (standbys: ${standbys.join(", ") || "none"}). Review it, then retry if needed.`,
+      `Another operator changed the membership of partition ${partition} concurrently, so your change was not applied to that partition. The voters are now ${voters.join(", ")} (standbys: ${standbys.join(", ") || "none"}; membership epoch ${epoch}). Retry if you still need your change.`,
     )
     this.partition = partition
     this.roster = roster
@@ -188,8 +188,9 @@ export async function changeMembership(options: ChangeMembershipOptions): Promis
 type Membership = Omit<Roster, "epoch">
 
 const POLL_MS = 20
-const MAYBE_RECORDED = "The new roster may have been recorded."
-const RETRY_ADVICE = "Fix the cause, then retry the membership change."
+const MAYBE_RECORDED = "The membership change may or may not have been recorded."
+const RETRY_ADVICE =
+  "Check that the NATS servers are running and accept writes from this user, then retry the membership change."
 /** Maximum number of attempts to append a roster entry that the log does not confirm. */
 const APPEND_ATTEMPTS_MAX = 5
 /**
@@ -406,7 +407,7 @@ async function commitRoster(
   if (current.epoch === before.epoch && !isSameMembership(wanted, current))
     throw new LogUnavailable(
       connection.nats.getServer(),
-      "the log did not confirm the roster entry",
+      "NATS did not confirm that the membership change was written to the log",
       RETRY_ADVICE,
       MAYBE_RECORDED,
     )

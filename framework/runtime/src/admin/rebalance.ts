@@ -24,7 +24,7 @@ export class MoveRefused extends Error {
 
   constructor(partition: Partition, obstacles: Obstacles) {
     super(
-      `Membership was not changed. In partition ${partition}, ${describeObstacles(obstacles)}. Start the missing replicas (new ones as standbys; with an empty dataDir if the disk was lost), let them catch up, then retry.`,
+      `Membership was not changed. In partition ${partition}, ${describeObstacles(obstacles)}. Start any of these replicas that is not running. Start a new replica with \`standby: true\`, and a replica that lost its disk with an empty dataDir. Wait for the replicas to catch up, then retry.`,
     )
     this.partition = partition
     this.missing = [...obstacles.keys()]
@@ -49,7 +49,7 @@ export class MoveUnfinished extends Error {
 
   constructor(partition: Partition, obstacles: Obstacles) {
     super(
-      `Membership was changed, but actors are still moving. In partition ${partition}, ${describeObstacles(obstacles)}. Do not stop any replica yet. Start the missing voters, then repeat the change to keep waiting.`,
+      `Membership was changed, but actors are still being transferred between replicas. In partition ${partition}, ${describeObstacles(obstacles)}. Do not stop any replica yet. Start any voting replica that is down. Then request the same membership change again, which resumes waiting for the transfer.`,
     )
     this.partition = partition
     this.missing = [...obstacles.keys()]
@@ -115,9 +115,10 @@ export class RebalanceMonitor {
         else if (report.roster.epoch !== epoch)
           found.set(
             replica,
-            `has not yet applied the membership change (it is still on roster epoch ${report.roster.epoch})`,
+            `has not yet applied the membership change (it still uses the member list of epoch ${report.roster.epoch})`,
           )
-        else if (report.foreign > 0) found.set(replica, `still has ${report.foreign} actors to transfer`)
+        else if (report.foreign > 0)
+          found.set(replica, `still has ${report.foreign} actors to transfer to other replicas`)
       }
       // An actor must reach all its new owners, so any unreachable voter blocks the transfer.
       if (found.size > 0) for (const voter of voters.filter(this.#isSilent)) found.set(voter, NOT_RESPONDING)
@@ -142,12 +143,12 @@ export class RebalanceMonitor {
       else if (report.roster.epoch !== epoch)
         found.set(
           replica,
-          `has not yet applied the membership change (it is still on roster epoch ${report.roster.epoch})`,
+          `has not yet applied the membership change (it still uses the member list of epoch ${report.roster.epoch})`,
         )
       else if (!report.isFilled || !report.isReady)
         found.set(
           replica,
-          `is still fetching the actors that the membership change (roster epoch ${epoch}) assigned to it`,
+          `is still copying, from other replicas, the actors that it must store under the new member list (epoch ${epoch})`,
         )
     }
     return found

@@ -53,7 +53,7 @@ export class UpgradeRefused extends Error {
 
   constructor(partition: Partition, why: string, remedy: string) {
     super(
-      `Upgrade refused in partition ${partition}: ${why}. The group keeps running its current build. ${remedy}.`,
+      `Schema upgrade refused in partition ${partition}: ${why}. The replicas keep running their current code. ${remedy}.`,
     )
     this.partition = partition
   }
@@ -78,7 +78,7 @@ export class UpgradeUnfinished extends Error {
   constructor(partition: Partition, seq: number, found: Holders) {
     const { holders, needed } = found
     super(
-      `The upgrade is recorded at entry ${seq} of partition ${partition}, but only ${holders.length} of the required ${needed} replicas have persisted its checkpoint (${holders.join(", ") || "none"}). Do not start the new build yet. Start the missing replicas with the old build, then call \`upgradeSchema()\` again.`,
+      `The schema upgrade is recorded at log entry ${seq} of partition ${partition}, but is not finished. ${needed} replicas must save a checkpoint at or after that entry, and only ${holders.length} did (${holders.join(", ") || "none"}). Do not deploy the new code yet. Start any stopped replicas with the old code, then call \`upgradeSchema()\` again.`,
     )
     this.partition = partition
     this.holders = holders
@@ -102,7 +102,7 @@ export class SchemaConflict extends Error {
 
   constructor(partition: Partition, { versions }: Schema) {
     super(
-      `Another operator upgraded partition ${partition} concurrently, to ${describeVersions(versions)}, so this upgrade was not applied there. Review these versions, then call \`upgradeSchema()\` again if needed.`,
+      `Another operator upgraded partition ${partition} concurrently, so your upgrade was not applied to that partition. Its class versions are now: ${describeVersions(versions)}. If you still need your upgrade, call \`upgradeSchema()\` again.`,
     )
     this.partition = partition
     this.versions = versions
@@ -150,7 +150,7 @@ export async function upgradeSchema(options: UpgradeOptions): Promise<ReadonlyAr
   const { kind, traits } = defineActor(first).mode
   if (traits.executes !== "all")
     throw new TypeError(
-      `upgradeSchema() does not apply to ${kind} classes. Instead, restart the replicas with the new build one at a time. If there is a primary, restart it last. Each actor is migrated on its next write, and the old build cannot read migrated actors.`,
+      `upgradeSchema() does not apply to ${kind} classes. Instead, restart the replicas with the new code one at a time. If the group has a primary, restart the primary last. Each actor is migrated on its next write, and the old code cannot read migrated actors.`,
     )
   const connection = await openConnection({ ...options, name: "lockstep-upgrade-schema" })
   try {
@@ -221,7 +221,7 @@ class PartitionUpgrade {
     if (objection !== undefined)
       throw this.#refusal(
         objection,
-        "Pass all classes of the new build in `actors`, and check their versions",
+        "In `actors`, pass every actor class of the code that you are upgrading to, and check each class's `version`",
       )
     const { needed } = this.#options
     const isUpToDate = areClassVersionsEqual(this.#current.versions, wanted)
@@ -229,7 +229,7 @@ class PartitionUpgrade {
     if (!isUpToDate && holders.length < needed)
       throw this.#refusal(
         `only ${holders.length} of the required ${needed} replicas have persisted a checkpoint of the current schema (${holders.join(", ") || "none"})`,
-        "Check that the replicas are running and have a `dataDir`, then call `upgradeSchema()` again",
+        "Check that the replicas are running and have a `dataDir` for their checkpoints, then call `upgradeSchema()` again",
       )
   }
 
@@ -284,7 +284,7 @@ class PartitionUpgrade {
     )
     throw this.#refusal(
       `${needed} replicas must be running with the same class versions, but ${said.join(", ") || "no replica responded"}`,
-      "Start the missing replicas with the old build, then call `upgradeSchema()` again",
+      "Start any stopped replicas with the code from before the upgrade, then call `upgradeSchema()` again",
     )
   }
 
@@ -312,12 +312,13 @@ class PartitionUpgrade {
   }
 
   #unavailable(detail: string): LogUnavailable {
-    const remedy = "Fix the cause, then call `upgradeSchema()` again."
+    const remedy =
+      "Check that the NATS servers are running and accept writes from this user, then call `upgradeSchema()` again."
     return new LogUnavailable(
       this.#connection.nats.getServer(),
       detail,
       remedy,
-      "The upgrade may have been recorded.",
+      "The schema upgrade may or may not have been recorded in the log.",
     )
   }
 

@@ -92,7 +92,7 @@ export class MultiMasterMembershipMonitor {
     const status = this.#reports.get(statusReportSubject(this.#group, replica))?.partitions[partition]
     if (absent !== undefined || status === undefined) return absent ?? "does not host this partition"
     if (status.epoch < epoch)
-      return `has not yet applied the membership change (it is still on roster epoch ${status.epoch})`
+      return `has not yet applied the membership change (it still uses the member list of epoch ${status.epoch})`
     return status.caughtUp ? undefined : `is not ready (${status.waits ?? "still catching up"})`
   }
 

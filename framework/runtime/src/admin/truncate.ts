@@ -127,7 +127,7 @@ async function truncatePartitions(
 export function checkTruncationMargin(entries: number): void {
   if (!Number.isSafeInteger(entries) || entries < 0)
     throw new TypeError(
-      `The truncation margin must be a non-negative integer number of entries; got ${entries}.`,
+      `The truncation margin (the number of extra log entries to keep) must be a non-negative integer; got ${entries}.`,
     )
 }
 

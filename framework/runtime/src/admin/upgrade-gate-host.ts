@@ -74,7 +74,7 @@ export class PreUpgradeCheckRunner implements Disposable {
     const [roster, logId] = [rosters[partition], logIds[partition]]
     invariant(
       roster !== undefined && logId !== undefined,
-      "the upgrade gate's partition must exist in the group",
+      "the partition on which the new code is being checked must exist in the group",
     )
     const place = { group, partition, replica: GATE_REPLICA_ID }
     const { quorum: votes, holders } = quorumSizesOf(actors, of.group)

@@ -89,7 +89,7 @@ class ModuleGraph {
   walk(): ModuleDependencies {
     for (const path of this.#queue) {
       if (this.#files.length === FILES_MAX) {
-        this.#warn(path, `was not analysed, because the build has more than ${FILES_MAX} modules`)
+        this.#warn(path, `was not analysed, because the application imports more than ${FILES_MAX} modules`)
         break
       }
       this.#attempt(path, "cannot be analysed", () => this.#addFile(path))
@@ -171,7 +171,7 @@ class ModuleGraph {
 
   #warn(path: string, problem: string): void {
     this.#warnings.add(
-      `${path} ${problem}. The code concerned is left out of the build's digest, so replicas cannot detect that it differs between them. If commands depend on that code, name each build yourself with LOCKSTEP_BUILD or the build option of host().`,
+      `${path} ${problem}. Replicas compare a hash of their code to detect version differences, and this hash omits the code that could not be analysed. If actor commands use the omitted code, set LOCKSTEP_BUILD (or the \`build\` option of host()) to a value that changes with every code version, such as the commit id.`,
     )
   }
 }

@@ -168,7 +168,7 @@ function refusalErrorOf(
 }
 
 const CHANGES_KEPT =
-  'State changes made before the error were kept. Set onError: "rollback" on the class to undo them.'
+  'The state changes that the command made before it threw were kept. To have future failed commands undo their changes, set onError: "rollback" on the actor class.'
 
 function describeCallee(callee: ActorCallTarget): string {
   return `${callee.definition.type}(${JSON.stringify(callee.key)}).${callee.member.name}`

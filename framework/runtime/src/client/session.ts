@@ -73,7 +73,7 @@ export class NotConverged extends Error {
 
   constructor(missing: ReadonlyArray<ReplicaId>) {
     super(
-      `Timed out waiting for ${missing.join(", ")} to receive all writes that this client has made or seen. Nothing is lost: replicas that are down or cut off catch up when they reconnect.`,
+      `Timed out waiting for ${missing.join(", ")} to receive all writes that this client has made or read. The timeout does not undo any write. Replicas that are down or unreachable receive the writes when they reconnect.`,
     )
     this.missing = missing
   }

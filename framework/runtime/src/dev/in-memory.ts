@@ -261,7 +261,7 @@ function undecidedError(number: number, { replicas }: GroupDescriptor, { execute
       detail: `The ${executes === "primary" ? "primary" : "replica"} did not reply in time.`,
     })
   const seq = number + 1
-  const detail = `Too few matching votes arrived for the command at log position ${seq}.`
+  const detail = `Too few replicas returned the same result for the command at log position ${seq}.`
   return new NoQuorum({ ...about, needed: 2, missing: replicas.slice(1), seq, detail })
 }
 

@@ -46,7 +46,9 @@ export function decodeGroupDescriptor(bytes: Uint8Array): GroupDescriptor {
     const logIds = given.logIds.map(String)
     const partitions = positiveCount(given.partitions)
     if (rosters.length !== partitions || logIds.length !== partitions)
-      throw new RangeError("the cached group descriptor must have one log id and one roster per partition")
+      throw new RangeError(
+        "invalid group settings cached on disk: each partition must have exactly one log id and one member list",
+      )
     return Object.freeze({
       group: GroupName(given.group),
       replicas,
@@ -76,5 +78,7 @@ function rosterOf({ epoch, voters, standbys, previous }: Roster): Roster {
 
 function positiveCount(value: number): number {
   if (typeof value === "number" && value >= 1) return value
-  throw new RangeError(`a count in the cached group descriptor must be at least 1; got ${String(value)}`)
+  throw new RangeError(
+    `invalid group settings cached on disk: expected a count of at least 1; got ${String(value)}`,
+  )
 }

@@ -79,8 +79,8 @@ function checkVersioned(definition: ActorDefinition, history: ReadonlyArray<Clas
   if (!isInLog && last < version && !definition.migrations.has(last))
     throw new WrongBuild(
       type,
-      `at version ${last}, but this build has version ${version} of the class and no migration from ${last}`,
-      `add a migration from version ${last} to the class`,
+      `saved at class version ${last}, but the code being started has class version ${version} and no migration from version ${last}`,
+      `add a migration to the actor class that converts state saved at version ${last}`,
     )
   for (const stored of history) {
     if (stored.version !== version) continue
@@ -94,8 +94,8 @@ function checkVersioned(definition: ActorDefinition, history: ReadonlyArray<Clas
     if (changes.length > 0)
       throw new WrongBuild(
         type,
-        `at version ${version}, but this build changes the class's fields without raising its version: ${changes.join(", ")}`,
-        `raise the class to version ${version + 1}, and add a migration from version ${version} that produces the new fields`,
+        `saved at class version ${version}, but the code being started has different fields under the same version number: ${changes.join(", ")}`,
+        `set the class's version to ${version + 1}, and add a migration that converts version ${version} state to the new fields`,
       )
   }
 }
@@ -110,8 +110,8 @@ function checkMerging(next: ClassShape, history: ReadonlyArray<ClassShape>): voi
   if (changes.size > 0)
     throw new WrongBuild(
       next.type,
-      `whose stored fields this build would misread: ${[...changes].join(", ")}`,
-      "leave the existing field unchanged, and add a field with a new name",
+      `whose stored data the code being started would misread, because field definitions changed: ${[...changes].join(", ")}`,
+      "restore the original type and default value of each changed field, and declare the new type or default as a separate field with a new name",
     )
   const last = history.at(-1) ?? next
   const known = new Set(history.flatMap(({ fields }) => fields.map(({ path }) => path)))
@@ -120,8 +120,8 @@ function checkMerging(next: ClassShape, history: ReadonlyArray<ClassShape>): voi
   if (removed !== undefined && added !== undefined)
     throw new WrongBuild(
       next.type,
-      `whose stored fields this build would misread: \`${removed}\` was removed, and the new field \`${added}\` would not inherit its data`,
-      "to rename a field, keep the old field alongside the new one and read both; to drop it, remove it in a later deployment",
+      `with stored data in the field \`${removed}\`. The code being started removes \`${removed}\` and adds \`${added}\`. This looks like a rename, but the stored data would not move to \`${added}\``,
+      "if you are renaming a field, keep both the old and the new field in the class, and read from both. If the two fields are unrelated, add the new field in one deployment and remove the old field in the next",
     )
 }
 

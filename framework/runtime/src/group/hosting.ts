@@ -24,8 +24,8 @@ export function validatedReplicationModeOf(actorClass: ActorClass, group: GroupD
   if (mode.replicas > sizeOf(group))
     throw new DefinitionError({
       actorClass: actorClass.name,
-      problem: `its mode needs ${mode.replicas} replicas, but group ${group.group} has only ${sizeOf(group)}`,
-      remedy: "Use a larger group, or a mode that tolerates fewer faults",
+      problem: `the class's replication mode needs ${mode.replicas} replicas, but group ${group.group} has only ${sizeOf(group)}`,
+      remedy: "Add replicas to the group, or configure the class's replication mode to tolerate fewer faults",
     })
   return mode
 }
@@ -59,7 +59,7 @@ export function checkCompatibleModes(actorClass: ActorClass, first: ActorClass):
   if (difference === undefined) return
   throw new DefinitionError({
     actorClass: actorClass.name,
-    problem: `its mode is ${difference[0]}, but ${first.name} in the same group uses ${difference[1]}`,
+    problem: `this class uses the replication mode ${difference[0]}, but class ${first.name} in the same group uses ${difference[1]}`,
     remedy: "Use the same mode for all classes of a group, or host one of them in another group",
   })
 }
@@ -74,9 +74,9 @@ export function replicationModeMismatchError(
 ): DefinitionError {
   return new DefinitionError({
     actorClass: type,
-    problem: `its mode is ${mode.kind}, but group ${hosted.group} hosts only ${hosted.kind} classes. Nothing was executed`,
+    problem: `this class uses the replication mode ${mode.kind}, but group ${hosted.group} hosts only ${hosted.kind} classes. Nothing was executed`,
     remedy:
-      "Use the same version of the class as the group's replicas, or connect to a group that hosts this class",
+      "Make the client's actor class declare the same replication mode as the class that the replicas run, or connect to a different group",
   })
 }
 
@@ -126,7 +126,7 @@ export function checkGroupSupportsReadConsistency(
   const consistency = typeof reads === "object" ? "bounded" : reads
   if (!hosted.includes(consistency))
     throw new TypeError(
-      `${name} does not support ${consistency} reads in this group, whose mode offers only ${hosted.join(" or ")} reads. Use the same version of the class as the group.`,
+      `${name} does not support ${consistency} reads in this group: the replicas run a replication mode that offers only ${hosted.join(" or ")} reads. Make the client's actor class declare the same mode as the class that the replicas run.`,
     )
 }
 

@@ -352,7 +352,7 @@ function checkReplicaIsListed({ group, replicas, rosters }: GroupDescriptor, rep
     ...rosters.flatMap(({ voters, standbys, previous = [] }) => [...voters, ...standbys, ...previous]),
   ])
   const remedy =
-    "use one of these names, or set `standby: true` for a new replica that an operator will add later"
+    "set `replica` to one of the group's existing replica names, or set `standby: true` if this is a new replica that an operator will add to the group later"
   if (!known.has(replica)) throw new GroupMismatch(group, "replicas", [...known].join(), replica, remedy)
 }
 

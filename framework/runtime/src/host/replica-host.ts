@@ -370,7 +370,7 @@ const DISK_LOST = "the replica's disk is new or damaged, and may be missing ackn
 function requirePart<Part>(part: Part | undefined): Part {
   invariant(
     part !== undefined,
-    "the protocol requested a runtime component that was not opened: add the component to the mode's `uses` list",
+    "the replication mode needs a component (such as the log or the journal) that the replica did not open: add the component to the `uses` list in the mode's definition",
   )
   return part
 }

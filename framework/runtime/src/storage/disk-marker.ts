@@ -81,15 +81,15 @@ export class DiskLossMarker {
   /** Recovery instructions for operators, shown while the disk is marked as lost. */
   get advice(): string {
     const cost =
-      "With acceptDataLoss, an acknowledged write is lost if its only copies were on this disk and on unreachable replicas"
+      "Warning: acceptDataLoss can permanently lose acknowledged writes. A write survives only if a reachable replica still has a copy"
     if (this.acceptsDataLoss)
-      return `acceptDataLoss is set, so this replica recovers without waiting for unreachable replicas. ${cost}`
+      return `acceptDataLoss is set, so this replica restores its data from the reachable replicas only, without waiting for the others. ${cost}`
     const id = this.#state?.slice("lost-".length)
     const override =
       this.#disk.dataDir === undefined
-        ? "dataDir set. It then reports an id: restart it once more with that id in acceptDataLoss"
+        ? 'the dataDir option set. The replica then logs an id for this data loss. Restart the replica a second time with acceptDataLoss: ["<that id>"]'
         : `acceptDataLoss: ["${id}"] (LOCKSTEP_ACCEPT_DATA_LOSS=${id})`
-    return `Start the other replicas, so that this replica can copy their data. If they are permanently gone, restart this replica with ${override}. ${cost}`
+    return `Start the other replicas, so that this replica can copy their data. If the other replicas are permanently gone, restart this replica with ${override}. ${cost}`
   }
 
   /**

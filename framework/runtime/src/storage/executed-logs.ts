@@ -165,7 +165,7 @@ export function describeLostLog(
   const { logId, seq, checkpoint } = lost
   const has =
     checkpoint === undefined || checkpoint === 0
-      ? `this replica has executed ${seq} entries of the expected log, without a checkpoint`
-      : `this replica holds a checkpoint of the expected log at entry ${checkpoint}`
-  return `the log of ${log.group}/${log.partition} on the servers is not the expected log ${logId}, and ${has}. Execution is paused to protect that data. If \`servers\` (LOCKSTEP_SERVERS) points to the wrong servers, correct it. If the servers have lost the log, restore it (docs/operating/backup.md). To abandon it, start all replicas with forgetLogs: ["${logId}"] (LOCKSTEP_FORGET_LOGS=${logId}); their old data is then set aside`
+      ? `this replica executed ${seq} entries of the log that it used before, and saved no checkpoint of the resulting state`
+      : `this replica holds a checkpoint at entry ${checkpoint} of the log that it used before`
+  return `the NATS servers hold a different log for ${log.group}/${log.partition} than the one that this replica used before (log id ${logId}), and ${has}. Execution is paused to protect the replica's data. If \`servers\` (LOCKSTEP_SERVERS) points to the wrong NATS servers, correct that setting. If the servers have lost the previous log, restore the log from a backup (docs/operating/backup.md). To continue without the previous log, start all replicas with forgetLogs: ["${logId}"] (LOCKSTEP_FORGET_LOGS=${logId}). Each replica then renames its old data files and starts from the log that the servers hold now`
 }

@@ -111,7 +111,10 @@ export class Journal {
   /** Iterates in order over the records that existed on open. Must be called before any write. */
   *records(): Generator<Buffer, void> {
     if (this.#resets > 0) return
-    invariant(this.#untouched, "the journal must be read before it is written to")
+    invariant(
+      this.#untouched,
+      "the journal's existing records must be loaded from disk before the journal is modified",
+    )
     for (const { file } of this.#segments) {
       const bytes = readFileSync(file)
       const header = decodeSegmentHeader(bytes)

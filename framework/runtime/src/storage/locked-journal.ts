@@ -58,7 +58,7 @@ function acquireLock(dataDir: string, name: string): DatabaseSync {
     lock.close()
     if (!(cause instanceof Error && "errcode" in cause && cause.errcode === SQLITE_BUSY)) throw cause
     throw new Error(
-      `Another process is running this replica in ${dataDir}. If it is shutting down, retry after it has exited. Give each replica its own dataDir.`,
+      `Another process is already running this replica with the data directory ${dataDir}. If that process is shutting down, retry after it has exited. Otherwise, give each replica its own dataDir.`,
       { cause },
     )
   }

@@ -38,7 +38,8 @@ export function encodeCurrentPrimaryReport(replica: ReplicaId, term: TermStatus)
 export function decodeCurrentPrimaryReport(bytes: Uint8Array): CurrentPrimaryReport | undefined {
   return tryDecode(() => {
     const { [TERM]: term, [PRIMARY]: primary, inSync, isSure } = fieldsOf(bytes)
-    if (!Array.isArray(inSync)) throw new Malformed("invalid primary view: inSync is not an array")
+    if (!Array.isArray(inSync))
+      throw new Malformed("invalid status reply about the current primary: the inSync field is not an array")
     const replicas = (inSync as ReadonlyArray<unknown>).map(String) // narrows any[] to unknown
     const known = primary === "" ? undefined : String(primary)
     return { term: Number(term), primary: known, inSync: replicas, isSure: isSure === true }

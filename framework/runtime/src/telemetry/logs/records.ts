@@ -120,20 +120,20 @@ export class HostEventLogger {
     if (wasDegraded === isDegraded || (event.event === "reign" && !event.isPrimary)) return []
     const { term, inSync, acknowledgements } = event
     const attributes = { [ATTRIBUTES.epoch]: term, [ATTRIBUTES.inSync]: inSync.length }
-    const body = `Writes are acknowledged once ${acknowledgements} backups have them`
+    const body = `The primary now confirms a write to the caller once ${acknowledgements} backup(s) have stored the write`
     const { WARN, INFO } = SeverityNumber
     return [
       isDegraded
         ? {
             eventName: EVENTS.degraded,
             severityNumber: WARN,
-            body: `${body}, which is fewer backups than the actor class requires`,
+            body: `${body}. Durability is reduced: the actor class is configured to require more backups. Check for backups that are down or lagging`,
             attributes,
           }
         : {
             eventName: EVENTS.restored,
             severityNumber: INFO,
-            body: `${body}, which is again as many backups as the actor class requires`,
+            body: `${body}. Durability is restored: this is the number of backups that the actor class is configured to require`,
             attributes,
           },
     ]
@@ -175,7 +175,7 @@ function successionRecordsOf({
         },
       ]
     case "failover": {
-      const lost = `up to ${lossWindow} acknowledged journal records may have been lost`
+      const lost = `up to ${lossWindow} writes (journal records) that were already confirmed to callers may have been lost`
       return [
         {
           eventName: EVENTS.failover,
@@ -201,13 +201,13 @@ function inSyncRecordsOf({
     ...left.map(({ replica, reason }) => ({
       eventName: EVENTS.outOfSync,
       severityNumber: PLANNED_DEPARTURES.has(reason) ? INFO : WARN,
-      body: `Backup ${replica} left the in-sync set (reason: ${reason})`,
+      body: `Backup ${replica} left the in-sync set (the replicas that have every acknowledged write). Reason: ${reason}`,
       attributes: { ...about, [ATTRIBUTES.backup]: replica, [ATTRIBUTES.reason]: reason },
     })),
     ...joined.map((replica) => ({
       eventName: EVENTS.inSync,
       severityNumber: INFO,
-      body: `Backup ${replica} joined the in-sync set`,
+      body: `Backup ${replica} has caught up with the primary and joined the in-sync set (the replicas that have every acknowledged write)`,
       attributes: { ...about, [ATTRIBUTES.backup]: replica },
     })),
   ]
@@ -228,7 +228,7 @@ function recordOf(event: HostEvent): LogRecordFields | undefined {
       return {
         eventName: EVENTS.trusted,
         severityNumber: INFO,
-        body: "This replica is voting again: enough other replicas confirmed that its state matches theirs, which ends its probation",
+        body: "This replica's results count towards the quorum again, because enough other replicas have confirmed that its rebuilt state matches their own",
         attributes: {},
       }
     case "log-suspect":

@@ -35,28 +35,31 @@ export const METRICS = {
     kind: "histogram",
     unit: "s",
     meaning:
-      "Time one replica takes to execute a command. Measures the first 2,000 commands per second in each partition.",
+      "Time that one replica takes to execute a command. Only the first 2,000 commands of each second are measured in each partition.",
     attributes: [rpcSystem, rpcMethod, ...REPLICA, errorType],
   },
   voteDuration: {
     name: "lockstep.client.vote.duration",
     kind: "histogram",
     unit: "s",
-    meaning: "Time from the first replica's vote on a batch of commands until a quorum of votes agree.",
+    meaning:
+      "Time from when the client receives the first replica's result for a batch of commands until a quorum of replicas have returned the same result.",
     attributes: CLIENT,
   },
   appendDuration: {
     name: "lockstep.client.append.duration",
     kind: "histogram",
     unit: "s",
-    meaning: "Time from sending a batch until the log acknowledges it.",
+    meaning:
+      "Time from when the client sends a batch of commands until NATS confirms that the batch is stored in the log.",
     attributes: CLIENT,
   },
   waiting: {
     name: "lockstep.client.commands.waiting",
     kind: "gauge",
     unit: "{command}",
-    meaning: "Commands awaiting a result, including those not yet sent.",
+    meaning:
+      "Number of commands for which the client is waiting for a result, including commands that it has not sent yet.",
     attributes: CLIENT,
   },
   unsent: {
@@ -70,7 +73,8 @@ export const METRICS = {
     name: "lockstep.client.margin",
     kind: "gauge",
     unit: "{replica}",
-    meaning: "Number of additional voters that can fail before calls lose their quorum.",
+    meaning:
+      "Number of additional voting replicas that can fail while calls still reach a quorum. At 0, one more failure makes calls fail.",
     attributes: CLIENT,
   },
   batches: {
@@ -92,14 +96,15 @@ export const METRICS = {
     kind: "counter",
     unit: "{vote}",
     meaning:
-      "Votes (results) from this replica that matched the quorum's result. In primary-backup mode, counts all its replies.",
+      "Number of results from the labelled replica that matched the result that the client accepted. In primary-backup mode, results are not compared, so every reply counts.",
     attributes: REPLICA,
   },
   votesDissented: {
     name: "lockstep.client.votes.dissented",
     kind: "counter",
     unit: "{vote}",
-    meaning: "Votes (results) from this replica that differed from the result that the quorum agreed on.",
+    meaning:
+      "Number of results from the labelled replica that differed from the result that a quorum of replicas agreed on.",
     attributes: REPLICA,
   },
   votesStrange: {
@@ -107,21 +112,21 @@ export const METRICS = {
     kind: "counter",
     unit: "{vote}",
     meaning:
-      "Votes ignored because they were malformed, or came from a non-voter, another membership epoch or another group.",
+      "Number of replica results that the client ignored. A result is ignored if it is malformed, comes from a non-voting replica or another group, or belongs to a different version of the group's membership.",
     attributes: CLIENT,
   },
   appendsRepeated: {
     name: "lockstep.client.appends.repeated",
     kind: "counter",
     unit: "{batch}",
-    meaning: "Batches of commands that the client sent again.",
+    meaning: "Number of times that the client resent a batch of commands.",
     attributes: CLIENT,
   },
   votesAsked: {
     name: "lockstep.client.votes.asked",
     kind: "counter",
     unit: "{request}",
-    meaning: "Requests the client sent to replicas for missing votes or replies.",
+    meaning: "Number of times that the client asked replicas to resend a result that had not arrived.",
     attributes: CLIENT,
   },
   state: {
@@ -129,7 +134,7 @@ export const METRICS = {
     kind: "gauge",
     unit: "{state}",
     meaning:
-      "The replica's state: 1 for the series whose state attribute is the current state, 0 for the others.",
+      "Current state of the replica, such as catching-up or halted. There is one time series per state: the current state's series is 1, and the others are 0.",
     attributes: [...REPLICA, ATTRIBUTES.state],
   },
   role: {
@@ -137,56 +142,61 @@ export const METRICS = {
     kind: "gauge",
     unit: "{role}",
     meaning:
-      "The replica's role: 1 for the series whose role attribute is the current role, 0 for the others.",
+      "Current role of the replica. There is one time series per role: the current role's series is 1, and the others are 0.",
     attributes: [...REPLICA, ATTRIBUTES.role],
   },
   applied: {
     name: "lockstep.replica.applied",
     kind: "gauge",
     unit: "{position}",
-    meaning: "Sequence number of the last entry that the replica has executed.",
+    meaning: "Sequence number of the last log entry that the replica has executed.",
     attributes: REPLICA,
   },
   pending: {
     name: "lockstep.replica.pending",
     kind: "gauge",
     unit: "{entry}",
-    meaning: "Log entries that the replica has not yet received.",
+    meaning: "Number of entries in the command log that the replica has not yet received from NATS.",
     attributes: REPLICA,
   },
   logSize: {
     name: "lockstep.log.size",
     kind: "gauge",
     unit: "By",
-    meaning: "Size of the log on each NATS server. Up to 30 seconds old.",
+    meaning:
+      "Size of one copy of the command log, as stored by a NATS server. The value may be up to 30 seconds out of date.",
     attributes: REPLICA,
   },
   logLimit: {
     name: "lockstep.log.limit",
     kind: "gauge",
     unit: "By",
-    meaning: "Log size at which calls are rejected. Absent if the log has no limit.",
+    meaning:
+      "Maximum size of the command log in NATS. New calls are rejected while the log is full. Not reported if the log has no size limit.",
     attributes: REPLICA,
   },
   logMissing: {
     name: "lockstep.log.missing",
     kind: "gauge",
     unit: "{entry}",
-    meaning: "Minimum number of entries known to be missing from one NATS server's copy of the log.",
+    meaning:
+      "Number of log entries that are missing from the labelled NATS server's copy of the command log. This is a lower bound: more entries may be missing.",
     attributes: [...REPLICA, ATTRIBUTES.server],
   },
   applyDuration: {
     name: "lockstep.replica.apply.duration",
     kind: "histogram",
     unit: "s",
-    meaning: "Time from receiving log entries until their replies are sent.",
+    meaning:
+      "Time from when the replica receives log entries until it has executed their commands and sent the results to the clients.",
     attributes: REPLICA,
   },
   applyLag: {
     name: "lockstep.replica.apply.lag",
     kind: "histogram",
     unit: "s",
-    meaning: "Time from an entry's log timestamp until the replica has executed it. Affected by clock skew.",
+    meaning:
+      "Time from when NATS stored a log entry until the replica executed that entry. Clock differences between machines distort the value.",
     attributes: REPLICA,
   },
   executed: {
@@ -237,7 +247,7 @@ export const METRICS = {
     kind: "gauge",
     unit: "{position}",
     meaning:
-      "Log position of the latest checkpoint that f+1 replicas agree on (f is the number of faults tolerated).",
+      "Log position of the latest checkpoint (state snapshot) that is identical on at least f+1 replicas, where f is the number of faulty replicas tolerated.",
     attributes: REPLICA,
   },
   checkpointDurable: {
@@ -259,7 +269,7 @@ export const METRICS = {
     name: "lockstep.replica.checkpoint.written",
     kind: "counter",
     unit: "By",
-    meaning: "Bytes written for checkpoints (headers and changed rows).",
+    meaning: "Total bytes that the replica has written to disk for checkpoints (state snapshots).",
     attributes: REPLICA,
   },
   checkpointSize: {
@@ -297,7 +307,7 @@ export const METRICS = {
     kind: "gauge",
     unit: "{reign}",
     meaning:
-      "Number of the current term (one primary's time in office). Increases by one with each failover or hand-over.",
+      "Primary-backup mode: the current term number, which increases by one with each failover or planned change of primary.",
     attributes: REPLICA,
   },
   termFailovers: {
@@ -318,21 +328,24 @@ export const METRICS = {
     name: "lockstep.reign.in_sync",
     kind: "gauge",
     unit: "{replica}",
-    meaning: "Replicas that hold every acknowledged write, including the primary.",
+    meaning:
+      "Primary-backup mode: number of replicas, counting the primary, that have every write confirmed to callers.",
     attributes: REPLICA,
   },
   termAcknowledgements: {
     name: "lockstep.reign.acknowledgements",
     kind: "gauge",
     unit: "{replica}",
-    meaning: "Backups that must hold a write before it is acknowledged.",
+    meaning:
+      "Primary-backup mode: number of backups that must currently store a write before the primary confirms the write to the caller.",
     attributes: REPLICA,
   },
   termCommitted: {
     name: "lockstep.reign.committed",
     kind: "gauge",
     unit: "{position}",
-    meaning: "Sequence number of the last acknowledged journal record, as far as this replica knows.",
+    meaning:
+      "Primary-backup mode: sequence number of the latest write (journal record) that this replica knows to be committed.",
     attributes: REPLICA,
   },
   termMargin: {
@@ -340,7 +353,7 @@ export const METRICS = {
     kind: "gauge",
     unit: "{replica}",
     meaning:
-      "Number of additional replicas that can fail before writes are rejected. Reported by the primary only.",
+      "Primary-backup mode: number of additional replicas that can fail while the group still accepts writes. Only the primary reports this metric.",
     attributes: REPLICA,
   },
   termLag: {
@@ -356,42 +369,47 @@ export const METRICS = {
     kind: "counter",
     unit: "{position}",
     meaning:
-      "Journal records that the replica discarded after a failover because the new primary does not have them.",
+      "Primary-backup mode: number of writes (journal records) that this replica discarded after a failover because the new primary did not have them.",
     attributes: REPLICA,
   },
   termDegraded: {
     name: "lockstep.reign.degraded",
     kind: "gauge",
     unit: "{state}",
-    meaning: "1 while fewer backups acknowledge writes than the class requires, otherwise 0.",
+    meaning:
+      "Primary-backup mode: 1 while writes are confirmed to callers with fewer backup copies than the actor class is configured to require, otherwise 0.",
     attributes: REPLICA,
   },
   termDegradedCommands: {
     name: "lockstep.reign.commands.degraded",
     kind: "counter",
     unit: "{command}",
-    meaning: "Commands acknowledged with fewer backups than the class requires.",
+    meaning:
+      "Primary-backup mode: number of commands confirmed to callers with fewer backup copies than the actor class is configured to require.",
     attributes: REPLICA,
   },
   peerLag: {
     name: "lockstep.peer.lag",
     kind: "gauge",
     unit: "s",
-    meaning: "Age of the oldest write that this replica has and the peer is missing. Affected by clock skew.",
+    meaning:
+      "Multi-master mode: age of the oldest write that this replica has stored but the labelled peer replica has not yet received. Clock differences between machines distort the value.",
     attributes: [...REPLICA, ATTRIBUTES.peer],
   },
   peerMissing: {
     name: "lockstep.peer.missing",
     kind: "gauge",
     unit: "{record}",
-    meaning: "Number of write records that this replica has and the peer replica has not yet received.",
+    meaning:
+      "Multi-master mode: number of writes that this replica has stored but the labelled peer replica has not yet received.",
     attributes: [...REPLICA, ATTRIBUTES.peer],
   },
   peerRepaired: {
     name: "lockstep.peer.repaired",
     kind: "counter",
     unit: "By",
-    meaning: "Bytes of writes that this replica resent to other replicas that had missed them.",
+    meaning:
+      "Multi-master mode: bytes of write data that this replica resent to replicas that had missed the writes.",
     attributes: REPLICA,
   },
   peerRetained: {
@@ -399,14 +417,15 @@ export const METRICS = {
     kind: "gauge",
     unit: "{record}",
     meaning:
-      "Write records, including deletions, that this replica retains because other replicas may still need them.",
+      "Multi-master mode: number of write records, including deletions, that this replica cannot discard yet because other replicas may still need them.",
     attributes: REPLICA,
   },
   quorumStale: {
     name: "lockstep.quorum.stale",
     kind: "counter",
     unit: "{copy}",
-    meaning: "Stale actor copies found by quorum reads.",
+    meaning:
+      "Leaderless mode: number of times that a quorum read found an outdated copy of an actor on a replica.",
     attributes: REPLICA,
   },
   quorumRepaired: {
@@ -414,7 +433,7 @@ export const METRICS = {
     kind: "counter",
     unit: "{copy}",
     meaning:
-      "Outdated copies of actors that were brought up to date, labelled with the mechanism that repaired them.",
+      "Leaderless mode: number of outdated actor copies that were repaired, labelled by repair mechanism.",
     attributes: [...REPLICA, ATTRIBUTES.repair],
   },
   quorumHints: {
@@ -422,14 +441,15 @@ export const METRICS = {
     kind: "gauge",
     unit: "{hint}",
     meaning:
-      "Leaderless mode: hints (reminders to deliver a write to a replica that missed it) that this replica stores.",
+      "Leaderless mode: number of actor updates that this replica still has to deliver to replicas that missed them (hinted handoff).",
     attributes: REPLICA,
   },
   quorumForeign: {
     name: "lockstep.quorum.foreign",
     kind: "gauge",
     unit: "{actor}",
-    meaning: "Leaderless mode: actors that this replica stores although they are assigned to other replicas.",
+    meaning:
+      "Leaderless mode: number of actors that this replica stores temporarily, until it can transfer them to the replicas responsible for them.",
     attributes: REPLICA,
   },
   quorumDiverged: {
@@ -445,14 +465,15 @@ export const METRICS = {
     kind: "gauge",
     unit: "s",
     meaning:
-      "Leaderless mode: time that the latest delivery of missed writes to a replica took, from miss to catch-up.",
+      "Leaderless mode: how long the most recently repaired replica was out of date. Measured from the first write that it missed until this replica had delivered all the missed writes.",
     attributes: REPLICA,
   },
   termLossWindow: {
     name: "lockstep.reign.loss_window",
     kind: "gauge",
     unit: "{position}",
-    meaning: "Maximum number of acknowledged journal records that the last failover may have lost.",
+    meaning:
+      "Primary-backup mode: upper bound on the number of writes (journal records) that were confirmed to callers but then lost in the most recent failover.",
     attributes: REPLICA,
   },
 } as const satisfies Readonly<Record<string, MetricDefinition>>

@@ -148,7 +148,7 @@ class ReplicationSpans implements RecordDeliveryObserver {
         span.setAttribute(ATTRIBUTES.errorType, how)
         span.setStatus({
           code: SpanStatusCode.ERROR,
-          message: "The receiving replica did not acknowledge the record",
+          message: "The receiving replica did not acknowledge the replicated write",
         })
       }
       span.end()

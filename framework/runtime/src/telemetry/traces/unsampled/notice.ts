@@ -126,19 +126,21 @@ function tryDecode<Value>(
 function arrayOf(value: unknown): ReadonlyArray<unknown> {
   if (!Array.isArray(value) || value.length > CALLS_PER_TRACE_REQUEST_MAX)
     throw new Malformed(
-      `a list in a trace notice is not an array of at most ${CALLS_PER_TRACE_REQUEST_MAX} items`,
+      `invalid tracing message: a list field must be an array of at most ${CALLS_PER_TRACE_REQUEST_MAX} items`,
     )
   return value as ReadonlyArray<unknown> // `unknown` instead of `any`
 }
 
 function textOf(value: unknown, lengthMax: number): string {
   if (typeof value !== "string" || value.length > lengthMax)
-    throw new Malformed(`a text field of a trace notice is not a string of at most ${lengthMax} characters`)
+    throw new Malformed(
+      `invalid tracing message: a text field must be a string of at most ${lengthMax} characters`,
+    )
   return value
 }
 
 function countOf(value: unknown): number {
   if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0)
-    throw new Malformed("a numeric field of a trace notice is not a non-negative integer")
+    throw new Malformed("invalid tracing message: a numeric field must be a non-negative integer")
   return value
 }
