@@ -8,7 +8,7 @@ const plain = () => ({ cents: 0, limits: { daily: 5 } })
 const converging = () => ({ cents: new PNCounter(), lines: new ORMap(() => new PNCounter()) })
 const refusal = (field: string): RegExp =>
   new RegExp(
-    `Account.*\`${field}.*(raise the class to version 2|keep the (old )?field|leave the existing field unchanged)`,
+    `Account.*\`${field}.*(set the class's version to 2|keep the field|keep both the old and the new field|restore the original type)`,
   )
 
 describe.each(FOUR_MODES)("a changed class under %s", (name, mode) => {

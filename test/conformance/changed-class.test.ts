@@ -19,7 +19,9 @@ describe("the shape history of a class", () => {
 
   it("requires a migration for a new version, and allows going back to a known one", () => {
     const [first, second] = [versioned({ a: 0 }), versioned({ b: 0 }, 2)]
-    expect(after([first], second)).toThrow("a migration from version 1")
+    expect(after([first], second)).toThrow(
+      "a migration to the actor class that converts state saved at version 1",
+    )
     expect(after([first, second], first)).not.toThrow()
   })
 

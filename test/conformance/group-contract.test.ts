@@ -51,7 +51,9 @@ describe.each(FOUR_MODES)("a %s group", (_, mode) => {
     ({ kind, replicas }) => kind !== mode.kind && replicas <= mode.replicas,
   )
   const refusal = ({ kind }: ReplicationMode): RegExp =>
-    new RegExp(`conformance/Wallet: its mode is ${kind}, but group g\\d+ hosts only ${mode.kind}`)
+    new RegExp(
+      `conformance/Wallet: this class uses the replication mode ${kind}, but group g\\d+ hosts only ${mode.kind}`,
+    )
 
   it("names a mode, class or method that it does not host, and the client stays usable", async () => {
     await using group = await start(mode)
@@ -109,7 +111,7 @@ describe("a caller of a leaderless group", () => {
     await using client = await group.connect()
     expect(await client.actor(Copy, "a", { r: 1 }).balance()).toBe(0n)
     expect(() => client.actor(Copy, "a", { reads: "linearizable" })).toThrow(
-      "in this group, whose mode offers only eventual reads",
+      "in this group: the replicas run a replication mode that offers only eventual reads",
     )
   })
 

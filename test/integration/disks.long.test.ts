@@ -49,7 +49,7 @@ describe.concurrent.each(MERGING_MODES)("%s", (mode) => {
     await group.replica("r1").spawn()
     const advice = () =>
       String(group.replica("r1").log.find(({ event }) => event === "disk-lost")?.["detail"])
-    await poll(advice, soon).toContain("an acknowledged write is lost if")
+    await poll(advice, soon).toContain("can permanently lose acknowledged writes")
     const [, id = ""] = /LOCKSTEP_ACCEPT_DATA_LOSS=(\w+)/.exec(advice()) ?? []
     const replica = await group.add("r1", { env: { LOCKSTEP_ACCEPT_DATA_LOSS: id } })
     await replica.start()

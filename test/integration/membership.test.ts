@@ -17,13 +17,13 @@ describe("a permanently lost replica", () => {
     const ghost = await rejection(changeMembership({ servers, mode, voters: ["r0", "r1", "r9"] }))
     expect(ghost).toMatchObject({ partition: 0, margin: 0, unfit: [{ replica: "r9", applied: undefined }] })
     expect(ghost.message).toMatch(
-      /a new voter is not ready.*r9 is not responding.*Start the missing replicas/,
+      /a replica that would become a voter is not ready.*r9 is not responding.*Start any of these replicas/,
     )
     const gone = group.replica("r2")
     await gone.kill()
     const tooFew = await rejection(changeMembership({ servers, mode, voters: ["r1", "r2"] }))
     expect(tooFew).toMatchObject({ margin: -1, unfit: [{ replica: "r2" }] })
-    expect(tooFew.message).toMatch(/need 1 more healthy replica\(s\) to form a quorum: r2 /)
+    expect(tooFew.message).toMatch(/is 1 healthy voter\(s\) short of a quorum: r2 /)
     expect((await group.replica("r0").status())[0]).toMatchObject({ epoch: 1, role: "voter" })
 
     const spare = await group.add("r3", { settings: { standby: "true" } })

@@ -225,7 +225,7 @@ describe("a primary-backup group", () => {
 
   it("rejects upgradeSchema(), and explains that it needs no log entry", async () => {
     await expect(upgradeSchema({ servers: server.url, actors: [NextDiary] })).rejects.toThrow(
-      /^upgradeSchema\(\) does not apply to primary-backup classes\. Instead, restart the replicas with the new build/,
+      /^upgradeSchema\(\) does not apply to primary-backup classes\. Instead, restart the replicas with the new code/,
     )
   })
 })

@@ -102,7 +102,7 @@ describe("a roster change that rebalances actors", { timeout: 120_000 }, () => {
     await appendRoster(operator, { group: GroupName("main"), partition: Partition(0) }, roster)
     await operator.close()
     await expect(change(group, "a b c r2")).rejects.toThrow(
-      /Membership was not changed.*a is still fetching the actors that the membership change \(roster epoch 2\) assigned to it/,
+      /Membership was not changed.*a is still copying, from other replicas, the actors that it must store under the new member list \(epoch 2\)/,
     )
     await expect(change(group, "a b c", 1000)).rejects.toMatchObject({ _tag: "MoveUnfinished" })
     await group.start("r0")

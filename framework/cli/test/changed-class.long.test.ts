@@ -7,7 +7,7 @@ const LEADERLESS = "leaderless({ n: 3, r: 2, w: 2, conflicts: lastWriteWins() })
 
 it.each([
   [PRIMARY, "fee = 2; count = ", "`fee` was added"],
-  ["multiMaster({ conflicts: crdt() })", "total = ", "`count` was removed"],
+  ["multiMaster({ conflicts: crdt() })", "total = ", "removes `count`"],
   [LEADERLESS, "count = 1", "`count` has a different default value"],
 ])("dev keeps the old code if an edit would misread stored actors: %s", async (mode, edit, reason) => {
   const files = counterFiles(mode)

@@ -40,7 +40,7 @@ it("keeps the old code running after broken edits, and reports the line at which
     [`${source}\nthrow new Error("while loading")`, "while loading"],
     [`${source}\nprocess.exit(0)`, "the actors module exited while it was being imported"],
     [source.replace(VOTING, WITH_PRIMARY), "--fresh"],
-    [source.replace("count = 0", "count = 0; notes = []"), "raise the class to version 2"],
+    [source.replace("count = 0", "count = 0; notes = []"), "set the class's version to 2"],
     [source.replace("./step.js", "./later.ts"), "later.ts"],
   ] as const) {
     project.write("actors.ts", edit)

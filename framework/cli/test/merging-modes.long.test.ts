@@ -37,7 +37,7 @@ it("creates a multi-master group, upgrades it, and replaces a lost site", async 
   using misreading = group.upgrade(counter({ mode, fields: "total = 0" }), "--watch", "0")
   expect(await misreading.ended).toMatchObject({
     code: 3,
-    stderr: expect.stringMatching(/Counter.*`value` was removed.*keep the old field/),
+    stderr: expect.stringMatching(/Counter.*removes `value`.*keep both the old and the new field/),
   })
   expect(group.restarts).toEqual([])
   using upgrade = group.upgrade(counter({ mode, before: "// new" }))

@@ -109,7 +109,7 @@ describe("a membership change", () => {
       const refused = await change(["r0", "r1", "r9"]).catch((cause: unknown) => cause)
       expect(refused).toBeInstanceOf(MarginTooSmall)
       expect(refused).toMatchObject({ unfit: [{ replica: "r9", applied: 1_000_000, onProbation: true }] })
-      expect(String(refused)).toMatch(/r9 is on probation after diverging \(its votes do not count until/)
+      expect(String(refused)).toMatch(/r9 is on probation: its state diverged, and it cannot vote until/)
     } finally {
       clearInterval(timer)
     }

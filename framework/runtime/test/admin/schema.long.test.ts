@@ -59,7 +59,7 @@ describe("an upgrade", () => {
     const seqs = await upgrade([TallyOfTenths])
     expect(seqs.length).toBe(2)
     expect(new UpgradeUnfinished(Partition(0), 7, { holders: [], needed: 2 }).message).toMatch(
-      /only 0 of the required 2 .*\(none\)/,
+      /2 replicas must save a checkpoint.*only 0 did \(none\)/,
     )
   })
 })

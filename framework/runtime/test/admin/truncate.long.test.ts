@@ -61,7 +61,7 @@ describe("truncateLogs", () => {
 
   it("rejects a negative margin, which would remove unexecuted entries", async () => {
     await expect(truncate("operator", -1)).rejects.toThrow(
-      "The truncation margin must be a non-negative integer number of entries; got -1",
+      "The truncation margin (the number of extra log entries to keep) must be a non-negative integer; got -1",
     )
     const options = { servers: server.url, actors: [Book], replica: "r0" }
     await expect(host({ ...options, truncateMarginEntries: -1 })).rejects.toThrow(TypeError)

@@ -223,7 +223,7 @@ describe("an invalid call", () => {
   it("to a class that needs more replicas than the group has fails before anything is sent", async () => {
     await using caller = await client()
     expect(() => caller.actor(Wide, "w")).toThrow(
-      /Wide: its mode needs 5 replicas, but group main has only 3\. Use a larger group/,
+      /Wide: the class's replication mode needs 5 replicas, but group main has only 3\. Add replicas to the group/,
     )
     expect(() => caller.actor(Map, "m")).toThrow(/Map: the class has no @Replicated decorator/)
   })
@@ -252,17 +252,17 @@ describe("classes of two modes", () => {
     caller.actor(Quick, "q") // same kind of mode
     expect(() => caller.actor(Primary, "p")).toThrow(DefinitionError)
     expect(() => caller.actor(Primary, "p")).toThrow(
-      /Primary: its mode is primary-backup, but group main hosts only state-machine classes/,
+      /Primary: this class uses the replication mode primary-backup, but group main hosts only state-machine classes/,
     )
   })
 
   it("cannot share a group if their primary-backup settings differ", async () => {
     const options = { servers: group.servers, replica: "r0" }
     await expect(host({ ...options, actors: [Primary, Synchronous] })).rejects.toThrow(
-      /^Synchronous: its mode is primary-backup with .*replication synchronous.*, but Primary in the same group uses .*replication asynchronous/,
+      /^Synchronous: this class uses the replication mode primary-backup with .*replication synchronous.*, but class Primary in the same group uses .*replication asynchronous/,
     )
     await expect(host({ ...options, actors: [Primary, Hasty] })).rejects.toThrow(
-      /^Hasty: .*leaseMs 500.*, but Primary in the same group uses .*leaseMs 1000/,
+      /^Hasty: .*leaseMs 500.*, but class Primary in the same group uses .*leaseMs 1000/,
     )
   })
 
@@ -275,7 +275,9 @@ describe("classes of two modes", () => {
     }
     const error = await rejection(host({ ...options, actors: [Counter, Quick, Primary] }))
     expect(error).toBeInstanceOf(DefinitionError)
-    expect(error.message).toMatch(/^Primary: its mode is primary-backup, but Counter in the same group/)
+    expect(error.message).toMatch(
+      /^Primary: this class uses the replication mode primary-backup, but class Counter in the same group/,
+    )
     await expect(client({ group: "mixed" })).rejects.toBeInstanceOf(UnknownGroup)
   })
 })

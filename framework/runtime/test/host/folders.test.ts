@@ -47,7 +47,9 @@ describe("a replica's data folder", () => {
   it("is locked by one process at a time", async () => {
     await using server = await startServer()
     const first = await start(server.url, "r0")
-    await expect(start(server.url, "r0")).rejects.toThrow(/Another process is running this replica in .*r0/)
+    await expect(start(server.url, "r0")).rejects.toThrow(
+      /Another process is already running this replica with the data directory .*r0/,
+    )
     await first.drain()
     expect(openFiles()).toEqual([])
     await (await start(server.url, "r0")).drain()

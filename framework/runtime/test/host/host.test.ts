@@ -144,7 +144,9 @@ describe("a host is rejected", () => {
   it("with a class that needs more replicas than the group has", async () => {
     const error = await rejection(start("r0", { actors: [Counter, Wide] }))
     expect(error).toBeInstanceOf(DefinitionError)
-    expect(error.message).toMatch(/^Wide: its mode needs 5 replicas, but group g\d+ has only 3\./)
+    expect(error.message).toMatch(
+      /^Wide: the class's replication mode needs 5 replicas, but group g\d+ has only 3\./,
+    )
   })
 
   it("if the group differs or does not exist", async () => {
@@ -156,7 +158,7 @@ describe("a host is rejected", () => {
       [() => start("r0", { create: { replicas, partitions: 3 } }), /partitions 2, but 3 was requested/],
       [
         () => join("r9"),
-        /exists with replicas r0,r1,r2, but r9 was requested: use one of these names, or set `standby: true`/,
+        /exists with replicas r0,r1,r2, but r9 was requested: set `replica` to one of the group's existing replica names, or set `standby: true`/,
       ],
     ]
     for (const [find, complaint] of wrong) {

@@ -306,7 +306,7 @@ describe("a hand-over", () => {
     expect(error).toBeInstanceOf(HandOverUnfinished)
     expect(error).toMatchObject({ partition: 0, primary: "r0" })
     expect(error.message).toMatch(
-      /^Hand-over of partition 0 to r2 was not confirmed in time: the primary in term 1 is r0 \(in sync: r0, r1, r2\)\. .*then retry/,
+      /^Hand-over of the primary role for partition 0 to r2 was not confirmed in time: the primary in term 1 is r0 \(in sync: r0, r1, r2\)\. .*then retry/,
     )
     // The request is resent, because it may be lost.
     const wishes = protocolOf("r0").told.filter(({ _tag }) => _tag === "HandOver")

@@ -77,7 +77,7 @@ describe("a checkpoint on a replica's disk survives", () => {
       await vi.waitFor(() => expect(events.at(-1)).toMatchObject({ event: "waits", partition: 0 }))
       expect(mistaken.status[0]).toMatchObject({ lostLog: kept, caughtUp: false })
       expect(mistaken.status[0]?.waits).toMatch(
-        new RegExp(`holds a checkpoint of the expected log at entry \\d+.*LOCKSTEP_FORGET_LOGS=${kept}`),
+        new RegExp(`holds a checkpoint at entry \\d+.*LOCKSTEP_FORGET_LOGS=${kept}`),
       )
       await mistaken.drain()
       for (const { url } of [others, others, strangers]) {

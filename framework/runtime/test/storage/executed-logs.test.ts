@@ -51,7 +51,7 @@ describe("LogExecutionHistory", () => {
     const lost = logs("b").findLostLog([])
     expect(lost).toEqual({ logId: "a", seq: 12, checkpoint: 12 })
     expect(lost && describeLostLog(lost, place)).toMatch(
-      /log of g\/0 .* checkpoint of the expected log at entry 12.*FORGET_LOGS=a\)/,
+      /log for g\/0 .* checkpoint at entry 12.*FORGET_LOGS=a\)/,
     )
   })
 })
