@@ -26,7 +26,9 @@ it("drops a message that exceeds max_payload, reports it once, and sends the nex
   openRequestSender(connection, () => undefined).send("topic", Buffer.alloc(PAYLOAD_BYTES + 1), 1)
   connection.publish("topic", Buffer.alloc(PAYLOAD_BYTES))
   await vi.waitFor(() => expect(received).toEqual([PAYLOAD_BYTES]))
-  expect(reported).toEqual([expect.stringMatching(/dropped a message of 8193 bytes on topic.*max_payload/)])
+  expect(reported).toEqual([
+    expect.stringMatching(/a message of 8193 bytes to subject topic.*was dropped.*max_payload/),
+  ])
 })
 
 it("delivers a status report that exceeds max_payload", async () => {

@@ -15,7 +15,7 @@ it("a rolling restart with new code keeps all results and fails no call, and an 
   await group.replica("r0").stop()
   const forgotten = await group.add("r0", { env: { CODE: "forgotten" } })
   await expect(forgotten.start()).rejects.toThrow(
-    /at version 1 .* the class also has `notes` at the same version/,
+    /at version 1 .* the class also has `notes`, but the class version was not raised/,
   )
   for (const raised of await savers.stop()) expect(raised).toMatch(/^1+2+$/)
   await client.close()

@@ -26,7 +26,7 @@ describe("a server configured from a manifest", { timeout: 60_000 }, () => {
       [{}, "Authorization"],
       [{ key: stranger }, "Authorization"],
       [{ key, tls: {} }, "tls.caFile"],
-      [{ key: key.slice(0, 57) }, "no valid user nkey seed"],
+      [{ key: key.slice(0, 57) }, "no valid NATS user seed"],
       [{ key: key.slice(0, -5) }, "credential in the key file is corrupt"],
       [{ keyFile: key.slice(0, 58) }, "not the file's contents"],
       [{ key, tls: { caFile: keyFile } }, "not in PEM format"],

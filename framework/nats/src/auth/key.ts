@@ -52,7 +52,9 @@ function keyFromSeed(seed: string): NatsKey {
     const secret = createPrivateKey({ format: "der", type: "pkcs8", key: Buffer.concat([PKCS8_PREFIX, raw]) })
     return { nkey: pair.getPublicKey(), secret }
   } catch {
-    throw new TypeError("it contains no valid user nkey seed (58 characters starting with SU)")
+    throw new TypeError(
+      "no valid NATS user seed was found (a private key of 58 characters that starts with SU)",
+    )
   }
 }
 

@@ -51,7 +51,7 @@ export function checkSigningKey(
   const owner = issued?.authority === authority ? issued.holder : "a different authority"
   const found =
     issued === undefined
-      ? "no key file with a signing credential was provided"
+      ? "the login options include no key that can sign messages"
       : `the provided key belongs to ${owner}`
   throw new TypeError(
     `This group accepts only signed messages, but ${found}. Nothing was sent. Use the ${holder} key that \`lockstep keys\` created for this group.`,

@@ -210,7 +210,7 @@ function remedyFor(cause: unknown): string | undefined {
     return "Check `user` and `password`, or use a `keyFile` that the servers know. Servers accept a new key only after a configuration reload."
   // The TCP reset can arrive before the TLS alert about the certificate.
   if (cause instanceof Error && /ECONNRESET|EPIPE/.test(cause.message))
-    return "Check that a NATS server is running at that address. If it requires a client certificate, set `tls.certFile`."
+    return "Check that a NATS server is running at that address. If the server requires a client certificate, set `tls.certFile`."
   return cause instanceof Error && /certificate/i.test(cause.message)
     ? "Renew the server's certificate, or trust its CA with `tls.caFile` or NODE_EXTRA_CA_CERTS. If the server requires a client certificate, set `tls.certFile`."
     : undefined
@@ -308,7 +308,7 @@ function publisherOn(nats: NatsConnection, onForbidden: ForbiddenOperationListen
     } catch (cause) {
       if (nats.isDraining() || reported.has(subjectPrefixOf(subject))) return
       reported.add(subjectPrefixOf(subject))
-      const detail = `dropped a message of ${bytes.length} bytes on ${subject}: ${String(cause)}`
+      const detail = `could not publish a message of ${bytes.length} bytes to subject ${subject}, so the message was dropped: ${String(cause)}`
       runIsolated(() => onForbidden(detail, subject))
     }
   }

@@ -31,9 +31,10 @@ export async function reconcileLogSettings(
   ] as const
   for (const [name, key, is, requested] of settings) {
     if (requested === undefined || limitOf(is) === limitOf(requested)) continue
-    const difference = `stream ${config.name} has ${name} ${is}, but ${requested} was requested`
+    const difference = `stream ${config.name} has ${name} set to ${is}, but ${requested} was requested`
     if (limitOf(requested) < limitOf(is)) onDifference(`${difference}: the existing, higher value is kept`)
-    else if (how === "leave") onDifference(`${difference}: call createGroup() with the new value to raise it`)
+    else if (how === "leave")
+      onDifference(`${difference}: to raise the limit, call createGroup() with the new value`)
     else
       await grow(connection, config.name, { [key]: requested }, (why) =>
         onDifference(`${difference}: ${why}`),
@@ -42,7 +43,7 @@ export async function reconcileLogSettings(
   const batches = wanted.checkpointEveryBatches
   if (batches !== undefined && batches !== checkpointEveryBatches)
     onDifference(
-      `stream ${config.name} has checkpointEveryBatches ${checkpointEveryBatches}, but ${batches} was requested: this setting cannot be changed after the group is created`,
+      `stream ${config.name} has checkpointEveryBatches set to ${checkpointEveryBatches}, but ${batches} was requested: this setting cannot be changed after the group is created`,
     )
 }
 

@@ -50,7 +50,7 @@ export function recordFirstReplicaStart(
       const { state } = await streams.info(stream, { subjects_filter: subject })
       if (state.last_seq < ownSeq)
         throw new Error(
-          "the NATS server that replied has not yet received the entry that records this replica's start",
+          "could not check whether this replica has started before: the NATS server that replied has an outdated copy of the log",
         )
       const isComplete = state.messages === state.last_seq
       return isComplete && state.subjects?.[subject] === 1

@@ -73,7 +73,7 @@ export class UnknownGroup extends Error {
   constructor(group: GroupName, known: ReadonlyArray<string>) {
     const there = known.length === 0 ? "no groups exist yet" : `existing groups: ${known.join(", ")}`
     super(
-      `Group ${JSON.stringify(group)} does not exist on these NATS servers (${there}). Check the name, or create the group with createGroup() or by starting its replicas with \`create\` (LOCKSTEP_CREATE_REPLICAS). If the group existed before, its logs have been lost: read docs/operating/backup.md before recreating it.`,
+      `Group ${JSON.stringify(group)} does not exist on these NATS servers (${there}). Check the name. To create the group, call createGroup(), or start its replicas with the \`create\` option (LOCKSTEP_CREATE_REPLICAS). If the group existed before, its logs have been lost: read docs/operating/backup.md before you recreate the group.`,
     )
     this.group = group
   }
@@ -95,7 +95,7 @@ export class GroupMismatch extends Error {
     what: string,
     found: string,
     wanted: string,
-    remedy = "use the existing value or a different group name",
+    remedy = "request the value that the group already has, or create a group with a different name",
   ) {
     super(
       `Group ${JSON.stringify(group)} already exists with ${what} ${found}, but ${wanted} was requested: ${remedy}`,
@@ -316,7 +316,7 @@ async function awaitLog(
     "a missing log stream for partition",
     String(partition),
     "a log stream for every partition",
-    "if createGroup() was interrupted, call it again; if the log was deleted, the writes acknowledged in that partition were lost with it",
+    "if createGroup() was interrupted, call createGroup() again. If the stream was deleted, that partition's acknowledged writes are lost",
   )
 }
 

@@ -52,7 +52,7 @@ export function parseRosterMetadata(metadata: Readonly<Record<string, string>> =
     }
     return { roster, since: Number.isSafeInteger(since) ? since : undefined }
   } catch {
-    throw new Malformed(`stream metadata ${ROSTER_KEY} is not a valid roster: ${text.slice(0, 200)}`)
+    throw new Malformed(`the replica list in stream metadata ${ROSTER_KEY} is invalid: ${text.slice(0, 200)}`)
   }
 }
 

@@ -86,7 +86,9 @@ export class UnsafeSetting extends Error {
   }) {
     const found = JSON.stringify(unsafe.found) ?? "not set"
     const accept =
-      unsafe.accept === undefined ? "" : ` To run anyway, add ${JSON.stringify(unsafe.accept)} to \`accept\`.`
+      unsafe.accept === undefined
+        ? ""
+        : ` To run despite this risk, add ${JSON.stringify(unsafe.accept)} to the \`accept\` option.`
     super(
       `Unsafe setting on ${unsafe.where}: ${unsafe.setting} is ${found} but must be ${unsafe.wanted}, because ${unsafe.why}.${accept}`,
     )
@@ -136,7 +138,7 @@ export function checkLogConfig(
       setting: "metadata.log_id",
       found: config.metadata?.["log_id"],
       wanted: "a UUID",
-      why: "without that id, replicas cannot tell a deleted and recreated log from the original",
+      why: "replicas need the log's id to detect that the log was deleted and recreated",
     })
   const { environment, accept } = options
   if (found["persist_mode"] === "async" && environment !== "development" && !accept.includes("sync-interval"))
@@ -258,8 +260,8 @@ export function checkFsyncSettings(
     where: silent === undefined ? "the NATS servers" : `server ${silent.server}`,
     found:
       silent === undefined
-        ? "not readable by this NATS user (infra/nats/production.conf shows the account import that allows it)"
-        : "unknown (the server replied without its settings)",
+        ? "unknown (this NATS user cannot read server settings; to grant access, copy the account import from infra/nats/production.conf)"
+        : "unknown (the NATS server's status reply did not include this setting)",
     accept: "unverified-sync-interval",
   })
 }

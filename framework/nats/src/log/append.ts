@@ -96,7 +96,10 @@ export async function append(
         await readStreamState(connection, streamName(log.group, log.partition)),
       )
   } catch (cause) {
-    return { _tag: "Unknown", detail: `could not determine whether the log is signed: ${String(cause)}` }
+    return {
+      _tag: "Unknown",
+      detail: `could not determine whether the log requires signed entries: ${String(cause)}`,
+    }
   }
   return new Promise((resolve) => {
     const end = (result: AppendResult): void => {
@@ -153,13 +156,19 @@ interface PubAck {
  * unknown.
  */
 const REFUSALS: ReadonlyMap<number, readonly [reason: AppendRefusal, said: string]> = new Map([
-  [10077, ["full", "the log is full: truncate it or raise log.maxBytes"]], // with discard: new
+  [10077, ["full", "the log is full: truncate the log or raise log.maxBytes"]], // with discard: new
   [10054, ["too-large", TOO_LARGE]], // larger than max_msg_size
   // disk full, or max_file reached
-  [10023, ["full", "the NATS server that leads the log is out of storage"]],
+  [10023, ["full", "the NATS server that is the leader of the log's stream has run out of storage"]],
   [10002, ["full", "the NATS account has reached its storage limit"]],
   [10047, ["full", "the NATS servers have no storage left for the log"]],
-  [10120, ["closed", "the NATS account has no storage quota for a log with this number of copies"]],
+  [
+    10120,
+    [
+      "closed",
+      "the NATS account has no JetStream storage quota for streams with the log's replication factor (log.copies)",
+    ],
+  ],
   [10109, ["closed", "the log's JetStream stream is sealed, so it accepts no new entries"]],
 ])
 

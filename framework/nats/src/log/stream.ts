@@ -148,7 +148,7 @@ export async function callJetStreamWithRetries<Result>(
           connection.nats.getServer(),
           `${failure}: ${cause instanceof Error ? cause.message : String(cause)}`,
           cause instanceof JetStreamApiError && cause.code === NO_CLUSTER
-            ? "A log with several copies needs a NATS cluster with at least that many servers."
+            ? "The NATS cluster must have at least as many servers as the log has copies (log.copies)."
             : "Check the NATS server logs.",
           final ? "The request was refused." : "The request may have taken effect.",
         )

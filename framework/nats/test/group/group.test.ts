@@ -156,7 +156,7 @@ describe("a group", () => {
   it("is rejected in production with a single log copy, unless the risk is accepted", async () => {
     const production = { environment: "production" }
     await expect(createGroup(connection, wanted("prod", production))).rejects.toThrow(
-      /num_replicas is 1 .*add "single-copy-log" to `accept`/,
+      /num_replicas is 1 .*add "single-copy-log" to the `accept` option/,
     )
     const accepted = { ...production, accept: ["single-copy-log"] }
     await expect(createGroup(connection, wanted("prod", accepted))).resolves.toMatchObject({ group: "prod" })
@@ -232,11 +232,11 @@ describe("the servers' fsync setting", () => {
     await using other = await openConnection({ servers: lax.url, name: "test" })
     const settings = await readFsyncSettings(other)
     expect(() => checkFsyncSettings(settings, production)).toThrow(
-      /sync_interval.*add "sync-interval" to `accept`/,
+      /sync_interval.*add "sync-interval" to the `accept` option/,
     )
     expect(() => checkFsyncSettings(settings, { ...production, accept: ["sync-interval"] })).not.toThrow()
     expect(() => checkFsyncSettings(undefined, production)).toThrow(
-      /add "unverified-sync-interval" to `accept`/,
+      /add "unverified-sync-interval" to the `accept` option/,
     )
     expect(() => checkFsyncSettings(settings, development)).not.toThrow()
   })
@@ -245,7 +245,7 @@ describe("the servers' fsync setting", () => {
     const silent = { server: "n0", always: undefined }
     const accept = ["unverified-sync-interval"] as const
     expect(() => checkFsyncSettings([silent], production)).toThrow(
-      /server n0: .*add "unverified-sync-interval" to `accept`/,
+      /server n0: .*add "unverified-sync-interval" to the `accept` option/,
     )
     expect(() => checkFsyncSettings([silent], { ...production, accept })).not.toThrow()
     const lax = { server: "n1", always: false }

@@ -176,7 +176,7 @@ export class Outbox<Call extends SubmittedCall> {
     const batch = decodeEnvelope(payload)
     invariant(
       batch._tag === "Batch",
-      "a payload put back in the send queue must decode as a batch of commands",
+      "a payload that is requeued for sending must be a valid batch of commands",
     )
     const drafts = new Map<string | undefined, OpenDraft<Call>>()
     for (const [index, command] of batch.commands.entries()) {

@@ -103,12 +103,14 @@ function readChanges(reader: ByteReader, depth: number): ReadonlyArray<readonly 
     const name = readName(reader, head & KIND_MASK)
     const [clears, writes] = [(head & CLEARS_BIT) !== 0, (head & WRITES_BIT) !== 0]
     if (name <= before || head > (KIND_MASK | CLEARS_BIT | WRITES_BIT) || !(clears || writes))
-      throw new Malformed("CRDT changes are not canonically encoded")
+      throw new Malformed(
+        "invalid CRDT data: the changes in an update are out of order or have invalid flags",
+      )
     before = name
     if (!writes) changes.push([name, { clears }])
     else if (nodeKindOf(name) === NodeKind.Map) {
       const inner = readChanges(reader, depth + 1)
-      if (inner.length === 0) throw new Malformed("a change to a CRDT map is empty")
+      if (inner.length === 0) throw new Malformed("invalid CRDT data: an update to a map contains no changes")
       changes.push([name, { clears, inner }])
     } else changes.push([name, { clears, value: readLeafValue(reader, nodeKindOf(name)) }])
   }

@@ -104,14 +104,15 @@ function readMapNode(input: DecoderState, depth: number): MapNode {
   let before: NodeName = ""
   for (let count = reader.count(); count > 0; count--) {
     const name = readName(reader)
-    if (name <= before) throw new Malformed("CRDT nodes are not sorted by name")
+    if (name <= before) throw new Malformed("invalid CRDT data: fields or map entries are not sorted by name")
     before = name
     const kind = nodeKindOf(name)
     const node =
       kind === NodeKind.Map
         ? readMapNode(input, depth + 1)
         : new LeafNode(kind, readDottedValues(input, kind))
-    if (node.isEmpty) throw new Malformed("a CRDT document contains an empty node")
+    if (node.isEmpty)
+      throw new Malformed("invalid CRDT data: a field or map entry is stored without any content")
     entries.push([name, node])
   }
   return MapNode.of(entries)
@@ -132,7 +133,7 @@ function readDottedValues(input: DecoderState, kind: LeafKind): Array<DottedValu
     const item = readDottedValue(input, kind)
     const before = items.at(-1)
     if (before !== undefined && compareDots(before, item) >= 0)
-      throw new Malformed("CRDT values are not sorted by dot")
+      throw new Malformed("invalid CRDT data: values are not sorted by write id (writer and sequence number)")
     items.push(item)
   }
   return items
@@ -154,15 +155,18 @@ function readDot(input: DecoderState): Dot {
   if (head === SAME && before !== undefined) return before
   if (head === writers.length + 1) {
     const named = readWriterId(reader)
-    if (writers.includes(named)) throw new Malformed("a CRDT document defines a writer id twice")
+    if (writers.includes(named)) throw new Malformed("invalid CRDT data: the same writer id is defined twice")
     writers.push(named)
   }
   const writer = writers[head - 1]
   const seq = reader.varint()
-  if (writer === undefined || seq === 0) throw new Malformed("a CRDT value has an invalid dot")
+  if (writer === undefined || seq === 0)
+    throw new Malformed("invalid CRDT data: a value has an unknown writer or the sequence number 0")
   const dot = { writer, seq }
   if (before !== undefined && compareDots(before, dot) === 0)
-    throw new Malformed("a repeated dot is not canonically encoded")
+    throw new Malformed(
+      "invalid CRDT data: a repeated write id is encoded in full instead of as a back-reference",
+    )
   return (input.dot = dot)
 }
 
@@ -178,6 +182,6 @@ function readTime(input: DecoderState): Time | undefined {
   const since = head % 2 === 0 ? (head - 2) / 2 : -(head - 1) / 2
   const time = { ms: before.ms + since, count: reader.varint() }
   if (head === SAME || time.ms < 0 || (since === 0 && time.count === before.count))
-    throw new Malformed("a CRDT timestamp is not canonically encoded")
+    throw new Malformed("invalid CRDT data: a timestamp is negative or incorrectly encoded")
   return (input.time = time)
 }

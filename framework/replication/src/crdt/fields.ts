@@ -41,7 +41,7 @@ function refuseMigrations({ actorClass, migrations }: ActorDefinition): void {
   throw new DefinitionError({
     actorClass: actorClass.name,
     problem:
-      "migrations are not supported in this mode, because replicas with the previous version may still be writing",
+      "migrations are not supported in this replication mode, because replicas that run the previous class version may still be writing",
     remedy: "Store new data in a new field, and let queries read the old field too",
   })
 }
@@ -54,18 +54,18 @@ function problemOf(value: unknown, another: unknown): FieldProblem | undefined {
     ]
   if (value === another)
     return [
-      "all instances share the same CRDT object",
-      "Create the CRDT in the field's initialiser, so that each instance has its own",
+      "all instances of the actor class share one CRDT object in this field",
+      "Create the CRDT in the field's initialiser, so that each actor gets a separate object",
     ]
   if (hasNestedCrdtProperty(value))
     return [
-      "the field's CRDT has another CRDT as a property, which would not be stored",
-      "Move that property to a field of the actor",
+      "the CRDT in this field has a property that holds a second CRDT, and the second CRDT would not be stored",
+      "Move the nested CRDT into its own field of the actor class",
     ]
   if (value[NODE_REF_SYMBOL].node !== undefined)
     return [
-      "the field is not empty in a new actor, so every replica would add the initial content again",
-      "Add the initial content in a command",
+      "the CRDT field has initial content, which would be duplicated because every replica runs the field's initialiser",
+      "Leave the field empty in its initialiser, and add the initial content in a command",
     ]
   return undefined
 }

@@ -18,7 +18,7 @@ export function readKeysWithMutationCheck(ref: NodeRef, kind: NodeKind): Readonl
       if (ref.places.get(nodeName(kind, toByteString(key, "key"))) === undefined)
         throw new Unsupported(
           "an ORSet element or ORMap key",
-          "was mutated in place. Remove the old value and add the new one",
+          "was mutated in place, which is not supported. Remove the old element or key, then add the changed one",
         )
     })
     return key

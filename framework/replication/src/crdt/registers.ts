@@ -102,8 +102,8 @@ function trackRead(ref: NodeRef, texts: ReadonlyArray<string>): RegisterRead {
     if (changed === undefined) return
     if (texts.length > 1)
       throw new Unsupported(
-        "one of several values of an MVRegister",
-        "was mutated in place. Call set() instead",
+        "a value of an MVRegister that holds several concurrent values",
+        "was mutated in place, which is not supported. Call the register's set() method instead",
       )
     ref.assign(changed)
   })

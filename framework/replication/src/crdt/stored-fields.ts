@@ -73,8 +73,8 @@ export function checkClassMatchesStoredFields(definition: ActorDefinition, rows:
       if (!Object.hasOwn(fresh, other) && fieldTypeName(from) === fieldTypeName(to))
         throw new WrongBuild(
           definition.type,
-          `that this build would misread: field \`${other}\` was removed, and the new field \`${field}\` would not have its data`,
-          "keep the old field next to the new one and read both, or remove it in a later deployment",
+          `whose stored field \`${other}\` is missing from the class in this build. The class has a new field \`${field}\` of the same type, which looks like a rename, but a rename would lose the stored data`,
+          "to rename a field, declare both the old and the new field, and read from both. To discard the old field's data, deploy both fields first, and remove the old field after the new field has been written",
         )
     }
 }
@@ -86,8 +86,8 @@ function typeChangedError(
 ): WrongBuild {
   return new WrongBuild(
     actorType,
-    `that this build would misread: field \`${field}\` changed from ${fieldTypeName(types.from)} to ${fieldTypeName(types.to)}`,
-    "keep the field's old type, and add a field with a new name",
+    `whose field \`${field}\` is stored as ${fieldTypeName(types.from)}, but this build declares the field as ${fieldTypeName(types.to)} and would misread the data`,
+    "restore the field's previous type, and add a separate field for the new type",
   )
 }
 

@@ -10,7 +10,7 @@ export type WriterId = string & { readonly "~brand": "Writer" }
 export const WriterId = (replica: ReplicaId, incarnation: string): WriterId => {
   if (INCARNATION_PATTERN.test(incarnation)) return `${replica}~${incarnation}` as WriterId // just validated
   throw new TypeError(
-    `Invalid writer incarnation ${JSON.stringify(incarnation)}. Expected 1 to 32 letters and digits.`,
+    `Invalid incarnation id ${JSON.stringify(incarnation)} (the id of one run of a replica process). Expected 1 to 32 letters and digits.`,
   )
 }
 
@@ -41,7 +41,8 @@ export class VersionVector {
     for (let count = reader.count(); count > 0; count--) {
       const writer = readWriterId(reader)
       const seq = reader.varint()
-      if (writer <= before || seq === 0) throw new Malformed("a version vector is not canonically encoded")
+      if (writer <= before || seq === 0)
+        throw new Malformed("invalid version vector: the writers are not sorted, or a sequence number is 0")
       vector.#last.set(writer, seq)
       before = writer
     }
@@ -77,7 +78,10 @@ export class VersionVector {
 
   /** Marks a record as seen. The record must be its writer's next one. */
   advance({ writer, seq }: Dot): void {
-    invariant(seq === this.last(writer) + 1, "a writer's records must be applied in order, without gaps")
+    invariant(
+      seq === this.last(writer) + 1,
+      "journal records from the same writer must be applied in order, without gaps",
+    )
     this.#last.set(writer, seq)
   }
 

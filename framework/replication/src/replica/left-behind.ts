@@ -3,5 +3,5 @@
  * been truncated, and no peer offers a checkpoint.
  */
 export function cannotCatchUpMessage(firstSeq: number): string {
-  return `the log starts at entry ${firstSeq}, beyond this replica's position, and no other replica offers a checkpoint: entries that were still needed have been deleted. Any replica that has not restarted since then will offer its next checkpoint. If all have restarted, the data in those entries is lost unless you restore the log from a backup`
+  return `this replica cannot catch up: it needs log entries before entry ${firstSeq}, but those entries were deleted, and no other replica offers a checkpoint. If another replica has been running since before the deletion, keep that replica running: this replica will recover from its next checkpoint. If all replicas have restarted since the deletion, restore the log from a backup, or the data in the deleted entries is lost`
 }

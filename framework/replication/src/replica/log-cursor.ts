@@ -147,7 +147,7 @@ export class LogCursor {
     }
     if (entry.seq !== this.#seq + 1 || this.#tail.isAwaited) {
       if (entry.seq > this.#seq && this.#tail.skipped(this.#seq) === "reattach") return "reattach"
-      const detail = `the log delivered entry ${entry.seq} directly after entry ${this.#seq}`
+      const detail = `log entries arrived out of sequence: the log delivered entry ${entry.seq} directly after entry ${this.#seq}`
       if (entry.seq <= this.#seq) return { reason: "log-regression", detail }
       return { reason: "log-gap", detail, ...(entry.seq <= this.#firstEnd && { goesOnAt: entry.seq }) }
     }

@@ -130,8 +130,14 @@ export function batchKeyOf(batch: {
 export function encodeRefusedOutcomes(batch: Batch, found: "Expired" | "Overlapping"): Buffer {
   const [reason, detail] =
     found === "Expired"
-      ? (["SessionExpired", "the client's session or the batch's cached result was evicted"] as const)
-      : (["NumberReused", "this batch reuses command numbers of a different batch"] as const)
+      ? ([
+          "SessionExpired",
+          "the replica has discarded this client's session or the cached result of this call, so an earlier execution cannot be ruled out",
+        ] as const)
+      : ([
+          "NumberReused",
+          "the client already used these command sequence numbers for different commands",
+        ] as const)
   writer.reset()
   for (let i = 0; i < batch.commands.length; i++) writeRefusedOutcome(writer, reason, detail)
   return writer.take()

@@ -21,7 +21,7 @@ export function decodeBucket(bytes: Uint8Array, index: number): ReadonlyMap<stri
     const id = reader.string()
     rows.set(id, reader.bytes())
     if (bucketOfRow(id) !== index)
-      throw new Malformed("a checkpoint bucket contains a row that belongs to another bucket")
+      throw new Malformed("the checkpoint is corrupt: a row is stored in the wrong hash bucket")
   }
   return rows
 }
@@ -32,7 +32,10 @@ export function decodeBucket(bytes: Uint8Array, index: number): ReadonlyMap<stri
 export function bucketOfRow(id: string): number {
   if (!id.startsWith(SHARD)) return bucketOf(id)
   const index = Number(id.slice(SHARD.length).split("\0")[0])
-  if (!Number.isSafeInteger(index)) throw new Malformed("a checkpoint shard's id has an invalid bucket index")
+  if (!Number.isSafeInteger(index))
+    throw new Malformed(
+      "the checkpoint is corrupt: the id of an erasure-coded shard has an invalid bucket index",
+    )
   return index
 }
 

@@ -33,7 +33,8 @@ export function readRows(reader: ByteReader): ReadonlyArray<ChangedRow> {
   for (let left = reader.count(); left > 0; left--) {
     const kind = reader.byte()
     if (kind === OTHER_TYPE) ids = actorRowIdPrefix((type = reader.string()))
-    else if (kind !== SAME_TYPE || ids === "") throw new Malformed("a row has no valid actor type")
+    else if (kind !== SAME_TYPE || ids === "")
+      throw new Malformed("an encoded actor state change has a missing or invalid actor type")
     const key = reader.string()
     rows.push({ type, key, id: ids + key, bytes: reader.bytes() })
   }

@@ -90,7 +90,9 @@ export class CheckpointDownload {
     const { position, root } = this.#read(header)
     if (this.#header !== undefined || position !== this.#seq) return []
     if (buckets.length !== BUCKET_COUNT || rootDigestOf(buckets) !== root)
-      throw new Malformed("the checkpoint's bucket digests do not match its header")
+      throw new Malformed(
+        "the checksums of the downloaded checkpoint's parts do not match the overall checksum in the checkpoint header",
+      )
     this.#header = header
     this.#buckets = new Map([...buckets.entries()].filter(([, bucket]) => bucket !== EMPTY_BUCKET))
     for (const [index, bucket] of this.#buckets)
@@ -109,7 +111,8 @@ export class CheckpointDownload {
     const bytes = parts.whole()
     if (bytes === undefined) return []
     const rows = decodeBucket(bytes, index)
-    if (bucketDigest(rows) !== wanted) throw new Malformed("a checkpoint bucket does not match its digest")
+    if (bucketDigest(rows) !== wanted)
+      throw new Malformed("a downloaded part (bucket) of the checkpoint does not match its checksum")
     this.#missing.delete(index)
     const bucket: StagedBucket = { digest: wanted, rows }
     return [{ _tag: "Stage", bucket }]

@@ -34,7 +34,7 @@ export function erasureCoded(options: { readonly data: number; readonly parity: 
   const { data, parity } = new ErasureCode(options)
   if (data < 2)
     throw new RangeError(
-      `\`data\` (${data}) must be at least 2. To store whole copies, omit \`checkpoints\`.`,
+      `\`data\` (${data}) must be at least 2. To store a full checkpoint on every replica instead of erasure-coded shards, omit the \`checkpoints\` option.`,
     )
   return Object.freeze({ data, parity })
 }

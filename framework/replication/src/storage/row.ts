@@ -30,7 +30,7 @@ export function sessionRowId(session: SessionId): string {
 export function parseActorRow(id: string, bytes: Uint8Array): ActorRow | undefined {
   if (!isActorRowId(id)) return undefined
   const end = id.indexOf("\0", ACTOR.length)
-  if (end < 0) throw new Malformed("an actor's row id has no key")
+  if (end < 0) throw new Malformed("the storage id of an actor is missing the actor's key")
   return { type: id.slice(ACTOR.length, end), key: id.slice(end + 1), bytes }
 }
 

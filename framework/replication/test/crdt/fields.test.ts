@@ -65,9 +65,11 @@ describe("a class under crdt()", () => {
     }
     const shared = new PNCounter()
     expect(definitionErrorOf(crdt, filled)).toMatch(
-      /is not empty in a new actor, .* Add the initial content in a command/,
+      /has initial content, .* add the initial content in a command/,
     )
-    expect(definitionErrorOf(crdt, () => shared)).toMatch(/all instances share the same CRDT object/)
+    expect(definitionErrorOf(crdt, () => shared)).toMatch(
+      /all instances of the actor class share one CRDT object/,
+    )
   })
 
   it("is rejected for an ORMap whose factory returns a non-CRDT or a shared value", () => {

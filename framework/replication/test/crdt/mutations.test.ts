@@ -66,7 +66,11 @@ describe("under crdt()", () => {
   it.each<[string, (lists: Lists) => unknown, string]>([
     ["changing an element", ({ set }) => set.values[0]?.push(2), "mutated in place"],
     ["changing a key", ({ map }) => map.keys[0]?.push(2), "mutated in place"],
-    ["changing one of several values", ({ several }) => several.values[0]?.push(2), "Call set()"],
+    [
+      "changing one of several values",
+      ({ several }) => several.values[0]?.push(2),
+      "Call the register's set()",
+    ],
     ["deleting a field", (lists) => Reflect.deleteProperty(lists, "set"), "was deleted"],
     ["assigning a property", ({ map }) => Object.assign(map, { key: 1 }), "not extensible"],
   ])("%s is rejected", (_, command, message) => {

@@ -15,5 +15,7 @@ it.each([
   }
   const [old, next] = [new Peer("a", crdtFieldsAdapter, Cart), new Peer("b", crdtFieldsAdapter, Retyped)]
   next.hear(old.run((cart) => cart.lines.at("book").add(2)))
-  expect(() => next.actor).toThrow(`\`lines\` changed from ORMap of PNCounter to ${type}`)
+  expect(() => next.actor).toThrow(
+    `\`lines\` is stored as ORMap of PNCounter, but this build declares the field as ${type}`,
+  )
 })

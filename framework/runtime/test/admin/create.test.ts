@@ -65,7 +65,7 @@ describe("a group", () => {
     const { differences } = await create("grown", { log: { ...log, maxBytes: 1024 ** 2 } })
     expect(differences).toEqual(
       [0, 1].map((partition) =>
-        expect.stringMatching(`^stream LOG_grown_${partition} has log.maxBytes 67108864, but 1048576`),
+        expect.stringMatching(`^stream LOG_grown_${partition} has log.maxBytes set to 67108864, but 1048576`),
       ),
     )
     expect(await warned).toMatchObject([{ message: expect.stringContaining("LOG_grown_1 has log.maxBytes") }])
@@ -161,7 +161,7 @@ describe("a group", () => {
     await streams.delete("LOG_cut_1")
     const error = await rejection(connect({ servers: server.url, group: "cut" }))
     expect(error.message).toMatch(
-      /missing log stream for partition 1.* if createGroup\(\) was interrupted, call it again/,
+      /missing log stream for partition 1.* if createGroup\(\) was interrupted, call createGroup\(\) again/,
     )
     expect(await create("cut")).toMatchObject({ partitions: 2 })
   })

@@ -177,7 +177,9 @@ describe("a host is rejected", () => {
   it("in production with a single log copy, unless the risk is accepted by name", async () => {
     const error = await rejection(start("r0", { environment: "production" }))
     expect(error).toBeInstanceOf(UnsafeSetting)
-    expect(error.message).toMatch(/num_replicas is 1 but must be 3 or 5.*add "single-copy-log" to `accept`/)
+    expect(error.message).toMatch(
+      /num_replicas is 1 but must be 3 or 5.*add "single-copy-log" to the `accept` option/,
+    )
     await using r0 = await start("r0", { environment: "production", accept: ["single-copy-log"] })
     expect(r0.live).toBe(true)
   })

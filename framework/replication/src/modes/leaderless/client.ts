@@ -403,7 +403,7 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
     const away = asked.filter((replica) => !this.#isPresent(replica))
     const missing = [...new Set([...away, ...(batch?.declined?.missing ?? [])])].toSorted()
     const needed = batch?.kind === "query" ? this.#readQuorumOf(batch) : this.#rules.w
-    const detail = batch?.declined?.detail ?? "No quorum replied before the deadline."
+    const detail = batch?.declined?.detail ?? "Too few replicas replied before the deadline."
     return new NoQuorum({
       needed,
       testimonies: [],
@@ -424,7 +424,8 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
 
 const TOO_FEW_CONFIRMED = "Too few replicas confirmed the command in time."
 const COORDINATOR_LOST =
-  "The command's coordinator is unreachable. The command changed no actor, but may have had external side effects."
-const SUPERSEDED_BY_RETRY = "This call was superseded by another retry of the same command."
+  "The replica that was coordinating the command is unreachable. The command changed no actor state, but may have had external side effects."
+const SUPERSEDED_BY_RETRY =
+  "client.retry() was called again for the same command. Await that newer call for the result."
 const ADVICE =
-  "The command may or may not take effect. Call client.retry(error) to get its result; the command is never applied twice."
+  "The command may or may not take effect. Call client.retry(error) to get the result. A retry never applies the command twice."

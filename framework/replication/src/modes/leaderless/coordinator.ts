@@ -82,9 +82,14 @@ export class Coordinator {
     const { ring } = state.placement
     const route = ring.routeOf(first)
     if (!route.preferred.includes(state.replica) || ids.some((id) => ring.routeOf(id).name !== route.name))
-      return this.#decline(request, "uses a different roster than the client")
+      return this.#decline(
+        request,
+        "and the client disagree about which replicas store the actor, so the call was declined",
+      )
     const isBusy = state.inUse.size >= state.limits.jobsMax || state.isBacklogged
-    const detail = isBusy ? "has too much work in progress" : declineReasonFor(first)
+    const detail = isBusy
+      ? "declined the call because of overload (too much work in progress)"
+      : declineReasonFor(first)
     if (detail !== undefined) return this.#decline(request, detail)
     const kind = hasOnlyQueries(batch, state.options.definitions) ? "query" : "command"
     this.#begin({ ...work, request, kind, ids, route, epoch: state.epoch, release: () => undefined })
@@ -92,7 +97,8 @@ export class Coordinator {
 
   fence(request: LeaderlessRequest<"Fence">): void {
     const known = this.#state.sessions.find(request)
-    if (known === "new") this.#decline(request, "did not accept the request")
+    if (known === "new")
+      this.#decline(request, "did not start the call, and will ignore this attempt if a delayed copy arrives")
     else if (typeof known === "object") this.#handleDuplicate(request, known)
   }
 
@@ -128,14 +134,18 @@ export class Coordinator {
     const needed = job.kind === "query" ? request.r : readQuorumSizeForCommand(rules, request.r)
     const onFailed = (missing: ReadonlyArray<ReplicaId>): void => {
       job.release()
-      this.#decline(request, "could not reach a read quorum", missing)
+      this.#decline(
+        request,
+        "could not read the actor's state from enough replicas (the read quorum)",
+        missing,
+      )
     }
     this.#reads.begin({ route, ids, needed, traces: batch.traces, onQuorum: proceed, onFailed })
   }
 
   #run(job: Job): void {
     const { store, writer, isLost } = this.#state
-    invariant(!isLost, "a replica that lost its disk must not execute calls before it has recovered")
+    invariant(!isLost, "a replica that lost its disk must finish recovery before executing calls")
     const { batch, commands, kind } = job
     const { client, session, number } = batch
     const token = this.#state.nextToken()
@@ -235,7 +245,10 @@ export class Coordinator {
       observed: this.#observe("write-back", job),
       onQuorum: () => this.#replyToQuery(job, outcomes),
       onFailed: () =>
-        this.#decline(job.request, "could not write the state that it had read back to a quorum of replicas"),
+        this.#decline(
+          job.request,
+          "read the actor's state, but could not copy that state to enough replicas to make the query linearizable",
+        ),
     })
   }
 
@@ -295,7 +308,7 @@ export class Coordinator {
       case "Begun":
         return
       case "Fenced":
-        return this.#decline(id, "did not accept the request")
+        return this.#decline(id, "had already declined or cancelled this attempt of the call")
       case "Proposed":
         if (id._tag === "Execute" && id.witnesses.length === 0) known.waive?.()
         return this.#state.reply(client, { _tag: "Held", attempt, holders: [] })

@@ -159,7 +159,7 @@ export class HintedHandoff {
         if (epoch !== state.epoch || held.length === 0) return
         invariant(
           !route.owners.includes(state.replica),
-          "a replica must not drop the row of an actor that it owns",
+          "a replica must not delete an actor's state while the replica is one of that actor's owners",
         )
         for (const [id] of held) ids.delete(id)
         store.drop(held.map(([id]) => id))

@@ -57,12 +57,12 @@ export function leaderless<const Options extends LeaderlessOptions>(
       checkQuorumSize("r", size, n)
       if (reads === "linearizable" && size < r)
         throw new RangeError(
-          `Linearizable reads need \`r\` to be at least the class's read quorum (${r}), but it is ${size}. Omit \`r\` or \`reads\``,
+          `Linearizable reads need \`r\` to be at least the class's read quorum (${r}), but \`r\` is ${size}. Omit the \`r\` option or the \`reads\` option`,
         )
     },
     defaultReads: "eventual",
     lacks: {
-      converged: `A client cannot tell when all ${n} replicas of an actor have a write, because it waits for only ${w}. To read from all of them, pass { r: ${n} }`,
+      converged: `A client waits for only ${w} of an actor's ${n} replicas to store a write, so the client cannot tell when every replica has the write. To query all ${n} replicas, pass { r: ${n} }`,
       ...(!supportsLinearizableReads(rules) && {
         linearizable: `Linearizable reads need r + w > n, w > n/2 and no sloppy quorum, but the class has n = ${n}, r = ${r}, w = ${w}${sloppy ? ", sloppy" : ""}`,
       }),

@@ -61,12 +61,12 @@ export class Recovery {
     if (this.#isSyncing) return
     const awaited = this.#awaitedPeers().filter((peer) => !state.isWrittenOff(peer))
     if (awaited.length > 0) {
-      this.#waitReason = `the replica's disk may have lost acknowledged writes, so it must first fetch rows from ${awaited.join(", ")}`
+      this.#waitReason = `this replica's disk may have lost acknowledged writes. The replica is waiting to recover the data from ${awaited.join(", ")}`
       return
     }
     this.#isSyncing = true
     state.store.whenSynced(() => {
-      invariant(!state.isReady, "a replica that lost its disk must not be ready before it has recovered")
+      invariant(!state.isReady, "a replica that lost its disk must finish recovery before reporting ready")
       state.isLost = false
       state.isReady = true
       state.emit({ _tag: "Recovered" })
@@ -109,14 +109,14 @@ export class Recovery {
       const former = new Set(open.flatMap((range) => placement.formerOwners(range)))
       const gone = [...former].filter((peer) => !answered.has(peer) && peers.isGone(peer))
       if (gone.length > 0)
-        this.#waitReason = `acknowledged writes to the replica's actors may exist only on their former owners, so it must first fetch rows from ${gone.join(", ")}. If a former owner is gone for good, start it as a standby with an empty data directory; writes that no other replica stored are then lost`
+        this.#waitReason = `this replica was assigned new actors and must first fetch their state from ${gone.join(", ")}, which stored those actors before and cannot be reached. Start the unreachable replicas. If one is permanently lost, start a standby with the same replica name and an empty data directory. Writes that only the lost replica stored cannot be recovered`
       return
     }
     store.recordRosterState({ roster: placement.roster, isFilled: true })
     store.whenSynced(() => {
       invariant(
         state.placement === placement,
-        "the roster epoch must not change between fetching rows and marking the fetch complete",
+        "the group's membership must not change while a replica is recording that its data transfer is complete",
       )
       state.isFilled = true
       this.#onProgress()

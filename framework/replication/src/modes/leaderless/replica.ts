@@ -25,7 +25,7 @@ import { WriteRounds } from "./write-rounds.ts"
 import type { LeaderlessReplicaOptions } from "./options.ts"
 
 const HEARTBEAT_MS = 500
-const CLOCK_AHEAD = "has a clock that is more than clockErrorMs ahead of its peers"
+const CLOCK_AHEAD = "has a clock that is ahead of the other replicas' clocks by more than clockErrorMs"
 
 /**
  * Replica protocol of the leaderless mode: coordinates calls, and stores and repairs the actors that it owns.
@@ -149,7 +149,9 @@ export class LeaderlessReplica implements ReplicaProtocol {
     switch (request._tag) {
       case "Execute":
         return this.#coordinator.execute(request, (id) =>
-          this.#handoff.hasCapacityFor(id) ? this.#declineReason : "holds too much data for other replicas",
+          this.#handoff.hasCapacityFor(id)
+            ? this.#declineReason
+            : "declined the call, because its temporary storage for writes destined for unreachable replicas is full (too much data awaiting delivery)",
         )
       case "Fence":
         return this.#coordinator.fence(request)

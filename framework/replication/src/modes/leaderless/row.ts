@@ -119,7 +119,10 @@ export class Row {
    */
   withChange({ writer, wallMs, stable, operations }: RowChangeFromBatch): Row {
     const [time, after] = [this.#decoded, this.version]
-    invariant(stable <= after.last(writer), "a row must contain every change that is marked stable")
+    invariant(
+      stable <= after.last(writer),
+      "an actor's stored state must already include every write that is about to be compacted",
+    )
     const [ms, count] = wallMs > time.ms ? [wallMs, 0] : [time.ms, time.count + 1]
     const compacts = stable > 0 && this.#isCompactionDue(writer, stable)
     return this.#applied({ after, writer, ms, count, stable: compacts ? stable : 0, operations })

@@ -37,7 +37,7 @@ export function quorumRulesOf({ n, r, w, conflicts, sloppy = false }: Leaderless
 export function checkQuorumSize(name: "r" | "w", size: number, n: number): void {
   if (Number.isInteger(size) && size >= 1 && size <= n) return
   throw new RangeError(
-    `\`${name}\` must be an integer from 1 to \`n\` (${n}), the number of replicas that store an actor, but is ${JSON.stringify(size)}.`,
+    `\`${name}\` must be an integer from 1 to \`n\` (${n}), but is ${JSON.stringify(size)}. \`n\` is the number of replicas that store each actor.`,
   )
 }
 
@@ -78,12 +78,12 @@ export function describeQuorums(rules: QuorumRules): string {
   const { n, r, w } = rules
   return [
     `Each actor is stored on ${n} of the group's replicas.`,
-    `A command waits until ${w} of them have it on disk, so ${n - w} may be down, and acknowledged writes survive the loss of ${w - 1}.`,
-    `A query reads from ${r} of them, so ${n - r} may be down.`,
+    `A command waits until ${w} of the actor's replicas have stored the write on disk. Commands therefore work with ${n - w} of those replicas down, and acknowledged writes survive the loss of ${w - 1} of the disks.`,
+    `A query reads from ${r} of the actor's replicas, so queries work with ${n - r} of those replicas down.`,
     quorumsOverlap(rules)
-      ? `These quorums overlap (${r} + ${w} > ${n}): a query sees every write that was acknowledged before it began.`
+      ? `The read and write quorums overlap (${r} + ${w} > ${n}): a query sees every write that was acknowledged before the query began.`
       : (quorumWarningOf(rules) ??
-        "With sloppy quorums, a query may miss an acknowledged write while other replicas substitute for the actor's owners."),
+        "With sloppy quorums, a query may miss an acknowledged write, because substitute replicas accept writes while the actor's usual replicas are unreachable."),
     "Read-modify-write commands are not atomic: use stateMachine for compare-and-set.",
   ].join(" ")
 }

@@ -138,7 +138,7 @@ export class ReplicaStore {
       const row = made.version.covers(before.version) ? made : before.joined(update)
       invariant(
         row !== undefined,
-        "a row update must be applied to the row version that it was computed from",
+        "an update to an actor's stored state must be applied to the same version that the update was computed from",
       )
       steps.push([id, row, update])
     }
@@ -156,7 +156,7 @@ export class ReplicaStore {
   recordRosterState(rosterState: RosterState): void {
     invariant(
       rosterState.roster.epoch >= this.#rosterState.roster.epoch,
-      "a replica's roster epoch must not decrease",
+      "the membership version (roster epoch) that a replica stores must never decrease",
     )
     this.#append({ _tag: "Standing", position: this.#position + 1, standing: rosterState }, [])
   }
@@ -170,7 +170,7 @@ export class ReplicaStore {
   handleJournaled(write: number): void {
     invariant(
       this.#startPosition + write <= this.#position,
-      "the synced position must not exceed the journal position",
+      "the journal position synced to disk must not exceed the last position written",
     )
     this.#synced = this.#startPosition + write
     while ((this.#syncWaiters[0]?.position ?? Infinity) <= this.#synced) this.#syncWaiters.shift()?.callback()

@@ -186,7 +186,10 @@ export class WriteRounds {
   #applyLocally(round: Round): void {
     const { store, replica, epoch } = this.#state
     const { write, asked, rejected } = round
-    invariant(round.stage === "proposed", "the coordinator must apply a write only once")
+    invariant(
+      round.stage === "proposed",
+      "the replica that coordinates a write must apply the write locally only once",
+    )
     round.stage = "taken"
     if (round.isDoubted) {
       // A new token invalidates all earlier confirmations.
@@ -221,7 +224,7 @@ export class WriteRounds {
     if (epoch !== write.epoch || !write.route.preferred.includes(by)) return
     invariant(
       round.stage !== "proposed",
-      "the coordinator must apply a write before other replicas confirm storing it",
+      "the replica that coordinates a write must apply the write locally before other replicas acknowledge the write",
     )
     holders.add(by)
     if (round.stage === "taken" && holders.size >= write.needed) {

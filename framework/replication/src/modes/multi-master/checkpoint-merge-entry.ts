@@ -30,7 +30,7 @@ const codec = versionedStruct(Format.MultiMasterJoinEntry, "join entry", {
   position: withValidation(
     varint,
     (position) => position > 0,
-    "join entry has position 0, but journal positions start at 1",
+    "the journal entry for a merged peer checkpoint has position 0, but journal positions start at 1",
   ),
   seen: causalHistoryCodec,
   ms: varint,

@@ -356,6 +356,7 @@ const UNRECORDED_DETAIL =
   "The replica that the command was sent to has restarted and has no record of the command."
 const TIMEOUT_DETAIL =
   "The replica that the command was sent to did not reply before the deadline, and no other replica reported a result."
-const SUPERSEDED_DETAIL = "This call was superseded by another retry of the same command."
+const SUPERSEDED_DETAIL =
+  "client.retry() was called again for the same command. Await that newer call for the result."
 const OUTCOME_UNKNOWN_ADVICE =
-  "The command may or may not take effect. client.retry(error) returns its result, and executes it again only if it is certain that no replica has recorded it."
+  "The command may or may not take effect. Call client.retry(error) to get the result. The retry executes the command again only when no replica can have recorded the first attempt."

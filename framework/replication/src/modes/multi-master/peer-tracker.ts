@@ -158,7 +158,10 @@ export class PeerTracker {
 
   handleSeen(from: ReplicaId, { run, seen, since, heard }: Seen): void {
     const peer = this.#peers.get(from)
-    invariant(peer?.run === run, "a Seen message must come from the peer's current incarnation")
+    invariant(
+      peer?.run === run,
+      "a peer's progress report (Seen message) must come from the peer's current process, not from before a restart",
+    )
     peer.baseline = heard.get(this.#replica) === this.#run ? (peer.baseline ?? seen) : undefined
     peer.seen = seen
     peer.next ??= { seen, since }

@@ -66,7 +66,7 @@ export class Readiness {
     if (this.#isRecovered || this.#role !== "voter") return undefined
     const awaited = this.#awaited()
     if (awaited.length === 0) return undefined
-    return `The replica's disk may be missing acknowledged writes. It is waiting to recover them from ${awaited.join(", ")}.`
+    return `The replica's disk may be missing acknowledged writes. The replica is waiting to recover those writes from ${awaited.join(", ")}.`
   }
 
   updateRoster({ voters, standbys }: Roster): void {

@@ -119,7 +119,10 @@ export class RequestExecutor {
     if (isBehind && nowMs >= sinceMs + SESSION_WAIT_MS)
       return this.#decline(batch, { _tag: "Behind", run: identity.run, number: batch.number })
     if (this.#isFull)
-      return this.#refuse(batch, `the replica is at its limit of ${EXECUTING_MAX} pending batches`)
+      return this.#refuse(
+        batch,
+        `the replica is overloaded: the limit of ${EXECUTING_MAX} pending batches of calls is reached`,
+      )
     if (!readiness.isReady || isBehind || (!isRead && identity.writer(store.applied, nowMs) === undefined))
       this.#held.push({ request, sinceMs })
     else if (isRead) this.#read(batch)
@@ -178,7 +181,7 @@ export class RequestExecutor {
     const { store, readiness } = this.#state
     invariant(
       readiness.isRecovered && readiness.role === "voter",
-      "only a recovered voter may execute commands",
+      "a replica may execute commands only if it is a full member of the group (a voter) and has finished recovery",
     )
     this.#inFlight.add(batchKeyOf(batch))
     let [after, stable] = [store.applied, EMPTY_VECTOR]
@@ -193,10 +196,13 @@ export class RequestExecutor {
       end: ({ outcomes, rows }, actors) => {
         const { identity, nowMs, wallMs, emit } = this.#state
         const writer = identity.writer(store.applied, nowMs)
-        invariant(writer !== undefined, "a replica must have a writer name before it executes commands")
+        invariant(
+          writer !== undefined,
+          "a replica must have a writer id (the id that labels its CRDT writes) before executing commands",
+        )
         invariant(
           after.covers(stable),
-          "a journal record must not compact writes that its commands have not seen",
+          "a batch of commands may compact only writes that were already applied when the batch started",
         )
         const { client, session, number, settledBelow, commands } = batch
         const record: OperationRecord = {

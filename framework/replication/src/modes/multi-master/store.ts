@@ -178,8 +178,14 @@ export class ReplicaStore {
       }
       this.#synced += written.length + (joined === undefined ? 0 : 1)
     }
-    invariant(this.#synced <= this.#position, "the synced position must not exceed the journal position")
-    invariant(this.applied.covers(this.durable), "every durable record must be applied")
+    invariant(
+      this.#synced <= this.#position,
+      "the journal position synced to disk must not exceed the last position written",
+    )
+    invariant(
+      this.applied.covers(this.durable),
+      "every journal record on disk must already have been applied to the in-memory state",
+    )
     return done.flatMap(({ written }) => written)
   }
 
@@ -294,7 +300,10 @@ export class ReplicaStore {
 
   /** Discards recent records that all peers have, or that exceed the retention limit. */
   trim(stable: VersionVector): void {
-    invariant(this.durable.covers(stable), "every stable record must be on this replica's disk")
+    invariant(
+      this.durable.covers(stable),
+      "a journal record must be on this replica's disk before the record is treated as stored by all replicas",
+    )
     this.recent.trim(this.#persistedCheckpoint, stable)
   }
 

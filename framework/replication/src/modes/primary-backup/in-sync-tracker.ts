@@ -59,8 +59,8 @@ export class InSyncTracker {
     ).length
     if (1 + heard >= this.#sizeMin) return undefined
     return rules.replication === "synchronous"
-      ? `Too few replicas are in sync: ${1 + heard}, but \`inSyncMin\` is ${rules.inSyncMin}`
-      : `Too few backups are responding: ${heard}, but \`acknowledgements\` is ${rules.acknowledgements}`
+      ? `Too few replicas are in sync: ${1 + heard} including the primary, but \`inSyncMin\` requires ${rules.inSyncMin}`
+      : `Too few backups are responding: the primary can reach ${heard}, but \`acknowledgements\` requires ${rules.acknowledgements}`
   }
 
   /**

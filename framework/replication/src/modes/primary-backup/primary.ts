@@ -86,7 +86,7 @@ export class Primary {
   constructor(state: ReplicaState, accession: PromotionToPrimary) {
     invariant(
       state.store.history.last === state.terms.current.start,
-      "a new primary's last position must equal the start position of its term",
+      "a newly elected primary's journal must end exactly at the position where the new term starts",
     )
     this.#state = state
     this.term = state.terms.current.term

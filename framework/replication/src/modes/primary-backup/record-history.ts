@@ -96,8 +96,11 @@ export class RecordHistory {
 
   append({ record, bytes }: EncodedRecord): void {
     const { position, term } = record
-    invariant(position === this.last + 1, "record positions must be contiguous")
-    invariant(term >= this.lastTerm, "record terms must not decrease")
+    invariant(position === this.last + 1, "journal records must be appended at consecutive positions")
+    invariant(
+      term >= this.lastTerm,
+      "a journal record's election term must not be lower than the previous record's term",
+    )
     this.#records.push({ record, bytes })
     const kept = this.lastTerm === term ? this.#spans.slice(0, -1) : this.#spans.slice(1 - SPANS_MAX)
     this.#spans = [...kept, { term, last: position }]

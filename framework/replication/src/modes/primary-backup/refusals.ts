@@ -9,15 +9,15 @@ export interface BatchRefusal {
 
 export const PRIMARY_BUSY: BatchRefusal = {
   reason: "Overloaded",
-  detail: "The primary is at its limit of pending batches",
+  detail: "The primary has reached its limit of pending batches of calls",
 }
 export const REFUSAL_DEADLINE_EXPIRED_IN_QUEUE: BatchRefusal = {
   reason: "Overloaded",
-  detail: "The call was queued behind other calls on the same actor until its deadline",
+  detail: "The call's deadline passed while the call was queued behind other calls on the same actor",
 }
 export const NOT_STARTED_BY_DEADLINE: BatchRefusal = {
   reason: "Overloaded",
-  detail: "The primary had not started the call by its deadline",
+  detail: "The call's deadline passed before the primary could start the call",
 }
 export const QUERY_EXCEEDS_DEADLINE: BatchRefusal = {
   reason: "Overloaded",
@@ -25,7 +25,7 @@ export const QUERY_EXCEEDS_DEADLINE: BatchRefusal = {
 }
 export const ALREADY_REFUSED: BatchRefusal = {
   reason: "Overloaded",
-  detail: "The primary already refused an earlier copy of this request",
+  detail: "The client resent a request that the primary had already refused",
 }
 
 /** The keys of recently refused batches, so that a delayed copy of one is refused too. */

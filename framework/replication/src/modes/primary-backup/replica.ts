@@ -193,7 +193,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     if (log.logId !== this.#options.logId)
       return this.#halt(
         "log-recreated",
-        `the log was recreated: its id is ${log.logId}, but this replica expects ${this.#options.logId}`,
+        `the log was deleted and recreated: the log in NATS has id ${log.logId}, but this replica's data belongs to the log with id ${this.#options.logId}`,
       )
     const firstSeq = Math.max(log.firstSeq, this.#firstSeqAfterGap)
     const isBehind = firstSeq > Math.max(1, this.#logCursor.seq)

@@ -65,7 +65,8 @@ export type ClientRequest = CodecValue<typeof ClientRequest>
 const batchNumber: Codec<number> = mapCodec(optionalVarint, {
   toWire: (number) => number,
   fromWire(number) {
-    if (number === undefined) throw new Malformed("reply has no batch number")
+    if (number === undefined)
+      throw new Malformed("a replica's reply is missing the number of the batch that it answers")
     return number
   },
 })

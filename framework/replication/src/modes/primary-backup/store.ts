@@ -154,7 +154,10 @@ export class ReplicaStore {
   ): Generator<{ readonly record: JournalRecord; readonly answer: StoredBatchResult }> {
     while (this.#committed < position) {
       const written = this.#history.settle(this.#committed + 1)
-      invariant(written !== undefined, "a record must be in memory when it is committed")
+      invariant(
+        written !== undefined,
+        "a journal record must still be in memory when the replica commits that record",
+      )
       this.#committed++
       const { record, bytes: whole } = written
       this.#rows.committed(record.count, whole.length)

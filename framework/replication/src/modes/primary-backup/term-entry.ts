@@ -110,7 +110,7 @@ export const incarnationCodec: Codec<Incarnation> = struct({
   incarnation: withValidation(
     text,
     (id) => id.length <= INCARNATION_LENGTH_MAX,
-    `incarnation id is longer than ${INCARNATION_LENGTH_MAX} characters`,
+    `the id of the replica process (incarnation id) is longer than ${INCARNATION_LENGTH_MAX} characters`,
   ),
 })
 
@@ -171,5 +171,7 @@ export function encodeCandidacy(candidacy: Omit<Candidacy, "_tag">): Buffer {
 function readTermEntry({ kind, body }: ModeSpecificEntry): LeaseRenewal | Candidacy {
   if (kind === RENEWAL) return { _tag: "Renewal", ...decode(renewalCodec, body) }
   if (kind === CANDIDACY) return { _tag: "Candidacy", ...decode(candidacyCodec, body) }
-  throw new Malformed(`log entry of kind ${kind} belongs to another replication mode`)
+  throw new Malformed(
+    `the log contains an entry of kind ${kind}, which belongs to a replication mode other than primary-backup`,
+  )
 }

@@ -313,7 +313,10 @@ export class ActiveBuildTracker {
    */
   #successor(): Build | undefined {
     const stated = this.#stated?.build
-    invariant(stated !== undefined, "a next build can be chosen only if the group has an active build")
+    invariant(
+      stated !== undefined,
+      "the log must record which code version the group currently executes before the group can switch to another version",
+    )
     let found: { readonly build: Build; readonly count: number; readonly at: number } | undefined
     for (const build of new Map(
       this.#roster.voters.flatMap((voter) => {
@@ -403,7 +406,9 @@ export class ActiveBuildTracker {
     const buildAt = (index: number): Build => {
       const build = builds[index]
       if (build === undefined)
-        throw new Malformed("the checkpoint header refers to a build that it does not contain")
+        throw new Malformed(
+          "the checkpoint header is corrupt: a build index points outside the header's list of builds (code versions)",
+        )
       return build
     }
     this.#roster = roster

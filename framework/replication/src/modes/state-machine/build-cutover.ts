@@ -285,12 +285,12 @@ export class BuildCutover {
   get waitReason(): string | undefined {
     const { statement, uncertified } = this.#stated
     if (!this.#isFollowing || statement === undefined || this.#isOwnBuildActive) return undefined
-    const what = `this replica's build differs from the group's active build (${summarizeDifferences(this.#differences)})`
+    const what = `this replica's build (code version) differs from the build that the group currently executes (${summarizeDifferences(this.#differences)})`
     if (uncertified === undefined)
-      return `${what}. It follows the log without executing, and takes over once enough replicas run its build`
+      return `${what}. This replica reads the log but executes no commands. The group switches to this replica's build once enough replicas run the same build`
     const { from, to } = uncertified
     const engine = statement.build.parts.get("Node")
-    return `${what}. Build ${statement.build.digest.slice(0, 8)}${engine === undefined ? "" : ` (Node ${engine})`} may have returned results for entries ${from} to ${to}, and too few replicas have checkpointed them. Start one more replica with that build, wait until it is ready, then restart it with the new build`
+    return `${what}. The group cannot switch builds yet: callers may have received results for log entries ${from} to ${to}, but too few replicas have checkpointed those entries. Start one of the group's replicas with the old build ${statement.build.digest.slice(0, 8)}${engine === undefined ? "" : ` (Node ${engine})`}. Wait until that replica is ready, then restart that replica with the build that you are deploying`
   }
 
   get #differences(): ReadonlyArray<string> {
@@ -324,12 +324,14 @@ function assertCanSucceed(own: Build, stated: Build, seq: number): void {
     if (missing.length + added.length > 0)
       throw new WrongBuild(
         type,
-        `at version ${version} (entry ${seq}), but in this build the class ${describeFieldChanges(missing, added)} at the same version`,
+        `at version ${version} (log entry ${seq}). In this build the class ${describeFieldChanges(missing, added)}, but the class version was not raised`,
         `raise the class to version ${version + 1}, and add a migration from version ${version} that produces the new fields`,
       )
   }
   if (!canTakeOverStateFromBuild(own.classes, stated.classes))
-    throw new Error("internal error: an incompatible build passed the build checks")
+    throw new Error(
+      "internal error: this build passed the per-class compatibility checks, but cannot load the state written by the group's current build",
+    )
 }
 
 function describeFieldChanges(missing: ReadonlyArray<string>, added: ReadonlyArray<string>): string {

@@ -157,7 +157,7 @@ export class CandidateBuildVerifier {
   #execute(entry: Entry): void {
     if (this.#cursor.follow(entry) !== "next")
       throw new Error(
-        `the log skipped from entry ${this.#cursor.seq} to entry ${entry.seq}; it may have been truncated`,
+        `the log skipped from entry ${this.#cursor.seq} to entry ${entry.seq}; the entries in between may have been truncated`,
       )
     const [own, stated] = [this.#own.execute(entry), this.#stated?.execute(entry)]
     if (own === undefined) return

@@ -423,7 +423,7 @@ export class CheckpointTracker {
     const own = stable && this.#taken.get(stable.seq)
     if (stable !== undefined && own !== undefined && own.state !== stable.state)
       return {
-        diverged: `this replica's state digest at entry ${stable.seq} is ${own.state.slice(0, 12)}, but a quorum of replicas attests ${stable.state.slice(0, 12)}`,
+        diverged: `this replica's state has diverged: its state digest at entry ${stable.seq} is ${own.state.slice(0, 12)}, but a quorum of replicas reports ${stable.state.slice(0, 12)}`,
       }
     const confirmed = own !== undefined && !own.isReplayed
     return { confirmed }

@@ -261,7 +261,7 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
     const { decision, statement } = pending.ballot
     invariant(
       statement !== undefined,
-      "a batch must have a quorum of matching votes before its calls complete",
+      "a quorum of replicas must return the same result for a batch before the client completes the batch's calls",
     )
     for (const dissent of this.#audit.decided(pending, decision, nowMs)) this.#session.emit(dissent)
     if (pending.kind === "opening") {
@@ -288,7 +288,7 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
   /** Returns the error for a command that was still unsent at its deadline. */
   #unsentError(): LockstepError {
     if (this.#session.isOpen)
-      return new Overloaded("The call's deadline passed while it was queued behind earlier commands")
+      return new Overloaded("The call's deadline passed while the call was queued behind earlier commands")
     // An opening that was resent for a new quorum can outlive the call.
     const opening =
       this.#unconfirmed ??

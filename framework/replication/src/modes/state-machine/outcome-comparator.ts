@@ -124,7 +124,7 @@ export class OutcomeComparator {
       const [name, voted, mine] = [batch.methods[method], theirs[index], ours[index]]
       invariant(
         name !== undefined && voted !== undefined && mine !== undefined,
-        "each call must have an outcome",
+        "each compared call must have a method name and a result from both builds",
       )
       const difference = voted.equals(mine)
         ? undefined

@@ -181,7 +181,8 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
       missing: this.ballot.missing,
       command: undefined,
       seq: undefined,
-      detail: "Could not open a session for the command: too few replicas confirmed it.",
+      detail:
+        "The command was not sent: the client must first open a session, and too few replicas confirmed the new session.",
     })
   }
 
@@ -209,7 +210,7 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
       ? new NoQuorum({
           ...undecided,
           seq,
-          detail: `Too few matching votes arrived for the command at log position ${seq}.`,
+          detail: `Too few replicas returned matching results for the command at log position ${seq}.`,
         })
       : new OutcomeUnknown({ ...undecided, detail: `The log did not confirm the command in time${doubt}.` })
   }

@@ -270,7 +270,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       return this.#halt(
         outputs,
         "log-recreated",
-        `the log was recreated: its id is ${log.logId}, but this replica has executed log ${this.#options.logId}`,
+        `the log was deleted and recreated: the log in NATS has id ${log.logId}, but this replica's data belongs to the log with id ${this.#options.logId}`,
       )
     const isFetching = this.#transfer !== undefined || this.#fetchFrom !== undefined
     if (log.firstSeq > Math.max(1, this.#cursor.seq) || isFetching)
@@ -292,7 +292,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       return this.#halt(
         outputs,
         "log-gap",
-        `the log starts at entry ${firstSeq}, beyond this replica's position, and checkpoints are disabled, so it cannot catch up`,
+        `this replica cannot catch up: it needs log entries before entry ${firstSeq}, but those entries were deleted, and checkpoints are disabled`,
       )
     const known = this.#voter.latest
     this.#transfer ??= this.#newTransfer(firstSeq)
@@ -470,7 +470,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       return this.#halt(
         outputs,
         "wrong-build",
-        `${this.#build.waitReason}. This replica halted, because a schema change needs checkpoints and they are disabled`,
+        `${this.#build.waitReason}. This replica halted, because changing class versions requires checkpoints, and checkpoints are disabled`,
       )
     if (effect === "wrong-past") {
       this.#fetchFrom = seq + 1

@@ -52,7 +52,7 @@ export class SchemaTracker {
   constructor(definitions: ReadonlyMap<string, ActorDefinition>) {
     invariant(
       definitions.size <= SCHEMA_ACTOR_TYPES_MAX,
-      "a group must not host more classes than a schema can hold",
+      "the number of actor classes in a group must not exceed SCHEMA_ACTOR_TYPES_MAX",
     )
     this.#versions = new Map([...definitions].map(([type, { version }]) => [type, version]))
     this.#schema = { number: 0, versions: this.#versions }
@@ -150,14 +150,14 @@ export class SchemaTracker {
     const { type, theirs, own } = found
     const what =
       theirs === undefined
-        ? `class ${type} is not part of the schema`
+        ? `class ${type} is not one of the group's actor classes`
         : `class ${type} is at version ${theirs}`
     const where = since === 0 ? "the group's replicas report that" : `log entry ${since} declares that`
     const here = own === undefined ? "this build does not include the class" : `this build has version ${own}`
     const isOld = (theirs ?? 0) > (own ?? 0)
     const remedy = isOld
-      ? "start a build with that version"
-      : "this replica waits for a checkpoint taken at the upgrade. Call upgradeSchema() while enough replicas still run the previous build"
+      ? "restart this replica with code that has the class version that the group uses"
+      : "this replica cannot execute commands until the group has upgraded its class versions and taken a checkpoint. To upgrade, call upgradeSchema() while a quorum of replicas still runs the previous code"
     return `${where} ${what}, but ${here}: ${remedy}`
   }
 

@@ -99,7 +99,7 @@ export class VoteAudit {
     const [decided, voted] = [ballot.statement, ballot.statementOf(replica)]
     invariant(
       decided !== undefined && voted !== undefined,
-      "reporting a dissenting vote requires both that vote and the quorum's result",
+      "to report that a replica disagreed with the quorum, the client must have both the replica's result and the quorum's result",
     )
     return {
       _tag: "Dissent",

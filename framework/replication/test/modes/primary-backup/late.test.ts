@@ -386,7 +386,7 @@ it("each replica reports once that unread log entries were deleted", () => {
   group.advance(20_000)
   for (const { status } of group.names.map((name) => group.replica(name)))
     expect(status.waits).toMatch(
-      /^the log starts at entry \d+, .* entries that were still needed have been deleted/,
+      /^this replica cannot catch up: .* before entry \d+, but those entries were deleted, and no other replica/,
     )
   expect(group.seen.waits.length).toBe(3)
 })

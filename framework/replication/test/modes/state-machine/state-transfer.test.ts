@@ -156,7 +156,7 @@ describe("a replica that fetches a checkpoint", () => {
     expect(fetching.transfer.waitReason).toBeUndefined()
     fetching.run(1)
     expect(fetching.transfer.waitReason).toMatch(
-      /^the log starts at entry 1, .* entries that were still needed have been deleted/,
+      /^this replica cannot catch up: .* before entry 1, but those entries were deleted, and no other replica/,
     )
     fetching.transfer.read(attested(library, 7, [r0, r1]))
     expect(fetching.run(10)).toEqual(rows)

@@ -50,7 +50,7 @@ describe("a replica whose build is older than the log's schema", () => {
   it("reports the reason once and does not halt", () => {
     const { group, seq } = stopped()
     group.settle()
-    const why = `log entry ${seq} declares that class Tally is at version 2, but this build has version 1: start a build with that version`
+    const why = `log entry ${seq} declares that class Tally is at version 2, but this build has version 1: restart this replica with code that has the class version that the group uses`
     for (const member of group.members) {
       expect(group.waitsOf(member)).toEqual([why])
       expect(member.protocol?.status.waits).toBe(why)
@@ -93,7 +93,9 @@ describe("a replica whose build is older than the log's schema", () => {
     expect(group.holders(seq)).toBe(2)
     group.settle()
     expect(group.member(1).protocol?.status).toMatchObject({ applied: seq, executed: 0, halted: undefined })
-    expect(group.waitsOf(group.member(1)).at(-1)).toMatch(/start a build with that version$/)
+    expect(group.waitsOf(group.member(1)).at(-1)).toMatch(
+      /restart this replica with code that has the class version that the group uses$/,
+    )
     expect(keptSchema(group.member(1))).toMatchObject({ seq, since: seq, number: 2 })
     expect(group.holders(seq)).toBe(3)
     // Now another replica can lose its disk.
@@ -111,7 +113,9 @@ describe("a replica whose build is older than the log's schema", () => {
     group.member(1).restart()
     group.settle()
     expect(group.member(1).protocol?.status).toMatchObject({ applied: 0, executed: 0, halted: undefined })
-    expect(group.waitsOf(group.member(1)).at(-1)).toMatch(/start a build with that version$/)
+    expect(group.waitsOf(group.member(1)).at(-1)).toMatch(
+      /restart this replica with code that has the class version that the group uses$/,
+    )
     group.member(1).restart(TallyOfTenths)
     group.settle()
     expect(group.member(1).protocol?.status).toMatchObject({ waits: undefined, caughtUp: true })
@@ -189,7 +193,7 @@ describe("a replica with the new build", () => {
     group.settle()
     expect(group.answers(number)).toEqual(["r0: 7", "r1: 7"])
     expect(group.waitsOf(early).at(-1)).toMatch(
-      /Tally is at version 1, but this build has version 2: this replica waits/,
+      /Tally is at version 1, but this build has version 2: this replica cannot execute commands until/,
     )
     const seq = group.state(2, 2)
     group.settle()
