@@ -60,7 +60,7 @@ it("a query uses the caller's read quorum, or else that of its class", async () 
 
 it("an option that the mode cannot support is rejected with the reason", async () => {
   const client = createInMemoryClient([Visits])
-  expect(() => client.actor(Visits, "a", { r: 4 })).toThrow(/`r` must be .* `n` \(3\), .* but is 4/)
+  expect(() => client.actor(Visits, "a", { r: 4 })).toThrow(/`r` must be .* `n` \(3\), but is 4/)
   expect(() => client.actor(Visits, "a", { r: 1, reads: "linearizable" })).toThrow(
     /at least the class's read quorum \(2\)/,
   )

@@ -76,7 +76,7 @@ describe("a group", () => {
     await create("steady", { partitions: 1 })
     const { differences } = await create("steady", { partitions: 1, checkpointEveryBatches: 500 })
     expect(differences).toEqual([
-      expect.stringMatching(/checkpointEveryBatches 10000, but 500 was requested/),
+      expect.stringMatching(/checkpointEveryBatches set to 10000, but 500 was requested/),
     ])
     const events: Array<HostEvent> = []
     await using _ = await host({
@@ -90,7 +90,7 @@ describe("a group", () => {
     const told = events.flatMap((event) => (event.event === "group-differs" ? [event.detail] : []))
     expect(told).toEqual([
       expect.stringMatching(/log\.maxBytes 67108864, but 1073741824 was requested: call createGroup/),
-      expect.stringMatching(/checkpointEveryBatches 10000, but 500/),
+      expect.stringMatching(/checkpointEveryBatches set to 10000, but 500/),
     ])
   })
 
