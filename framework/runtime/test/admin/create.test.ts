@@ -89,7 +89,9 @@ describe("a group", () => {
     })
     const told = events.flatMap((event) => (event.event === "group-differs" ? [event.detail] : []))
     expect(told).toEqual([
-      expect.stringMatching(/log\.maxBytes 67108864, but 1073741824 was requested: call createGroup/),
+      expect.stringMatching(
+        /log\.maxBytes set to 67108864, but 1073741824 was requested: to raise the limit, call createGroup/,
+      ),
       expect.stringMatching(/checkpointEveryBatches set to 10000, but 500/),
     ])
   })

@@ -210,7 +210,7 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
       ? new NoQuorum({
           ...undecided,
           seq,
-          detail: `Too few replicas returned matching results for the command at log position ${seq}.`,
+          detail: `Too few replicas returned the same result for the command at log position ${seq}.`,
         })
       : new OutcomeUnknown({ ...undecided, detail: `The log did not confirm the command in time${doubt}.` })
   }
