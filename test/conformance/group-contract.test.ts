@@ -61,9 +61,7 @@ describe.each(FOUR_MODES)("a %s group", (_, mode) => {
     for (const other of others)
       await expect(async () => client.actor(walletIn(other), "a").deposit(1n)).rejects.toThrow(refusal(other))
     for (const name of ["conformance/Bell", "conformance/Wallet"])
-      await expect(client.actor(bellIn(mode, name), "a").ring()).rejects.toThrow(
-        new RegExp(`this group (hosts no|has no actor method) ${name}/ring`),
-      )
+      await expect(client.actor(bellIn(mode, name), "a").ring()).rejects.toThrow(`hosts no ${name}/ring`)
     expect(await client.actor(walletIn(mode), "a").deposit(5n)).toBe(5n)
   })
 })

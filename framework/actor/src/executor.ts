@@ -135,7 +135,7 @@ export class Executor {
     if (definition === undefined || actor === undefined || member === undefined)
       return refuse(
         definition === undefined ? "UnknownActor" : "UnknownMethod",
-        `this group has no actor method ${execution.actors[command.actor]?.type}/${command.member}`,
+        `this group hosts no ${execution.actors[command.actor]?.type}/${command.member}`,
       )
     const denied = accessDenialReason(member, execution.client, callers)
     if (denied !== undefined) return refuse("Forbidden", denied)

@@ -22,9 +22,8 @@ export function validateArgumentsAtReplica(member: ActorMethod, args: Array<unkn
     )
   const tooMany = args.length > schemas.length ? argumentCountProblem(member, args) : undefined
   if (tooMany !== undefined) return tooMany
-  const instances = hasInstanceIndexesArgument(schemas, args)
-    ? (args.pop() as ReadonlyArray<number>)
-    : undefined // checked by hasInstanceIndexesArgument
+  const hasIndexes = hasInstanceIndexesArgument(schemas, args)
+  const instances = hasIndexes ? (args.pop() as ReadonlyArray<number>) : undefined // checked just above
   const given = args.length
   const validators = validatorsOf(member, schemas)
   for (let i = 0; i < schemas.length; i++) {

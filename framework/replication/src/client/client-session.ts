@@ -13,7 +13,7 @@ import { Outboxes } from "./outboxes.ts"
 import { UnknownOutcomeBatches } from "./undecided-batches.ts"
 import { withoutPostponedOutcomes, isSessionExpired, SendWindow } from "./send-window.ts"
 
-/** A batch that has been sent, with the flags that each replication mode's client must provide for it. */
+/** A batch that has been sent, with the mode's view of whether it is decided or expects a prompt reply. */
 interface InFlightBatch<Call> extends ClientBatch<Call> {
   /** True if the batch was sent recently and has not been resent, so that its reply is expected soon. */
   readonly isPrompt: boolean

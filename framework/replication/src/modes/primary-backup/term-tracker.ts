@@ -98,7 +98,7 @@ export class TermTracker {
   readonly #rules: PrimaryBackupRules
   #roster: Roster
   #current: TermState
-  /** Candidacies since the last renewal, by replica. */
+  /** Each replica's offer to become the primary, if it made one since the primary last renewed its lease. */
   #candidacies = new Map<ReplicaId, Candidacy>()
   #firstCandidacyNs = 0n
   /** The lease duration as declared by the primary, whose configuration may differ from this replica's. */
