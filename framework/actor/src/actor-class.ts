@@ -43,7 +43,7 @@ export interface ActorMethod {
   readonly allow: ReadonlySet<string> | undefined
   /**
    * Whether the method's last parameter receives the `ActorContext` or an ordinary argument. If the method
-   * declares argument schemas, this describes the parameter that follows those with a schema.
+   * declares argument schemas, the classified parameter is instead the first parameter that has no schema.
    */
   readonly lastParameter: ContextParameterClassification
   /** Number of declared parameters, including the context. */

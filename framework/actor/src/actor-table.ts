@@ -122,8 +122,9 @@ export class ActorTable {
   }
 
   /**
-   * Starts tracking which actors change, for checkpoints. With `passivation`, checkpointed actors may be
-   * evicted from memory.
+   * Starts tracking which actors change, so that checkpoints can store the changed actors. Passing
+   * `passivation` (the eviction options) also allows the table to evict actors from memory after a checkpoint
+   * has stored them.
    */
   trackChanges(passivation?: ActorEvictionOptions): ChangeTracker {
     if (passivation !== undefined)
@@ -144,9 +145,9 @@ export class ActorTable {
   }
 
   /**
-   * Evicts checkpointed actors from memory until they fit within the memory limit. Call this once the
-   * checkpoint at log position `seq` can be read. An actor that a command has used since that checkpoint is
-   * not evicted.
+   * Evicts actors that a checkpoint has stored, until the remaining checkpointed actors fit within the memory
+   * limit. Call this method once the checkpoint at log position `seq` is readable. An actor stays in memory
+   * if a command has used the actor since that checkpoint.
    */
   evictCheckpointed(seq: number): void {
     this.#passivation?.residents.evict(seq, (resident) => {
@@ -357,7 +358,10 @@ export class ActorTable {
     return undefined
   }
 
-  /** Runs the call and rolls back a failed command. Returns whether its changes were kept. */
+  /**
+   * Runs a command or query. If a command fails, restores the actor's earlier state. Returns true if the call
+   * ran and was not rolled back.
+   */
   #executeAtomically(
     writer: ByteWriter,
     target: ResolvedMethod,
@@ -396,8 +400,9 @@ export class ActorTable {
   }
 
   /**
-   * Runs the command, then reruns it on a copy of the previous state, and refuses it if the two runs
-   * disagree. Returns whether its changes were kept.
+   * Checks a command for determinism by running it twice: first on the actor, then on a copy of the actor's
+   * earlier state. If the two runs give different results or states, undoes the command and writes a refusal
+   * as its outcome. Returns true if the command's changes to the actor were kept.
    */
   #executeTwice(
     writer: ByteWriter,
@@ -475,7 +480,11 @@ function digestLineOf({ type, key, bytes }: ActorRow): string {
   return `${type} ${JSON.stringify(key)} ${digest(bytes)}`
 }
 
-/** Returns the undo log for the actor's next call, starting a new one if the current one is full. */
+/**
+ * Returns the undo log in which to record the actor's next call. If the actor has no undo log or the log is
+ * full, starts a new log from a snapshot of the actor's state. If the state cannot be encoded as a snapshot,
+ * extends the full log instead, or returns `Unsupported` if there is no log to extend.
+ */
 function undoLogOf(resident: ResidentActor): UndoLog<ExecutedCall> | Unsupported {
   const { undo } = resident
   if (undo?.isDue === false) return undo

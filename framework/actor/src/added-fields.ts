@@ -5,11 +5,14 @@ import { WrongBuild } from "./migration.ts"
 import { EncodedActor, type ActorDecodedFromRow, FrozenActor, encodeActorRow } from "./row.ts"
 
 /**
- * Decodes a stored actor (`row`) on a primary, and adds the fields that its class has gained since the row
- * was written. Each added field gets its initial value, both in the instance and in the returned `row`.
+ * Decodes a stored actor (`row`) on a primary replica. The class may have gained fields since the row was
+ * written. This function gives those fields their initial values, both in the instance and in the returned
+ * `row`.
  *
- * A build that adds fields without raising the class version is normally rejected, but that check needs a
- * record of the old class, which may not exist. Throws WrongBuild if a field appears to have been renamed.
+ * Lockstep normally rejects code that adds fields without raising the class version. This function covers the
+ * case in which that check was impossible because no description of the old class existed.
+ *
+ * Throws WrongBuild if the row both lacks a field and has an unknown field, which suggests a rename.
  */
 export function decodeActorAddingMissingFields(
   definition: ActorDefinition,
@@ -38,9 +41,9 @@ const DELETES_ANY = /\bdelete\s+this\s*\[|[(,=]\s*this\s*[,);\n]/
 const DELETES_FIELD = /\bdelete\s+this\.([\p{ID_Continue}$]+)(?![\p{ID_Continue}$.[])/gu
 
 /**
- * Returns the names of the fields that every actor of the class must have: those with an initial value that
- * the class's code never deletes. Fields that the code may delete are excluded, so that loading an actor does
- * not bring a deleted field back.
+ * Returns the names of the fields that every actor of the class must have. A field is required if it has an
+ * initial value and the class's code never deletes the field. The second condition prevents a deliberately
+ * deleted field from reappearing when an actor is loaded.
  */
 function requiredFields(definition: ActorDefinition): ReadonlyArray<string> {
   const known = REQUIRED.get(definition)

@@ -6,8 +6,9 @@ import { hasInstanceIndexesArgument } from "./rehydrate.ts"
 // Replicas vote on the error texts in this file. Change these texts only with `SEMANTICS_VERSION`.
 
 /**
- * Decodes a call's arguments, and a command's idempotency key if it has one. Returns an error text for
- * invalid bytes, since a forged envelope may contain anything.
+ * Decodes a call's arguments. If the call is a command with an idempotency key, returns the key together with
+ * the arguments. The bytes come from a client and may be forged, so invalid bytes produce an error message as
+ * the return value instead of an exception.
  */
 export function readArguments(
   member: ActorMethod,

@@ -85,8 +85,9 @@ function encodeChecked(
 }
 
 /**
- * Checks argument count and primitive types on the client, using compiler metadata, for a method without
- * schemas.
+ * Client-side argument check for a method that declares no schemas. Throws `InvalidArgument` if the number of
+ * arguments is wrong, or if an argument does not have the primitive type that TypeScript's decorator metadata
+ * records for its parameter.
  */
 function checkHints(target: string, member: ActorMethod, args: ReadonlyArray<unknown>): void {
   if (args.length > member.parameters)

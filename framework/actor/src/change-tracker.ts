@@ -32,8 +32,9 @@ export class ChangeTracker {
   readonly #onTaken: (resident: ResidentActor, bytes: number, seq: number) => void
   readonly #onUnsupported: (type: string, resident: ResidentActor, seq: number, problem: Unsupported) => void
   /**
-   * Actor states that were encoded ahead of time for the checkpoint in progress, because a command was about
-   * to run on an actor that the checkpoint had not stored yet.
+   * Encoded actor states that the checkpoint in progress has yet to store. An actor's state is saved here
+   * just before a command runs on the actor, so that the checkpoint still gets the state from before the
+   * command.
    */
   #saved: Array<ActorRow> = []
   #markedSeq = 0
@@ -55,9 +56,9 @@ export class ChangeTracker {
   }
 
   /**
-   * Records that the next checkpoint must store this actor. If the checkpoint in progress still needs the
-   * actor, encodes its current state first. Call this before the first command that runs on the actor after
-   * each `mark()`.
+   * Records that the next checkpoint must store this actor. If a checkpoint is in progress and has not stored
+   * the actor yet, first saves the actor's current state for that checkpoint. `mark()` starts each
+   * checkpoint. After each `mark()`, call this method before the first command runs on the actor.
    */
   touch(touched: ActorsAwaitingCheckpoint, resident: ResidentActor): void {
     if (resident.change === "owed") this.#saved.push(this.#rowOf(touched.definition, resident))
@@ -66,9 +67,10 @@ export class ChangeTracker {
   }
 
   /**
-   * Frees heap memory: replaces each actor instance that was used since the latest checkpoint started with
-   * its encoded state. The encoded bytes live outside the JavaScript heap, and the next checkpoint stores
-   * them unchanged. An actor whose state cannot be encoded remains an instance.
+   * Frees heap memory by replacing actor instances with their encoded state. Applies to the actors that
+   * commands have used since the latest checkpoint started. The encoded bytes live outside the JavaScript
+   * heap, and the next checkpoint stores those bytes unchanged. An actor whose state cannot be encoded
+   * remains an instance.
    */
   deactivateTouched(): void {
     for (const { definition, since } of this.#types.values())
@@ -110,12 +112,12 @@ export class ChangeTracker {
   }
 
   /**
-   * Returns the next rows (encoded actor states) of the checkpoint in progress, at most `countMax` of them.
+   * Returns the next rows (encoded actor states) of the checkpoint in progress, at most `countMax` rows.
    *
-   * If decoding would not reproduce an actor's state exactly, for example because two fields share an object,
-   * the in-memory actor is replaced by what decoding would produce. If the state is not plain data at all,
-   * the actor is frozen: it refuses every command after the checkpoint's log position. All replicas make the
-   * same decisions.
+   * Some states do not survive encoding and decoding exactly, for example when two fields share an object.
+   * The in-memory actor is then replaced by its decoded copy. A state that is not plain data cannot be
+   * encoded at all. The actor is then frozen, which means that it refuses every command after the
+   * checkpoint's log position. All replicas replace and freeze the same actors.
    */
   take(countMax = Number.POSITIVE_INFINITY): ReadonlyArray<ActorRow> {
     const rows = this.#saved.splice(0, countMax)
@@ -148,8 +150,9 @@ export class ChangeTracker {
 }
 
 /**
- * Round-trips the actor through the value encoding: shared objects become copies, and a Buffer becomes a
- * Uint8Array. Returns undefined if the state is not plain data.
+ * Returns a copy of the actor that a checkpoint can store exactly. The copy is made by encoding and decoding
+ * the actor's fields, which duplicates shared objects and turns each Buffer into a Uint8Array. Returns
+ * undefined if the state is not plain data or has too many values to copy.
  */
 function repair(definition: ActorDefinition, actor: object): object | undefined {
   if (countValues(actor, new Map(), 0) > REPAIRED_VALUES_MAX) return undefined
@@ -186,7 +189,10 @@ function countValues(value: unknown, known: Map<object, number>, depth: number):
   return count
 }
 
-/** Freezes an actor whose state is not plain data, so that it refuses all further calls. Returns its row. */
+/**
+ * Replaces an actor whose state cannot be encoded with a `FrozenActor`, a placeholder that refuses all
+ * further calls. Returns the bytes that the checkpoint stores for the placeholder.
+ */
 function freeze({ version }: ActorDefinition, resident: ResidentActor, { message }: Unsupported): Uint8Array {
   const frozen = new FrozenActor(message)
   resident.actor = frozen

@@ -13,10 +13,13 @@ export type ActorClient<Instance> = {
 }
 
 /**
- * The type that an actor method has on the client: each overload loses its context parameter and returns a
- * promise. If the declared signature already has that form, it is used as is and keeps its type parameters.
- * Otherwise the type parameters are replaced by their constraints. The last overload is also added
- * separately, so that generic code sees a function type.
+ * The client-side type of an actor method. On the client, each overload has no context parameter and returns
+ * a promise.
+ *
+ * A method that is already declared in that form keeps its type, including its type parameters. Any other
+ * method gets a rewritten type, in which each type parameter is replaced by its constraint. The rewritten
+ * type repeats the last overload as a separate signature, so that generic code can recognise the type as a
+ * function.
  */
 type ClientMethod<Method> = Method extends (...args: infer Args) => infer Result
   ? false extends IsAsDeclared<Overloads<Method>[number]>
@@ -103,8 +106,8 @@ export function createClientMethods<Result>(
 
 /**
  * Names of the methods that JavaScript calls implicitly, such as `then` and `toJSON`. An actor's client proxy
- * gets no always-rejecting placeholder under these names, because that would break `await` and
- * `JSON.stringify` on the proxy.
+ * normally replaces each undecorated method with a stub that always rejects. Methods with these names get no
+ * stub, because the stub would break `await` and `JSON.stringify` on the proxy.
  */
 const IMPLICITLY_CALLED: ReadonlySet<string> = new Set([
   "then",

@@ -1,17 +1,19 @@
 /**
- * Whether a method's last parameter is the context. At run time `coupon?: Coupon` and `context: ActorContext`
- * look alike, so the role is inferred from the method's source.
+ * A guess at whether a method's last parameter receives the `ActorContext`. Parameter types are erased at run
+ * time, so the guess is based on the method's source code.
  *
- * - `"context"`: named and used like the context.
- * - `"either"`: named or used like the context, or unused.
- * - `"unknown"`: only passed on to other functions.
- * - `"argument"`: used in a way that rules out the context.
+ * - `"context"`: the parameter is named like the context and is used like the context.
+ * - `"either"`: the evidence is inconclusive. For example, only the name or only the usage suggests the
+ *   context, or the parameter is unused.
+ * - `"unknown"`: the method only passes the parameter to other functions.
+ * - `"argument"`: the method uses the parameter in a way that rules out the context.
  */
 export type ContextParameterClassification = "context" | "either" | "unknown" | "argument"
 
 /**
- * Infers the role of the parameter at `index` from the method's source, following calls to the class's helper
- * methods.
+ * Infers whether the method's parameter at `index` receives the `ActorContext` or an ordinary argument.
+ * Inspects the parameter's name and uses in the method's source code. If the method passes the parameter to a
+ * helper method of the class, may inspect that helper too.
  */
 export function classifyContextParameter(
   method: unknown,
@@ -51,7 +53,10 @@ export function classifyContextParameter(
 }
 
 const CONTEXT_NAME = /context|ctx/i
-/** Context properties that ordinary data rarely has. */
+/**
+ * Property names of `ActorContext` that ordinary arguments rarely have. If a method reads one of these
+ * properties from a parameter, the parameter is probably the context.
+ */
 const DISTINCT_MEMBERS: ReadonlySet<string> = new Set([
   "now",
   "seq",

@@ -18,8 +18,8 @@ export interface CrdtAdapter {
    */
   endCall?(actor: object, kind: "command" | "query"): void
   /**
-   * Returns the encoded operations on the actor since activation, undefined if there are none, or
-   * `Unsupported` if they cannot be encoded.
+   * Returns the encoded CRDT operations that were applied to the actor since `activate` created the instance.
+   * Returns undefined if there are no operations, and `Unsupported` if the operations cannot be encoded.
    */
   changesOf(actor: object): Uint8Array | Unsupported | undefined
   /**

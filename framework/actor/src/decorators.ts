@@ -50,8 +50,9 @@ export interface MethodOptions<
   /** A Standard Schema for the result. The client validates the result when it arrives. */
   readonly returns?: Returns | undefined
   /**
-   * Names of the callers that may call the method in a signed group. Others get `Forbidden`. Default: every
-   * caller.
+   * Names of the callers that may call the method. Caller names are authenticated in a signed group, that is,
+   * a group whose clients must sign their requests. A caller that is not listed gets a `Forbidden` error.
+   * Default: every caller may call the method.
    */
   readonly allow?: ReadonlyArray<string> | undefined
 }
@@ -179,9 +180,10 @@ function methodDecorator(kind: MethodMetadata["kind"], options: MethodOptions | 
 }
 
 /**
- * Resolves to `unknown` if the method matches its decorator's options, and otherwise to an unsatisfiable type
- * whose key is the error message. An overloaded method matches if its last overload does, or the union of all
- * overloads does.
+ * Compile-time check that a method's signature matches the schemas in its decorator. Resolves to `unknown` on
+ * a match. Otherwise resolves to a type that no method satisfies, and whose property name is the error
+ * message. An overloaded method passes if its last overload matches. The method also passes if the merged
+ * parameter types of all its overloads match.
  */
 type CheckedMethod<Method extends (...args: Array<never>) => unknown, Args, Returns> =
   DefiniteProblem<
@@ -199,8 +201,9 @@ type CheckedMethod<Method extends (...args: Array<never>) => unknown, Args, Retu
 type CompileError<Found extends string> = [Found] extends [never] ? unknown : { [Text in Found]: never }
 
 /**
- * Resolves to the error message `Found` if the method's signature is definitely invalid. Resolves to `never`
- * if there is no error, or if the error depends on an unresolved type parameter.
+ * Filters `Found`, the result of checking a method's signature, down to errors that are certain. Resolves to
+ * the error message if the signature is definitely invalid. Resolves to `never` if there is no error, or if
+ * the error depends on an unresolved type parameter.
  */
 type DefiniteProblem<Found, Method> = {
   [Text in SignatureProblems]: IsNever<Found extends Text ? never : true, Found, NameOf<Method>> extends true
@@ -210,17 +213,21 @@ type DefiniteProblem<Found, Method> = {
 type NameOf<Method> = Method extends (...args: never) => unknown ? "method" : never
 
 /**
- * Resolves to `true` if `Value` is definitely `never`. `Source` is the type that `Value` was computed from.
- * If `Source` depends on an unresolved type parameter, as in a class declared inside a generic function, the
- * result is `false`.
+ * Resolves to `true` if `Value` is definitely `never`, and to `false` otherwise. `Source` is the type from
+ * which `Value` was computed.
  *
- * A plain conditional type would stay unresolved in that case, and the compiler would reject the decorated
- * class. This type compares two object types instead. The compiler resolves such a comparison immediately if
- * it fails for every type argument, which it tests by substituting a wildcard type that is assignable even to
- * `never`. The inner conditional detects that wildcard and makes the comparison fail.
+ * `Source` may depend on an unresolved type parameter, as in a class declared inside a generic function. A
+ * plain conditional type would then stay unresolved, and the compiler would reject the decorated class.
+ * `IsNever` resolves to `false` in that case, as follows:
+ *
+ * 1. The outer conditional compares two object types.
+ * 2. The compiler tests whether the comparison fails for every type argument. For this test, the compiler
+ * substitutes a wildcard type that is assignable even to `never`.
+ * 3. The inner conditional detects the wildcard and makes the comparison fail, so the compiler picks `false`
+ * immediately.
  *
  * `Key` can be any string type that is known only at the use site. Without `Key`, the compiler would evaluate
- * this type once for all uses.
+ * `IsNever` once for all uses.
  */
 type IsNever<Value, Source, Key extends string> = {
   readonly [At in Key]: { readonly source: Source } extends { readonly source: never } ? "open" : Value
@@ -266,8 +273,9 @@ type ResultProblem<Result, Returns> = Returns extends StandardSchemaV1
   : "none"
 
 /**
- * Resolves to `unknown` if the mode can execute the class, and otherwise to an unsatisfiable type whose key
- * is the error message.
+ * Compile-time check that the class has no asynchronous command or query if its replication mode requires
+ * synchronous methods. Resolves to `unknown` if the check passes. Otherwise resolves to a type that no class
+ * satisfies, and whose property name is the error message.
  */
 type CheckedClass<ClassMode extends Mode, Instance> = ClassMode["traits"]["executes"] extends
   | "primary"
@@ -320,7 +328,11 @@ type Readable<Value> = 0 extends 1 & Value
         : Value extends object
           ? { readonly [Key in keyof Value]: Readable<Value[Key]> }
           : Value
-/** The parameter types as the schemas see them: an omitted optional parameter is passed as `undefined`. */
+/**
+ * Converts a parameter list so that each optional parameter becomes a required parameter that also accepts
+ * `undefined`. Argument schemas are checked against this form, because a schema receives `undefined` for an
+ * omitted argument.
+ */
 type Filled<Declared extends ReadonlyArray<unknown>, Whole = Required<Declared>> = {
   [I in keyof Whole]: I extends keyof Declared
     ? Declared extends { readonly [J in I]: Declared[I] }

@@ -320,8 +320,9 @@ const PRIMITIVES: ReadonlyMap<unknown, string> = new Map<unknown, string>([
 ])
 
 /**
- * Checks that new instances of the class hold only plain, unshared, deterministic data. Throws
- * {@link DefinitionError} otherwise.
+ * Checks the initial state of an actor class by constructing two instances. The fields must hold only plain
+ * data. Both instances must have equal state and must not share any object. Throws {@link DefinitionError} if
+ * a check fails, or if the instances are frozen or sealed.
  */
 export function checkPlainFields(actorClass: ActorClass): void {
   const fail = (problem: string, remedy: string, cause?: unknown): never => {

@@ -17,7 +17,8 @@ export interface ExecutionRequest {
   readonly actors: ReadonlyArray<ActorToExecute>
   readonly commands: ReadonlyArray<CommandToExecute>
   /**
-   * Limit on the total size of outcomes, in bytes. Once it is reached, the remaining commands are postponed.
+   * Limit on the total size of the encoded command results (outcomes) for this request, in bytes. When the
+   * results reach the limit, the executor postpones the remaining commands.
    */
   readonly room: number
   /** Whether the batch may change actors. If `"query"`, the executor discards all changes to the actors. */

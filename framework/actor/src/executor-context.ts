@@ -34,7 +34,10 @@ export class ExecutorContext implements ActorContext {
     return this.#live().clock()
   }
 
-  /** Always 0: the command has no log position. */
+  /**
+   * The command's log position. Always 0 here, because a command that a single replica executes has no log
+   * position while it runs.
+   */
   get seq(): number {
     this.#live()
     return 0

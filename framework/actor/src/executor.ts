@@ -58,7 +58,10 @@ export class Executor {
     CACHE_BYTES_MAX,
     ({ row }) => CACHE_OVERHEAD_BYTES + (row?.length ?? 0),
   )
-  /** The outcome buffer of a finished execution, for the next one to reuse. */
+  /**
+   * An outcome buffer left over from a finished execution. The next execution reuses the buffer instead of
+   * allocating a new one.
+   */
   #spare: OutcomeBuffer | undefined
 
   constructor(options: ExecutorOptions) {
@@ -122,7 +125,11 @@ export class Executor {
     }
   }
 
-  /** Validates a command. If it must not run, writes its outcome and returns undefined. */
+  /**
+   * Checks whether a command may run, and prepares the command's arguments. If the command is refused, or
+   * repeats an earlier call with the same idempotency key, writes the refusal or the cached outcome and
+   * returns undefined.
+   */
   #admit(job: Job, index: number, loaded: LoadedActor): AdmittedCommand | undefined {
     const { execution, outcomes } = job
     const { definition, actor } = loaded
@@ -230,8 +237,9 @@ export class Executor {
   }
 
   /**
-   * Finishes a command whose outcome was just written: rolls back a failure, caches the outcome, and ends
-   * tracing.
+   * Finishes a command after its outcome has been written. Restores the actor's earlier state if the command
+   * failed and the class asks for rollback. Caches the outcome if the call has an idempotency key. Finally
+   * ends the command's timing and tracing.
    */
   #settle({ type, member, loaded, keyed, restore, outcomes, observation, lap }: RunningCommand): void {
     if (restore === undefined || isSuccessOutcome(outcomes.last)) {
@@ -271,9 +279,11 @@ export class Executor {
   }
 
   /**
-   * Returns the actor's new encoded state after a batch, or undefined if there is nothing to store. If a
-   * query changed the actor, or the new state cannot be encoded, discards the changes and replaces the
-   * outcomes of the actor's calls with refusals.
+   * Returns the actor's new encoded state after a batch, or undefined if there is nothing to store.
+   *
+   * The batch's changes to the actor are discarded in two cases: a query changed the actor, or the new state
+   * cannot be encoded. In both cases, the batch's calls to this actor get a refusal in place of their
+   * results.
    */
   #finishActor(
     execution: ExecutionRequest,
@@ -328,8 +338,9 @@ const NO_KEYS =
 /** A decoded actor, cached between executions. */
 interface CachedActor {
   /**
-   * The encoded form of `instance`. Undefined while commands are running on the actor. Stays undefined if
-   * they leave an instance that must not be reused.
+   * The encoded state of `instance`. Undefined while commands are running on the actor. The field stays
+   * undefined afterwards if the cached instance must not be reused, for example after an asynchronous
+   * command.
    */
   row: Uint8Array | undefined
   instance: object
@@ -377,12 +388,12 @@ interface LoadedActor {
    */
   isWritten?: boolean
   answers: IdempotencyCache | undefined
-  /** Idempotency keys used in this execution. */
+  /** The idempotency keys whose outcomes were added to this actor's cache during the current batch. */
   answered?: Set<string>
   readonly row: Uint8Array | undefined
   /**
-   * An asynchronous command ran on the actor. Its leftover work could still mutate the instance, so the
-   * instance is not cached.
+   * True if an asynchronous command ran on the actor. Such a command may have started background work that
+   * can still mutate the actor instance, so the executor does not cache the instance.
    */
   wasAsync?: boolean
   /** The actor's cache entry, if it had one. */
@@ -418,8 +429,9 @@ function isSame(a: Uint8Array, b: Uint8Array): boolean {
 }
 
 /**
- * Whether two encoded actor states have the same class version, which is their first byte. If the versions
- * differ, a migration changed the bytes, so the difference does not show that a call changed the actor.
+ * Whether two encoded actor states have the same class version. The version is the first byte of each state.
+ * Different versions mean that a migration has run, so comparing the two states cannot show whether a call
+ * changed the actor.
  */
 function isOfVersion(row: Uint8Array, next: Uint8Array): boolean {
   return row[0] === next[0]

@@ -87,9 +87,9 @@ export const determinismGuard = {
   },
 
   /**
-   * Calls `run` with the output of exempted methods (see `admit`), such as tracing calls, suppressed. Used
-   * when the framework runs actor code for its own purposes, for example to run a command a second time as a
-   * determinism check.
+   * Calls `run` and suppresses the output, such as tracing spans, of the methods that `admit` has exempted
+   * from the determinism guard. The framework uses this when it runs actor code for its own purposes, for
+   * example when it runs a command a second time to check determinism.
    */
   silently<Result>(run: () => Result): Result {
     const before = isSilent
@@ -102,10 +102,11 @@ export const determinismGuard = {
   },
 
   /**
-   * Exempts methods of `owner` from the guard, so that commands may call them even though they use clocks or
-   * randomness. Their results must not influence the command. During a command, and inside `silently`, a call
-   * goes to the handler `instead`. At other times the original method runs. Exempting a method twice has no
-   * further effect.
+   * Exempts the listed methods of `owner` from the determinism guard, so that commands may call these methods
+   * even though they use clocks or randomness. The methods' results must not influence the command.
+   *
+   * While a command or `silently` is running, calls to an exempted method are redirected to the `instead`
+   * callback. At other times the original method runs. Exempting a method twice has no further effect.
    */
   admit(owner: object, members: ReadonlyArray<string>, instead: GuardExemptCallHandler): void {
     for (const member of members) {
@@ -372,8 +373,9 @@ function hasLocales(value: unknown): value is HasLocales {
 }
 
 /**
- * Returns a check that argument `index` is a supported locale. Intl falls back to the machine's locale for a
- * missing (`undefined`, `[]`) or unknown one.
+ * Returns a predicate over the arguments of a locale-sensitive call. The predicate is true if the argument at
+ * `index` names a locale that `service` supports. The check is needed because Intl falls back to the
+ * machine's locale if the locale is missing (`undefined`, `[]`) or unknown.
  */
 function explicitLocaleCheck(service: HasLocales, index: number): (args: ReadonlyArray<unknown>) => boolean {
   let known: string | undefined // the last valid locale; a sort repeats it

@@ -69,7 +69,11 @@ export function checkIdempotencyKey(target: string, key: unknown): void {
     )
 }
 
-/** Re-encodes the arguments as `{ args, key }`. Throws {@link InvalidArgument}. */
+/**
+ * Attaches an idempotency key to a call's encoded arguments, by re-encoding the arguments as `{ args, key }`.
+ * Throws {@link InvalidArgument} if the combined value cannot be encoded, for example because it is nested
+ * too deeply.
+ */
 export function withIdempotencyKey({ target }: ActorMethod, args: ByteSlice, key: string): ByteSlice {
   try {
     return sliceOf(encode({ args: decode(bytesOf(args)), key }, "call"))
@@ -116,9 +120,9 @@ export class IdempotencyCache {
   }
 
   /**
-   * Returns an object with the actor's fields and one hidden field that holds the encoded cache. The hidden
-   * field comes first, to match the field order of older Lockstep releases: they treat it as an ordinary
-   * field and add any new fields after it.
+   * Returns an object with the actor's fields plus one internal field that holds the encoded idempotency
+   * cache. The internal field comes first, to match the field order that older Lockstep releases produce.
+   * Those releases treat the internal field as an ordinary field and append new fields after it.
    */
   fieldsWith(actor: object): object {
     // A primary encodes the row after every batch. An unchanged cache then costs only a byte copy.
@@ -190,9 +194,10 @@ interface CachedOutcome {
 }
 
 /**
- * The reserved key of an extra, last entry in the encoded cache, which records the caller that owns each
- * idempotency key. No call can use the empty string as its key. Older Lockstep releases, which do not know
- * about owners, treat this entry as an ordinary one and preserve it.
+ * The key of a special last entry in the encoded idempotency cache. The special entry records which caller
+ * owns each idempotency key. The empty string is safe for this purpose because it is not a valid idempotency
+ * key. Older Lockstep releases do not know about owners, and preserve the special entry as if it were an
+ * ordinary entry.
  */
 const OWNERS = ""
 

@@ -55,7 +55,9 @@ export class ActorMethodInvoker {
   }
 
   /**
-   * Validates the arguments and fills in defaults in place. Returns the reason to refuse the call, if any.
+   * Validates a call's arguments, and writes default values into `args`. Returns an error message if the call
+   * must be refused, and undefined otherwise. Skips validation for calls that run under the legacy execution
+   * rules.
    */
   validate({ member, isLegacy }: InvokedMethod, args: Array<unknown>): string | undefined {
     if (isLegacy) return undefined
@@ -165,8 +167,9 @@ function inSchema(): string {
 }
 
 /**
- * Replaces the actor's instance with a copy. Used after a command wrongly returned a promise: its pending
- * code keeps the old instance, and so cannot change the actor's state later.
+ * Replaces the actor's instance with a copy. Used after a command that must be synchronous has returned a
+ * promise. The command's pending asynchronous code refers only to the old instance, and therefore cannot
+ * change the actor's state later.
  */
 function detach({ definition }: InvokedMethod, resident: ResidentActor): void {
   const state = encodedStateOf(resident.actor)

@@ -31,8 +31,13 @@ export interface VersionedActorClass {
 }
 
 /**
- * This build cannot read the stored actors: their class is missing, its fields changed without a new version,
- * or their version is newer than the class or older than its migrations.
+ * This build (the running version of the actor code) cannot read the stored actors. The cause is one of the
+ * following:
+ *
+ * - The build does not contain the actors' class.
+ * - The class's fields changed, but the class's version was not raised.
+ * - The stored version is newer than the class's version.
+ * - The stored version is older than the class's oldest migration.
  *
  * Effect: Nothing was executed, and the checkpoint is unchanged.
  *
@@ -52,7 +57,10 @@ export class WrongBuild extends Error {
   }
 }
 
-/** The result of a failed migration. `reason` is identical on every replica and at every log position. */
+/**
+ * The result of a failed state migration. The `reason` text is deterministic: it does not depend on which
+ * replica ran the migration or on when the migration ran.
+ */
 export class MigrationFailed {
   readonly reason: string
   /** The error that the migration threw, or one that describes the failure. For the operator's log. */
@@ -221,8 +229,9 @@ function encodeMigrated(made: unknown, fail: Fail): Buffer | MigrationFailed {
 }
 
 /**
- * Checks that the migrated state has every field of a new actor; commands would otherwise read undefined.
- * Orders the fields as in a new actor, so that both have the same object shape.
+ * Checks that a migrated state has every field that a newly constructed actor has. Commands would read
+ * `undefined` from a missing field. Returns the state with its fields in the same order as in a new actor, so
+ * that migrated and new actors have the same object shape.
  */
 function checkAndOrderFields(state: Buffer, fresh: object, fail: Fail): Buffer | MigrationFailed {
   const [fields, names] = [decodeState(state), Object.keys(fresh)]

@@ -23,7 +23,9 @@ export class OutcomeBuffer {
   #ends: Array<number> = []
   /** Refusals that replace the outcomes of undone commands, by command index. */
   readonly #undone = new Map<number, Buffer>()
-  /** Indexes of the commands that `undo` must skip. */
+  /**
+   * Indexes of the commands whose outcomes are final. `undo` does not replace these outcomes with refusals.
+   */
   readonly #kept = new Set<number>()
 
   /** A view of the last outcome, valid until the next write. */
@@ -67,9 +69,9 @@ export class OutcomeBuffer {
   }
 
   /**
-   * Handles a call whose idempotency key was used before: appends the cached outcome, or a refusal if the key
-   * was used for a different call, and returns true. Returns false and appends nothing if the key is not in
-   * the cache.
+   * Looks up the call's idempotency key in the cache `answers`. If the key is not found, appends nothing and
+   * returns false. If the same call was made before, appends the cached outcome and returns true. If the key
+   * was used for a different call or by another caller, appends a refusal and returns true.
    */
   repeated(answers: IdempotencyCache | undefined, call: IdempotentCall, nowMs: number): boolean {
     if (answers?.write(this.#writer, call, nowMs) !== true) return false
@@ -78,7 +80,10 @@ export class OutcomeBuffer {
     return true
   }
 
-  /** Marks the last outcome, a failure, as rolled back. */
+  /**
+   * Flags the most recently appended outcome to tell the caller that the command's changes were rolled back.
+   * That outcome must be a failure.
+   */
   markUndone(): void {
     this.#ends.pop()
     markOutcomeRolledBack(this.#writer, this.#ends.at(-1) ?? 0)
@@ -105,8 +110,8 @@ export class OutcomeBuffer {
   }
 
   /**
-   * Replaces the outcome of an undone command by a refusal. Does nothing if the command has no outcome yet or
-   * is protected by `keep`.
+   * Replaces the outcome of the command at `index` with a refusal, because the command's changes were
+   * discarded. Does nothing if the command has no outcome yet, or if `keep` has marked the outcome as final.
    */
   undo(index: number, reason: RefusalReason, detail: string): void {
     if (index >= this.#ends.length || this.#kept.has(index)) return

@@ -13,8 +13,8 @@ import {
 /** Maximum size of one command's encoded outcome. */
 export const RESULT_BYTES_MAX = 1024 * 1024
 /**
- * Encoding an oversized outcome stops at this size. A string referenced a million times could otherwise
- * exhaust memory.
+ * The size in bytes at which the encoder abandons an oversized command result. Without this limit, a result
+ * that references one string a million times could exhaust memory.
  */
 const WRITTEN_BYTES_MAX = 4 * RESULT_BYTES_MAX
 

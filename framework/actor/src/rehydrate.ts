@@ -8,10 +8,12 @@ import { ignoreRejection, isThenable } from "./promise.ts"
 // argument: the indexes of the arguments to rehydrate.
 
 /**
- * Replaces the class instances in a call's arguments with plain data that can be sent. Appends one extra
- * argument: the indexes of the converted arguments, from which replicas rebuild the instances by running
- * their schemas. Returns undefined if a schema would not rebuild an equal instance, or if an argument cannot
- * be encoded.
+ * Replaces the class instances in a call's arguments with plain data that can be sent. Also appends one extra
+ * argument, which lists the indexes of the converted arguments. A replica rebuilds the instances by running
+ * each listed argument through that argument's schema.
+ *
+ * Returns undefined if no argument needs conversion, if a schema would not rebuild an equal instance, or if
+ * an argument cannot be encoded.
  */
 export function convertArgumentsToPlainData(
   schemas: ReadonlyArray<StandardSchemaV1>,
@@ -101,9 +103,9 @@ export function rehydrate(
 }
 
 /**
- * Validates through Zod's internal API if available. Zod's Standard Schema adapter tries a synchronous run
- * first and leaves the rejection of an asynchronous check unhandled, so a forged call could crash the
- * replica.
+ * Validates `data` against the schema. For a Zod schema, calls Zod's internal API instead of the Standard
+ * Schema interface. Zod's implementation of that interface first tries to validate synchronously. If an
+ * asynchronous check then rejects, nothing handles the rejection, so a forged call could crash the replica.
  */
 function validate(schema: StandardSchemaV1 | undefined, data: unknown) {
   const { _zod: zod } = (schema ?? {}) as SchemaInternals // all fields are optional
@@ -118,7 +120,10 @@ interface Budget {
 }
 const VALUES_MAX = 1_000_000
 
-/** Returns a copy with class instances replaced by plain objects, or the value itself if it contains none. */
+/**
+ * Returns a copy of `value` in which every class instance is replaced by a plain object. Returns `value`
+ * itself if it contains no class instances.
+ */
 function fieldsOf(value: unknown, budget: Budget, depth = 0): unknown {
   if (typeof value !== "object" || value === null) return value
   // Each object level takes two steps: the [name, value] pair and the value.
@@ -136,9 +141,9 @@ function fieldsOf(value: unknown, budget: Budget, depth = 0): unknown {
 }
 
 /**
- * Whether the value contains a class instance. Lets the caller skip conversion for most results, which
- * contain none. Stops searching in a value that is too deep or too large, because the encoder rejects such a
- * value anyway.
+ * Whether the value contains a class instance. Most results contain no instances, so this check lets the
+ * caller skip converting them to plain data. The search gives up on a value that is too deep or too large,
+ * because the encoder rejects such a value anyway.
  */
 function hasInstance(value: unknown, budget: Budget, depth = 0): boolean {
   if (typeof value !== "object" || value === null || depth > NESTING_DEPTH_MAX || budget.values-- <= 0)
@@ -183,9 +188,9 @@ function partsOf(value: object): ReadonlyArray<unknown> {
 }
 
 /**
- * Detects a schema that no call could satisfy, because it expects instances of a class that can be neither
- * serialised nor rebuilt from plain data. Returns that class's name, or undefined if no such class is found.
- * Only Effect and Zod schemas can be inspected.
+ * Detects an argument schema that no call could satisfy. Such a schema expects instances of a class that can
+ * be neither serialised nor rebuilt from plain data. Returns the name of that class, or undefined if the
+ * schema expects no such class. Only Effect and Zod schemas can be inspected.
  */
 export function findUnserializableClassName(schema: StandardSchemaV1): string | undefined {
   const { ast, _zod: zod } = schema as SchemaInternals // all fields are optional

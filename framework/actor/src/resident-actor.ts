@@ -24,7 +24,10 @@ export class ResidentActor {
    */
   checkpointSeq = 0
   checkpointBytes = 0
-  /** The encoded state after the last command. Only set with `"checked"` determinism. */
+  /**
+   * The actor's encoded state after its last command, used to detect changes made between commands. Set only
+   * if the replica's `Determinism` level is `"checked"`.
+   */
   lastState: Buffer | undefined
   /**
    * The snapshot and recent calls that are needed to roll back a failed command. Set only if the class has

@@ -32,8 +32,9 @@ export interface ActorRowSource {
 /** An actor decoded from its row, with its idempotency cache. */
 export interface ActorDecodedFromRow {
   /**
-   * The instance, migrated to the class's current version, or a `FrozenActor` whose reason is the same on
-   * every replica.
+   * The actor instance, migrated to the class's current version. If the actor is unusable, for example
+   * because a migration failed, this is a `FrozenActor`: a placeholder that refuses every call, with the same
+   * reason on every replica.
    */
   readonly actor: object
   readonly answers: IdempotencyCache | undefined
@@ -149,8 +150,9 @@ export function actorFromState(definition: ActorDefinition, state: Buffer): obje
 }
 
 /**
- * Creates an actor instance with these fields. Runs the constructor first, because #private methods require
- * it, then replaces the fields.
+ * Creates an actor instance with the given fields. Runs the class's constructor first, because #private
+ * methods work only on an object that the constructor created. Then replaces the initial fields with
+ * `fields`.
  */
 export function actorFromFields(
   definition: ActorDefinition,

@@ -8,12 +8,15 @@ import { EncodedActor, encodedStateOf, actorFromFields } from "./row.ts"
 export type RestoreActor = () => object
 
 /**
- * Takes savepoints during one batch, so that a failed command can be rolled back. Used in modes where a
- * single replica executes: commands there may be nondeterministic, so state cannot be rebuilt by replaying
- * them.
+ * Takes savepoints during one batch, so that a failed command can be rolled back. Used in replication modes
+ * in which a single replica executes each command. Such commands may be nondeterministic, so replaying them
+ * cannot rebuild the state.
  *
- * A CRDT actor is restored by undoing its operations. A plain actor is restored by decoding its stored state
- * again or, if an earlier command of the batch already ran on it, from a copy.
+ * A rollback restores the actor in one of three ways:
+ *
+ * - For a CRDT actor, the rollback undoes the command's CRDT operations.
+ * - For a plain actor that the batch had not used before, the rollback decodes the stored state again.
+ * - For any other plain actor, the rollback uses a copy that was taken before the command.
  */
 export class Savepoints {
   readonly #state: CrdtAdapter | undefined
@@ -34,8 +37,9 @@ export class Savepoints {
   }
 
   /**
-   * Sets a savepoint and returns a function that restores it. Pass `row` if no call has run on the actor
-   * since it was loaded.
+   * Takes a savepoint of the actor, and returns a function that recreates the actor as of the savepoint. Pass
+   * the actor's stored state as `row` only if no call has run on the actor since the actor was loaded. The
+   * savepoint then uses `row` and avoids copying the actor.
    */
   take(definition: ActorDefinition, actor: object, row: Uint8Array | undefined): RestoreActor | Unsupported {
     const state = this.#state

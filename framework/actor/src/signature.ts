@@ -49,8 +49,9 @@ type IsContext<Value> = 0 extends 1 & Value // `any` is an ordinary argument
     : false
 
 /**
- * Merges the parameters of all overloads into one list. Each position is the union of the overloads' types,
- * with `undefined` if an overload is shorter.
+ * Merges the parameter lists of all of a method's overloads into one list. The type at each position is the
+ * union of the types that the overloads have at that position. The union includes `undefined` if some
+ * overload has no parameter at that position.
  */
 export type MergedOverloadParameters<Method> =
   Overloads<Method> extends [...infer Rest, infer Last] ? MergedWith<Rest, CallerParameters<Last>> : never

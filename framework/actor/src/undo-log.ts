@@ -18,7 +18,10 @@ export class UndoLog<Call> {
     return this.calls.length >= this.#callsMax
   }
 
-  /** Requests a new snapshot before the next call, so that repeated failures do not replay the same calls. */
+  /**
+   * Lowers the undo log's capacity to one call, so that a new snapshot of the actor soon replaces the log.
+   * Otherwise, each of a series of failing commands would replay the same recorded calls to roll back.
+   */
   expire(): void {
     this.#callsMax = 1
   }

@@ -113,8 +113,9 @@ export function describeBuildDifferences(from: Build, to: Build): ReadonlyArray<
 export const SEMANTICS_VERSION = 3
 
 /**
- * The version of the execution rules that applies if a log does not record one. Logs written under version 1
- * also use these rules, because the two versions differ only for calls that version 1 clients could not make.
+ * The version of the execution rules that replicas use for a log that does not record a version. Logs written
+ * under version 1 are also executed with the version 2 rules. This is safe because the two versions differ
+ * only for calls that version 1 clients could not make.
  */
 export const LEGACY_SEMANTICS_VERSION = 2
 

@@ -214,7 +214,8 @@ export class ByteWriter {
  * Reads values written by {@link ByteWriter}. Throws {@link Malformed} for bytes that the writer could not
  * have produced.
  *
- * Replicas vote on the messages for malformed arguments. Change these texts only with `SEMANTICS_VERSION`.
+ * If a call's arguments are malformed, this reader's error message becomes part of the call's result, which
+ * must be identical on all replicas. Change the error messages only together with a new `SEMANTICS_VERSION`.
  */
 export class ByteReader {
   readonly #buffer: Buffer

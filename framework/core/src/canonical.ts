@@ -55,10 +55,10 @@ export function encodeInto(writer: ByteWriter, value: unknown, name = "value"): 
 
 /**
  * Returns the canonical encoding of the fields of an actor or a plain object. Keys keep their insertion
- * order, because an actor can observe it.
+ * order, because actor code can observe that order. The encoding does not record whether an object is frozen.
  *
- * Throws {@link Unsupported} for state that recovery could not restore exactly: an object reachable by two
- * paths would become two objects, and a Buffer a Uint8Array. Whether an object is frozen is not preserved.
+ * Throws {@link Unsupported} for state that decoding could not restore exactly. For example, an object that
+ * is referenced twice would be decoded as two objects, and a Buffer would be decoded as a Uint8Array.
  */
 export function encodeState(state: object, name = "state", visited = new Set<object>()): Buffer {
   scratch.reset()

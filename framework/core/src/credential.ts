@@ -16,7 +16,8 @@ export interface CredentialIdentity {
 }
 
 /**
- * Returns the credential's identity, or undefined if it was not issued by the authority with this public key.
+ * Checks that a credential was signed by the authority whose public key is `authority`. Returns the holder
+ * name and public key that the credential certifies, or undefined if the check fails.
  */
 export function verifyCredential(credential: Buffer, authority: string): CredentialIdentity | undefined {
   const [signature, claim] = [credential.subarray(0, SIGNATURE_BYTES), credential.subarray(SIGNATURE_BYTES)]

@@ -1,6 +1,7 @@
 /**
- * One entry of an ordered log. The log's consensus ensures that every replica sees the same bytes at the same
- * seq. Message headers are excluded, because the server may rewrite them.
+ * One entry of a partition's ordered log. JetStream's consensus ensures that every replica sees the same
+ * bytes at the same position (`seq`). The entry omits NATS message headers, because the server may rewrite
+ * them.
  */
 export interface Entry {
   /** The position in the log, starting at 1, without gaps. */
@@ -9,8 +10,10 @@ export interface Entry {
   readonly timeNs: bigint
   /**
    * The entry's author, taken from the end of its NATS subject: `client.<id>`, `replica.<id>` or `operator`.
-   * Without signatures, only the NATS servers' publish permissions prevent a false author. In a group that
-   * requires signatures, an entry that this author did not sign has its payload replaced by empty bytes.
+   *
+   * If the group does not use signatures, only NATS publish permissions prevent a writer from impersonating
+   * another. If the group uses signatures and this author did not sign the entry, the reader replaces the
+   * payload with empty bytes.
    */
   readonly source: string
   readonly payload: Uint8Array

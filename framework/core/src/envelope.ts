@@ -6,8 +6,8 @@ import { readSchema, type Schema, writeSchema } from "./schema.ts"
 import { readDigest } from "./vote.ts"
 
 /**
- * The decoded payload of one log entry. Most are batches: the commands that one client issued in one event
- * loop turn, grouped for throughput. Entries carry no information in message headers.
+ * The decoded payload of one log entry. Most entries are batches. A batch groups the commands that one client
+ * issued in one event loop turn, to raise throughput. An entry's NATS message headers carry no information.
  */
 export type Envelope =
   | OpenSessionEntry
@@ -63,21 +63,21 @@ export interface SchemaUpgradeEntry {
 }
 
 /**
- * A replica's announcement of the build that it runs, or that it is shutting down. Only each replica's latest
- * announcement counts.
+ * A log entry in which a replica announces which build (version of the application code) it runs, and whether
+ * it is shutting down. A replica's newer announcement replaces its older ones.
  */
 export interface BuildAnnouncementEntry {
   readonly _tag: "Runs"
   readonly replica: ReplicaId
   readonly build: Build
   /**
-   * True if the replica is shutting down. Such a replica replies only for log entries whose results other
-   * replicas can also confirm.
+   * True if the announcing replica is shutting down. From then on, it sends a client the result of a log
+   * entry only if other replicas can also confirm that result.
    */
   readonly isLeaving: boolean
   /**
-   * True if the announcing replica has read a build announcement from every voter since it started reading
-   * the log.
+   * True if the announcing replica has read a build announcement from every voting replica since it started
+   * reading the log. A build announcement states which version of the application code a replica runs.
    */
   readonly knowsAll: boolean
   /**
@@ -88,9 +88,12 @@ export interface BuildAnnouncementEntry {
 }
 
 /**
- * A log entry in which an operator abandons the build that the group currently executes. This is needed when
- * too few replicas still run that build to confirm the results of the entries up to position `answered`. The
- * next build executes those entries again.
+ * A log entry in which an operator abandons the group's active build (version of the application code).
+ *
+ * Clients may already have received results for the entries up to position `answered`. Normally, replicas on
+ * the active build must confirm those results before the group switches builds. If too few replicas still run
+ * the active build, this entry waives the confirmation. The next build then executes the unconfirmed entries
+ * again.
  */
 export interface AbandonBuildEntry {
   readonly _tag: "Waiver"
@@ -119,11 +122,14 @@ export interface Batch {
    */
   readonly number: number
   /**
-   * The client no longer needs the outcomes of this session's commands numbered below this value, so replicas
-   * may discard them.
+   * The client has received the outcomes of all commands in this session that are numbered below this value.
+   * Replicas may discard those outcomes.
    */
   readonly settledBelow: number
-  /** Trace contexts of the batch's traced commands. Protocols never read them, and they are not voted on. */
+  /**
+   * The distributed tracing contexts of the batch's traced commands. The replication protocols never read
+   * these contexts, and replicas do not vote on them.
+   */
   readonly traces: ReadonlyArray<string>
   /** The distinct methods that the batch's commands call. */
   readonly methods: ReadonlyArray<MethodName>
@@ -136,13 +142,16 @@ export interface MethodName {
 }
 
 /**
- * One command of a batch. Its arguments are kept as offsets into the batch's bytes, because creating a view
- * per command costs more than decoding it.
+ * One command of a batch. The command stores the offsets of its arguments within the batch's bytes. Creating
+ * a Buffer view for each command would cost more than decoding the command.
  */
 export class BatchCommand {
   /** Index into the batch's `methods`. */
   readonly method: number
-  /** The actor's key. May retain the whole batch in memory, so use {@link copyString} before storing it. */
+  /**
+   * The actor's key. This string may be a slice that keeps the whole batch in memory. Copy it with
+   * {@link copyString} before storing it.
+   */
   readonly key: string
   /** Index into the batch's `traces`, or −1 if the command is not traced. */
   readonly trace: number
@@ -180,11 +189,14 @@ export function commandTraceOf({ traces }: Batch, { trace }: BatchCommand): stri
 /** Maximum length of an actor's key, in characters. */
 export const ACTOR_KEY_LENGTH_MAX = 256
 /**
- * Maximum length of an actor type or method name, in characters. The limit keeps error replies small, because
- * they quote the name.
+ * Maximum length of an actor type name or a method name, in characters. Error replies quote these names, so
+ * the limit keeps those replies small.
  */
 export const NAME_LENGTH_MAX = 128
-/** Upper bound on a batch's header (ids and numbers). Excludes commands, method names and trace contexts. */
+/**
+ * Upper bound on the size in bytes of an encoded batch's header, which holds ids and counters. The bound
+ * excludes commands, method names and trace contexts.
+ */
 export const BATCH_HEADER_BYTES_MAX = 128
 
 /** Accumulates commands and encodes them as one batch. */
@@ -355,8 +367,8 @@ export function encodeAbandonBuildEntry(answered: number): Buffer {
 }
 
 /**
- * Decodes an entry's payload. Throws {@link Malformed} for bytes that this version could not have written.
- * Command arguments are validated later, when they are used.
+ * Decodes a log entry's payload. Throws {@link Malformed} if the bytes are not a valid payload for this
+ * version of Lockstep. Command arguments are validated later, when they are used.
  */
 export function decodeEnvelope(bytes: Uint8Array): Envelope {
   const buffer = asBuffer(bytes)
@@ -430,8 +442,8 @@ function readSessionOpening(reader: ByteReader): OpenSessionEntry {
 }
 
 /**
- * Minimum number of commands in a batch for which the decoder converts the whole batch to one string and
- * takes the actor keys as substrings. For smaller batches, decoding each key separately is faster.
+ * In a batch with at least this many commands, the decoder converts the whole batch to one string and takes
+ * the actor keys as substrings. In a smaller batch, decoding each key separately is faster.
  */
 const STRING_SLICING_COMMANDS_MIN = 8
 

@@ -3,8 +3,8 @@ import type { ReplicaId } from "./ids.ts"
 import type { Outcome } from "./outcome.ts"
 
 /**
- * Whether a failed command changed, or may still change, the actor. `"no"` is a guarantee; `"unknown"` means
- * that either is possible.
+ * Whether a failed command changed the actor. `"yes"`: it did. `"no"`: it did not and never will.
+ * `"unknown"`: it may have changed the actor, or may still do so.
  */
 export type CommandEffect = "no" | "yes" | "unknown"
 
@@ -31,9 +31,11 @@ export interface Testimony {
 }
 
 /**
- * The base class of the errors with which a call is refused, fails or stays undecided. Two other errors can
- * reject a call: DefinitionError, and TypeError if the command was executed but its result does not match the
- * method's `returns` schema.
+ * The base class of the errors that an actor call rejects with when it is refused, fails or has an unknown
+ * outcome.
+ *
+ * A call can also reject with two errors that do not extend this class. One is DefinitionError. The other is
+ * TypeError, if the command was executed but its result does not match the method's `returns` schema.
  */
 export abstract class LockstepError extends Error {
   /** The name of the error's class, for `switch` statements and Effect's `catchTag`. */
@@ -43,8 +45,8 @@ export abstract class LockstepError extends Error {
 }
 
 /**
- * The call is invalid: the actor type or method is unknown, a key is malformed or was used for another call,
- * or an argument failed validation.
+ * The call is invalid. For example, the actor type or method is unknown, an argument failed validation, an
+ * actor key or idempotency key is malformed, or the idempotency key was already used for a different call.
  *
  * Effect: Nothing was executed.
  *
@@ -122,7 +124,8 @@ export function clientClosedError(): Overloaded {
 }
 
 /**
- * Too few replicas are in sync for the class's mode to accept a write.
+ * The actor class's replication mode requires more up-to-date replicas for a write than are currently
+ * available.
  *
  * Effect: Nothing was executed.
  *
@@ -146,7 +149,10 @@ interface UndecidedDetails {
   /** The number of matching replies needed to decide the command. */
   readonly needed: number
   readonly testimonies: ReadonlyArray<Testimony>
-  /** In modes with write quorums instead of votes: the replicas known to have stored the command. */
+  /**
+   * The replicas known to have stored the command. Present only in replication modes that confirm a write by
+   * storing it on a quorum of replicas.
+   */
   readonly holders?: ReadonlyArray<ReplicaId>
   /** Replicas that did not reply in time. */
   readonly missing: ReadonlyArray<ReplicaId>
@@ -159,7 +165,10 @@ abstract class UndecidedError extends LockstepError {
   readonly needed: number
   /** The replies that arrived. */
   readonly testimonies: ReadonlyArray<Testimony>
-  /** In modes with write quorums instead of votes: the replicas known to have stored the command. */
+  /**
+   * The replicas known to have stored the command. Present only in replication modes that confirm a write by
+   * storing it on a quorum of replicas.
+   */
   declare readonly holders?: ReadonlyArray<ReplicaId>
   /** Replicas that did not reply in time. */
   readonly missing: ReadonlyArray<ReplicaId>
@@ -177,14 +186,15 @@ abstract class UndecidedError extends LockstepError {
 }
 
 /**
- * Too few replicas sent matching replies before the deadline; more may still recover.
+ * Too few replicas sent matching replies before the deadline. The missing replicas may still recover and
+ * reply.
  *
- * Effect: If `seq` is set, the command is in the log. It executes once, or not at all if its session was
- * evicted first, and only a quorum can tell which. Otherwise the command was never sent, because too few
- * replicas confirmed a session.
+ * Effect: If `seq` is undefined, the command was never sent, because too few replicas confirmed the client's
+ * session. If `seq` is set, the command is in the log. The replicas execute it once, unless they evicted the
+ * client's session first. Only matching replies from a quorum can show whether it was executed.
  *
- * Remedy: Call `client.retry(error)`, which settles the command without executing it twice. If the error
- * persists, start the replicas in `missing`.
+ * Remedy: Call `client.retry(error)`, which gets the command's result without executing it twice. If the
+ * error persists, start the replicas in `missing`.
  */
 export class NoQuorum extends UndecidedError {
   readonly _tag = "NoQuorum"
@@ -206,7 +216,8 @@ export class NoQuorum extends UndecidedError {
 }
 
 /**
- * The replicas' results differ so much that none can reach a quorum, so more than f replicas are faulty.
+ * The replicas returned such different results that no result can reach a quorum. More replicas are faulty
+ * than the group can tolerate.
  *
  * Effect: Unknown. Do not trust any of the results.
  *
@@ -329,17 +340,18 @@ export class ActorError<Code extends string = string, Data = unknown> extends Lo
 }
 
 /**
- * The key under which an error class stores its name. A registered symbol, so all copies of Lockstep share
- * it.
+ * The property key under which an error class stores its name. The key comes from `Symbol.for`, so it is the
+ * same in every copy of the Lockstep package that a process has loaded.
  */
 const NAME = Symbol.for("lockstep/error")
 
 type ErrorClass = abstract new (...args: never) => Error
 
 /**
- * Makes `instanceof` match these error classes across copies of Lockstep, such as a copy bundled with an
- * actor module. Classes are matched by the names given here. User-defined subclasses are still matched by
- * identity.
+ * Makes `instanceof` work for these error classes when a process has loaded several copies of the Lockstep
+ * package. For example, an actor module may bundle its own copy. Classes from different copies count as the
+ * same class if they were registered here under the same name. User-defined subclasses keep the normal
+ * `instanceof` behaviour.
  */
 export function recogniseErrorsAcrossCopies(classes: Readonly<Record<string, ErrorClass>>): void {
   for (const [name, errorClass] of Object.entries(classes))

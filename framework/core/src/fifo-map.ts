@@ -1,10 +1,12 @@
 /**
- * A small array-backed map from numbers to values, for in-flight items that leave in roughly insertion order.
+ * A small array-backed map from numbers to values. Meant for in-flight items that are removed in roughly
+ * insertion order.
  *
- * A Map would work, but V8 keeps reallocating the table of a Map with churn, and each old table points to the
- * next one and to its entries. Once a table is promoted to the old generation, it keeps all later tables and
- * their calls alive until a full collection. That cost almost a third of a client's CPU time with 4,096 open
- * calls. An array holds no references to removed items.
+ * A built-in Map would retain too much memory. When entries are added and removed constantly, V8 keeps
+ * reallocating the Map's hash table. Each discarded table still points to its entries and to the next table.
+ * Once one table reaches the old generation, all later tables and their entries stay alive until a full
+ * garbage collection. With 4,096 calls in flight, this cost almost a third of a client's CPU time. An array
+ * holds no references to removed items.
  */
 export class FifoMap<Value> {
   readonly #numbers: Array<number> = []
@@ -48,7 +50,7 @@ export class FifoMap<Value> {
     this.#values.length = 0
   }
 
-  /** Returns a snapshot of the keys, so the map may change during iteration. */
+  /** Returns a copy of the keys, so that the caller can modify the map while iterating over them. */
   keys(): ReadonlyArray<number> {
     return [...this.#numbers]
   }

@@ -14,8 +14,8 @@ export interface Mode {
 }
 
 /**
- * The properties in which replication modes differ. Code outside a mode branches on these, never on the
- * mode's kind.
+ * The properties in which replication modes differ. Code outside a mode's implementation must test these
+ * properties, and never the mode's `kind`.
  */
 export interface ModeTraits {
   /**
@@ -28,8 +28,11 @@ export interface ModeTraits {
    */
   readonly executes: "all" | "primary" | "any"
   /**
-   * The evidence that a client needs to accept an outcome: enough matching votes, the primary's reply, or a
-   * quorum of replicas that stored it.
+   * The evidence that a client needs before it accepts a command's outcome.
+   *
+   * - `"votes"`: enough replicas report the same outcome.
+   * - `"primary"`: the primary reports the outcome.
+   * - `"quorum"`: a quorum of replicas has stored the write.
    */
   readonly decides: "votes" | "primary" | "quorum"
   /**

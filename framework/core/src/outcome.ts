@@ -2,13 +2,14 @@ import { asBuffer, ByteReader, type ByteWriter, Malformed } from "./bytes.ts"
 import { type CanonicalValue, decodeFrom, encodeInto, Unsupported } from "./canonical.ts"
 
 /**
- * The result of a command at one log position. Replicas vote on it, and it is identical on all correct
- * replicas. `isUndone` marks a failed command that left no changes.
+ * The result of executing one command. All correct replicas compute the same outcome, and clients compare the
+ * replicas' outcomes. `isUndone` is true if the command failed and left no changes.
  */
 export type Outcome =
   | { readonly _tag: "Returned"; readonly value: CanonicalValue }
   /**
-   * The actor threw. Only the code and data are voted on, because messages and stacks differ between builds.
+   * The actor's method threw an error. The outcome holds only the error's code and data. Replicas must
+   * produce identical outcomes, and error messages and stack traces differ between builds of the application.
    */
   | { readonly _tag: "Threw"; readonly code: string; readonly data: CanonicalValue; readonly isUndone?: true }
   /** The framework refused the command, by a rule that every replica applies identically. */
@@ -37,7 +38,10 @@ const REFUSALS = [
 
 export type RefusalReason = (typeof REFUSALS)[number]
 
-/** Writes a `Returned` outcome. Throws `Unsupported`, writing nothing, if the value cannot be encoded. */
+/**
+ * Writes the outcome of a command that returned `value`. If the value cannot be encoded, writes nothing and
+ * throws `Unsupported`.
+ */
 export function writeReturnedOutcome(writer: ByteWriter, value: unknown): void {
   const start = writer.length
   writer.byte(Kind.Returned)
@@ -50,8 +54,8 @@ export function writeReturnedOutcome(writer: ByteWriter, value: unknown): void {
 }
 
 /**
- * Writes a `Threw` outcome. Throws `Unsupported`, writing nothing, if `data` cannot be encoded or `code` is
- * not a string.
+ * Writes the outcome of a command that threw an error. If `data` cannot be encoded or `code` is not a string,
+ * writes nothing and throws `Unsupported`.
  */
 export function writeThrewOutcome(writer: ByteWriter, code: string, data: unknown): void {
   if (typeof code !== "string") throw new Unsupported("code", `must be a string, but has type ${typeof code}`)
@@ -109,21 +113,24 @@ export function isOutcomeOfExecutedCommand(bytes: Uint8Array): boolean {
   return reason === undefined || reason === "ResultTooLarge" || reason === "ResultUnsupported"
 }
 
-/** Whether the outcome written at offset `start` is `Returned`. */
+/** Whether the outcome at offset `start` in `writer` says that the command returned normally. */
 export function isSuccessOutcomeAt(writer: ByteWriter, start: number): boolean {
   return writer.at(start) === Kind.Returned
 }
 
 /**
- * Whether an executed command's outcome should be cached under its idempotency key. True if the command's
- * changes were kept, or if the command threw an error. False if the framework refused the command and undid
- * it, so that the caller can retry with the same key.
+ * Whether an executed command's outcome should be cached under the command's idempotency key. Returns true if
+ * the command's changes were kept, or if the command threw an error. Returns false if Lockstep refused the
+ * command and rolled it back. The caller can then retry with the same key.
  */
 export function shouldCacheOutcomeForIdempotency(bytes: Uint8Array): boolean {
   return bytes[0] !== Kind.Undone || bytes[1] === Kind.Threw
 }
 
-/** Marks the last outcome, a failure written at offset `start`, as having left no changes. */
+/**
+ * Marks a failed command's outcome as rolled back, which tells the client that the command left no changes.
+ * The outcome must be the last one in `writer`, and start at offset `start`.
+ */
 export function markOutcomeRolledBack(writer: ByteWriter, start: number): void {
   const failure = cut(writer, start)
   writer.byte(Kind.Undone)
@@ -131,9 +138,12 @@ export function markOutcomeRolledBack(writer: ByteWriter, start: number): void {
 }
 
 /**
- * Makes the writer's last outcome, which starts at offset `start`, readable by older clients. Does nothing if
- * `client` supports outcome format 2. Otherwise converts the outcome to format 1: removes the marker for
- * undone commands, and replaces a `Forbidden` refusal with `InvalidArgument`.
+ * Converts the outcome that was last written to `writer`, at offset `start`, into a format that `client` can
+ * read.
+ *
+ * Does nothing if the client supports outcome format 2. An older client reads only format 1. For such a
+ * client, the function removes the marker that says a failed command was rolled back, and replaces a
+ * `Forbidden` refusal with `InvalidArgument`.
  */
 export function downgradeOutcomeForOldClient(
   writer: ByteWriter,
@@ -147,9 +157,9 @@ export function downgradeOutcomeForOldClient(
 }
 
 /**
- * Whether the client understands outcome format 2. Such a client has an id that ends in `_<number>`, or in
- * `memory` for the in-memory test client. The id carries this information because older replicas accept any
- * id but would reject a new message field.
+ * Whether the client understands version 2 of the encoding of command outcomes. Such a client has an id that
+ * ends in `_<number>`, or in `memory` for the in-memory test client. Clients signal this support through
+ * their id because older replicas accept any id, but would reject a new message field.
  */
 function readsFormat2(client: string): boolean {
   return /(_\d+|\bmemory)$/.test(client)

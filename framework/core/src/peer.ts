@@ -4,9 +4,11 @@ import { readSchema, type Schema, writeSchema } from "./schema.ts"
 import { readDigest } from "./vote.ts"
 
 /**
- * A replica's periodic report to the other replicas. It contains `chain`, a running hash of all log entries
- * up to position `seq`. Replicas that read the same entries have the same hash. If more than f peers (the
- * number of faults tolerated) report a different hash, a replica knows that its view of the log has forked.
+ * A replica's periodic report to the other replicas, used to detect a forked log. `chain` is a running hash
+ * of all log entries up to position `seq`, so replicas that read the same entries report the same hash.
+ *
+ * Let f be the number of faulty replicas that the group tolerates. If more than f peers report a hash that
+ * differs from a replica's own, that replica knows that its view of the log has forked.
  */
 export interface PeerReport {
   readonly group: GroupName
@@ -30,8 +32,8 @@ export interface PeerReport {
    */
   readonly setting: string
   /**
-   * The minimum number of voters that the replica requires: it ignores a membership change that would leave
-   * fewer. This field is for administration tools; other replicas ignore it.
+   * The minimum number of voting replicas that the reporting replica requires. The replica ignores a
+   * membership change that would leave fewer voters. Only administration tools read this field.
    */
   readonly votersMin: number
   readonly chain: Digest

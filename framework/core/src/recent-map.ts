@@ -1,7 +1,10 @@
 /**
- * An approximate LRU cache with a limit on total weight. The most recently used entries, up to half the
- * limit, are never evicted. Uses two generations instead of reinserting on every access, because a Map with
- * churn keeps removed entries alive until a full garbage collection.
+ * An approximate LRU cache. Each value has a weight, such as its size, and the cache limits the total weight.
+ * The most recently used entries are never evicted, as long as they weigh at most half the limit together.
+ *
+ * The cache keeps a young and an old Map, and evicts the old Map as a whole. An exact LRU cache would delete
+ * and reinsert an entry on every access. A Map that changes so often keeps removed entries in memory until a
+ * full garbage collection.
  */
 export class ApproximateLruCache<Key, Value extends object> {
   readonly #generationMax: number

@@ -2,8 +2,8 @@ import { type ByteReader, type ByteWriter, Malformed } from "./bytes.ts"
 import { Epoch, ReplicaId } from "./ids.ts"
 
 /**
- * The membership of a group in one epoch. Always written in full, never as a delta, so its meaning does not
- * depend on earlier rosters.
+ * The list of a group's replicas during one epoch, that is, between two membership changes. A roster is
+ * always written in full, never as a delta, so its meaning does not depend on earlier rosters.
  */
 export interface Roster {
   /**
@@ -11,7 +11,7 @@ export interface Roster {
    * counted together.
    */
   readonly epoch: Epoch
-  /** The replicas whose votes and attestations count. */
+  /** The replicas whose votes count towards a quorum, both for command results and for checkpoints. */
   readonly voters: ReadonlyArray<ReplicaId>
   /** The replicas that execute everything but do not vote. A standby can replace a voter without delay. */
   readonly standbys: ReadonlyArray<ReplicaId>
@@ -24,22 +24,25 @@ export interface Roster {
 }
 
 /**
- * The last token of the NATS subject for operator entries. Server permissions prevent anyone else from
- * publishing there.
+ * The author name of log entries that an operator writes. It is the last token of the NATS subject for those
+ * entries. NATS permissions allow only operators to publish to that subject.
  */
 export const OPERATOR = "operator"
 /** Maximum number of replicas in a roster. */
 export const ROSTER_REPLICAS_MAX = 64
 
-/** Returns a new group's first roster: epoch 1, without standbys. */
+/** Returns a new group's first roster (membership list). It has epoch 1, and all its replicas are voters. */
 export function initialRoster(voters: ReadonlyArray<ReplicaId>): Roster {
   return { epoch: Epoch(1), voters, standbys: [] }
 }
 
 /**
- * Returns the reason to reject a roster entry, or undefined if the roster takes effect at its position.
- * Depends only on the log, so all replicas decide alike. The epoch makes the change a compare-and-set: if two
- * operators change the same roster, only the first entry succeeds.
+ * Validates a log entry that proposes a new roster (membership list). Returns the reason to reject the entry,
+ * or undefined if the new roster takes effect.
+ *
+ * The decision depends only on the log, so all replicas decide alike. The new roster's epoch must be the
+ * current epoch plus one. If two operators change the same roster concurrently, only the first entry
+ * therefore succeeds.
  */
 export function rosterRejectionReason(
   next: Roster,

@@ -7,12 +7,17 @@ import { OPERATOR } from "./roster.ts"
  */
 export interface Schema {
   /**
-   * The schema's sequence number, which grows by one with each schema change in the log. 0 means that the log
-   * records no schema, so each replica uses the class versions of its own build. Schema 1 applies from the
-   * start of the log. Every later schema applies from the position of its own log entry.
+   * The schema's sequence number, which grows by one with each schema change in the log.
+   *
+   * - 0: the log records no schema. Each replica uses the class versions declared in the code that it runs.
+   * - 1: the first recorded schema. It applies from the start of the log.
+   * - 2 or more: the schema applies from the position of the log entry that recorded it.
    */
   readonly number: number
-  /** Class versions by actor type. Always complete, never a delta. */
+  /**
+   * The version of each actor class, keyed by actor type. The map lists all classes, not only those that
+   * changed.
+   */
   readonly versions: ReadonlyMap<string, number>
 }
 
@@ -22,9 +27,12 @@ export const SCHEMA_ACTOR_TYPES_MAX = 1024
 const TYPE_LENGTH_MAX = 128
 
 /**
- * Returns the reason to reject a schema entry, or undefined if the schema takes effect at its position.
- * Depends only on the log, so all replicas decide alike regardless of their builds. The schema number makes
- * the change a compare-and-set.
+ * Validates a log entry that proposes a new schema (the version of each actor class). Returns the reason to
+ * reject the entry, or undefined if the new schema takes effect.
+ *
+ * The decision depends only on the log, so all replicas decide alike, whichever code they run. The new
+ * schema's number must be the current number plus one. Of two concurrent changes, only the first therefore
+ * succeeds.
  */
 export function schemaRejectionReason(
   next: Schema,

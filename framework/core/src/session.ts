@@ -24,17 +24,23 @@ export type BatchDeduplicationResult =
   | { readonly _tag: "Answered"; readonly answer: StoredBatchResult }
   /** The batch was executed, and the client has acknowledged its result. */
   | { readonly _tag: "Settled" }
-  /** The session or the result was evicted. The batch may have been executed. */
+  /**
+   * The client's session, or the batch's stored result, was evicted from the table. The batch may or may not
+   * have been executed.
+   */
   | { readonly _tag: "Expired" }
   /** The batch's command numbers overlap those of a different batch, which indicates a broken client. */
   | { readonly _tag: "Overlapping" }
 
 export interface SessionLimits {
-  /** Maximum number of sessions per partition. The least recently used, by log position, is evicted first. */
+  /**
+   * Maximum number of client sessions per partition. Beyond this limit, the session whose latest log entry is
+   * oldest is evicted.
+   */
   readonly sessionsMax: number
   /**
-   * Approximate limit on the outcome bytes retained per session. Above it, the session's commands are
-   * postponed until the client acknowledges results.
+   * Approximate limit on the bytes of command outcomes that a replica retains for one session. At the limit,
+   * the replica postpones that session's commands until the client acknowledges earlier results.
    */
   readonly answerBytesMax: number
   /** Maximum number of batch results retained per session. The oldest is evicted first. */
@@ -63,9 +69,11 @@ export const SESSION_LIMITS: SessionLimits = {
 }
 
 /**
- * Provides exactly-once execution by recording each session's executed batches and their results. Part of the
- * replicated state, so eviction depends on log positions and never on a clock. (Ongaro, Consensus: Bridging
- * Theory and Practice, section 6.3.)
+ * Ensures that a batch of commands is executed only once, even if the client resends it. For each client
+ * session, the table records the executed batches and their results.
+ *
+ * The table is part of the replicated state. Eviction therefore depends on log positions and never on a
+ * clock. (Ongaro, Consensus: Bridging Theory and Practice, section 6.3.)
  */
 export class SessionTable {
   readonly #limits: SessionLimits
@@ -99,7 +107,10 @@ export class SessionTable {
     return changes
   }
 
-  /** Restores sessions from a checkpoint, given in any order. Throws Malformed. */
+  /**
+   * Restores sessions from a checkpoint. The map may list the sessions in any order. Throws Malformed if a
+   * session's bytes are invalid.
+   */
   restore(sessions: ReadonlyMap<SessionId, Uint8Array>): void {
     const restored = [...sessions].map(([id, bytes]) => [id, Session.decode(bytes)] as const)
     restored.sort(([, a], [, b]) => a.usedAtSeq - b.usedAtSeq)
@@ -110,8 +121,9 @@ export class SessionTable {
   }
 
   /**
-   * Merges another replica's copy of a session, in modes where several replicas execute its batches. Throws
-   * Malformed.
+   * Merges another replica's encoded copy of a session into this table. Used in replication modes in which
+   * different replicas may execute different batches of one session. Throws Malformed if the bytes are
+   * invalid.
    */
   join(id: SessionId, bytes: Uint8Array): void {
     const other = Session.decode(bytes)
@@ -125,8 +137,8 @@ export class SessionTable {
   }
 
   /**
-   * Opens a session whose id is the seq of its opening entry. Evicts the least recently used session if the
-   * table is full.
+   * Opens a session for `client`. The session id is the log position of the entry that asked to open the
+   * session. If the table is full, evicts the least recently used session.
    */
   open(session: SessionId, client: ClientId): void {
     invariant(
@@ -146,8 +158,8 @@ export class SessionTable {
 
   /**
    * Determines whether the batch at log position `seq` is new, a duplicate or invalid. Also marks the batch's
-   * session as recently used, and discards the results that the client has acknowledged through
-   * `settledBelow`.
+   * session as recently used. The client has acknowledged all commands numbered below `batch.settledBelow`,
+   * so their stored results are discarded.
    */
   admit(
     batch: {
@@ -212,7 +224,10 @@ export class SessionTable {
     if (this.#answerBytes > this.#limits.answerBytesTotalMax) this.#evictResults()
   }
 
-  /** Evicts results, least recently used session first, until total memory is within the limit. */
+  /**
+   * Evicts stored batch results until their total memory is within the limit. Starts with the results of the
+   * least recently used session.
+   */
   #evictResults(): void {
     for (const [id, session] of this.#sessions) {
       if (session.answers.size > 0) this.#changed?.add(id)
@@ -242,7 +257,10 @@ export class SessionTable {
 
 class Session {
   readonly client: ClientId
-  /** Retained results by the batch's first command number, in execution order. */
+  /**
+   * The stored results of this session's batches, in execution order. The key is the number of the batch's
+   * first command.
+   */
   readonly answers = new Map<number, StoredBatchResult>()
   /**
    * The batches that were executed, but whose results were evicted before the client acknowledged them. Maps
@@ -251,12 +269,15 @@ class Session {
   readonly #dropped = new Map<number, number>()
   /** The client has acknowledged the outcomes of all commands numbered below this value. */
   #floor = 0
-  /** Command numbers below this may have been executed, but their records were evicted. */
+  /**
+   * Commands numbered below this value may have been executed, even if the session has no record of them,
+   * because old records were evicted.
+   */
   #expiredBelow = 0
   /** One more than the highest executed command number. */
   #next = 0
   answerBytes = 0
-  /** The seq of the last entry that used this session. */
+  /** The log position of the last entry that used this session. */
   usedAtSeq: number
 
   constructor(client: ClientId, usedAtSeq: number) {
@@ -378,8 +399,11 @@ class Session {
   }
 
   /**
-   * Evicts the session's oldest stored result, but remembers in `#dropped` that its batch was executed. If
-   * `#dropped` grows too large, removes its oldest record and raises `#expiredBelow` past that batch.
+   * Evicts the session's oldest stored result, and records in `#dropped` that the result's batch was
+   * executed.
+   *
+   * If `#dropped` then exceeds its limit, the oldest batch in `#dropped` is forgotten too. `#expiredBelow` is
+   * raised above that batch's command numbers, so that a retry of the batch is not mistaken for a new batch.
    */
   drop(limits: SessionLimits): void {
     for (const [number, answer] of this.answers) {

@@ -40,14 +40,18 @@ export class MessageSigner {
 }
 
 /**
- * Verifies signed entries and requests. Returns the payload if the claimed sender signed it, and otherwise
- * empty bytes, which every protocol rejects as malformed. The verdict depends only on the message, so it is
- * the same on all replicas and on every replay.
+ * Verifies the signatures of log entries and of requests to replicas. If the claimed sender signed the
+ * message, verification returns the payload. Otherwise it returns empty bytes, which every protocol rejects
+ * as malformed. The result depends only on the message, so it is the same on all replicas and on every replay
+ * of the log.
  */
 export class MessageVerifier {
   readonly #logId: string
   readonly #authority: string
-  /** Cache of verified credentials. Invalid ones are not cached, so a flood of them cannot fill it. */
+  /**
+   * Cache of verified credentials. Invalid credentials are not cached, so that an attacker cannot fill the
+   * cache with them.
+   */
   readonly #known = new Map<string, CredentialIdentity>()
 
   constructor(log: { readonly logId: string; readonly authority: string }) {

@@ -1,17 +1,24 @@
 import { digest, hash } from "./digest.ts"
 import type { Digest } from "./ids.ts"
 
-/** Number of buckets. Rows are assigned by a hash of their id, so a change rehashes only one bucket. */
+/**
+ * Number of buckets (leaves) in the Merkle tree of a replica's state. Each row of the state belongs to one
+ * bucket, chosen by a hash of the row's id. Changing a row therefore requires rehashing only one bucket.
+ */
 export const BUCKET_COUNT = 4096
 /**
- * Bucket digests are combined in groups of this size, so that updating the root does not rehash all of them.
+ * Number of buckets under each intermediate node of the Merkle tree. With this intermediate level, updating
+ * the root does not require hashing the digests of all buckets.
  */
 const BUCKETS_PER_GROUP = 64
 
 /**
- * A Merkle tree over a set of rows. Updating the root digest costs time in proportion to the changes, not to
- * the size of the state. Two sets of rows have the same root exactly if they are equal, and each bucket can
- * be verified on its own. Stores only 64 bytes per row: the hashes of its id and of its bytes.
+ * A Merkle tree over the rows (id and bytes) that make up a replica's state. The tree's leaves are buckets of
+ * rows, and each bucket can be verified on its own. Two trees have the same root digest if and only if they
+ * hold the same rows.
+ *
+ * The time to update the root digest grows with the number of changes, not with the size of the state. The
+ * tree stores only 64 bytes per row: a hash of the row's id and a hash of the row's bytes.
  */
 export class StateTree {
   readonly #buckets: Array<Bucket | undefined> = Array.from({ length: BUCKET_COUNT })

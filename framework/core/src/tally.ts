@@ -5,18 +5,24 @@ export type VoteTallyStatus =
   | { readonly _tag: "Waiting" }
   /** Enough replicas voted for this statement. */
   | { readonly _tag: "Decided"; readonly statement: string }
-  /** No statement can reach the quorum, however the remaining replicas vote. */
+  /**
+   * The replicas disagree so much that no result can get enough matching votes, regardless of how the
+   * remaining replicas vote.
+   */
   | { readonly _tag: "Impossible" }
 
 /**
- * Counts the replicas' votes on one batch. The batch is decided once `needed` distinct replicas vote for the
+ * Counts the replicas' votes on one batch of commands. Each vote carries a statement: the batch's log
+ * position and a digest of its outcomes. The batch is decided once `needed` distinct replicas vote for the
  * same statement. With at most f faulty replicas and `needed` = f+1, at least one of those replicas is
  * correct.
  *
- * A correct replica makes one statement per log position. A second, different statement for the same position
- * is equivocation and is ignored. However, a resent batch may be in the log at two positions. A replica's
- * vote for the later position then replaces its vote for the earlier position. The two votes can report
- * different outcomes if the replica evicted the stored result in between.
+ * A correct replica makes one statement per log position. The tally ignores a second, different statement for
+ * the same position (equivocation).
+ *
+ * A batch that the client resent may be in the log at two positions. A replica's vote for the later position
+ * then replaces its vote for the earlier position. The two votes can report different outcomes if the replica
+ * evicted the stored result in between.
  */
 export class VoteTally {
   readonly #needed: number
@@ -45,8 +51,9 @@ export class VoteTally {
   }
 
   /**
-   * Counts a vote. `position` is the batch's log position according to the statement. Returns `"stranger"` if
-   * the replica is not a voter.
+   * Counts one replica's vote for `statement`, the encoded result that the replica reports. `position` is the
+   * log position at which the replica says it executed the batch. Returns `"stranger"` if the replica is not
+   * one of the voters.
    */
   add(
     replica: ReplicaId,
@@ -82,8 +89,9 @@ export class VoteTally {
   }
 
   /**
-   * Returns the highest number of votes that `statement` could still reach. Adds to its current votes the
-   * replicas that have not voted, and those that voted for an earlier log position and so may vote again.
+   * Returns the highest number of votes that `statement` could still get. The number is the sum of three
+   * groups: replicas that already voted for `statement`, replicas that have not voted, and replicas that
+   * voted for a log position before `position`. The last group may still vote again.
    */
   #couldReach(statement: string, position: number): number {
     let possible = this.#replicas.length - this.#votes.size

@@ -2,8 +2,9 @@ import { ByteReader, ByteWriter, Malformed } from "./bytes.ts"
 import { ClientId, SessionId } from "./ids.ts"
 
 /**
- * A client's request that a replica resend its vote on a batch, because the vote was lost or the outcome
- * bytes were missing or wrong. The batch is not executed again.
+ * A client's request that a replica resend its vote (its reply to a batch of commands). The client sends the
+ * request if the vote was lost, or if the commands' outcomes in the vote were missing or wrong. The replica
+ * does not execute the batch again.
  */
 export interface VoteRequest {
   readonly client: ClientId
@@ -45,8 +46,10 @@ export function decodeVoteRequest(bytes: Uint8Array): VoteRequest {
 
 /**
  * Returns the id of the client that sent a request to a replica, or undefined if the request is malformed.
- * Signature checks rely on this function. Every request other than a vote request must therefore start with a
- * version byte, a kind byte and the client id.
+ * Signature verification uses this id to determine who must have signed the request.
+ *
+ * The function supports two layouts. A vote request starts with a version byte and the client id. Every other
+ * request must start with a version byte, a kind byte and the client id.
  */
 export function clientIdOfRequest(bytes: Uint8Array): ClientId | undefined {
   try {

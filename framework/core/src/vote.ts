@@ -3,10 +3,12 @@ import { DIGEST_LENGTH } from "./digest.ts"
 import { ClientId, type Digest, Epoch, GroupName, Partition, ReplicaId, SessionId } from "./ids.ts"
 
 /**
- * The claim that a replica votes for: which log entry it executed, and with what outcomes. Two votes match
- * only if all fields are equal. With at most f faulty replicas, f+1 matching votes prove that the outcomes
- * are correct. Because `chain` hashes the log up to this entry, they also prove that these replicas agree on
- * all earlier entries.
+ * The claim that a replica makes in its vote: which log entry it executed, and with what outcomes. Two votes
+ * match only if all fields are equal.
+ *
+ * With at most f faulty replicas, f+1 matching votes prove that the outcomes are correct. `chain` is a hash
+ * of the log up to this entry, so matching votes also prove that the voting replicas read the same earlier
+ * entries.
  */
 export interface VoteStatement {
   readonly group: GroupName
@@ -18,25 +20,32 @@ export interface VoteStatement {
   readonly session: SessionId
   /** The sequence number of the batch's first command. */
   readonly number: number
-  /** The number of commands in the batch; 0 for the opening of a session. */
+  /** The number of commands in the batch. 0 if the log entry opens a session instead of carrying a batch. */
   readonly count: number
   /** The digest of the batch's encoded outcomes. */
   readonly outcomes: Digest
 }
 
-/** One vote message: a replica's statement and, optionally, one part of the encoded outcomes. */
+/**
+ * One message of a replica's vote, which is its reply to a batch of commands. The message holds the replica's
+ * statement (the log entry that it executed and a digest of the outcomes). It may also hold one part of the
+ * encoded outcomes.
+ */
 export interface Vote {
   readonly replica: ReplicaId
   /** The encoded statement as a Latin-1 string, so that statements can be compared with `===`. */
   readonly statement: string
   /**
-   * The number of parts that the outcomes are split into; 0 if the vote carries none. This message holds part
-   * number `part`.
+   * The number of parts into which the encoded outcomes are split, or 0 if the vote carries no outcomes. The
+   * `part` field gives the index of the part in this message.
    */
   readonly parts: number
   readonly part: number
   readonly bytes: Buffer
-  /** Span ids for tracing. Not voted on, and not trusted. */
+  /**
+   * The ids of the tracing spans in which the replica executed the commands. Clients do not compare these ids
+   * when counting votes, and do not trust them.
+   */
   readonly spans: VoteTraceSpanIds | undefined
 }
 
@@ -52,8 +61,8 @@ export const VOTE_TRACE_SPAN_IDS_MAX = 1024
 export const SPAN_ID_LENGTH_MAX = 32
 
 /**
- * Maximum outcome bytes in one vote message. {@link splitVote} splits further for servers with a lower
- * payload limit.
+ * Maximum number of bytes of encoded command outcomes in one vote message. If the NATS server has a lower
+ * payload limit, {@link splitVote} splits the message further.
  */
 export const VOTE_PART_BYTES_MAX = 512 * 1024
 
@@ -97,8 +106,9 @@ export function decodeVoteStatement(text: string): VoteStatement {
 }
 
 /**
- * Encodes a vote as one message, or as several if the outcomes are large. If `outcomes` is undefined, the
- * vote carries only the statement.
+ * Encodes a vote, which is a replica's reply to a batch of commands. Returns one message, or several if the
+ * commands' outcomes are large. If `outcomes` is undefined, the vote carries only `statement`, which contains
+ * a digest of the outcomes.
  */
 export function encodeVote(
   replica: ReplicaId,
@@ -120,12 +130,14 @@ export function encodeVote(
 
 /**
  * Splits one message from {@link encodeVote} into messages of at most `bytesMax` bytes, in the same format.
- * Returns the message unchanged if it is not a vote, or if the vote's statement leaves too little space for
+ * Returns the message unchanged if it is not a vote, or if the vote's header leaves too little space for
  * outcome bytes.
  *
- * If the vote already has several parts, every part is split into the same number of pieces, so trailing
- * pieces may be empty. Piece sizes are powers of two. Two transmissions of a vote with the same number of
- * pieces are therefore split at the same offsets.
+ * `encodeVote` may already have divided a large vote into several parts. In that case, this function splits
+ * every part into the same number of pieces, so the last pieces may be empty.
+ *
+ * Piece sizes are powers of two. If a vote is sent twice with the same number of pieces, both copies are
+ * therefore split at the same offsets.
  */
 export function splitVote(message: Uint8Array, bytesMax: number): ReadonlyArray<Uint8Array> {
   const vote = bytesMax >= 2 * VOTE_PART_BYTES_MAX ? undefined : tryDecodeVote(message)
@@ -175,8 +187,8 @@ export function decodeVote(bytes: Uint8Array): Vote {
 
 const VERSION = 0x56
 /**
- * The format version byte that marks a vote carrying tracing span ids. Most votes carry none, and a separate
- * version spares them the extra bytes.
+ * The format version byte of a vote that carries tracing span ids. Most votes carry no span ids. Those votes
+ * use the plain format, which omits the span id field to save bytes.
  */
 const TRACED = 0x57
 /**
@@ -185,7 +197,10 @@ const TRACED = 0x57
  */
 const VOTE_BYTES_MAX = 64 * 1024 * 1024
 const PART_BYTES_MIN = 1024
-/** Space for the version byte, two lengths, the part count and the part number. */
+/**
+ * Bytes reserved for the framing of a vote message: the version byte, the length prefixes of the replica id
+ * and the statement, the part count and the part index.
+ */
 const FRAMING_BYTES_MAX = 16
 const NOTHING = new Uint8Array(0)
 const writer = new ByteWriter(1024)

@@ -17,14 +17,15 @@ export interface CommandCall {
 }
 
 /**
- * Maximum number of interrupted runs that one command Effect remembers so that a retry can wait for them.
- * Beyond this limit, the oldest run is forgotten.
+ * When a command's Effect is interrupted, the tracker keeps the pending result so that a retry can wait for
+ * it. This is the maximum number of pending results kept per Effect. Beyond it, the oldest result is
+ * forgotten.
  */
 const INTERRUPTED_MAX = 1024
 
 /**
- * For each error of a failed command, the `CommandRetryTracker` object that tracks that command. Lets a retry
- * find the command from the error.
+ * Maps the error with which a command failed to that command's `CommandRetryTracker`. A retry receives only
+ * the error, and uses this map to find the command.
  */
 const attemptsByError = new WeakMap<LockstepError, CommandRetryTracker>()
 
@@ -37,15 +38,20 @@ export interface RetryMetadata {
 }
 
 /**
- * Number of command runs that have been interrupted in this process. `interruptionsAtStart` stores this count
- * when a retry attempt makes its first call. The attempt resumes only runs that were interrupted before then,
- * because a later interruption cannot be the reason for the retry.
+ * Number of times that a command's Effect has been interrupted in this process. The count serves as a logical
+ * clock.
+ *
+ * When a retry attempt makes its first call, `interruptionsAtStart` records the count. The attempt resumes
+ * only commands that were interrupted before that moment. A later interruption cannot have caused the retry.
  */
 let interruptions = 0
 const interruptionsAtStart = new WeakMap<RetryMetadata, number>()
 /**
- * The `Effect.retry` attempts in which a call has already failed again with the SessionExpired error being
- * retried. Any further call in such an attempt is sent as a new command.
+ * The `Effect.retry` attempts that have already been given a repeated SessionExpired error.
+ *
+ * After a command fails with SessionExpired, the first identical call in the next attempt fails with the same
+ * error and is not sent. The attempt is then added to this set, so that its further calls are sent as new
+ * commands.
  */
 const sawSessionExpired = new WeakSet<RetryMetadata>()
 
@@ -100,7 +106,11 @@ export class CommandRetryTracker {
     return (isInterrupted ? this.#claimInterrupted(retry) : undefined) ?? send()
   }
 
-  /** Removes and returns the latest run that was interrupted before this retry attempt began. */
+  /**
+   * Finds the most recent run of this command that was interrupted before the given retry attempt made its
+   * first call. Removes that run from `#interrupted` and returns its pending result. Returns undefined if
+   * there is no such run.
+   */
   #claimInterrupted(retry: RetryMetadata): Promise<unknown> | undefined {
     const since = interruptionsAtStart.get(retry) ?? interruptions
     interruptionsAtStart.set(retry, since)
@@ -118,9 +128,9 @@ export class CommandRetryTracker {
   }
 
   /**
-   * Reserves the right to retry the command that failed with `error`, whose outcome is unknown. Returns false
-   * if another run of the Effect has already reserved it, or if a retry has already obtained the command's
-   * result.
+   * Reserves the retry of the command that failed with `error`, so that only one run of the Effect retries
+   * it. Returns false if another run has already reserved the retry. Also returns false if an earlier retry
+   * has already obtained the command's result.
    */
   #claim(error: UndecidedError): boolean {
     return this.#undecided.delete(error) && !hasRetryObtainedResult(error)

@@ -43,18 +43,21 @@ export type CallError =
   | ActorError
 
 /**
- * Client for one actor, whose methods return Effects with typed errors.
+ * Client for one actor. Its methods return Effects with typed errors.
  *
- * Each run of an Effect sends the call, with one exception: after a command ends undecided (NoQuorum,
- * OutcomeUnknown, Diverged), the next run of the same Effect waits for that command instead. So
- * `deposit(1).pipe(Effect.retry(…))` deposits once. To send a new command, call the method again.
+ * Normally, each run of such an Effect sends a new call. The exception is a command that failed with an
+ * unknown outcome (NoQuorum, OutcomeUnknown or Diverged). The next run of the same Effect then waits for the
+ * result of the original command. So `deposit(1).pipe(Effect.retry(…))` deposits once. To send a new command,
+ * call the method again.
  *
- * - If `Effect.retry` reruns a whole program after such an error, the first call that equals the undecided
- *   command waits for that command.
- * - Interrupting a call only stops the wait: a command that was sent still takes effect. If `Effect.retry`
- *   reruns the same Effect after an `Effect.timeout`, it waits for the same command.
- * - After SessionExpired the outcome cannot be determined, so `Effect.retry` gets the same error again. With
- *   an `idempotencyKey`, the command is resent and the actor deduplicates it.
+ * - `Effect.retry` may rerun a whole program after an unknown outcome. The first call with the same actor,
+ *   method and arguments then waits for the original command.
+ * - Interrupting a call only stops the wait. A command that was already sent still takes effect. If
+ *   `Effect.retry` reruns the same Effect after an `Effect.timeout`, the new run waits for the original
+ *   command.
+ * - After SessionExpired, the outcome cannot be determined, so `Effect.retry` gets the same error again.
+ *   However, if the call has an `idempotencyKey`, the client resends the command and the actor deduplicates
+ *   it.
  */
 export type EffectActorClient<Instance> = {
   readonly [Name in keyof ActorClient<Instance>]: ActorClient<Instance>[Name] extends (
@@ -86,10 +89,13 @@ export interface EffectClient {
     options?: runtime.ActorOptions<ReadsOf<ClassMode>, ReadQuorumOf<ClassMode>>,
   ) => EffectActorClient<Instance>
   /**
-   * Resumes a command that failed with an unknown outcome, like `Client.retry`. The command keeps its
-   * identity, so replicas that have recorded it do not apply it again. Outside `stateMachine` the method
-   * itself may run again, with the same `context.id`, so external side effects can repeat. Pass the result
-   * type explicitly, as in `retry<number>(error)`.
+   * Retries a command whose outcome is unknown, like `Client.retry`. The command keeps its id, so replicas
+   * that have already recorded the command do not apply it again.
+   *
+   * In replication modes other than `stateMachine`, the actor's method may still run a second time, with the
+   * same `context.id`. The method's external side effects can therefore repeat.
+   *
+   * Pass the result type explicitly, as in `retry<number>(error)`.
    */
   readonly retry: {
     <Result = unknown>(error: NoQuorum | OutcomeUnknown | Diverged): Effect.Effect<NoInfer<Result>, CallError>
@@ -227,7 +233,10 @@ export function connect(
   }).pipe(Effect.map(effectClient))
 }
 
-/** Opens the connection. If the Effect is interrupted, a connection that is established later is closed. */
+/**
+ * Opens the connection. If the Effect is interrupted while connecting, the attempt continues in the
+ * background, and the connection is closed as soon as it opens.
+ */
 function open(options: runtime.ConnectOptions): Effect.Effect<runtime.Client, ConnectError> {
   return Effect.callback((resume) => {
     let isInterrupted = false
@@ -298,7 +307,7 @@ function methodsOf(
 /** Performs one actor call on behalf of an Effect. Invoked each time that Effect runs. */
 interface CallRunner {
   run(retry: RetryMetadata): Promise<unknown>
-  /** Called when the fiber that waits for this run is interrupted. */
+  /** Called when the Effect fiber is interrupted while it waits for `run`, the pending result of the call. */
   interrupted?(run: Promise<unknown>): void
 }
 
@@ -322,7 +331,10 @@ function call(runner: CallRunner): Effect.Effect<unknown, CallError> {
   })
 }
 
-/** Returns the current span, or its nearest ancestor, that may be exported to a tracing backend. */
+/**
+ * Returns the current tracing span if it can be exported to a tracing backend. Otherwise returns the nearest
+ * ancestor span that can be exported, or undefined if there is none.
+ */
 function exportedSpan(services: Context.Context<never>): runtime.ForeignSpan | undefined {
   const isExported =
     Context.get(services, Tracer.Tracer) === Tracer.nativeTracer

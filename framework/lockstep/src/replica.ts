@@ -41,25 +41,34 @@ export interface PartitionStatus {
   readonly actors: number
   /** Number of commands executed. */
   readonly executed: number
-  /** Position of the latest checkpoint that f+1 replicas agree on. */
-  readonly stable: number
-  /** Position of the latest checkpoint that f+1 replicas have on disk. */
-  readonly durable: number
   /**
-   * Epoch (version number) of the latest roster, the list of the group's replicas, that this replica has
-   * read.
+   * Log position of the latest checkpoint for which at least f+1 replicas have reported the same state, where
+   * f is the number of faulty replicas that the group tolerates.
    */
+  readonly stable: number
+  /**
+   * Log position of the latest checkpoint that at least f+1 replicas have stored on disk, where f is the
+   * number of faulty replicas that the group tolerates.
+   */
+  readonly durable: number
+  /** Version number of the latest membership list (roster) that this replica has read. */
   readonly epoch: number
   /**
    * This replica's role in the latest roster (membership list) that it has read. `"unlisted"` means that the
    * roster does not include this replica.
    */
   readonly role: "voter" | "standby" | "unlisted"
-  /** Whether the replica is on probation: it executes, but does not vote. */
+  /**
+   * True if the replica computed a wrong result and other replicas have not yet confirmed its rebuilt state.
+   * Until they do, the replica executes commands but does not vote on their results.
+   */
   readonly onProbation: boolean
   /** Number of schema upgrades that operators have published in the log, up to position `applied`. */
   readonly schema: number
-  /** Why the replica is not executing, for example because another build is required. */
+  /**
+   * The reason why the replica is not executing log entries, for example because the group requires a
+   * different build of the application. Undefined if the replica is not waiting.
+   */
   readonly waits: string | undefined
   /**
    * Present if the log that this replica was executing has disappeared from NATS. Holds the id of that log.
@@ -94,15 +103,15 @@ export interface PartitionTerm {
   /** Number of backups that must persist a write before it is acknowledged. */
   readonly acknowledgements: number
   /**
-   * True if the primary is acknowledging writes after fewer backups have stored them than the actor class's
-   * configuration asks for.
+   * True if the primary currently acknowledges writes with fewer backup copies than the actor class is
+   * configured to require.
    */
   readonly degraded: boolean
   /** The last log position that the current primary had when it became primary. */
   readonly position: number
   /**
-   * Maximum number of log positions that the previous primary may have acknowledged to clients but that were
-   * lost in the failover.
+   * Upper bound on the writes lost in the failover that started this term, as a number of log positions. The
+   * previous primary may have acknowledged those writes to clients.
    */
   readonly lossWindow: number
   /** Whether this replica currently holds the lease that allows it to act as the primary. */
@@ -122,7 +131,10 @@ export interface PartitionTerm {
    * them.
    */
   readonly truncated: number
-  /** Number of commands acknowledged while `degraded`. */
+  /**
+   * Number of commands that the primary acknowledged while `degraded` was true, that is, with fewer backup
+   * copies than configured.
+   */
   readonly degradedCommands: number
 }
 
@@ -180,8 +192,9 @@ export class ReplicaProcess implements AsyncDisposable {
   }
 
   /**
-   * Starts the process. Resolves when the replica has caught up with the log, or is waiting for an operator
-   * because its log is gone (`lostLog` in its status). Rejects with the reason if the process exits first.
+   * Starts the process, and resolves once the replica has caught up with the log. Also resolves if the log
+   * has disappeared and the replica is waiting for an operator (see `lostLog` in its status). Rejects with
+   * the logged reason if the process exits first.
    */
   async start(): Promise<void> {
     await this.spawn()
@@ -215,13 +228,15 @@ export class ReplicaProcess implements AsyncDisposable {
     })
   }
 
-  /** Kills the process with SIGKILL. The replica neither drains nor logs its exit. */
+  /**
+   * Kills the process with SIGKILL. The replica gets no chance to finish its pending work or to log its exit.
+   */
   async kill(): Promise<void> {
     this.resume()
     await this.#terminate("SIGKILL")
   }
 
-  /** Sends SIGTERM, so that the replica drains and exits. Resolves with the exit code. */
+  /** Sends SIGTERM, so that the replica finishes its pending work and exits. Resolves with the exit code. */
   async stop(): Promise<number | null> {
     this.resume()
     return this.#terminate("SIGTERM")

@@ -20,8 +20,9 @@ import { CachedYDoc } from "./yjs/cached-ydoc.ts"
 export class YDoc extends Crdt {
   #live: CachedYDoc | undefined
   /**
-   * The storage node from which the Yjs document in `#live` was loaded. The field's current node differs from
-   * this one if an actor's constructor read `doc` before the field was bound to the actor's stored state.
+   * The node of the actor's stored state from which `#live` was loaded. Used to detect that `#live` must be
+   * reloaded. This happens if an actor's constructor reads `doc` before Lockstep connects the field to the
+   * stored state.
    */
   #ref: NodeRef | undefined
 

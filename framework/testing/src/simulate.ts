@@ -24,8 +24,9 @@ import {
 } from "./workloads/workload.ts"
 
 /**
- * Makes exactly one call on `actor`, for {@link simulate}. `random` generates arguments, and `withKey`
- * returns the same actor with an idempotency key.
+ * A function that {@link simulate} uses to generate one call. The function must call exactly one method of
+ * `actor`, and can use `random` to generate the arguments. To attach an idempotency key to the call, call the
+ * method on `withKey(idempotencyKey)` instead of on `actor`.
  */
 export type SimulatedCommand<Instance> = (
   actor: ActorClient<Instance>,
@@ -49,8 +50,9 @@ export interface SimulateOptions<Instance extends object> {
   /** Named predicates that must hold for every actor after every command. */
   readonly invariants?: Readonly<Record<string, (actor: Instance) => boolean>>
   /**
-   * Time that passes for commands (`context.now`) during each world. By default it varies by seed between a
-   * few seconds, an hour and a month, so that expiry logic is exercised.
+   * How far the clock that commands read (`context.now`) advances during each simulated run, in milliseconds.
+   * By default, each run picks a few seconds, an hour or a month, so that the runs also test logic that
+   * depends on expiry times.
    */
   readonly spanMs?: number
   /** Number of simulated runs. Each run uses a different seed. Default: 100. */
@@ -102,22 +104,24 @@ export class SimulationFailed extends Error {
 }
 
 /**
- * Tests a replicated class by deterministic simulation. Each seed runs a replica group in the class's mode,
- * in a world where replicas crash and pause, the network drops and duplicates messages, the log has outages,
- * and clients retry and crash.
+ * Tests a replicated class by deterministic simulation. For each seed, the simulator runs a replica group in
+ * the class's replication mode. During the run, replicas crash and pause, the network drops and duplicates
+ * messages, the log has outages, and clients retry and crash.
  *
- * Every result must match the log or the primary's history, and every invariant must hold. Histories must be
- * linearizable; that check is skipped if a called method takes the context. In state-machine mode, replicas
- * also lie, and every command runs twice to check that it is deterministic.
+ * In the state-machine and primary-backup modes, every result must match a sequential replay of the commands,
+ * and every invariant must hold. The calls must also be linearizable. The linearizability check is skipped if
+ * a called method takes the `context` parameter. In the state-machine mode, some replicas also send false
+ * results, and every command runs twice to check that it is deterministic.
  *
- * In CRDT modes, results are not checked. Replicas must converge, callers must be served, and the invariants
- * must hold after each command.
+ * In the CRDT modes (multi-master and leaderless), results are not checked. Replicas must converge, callers
+ * must be served, and the invariants must hold after each command.
  *
- * A simulated world has no external I/O. Even in modes that allow asynchronous methods, the class's methods
+ * A simulated run has no external I/O. Even in modes that allow asynchronous methods, the class's methods
  * must be synchronous and depend only on their arguments, the actor and the context.
  *
- * Runs synchronously, for some tens of milliseconds per world, and returns statistics. Throws
- * {@link SimulationFailed} with a shrunk scenario for the first world that violates a rule.
+ * This function is synchronous, takes some tens of milliseconds per seed, and returns statistics. At the
+ * first run that violates a rule, it throws {@link SimulationFailed} with the smallest failing scenario that
+ * it can find.
  *
  * @example
  * ```ts
@@ -154,8 +158,9 @@ export function simulate<Instance extends object>(
 }
 
 /**
- * If the caller does not set `spanMs`, each simulated run picks how much time passes for its commands: either
- * the run's own duration or one of these values (an hour and a month).
+ * Default values for the `spanMs` option: an hour and a month. That option sets how far `context.now`
+ * advances during a simulated run. If the option is omitted, each run picks one of these values or the run's
+ * own duration.
  */
 const SPANS_MS = [3_600_000, 30 * 24 * 3_600_000]
 
@@ -216,9 +221,10 @@ function holdsWithoutThrowing(holds: () => boolean): boolean {
 }
 
 /**
- * Maximum number of search steps per key for the linearizability checker, which takes about one second. The
- * budget is small for two reasons. A model derived from a user's class has no hints to prune the search, and
- * another checker verifies the results against the log order anyway.
+ * Maximum number of search steps that the linearizability checker takes per actor key. This many steps take
+ * about one second. The budget is small for two reasons. First, a model that is derived from a user's class
+ * has no hints to prune the search. Second, another checker already verifies the results against the order of
+ * the log.
  */
 const STEPS_MAX = 10_000
 

@@ -61,7 +61,10 @@ export const readConfig = Effect.fnUntraced(function* (env: Environment) {
 type Environment = Readonly<Record<string, string | undefined>>
 type Acceptance = NonNullable<HostOptions["accept"]>[number]
 
-/** The risks that an operator can accept, named as in the `accept` option of `host`. */
+/**
+ * The risks that an operator can accept so that the replica starts despite them. The keys are the valid
+ * values of the `accept` option of the `host()` function.
+ */
 const RISKS: Readonly<Record<Acceptance, true>> = {
   "single-copy-log": true,
   "sync-interval": true,

@@ -4,11 +4,12 @@ import { Effect, type Scope } from "effect"
 import type { Host } from "lockstep"
 
 /**
- * Serves the health endpoints over HTTP until the scope closes, and returns the server's URL.
+ * Serves the health endpoints over HTTP until the enclosing Effect scope closes, and returns the server's
+ * URL.
  *
- * - `/live`: 200 while the replica runs, 503 after it has halted.
- * - `/ready`: 200 once the replica has caught up, unless a log is full.
- * - `/status`: positions, counts, hash chains and any primary, by partition.
+ * - `/live`: 200 while the replica runs, 503 after the replica has halted.
+ * - `/ready`: 200 once the replica has caught up, unless the log of any partition is full.
+ * - `/status`: each partition's log positions, counters, log hash and primary (if any).
  */
 export function serveHealth(
   replica: Host,

@@ -2,7 +2,9 @@ import type { Writable } from "node:stream"
 
 /** Limit on buffered log output. Lines written while the buffer exceeds it are dropped. */
 const BUFFERED_BYTES_MAX = 1024 * 1024
-/** Time that the program waits at exit for its log output to be read. */
+/**
+ * Maximum time that the program waits at exit for its buffered log lines to be written to the output stream.
+ */
 const FLUSH_TIMEOUT_MS = 1000
 
 /**

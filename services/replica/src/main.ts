@@ -12,8 +12,8 @@ import { EventThrottle } from "./event-throttle.ts"
 import { startTelemetry } from "./telemetry.ts"
 
 /**
- * Runs one replica under any process supervisor. On SIGTERM or SIGINT, drains and exits with code 0. Logs
- * JSON lines to stdout.
+ * The replica program: runs one replica, and works under any process supervisor. On SIGTERM or SIGINT, the
+ * program lets running commands finish, shuts down, and exits with code 0. It logs JSON lines to stdout.
  */
 const program = Effect.gen(function* () {
   const config = yield* readConfig(process.env)

@@ -11,8 +11,8 @@ import { validatorOf } from "./vendors.ts"
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
 
 /**
- * Validates a call's arguments against the replica's own class, and fills in defaults in place. Returns the
- * reason to refuse the call, if any.
+ * Validates a call's arguments against the method as this replica's code declares it, and writes default
+ * values into `args`. Returns an error message if the call must be refused, and undefined otherwise.
  */
 export function validateArgumentsAtReplica(member: ActorMethod, args: Array<unknown>): string | undefined {
   const { args: schemas } = member
@@ -90,9 +90,11 @@ function unshared(value: unknown): unknown {
 }
 
 /**
- * Returns an error text if a call omits the method's last ordinary argument, or supplies an argument for the
- * parameter that should receive the `ActorContext`. This check is needed for methods without schemas, where
- * the context is appended whenever a call has fewer arguments than the method has parameters.
+ * Checks that the `ActorContext` will be passed to the right parameter of a method without schemas. For such
+ * a method, Lockstep appends the context whenever a call has fewer arguments than the method has parameters.
+ *
+ * Returns an error message in two cases. The call omits an ordinary last argument, so the context would take
+ * that argument's place. Or the call supplies its own value for the context parameter.
  */
 function contextProblem(
   { parameters, lastParameter }: ActorMethod,
@@ -112,7 +114,10 @@ function contextProblem(
 
 const VALIDATORS = new WeakMap<ActorMethod, ReadonlyArray<ArgumentValidator>>()
 
-/** Returns the method's validators, creating them on first use because clients never need them. */
+/**
+ * Returns one validator for each argument schema of the method. Only replicas need validators, so the
+ * validators are created on first use and then cached.
+ */
 function validatorsOf(
   member: ActorMethod,
   schemas: ReadonlyArray<StandardSchemaV1>,

@@ -20,8 +20,9 @@ export type ValidationResult = StandardSchemaV1.Result<unknown>
 export type SchemaCheckSkippedCallback = (reason: string) => void
 
 /**
- * Runs a user-defined schema check. Returns undefined, identically on all replicas, if the check is
- * asynchronous or trips the determinism guard.
+ * Runs a user-defined check from an argument schema, and returns the check's result. If the check is
+ * asynchronous or calls a nondeterministic API such as `Date.now`, calls `onSkip` and returns undefined
+ * instead. All replicas skip the same checks.
  */
 export function runCustomSchemaCheck<Result>(
   check: () => Result | PromiseLike<Result>,

@@ -57,8 +57,9 @@ export function zodValidator(schema: Zod, onSkip: SchemaCheckSkippedCallback): A
 }
 
 /**
- * The Zod schema types whose member schemas are selected or merged according to the input. If a member
- * transforms its input, a replica cannot validate the result, because it sees only the transformed value.
+ * The kinds of Zod schema that combine several member schemas: a union selects a member according to the
+ * input, and an intersection merges the members' outputs. If a member transforms its input, a replica cannot
+ * validate the combined result, because the replica receives only the transformed value.
  */
 const CHOOSING: ReadonlySet<string> = new Set(["union", "intersection"])
 const TRANSFORMING: ReadonlySet<string> = new Set(["transform", "success", "promise", "function"])

@@ -10,8 +10,9 @@ import type { ApplyStep } from "./step.ts"
 
 const ENTRY_BYTES_MAX = 1024 * 1024
 /**
- * Options that turn off the production safety check against a log with only one copy. The check is redundant
- * here: manifest validation has already rejected such a log if any actor class needs more copies.
+ * Options for `createGroup` that allow a log with only one copy, which production mode normally rejects.
+ * Allowing a single copy is safe here: manifest validation has already failed if any actor class needs more
+ * copies than the manifest specifies.
  */
 const SAFETY_OPTIONS = { environment: "production", accept: ["single-copy-log"] } as const
 
@@ -66,8 +67,9 @@ export function checkNoServerRemoved(
 }
 
 /**
- * Returns the step, if any, that raises the logs' `copies` and `maxBytes` to the manifest's values. Throws a
- * `Failure` if the manifest lowers either one or changes the number of partitions.
+ * Plans the step that raises the logs' `copies` and `maxBytes` settings to the manifest's values. Returns an
+ * empty list if the settings already match. Throws a `Failure` if the manifest lowers either setting or
+ * changes the number of partitions.
  */
 export function planLogGrowth(
   { connection, manifest }: Deployment,
@@ -108,7 +110,11 @@ export function describeStaleCopies({ logs }: GroupStatusSnapshot): ReadonlyArra
   })
 }
 
-/** Creates or grows the logs. `origin` holds the settings that are fixed when the group is created. */
+/**
+ * Creates the group's logs, or raises the copy count and size limit of existing logs to the manifest's
+ * values. `origin` holds the group settings that were fixed at creation: the replicas, and whether clients
+ * sign their requests.
+ */
 async function ensureLogs(
   manifest: Manifest,
   origin: Pick<CreateGroupOptions, "replicas" | "signed">,

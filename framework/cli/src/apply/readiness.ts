@@ -57,9 +57,9 @@ export function hasExactlyTheseVoters(
 }
 
 /**
- * Returns the ids of the builds that the group currently executes, according to the voting replicas that have
- * caught up with the log. Each such replica contributes the build recorded in the log, or its own build if
- * the log records none.
+ * Returns the ids of the builds (versions of the actor code) that the group currently executes. Considers
+ * only voting replicas that have caught up with the log. For each of these replicas, uses the build that the
+ * log designates. If the log designates no build, uses the build that the replica runs.
  */
 export function activeBuildIdsOf({ replicas }: GroupStatusSnapshot): ReadonlySet<string> {
   return new Set(

@@ -49,8 +49,9 @@ export async function planVoterChanges(
 }
 
 /**
- * Whether a membership change is unfinished: replicas have read a roster that is not yet published to
- * callers, or actors are still moving to their new owners.
+ * Whether a change to the group's set of replicas is still in progress. This is true if a replica has read a
+ * newer membership list (roster) than the list that is published to callers. It is also true while actors are
+ * still moving to the replicas that now own them.
  */
 function isMembershipChanging({ replicas, rosters }: GroupStatusSnapshot): boolean {
   return replicas

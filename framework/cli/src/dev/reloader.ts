@@ -26,8 +26,9 @@ export class Reloader {
   readonly #signal: AbortSignal
   #code = ""
   /**
-   * The most recent bundle with which the replicas failed to start, and the error. Remembered so that the
-   * running replicas are not stopped to try the same bundle again.
+   * The most recent compiled code that made the replicas fail to start, together with the startup error. If a
+   * later compilation produces the same code, the reloader does not stop the running replicas to try that
+   * code again.
    */
   #refused: { readonly code: string; readonly cause: unknown } | undefined
 

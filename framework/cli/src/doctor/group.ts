@@ -6,8 +6,9 @@ import type { ServerReport } from "./servers.ts"
 
 const SKEW_MS_MAX = 1000
 /**
- * Time that a stopping replica needs after it has drained its calls, to hand over its role to another replica
- * and to flush telemetry. SIGKILL must not arrive sooner.
+ * Extra shutdown time that a replica needs after its running calls have finished. The replica uses this time
+ * to hand over its role to another replica and to flush telemetry. The process supervisor must not send
+ * SIGKILL before this time has passed.
  */
 const MARGIN_MS = 5000
 const FREE_BYTES_MIN = 256 * 1024 ** 2

@@ -12,7 +12,10 @@ export interface ServerReport {
    * Storage limit for all streams on the server. Defaults to 75% of the disk space that was free at startup.
    */
   readonly storeBytesMax: number
-  /** Lower bound on the server's clock skew relative to this machine. Negative if the server is behind. */
+  /**
+   * How far the server's clock is at least ahead of this machine's clock, in milliseconds. Negative if the
+   * server's clock is behind. The real difference may be larger in magnitude.
+   */
   readonly clockAheadMs: number
 }
 

@@ -31,7 +31,10 @@ export function* planNkeyFiles(
   }
 }
 
-/** Returns a holder's public keys: the current key first, then older keys that are not yet retired. */
+/**
+ * Returns the public keys of one operator, replica or caller. The current key comes first, followed by older
+ * keys that remain valid until they are retired.
+ */
 export function publicKeysOf(manifest: Manifest, holder: KeyHolder): ReadonlyArray<string> {
   const found = readKeyFile(keyFilePathOf(manifest, holder, "pub"), (text) => {
     const lines = text.trim().split(/\s+/)
@@ -42,9 +45,9 @@ export function publicKeysOf(manifest: Manifest, holder: KeyHolder): ReadonlyArr
 }
 
 /**
- * Returns the group's authority key, which signs the credentials of all other keys. If the key is missing,
- * generates it and yields its file. A group can never change its authority, so this throws instead if keys
- * issued by an earlier authority exist.
+ * Returns the group's authority key, which signs the credentials of all other keys. If the authority key's
+ * file is missing, generates a new key and yields the file to write. A group can never change its authority
+ * key. This function therefore throws a `Failure` if the file is missing but other key files already exist.
  */
 function* planAuthority(manifest: Manifest, holders: ReadonlyArray<KeyHolder>): Generator<KeyFile, NatsKey> {
   const path = pathInKeysFolder(manifest, "authority.key")

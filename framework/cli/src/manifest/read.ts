@@ -124,7 +124,10 @@ function describeTypeIssue(issue: z.core.$ZodRawIssue): string | undefined {
     : "must be a single value"
 }
 
-/** Yields the cross-field errors that can be found without loading the actor classes. */
+/**
+ * Yields an error message for each conflict between manifest fields, such as a duplicate name or port. Covers
+ * only the conflicts that can be found without loading the actor classes.
+ */
 function* findInconsistencies({ log, replicas, callers, tls, placeOf }: Manifest): Generator<string> {
   const { servers, copies } = log
   const addresses = [

@@ -12,9 +12,10 @@ export const HEALTH_PORT = 8080
 export const CLI_COMMAND = ["node", `${CONTAINER_PATHS.project}/${CLI_ENTRY_POINT_PATH}`]
 
 /**
- * The readiness probe command for a replica's container. Succeeds if the replica has caught up and is not on
- * probation (barred from voting after it computed a wrong result). The `/ready` endpoint alone is not enough,
- * because it also succeeds during probation.
+ * The readiness probe command for a replica's container. The command succeeds if the replica has caught up
+ * with the log and is not on probation. A replica on probation is barred from voting because it computed a
+ * wrong result. The `/ready` endpoint alone is not enough, because that endpoint also succeeds during
+ * probation.
  */
 export const REPLICA_READINESS_COMMAND = [
   "node",

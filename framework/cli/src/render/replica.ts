@@ -8,8 +8,8 @@ export const REPLICA_ENTRY_POINT_PATH = "node_modules/lockstep/dist/main.js"
 export const CLI_ENTRY_POINT_PATH = "node_modules/lockstep/dist/cli.js"
 
 /**
- * Time that a stopping replica may need after it has drained its calls, to hand over its role to another
- * replica and to export telemetry.
+ * Extra shutdown time that a replica may need after its running calls have finished. The replica uses this
+ * time to hand over its role to another replica and to export telemetry.
  */
 const AFTER_DRAIN_MS = 20_000
 
@@ -44,8 +44,9 @@ export function replicaEnvironment(
 }
 
 /**
- * Orders the servers by distance from a replica: same host, then same zone, then the rest. Ties are rotated
- * to spread the replicas over the servers.
+ * Returns the NATS servers in the order in which the replica `name` should try them. Servers on the replica's
+ * host come first, then servers in the replica's zone, then the rest. The order of equally near servers
+ * varies from replica to replica, to spread the connections over the servers.
  */
 function nearestFirst({ log: { servers }, replicas }: Manifest, name: string): ReadonlyArray<ManifestServer> {
   const replica = replicas.find((one) => one.name === name)

@@ -2,9 +2,13 @@
 export const MONITOR_ADDRESS = "127.0.0.1:8222"
 
 /**
- * An awk program that reads two consecutive responses of a NATS server's `/raftz` endpoint. It exits with 0
- * if each log copy on the server has a leader, is not catching up, and in the second response has applied
- * every entry that was committed in the first.
+ * An awk program that checks whether a NATS server's log copies are up to date. Its input is two consecutive
+ * responses from the server's `/raftz` endpoint. The program exits with 0 if every log copy meets three
+ * conditions:
+ *
+ * - The copy has a Raft leader.
+ * - The copy is neither catching up nor paused.
+ * - By the second response, the copy has applied all entries that the first response reported as committed.
  */
 const COPIES_CURRENT_AWK = [
   '/"S-R/ { name = $1; leaderless++ }',
@@ -16,8 +20,9 @@ const COPIES_CURRENT_AWK = [
 ].join(" ")
 
 /**
- * Returns a command that exits with 0 if all log copies on a NATS server are up to date. `/healthz` alone is
- * not enough: after a restart it returns 200 until the server is contacted by a log's leader.
+ * Returns a command that exits with 0 if all log copies on a NATS server are up to date. The `/healthz`
+ * endpoint alone is not enough. A restarted server reports itself healthy, even with outdated copies, until a
+ * log's Raft leader contacts the server.
  */
 export function serverReadinessCommand(monitor = MONITOR_ADDRESS): ReadonlyArray<string> {
   const get = (path: string): string => `wget -qO- 'http://${monitor}/${path}'`

@@ -129,9 +129,9 @@ function replicaFiles(
 }
 
 /**
- * Renders a systemd unit that is restarted whenever it exits, without a rate limit. Units can therefore be
- * started in any order, even before the group exists. A replica that halts on a fatal error keeps its process
- * alive, so systemd does not restart it.
+ * Renders a systemd unit. systemd restarts the unit's process after every exit, without a rate limit. Units
+ * can therefore be started in any order, even before the group exists. A replica that halts on a fatal error
+ * does not exit, so systemd does not restart that replica.
  */
 function unit(
   { group }: Manifest,

@@ -9,8 +9,9 @@ import { print, printStderr } from "../subcommand.ts"
 const INTERVAL_MS = 5000
 
 /**
- * Truncates the logs periodically until `signal` aborts. Runs as a separate process with the operator's key:
- * replicas are not allowed to purge a log, because that permission could destroy it.
+ * Truncates the logs periodically until `signal` aborts. This loop runs in a separate process that connects
+ * with the operator's key. Replicas do not truncate logs themselves, because the required purge permission
+ * would let a faulty replica destroy a log.
  */
 export async function runTruncationLoop(manifest: Manifest, signal: AbortSignal): Promise<void> {
   const operator = operatorConnectionOptionsOf(manifest)

@@ -54,7 +54,7 @@ export class VoteDisagreementMonitor {
     })
   }
 
-  /** Returns the recent dissents, newest first. */
+  /** Returns the recent calls for which replicas returned different results, newest first. */
   latest(): Promise<ReadonlyArray<Dissent>> {
     return Promise.all(
       [...this.#splitBallots.values()]
@@ -87,7 +87,10 @@ function trim(ballots: Map<string, Ballot>, sizeMax: number): void {
   if (ballots.size > sizeMax) ballots.delete(ballots.keys().next().value ?? "")
 }
 
-/** Describes the first call in the batch whose results differ. */
+/**
+ * Given the replicas' conflicting votes on one batch of calls, describes the first call for which the
+ * replicas returned different results.
+ */
 function dissentOf({ statement, heardMs, votes }: Ballot, calls: ReadonlyArray<string>): Dissent {
   const { partition, seq, count } = statement
   const sides = [...Map.groupBy(votes, ([, { outcomes }]) => outcomes)].map(([outcomes, equal]) => {

@@ -16,8 +16,9 @@ export interface GroupOverview extends GroupStatusSnapshot, HealthAssessment {
   /** Rate of executed calls since the previous poll. */
   readonly callsPerSecond: number | undefined
   /**
-   * The calls for which replicas returned different results, seen since the first poll. Undefined if the
-   * group's mode has no votes, or if this NATS user may not subscribe to them.
+   * Recent calls for which replicas returned different results. The observer finds these calls by listening
+   * to the replicas' votes, starting at its first poll. Undefined if the group's replication mode does not
+   * use voting, or if this NATS user may not subscribe to the votes.
    */
   readonly dissents: ReadonlyArray<Dissent> | undefined
 }

@@ -16,7 +16,10 @@ export interface BuildComparisonOptions {
    * as `Type.method`.
    */
   readonly accept: ReadonlyArray<string>
-  /** The build that the voters currently run, if `--old` provided it. */
+  /**
+   * The build (version of the actor code) that the voting replicas currently run, loaded from the module
+   * passed with `--old`. Undefined if `--old` was not given.
+   */
   readonly stated?: CandidateBuild | undefined
   readonly watchMs: number
   readonly minCalls: number
@@ -129,9 +132,9 @@ async function runComparison(
 }
 
 /**
- * Returns, for each partition, the log position from which to search for a checkpoint that enough replicas
- * have attested. The positions come from the replicas' status reports. They are only starting points: the
- * checkpoint itself is verified against the log.
+ * Returns one log position per partition. From that position, the caller searches the log for a checkpoint
+ * that enough replicas have attested (confirmed as correct). The positions come from the replicas' status
+ * reports and need not be trusted, because the checkpoint itself is verified against the log.
  */
 async function findStartPositions(deployment: Deployment): Promise<ReadonlyArray<number>> {
   let found: ReadonlyArray<number> = []

@@ -42,8 +42,9 @@ export function outdatedReplicas(
 }
 
 /**
- * Waits until it is safe to restart the next replica. `name` is undefined once all replicas run `build`;
- * `obstacles` is set on timeout.
+ * Picks the next replica to restart, and waits until all other replicas are ready. In the result, `name` is
+ * the chosen replica, or undefined if no replica is left to restart. If the wait times out, `obstacles`
+ * describes the conditions that were still unmet.
  */
 async function waitForNextReplica(
   deployment: Deployment,

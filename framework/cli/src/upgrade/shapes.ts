@@ -8,9 +8,10 @@ import type { GroupStatusSnapshot } from "../status/survey.ts"
 import { printStderr } from "../subcommand.ts"
 
 /**
- * Throws a `Failure` if the new actor classes would misread the state of existing actors. The new classes are
- * compared with the class descriptions that the running replicas report. Replicas of older Lockstep releases
- * report none, in which case the running classes are loaded from the module at path `old`.
+ * Throws a `Failure` if the new actor classes would misread the state of existing actors. Compares the new
+ * classes with the class descriptions that the running replicas report. Replicas of older Lockstep releases
+ * report no descriptions. In that case, this function loads the running classes from the module at path
+ * `old`. If `old` is also undefined, prints a notice and skips the check.
  */
 export async function checkClassChanges(
   { manifest, classes }: Deployment,

@@ -86,9 +86,9 @@ function checkRollable({ names, classes: { mode } }: Deployment, survey: GroupSt
 }
 
 /**
- * Loads the module given by `--old`, and throws unless it is exactly the build that the replicas run. The
- * match matters because the new build's results are compared with this module's results instead of the
- * replicas' votes.
+ * Loads the actors module given by `--old`. Throws unless the module is exactly the build (code version) that
+ * the replicas run. The upgrade check uses this module in place of the running replicas: the check compares
+ * the new build's results with this module's results.
  */
 async function loadRunningBuild(
   { manifest }: Deployment,

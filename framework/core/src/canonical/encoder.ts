@@ -3,7 +3,10 @@ import { SMALL_BIGINT_MAX, NESTING_DEPTH_MAX, type EncodingPurpose, ValueTag } f
 
 // Replicas vote on the `Unsupported` messages in this file. Change these texts only with `SEMANTICS_VERSION`.
 
-/** A value cannot be encoded canonically. `path` locates the offending part. */
+/**
+ * Thrown when a value cannot be represented in Lockstep's canonical (deterministic) binary encoding. `path`
+ * locates the unsupported part within the value.
+ */
 export class Unsupported extends TypeError {
   readonly _tag = "Unsupported"
   override readonly name = "Unsupported"
@@ -20,7 +23,10 @@ export class Unsupported extends TypeError {
 /** The encoder's settings and its current path within the value. */
 export interface EncoderState {
   readonly purpose: EncodingPurpose
-  /** The objects visited so far. Set only for state, in which an object may appear only once. */
+  /**
+   * The objects that the encoder has visited so far. Defined only when encoding actor state, which must not
+   * refer to the same object twice.
+   */
   readonly visited: Set<object> | undefined
   /**
    * The path from the root value to the value being encoded. For each nesting level, `kinds` holds the
@@ -278,8 +284,8 @@ function writeBytes(writer: ByteWriter, value: Uint8Array): void {
 }
 
 /**
- * Rejects own properties on a Map, Set or Date. They would be lost, and could shadow the methods used to read
- * it.
+ * Throws if a Map, Set or Date has own properties. Encoding would lose those properties, and they could
+ * shadow the methods that the encoder calls to read the object.
  */
 function refuseProperties(value: object, writing: EncoderState, depth: number): void {
   if (Object.getOwnPropertyNames(value).length > 0 || Object.getOwnPropertySymbols(value).length > 0)

@@ -17,9 +17,11 @@ const MEMORY_PER_STORED_BYTE = 16
 
 const COMPACTION_BYTES_MIN = 1024
 /**
- * A document's stored Yjs updates are merged into one when their total size exceeds this multiple of the
- * largest update. Must be above 2: if two replicas merge concurrently, each stores a full copy of the
- * document, which must not trigger another merge.
+ * Controls when a document's stored Yjs updates are merged into one update. The merge happens when their
+ * total size exceeds the size of the largest update times this factor.
+ *
+ * The factor must be above 2. If two replicas merge concurrently, the state ends up with two full copies of
+ * the document, and those copies must not trigger another merge.
  */
 const COMPACTION_FACTOR = 4
 const MERGE_BATCH_SIZE = 32
@@ -36,9 +38,9 @@ interface IdleDocs {
 const IDLE_DOCS = new ApproximateLruCache<object, IdleDocs>(IDLE_BYTES_MAX, ({ bytes }) => bytes)
 
 /**
- * A Yjs document that stays in memory between batches, as a cache of the stored updates. The document is
- * reused if all its content is still stored. Otherwise, for example after a rollback or a refused command, it
- * is rebuilt.
+ * A Yjs document that stays in memory between batches of commands, so that it need not be rebuilt from the
+ * actor's stored updates for every batch. The document is reused only if every change in it is also in the
+ * stored state. Otherwise, for example after a rollback or a refused command, the document is rebuilt.
  */
 export class CachedYDoc {
   readonly doc: Doc = new Doc()
@@ -49,7 +51,10 @@ export class CachedYDoc {
    */
   readonly #unusedClient = this.doc.clientID
   readonly #ownObservers: number
-  /** The stored updates that the document contained when its last batch ended. */
+  /**
+   * The Yjs updates that were in the actor's stored state when the last batch of commands finished using this
+   * document.
+   */
   #stored: LeafNode | undefined
   #ref: NodeRef | undefined
   #written: Array<Uint8Array> = []
@@ -206,9 +211,11 @@ function observerCountOf(doc: Doc): number {
 }
 
 /**
- * Derives the Yjs client id from the writer id. Yjs identifies edits by client id and counter, so a client
- * must never restart from an older state. Writer ids guarantee this: a replica whose disk may have lost data
- * gets a new one.
+ * Derives a Yjs client id from the writer id, which identifies this replica as the author of CRDT changes.
+ *
+ * Yjs identifies each edit by a client id and a counter. A client that restarted from an older state would
+ * reuse counter values. Writer ids prevent this, because a replica gets a new writer id whenever its disk may
+ * have lost data.
  */
 function clientIdOf(writer: string): number {
   return Number.parseInt(digest(writer).slice(0, 13), 16) // 52 bits

@@ -14,7 +14,10 @@ import {
   UpdateEncoderV1,
 } from "yjs"
 
-/** How the current call obtained its reference to a value. */
+/**
+ * How the running command or query got hold of an object in a Yjs document: by reading the object from the
+ * document, or by inserting it.
+ */
 type Access = "read" | "inserted"
 
 /**
@@ -34,9 +37,11 @@ export class MutationDetector {
   }
 
   /**
-   * Checks whether any tracked value that is still in the document was mutated in place. Returns how the
-   * caller obtained the mutated values (`"read"`, `"inserted"` or both); the set is empty if none was
-   * mutated. Then stops tracking all values.
+   * Checks the tracked values that are still in the document for in-place mutation, and then stops tracking
+   * all values.
+   *
+   * The returned set contains `"read"` if a value read from the document was mutated, and `"inserted"` if a
+   * newly inserted value was mutated. The set is empty if no value was mutated.
    */
   takeChanges(): ReadonlySet<Access> {
     const changed = new Set<Access>()
@@ -65,9 +70,11 @@ export class MutationDetector {
   }
 
   /**
-   * Records that `value` is now stored in the Yjs item `id`. If the value's previous item was deleted, stops
-   * reporting earlier mutations of the value: the new item contains the mutated value, so the mutation is
-   * replicated.
+   * Records that `value` is now stored in the Yjs item `id`.
+   *
+   * The caller may have mutated the value and then stored it again, which deletes the value's previous item.
+   * In that case the detector forgets the mutation. The new item contains the mutated value, so Yjs
+   * replicates the change.
    */
   #replace(value: object, id: ID): void {
     const before = this.#ids.get(value)

@@ -4,9 +4,11 @@ import { applyUpdate, convertUpdateFormatV2ToV1, type Doc, mergeUpdates } from "
 const EMPTY_UPDATE = Uint8Array.of(0, 0)
 
 /**
- * Calls `report` with the insertions and deletions that reach `doc` before the updates they depend on. Yjs
- * holds such changes as pending and emits no `update` event for them. Changes that were already pending are
- * hidden during each transaction, so that only newly pending changes are reported.
+ * Calls `report` for Yjs changes that reach `doc` out of order, before the updates that they depend on. Yjs
+ * keeps such changes in a pending queue and emits no `update` event for them.
+ *
+ * Each change is reported once. To achieve this, the function sets aside the existing pending changes for the
+ * duration of each Yjs transaction.
  */
 export function onPendingUpdate(doc: Doc, report: (update: Uint8Array) => void): void {
   const { store } = doc

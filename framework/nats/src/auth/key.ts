@@ -3,8 +3,9 @@ import { verifyCredential, issueCredential, publicKeyOf } from "@lockstep/core"
 import { nkeys } from "@nats-io/transport-node"
 
 /**
- * A parsed key file: an nkey seed and, if `lockstep keys` created the file, the issuing authority and a
- * credential. Printing this object reveals no secret.
+ * A parsed key file. It always holds a NATS key pair (nkey). If `lockstep keys` created the file, it also
+ * holds a credential for signing messages and the public key of the credential's issuer. Printing this object
+ * reveals no secret.
  */
 export interface NatsKey {
   /** The public nkey, as it appears in the NATS server configuration. */
@@ -14,8 +15,9 @@ export interface NatsKey {
 }
 
 /**
- * Generates a key and returns the contents of its key file. With `issued`, the file includes a credential for
- * `holder`, signed with the key `by`.
+ * Generates a NATS key and returns the contents of its key file. If `issued` is given, the file also contains
+ * a credential, which certifies that the new key belongs to `issued.holder`. The credential is signed with
+ * the key `issued.by`.
  */
 export function generateKeyFileText(issued?: { readonly by: NatsKey; readonly holder: string }): string {
   const seed = `${Buffer.from(nkeys.createUser().getSeed()).toString()}\n`

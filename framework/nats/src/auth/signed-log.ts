@@ -11,8 +11,9 @@ export interface LogIdentity {
 }
 
 /**
- * Encodes a log's identity as stream metadata. Signed logs omit `log_id`, so releases that do not verify
- * signatures refuse to open them.
+ * Encodes a log's identity as JetStream stream metadata. A log whose entries are signed stores its id under a
+ * different key than the usual `log_id`. Older Lockstep releases, which cannot verify signatures, then find
+ * no id and refuse to open the log.
  */
 export function logIdentityMetadata({ logId, authority }: LogIdentity): Readonly<Record<string, string>> {
   return authority === undefined ? { log_id: logId } : { [SIGNED_ID]: logId, [AUTHORITY]: authority }
@@ -35,9 +36,9 @@ export function logIdentityOf(
 }
 
 /**
- * Checks that `key` may sign for `holder` in a signed group. Throws a TypeError unless the group's authority
- * issued the key to that holder, because replicas would ignore everything signed with the key. If `holder` is
- * `"caller"`, a key issued to any caller is accepted. Does nothing for an unsigned group.
+ * Checks that the group's signing authority issued `key` to `holder`, and throws a TypeError if it did not.
+ * Replicas would ignore every message signed with such a key. If `holder` is `"caller"`, a key issued to any
+ * caller passes. Does nothing if the group does not use signatures.
  */
 export function checkSigningKey(
   key: NatsKey | undefined,

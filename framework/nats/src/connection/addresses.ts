@@ -8,9 +8,12 @@ export type ServerAddress = ReturnType<Servers["getServers"]>[number]
 const WITHDRAWN_RETENTION_MS = 5 * 60_000
 
 /**
- * The NATS addresses a connection may dial: the configured ones, plus those the cluster currently advertises.
- * A partitioned server stops advertising its peers just when the client needs to fail over to them, so
- * withdrawn addresses are remembered for `WITHDRAWN_RETENTION_MS`.
+ * The NATS addresses that a connection may dial: the configured addresses, plus those that the cluster
+ * currently advertises.
+ *
+ * A server that is cut off from its peers stops advertising their addresses. That is exactly when the client
+ * needs those addresses to fail over. The list therefore remembers an address for `WITHDRAWN_RETENTION_MS`
+ * after the cluster stops advertising it.
  */
 export class ServerAddressList extends Servers {
   /** When each address stopped being advertised, on the `performance.now()` clock. */
@@ -57,7 +60,10 @@ export class ServerAddressList extends Servers {
     return preferred === undefined ? all : [preferred, ...all.filter((address) => address !== preferred)]
   }
 
-  /** Adds recently withdrawn addresses back to the list. They stay until a server advertises a new list. */
+  /**
+   * Adds back to the list the addresses that the cluster recently stopped advertising. These addresses stay
+   * in the list until a server advertises a new set of addresses.
+   */
   restoreWithdrawn(): void {
     const nowMs = performance.now()
     for (const [address, sinceMs] of this.#withdrawnAtMs) {

@@ -23,8 +23,8 @@ export interface ConnectionOptions extends LoginOptions {
 }
 
 /**
- * Callback for a message that was dropped because a NATS permission is missing or the publish failed. Called
- * only once for each subject prefix.
+ * Callback that reports a missing NATS permission or a failed publish. To avoid repeated reports, it is
+ * called only once for subjects that share their first three tokens.
  */
 export type ForbiddenOperationListener = (detail: string, subject: string) => void
 
@@ -314,7 +314,10 @@ function publisherOn(nats: NatsConnection, onForbidden: ForbiddenOperationListen
   }
 }
 
-/** Returns the first three tokens of a subject, omitting those that vary by client or inbox. */
+/**
+ * Returns the first three dot-separated tokens of a NATS subject. The later tokens are dropped because they
+ * vary by client or inbox.
+ */
 function subjectPrefixOf(subject: string): string {
   return subject.split(".").slice(0, 3).join(".")
 }
@@ -352,8 +355,8 @@ async function disconnect(nats: NatsConnection): Promise<void> {
 }
 
 /**
- * Runs a handler and rethrows its error as an uncaught exception. Otherwise the error would stop the client
- * library's read loop.
+ * Runs a handler. If the handler throws, rethrows the error in a microtask, where it becomes an uncaught
+ * exception. An error thrown directly would stop the NATS client library's read loop.
  */
 function runIsolated(handle: () => void): void {
   try {

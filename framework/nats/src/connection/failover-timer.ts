@@ -20,7 +20,9 @@ export class FailoverTimer {
   }
 
   /**
-   * Records a request or a retry. The timer restarts after an idle period, which does not count as waiting.
+   * Records that a request was sent or resent. Triggers the failover if requests have gone unanswered for
+   * longer than `FAILOVER_TIMEOUT_MS`. If no request was sent for that long, the client was idle rather than
+   * waiting, so the timer starts over.
    */
   requestSent(nowMs: number): void {
     if (this.#sinceMs === undefined || nowMs - this.#lastRequestMs > FAILOVER_TIMEOUT_MS)
@@ -37,9 +39,12 @@ export class FailoverTimer {
   }
 }
 
-/** Connections for which another server is currently being probed. */
+/** The connections that are currently testing whether another NATS server can reach the stream's leader. */
 const probing = new WeakSet<Connection>()
-/** How long to probe another server. Long enough for a leader election. */
+/**
+ * Maximum time spent testing whether another NATS server can reach the stream's leader. Long enough for a
+ * leader election to finish.
+ */
 const PROBE_MS_MAX = 10_000
 const PROBE_INTERVAL_MS = 250
 /**
@@ -48,9 +53,9 @@ const PROBE_INTERVAL_MS = 250
 const LEADER_TIMEOUT_MS = 500
 
 /**
- * Creates a timer that switches the connection to another server, but only if that server can reach the
- * stream leader and the current one cannot. During an election no server makes progress, so switching would
- * not help.
+ * Creates a timer that may switch the connection to another NATS server when requests go unanswered. The
+ * switch happens only if the other server can reach the stream's leader and the current server cannot. During
+ * a leader election, for example, no server makes progress, so switching would not help.
  */
 export function failoverTimerFor(connection: Connection, stream: string): FailoverTimer {
   return new FailoverTimer(() => {

@@ -8,16 +8,17 @@ const SILENCE_MS_MAX = 2000
  */
 const BYTES_PER_SECOND = 256 * 1024
 /**
- * Upper limit on the factor that multiplies the time allowed for transferring queued data. The factor doubles
- * whenever a connection times out with a large backlog, because that connection may have been slow rather
- * than dead.
+ * Maximum value of the detector's timeout factor. The detector multiplies the time allowed for transferring
+ * queued data by this factor. The factor starts at 1 and doubles whenever a connection times out with much
+ * data queued, because that connection may have been slow rather than dead.
  */
 const TIMEOUT_FACTOR_MAX = 8
 const LARGE_BACKLOG_BYTES = 64 * 1024
 
 /**
  * Detects a dead NATS server. Any incoming byte counts as a sign of life, even in the middle of a very large
- * message. Time is counted in checks, not on a clock, so a blocked event loop cannot cause a false timeout.
+ * message. The detector measures silence by counting its periodic checks instead of reading a clock. No
+ * checks run while the event loop is blocked, so a blocked event loop cannot cause a false timeout.
  */
 export class FailureDetector {
   #readBytes = 0
@@ -34,8 +35,9 @@ export class FailureDetector {
   }
 
   /**
-   * Runs one liveness check. `aheadBytes` is the unacknowledged data sent before the oldest outstanding PING,
-   * or undefined if no PING is outstanding.
+   * Runs one liveness check. `readBytes` is the total number of bytes read from the socket so far.
+   * `aheadBytes` is the number of unacknowledged bytes that were sent before the oldest unanswered PING. It
+   * is undefined if all PINGs have been answered.
    */
   check(readBytes: number, aheadBytes: number | undefined): "alive" | "dead" {
     if (readBytes !== this.#readBytes || aheadBytes === undefined) {

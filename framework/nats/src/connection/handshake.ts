@@ -6,7 +6,10 @@ export interface Handshake {
   readonly address: Server
   readonly socket: Socket
   readonly info: ServerInfo
-  /** The bytes read so far. The socket is paused. */
+  /**
+   * The bytes read from the socket so far, starting with the server's INFO line. The socket is paused, so no
+   * later bytes are lost.
+   */
   readonly bytes: Uint8Array
 }
 

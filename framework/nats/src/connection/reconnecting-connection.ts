@@ -23,8 +23,8 @@ import { SocketTransport } from "./socket-transport.ts"
 /** A PING is sent after this many published bytes. Its PONG confirms that the server received them. */
 const PING_EVERY_BYTES = 128 * 1024
 /**
- * Number of liveness checks between two PINGs, which amounts to one PING per second. No PING is sent for this
- * purpose while another is unanswered.
+ * A keep-alive PING is sent once per this many liveness checks, which is once per second. The keep-alive is
+ * skipped while an earlier PING is unanswered.
  */
 const PING_EVERY_CHECKS = 1000 / LIVENESS_CHECK_MS
 /** The connection is lagging once a PING has been outstanding for this many liveness checks. */
@@ -36,8 +36,8 @@ const RETRY_MS = 100
 /** Maximum retry backoff while servers reject the login. Each rejection adds a line to their logs. */
 const REFUSED_RETRY_MS_MAX = 5000
 /**
- * Maximum number of attempts to make the initial connection when logins keep timing out because this
- * process's event loop was blocked.
+ * Maximum number of attempts to make the initial connection. The attempt is repeated only if the login timed
+ * out because this process's event loop was blocked.
  */
 const BUSY_ROUNDS_MAX = 10
 /**
@@ -52,7 +52,9 @@ interface ServerChoice {
   readonly prefersFirstServer?: boolean
 }
 
-/** A resolved server, and the address it was resolved from. */
+/**
+ * A NATS server address after DNS resolution (`server`), together with the unresolved address (`address`).
+ */
 interface Endpoint {
   readonly address: ServerAddress
   readonly server: Server
@@ -79,7 +81,10 @@ export class ReconnectingConnection extends ProtocolHandler {
   #activeTransport: SocketTransport | undefined
   #checkTimer: NodeJS.Timeout | undefined
   #checks = 0
-  /** Outstanding PINGs, each with the total bytes published before it and its send time. */
+  /**
+   * The PINGs that await a PONG. For each PING, `bytes` is the total number of bytes published before it, and
+   * `sentMs` is the time at which it was sent.
+   */
   #pendingPings: Array<{ readonly bytes: number; readonly sentMs: number }> = []
   /** Send time of the latest PING that received a PONG. */
   #lastAckedPingMs = 0
@@ -110,7 +115,10 @@ export class ReconnectingConnection extends ProtocolHandler {
     return this.#addresses
   }
 
-  /** Why reachable servers reject this connection; undefined if they do not. */
+  /**
+   * The reason why the NATS servers reject this connection, such as a wrong password. Undefined if the
+   * connection is not being rejected, including when no server is reachable.
+   */
   get refusal(): string | undefined {
     return this.#refusal
   }
@@ -127,9 +135,12 @@ export class ReconnectingConnection extends ProtocolHandler {
   }
 
   /**
-   * The time up to which this client is believed to have received everything that the server queued for it.
-   * Normally the current time. While the connection is lagging, the send time of the last answered PING,
-   * because the server sends in order. Uses the `performance.now()` clock.
+   * The time up to which this client is believed to have received all messages from the server, on the
+   * `performance.now()` clock.
+   *
+   * Normally this is the current time. While incoming messages are delayed (`isLagging`), it is the send time
+   * of the last answered PING. The server sends in order, so everything that it queued before that PING has
+   * arrived.
    */
   get receivedUpToMs(): number {
     return this.isLagging ? this.#lastAckedPingMs : performance.now()
@@ -193,7 +204,8 @@ export class ReconnectingConnection extends ProtocolHandler {
   }
 
   /**
-   * Retries until a server accepts the login. The initial connection fails once every server has been tried.
+   * Dials the known NATS servers until one accepts the login. When reconnecting, retries indefinitely. When
+   * connecting for the first time, rejects after every server has failed.
    */
   override async dodialLoop(): Promise<void> {
     for (let [rounds, refusals] = [1, 0]; ; rounds++) {
@@ -264,8 +276,8 @@ export class ReconnectingConnection extends ProtocolHandler {
   }
 
   /**
-   * Reconnects if the server at `address` responds and is not the current one. Returns true if it started a
-   * reconnect.
+   * Tries to switch back to the preferred NATS server at `address`. Starts a reconnect if that server
+   * responds and the connection currently uses a different server. Returns true if a reconnect was started.
    */
   async #returnTo(address: ServerAddress): Promise<boolean> {
     const servers = (await resolveAddress(address)).map(({ server }) => server)

@@ -9,14 +9,14 @@ export interface LogSettingsReconcileOptions {
   readonly how: "grow" | "leave"
   /** The settings that the caller requested explicitly, without defaults. */
   readonly wanted: Partial<LogSettings> & { readonly checkpointEveryBatches?: number | undefined }
-  /** Called for each differing setting that is left unchanged. */
+  /** Called with a description of each setting that differs from the requested value and was not changed. */
   readonly onDifference: (detail: string) => void
 }
 
 /**
- * Raises an existing log's size limit, entry size limit or number of copies to the requested value. Never
- * lowers them: an operator may have raised them since, while a startup script still passes the original
- * values.
+ * Raises an existing log's size limit, entry size limit and number of copies to the requested values. Never
+ * lowers a setting. An operator may have raised the setting deliberately, while a startup script still
+ * requests the original value.
  */
 export async function reconcileLogSettings(
   connection: Connection,

@@ -6,22 +6,25 @@ import { callJetStreamWithRetries } from "../log/stream.ts"
 import { entrySubject, streamName } from "../log/subjects.ts"
 
 /**
- * Stream metadata key that is present if replicas have been recording their first start in this log since its
- * creation. Only then does a missing start marker prove that a replica has never started.
+ * A stream metadata key that marks a log as having supported start markers since its creation. A start marker
+ * is a log entry that a replica appends when it first starts. Only in a log with this key does a missing
+ * marker prove that a replica has never started.
  */
 export const RECORDS_REPLICA_STARTS_METADATA_KEY = "lockstep.starts"
 
 /**
- * Payload of a start marker. Only the entry's subject matters. The payload is not a valid envelope, so log
- * readers skip it.
+ * Payload of the log entry that marks a replica's first start. The content is irrelevant, because the entry's
+ * NATS subject identifies the replica. The payload is not in Lockstep's entry format, so log readers skip it.
  */
 const STARTED = Buffer.from("started")
 
 /**
- * Appends a marker to the log that records the replica's first start, if one is needed. Returns true only if
- * the log proves that this replica has never started before. Rejects with LogUnavailable if the log cannot be
- * read or written. The replica must then not serve requests, because without the marker its next start would
- * be mistaken for its first.
+ * Determines whether this is the replica's first start. Appends a start marker to the log, unless the replica
+ * already has a marker or the log predates start markers. Returns true only if the log proves that the
+ * replica has never started before.
+ *
+ * Rejects with LogUnavailable if the log cannot be read or written. After such a failure, the replica must
+ * not serve requests. Without the marker, its next start would be mistaken for its first.
  */
 export function recordFirstReplicaStart(
   connection: Connection,

@@ -29,7 +29,10 @@ export interface GroupDescriptor {
   readonly group: GroupName
   /** The replicas that the group was created with. */
   readonly replicas: ReadonlyArray<ReplicaId>
-  /** The current roster of each partition, according to the copy in the stream metadata. */
+  /**
+   * The current roster (membership list) of each partition, as recorded in the metadata of that partition's
+   * JetStream stream.
+   */
   readonly rosters: ReadonlyArray<Roster>
   /** Number of partitions. */
   readonly partitions: number
@@ -41,8 +44,8 @@ export interface GroupDescriptor {
    */
   readonly authority?: string
   /**
-   * Version number of the rules by which the group's replicas execute commands, as recorded when the group
-   * was created. Undefined for groups created with a version below 3.
+   * The version of Lockstep's command execution rules (`SEMANTICS_VERSION`) at the time the group was
+   * created. Undefined if that version was below 3, because those releases did not record it.
    */
   readonly semantics?: number
   /** Maximum size of one log entry. */
@@ -118,11 +121,14 @@ export async function createGroup(
     readonly environment: Environment
     readonly accept: ReadonlyArray<AcceptedRisk>
     /**
-     * Public key of the signing authority. If omitted, a new group is unsigned, and an existing group is
-     * accepted whether signed or not.
+     * Public key of the authority that issues the group's signing credentials. If omitted, a newly created
+     * group does not use signatures, and an existing group's authority is not checked.
      */
     readonly authority?: string | undefined
-    /** How to handle differing log settings of an existing group. If omitted, differences are ignored. */
+    /**
+     * What to do if the group already exists with log settings that differ from the requested ones. If
+     * omitted, differences are ignored.
+     */
     readonly adjustment?: LogSettingsReconcileOptions
   },
 ): Promise<GroupDescriptor> {
@@ -180,9 +186,9 @@ function checkCounts({ partitions, checkpointEveryBatches }: RequestedGroup): vo
 }
 
 /**
- * Throws {@link GroupMismatch} if the group was created with different replicas, partitions or signing
- * authority. Later membership changes are ignored, because startup scripts keep passing the original
- * replicas.
+ * Throws {@link GroupMismatch} if the requested replicas, partition count or signing authority differ from
+ * those that the group was created with. The check ignores membership changes made since then, because
+ * startup scripts keep passing the original list of replicas.
  */
 function checkSameGroup(log: StreamInfo, { group, replicas, partitions, authority }: RequestedGroup): void {
   const metadata = log.config.metadata ?? {}
@@ -265,10 +271,14 @@ const META = {
 }
 
 /**
- * Returns the number of log bytes between checkpoints, chosen so that several checkpoints occur before the
- * log is full. The log can be truncated only after a checkpoint, and the replicas' attestations of that
- * checkpoint need log space too. The value is fixed when the group is created, because all replicas must keep
- * using the same value even if an operator enlarges the log.
+ * Returns the number of log bytes between checkpoints. The interval is short enough for several checkpoints
+ * to occur before the log is full.
+ *
+ * The log can be truncated only after a checkpoint. To confirm a checkpoint, the replicas must append entries
+ * to the log, so the log must not be full yet.
+ *
+ * The interval is fixed when the group is created. All replicas must keep using the same interval, even if an
+ * operator enlarges the log later.
  */
 function checkpointEveryBytes({ maxBytes }: LogSettings): number {
   // JetStream treats zero or less as unlimited.

@@ -8,8 +8,8 @@ export const INITIAL_REPLICAS_METADATA_KEY = "lockstep.replicas"
 const ROSTER_KEY = "lockstep.roster"
 
 /**
- * A roster and the log position (`since`) of the entry that set it. `since` is undefined if that entry may
- * have been truncated.
+ * A roster (membership list), and in `since` the position of the log entry that introduced it. `since` is
+ * undefined if the position is unknown, for example because the log was truncated past that entry.
  */
 export interface RosterWithLogPosition {
   readonly roster: Roster
@@ -27,8 +27,8 @@ export function initialReplicasOf(metadata: Readonly<Record<string, string>> = {
 }
 
 /**
- * Returns the roster copy in the stream metadata, or the initial roster if there is no copy. Throws
- * Malformed.
+ * Returns the roster (membership list) that is stored in a stream's metadata. If the metadata holds no
+ * roster, returns the roster that the group was created with. Throws Malformed if the metadata is invalid.
  */
 export function rosterFromMetadata(metadata?: Readonly<Record<string, string>>): Roster {
   return parseRosterMetadata(metadata).roster

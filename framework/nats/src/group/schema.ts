@@ -29,8 +29,9 @@ export async function readSchemaUpgradesFromLog(
 }
 
 /**
- * Returns the checkpoint attestations in the log from `fromSeq` on, skipping any that were not written by the
- * replica they name. Rejects with LogUnavailable.
+ * Returns the attestations in the log from position `fromSeq` on. An attestation is an entry in which a
+ * replica reports the digest of its state at a checkpoint. Skips an attestation if its author is not the
+ * replica that it names. Rejects with LogUnavailable if the log cannot be read.
  */
 export async function readAttestations(
   connection: Connection,

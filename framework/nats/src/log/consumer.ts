@@ -40,8 +40,9 @@ const SPARE_RETRY_MS = 5000
 const PLACEMENT_ATTEMPTS_MAX = 12
 
 /**
- * Manages the JetStream consumers of one log reader: an active one, and a spare on another server. Creating a
- * consumer after a server dies may have to wait seconds for an election; the spare avoids that wait.
+ * Manages the JetStream consumers of one log reader: an active consumer, and a spare consumer on another NATS
+ * server. After a server dies, creating a new consumer can take seconds because the cluster must hold an
+ * election first. The reader avoids that delay by switching to the spare.
  */
 export class LogConsumerPool {
   readonly #connection: Connection
@@ -71,15 +72,19 @@ export class LogConsumerPool {
     if (this.#spare !== undefined && !hosts.includes(this.#spare.host ?? "")) this.#spare = undefined
   }
 
-  /** Places future consumers on other servers than `host`, if possible. */
+  /**
+   * Records that the NATS server `host` may have a damaged copy of the log. Future consumers are placed on
+   * other servers if possible.
+   */
   markSuspect(host: string): void {
     this.#suspects = [...this.#suspects.filter((other) => other !== host), host]
     if (this.#spare?.host === host) this.#dropSpare()
   }
 
   /**
-   * Returns a consumer that starts at or before `fromSeq`, using the spare if possible. Rejects if the
-   * cluster cannot create one right now.
+   * Returns a JetStream consumer that starts at or before log position `fromSeq`. Uses the pool's spare
+   * consumer if that one starts early enough, and otherwise creates a new consumer. Rejects if the cluster
+   * cannot create a consumer right now.
    */
   async take(fromSeq: number, avoidHost?: string): Promise<LogConsumer> {
     const spare = this.#spare

@@ -22,10 +22,12 @@ export interface ServerLogCopyState {
 }
 
 /**
- * Returns, for each partition, the state of each NATS server's copy of the log. For the stream leader,
- * `missing` includes the lost entries that the server itself has detected. For a follower, `missing` counts
- * only gaps between stored entries. Followers are included only if the NATS account may query them
- * (infra/nats shows how to allow that).
+ * Returns, for each partition, the state of each NATS server's copy of the log. The stream leader is always
+ * included. Followers are included only if the NATS account may query them (infra/nats shows how to allow
+ * that).
+ *
+ * In each state, `missing` counts the gaps between stored entries. For the leader, `missing` also reflects
+ * the lost entries that the server itself reports.
  */
 export async function readServerLogCopyStates(
   connection: Connection,

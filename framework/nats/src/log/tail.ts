@@ -19,8 +19,9 @@ export interface LogInfo {
 
 export interface LogTailHandlers {
   /**
-   * Called with the log's current metadata before each attempt to start reading, just before the reader calls
-   * `from()` for its start position. May be called several times before any entries arrive.
+   * Called with the log's current metadata each time the reader tries to start reading. Right after this
+   * call, the reader calls `from()` to get its start position. May be called several times before any entries
+   * arrive.
    */
   onLogInfo(log: LogInfo): void
   /** Called each time reading starts or resumes. */
@@ -62,12 +63,14 @@ const IDLE_MS_MAX = 2500
 const WATCH_MS = CONSUMER_HEARTBEAT_MS / 2
 const RETRY_MS = 100
 /**
- * A spare consumer is created only after the log has been read for this long. Short reads do not need one.
+ * How long the reader reads the log before it creates a spare JetStream consumer, which can replace the
+ * current consumer after a failure. Short reads do not need a spare.
  */
 const SPARE_AFTER_MS = 1000
 /**
- * Maximum number of entries per `onEntries` call. The results of executing the entries, possibly megabytes
- * each, stay in memory until the whole call's entries have been executed.
+ * Maximum number of log entries that are passed to one `onEntries` call. The limit bounds memory use:
+ * executing one entry can produce megabytes of results, and the results stay in memory until the call has
+ * executed its last entry.
  */
 const BATCH_ENTRIES_MAX = 32
 
@@ -103,8 +106,8 @@ class PushTail implements LogTail {
   readonly #watchdog: NodeJS.Timeout
   readonly #consumers: LogConsumerPool
   /**
-   * Counts how often this reader has started to attach to the log through a consumer. Callbacks that belong
-   * to an earlier count are ignored.
+   * Generation number, incremented each time this reader starts to attach a JetStream consumer to the log.
+   * Callbacks from an earlier generation are ignored.
    */
   #attempt = 0
   #consumer: (LogConsumer & { readonly subscription: Subscription }) | undefined
@@ -119,13 +122,16 @@ class PushTail implements LogTail {
   /** When the current consumer was confirmed to be working; undefined until then. */
   #readingSinceMs: number | undefined
   /**
-   * Number of deliveries received from the current consumer. Compared with delivery numbers to detect a lost
-   * one.
+   * Number of messages delivered by the current consumer. The server numbers its deliveries, so a delivery
+   * number that does not match this count reveals a lost message.
    */
   #arrived = 0
   #pending = 0
   #lastMessageAtMs = performance.now()
-  /** When the last entry arrived, or the stream leader last reported the end of the log. */
+  /**
+   * The time of the later of two events: the arrival of the last entry, and the stream leader's last report
+   * of the log's end position. Used to detect an idle consumer.
+   */
   #currentAtMs = performance.now()
   #isCheckingEnd = false
   #isConfirmingSilence = false
@@ -239,8 +245,9 @@ class PushTail implements LogTail {
   }
 
   /**
-   * Asks the stream leader for the log's last position. A consumer on a partitioned or lagging server sends
-   * the same heartbeats as an idle one, so only the leader can reveal that it is behind.
+   * Asks the JetStream stream leader for the log's last position, to detect that the consumer has fallen
+   * behind. Heartbeats cannot reveal that: a consumer on a partitioned or lagging server sends the same
+   * heartbeats as a consumer with nothing to deliver.
    */
   async #checkLogEnd(attempt: number): Promise<void> {
     this.#isCheckingEnd = true

@@ -3,7 +3,11 @@ import type { Reads } from "../protocol/mode.ts"
 
 /** The calls that a client sends in one message. They are numbered consecutively from `number`. */
 export class ClientBatch<Call> {
-  /** An `"opening"` has no calls and requests a session. A `"query"` batch needs no session. */
+  /**
+   * The type of the batch. An `"opening"` batch has no calls and asks the replicas to open a session. A
+   * `"command"` batch holds commands and belongs to a session. A `"query"` batch holds queries and needs no
+   * session.
+   */
   readonly kind: "opening" | "command" | "query"
   readonly number: number
   readonly session: SessionId

@@ -13,7 +13,10 @@ import { Outboxes } from "./outboxes.ts"
 import { UnknownOutcomeBatches } from "./undecided-batches.ts"
 import { withoutPostponedOutcomes, isSessionExpired, SendWindow } from "./send-window.ts"
 
-/** A batch that has been sent, with the mode's view of whether it is decided or expects a prompt reply. */
+/**
+ * A batch that the client has sent. The replication mode adds two flags: whether a reply is expected soon,
+ * and whether the client already has the batch's outcomes.
+ */
 interface InFlightBatch<Call> extends ClientBatch<Call> {
   /** True if the batch was sent recently and has not been resent, so that its reply is expected soon. */
   readonly isPrompt: boolean
@@ -24,7 +27,7 @@ interface InFlightBatch<Call> extends ClientBatch<Call> {
   readonly isDecided?: boolean
 }
 
-/** The decided result of a batch. */
+/** The final result of a batch, as accepted by the replication mode. Includes the outcome of each call. */
 type BatchResult = Pick<ClientOutput<never> & { readonly _tag: "Settle" }, "outcomes" | "seq" | "decision">
 
 /** Builds the error for the call at `index` in the batch. */
@@ -130,7 +133,10 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
     return this.#id === undefined ? this.#open(nowMs) : this.#seal(commands, this.#id)
   }
 
-  /** Number of in-flight batches that count against the window. */
+  /**
+   * Number of in-flight batches that count against the send window, the limit on concurrent batches. Up to
+   * `LONG_BATCHES_MAX` long-running batches are exempt.
+   */
   get #windowUsed(): number {
     return this.inFlight.size - Math.min(this.#long.size, LONG_BATCHES_MAX)
   }
@@ -196,9 +202,10 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
   }
 
   /**
-   * Delivers a batch's result to the waiting callers. Pass `isOnlyCopy: true` if the replicas cannot have
-   * executed any other transmission of this batch. The batch can then be resent safely if the result says
-   * that its session has expired.
+   * Delivers a batch's result to the waiting callers.
+   *
+   * Pass `isOnlyCopy: true` if the replicas cannot have executed any other transmission of this batch. If the
+   * result then reports an expired session, the client can safely resend the batch in a new session.
    */
   settle(batch: Sent, answer: BatchResult, { isOnlyCopy }: { readonly isOnlyCopy: boolean }): void {
     this.forget(batch)
@@ -213,10 +220,13 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
   }
 
   /**
-   * Handles a reply saying that the replicas have evicted the batch's session. If the batch cannot have been
-   * executed, it is requeued for a new session. Otherwise its calls fail with SessionExpired. They also fail
-   * if one caller was already told that the outcome is unknown, because that caller may have issued the call
-   * again.
+   * Handles a reply saying that the replicas have evicted the batch's session. The batch is requeued for a
+   * new session if two conditions hold:
+   *
+   * - The replicas cannot have executed any transmission of the batch (`isOnlyCopy`).
+   * - No caller has received an unknown-outcome error. Such a caller may have issued its call again.
+   *
+   * Otherwise the batch's calls fail with SessionExpired.
    */
   #handleExpired(batch: Sent, isOnlyCopy: boolean): void {
     this.#dropSession(batch.session)
@@ -273,9 +283,11 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
   }
 
   /**
-   * Retries the call with sequence number `number`, which failed earlier with an unknown outcome. Returns the
-   * batch that contains the call if the caller must resend that batch. Returns undefined if the batch is
-   * already in flight or is not retained any more.
+   * Retries a call that failed earlier with an unknown outcome. `number` is the call's sequence number.
+   *
+   * Returns the batch that contains the call, which the replication mode must then resend. Returns undefined
+   * if that batch is already in flight. If the client has discarded the batch, fails the call with
+   * SessionExpired and returns undefined.
    */
   retry(number: number, call: Call, nowMs: number, errorOf: ErrorOf<Sent>): Sent | undefined {
     const undecided = this.undecided.take(number)

@@ -73,7 +73,7 @@ export class Outbox<Call extends SubmittedCall> {
     return this.#commands === 0 && this.isEmpty
   }
 
-  /** Deadline of the first queued draft; infinity if there is none. */
+  /** Deadline of the first unsent batch in the queue; infinity if the queue is empty. */
   get firstDeadlineMs(): number {
     return this.#drafts[0]?.deadlineMs ?? Number.POSITIVE_INFINITY
   }
@@ -156,7 +156,7 @@ export class Outbox<Call extends SubmittedCall> {
     }
   }
 
-  /** Removes and returns the oldest draft. */
+  /** Removes and returns the oldest unsent batch. */
   take(): BatchDraft<Call> | undefined {
     return this.#drafts.shift()
   }
@@ -193,13 +193,16 @@ export class Outbox<Call extends SubmittedCall> {
     this.#drafts.unshift(...drafts.values())
   }
 
-  /** Removes and returns the drafts whose deadline has passed. None of their commands was sent. */
+  /** Removes and returns the unsent batches whose deadline has passed. */
   dropExpired(nowMs: number): ReadonlyArray<BatchDraft<Call>> {
     // Check all drafts: a requeued one may have a later deadline than those behind it.
     return this.drop((draft) => nowMs >= draft.deadlineMs)
   }
 
-  /** Removes and returns the drafts that match `isOver`; by default, all of them. */
+  /**
+   * Removes and returns the unsent batches for which `isOver` returns true. By default, removes all unsent
+   * batches.
+   */
   drop(isOver: (draft: BatchDraft<Call>) => boolean = () => true): ReadonlyArray<BatchDraft<Call>> {
     const dropped = this.#drafts.filter(isOver)
     if (dropped.length === 0) return dropped

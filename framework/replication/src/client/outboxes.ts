@@ -2,7 +2,10 @@ import type { ClientLimits } from "../protocol/limits.ts"
 import type { Reads, SubmittedCall } from "../protocol/mode.ts"
 import { type BatchDraft, Outbox, type CallRouteFunction } from "./outbox.ts"
 
-/** Soft limit on query outboxes (one per read consistency). Idle ones are removed when it is reached. */
+/**
+ * Soft limit on the number of query queues. There is one queue for each read consistency level. When the
+ * limit is reached, the idle queues are removed.
+ */
 const QUERY_OUTBOXES_MAX = 16
 
 /**
@@ -54,7 +57,10 @@ export class Outboxes<Call extends SubmittedCall> {
     return queries.outbox
   }
 
-  /** Removes and returns the drafts that have expired at `nowMs`; all drafts if `nowMs` is omitted. */
+  /**
+   * Removes and returns the unsent batches whose deadline has passed at `nowMs`. If `nowMs` is omitted,
+   * removes and returns all unsent batches.
+   */
   drop(nowMs?: number): ReadonlyArray<BatchDraft<Call>> {
     return this.#all.flatMap((outbox) => (nowMs === undefined ? outbox.drop() : outbox.dropExpired(nowMs)))
   }

@@ -8,8 +8,8 @@ import { PartAssembler } from "../wire/part-assembler.ts"
 export type ReplyMessage = Vote
 
 /**
- * Decodes a message that arrived on the subject of replica `from`, and passes it to `handle`. Returns false
- * if the message or its outcomes are malformed, or if it names another replica.
+ * Decodes a reply that arrived on the NATS subject of replica `from`, and passes the reply to `handle`.
+ * Returns false if the reply is malformed, or if the sender named inside the reply is not `from`.
  */
 export function receiveReply<Reply>(
   { from, bytes }: { readonly from: string; readonly bytes: Uint8Array },

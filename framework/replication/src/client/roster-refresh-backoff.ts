@@ -7,8 +7,9 @@ const REFRESH_MS_MAX = 2000
 
 /**
  * Limits how often a client rereads the roster (the list of the group's replicas), with exponential backoff.
- * A client rereads the roster when a reply carries a newer roster epoch, or when no replica responds. A
- * faulty replica can trigger both at will, so the delay grows while reads find no new roster.
+ * A client rereads the roster when a reply mentions a newer roster version, or when no replica responds. A
+ * faulty replica could cause constant rereads in either way. The delay therefore grows as long as the rereads
+ * find no new roster.
  */
 export class RosterRefreshBackoff {
   #nextMs = 0

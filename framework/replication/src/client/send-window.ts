@@ -1,16 +1,19 @@
 import type { Outcome } from "@lockstep/core"
 
 /**
- * Congestion window that limits how many batches a client has in flight. Replicas postpone a client's
- * commands when they hold too many results that the client has not yet confirmed receiving. As in TCP (RFC
- * 5681), the window halves when a batch is postponed, and grows by one when a batch is executed.
+ * Congestion window that limits how many batches a client has in flight.
+ *
+ * Replicas store each result until the client confirms receiving it. When the replicas store too many results
+ * for one client, they postpone that client's next commands instead of executing them. As in TCP (RFC 5681),
+ * the window halves when a batch is postponed, and grows by one when a batch is executed.
  */
 export class SendWindow {
   readonly #max: number
   #size: number
   /**
-   * True if the replicas postponed the whole previous batch at a time when the client expected no other reply
-   * soon. If this happens twice in a row, the session is considered full.
+   * True if the replicas postponed every command of the previous batch, and the client was expecting no other
+   * reply soon. If this happens twice in a row, the client concludes that the replicas can store no more
+   * results for its session.
    */
   #wasAlone = false
 
@@ -19,21 +22,22 @@ export class SendWindow {
   }
 
   /**
-   * Returns whether the client may send another batch while `inFlight` batches await replies. `prompt`
-   * returns how many of those replies are expected soon. When the window has shrunk, only those batches count
-   * against it, so a stuck batch does not block others.
+   * Returns whether the client may send another batch. `inFlight` is the number of batches that await a
+   * reply, and must be below the maximum window size. `prompt` returns the number of batches whose reply is
+   * expected soon. If the window has shrunk, `prompt()` must also be below the reduced size. A stuck batch is
+   * not counted by `prompt`, so it does not block other batches.
    */
   admits(inFlight: number, prompt = (): number => 0): boolean {
     return inFlight < this.#max && (this.#size === this.#max || prompt() < this.#size)
   }
 
   /**
-   * Adjusts the window after a reply. `executed` is the number of the batch's commands that ran. `prompt`
-   * returns the number of other replies expected soon.
+   * Adjusts the window after the reply to a batch. `executed` is the number of the batch's commands that the
+   * replicas ran. `prompt` returns the number of other replies that the client expects soon.
    *
-   * Returns true if the client needs a new session, because twice in a row no command ran and no other reply
-   * was expected. In that case a batch that is stuck or may still be retried prevents the replicas from
-   * freeing the session's stored results.
+   * Returns true if the client needs a new session. That is the case after two consecutive replies in which
+   * no command ran while no other reply was expected. The replicas then cannot free the results stored for
+   * the session, because an older batch is stuck or may still be retried.
    */
   handleReply(executed: number, prompt: () => number): boolean {
     const others = executed > 0 ? undefined : prompt()

@@ -1,6 +1,9 @@
 import type { WriterId } from "./version.ts"
 
-/** Hybrid logical clock timestamp of a record, with its writer as the tie-breaker. Unique per record. */
+/**
+ * The hybrid logical clock timestamp of one replicated write. The writer id breaks ties, so no two writes
+ * have the same timestamp.
+ */
 export interface HlcTimestamp {
   /** Milliseconds since the Unix epoch. */
   readonly ms: number
@@ -38,7 +41,10 @@ export class HybridClock {
     return this.#ms
   }
 
-  /** Resets to the wall clock if the wall clock was set back by more than `clockErrorMs`. */
+  /**
+   * Moves this hybrid clock back to `wallMs` if it is more than `clockErrorMs` ahead of `wallMs`. That can
+   * happen after the system's wall clock was set back.
+   */
   correct(wallMs: number): void {
     if (this.isTooFarAhead(this, wallMs)) this.#ms = Math.floor(wallMs)
   }
@@ -52,8 +58,8 @@ export class HybridClock {
   }
 
   /**
-   * Whether a timestamp is more than `clockErrorMs` ahead of the wall clock. Observing it would push this
-   * clock into the future, and in turn the clocks of all peers.
+   * Returns whether `stamp` is more than `clockErrorMs` ahead of the wall clock. Passing such a timestamp to
+   * `observe` would push this clock into the future. The error would then spread to the clocks of all peers.
    */
   isTooFarAhead(stamp: Pick<HlcTimestamp, "ms">, wallMs: number): boolean {
     return stamp.ms > wallMs + this.#clockErrorMs

@@ -17,9 +17,9 @@ import type { Dot } from "./version.ts"
 // removes values or replaces them with a more compacted form.
 
 /**
- * A cached summary that lets compaction skip subtrees with nothing to compact. For each writer, the summary
- * holds the dot (id) of the subtree's earliest write that can be compacted once every replica has received
- * that write.
+ * A cached summary of a subtree, which lets compaction skip subtrees with nothing to compact. For each
+ * writer, the summary holds the id (dot) of the earliest write in the subtree that is a candidate for
+ * compaction. Compaction enters the subtree only if every replica has received one of those writes.
  */
 type Index = TreeAggregator<NodeEntry, ReadonlyArray<Dot>>
 
@@ -54,9 +54,10 @@ export function compactCounters(places: MapNode, stable: DotSet): MapNode {
 }
 
 /**
- * Builds a compaction plan: a tree that holds the compacted form of the values in `stable`, the writes that
- * every replica has received. The plan covers only nodes where compaction combines several values. Each
- * replica can compact a single value without a plan.
+ * Builds a compaction plan for the tree `places`. `stable` is the set of writes that every replica has
+ * received. The plan is a tree that holds the values of those writes in compacted form. The plan covers only
+ * the nodes in which compaction combines several values, because a replica can compact a single value without
+ * a plan.
  */
 export function planCompaction(places: MapNode, stable: DotSet): MapNode {
   let plan = MapNode.EMPTY

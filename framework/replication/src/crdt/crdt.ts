@@ -44,7 +44,10 @@ export function isCrdt(value: unknown): value is Crdt {
   return typeof value === "object" && value !== null && NODE_REF_SYMBOL in value
 }
 
-/** Binds a CRDT to a document node and freezes it, so that an assignment such as `map[key] = 1` throws. */
+/**
+ * Connects the CRDT object `value` to the document node that stores its data. Also freezes the object, so
+ * that an assignment such as `map[key] = 1` throws.
+ */
 export function bindToNode(value: Crdt, ref: NodeRef): void {
   value[NODE_REF_SYMBOL] = ref
   Object.freeze(value)

@@ -72,8 +72,9 @@ export class CrdtDocument {
   }
 
   /**
-   * Applies a record's encoded changes. All the record's causal dependencies must already be applied. Returns
-   * the assignments that lost to concurrent ones. Throws {@link Malformed} without changing the document.
+   * Applies the encoded changes of one replicated write. The caller must first apply every write that this
+   * write causally depends on. Returns the last-write-wins assignments that lost to a concurrent assignment.
+   * If `operations` is invalid, throws {@link Malformed} and leaves the document unchanged.
    */
   apply(operations: Uint8Array, origin: ChangeCausalMetadata): ReadonlyArray<OverwrittenAssignment> {
     const lost: Array<OverwrittenAssignment> = []
@@ -107,14 +108,18 @@ export class CrdtDocument {
     this.#fields = this.#fields.merged(other.#fields, ours, theirs)
   }
 
-  /** Drops the history of records that every replica has seen. Visible values do not change. */
+  /**
+   * Discards the merge metadata of the writes in `stable`, which every replica has received. The values that
+   * actors read do not change.
+   */
   compact(stable: VersionVector): void {
     this.#fields = this.#fields.compacted(stable)
   }
 
   /**
-   * Compacts only the document's counters: sums each writer's increments that are in `stable`. Counter values
-   * do not change.
+   * Compacts only the document's counters. `stable` is the set of writes that every replica has received. In
+   * each counter, a writer's increments from those writes are replaced by their sum. Counter values do not
+   * change.
    */
   compactCounters(stable: DotSet): void {
     this.#fields = compactCounters(this.#fields, stable)

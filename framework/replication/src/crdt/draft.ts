@@ -19,8 +19,8 @@ export class DocumentDraft {
   places: MapNode
   #changes: Map<NodeName, DraftedChange> | undefined
   /**
-   * The writer id (replica and disk incarnation) that will identify the batch's changes when they are
-   * replicated. Undefined if the caller supplied none, as for a query.
+   * The id under which this replica will replicate the batch's changes (see `WriterId`). Undefined if the
+   * draft was created without a writer id, for example for a query.
    */
   readonly writer: string | undefined
   /**
@@ -31,8 +31,8 @@ export class DocumentDraft {
   /** The error with which the batch's changes must be rejected; undefined while the changes are valid. */
   refusal: Unsupported | undefined
   /**
-   * Functions that restore `changes` to its state at the last savepoint when run in reverse order. Undefined
-   * if no savepoint was set.
+   * Undo steps. Running the steps in reverse order restores `changes` to its state at the last savepoint.
+   * Undefined if no savepoint was set.
    */
   undo: Array<() => void> | undefined
   #afterCall: Array<(kind: CallKind) => void> | undefined
@@ -101,9 +101,9 @@ export class DocumentDraft {
 }
 
 /**
- * Wraps a value that the current batch of commands is writing. The real dot (write id) is assigned only when
- * the batch ends, so the result has a placeholder dot. Its timestamp is infinite, so that it wins over every
- * value that the batch can read.
+ * Wraps a value that the current batch of commands is writing. The write gets its id (dot) only when the
+ * batch ends, so the wrapped value has a placeholder id. The wrapped value also has an infinite timestamp, so
+ * it wins over every value that the batch can read.
  */
 function pending(value: bigint | string): DottedValue {
   return { writer: PENDING_WRITER, seq: 0, value, ms: Number.POSITIVE_INFINITY, count: 0, isStable: false }
@@ -113,9 +113,9 @@ const PENDING_WRITER = "" as WriterId // sorts before every writer id
 const PENDING = pending("")
 
 /**
- * Points from a user-facing CRDT object, such as a `PNCounter`, to the node that stores its data in a
- * document draft. The node is looked up on every access, because it may be created by a write or deleted by a
- * removal while the CRDT object stays in use.
+ * Points from a user-facing CRDT object, such as a `PNCounter`, to the document node that stores the object's
+ * data. The node is looked up in the document draft on every access. The node cannot be cached, because
+ * commands may create or delete the node while the CRDT object stays in use.
  */
 export class NodeRef {
   readonly draft: DocumentDraft
@@ -216,8 +216,9 @@ export class NodeRef {
   }
 
   /**
-   * Returns the change map in which this node's change is stored. Also adds an undo step that restores the
-   * node's current entry in that map, because the caller is about to overwrite the entry.
+   * Returns the map that holds this node's pending change, keyed by node name. The caller is about to
+   * overwrite this node's entry in the map. This method therefore also records an undo step that restores the
+   * current entry.
    */
   #changes(): Map<NodeName, DraftedChange> {
     const changes = this.#parent === undefined ? this.draft.changes : this.#parent.#innerChanges()

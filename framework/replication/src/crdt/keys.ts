@@ -5,9 +5,10 @@ import { nodeKeyOf, nodeName } from "./map-node.ts"
 import { toByteString } from "./byte-string.ts"
 
 /**
- * Returns the elements of an ORSet or the keys of an ORMap, and checks at the end of the command that none
- * was mutated in place. A key is identified by its content, so such a mutation cannot be stored. The command
- * is rejected unless it also removed the original key or added the mutated key.
+ * Returns the elements of an ORSet or the keys of an ORMap (both called keys here). Also schedules a check,
+ * at the end of the command, that no returned key was mutated in place. A key is identified by its content,
+ * so such a mutation cannot be stored. A command that mutates a key is rejected, unless the command also
+ * removed the original key or added the mutated key.
  */
 export function readKeysWithMutationCheck(ref: NodeRef, kind: NodeKind): ReadonlyArray<unknown> {
   return ref.namesOf(kind).map((name) => {

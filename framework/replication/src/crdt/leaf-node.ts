@@ -19,9 +19,9 @@ export interface DottedValue extends Dot {
   readonly ms: number
   readonly count: number
   /**
-   * True once this value is compacted, which happens after every replica has received the write, so that no
-   * concurrent write can still arrive. A compacted assignment has no timestamp. A compacted counter increment
-   * is the sum of its writer's increments up to this one.
+   * True once this value is compacted. A value is compacted only after every replica has received its write,
+   * because no concurrent write can arrive after that. Compaction removes the timestamp from an assignment.
+   * In a counter, a compacted value is the sum of all increments by the same writer up to this write.
    */
   readonly isStable: boolean
 }
@@ -32,7 +32,10 @@ export interface DottedValue extends Dot {
  */
 export type DotSet = Pick<VersionVector, "has">
 
-/** An immutable leaf of a CRDT document. Holds values sorted by the dot of the record that wrote them. */
+/**
+ * An immutable leaf of a CRDT document. The leaf holds values, sorted by the id (dot) of the write that
+ * produced each value.
+ */
 export class LeafNode {
   readonly kind: LeafKind
   readonly tree: SortedTree<DottedValue>
@@ -55,7 +58,7 @@ export class LeafNode {
     return this.tree.summarize(TOTAL)
   }
 
-  /** For each writer, the dot of the earliest value that is not yet compacted. */
+  /** For each writer, the write id (dot) of the earliest value in this leaf that is not yet compacted. */
   get firstUnstable(): ReadonlyArray<Dot> {
     return this.tree.summarize(FIRST_UNSTABLE)
   }
@@ -65,8 +68,8 @@ export class LeafNode {
   }
 
   /**
-   * Removes the values whose dots are in `seen`. No tombstone is needed, because a removal is always applied
-   * after the writes that it removes.
+   * Returns a leaf without the values that were produced by the writes in `seen`. No tombstone is needed,
+   * because a replica always applies a write before any removal of that write.
    */
   without(seen: DotSet): LeafNode {
     return new LeafNode(
@@ -108,8 +111,10 @@ export class LeafNode {
   }
 
   /**
-   * Merges two leaves. Keeps the values that both sides have. A value that only one side has is kept unless
-   * the other side has seen its dot, which means that the other side removed it.
+   * Merges this leaf with `other`, a leaf from another replica. `ours` and `theirs` are the sets of writes
+   * that the two replicas have seen. A value that is in both leaves is kept. A value that is in only one leaf
+   * is dropped if the other replica has seen the value's write, because that replica must have removed the
+   * value. Otherwise the value is kept.
    */
   merged(other: LeafNode, ours: DotSet, theirs: DotSet): LeafNode {
     const merged: Array<DottedValue> = []
@@ -163,10 +168,12 @@ export function earliestDotPerWriter(lists: ReadonlyArray<ReadonlyArray<Dot>>): 
 }
 
 /**
- * Replaces each writer's stable increments (those that every replica has received) with their sum. The sum
- * keeps the dot (record id) of the last increment. Removing the counter still works: a later removal has seen
- * all the increments and removes the whole sum, and an earlier removal has already deleted the increments
- * that it saw.
+ * Replaces each writer's increments in `stable` with their sum. `stable` is the set of writes that every
+ * replica has received. The sum keeps the write id (dot) of the last increment.
+ *
+ * Removal of the counter still works. A removal made after this compaction has seen all the summed
+ * increments, so it removes the whole sum. A removal made earlier has already deleted the increments that it
+ * saw.
  */
 function sumStableIncrements(items: ReadonlyArray<DottedValue>, stable: DotSet): Array<DottedValue> {
   const compacted: Array<DottedValue> = []
@@ -180,9 +187,9 @@ function sumStableIncrements(items: ReadonlyArray<DottedValue>, stable: DotSet):
 }
 
 /**
- * Drops the last-write-wins assignments that lost to a later assignment and that every replica has received.
- * A dropped assignment could never become the winner, because an operation that removes the winner also
- * removes these losers.
+ * Drops each last-write-wins assignment that has lost to a later assignment, provided that every replica has
+ * received the losing assignment. A dropped assignment could never become the winner again, because any
+ * operation that removes the winner also removes that assignment.
  */
 function withoutLosers(items: ReadonlyArray<DottedValue>, stable: DotSet): Array<DottedValue> {
   const winner = latestAssignmentOf(items)
@@ -201,9 +208,11 @@ export function withoutTimestamp(item: DottedValue): DottedValue {
 }
 
 /**
- * Given two copies of the value that one record wrote, returns the copy that is already compacted
- * (`isStable`). If both are compacted, returns the larger. Two compacted counter sums can differ only if a
- * replica with a restored disk removed the counter. Any deterministic choice is correct in that case.
+ * Chooses between two copies of the same written value, and prefers the copy that is already compacted
+ * (`isStable`). If both copies are compacted, returns the copy with the larger value.
+ *
+ * Two compacted copies can differ only in one case: they are counter sums, and a replica whose disk was
+ * restored to an older state has removed the counter. Any deterministic choice is correct in that case.
  */
 export function pickMoreCompactedValue(a: DottedValue, b: DottedValue): DottedValue {
   return a.isStable && (!b.isStable || a.value >= b.value) ? a : b

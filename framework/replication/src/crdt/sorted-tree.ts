@@ -2,8 +2,8 @@
 export type KeyComparator<T, Key> = (item: T, key: Key) => number
 
 /**
- * An aggregate over all items of a tree, such as a sum. Subtrees cache it, so a change recomputes only one
- * path.
+ * Defines an aggregate over all items of a tree, such as a sum. Each subtree caches its aggregate value.
+ * After a change, only the subtrees on the path to the changed item are recomputed.
  */
 export interface TreeAggregator<T, Value> {
   readonly of: (item: T) => Value
@@ -22,7 +22,10 @@ const CACHED_ITEMS_MIN = 4
  * when full and dropped when empty, but never merged.
  */
 export class SortedTree<T> {
-  /** The items of a leaf. In a branch, the first item of each child. */
+  /**
+   * In a leaf node, the items themselves. In a branch node, the first item of each child, used as a search
+   * key.
+   */
   readonly #items: ReadonlyArray<T>
   readonly #children: ReadonlyArray<SortedTree<T>> | undefined
   #summaries: Map<object, unknown> | undefined
@@ -75,7 +78,10 @@ export class SortedTree<T> {
     return value
   }
 
-  /** The items whose summary passes the test. Subtrees whose summary fails it are skipped. */
+  /**
+   * Returns the items for which `test` accepts the item's aggregate value, as computed by `summary`. Skips a
+   * whole subtree if `test` rejects the subtree's aggregate value.
+   */
   select<Value>(summary: TreeAggregator<T, Value>, test: (value: Value) => boolean): ReadonlyArray<T> {
     if (this.#children === undefined) return this.#items.filter((item) => test(summary.of(item)))
     return this.#children.flatMap((child) =>

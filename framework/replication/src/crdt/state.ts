@@ -96,8 +96,8 @@ function layoutOf(definition: ActorDefinition): Layout {
 const DRAFT_BINDING = Symbol("work")
 
 /**
- * Links an actor instance to the draft that collects its state changes, and to the function that records its
- * field changes in that draft after commands have run.
+ * Change-tracking state that is attached to an actor instance. `draft` collects the actor's state changes.
+ * `settle` is called after commands have run, and records the actor's changed fields in `draft`.
  */
 interface DraftBinding {
   readonly draft: DocumentDraft
@@ -200,8 +200,8 @@ function settleFields(actor: object, draft: DocumentDraft, fields: Map<string, T
 }
 
 /**
- * Tracks reads and assignments of a plain actor field. Assigning an equal value still counts as a write,
- * because it may be meant to overwrite a concurrent one.
+ * Tracks reads and assignments of a plain actor field. An assignment counts as a write even if the value is
+ * unchanged, because the command may intend to overwrite a concurrent assignment on another replica.
  */
 class TrackedField {
   readonly #ref: NodeRef
@@ -231,7 +231,8 @@ class TrackedField {
   }
 
   /**
-   * Whether this tracker's accessor is still on the actor. False once the property was deleted or redefined.
+   * Returns whether the actor's property `name` still uses the getter that this tracker installed. Returns
+   * false once the property has been deleted or redefined.
    */
   isInstalledOn(actor: object, name: string): boolean {
     return Object.getOwnPropertyDescriptor(actor, name)?.get === this.#getter

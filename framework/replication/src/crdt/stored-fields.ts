@@ -49,10 +49,12 @@ export function checkFieldTypeMatchesStoredData(
 }
 
 /**
- * Detects a field whose type or name was changed in the class, by scanning the stored actors in `rows`. Only
- * declared fields for which no actor has readable data are suspected. Throws WrongBuild if such a field's
- * name is stored with a different type, or if its type is stored under a name that the class does not
- * declare.
+ * Checks that no field of the actor class was renamed or given a new type since the actors in `rows` were
+ * stored. First finds the declared fields for which no stored actor has data of the declared type. Throws
+ * WrongBuild for such a field in two cases:
+ *
+ * - Stored data has the field's name but another type, so the type was changed.
+ * - Stored data has the field's type under an undeclared name, so the field was probably renamed.
  */
 export function checkClassMatchesStoredFields(definition: ActorDefinition, rows: Iterable<Uint8Array>): void {
   const fresh = newActor(definition.actorClass)
@@ -96,8 +98,8 @@ function fieldName(name: NodeName): string {
 }
 
 /**
- * Whether a node's content has the given type. Stops at the first match, so a large map of the right type
- * costs no more than a small one.
+ * Returns whether the content of `node` has the CRDT type `type`. A map matches as soon as one child matches,
+ * so checking a large map of the right type costs no more than checking a small map.
  */
 function matchesType(node: CrdtNode, type: FieldType, depth: number): boolean {
   if (!(node instanceof MapNode) || node.isEmpty || depth === type.length) return true

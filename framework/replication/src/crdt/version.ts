@@ -1,9 +1,9 @@
 import { type ByteReader, type ByteWriter, invariant, Malformed, type ReplicaId } from "@lockstep/core"
 
 /**
- * Identifies the author of replicated writes: a replica id plus a suffix for the incarnation of its disk,
- * such as "r0~k3f9". A replica takes a new suffix if its disk may have lost writes that it had already sent
- * to other replicas.
+ * Identifies the author of replicated writes, such as "r0~k3f9". The id is a replica id plus a suffix. A
+ * replica takes a new suffix if its disk may have lost writes that the replica had already sent to its peers.
+ * The new suffix prevents the replica from reusing the ids of those writes.
  */
 export type WriterId = string & { readonly "~brand": "Writer" }
 
@@ -90,7 +90,10 @@ export class VersionVector {
     if (!this.has(dot)) this.#last.set(dot.writer, dot.seq)
   }
 
-  /** Updates this vector to the pointwise maximum (union) of both. */
+  /**
+   * Raises each entry of this vector to the corresponding entry of `other`, if that entry is higher
+   * (pointwise maximum).
+   */
   merge(other: VersionVector): void {
     for (const [writer, seq] of other.#last) if (seq > this.last(writer)) this.#last.set(writer, seq)
   }
@@ -106,7 +109,8 @@ export class VersionVector {
   }
 
   /**
-   * Returns the entries that are ahead of `since`. Merging them into `since` gives the union of both vectors.
+   * Returns a vector with only those entries of this vector that are higher than the same writer's entry in
+   * `since`. Merging the result into `since` has the same effect as merging this whole vector.
    */
   difference(since: VersionVector): VersionVector {
     const ahead = new VersionVector()

@@ -1,13 +1,19 @@
 import type { Digest, ReplicaId } from "@lockstep/core"
 
 /**
- * A checkpoint is due after this many commands at the latest, because their changes stay in memory until
- * then. All replicas must use the same value.
+ * Maximum number of commands between two checkpoints. The limit bounds memory use, because changed actors
+ * stay in memory until the next checkpoint. All replicas must use the same value.
  */
 export const COMMANDS_BETWEEN_CHECKPOINTS_MAX = 250_000
-/** Approximate log space that an entry uses beyond its payload and source. */
+/**
+ * Approximate number of bytes that an entry occupies in the log in addition to its payload and its writer's
+ * name.
+ */
 export const ENTRY_OVERHEAD_BYTES = 48
-/** Default number of rows that a checkpoint collects before yielding to other work; about a millisecond. */
+/**
+ * Default number of rows that a replica collects for a checkpoint before it pauses for other work. Collecting
+ * this many rows takes about a millisecond.
+ */
 export const CHECKPOINT_ROWS_PER_STEP = 128
 /**
  * Number of bucket digests that a checkpoint computes before yielding to other work. A bucket is a hash
@@ -54,7 +60,10 @@ export type TransferRequest =
   /** Requests the rows of these buckets, as many as fit into one reply. */
   | { readonly _tag: "Pieces"; readonly seq: number; readonly wanted: ReadonlyArray<BucketRequest> }
 
-/** Requests the bucket at `index`, starting at its first missing `part`. */
+/**
+ * A request for one bucket (hash partition of a checkpoint's rows). `index` identifies the bucket. A large
+ * bucket is sent in parts, and `part` is the first part that the requester is missing.
+ */
 export interface BucketRequest {
   readonly index: number
   readonly part: number
@@ -67,7 +76,10 @@ export type TransferReply =
       readonly header: Uint8Array
       readonly buckets: ReadonlyArray<Digest>
     }
-  /** One part of an encoded bucket. */
+  /**
+   * One part of an encoded bucket (hash partition of the checkpoint's rows). A large bucket is split into
+   * several parts.
+   */
   | {
       readonly _tag: "Piece"
       readonly seq: number
@@ -91,12 +103,13 @@ export interface StagedBucket {
 }
 
 /**
- * A checkpoint fetched from peers, whose buckets have all been verified and set aside, ready to be installed.
+ * A checkpoint that has been fetched from peers and is ready to be installed. All of its buckets (hash
+ * partitions of the rows) have been verified and put in temporary storage.
  */
 export interface StagedCheckpoint {
   readonly seq: number
   readonly header: Uint8Array
-  /** Bucket digests by index, without the empty buckets. */
+  /** The digest of each non-empty bucket (hash partition of the checkpoint's rows), keyed by bucket index. */
   readonly buckets: ReadonlyMap<number, Digest>
 }
 
@@ -120,8 +133,8 @@ export type CheckpointOutput =
   /** Store this bucket of a peer's checkpoint until all buckets have arrived. */
   | { readonly _tag: "Stage"; readonly bucket: StagedBucket }
   /**
-   * Replace the stored state with this fully staged checkpoint, and start a new protocol instance from it.
-   * This instance is finished.
+   * Replace the replica's stored state with this fully downloaded checkpoint, and start a new protocol
+   * instance from the checkpoint. The instance that emitted this output handles no further inputs.
    */
   | {
       readonly _tag: "Install"

@@ -21,7 +21,7 @@ export interface ClassContract {
 
 export interface ModeContract {
   readonly kind: string
-  /** In a state machine: how many equal votes decide a call. */
+  /** In the state machine mode, the number of replicas that must return the same result for a call. */
   readonly quorum: number
   /** The mode's options, such as `faults` and `faultModel`, or `n`, `r` and `w`. */
   readonly rules: Readonly<Record<string, unknown>>
@@ -35,7 +35,10 @@ export interface MethodContract {
   readonly isAsynchronous: boolean
 }
 
-/** Builds the contract of a replica that hosts these classes in these modes. */
+/**
+ * Builds a replica's contract: a description of the actor classes that the replica hosts, with their methods
+ * and replication modes.
+ */
 export function contractOf(
   hosted: ReadonlyArray<readonly [ActorDefinition, Mode & Omit<ModeContract, "reads">]>,
 ): Contract {
@@ -52,7 +55,10 @@ export function encodeContract(contract: Contract): Buffer {
   return Buffer.from(JSON.stringify(contract))
 }
 
-/** Returns undefined if the bytes are not a valid contract: a faulty replica may send anything. */
+/**
+ * Decodes a contract: a replica's description of the classes that it hosts. Returns undefined if the bytes
+ * are invalid, because a faulty replica may send anything.
+ */
 export function decodeContract(bytes: Uint8Array): Contract | undefined {
   try {
     const parsed: unknown = JSON.parse(Buffer.from(bytes).toString())

@@ -1,6 +1,6 @@
 import type { Digest, ReplicaId, VoteTraceSpanIds } from "@lockstep/core"
 
-/** The votes on a batch at the moment it was decided. */
+/** How the replicas had voted on a batch at the moment when a quorum agreed on its result. */
 export interface Decision {
   /** Arrival time of the first vote, in milliseconds on the client's monotonic clock. */
   readonly firstVoteMs: number
@@ -18,7 +18,7 @@ export interface Decision {
 /** A vote that arrived after its batch was decided. */
 export interface LateVote {
   readonly replica: ReplicaId
-  /** The batch's log position, according to the decision. */
+  /** The batch's log position, as reported by the quorum that decided the batch. */
   readonly seq: number
   readonly isMatch: boolean
   /**
@@ -30,7 +30,7 @@ export interface LateVote {
 
 /** A replica's vote that differs from the decided result. */
 export interface Dissent {
-  /** The replica that dissented. */
+  /** The replica whose result differed from the quorum's. */
   readonly replica: ReplicaId
   /** The log position of the batch. */
   readonly seq: number

@@ -10,11 +10,11 @@ import type { PrimaryLifecycleEvent, TermStarted } from "./term.ts"
 export type ReplicaEvent =
   /** A new roster has taken effect. */
   | ({ readonly event: "membership"; readonly role: ReplicaRole } & Roster)
-  /** A new build has become active. */
+  /** The group has switched to a new build (version of the application code). */
   | ({ readonly event: "build" } & BuildActivationReport)
   /**
-   * The replica has stopped executing, for example because another build is active. `detail` gives the
-   * reason. It still reports its status.
+   * The replica has stopped executing commands, for example because the group has switched to another build
+   * (code version). `detail` gives the reason. The replica continues to report its status.
    */
   | { readonly event: "waits"; readonly detail: string }
   /** A command threw an unexpected error. */

@@ -12,8 +12,9 @@ export type JournalInput =
 
 export type JournalOutput =
   /**
-   * Write these records at position `from`, replacing all records from there on. Writes are numbered and must
-   * reach the disk in order. Report `Journaled` when they have; one report may cover several writes.
+   * Write these records to the journal at position `from`, replacing all existing records from that position
+   * on. `write` is the sequence number of this write. Writes must reach the disk in order. Once a write is on
+   * disk, the I/O layer sends a `Journaled` input, which may cover several writes.
    */
   | {
       readonly _tag: "Journal"
@@ -24,7 +25,7 @@ export type JournalOutput =
   /** The journal may be trimmed below this position, because a checkpoint on disk covers it. */
   | { readonly _tag: "Trim"; readonly below: number }
   /**
-   * Reports that a replica that started with `disk: "lost"` has recovered its state and persisted it. The
-   * replica's next start uses `disk: "intact"`.
+   * The replica has recovered its state after starting with `disk: "lost"`, and has persisted that state. The
+   * I/O layer passes `disk: "intact"` at the replica's next start.
    */
   | { readonly _tag: "Recovered" }

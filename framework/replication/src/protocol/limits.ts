@@ -19,13 +19,13 @@ export interface ClientLimits {
   /** Maximum number of commands per batch. Default: 1,024. */
   readonly batchCommandsMax: number
   /**
-   * Maximum size of a batch, and so of a single command. Lowered to fit the group's maximum entry size.
-   * Default: 512 KiB.
+   * Maximum size of a batch in bytes, which also limits the size of a single command. The client lowers this
+   * value if the group's maximum log entry size requires it. Default: 512 KiB.
    */
   readonly batchBytesMax: number
   /**
-   * Maximum number of undecided batches retained after their deadline, so that they can be retried. Default:
-   * 64.
+   * Maximum number of timed-out batches with an unknown result that the client retains, so that callers can
+   * retry their commands. Default: 64.
    */
   readonly undecidedMax: number
 }

@@ -9,8 +9,8 @@ export type LogInput =
   | { readonly _tag: "Entries"; readonly entries: ReadonlyArray<Entry> }
 
 /**
- * The shell has connected or reconnected to the log. The positions are the server's current view, which may
- * be stale.
+ * Reports that the I/O layer has connected or reconnected to the log. `firstSeq` and `lastSeq` are the log's
+ * first and last positions according to the connected server, and may be stale.
  */
 export interface LogAttached {
   readonly _tag: "Attached"
@@ -27,11 +27,14 @@ export interface LogAttached {
 }
 
 export type LogOutput =
-  /** Append these bytes to the log as this replica. Best effort: they may be duplicated or lost. */
+  /**
+   * Append these bytes to the log, with this replica as the writer. The append is best effort: the entry may
+   * be duplicated or lost.
+   */
   | { readonly _tag: "Attest"; readonly bytes: Uint8Array }
   /**
-   * Append a waiver to the log, using the operator's identity. A waiver lets a new build take over although
-   * too few replicas have checkpointed the last results of the old build.
+   * Append a waiver entry to the log, with the operator as the writer. A waiver lets a new build (code
+   * version) take over even though too few replicas have checkpointed the old build's last results.
    */
   | { readonly _tag: "Waive"; readonly bytes: Uint8Array }
   /**
@@ -43,5 +46,8 @@ export type LogOutput =
    * delivered an inconsistent log, so connect to another server.
    */
   | { readonly _tag: "Reattach"; readonly complaint?: HaltReport }
-  /** The probation is over: f+1 other replicas attest this replica's state, so it votes again. */
+  /**
+   * This replica's probation is over, so it votes again. The replica was barred from voting after a fault,
+   * and f+1 other replicas have now reported the same state digest as this replica.
+   */
   | { readonly _tag: "Trusted" }

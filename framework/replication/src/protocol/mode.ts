@@ -28,14 +28,15 @@ import type { QuorumStatus } from "./quorum.ts"
 import type { BackupReplicationObserver } from "./replication-observer.ts"
 
 /**
- * A replication strategy: the value of `mode` in `@Replicated`. It creates the replica and client protocols
- * of a partition. These do no I/O: a shell (NATS in production, the simulator in tests) feeds them inputs and
- * carries out their outputs.
+ * A replication strategy: the value of `mode` in `@Replicated`. A mode creates the replica protocol and the
+ * client protocol for a partition. The protocols do no I/O. An I/O layer (NATS in production, the simulator
+ * in tests) feeds them inputs and carries out their outputs.
  */
 export interface ReplicationMode extends Mode {
   /**
-   * Classes whose modes have the same key share one client, and so share batches. Such modes have the same
-   * kind and decision rule.
+   * Identifies the modes that can share a client. Actor classes whose modes have the same key use one client,
+   * so their calls can share a batch. Modes with the same key are of the same kind, and use the same rule to
+   * accept a result.
    */
   readonly clientKey: string
   /**
@@ -63,8 +64,9 @@ export interface ReplicationMode extends Mode {
   /** A warning for the user if the chosen options are valid but probably unintended. */
   readonly warning?: string | undefined
   /**
-   * Validates a caller's read quorum `r`; defined only by modes that accept one. Throws RangeError if `r`
-   * cannot be met, or is too small for `reads`.
+   * Validates the read quorum `r` that a caller has requested. Throws RangeError if the mode cannot provide
+   * that quorum, or if `r` is too small for the read consistency `reads`. Defined only in modes with read
+   * quorums.
    */
   checkReadQuorum?(r: number, reads?: Reads): void
   /** Read consistency of queries that specify none. Default: the strongest that the mode supports. */
@@ -80,8 +82,8 @@ export interface ReplicationMode extends Mode {
    */
   readonly moves?: RebalanceRules
   /**
-   * Creates a reader that finds certified checkpoints in the log, starting at position `from` with this
-   * roster.
+   * Creates a reader that scans the log for checkpoints whose digest a quorum of replicas agrees on. `from`
+   * is the position at which the scan starts, and `roster` is the group's membership.
    */
   certificates(log: { readonly from: number; readonly roster: Roster }): DurableCheckpointFinder
   replica(options: ReplicaOptions): ReplicaProtocol
@@ -95,8 +97,8 @@ export interface RebalanceRules {
   /** Maximum number of voters that may be unresponsive during a rebalance. */
   readonly silentMax: number
   /**
-   * Maximum number of unresponsive voters when a rebalance starts, including voters that the rebalance
-   * removes. Unresponsive voters that stay in the roster are still limited by `silentMax`.
+   * Maximum number of voters that may be unresponsive when a rebalance starts. This count includes the voters
+   * that are being removed from the group. The voters that stay in the group must also satisfy `silentMax`.
    */
   readonly silentWithRemovedMax: number
   /**
@@ -106,14 +108,14 @@ export interface RebalanceRules {
   reportIn(bytes: Uint8Array): RebalanceReport | undefined
 }
 
-/** One replica's progress in rebalancing to its current roster. */
+/** One replica's progress in moving actors to their new owners after a membership change. */
 export interface RebalanceReport extends Pick<QuorumStatus, "isFilled" | "foreign"> {
   readonly roster: Roster
   /** Whether the replica has caught up since it started. */
   readonly isReady: boolean
 }
 
-/** Finds the latest durable checkpoint from the attestations in the log. */
+/** Scans the log for the latest checkpoint that enough replicas report having persisted. */
 export interface DurableCheckpointFinder {
   read(entries: ReadonlyArray<Entry>): void
   /** The latest checkpoint that enough replicas have persisted for the log to be truncated below it. */
@@ -128,15 +130,18 @@ export interface PartitionMembership {
   readonly group: GroupName
   readonly partition: Partition
   /**
-   * For a replica that uses the log: the group's initial roster; later ones are read from the log. For other
-   * replicas and for clients: the latest known roster.
+   * The group's membership. A replica that reads the log receives the group's initial membership here, and
+   * learns of later changes from the log. Clients and all other replicas receive the latest known membership.
    */
   readonly roster: Roster
   /** Distinguishes this log from one that was recreated under the same name. */
   readonly logId: string
 }
 
-/** The quorum sizes that replicas apply to each other's checkpoints and reports. */
+/**
+ * The numbers of replicas that must agree on a digest, or persist a checkpoint, before a replica acts on
+ * their reports.
+ */
 export interface QuorumSizes {
   /**
    * Number of replicas that must report the same state digest or log hash, so that at least one of them is
@@ -164,7 +169,12 @@ export interface ReplicaOptions extends PartitionMembership {
   readonly replica: ReplicaId
   readonly definitions: ReadonlyMap<string, ActorDefinition>
   readonly determinism: Determinism
-  /** Whether client ids identify their callers. Default: `"anonymous"`. Must be the same on all replicas. */
+  /**
+   * Whether client ids contain authenticated caller names. Must be the same on all replicas.
+   * - `"named"`: they do.
+   * - `"anonymous"` (default): they do not, so methods with an `allow` list refuse every call.
+   * - `"unrestricted"`: they do not, and `allow` lists are ignored.
+   */
   readonly callers?: "anonymous" | "named" | "unrestricted"
   /** Limits of the session table. Must be the same on all replicas of a partition. */
   readonly sessionLimits?: SessionLimits
@@ -177,7 +187,10 @@ export interface ReplicaOptions extends PartitionMembership {
   readonly checkpointEveryBytes?: number
   /** Number of rows that a checkpoint collects per step, between commands. May differ between replicas. */
   readonly checkpointRows?: number
-  /** The probation state, if this replica was found faulty before. */
+  /**
+   * Set if this replica was found faulty before. `"open"` means that the replica is still barred from voting,
+   * and `"passed"` means that it may vote again.
+   */
   readonly probation?: Probation
   /** This replica's own checkpoint, to start from instead of the start of the log. */
   readonly restore?: Checkpoint
@@ -194,8 +207,8 @@ export interface ReplicaOptions extends PartitionMembership {
   /** Approximate memory budget, in bytes, for keeping actors in memory that could be reloaded from disk. */
   readonly actorBytesMax?: number
   /**
-   * Digests of the checkpoint buckets that a state transfer need not download, because an earlier attempt
-   * fetched them or the local checkpoint contains them.
+   * Digests of the checkpoint buckets (hash partitions of the rows) that this replica already has, from an
+   * earlier download or from its own checkpoint. A state transfer does not download these buckets again.
    */
   readonly staged?: Iterable<Digest>
   /** Unique id of this run of the replica, from start to stop. The I/O layer generates it at random. */
@@ -284,9 +297,13 @@ export type ReplicaOutput =
    */
   | { readonly _tag: "Continue" }
   /**
-   * The replica's state is invalid: its peers contradict it, they have advanced past the entry at which it
-   * halted, or its disk is damaged. The I/O layer must archive the state as evidence, and replace this
-   * instance with an empty one. The new instance connects to another server and starts on probation.
+   * The replica's state is invalid, and must be rebuilt. There are three possible causes: peers report a
+   * different state or log; peers have advanced past the entry at which this replica halted; or the disk is
+   * damaged.
+   *
+   * The I/O layer must archive the state as evidence, and replace this protocol instance with an empty one.
+   * The new instance connects to another NATS server, and does not vote until peers confirm its rebuilt
+   * state.
    */
   | { readonly _tag: "Rejoin"; readonly report: HaltReport }
   /** The replica has stopped, because continuing could produce wrong results. */
@@ -298,8 +315,8 @@ export interface ClientOptions extends PartitionMembership {
   readonly client: ClientId
   readonly limits: ClientLimits
   /**
-   * Another client's `session` token. This client's reads reflect at least what that client has seen. An
-   * invalid token throws Malformed.
+   * A session token taken from another client. This client's reads then reflect at least the writes that the
+   * other client has seen. Creating a client with an invalid token throws Malformed.
    */
   readonly session?: Uint8Array
   /**
@@ -330,8 +347,9 @@ export interface ClientProtocol<Call> {
    */
   behind?(session: Uint8Array): ReadonlyArray<ReplicaId>
   /**
-   * Returns how many more voters may fail before the quorum is lost, judging by recent decisions. Undefined
-   * before the first decision. Only in modes that vote.
+   * Returns how many more voters may fail before the quorum is lost, estimated from the votes on recent
+   * batches. Returns undefined until a batch has been decided. Defined only in modes whose replicas vote on
+   * results.
    */
   margin?(nowMs: number): number | undefined
 }
@@ -423,7 +441,10 @@ export type ClientInput<Call> =
       readonly detail: string
       readonly nowMs: number
     }
-  /** The `Append` with this token may or may not be in the log. `detail` is the log's error, if any. */
+  /**
+   * The result of the `Append` with this token is unknown: the entry may or may not be in the log. `detail`
+   * is the log's error, if any.
+   */
   | {
       readonly _tag: "AppendUnknown"
       readonly token: number
@@ -442,7 +463,10 @@ export type ClientInput<Call> =
       readonly server?: string | undefined
       readonly nowMs: number
     }
-  /** The `SendToReplica` with this token had no subscriber, so no replica has received it or ever will. */
+  /**
+   * The NATS server found no subscriber for the `SendToReplica` request with this token. No replica has
+   * received the request, and none ever will.
+   */
   | { readonly _tag: "NoResponders"; readonly token: number; readonly nowMs: number }
   | { readonly _tag: "Reconnected"; readonly nowMs: number }
   /**
@@ -458,8 +482,8 @@ export type ClientInput<Call> =
   /** Retry the command with this number, whose outcome was unknown. */
   | { readonly _tag: "Retry"; readonly number: number; readonly call: Call; readonly nowMs: number }
   /**
-   * Drives timeouts and retries. `heardMs` is the time up to which the client is known to have received every
-   * message that the server had for it. `heardMs` defaults to `nowMs`.
+   * Drives timeouts and retries. The client has received every message that the NATS server had for it up to
+   * the time `heardMs`, which defaults to `nowMs`.
    */
   | { readonly _tag: "Tick"; readonly nowMs: number; readonly heardMs?: number }
   /** The client is closing: settle or fail all pending calls now. */
@@ -477,8 +501,8 @@ export type ClientOutput<Call> =
       readonly calls: ReadonlyArray<Call | undefined>
     }
   /**
-   * Send a request to a replica. If it has a `token`, report `NoResponders` when the replica is not
-   * subscribed.
+   * Send a request to a replica. If the request has a `token` and NATS finds no subscriber for it, the I/O
+   * layer sends a `NoResponders` input with that token.
    */
   | {
       readonly _tag: "SendToReplica"
@@ -509,12 +533,15 @@ export type ClientOutput<Call> =
       readonly error: LockstepError
       readonly calls?: ReadonlyArray<Call | undefined>
     }
-  /** The roster may have changed: read it from the stream's metadata, and report `Roster`. */
+  /**
+   * The group's membership (roster) may have changed. The I/O layer must read the roster from the NATS
+   * stream's metadata, and deliver it in a `Roster` input.
+   */
   | { readonly _tag: "Refresh" }
   | ({ readonly _tag: "Late" } & LateVote)
   /**
-   * Reports that a replica's vote differs from the decided result. `differing()` returns the indexes of the
-   * commands whose outcomes differ. That list is empty if the commands are unknown, or if the vote differs
-   * only in other fields.
+   * Reports that a replica's vote on a batch differs from the quorum's result. `differing()` returns the
+   * indexes of the commands whose results differ. The list is empty if the client cannot tell which commands
+   * differ, or if the difference is in another field of the vote.
    */
   | ({ readonly _tag: "Dissent"; readonly differing: () => ReadonlyArray<number> } & Dissent)

@@ -1,6 +1,9 @@
 import type { ReplicaId } from "@lockstep/core"
 
-/** Observes a coordinator's quorum rounds for traced calls, without affecting them. */
+/**
+ * Observes the rounds of read and write requests that a coordinating replica sends to a quorum for traced
+ * calls. The observer cannot affect the rounds.
+ */
 export interface QuorumObserver {
   /**
    * Called when a quorum round starts. `traces` holds the W3C traceparent of each traced call in the round.
@@ -29,8 +32,8 @@ export interface QuorumRoundResult {
 /** Status fields of a replica in a mode with read and write quorums. */
 export interface QuorumStatus {
   /**
-   * Whether this replica has finished fetching the actors that a roster change assigned to it, with every
-   * write that their previous owners acknowledged.
+   * Whether this replica has fetched all actors that a membership change assigned to it. The fetched state
+   * includes every write that the actors' previous owners acknowledged.
    */
   readonly isFilled: boolean
   /** Number of stale actor copies that this replica's reads have found since it started. */
@@ -43,8 +46,9 @@ export interface QuorumStatus {
    */
   readonly hints: number
   /**
-   * Number of actors that this replica stores but does not own. It either holds them for an unreachable
-   * owner, or owned them before a roster change.
+   * Number of actors that this replica stores although it is not one of their owners (the replicas assigned
+   * to store them). The replica either holds such an actor on behalf of an unreachable owner, or was an owner
+   * before a membership change.
    */
   readonly foreign: number
   /**

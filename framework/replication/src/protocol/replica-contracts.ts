@@ -14,8 +14,8 @@ export class ReplicaContracts {
   readonly #founders: number
   readonly #stated = new Map<ReplicaId, { readonly bytes: Buffer; readonly contract: Contract }>()
   /**
-   * Replicas for which the server found no subscriber. Never includes a replica in `#stated`, because a
-   * reported contract stays valid after its replica stops.
+   * Replicas for which the NATS server found no subscriber. A replica that has reported its contract (the
+   * description of its classes) is never added, because the contract stays valid after the replica stops.
    */
   readonly #absent = new Set<ReplicaId>()
   #revision = 0
@@ -50,8 +50,9 @@ export class ReplicaContracts {
   }
 
   /**
-   * Records that a replica is running. If that replica was marked absent, clears the mark from all replicas,
-   * because others may have started too. Returns true if the marks were cleared.
+   * Records that a replica is running. If that replica was marked absent (not subscribed to NATS), clears the
+   * absent mark of every replica, because other replicas may have started too. Returns true if the marks were
+   * cleared.
    */
   markRunning(replica: ReplicaId): boolean {
     if (!this.#absent.has(replica)) return false
@@ -71,12 +72,14 @@ export class ReplicaContracts {
   }
 
   /**
-   * Returns the number of equal votes that a call to the class `type` needs. Starts from the largest quorum
-   * (f+1) that a group of this size can have, and lowers it only while the reported contracts rule it out.
+   * Returns the number of equal votes that a call to the class `type` needs. Replicas report their configured
+   * quorum size, but may lie. The method therefore starts from the largest quorum (f+1) that a group of this
+   * size can have. It lowers the size by one as long as the reports rule out the current size.
    *
-   * A quorum q is ruled out if q voters, or a majority, report a smaller quorum: if q were the true quorum,
-   * at most q−1 voters could lie. It is also ruled out if every voter has reported or is absent, and none
-   * reports q or more.
+   * A size q is ruled out in any of these cases:
+   * - At least q voters report a smaller size. If q were the true size, at most q−1 voters could lie.
+   * - A majority of the voters report a smaller size.
+   * - Every voter has reported or is not subscribed to NATS, and all reports give a smaller size.
    */
   votesFor(type: string, voters: ReadonlyArray<ReplicaId>): number {
     const stated = this.#contractsOf(voters).map((contract) => quorumIn(contract, type))
@@ -100,10 +103,12 @@ export class ReplicaContracts {
   }
 
   /**
-   * Returns the group's mode kind and supported read consistencies, or undefined if too few voters agree on
-   * them. The result is reliable enough to reject a client whose own mode, `own`, does not match. The
-   * agreeing voters must be a majority of those that are not absent, and must outnumber the liars that `own`
-   * tolerates.
+   * Returns the kind of replication mode and the read consistencies that the voters report. The result is
+   * reliable enough to reject a client whose own mode, `own`, does not match.
+   *
+   * Returns undefined unless the voters that agree meet two conditions. They must be a majority of the
+   * voters, not counting voters known to be unsubscribed from NATS. They must also outnumber the lying
+   * replicas that `own` tolerates.
    */
   agreedMode(
     own: Mode & Pick<ModeContract, "quorum">,

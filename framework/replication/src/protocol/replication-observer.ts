@@ -23,8 +23,8 @@ export interface RecordReplicationObserver {
 /** Observes the delivery of one record to one backup. */
 export interface RecordDeliveryObserver {
   /**
-   * Called once: with `"held"` when the backup has persisted the record, or with the reason why the primary
-   * stopped waiting.
+   * Called once, when the primary stops waiting for this backup. `how` is `"held"` if the backup has
+   * persisted the record. Otherwise `how` is the reason why the backup left the in-sync set.
    */
   end(how: "held" | InSyncRemovalReason): void
 }

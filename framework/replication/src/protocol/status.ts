@@ -11,9 +11,9 @@ import type { TermStatus } from "./term.ts"
 import type { QuorumStatus } from "./quorum.ts"
 
 /**
- * The state of a replica that rejoined after its state or log was found to be wrong. `"open"`: it does not
- * vote until f+1 other replicas attest its state. `"passed"`: it votes again, but halts if it is found wrong
- * a second time.
+ * The state of a replica that rejoined the group after its state or log was found to be wrong.
+ * - `"open"`: the replica does not vote until f+1 other replicas report the same state digest.
+ * - `"passed"`: the replica votes again, but halts if it is found to be wrong a second time.
  */
 export type Probation = "open" | "passed"
 
@@ -25,11 +25,17 @@ export type ReplicaRole = "voter" | "standby" | "unlisted"
 
 /** Status fields that replicas of every mode report. */
 export interface CommonStatus {
-  /** Whether the replica believes that it has caught up with the state that its peers had when it started. */
+  /**
+   * Whether the replica believes that it has caught up after starting. The target is the state that its peers
+   * had at the time of that start.
+   */
   readonly caughtUp: boolean
   /** Why the replica halted. Undefined if it has not. */
   readonly halted: HaltReport | undefined
-  /** Why the replica is not executing and needs an operator's action; undefined otherwise. */
+  /**
+   * A message that explains why the replica executes no commands and needs an operator's action. Undefined
+   * during normal operation.
+   */
   readonly waits: string | undefined
   /** The voters and standbys, as far as the replica knows. */
   readonly roster: Roster
@@ -64,8 +70,8 @@ export interface LogStatus {
   /** The log position to read from. The last executed entry is read again, to check that it is unchanged. */
   readonly from: number
   /**
-   * Set if the log that this replica executed has been deleted or recreated: the id of that old log. The
-   * replica then executes nothing until an operator intervenes.
+   * The id of the log that this replica executed, set only if that log has since been deleted or recreated.
+   * The replica then executes nothing until an operator intervenes.
    */
   readonly lostLog?: string
   /** Number of client sessions in the session table. */
@@ -74,7 +80,10 @@ export interface LogStatus {
   readonly repeated: number
   /** Whether the replica is on probation: it executes, but does not vote. */
   readonly onProbation: boolean
-  /** The probation state, to pass on to the protocol instance that replaces this one. */
+  /**
+   * Set if this replica was found faulty: `"open"` while it is barred from voting, and `"passed"` afterwards.
+   * Pass this value to the protocol instance that replaces the current one.
+   */
   readonly probation: Probation | undefined
   /** The class versions that entries are executed with. */
   readonly schema: Schema
@@ -133,18 +142,24 @@ export interface PeerLag {
   /** Number of records that this replica has and the peer is missing. */
   readonly records: number
   /**
-   * Age, in milliseconds, of the oldest record that the peer is missing, based on the timestamp from the
-   * replica that wrote it. 0 if the peer is missing none.
+   * Age, in milliseconds, of the oldest record that the peer is missing. The age is computed from the
+   * timestamp that the record's writer assigned. The value is 0 if the peer is missing no records.
    */
   readonly ms: number
 }
 
-/** The build that executes a group's log (the active build), compared with this replica's. */
+/**
+ * Compares this replica's build (code version) with the active build, which is the build that the group uses
+ * to execute the log.
+ */
 export interface BuildStatus {
   /** Digest of the active build. `own` is the digest of this replica's build. */
   readonly stated: Digest
   readonly own: Digest | undefined
-  /** Whether this replica executes the log, as opposed to only following it. */
+  /**
+   * Whether this replica executes log entries and sends their results. False while the replica only reads the
+   * log, or while its build is still taking over from the previous build.
+   */
   readonly executes: boolean
   /** The active build executes the entries after this position. */
   readonly since: number

@@ -64,10 +64,11 @@ export type PrimaryLifecycleEvent =
       readonly left: ReadonlyArray<{ readonly replica: ReplicaId; readonly reason: InSyncRemovalReason }>
     } & Pick<TermReport, "term" | "inSync" | "acknowledgements" | "degraded">)
   /**
-   * The new primary has started to serve all requests. At this point no other replica can act as primary, and
-   * the new primary has committed all records taken over from its predecessor. `silentMs` is the time since
-   * this replica last heard from a previous primary. If it never heard from one, `silentMs` is the time since
-   * it stood for election.
+   * The new primary has started to serve all requests. No other replica can now act as primary, and the new
+   * primary has committed all records that it inherited from the previous primary.
+   *
+   * `silentMs` is the time since the new primary last received a message from a previous primary. If there
+   * was no such message, `silentMs` is the time since the new primary stood for election.
    */
   | ({ readonly event: "serves"; readonly silentMs: number } & PrimaryChange &
       Pick<TermReport, "term" | "lossWindow">)
@@ -75,20 +76,24 @@ export type PrimaryLifecycleEvent =
 /** Status fields of a replica in a mode with a primary. */
 export interface TermStatus extends TermReport {
   /**
-   * Whether the current incarnation of this replica is the primary. False if `primary` refers to an earlier
-   * incarnation.
+   * Whether this replica is the primary. False if the replica has restarted since it was elected, even if
+   * `primary` still names it.
    */
   readonly isPrimary: boolean
   /**
-   * Whether the replica can stop without delaying the others. True if it is not in the in-sync set. Also true
-   * for a primary that has no replies pending and no backup to hand over to.
+   * Whether the replica can stop without delaying the other replicas. A backup can stop once it has left the
+   * in-sync set (the replicas known to have every acknowledged write). The primary can stop if it has no
+   * replies pending and no backup to hand over to.
    */
   readonly mayLeave: boolean
-  /** Number of batches of asynchronous commands that the primary is executing. A hand-over waits for them. */
+  /**
+   * Number of batches of asynchronous commands that the primary is executing. The primary waits for these
+   * batches to finish before it hands its role over to a backup.
+   */
   readonly executing: number
   /**
-   * Whether this replica holds the lease. No other replica can then be the primary, so it may serve reads
-   * locally.
+   * Whether this replica holds the primary's lease, a period during which no other replica can act as
+   * primary. While it holds the lease, this replica may serve reads from its local state.
    */
   readonly leased: boolean
   /** Position of the latest replication record that this replica knows to be committed. */
@@ -103,7 +108,7 @@ export interface TermStatus extends TermReport {
    * have them.
    */
   readonly truncated: number
-  /** Number of commands acknowledged while `degraded`. */
+  /** Number of commands that the primary acknowledged with fewer backups than the class is configured for. */
   readonly degradedCommands: number
   /**
    * Number of failovers since this replica started: primaries elected because their predecessor stopped

@@ -11,14 +11,16 @@ export interface ActorLockRequest {
 export class ActorLocks {
   readonly #queues = new Map<string, Array<Waiter>>()
   /**
-   * The only active lock request, if it has been alone so far. As an optimisation, it is added to the
-   * per-actor queues only when a second request arrives. With synchronous commands, requests never overlap.
+   * The current lock request, as long as no other request has overlapped with it. As an optimisation, this
+   * request is added to the per-actor queues only when a second request arrives. If all commands are
+   * synchronous, requests never overlap.
    */
   #alone: Waiter | undefined
 
   /**
-   * Calls `begin` now, or once all earlier requests on the same actors have ended. `end` releases the locks,
-   * or cancels a request that has not begun.
+   * Requests the locks on some actors. Calls the request's `begin()` as soon as all earlier requests on those
+   * actors have ended, which may be immediately. The returned `end()` releases the locks, or cancels the
+   * request if it is still waiting.
    */
   add(turn: ActorLockRequest): { end(): void } {
     const waiting: Waiter = { turn, blockedBy: 0 }

@@ -11,11 +11,15 @@ export class GracefulLeave {
   /** Deadline for finishing the commands in progress. */
   readonly #untilMs: number
   /**
-   * When the replica started waiting for its peers to take over. Reset while it is still finishing commands.
+   * The time at which the replica started waiting for its peers to take over. While the replica is still
+   * finishing commands, each check moves this time forward to the present.
    */
   #sinceMs: number
 
-  /** `drainMs` is how long the commands in progress may still run. */
+  /**
+   * Starts the shutdown timer at `nowMs`. Commands that are already in progress may run for up to `drainMs`
+   * more milliseconds.
+   */
   constructor(nowMs: number, drainMs: number) {
     this.#sinceMs = nowMs
     this.#untilMs = nowMs + drainMs

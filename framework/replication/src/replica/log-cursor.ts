@@ -10,7 +10,10 @@ export type EntryCheckResult =
   | "next"
   /** The entry is an unchanged redelivery of the last entry read, and must not be executed again. */
   | "again"
-  /** Entries were skipped: reattach to learn which positions the log holds. */
+  /**
+   * The server skipped some entries. The replica must reconnect to the log to learn which positions the log
+   * still holds.
+   */
   | "reattach"
   | LogViolation
 
@@ -45,17 +48,23 @@ export interface LogCursorPosition {
 export class LogCursor {
   #seq = 0
   #chain: Digest
-  /** The chain before the last entry, to verify that entry when it is redelivered. */
+  /**
+   * The log's hash chain value before the last entry read. Used to verify that this entry is unchanged when
+   * the server redelivers it.
+   */
   #chainBefore: Digest
   #timeNs = 0n
   readonly #tail = new LogTailCheck()
   /**
-   * The log's last position when the replica most recently connected to it. `#firstEnd` is the last position
-   * at the first connection.
+   * The position at which the log ended when the replica most recently connected. The next field,
+   * `#firstEnd`, is the position at which the log ended when the replica first connected.
    */
   #lastSeq = 0
   #firstEnd = 0
-  /** The log has violated its guarantees, and has not been seen intact since. */
+  /**
+   * Whether a server has delivered missing, reordered or changed entries. Cleared once a server delivers the
+   * log correctly again.
+   */
   #isSuspect = false
   /**
    * The log position that the replica had reached before it restarted, and the hash chain there. Rereading
@@ -114,8 +123,9 @@ export class LogCursor {
   }
 
   /**
-   * Returns the position up to which entries are a replay, so the replica need not vote on them. That is the
-   * end of the log, or the position that the replica had reached before it restarted, whichever is higher.
+   * Returns the last log position that counts as a replay of old entries, on which the replica need not vote.
+   * This is the higher of two positions: the current end of the log, and the position that the replica had
+   * reached before it restarted.
    */
   replayUntil(log: { readonly lastSeq: number }): number {
     return Math.max(log.lastSeq, this.#before?.seq ?? 0)
@@ -133,7 +143,10 @@ export class LogCursor {
     return true
   }
 
-  /** Checks that the entry continues the chain, and if so advances the cursor. */
+  /**
+   * Checks that the entry is the next one in the log. If so, advances the cursor and adds the entry to the
+   * hash chain.
+   */
   follow(entry: Entry): EntryCheckResult {
     if (entry.seq === this.#seq && this.#tail.isAwaited) {
       if (extendHashChain(this.#chainBefore, entry) !== this.#chain)

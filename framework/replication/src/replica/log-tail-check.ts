@@ -10,10 +10,12 @@ export const REDELIVERY_TIMEOUT_MS = 2000
 export const LOG_LOSS_CONFIRMATIONS_REQUIRED = 3
 
 /**
- * Detects that the log has lost its most recent entries. Each time the replica connects to the log, it
- * expects the last entry that it executed to be redelivered, and reconnects if that does not happen. The
- * entry counts as lost only if the server reports, on several connections in a row, that the log ends before
- * it. An unreachable or unresponsive log is not treated as a loss.
+ * Detects that the log has lost its most recent entries. After each connection to the log, the replica
+ * expects the server to redeliver the last entry that the replica executed. If that entry does not arrive,
+ * the replica reconnects.
+ *
+ * The entry counts as lost only if the server reports, on several connections in a row, that the log ends
+ * before that entry. An unreachable or unresponsive log is not treated as a loss.
  */
 export class LogTailCheck {
   #sinceMs: number | undefined
@@ -23,8 +25,8 @@ export class LogTailCheck {
    */
   #endsTooEarly = false
   /**
-   * Number of consecutive connections on which the server reported that the log ends before the last executed
-   * entry, and did not redeliver that entry.
+   * Number of consecutive connections on which the last executed entry appeared to be lost. On each of these
+   * connections, the server reported a log that ends before that entry, and did not redeliver the entry.
    */
   #missed = 0
   /**
@@ -56,9 +58,9 @@ export class LogTailCheck {
   }
 
   /**
-   * Handles a gap in the delivered entries after position `applied`. Returns `"reattach"` at first: the log
-   * may have been truncated past the reader, and reconnecting reveals that. Returns `"lost"` if the same gap
-   * appears on several connections in a row.
+   * Handles a gap in the delivered entries after position `applied`. At first, returns `"reattach"` to make
+   * the replica reconnect. Reconnecting reveals whether the missing entries were merely truncated from the
+   * start of the log. Returns `"lost"` if the same gap appears on several connections in a row.
    */
   skipped(applied: number): "reattach" | "lost" {
     const attachments = this.#gap.after === applied ? this.#gap.attachments + 1 : 1

@@ -2,9 +2,9 @@ import type { ReplicaOptions, ReplicaOutput, ReplicaProtocol } from "../protocol
 import { initialStatus, type ReplicaStatus } from "../protocol/status.ts"
 
 /**
- * Stands in for a replica whose log was deleted and recreated. It does nothing until an operator intervenes.
- * Starting on the new log would discard acknowledged state, and f+1 replicas that did so would form a quorum
- * with empty state.
+ * A placeholder protocol for a replica whose log was deleted and recreated. It executes nothing until an
+ * operator intervenes. The replica must not start on the new log, because that would discard acknowledged
+ * state. If f+1 replicas did so, they would form a quorum with empty state.
  */
 export class OrphanedReplica implements ReplicaProtocol {
   readonly status: ReplicaStatus

@@ -14,8 +14,8 @@ import type { ChangedRow } from "../storage/changed-row.ts"
 import { actorRowIdPrefix } from "../storage/row.ts"
 
 /**
- * A batch prepared for execution. `actors` lists each actor that the batch calls once, and each command
- * refers to its actor by index in that list.
+ * A batch prepared for execution. `actors` lists the actors that the batch calls, without duplicates. Each
+ * command refers to its actor by an index into `actors`.
  */
 export interface PreparedBatch {
   readonly batch: Batch

@@ -27,7 +27,9 @@ export function decodeBucket(bytes: Uint8Array, index: number): ReadonlyMap<stri
 }
 
 /**
- * Returns the index of the bucket that a stored row belongs to. For a shard, that is the bucket it encodes.
+ * Returns the index of the bucket (group of checkpoint rows) that a stored row belongs to. An ordinary row is
+ * assigned to a bucket by the hash of its id. A row that holds an erasure-coded shard of a bucket has the
+ * bucket's index in its id.
  */
 export function bucketOfRow(id: string): number {
   if (!id.startsWith(SHARD)) return bucketOf(id)
@@ -39,12 +41,18 @@ export function bucketOfRow(id: string): number {
   return index
 }
 
-/** Returns the row id under which a replica stores its shard of a bucket. */
+/**
+ * Returns the id of the checkpoint row that holds one erasure-coded shard of a bucket (group of rows).
+ * `index` identifies the bucket, and `slot` is the number of the shard.
+ */
 export function shardRowId(index: number, slot: number): string {
   return `${SHARD}${index}\0${slot}`
 }
 
-/** Returns the shard index in a shard's row id; undefined for other rows. */
+/**
+ * If `id` names a row that holds an erasure-coded shard, returns the number of that shard. Returns undefined
+ * for any other row.
+ */
 export function shardIndexOfRowId(id: string): number | undefined {
   return id.startsWith(SHARD) ? Number(id.split("\0")[2]) : undefined
 }

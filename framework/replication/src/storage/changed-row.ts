@@ -1,15 +1,15 @@
 import { type ByteReader, type ByteWriter, Malformed } from "@lockstep/core"
 import { actorRowIdPrefix } from "./row.ts"
 
-/** An actor's row as changed by a batch. */
+/** The change that a batch of commands made to one actor's stored state (the actor's row). */
 export interface ChangedRow {
   readonly type: string
   readonly key: string
   /** The actor's row id in a checkpoint, which combines type and key. */
   readonly id: string
   /**
-   * The actor's class version and canonically encoded state. In modes that replicate operations instead of
-   * state, the encoded operations on the actor.
+   * The actor's class version, followed by its state in canonical encoding. In modes that replicate
+   * operations instead of state, this field holds the encoded operations that were applied to the actor.
    */
   readonly bytes: Uint8Array
 }
@@ -41,6 +41,9 @@ export function readRows(reader: ByteReader): ReadonlyArray<ChangedRow> {
   return rows
 }
 
-/** Marker before each row: whether its actor type is the same as the previous row's. */
+/**
+ * A marker byte precedes each encoded row. This value means that the row has the same actor type as the
+ * previous row, so the type name is omitted.
+ */
 const SAME_TYPE = 0
 const OTHER_TYPE = 1

@@ -21,8 +21,9 @@ const IDLE_MS = 1000
 type Request = ReplicaOutput & { readonly _tag: "Request" }
 
 /**
- * Downloads a checkpoint from one trusted peer, which then supplies the records after it. Digests are still
- * verified, to catch disk and network corruption.
+ * Downloads a checkpoint from a single trusted peer. Afterwards, the replica gets the journal records that
+ * follow the checkpoint from the same peer. Although the peer is trusted, the download verifies digests to
+ * detect disk and network corruption.
  */
 export class CheckpointDownload {
   readonly from: ReplicaId
@@ -40,7 +41,10 @@ export class CheckpointDownload {
       readonly seq: number
       /** Digests of the buckets that are already available locally. */
       readonly staged: Iterable<Digest>
-      /** Decodes the mode's checkpoint header. Throws Malformed. */
+      /**
+       * Decodes a checkpoint's header, whose format depends on the replication mode. Throws Malformed if the
+       * header is invalid.
+       */
       readonly read: (header: Uint8Array) => { readonly position: number; readonly root: Digest }
       readonly nowMs: number
     },
@@ -61,8 +65,9 @@ export class CheckpointDownload {
   }
 
   /**
-   * Handles the peer's reply. Returns the buckets to stage and the next request, or `"gone"` if the peer
-   * cannot supply the checkpoint.
+   * Handles a reply from the peer that serves the checkpoint. Returns the actions for the replica to perform:
+   * store a received bucket (group of rows), or request more buckets. Returns `"gone"` if the peer does not
+   * have the checkpoint or sent corrupt data.
    */
   handleReply(answer: TransferReply, nowMs: number): ReadonlyArray<ReplicaOutput> | "gone" {
     try {

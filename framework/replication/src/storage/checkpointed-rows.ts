@@ -12,16 +12,22 @@ import { DirtyRows } from "./dirty-rows.ts"
 import { IncrementalCheckpoint } from "./incremental-checkpoint.ts"
 
 /**
- * A checkpoint is due after this many log entries. Even an idle group's replicas append entries, and the log
- * must not grow forever.
+ * A checkpoint is due once the shared log has grown by this many entries since the last checkpoint. Replicas
+ * append entries even when the group is idle, and the log can be truncated only after a checkpoint.
  */
 const LOG_ENTRIES_MAX = 10_000
-/** Ticks to wait for a checkpoint to reach the disk before taking it again. */
+/**
+ * Number of timer ticks to wait for a checkpoint write to reach the disk. After this timeout, the replica
+ * takes a new checkpoint.
+ */
 const PERSIST_TIMEOUT_TICKS = 40
 /** Default number of committed records between checkpoints. */
 const CHECKPOINT_EVERY = 1000
 
-/** The journal position and the log position that a checkpoint covers. */
+/**
+ * How far a checkpoint reaches. `position` is the last record of the replica's local journal that the
+ * checkpoint includes. `log` is the corresponding position in the group's shared log.
+ */
 export interface CheckpointedPositions {
   readonly position: number
   /**
@@ -32,8 +38,9 @@ export interface CheckpointedPositions {
 }
 
 /**
- * Holds a replica's rows and takes their checkpoints, in modes that replicate results instead of commands.
- * Rows changed since the last checkpoint are in memory; the rest may be only on disk.
+ * Holds a replica's rows (the encoded state of each actor and client session), and takes checkpoints of them.
+ * Used in the modes in which replicas receive the results of commands instead of executing every command.
+ * Rows that changed since the last checkpoint are held in memory. Other rows may be only on disk.
  */
 export class CheckpointedRows {
   /** Set this to request a checkpoint before one is due. */
@@ -43,16 +50,19 @@ export class CheckpointedRows {
   readonly #tree = new StateTree()
   readonly #rows = new DirtyRows()
   /**
-   * Recently used rows that are unchanged on disk. Cached, because a disk read takes longer than executing a
-   * command.
+   * Cache of recently used rows that have not changed since they were written to disk. The cache exists
+   * because a disk read takes longer than executing a command.
    */
   readonly #cache: ApproximateLruCache<string, Uint8Array>
-  /** Bucket digests computed since the last checkpoint began. */
+  /**
+   * The new digests of the buckets (groups of rows) that have been rehashed since the last checkpoint began,
+   * by bucket index.
+   */
   #buckets = new Map<number, Digest>()
   #actors = 0
   /**
-   * The positions covered by the most recently started checkpoint. The counters below count from the start of
-   * that checkpoint.
+   * The journal and log positions covered by the most recently started checkpoint. `#commands`, `#bytes` and
+   * `#logBytes` count the work done since that checkpoint started.
    */
   #taken: CheckpointedPositions = { position: 0, log: 0 }
   #commands = 0
@@ -60,8 +70,9 @@ export class CheckpointedRows {
   #logBytes = 0
   #partial: IncrementalCheckpoint | undefined
   /**
-   * Whether the replica has emitted a `Continue` output to resume the checkpoint later, and still awaits the
-   * matching input.
+   * True while the next step of the checkpoint in progress is scheduled but has not run yet. The replica
+   * schedules a step by emitting a `Continue` output, and runs the step when the host sends back a `Continue`
+   * input.
    */
   #isContinuePending = false
   /** Whether a checkpoint is being taken or written to disk. */
@@ -95,8 +106,8 @@ export class CheckpointedRows {
   }
 
   /**
-   * Loads a checkpoint's rows, and returns its session rows. Throws Malformed unless the rows have the digest
-   * `root`.
+   * Loads the rows of a checkpoint, and returns the rows that hold client sessions. Throws Malformed if the
+   * root hash of all the rows differs from `root`.
    */
   restore(checkpoint: Checkpoint, root: Digest): ReadonlyMap<SessionId, Uint8Array> {
     const sessions = new Map<SessionId, Uint8Array>()
@@ -145,7 +156,10 @@ export class CheckpointedRows {
       if (isActorRowId(id) && !changed.has(id)) yield [id, bytes]
   }
 
-  /** Sets a row as written by the uncommitted record at `position`. */
+  /**
+   * Stores `bytes` as the uncommitted value of a row. `position` is the journal position of the record that
+   * wrote the value. The row's committed value is unchanged.
+   */
   setUncommitted(id: string, bytes: Uint8Array, position: number): void {
     this.#rows.setUncommitted(id, bytes, position)
   }
@@ -156,20 +170,27 @@ export class CheckpointedRows {
   }
 
   /**
-   * Sets an actor's or session's row as written by the committed record at `position`. Undefined deletes it.
+   * Sets the committed value of an actor's or client session's row. If `bytes` is undefined, deletes the row.
+   * `position` is the journal position of the record that made the change.
    */
   change(id: string, bytes: Uint8Array | undefined, position: number): void {
     const isNew = this.#rows.change(id, bytes, position)
     if (isNew && isActorRowId(id) && !this.#tree.has(id)) this.#actors++
   }
 
-  /** Counts a committed record's commands and bytes towards the next checkpoint. */
+  /**
+   * Adds the number of commands and bytes in a committed journal record to the totals that determine when the
+   * next checkpoint is due.
+   */
   committed(commands: number, bytes: number): void {
     this.#commands += commands
     this.#bytes += bytes
   }
 
-  /** Counts log bytes towards the next checkpoint, because only a checkpoint frees their space. */
+  /**
+   * Records that the replica has read `bytes` bytes from the shared log. These bytes make the next checkpoint
+   * due sooner, because the log can be truncated only after a checkpoint.
+   */
   read(bytes: number): void {
     this.#logBytes += bytes
   }
@@ -183,7 +204,10 @@ export class CheckpointedRows {
     return this.wantsCheckpoint || this.#progress(position) >= 1 || log - this.#taken.log >= LOG_ENTRIES_MAX
   }
 
-  /** Begins a checkpoint of the committed rows. `seal` encodes its header from the root digest. */
+  /**
+   * Begins a checkpoint of the committed rows. Once all rows are hashed, `seal` is called with the root hash,
+   * and must return the checkpoint's encoded header.
+   */
   begin(extent: CheckpointedPositions, seal: (root: Digest) => Buffer): void {
     const { position } = extent
     const [rows, buckets, tree] = [this.#rows.take(), this.#buckets, this.#tree]
@@ -197,7 +221,10 @@ export class CheckpointedRows {
     this.#partial.proceed(this.#rowsAtATime)
   }
 
-  /** Removes and returns the checkpoint in progress, once it is complete. */
+  /**
+   * If the checkpoint in progress has been fully hashed, stops tracking it and returns its changes, to be
+   * written to disk. Otherwise returns undefined.
+   */
   complete(): CheckpointChanges | undefined {
     const complete = this.#partial?.complete
     if (complete === undefined) return undefined
@@ -216,7 +243,9 @@ export class CheckpointedRows {
   }
 
   /**
-   * Handles `Continue`: advances the checkpoint in progress, fast enough to finish before the next is due.
+   * Runs the next step of the checkpoint in progress, by hashing more of its rows. The step is sized so that
+   * this checkpoint finishes before the next checkpoint is due. Call this when the replica receives a
+   * `Continue` input.
    */
   proceed(position: number): void {
     this.#isContinuePending = false

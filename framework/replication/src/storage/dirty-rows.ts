@@ -3,7 +3,10 @@ import type { CheckpointRow } from "./incremental-checkpoint.ts"
 /** A row that has changed since the last persisted checkpoint, or that exists only in memory. */
 interface Row {
   readonly id: string
-  /** The committed value; undefined if the row is unchanged or deleted. */
+  /**
+   * The row's committed value. Undefined if the row has been deleted, or if its committed value is the one in
+   * the checkpoint on disk.
+   */
   bytes: Uint8Array | undefined
   /** Position of the last committed record that changed the row. */
   position: number
@@ -32,7 +35,10 @@ export class DirtyRows {
     return (seen === "all" ? row?.ahead : undefined) ?? row?.bytes
   }
 
-  /** Sets a row as written by the uncommitted record at `position`. */
+  /**
+   * Stores `bytes` as the uncommitted value of a row. `position` is the journal position of the record that
+   * wrote the value. The row's committed value is unchanged.
+   */
   setUncommitted(id: string, bytes: Uint8Array, position: number): void {
     const row = this.#rows.get(id) ?? this.#add(id)
     row.ahead = bytes
@@ -48,8 +54,8 @@ export class DirtyRows {
   }
 
   /**
-   * Sets a row's committed value; undefined deletes it. Returns true if no committed value was in memory
-   * before.
+   * Sets the committed value of a row. If `bytes` is undefined, deletes the row. Returns true if the row had
+   * no committed value in memory before this call.
    */
   change(id: string, bytes: Uint8Array | undefined, position: number): boolean {
     const row = this.#rows.get(id) ?? this.#add(id)
@@ -73,7 +79,10 @@ export class DirtyRows {
     for (const { id, bytes } of this.#rows.values()) if (bytes !== undefined) yield [id, bytes]
   }
 
-  /** The rows changed since the last checkpoint began. A row without bytes is deleted. */
+  /**
+   * The rows that have changed since the last checkpoint began. `bytes` is undefined for a row that was
+   * deleted.
+   */
   get changed(): ReadonlyArray<{ readonly id: string; readonly bytes: Uint8Array | undefined }> {
     return this.#changed
   }

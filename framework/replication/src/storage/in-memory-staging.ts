@@ -5,7 +5,7 @@ import type { StagedBucket, StagedCheckpoint } from "../protocol/checkpoint.ts"
 export class InMemoryStaging {
   readonly #buckets = new Map<Digest, StagedBucket["rows"]>()
 
-  /** Returns the digests of the staged buckets. */
+  /** Returns the digests of the buckets (groups of checkpoint rows) that have been received so far. */
   digests(): Iterable<Digest> {
     return this.#buckets.keys()
   }
@@ -14,7 +14,10 @@ export class InMemoryStaging {
     this.#buckets.set(digest, rows)
   }
 
-  /** Returns the rows of a fully staged checkpoint, and clears all staged buckets. */
+  /**
+   * Returns all rows of a checkpoint whose download is complete. Then discards all received buckets (groups
+   * of rows) from this object.
+   */
   take({ buckets }: StagedCheckpoint): ReadonlyMap<string, Uint8Array> {
     const rows = new Map<string, Uint8Array>()
     for (const digest of buckets.values())

@@ -1,7 +1,7 @@
 import { type Digest, digest, type StateTree } from "@lockstep/core"
 import { BUCKET_DIGESTS_PER_STEP, type CheckpointChanges } from "../protocol/checkpoint.ts"
 
-/** A row of a checkpoint. A row without bytes is deleted. */
+/** The id and contents of one row of a checkpoint. `bytes` is undefined if the row was deleted. */
 export type CheckpointRow = readonly [id: string, bytes: Uint8Array | undefined]
 
 /**
@@ -21,7 +21,10 @@ export class IncrementalCheckpoint {
     readonly position: number
     /** The rows changed since the previous checkpoint, as of `position`. */
     readonly rows: ReadonlyArray<CheckpointRow>
-    /** Bucket digests already computed since the previous checkpoint. */
+    /**
+     * The new digests of the buckets (groups of rows) that have already been rehashed since the previous
+     * checkpoint, by bucket index.
+     */
     readonly buckets: Map<number, Digest>
     /**
      * The hash tree of the previous checkpoint. Some of `rows` may already have been applied to it. No other
@@ -38,14 +41,18 @@ export class IncrementalCheckpoint {
     this.#seal = of.seal
   }
 
-  /** The delta from the previous checkpoint; undefined until all rows are digested. */
+  /**
+   * The changes that this checkpoint makes to the previous checkpoint. Undefined until all rows have been
+   * hashed.
+   */
   get complete(): CheckpointChanges | undefined {
     return this.#changes
   }
 
   /**
-   * Hashes the next `rowsMax` rows. Hashes more if that is needed to have processed the fraction `share` (0
-   * to 1) of all rows.
+   * Runs one step of hashing the checkpoint's rows. A step normally hashes up to `rowsMax` rows. `share` (0
+   * to 1) is the fraction of all rows that must be hashed by the end of the step, and can make the step
+   * exceed `rowsMax`.
    */
   proceed(rowsMax: number, share = 0): void {
     if (this.#changes !== undefined) return

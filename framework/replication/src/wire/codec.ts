@@ -74,14 +74,20 @@ export const optionalVarint: Codec<number | undefined> = mapCodec(varint, {
   fromWire: (next) => (next === 0 ? undefined : next - 1),
 })
 
-/** An optional replica id in one string, which is empty for undefined. */
+/**
+ * Codec for an optional replica id. The id is encoded as a string, and undefined is encoded as the empty
+ * string.
+ */
 export const optionalReplica: Codec<ReplicaId | undefined> = {
   write: (to, value) => to.string(value ?? ""),
   read: (from) => from.name(OptionalReplicaId),
 }
 const OptionalReplicaId = (name: string): ReplicaId | undefined => (name === "" ? undefined : ReplicaId(name))
 
-/** Codec for a roster without its `previous` field. */
+/**
+ * Codec for a roster (membership list) that omits the roster's `previous` field, which lists the voters
+ * before the last membership change.
+ */
 export const rosterWithoutPreviousCodec: Codec<Roster> = { write: writeRoster, read: readRoster }
 
 export const roster: Codec<Roster> = {
@@ -103,7 +109,10 @@ export function mapCodec<Wire, Value>(
   return { write: (to, value) => codec.write(to, toWire(value)), read: (from) => fromWire(codec.read(from)) }
 }
 
-/** Adds a check to decoding: a value that fails `isValid` throws {@link Malformed} with `problem`. */
+/**
+ * Wraps `codec` so that each decoded value is checked with `isValid`. If the check fails, decoding throws
+ * {@link Malformed} with the message `problem`.
+ */
 export function withValidation<Value>(
   codec: Codec<Value>,
   isValid: (value: Value) => boolean,
@@ -233,7 +242,10 @@ export function encode<Value>(codec: Codec<Value>, value: NoInfer<Value>): Buffe
   return scratch.take()
 }
 
-/** Decodes a value, which must use all the bytes. Throws {@link Malformed}. */
+/**
+ * Decodes one value from `encoded`. Throws {@link Malformed} if the bytes are invalid, or if any bytes remain
+ * after the value.
+ */
 export function decode<Value>(codec: Codec<Value>, encoded: Uint8Array): Value {
   const reader = new ByteReader(encoded)
   const value = codec.read(reader)

@@ -19,7 +19,10 @@ export const Format = {
   MultiMasterCall: 0x57,
   MultiMasterPeer: 0x4d,
   MultiMasterRecord: 0x4f,
-  /** Stored in the same journal file as `MultiMasterRecord`, so the two format bytes must differ. */
+  /**
+   * Format byte of the journal entry that records a merge of a peer's checkpoint in the multi-master mode.
+   * These entries share a journal file with `MultiMasterRecord` entries, so the two format bytes must differ.
+   */
   MultiMasterJoinEntry: 0x4a,
   MultiMasterCheckpoint: 0x4c,
 

@@ -9,9 +9,9 @@ import { automaticTruncationPositionOf, needsTruncation } from "./truncation-pol
 const FAILURE_PAUSE_MS = 60_000
 
 /**
- * Deletes the log entries that precede a checkpoint which f+1 replicas have persisted. If `marginEntries` is
- * set, truncates at every such checkpoint but keeps that many entries before it. Otherwise truncates only
- * when the log is filling up.
+ * Deletes old log entries once f+1 replicas have persisted a checkpoint that covers them. If `marginEntries`
+ * is set, the log is truncated after every such checkpoint, and the last `marginEntries` entries before the
+ * checkpoint are kept. Otherwise the log is truncated only when it is at least half full.
  */
 export class LogTruncator {
   readonly #connection: Connection

@@ -35,8 +35,9 @@ export interface ChangeMembershipOptions extends Omit<ConnectionOptions, "name">
   /** Name of the replica group. Default: `"main"`. */
   readonly group?: string
   /**
-   * Replication mode of the group's classes, which determines the quorum. If the classes have different
-   * modes, pass the one with the largest quorum: replicas validate the roster against it.
+   * The replication mode of the group's classes, which determines the quorum. If the classes have different
+   * modes, pass the mode with the largest quorum, because the replicas validate the new membership against
+   * that quorum.
    */
   readonly mode: ReplicationMode
   /** The complete list of voters after the change, including those that already vote. */
@@ -50,7 +51,10 @@ export interface ChangeMembershipOptions extends Omit<ConnectionOptions, "name">
   readonly deadlineMs?: number
 }
 
-/** A requested voter that is unreachable, behind the log or on probation. */
+/**
+ * A replica that was requested as a voter, but cannot vote now. The replica is unreachable, has not caught up
+ * with the log, or is on probation (waiting for its peers to confirm its rebuilt state).
+ */
 export interface UnhealthyVoter {
   readonly replica: ReplicaId
   /** Position of the last log entry that the replica executed. Undefined if it sent no report. */
@@ -73,9 +77,16 @@ export class MarginTooSmall extends Error {
   override readonly name = "MarginTooSmall"
   /** The partition whose voters are not healthy. */
   readonly partition: Partition
-  /** Number of healthy voters (running, caught up and not on probation) minus the quorum. */
+  /**
+   * The number of healthy voters minus the quorum size. Negative if there are too few healthy voters for a
+   * quorum. A voter is healthy if it is running, has caught up, and is not waiting for its peers to confirm a
+   * rebuilt state.
+   */
   readonly margin: number
-  /** Requested voters that are unreachable, behind or on probation. */
+  /**
+   * The requested voters that cannot vote now. Each of these replicas is unreachable, has not caught up with
+   * the log, or is on probation (waiting for its peers to confirm its rebuilt state).
+   */
   readonly unfit: ReadonlyArray<UnhealthyVoter>
 
   constructor(found: {
@@ -191,11 +202,15 @@ const POLL_MS = 20
 const MAYBE_RECORDED = "The membership change may or may not have been recorded."
 const RETRY_ADVICE =
   "Check that the NATS servers are running and accept writes from this user, then retry the membership change."
-/** Maximum number of attempts to append a roster entry that the log does not confirm. */
+/**
+ * Maximum number of attempts to append a membership change to the log. An attempt is repeated if the entry
+ * does not appear in the log.
+ */
 const APPEND_ATTEMPTS_MAX = 5
 /**
- * Default time to wait for actors to move after a membership change. It exceeds the time for which replicas
- * wait for a removed replica that is unreachable.
+ * Default time to wait for actors to move to their new replicas after a membership change. If a removed
+ * replica is unreachable, the remaining replicas wait a while for it before they proceed. This deadline is
+ * longer than their wait.
  */
 const REBALANCE_DEADLINE_MS = 120_000
 
@@ -205,7 +220,10 @@ interface MembershipChange {
   readonly mode: ReplicationMode
 }
 
-/** Changes the roster in modes that use the log, in which every replica holds all actors. */
+/**
+ * Changes the membership of a group whose replication mode uses the shared log. In these modes every replica
+ * holds all actors, so no actors have to move.
+ */
 async function changeVoters(
   connection: Connection,
   logs: ReadonlyArray<LogRef>,
@@ -246,8 +264,8 @@ async function changeSites(
 }
 
 /**
- * Changes the roster of a `leaderless` group, whose replicas each own some actors, and waits for the actors
- * to move.
+ * Changes the membership of a `leaderless` group, in which each replica stores only some of the actors. Then
+ * waits until the actors have moved to their new replicas.
  */
 async function rebalanceActors(
   connection: Connection,
@@ -302,11 +320,13 @@ function checkVoters(voters: ReadonlyArray<string>, needed: number): void {
 }
 
 /**
- * Returns a placeholder roster that has an epoch but no members. The epoch is the highest that a quorum of
- * replicas has reached, so at least one correct replica confirms it.
+ * Returns a placeholder roster (membership list) that has an epoch number but no members. The epoch is the
+ * highest one that a quorum of replicas report having reached, so at least one correct replica has reached
+ * it.
  *
- * The log entry for that epoch may have been truncated before its roster was copied to the stream metadata.
- * The roster's members are then unknown, but the next roster must still get a higher epoch.
+ * The placeholder is needed if the log entry of the latest roster was truncated before that roster was copied
+ * to the stream metadata. The members of the latest roster are then unknown, but the next roster must still
+ * get a higher epoch.
  */
 function reportedRoster(
   heard: CollectedReports["heard"],
@@ -354,8 +374,9 @@ function checkMargin(
 }
 
 /**
- * Collects status reports until all `replicas` are caught up and off probation, or until
- * `PEER_REPORT_TIMEOUT_MS` has passed.
+ * Collects the replicas' status reports. Stops when every replica in `replicas` is able to vote, or after
+ * `PEER_REPORT_TIMEOUT_MS`. A replica is able to vote if it has caught up and is not waiting for its peers to
+ * confirm a rebuilt state.
  */
 async function collectReports(
   connection: Connection,
@@ -375,12 +396,18 @@ async function collectReports(
   }
 }
 
-/** Whether the replica is caught up and not on probation, so its vote would count. */
+/**
+ * Whether the replica that sent `report` is able to vote. The replica must have executed the log up to
+ * `lastSeq`, and must not be on probation (waiting for its peers to confirm its rebuilt state).
+ */
 function isFit(report: PeerReport | undefined, lastSeq: number): boolean {
   return report !== undefined && report.seq >= lastSeq && !report.onProbation
 }
 
-/** Appends the roster to the log unless it is already there, then copies it to the stream metadata. */
+/**
+ * Appends the requested roster (membership list) to the log, unless the log already has that roster. Then
+ * copies the roster to the NATS stream's metadata.
+ */
 async function commitRoster(
   connection: Connection,
   log: LogRef,
@@ -419,8 +446,9 @@ function nextRoster(current: Roster, wanted: Membership): Roster {
 }
 
 /**
- * Copies the latest roster from the log to the stream metadata. Checks again after each write, because a
- * concurrent operator may overwrite it with an older roster.
+ * Copies the latest roster (membership list) from the log to the NATS stream's metadata. After each write,
+ * compares the metadata with the log again and repeats if they differ, because a concurrent operator may have
+ * written an older roster.
  */
 async function copyUntilCurrent(
   connection: Connection,

@@ -65,8 +65,8 @@ const POLL_MS = 20
 const NOT_RESPONDING = "is not responding"
 
 /**
- * Tracks the replicas' reports for an operator while a `leaderless` partition moves actors to a new roster.
- * Stays subscribed until the connection closes.
+ * Lets an operator's membership change follow the progress of one `leaderless` partition, while actors move
+ * to their new replicas. Subscribes to the replicas' progress reports until the connection closes.
  */
 export class RebalanceMonitor {
   readonly #partition: Partition
@@ -88,8 +88,9 @@ export class RebalanceMonitor {
   }
 
   /**
-   * Rejects with MoveRefused unless the new voters are ready and the previous rebalance is complete. A roster
-   * records only one previous epoch, so rebalances cannot overlap.
+   * Checks that a rebalance of actors onto `voters` can begin, and rejects with MoveRefused if not. Every new
+   * voter must have caught up, and the previous rebalance must be complete. Rebalances cannot overlap,
+   * because a roster (membership list) records only the one membership that preceded it.
    */
   async checkCanBegin(current: Roster, voters: ReadonlyArray<ReplicaId>): Promise<void> {
     const obstacles = await this.#waitUntilClear(PEER_REPORT_TIMEOUT_MS, () => {
@@ -128,8 +129,9 @@ export class RebalanceMonitor {
   }
 
   /**
-   * Returns the voters that have not confirmed that they store all actors assigned to them, each with the
-   * reason. Unreachable voters are left out as long as their number is within the mode's limits.
+   * Returns the voters that have not confirmed that they store all actors assigned to them, with a reason for
+   * each voter. If the replication mode tolerates the current number of unreachable voters, the result omits
+   * those voters. Otherwise the result includes them all.
    */
   #votersMissingActors({ epoch, voters }: Roster, next = voters): Map<ReplicaId, string> {
     const silent = voters.filter(this.#isSilent)

@@ -179,7 +179,10 @@ type Versions = Schema["versions"]
 
 interface PartitionUpgradeOptions {
   readonly voters: ReadonlyArray<ReplicaId>
-  /** Number of voters that must agree on the schema and hold the checkpoint. */
+  /**
+   * Number of voters that must report the same schema (set of class versions). The same number of voters must
+   * persist the checkpoint that the upgraded code starts from.
+   */
   readonly needed: number
   readonly deadlineMs: number
 }
@@ -190,7 +193,10 @@ interface Holders {
 }
 
 const POLL_MS = 50
-/** Maximum number of attempts to append a schema entry that the log does not confirm. */
+/**
+ * Maximum number of attempts to append a schema upgrade to the log. An attempt is repeated if the entry does
+ * not appear in the log.
+ */
 const APPEND_ATTEMPTS_MAX = 5
 
 /** Performs the schema upgrade of one partition. */
@@ -209,8 +215,10 @@ class PartitionUpgrade {
   }
 
   /**
-   * Determines the current schema, records it in the log if necessary, and checks that enough replicas hold a
-   * checkpoint for it.
+   * Checks that the partition can be upgraded to the class versions `wanted`, and rejects with UpgradeRefused
+   * if not. First determines the current schema (set of class versions). If the log has never recorded a
+   * schema, appends the current one. Then checks that enough replicas have persisted a checkpoint under the
+   * current schema.
    */
   async prepare(wanted: Versions): Promise<void> {
     this.#current = await this.#reportedSchema()
@@ -233,7 +241,11 @@ class PartitionUpgrade {
       )
   }
 
-  /** Appends the new schema unless it is already in the log, and waits for the checkpoint at that entry. */
+  /**
+   * Appends the new schema (set of class versions) to the log, unless the log already has it. Then waits
+   * until enough voters have persisted a checkpoint that includes the schema's log entry. Returns the
+   * position of that entry, or undefined if the entry has been truncated.
+   */
   async upgrade(wanted: Versions): Promise<number | undefined> {
     if (!areClassVersionsEqual(this.#current.versions, wanted))
       await this.#appendSchema({ number: this.#current.number + 1, versions: wanted })
@@ -323,11 +335,13 @@ class PartitionUpgrade {
   }
 
   /**
-   * Waits until enough voters attest that they have persisted the same checkpoint, taken at or after the
-   * schema entry. Returns those voters, or the ones found so far if the deadline passes.
+   * Waits until enough voters report that they have persisted the same checkpoint. The checkpoint must have
+   * been taken at or after the log entry that records the current schema (set of class versions). Returns
+   * those voters. If the deadline passes, returns the voters found so far.
    *
-   * A later checkpoint counts too, because a voter that joined after the schema entry has only later ones.
-   * Such a checkpoint can exist only if the build for that schema has already been executing.
+   * A checkpoint after the schema's entry is accepted because a voter that joined after that entry has no
+   * earlier checkpoint. Such a checkpoint exists only if replicas have already been running the code for that
+   * schema.
    */
   async #waitForHolders(): Promise<ReadonlyArray<ReplicaId>> {
     const { voters, needed, deadlineMs } = this.#options

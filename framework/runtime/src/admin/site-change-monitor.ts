@@ -42,9 +42,14 @@ export class MultiMasterMembershipMonitor {
 
   /**
    * Checks that the set of voting replicas can be changed to `voters`, and rejects with MoveRefused if not.
-   * Every replica in `voters` must reply, each new voter must have caught up, and at least one current voter
-   * must have caught up. The other voters that stay may still be recovering, even if they recover from the
-   * replica that is being removed.
+   * There are three conditions:
+   *
+   * - Every replica in `voters` must reply.
+   * - Every replica that becomes a voter must have caught up.
+   * - At least one current voter must have caught up.
+   *
+   * The remaining current voters need not have caught up. They may even be copying data from a replica that
+   * is being removed.
    */
   async checkCanBegin(
     partition: Partition,

@@ -23,8 +23,8 @@ export interface TruncateOptions extends Omit<ConnectionOptions, "name"> {
    */
   readonly mode: ReplicationMode
   /**
-   * Number of entries to retain before the checkpoint, so that slightly lagging replicas can catch up without
-   * fetching it.
+   * Number of extra log entries to retain before the latest persisted checkpoint. With these entries, a
+   * slightly lagging replica can catch up from the log instead of fetching the checkpoint.
    */
   readonly marginEntries: number
 }
@@ -40,14 +40,15 @@ export interface TruncatedLog {
 }
 
 /**
- * Removes log entries that no replica needs: those before the latest checkpoint that enough replicas have
- * persisted. That checkpoint is determined only from the attestations in the log itself. Does nothing if
- * there is none.
+ * Removes the log entries that no replica needs. These are the entries before the latest checkpoint that
+ * enough replicas have persisted. The function finds that checkpoint by reading the log, in which replicas
+ * report their checkpoints. If there is no such checkpoint, nothing is removed.
  *
- * Run it periodically with operator permissions. Replicas should not have these, because purging can destroy
- * a log: publish on `$JS.API.STREAM.PURGE.*`, `$JS.API.STREAM.INFO.*`, `$JS.API.CONSUMER.CREATE.*.*` and
- * `$JS.API.CONSUMER.DELETE.*.*` of the group's streams, and on `$JS.FC.>`; subscribe to `_INBOX.>`. If you
- * trust replicas to purge, their `truncateMarginEntries` option truncates automatically.
+ * Run this function periodically with operator permissions: publish on `$JS.API.STREAM.PURGE.*`,
+ * `$JS.API.STREAM.INFO.*`, `$JS.API.CONSUMER.CREATE.*.*` and `$JS.API.CONSUMER.DELETE.*.*` of the group's
+ * streams, and on `$JS.FC.>`; subscribe to `_INBOX.>`. Replicas should not have the permission to purge,
+ * because purging can destroy a log. If you do trust the replicas with it, set their `truncateMarginEntries`
+ * option and they truncate the log automatically.
  *
  * Rejects with LogUnavailable (some logs may have been truncated), ServerTooOld, UnknownGroup or
  * UnsafeSetting.
@@ -121,8 +122,9 @@ async function truncatePartitions(
 }
 
 /**
- * Throws TypeError unless the truncation margin is a non-negative integer. A negative margin would remove
- * entries that no checkpoint covers.
+ * Throws TypeError unless `entries` is a non-negative integer. `entries` is the truncation margin: the number
+ * of extra log entries to keep before a checkpoint. A negative margin would remove entries that no checkpoint
+ * covers.
  */
 export function checkTruncationMargin(entries: number): void {
   if (!Number.isSafeInteger(entries) || entries < 0)

@@ -23,8 +23,9 @@ export function needsTruncation({ bytes, bytesMax }: LogSize): boolean {
 }
 
 /**
- * Returns the position below which to remove entries from a log that starts at `firstSeq`, given that no
- * replica needs the entries below `checkpointSeq`. Returns 0 if no entry is removable.
+ * Returns the position below which automatic truncation removes log entries. The entries from `firstSeq` (the
+ * start of the log) up to `checkpointSeq` are removable, because a checkpoint covers them. The newest quarter
+ * of these entries is kept for lagging replicas. Returns 0 if no entry is removable.
  */
 export function automaticTruncationPositionOf(checkpointSeq: number, firstSeq: number): number {
   if (checkpointSeq <= firstSeq) return 0

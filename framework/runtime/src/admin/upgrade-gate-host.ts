@@ -53,10 +53,12 @@ export class PreUpgradeCheckRunner implements Disposable {
   #failure: { readonly cause: unknown } | undefined
 
   /**
-   * Starts the pre-upgrade check for one partition. `from` is a log position at or before the last checkpoint
-   * that the replicas agreed on. `stated` is the code that the voting replicas currently run. If `stated` is
-   * given, the check runs that code locally to obtain the expected results. Otherwise it takes them from the
-   * replicas' votes.
+   * Starts the pre-upgrade check for one partition. The check replays the log with the new code, and compares
+   * its results with the expected results.
+   *
+   * `from` is a log position at or before the last checkpoint that the replicas agreed on. `stated` is the
+   * code that the voting replicas currently run. If `stated` is given, the check runs that code locally to
+   * obtain the expected results. Otherwise the expected results come from the replicas' votes.
    */
   constructor(
     connection: Connection,

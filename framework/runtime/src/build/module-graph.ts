@@ -6,8 +6,8 @@ import { type ModuleImport, type FileImports, importsOf } from "./imports.ts"
 import { ImportResolver } from "./resolver.ts"
 
 /**
- * The modules and packages that a set of entry files loads, transitively. Only `warnings` depends on the
- * install location or the platform.
+ * The modules and packages that a set of entry files loads, directly or indirectly. `files` and `packages`
+ * are the same on every platform and in every install directory. `warnings` may differ.
  */
 export interface ModuleDependencies {
   /** Digests of the project's modules, workspace packages included, in breadth-first order. */
@@ -66,7 +66,9 @@ interface Manifest {
   readonly peerDependencies?: Readonly<Record<string, string>>
 }
 
-/** An importer's dependency on one version of a package. */
+/**
+ * Records that one module or package (the importer) depends on a particular version of an installed package.
+ */
 interface PackageUse {
   readonly name: string
   readonly version: string
@@ -181,8 +183,9 @@ function readManifest(path: string): Manifest {
 }
 
 /**
- * Whether a package is limited to an OS or CPU, like a prebuilt binary. The build digest omits such a package
- * if it is an optional dependency, and relies on the version of the package that depends on it.
+ * Whether a package is limited to certain operating systems or CPUs, as a prebuilt binary is. If such a
+ * package is an optional dependency, the digest that identifies the application's code omits the package. The
+ * digest still includes the version of the parent package that declares the dependency.
  */
 function isPlatformSpecific({ os, cpu }: Manifest): boolean {
   return os !== undefined || cpu !== undefined

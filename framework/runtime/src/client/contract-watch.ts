@@ -39,7 +39,10 @@ export class ReplicaContractPoller {
   readonly #settled = Promise.withResolvers<void>()
   /** The latest known roster of each partition. */
   readonly #rosters: Array<Roster>
-  /** Every replica that has been sent a request. A request's token is an index into this array. */
+  /**
+   * Every replica that this client has asked which classes it hosts. Each request is tagged with the
+   * replica's index in this array, so that a "no responders" error can be traced to the replica.
+   */
   readonly #requestedReplicas: Array<ReplicaId> = []
   /**
    * The replicas that this client has asked for their contract (the classes and mode that they host), and
@@ -90,9 +93,9 @@ export class ReplicaContractPoller {
   }
 
   /**
-   * Returns the replication mode that the replicas report, or undefined until enough of them agree. `own` is
-   * the caller's mode. It determines how many reports are needed before the client may reject a call because
-   * the two modes differ.
+   * Returns the replication mode that the replicas say they run, or undefined until enough replicas report
+   * the same mode. `own` is the mode that the client's actor class declares, and determines how many matching
+   * reports are enough. The client rejects calls if the returned mode is of a different kind than `own`.
    */
   agreedMode(own: ReplicationMode): AgreedReplicationMode {
     if (!this.#agreed.has(own.clientKey))
@@ -109,9 +112,9 @@ export class ReplicaContractPoller {
   }
 
   /**
-   * Call this before sending a request to `replica`. If no replica has responded yet, it first asks `replica`
-   * for its contract (the classes and mode that it hosts). Messages keep their order, so the contract arrives
-   * before the reply to the request.
+   * Call this before sending a request to `replica`. If the client has not yet received a message from any
+   * replica, this method asks `replica` for its contract (the classes and mode that it hosts). Messages keep
+   * their order, so the contract arrives before the reply to the request.
    */
   sending(replica: ReplicaId): void {
     if (this.#silent.size === this.#requestedReplicas.length) this.#requestFrom(replica)

@@ -156,8 +156,8 @@ export class PartitionClient {
   }
 
   /**
-   * Waits until all replicas have everything this session has seen so far. Returns the replicas that did not
-   * confirm before the deadline.
+   * Waits until every replica has applied all the writes that this client has made or read so far. Returns
+   * the replicas that did not confirm this before the deadline.
    */
   async converged(deadlineMs: number): Promise<ReadonlyArray<ReplicaId>> {
     const { session } = this.#protocol
@@ -194,8 +194,9 @@ export class PartitionClient {
   }
 
   /**
-   * Fails all pending and later calls if the group's kind of replication mode differs from this client's. The
-   * replicas of such a group cannot decode this client's requests.
+   * Checks that the group runs the same kind of replication mode (such as `primaryBackup`) as this client. If
+   * the kinds differ, fails all pending and later calls, because the replicas cannot decode this client's
+   * requests.
    */
   checkMode(): void {
     const kind = this.#contracts.agreedMode(this.#mode)?.kind
@@ -225,7 +226,10 @@ export class PartitionClient {
     )
   }
 
-  /** True after `close()`. A closed client would never settle a call. */
+  /**
+   * True after `close()`. Do not send calls through a closed client, because their promises would never
+   * resolve or reject.
+   */
   get isClosed(): boolean {
     return this.#isClosed
   }
@@ -239,7 +243,7 @@ export class PartitionClient {
     for (const stop of this.#stops) stop()
   }
 
-  /** Settles the promises of calls that were decided together. */
+  /** Resolves or rejects the promises of a batch of calls whose outcomes the protocol has just determined. */
   #settle(settled: ClientOutput<PendingCall> & { readonly _tag: "Settle" }): void {
     const [metrics, nowMs] = [this.#metrics, this.#nowMs]
     this.#calls.settled(settled, nowMs)
@@ -299,8 +303,8 @@ export class PartitionClient {
   }
 
   /**
-   * Reads the current roster and passes it to the protocol. If the log is unavailable, the protocol requests
-   * it again later.
+   * Reads the current roster (membership list) from the NATS stream's metadata, and passes it to the client
+   * protocol. If the log is unavailable, does nothing: the protocol asks for the roster again later.
    */
   async #refreshRoster(): Promise<void> {
     if (this.#refreshing) return

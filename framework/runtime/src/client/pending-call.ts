@@ -28,9 +28,12 @@ export type CallRequest = readonly [
 /** State shared by all calls made in the same event loop turn. */
 export interface EventLoopTurn {
   readonly startMs: number
-  /** The calls of this turn that were not sampled for tracing, if any. */
+  /**
+   * Trace data about the calls made in this event loop turn that were not sampled for tracing. Undefined if
+   * there are no such calls.
+   */
   overlooked: UnsampledCallTraceData | undefined
-  /** Whether a tracer was registered when the turn started. */
+  /** Whether an OpenTelemetry tracer was registered when the first call of this event loop turn was made. */
   readonly isTraced: boolean
 }
 
@@ -47,7 +50,10 @@ export class PendingCall implements SubmittedCall {
   readonly reject: (error: unknown) => void
   /** Trace context in which the call was made. */
   readonly parent: Context
-  /** The event loop turn in which the call was made. Undefined for a retry, which is not measured again. */
+  /**
+   * The event loop turn in which the call was made, which holds the call's start time. Undefined for a retry,
+   * because only a call's first attempt is timed and traced.
+   */
   readonly turn: EventLoopTurn | undefined
   /** Index of this call among the calls that were made in the same event loop turn. */
   readonly place: number

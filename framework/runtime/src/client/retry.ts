@@ -12,7 +12,10 @@ interface CallSender {
 interface FailedCall {
   readonly sender: CallSender
   readonly request: CallRequest
-  /** The result of the retry, once one has started. Shared by all retries with the same error. */
+  /**
+   * The promise of this call's retry, or undefined if no retry has started. Repeated calls to `retry()` with
+   * the same error share this promise.
+   */
   retried?: Promise<unknown> | undefined
   /** The error with which the retry failed, if the retry also ended without a known outcome. */
   undecided?: LockstepError
@@ -21,19 +24,24 @@ interface FailedCall {
 
 const calls = new WeakMap<LockstepError, FailedCall>()
 
-/** Associates an error with its call for {@link retry}, until the error is garbage collected. */
+/**
+ * Records which call failed with `error`, so that {@link retry} can resume the call when given only the
+ * error. The record lasts until the error is garbage collected.
+ */
 export function rememberFailedCall(error: LockstepError, sender: CallSender, request: CallRequest): void {
   calls.set(error, { sender, request })
 }
 
 /**
- * Resumes the call that failed with `error` under its original command number, or sends it if it was never
- * sent. Replicas that have recorded that number do not apply the command again. Outside `stateMachine` mode
- * the method may still run again, for example if its first run was lost in a failover: see `Client.retry`.
+ * Resumes the call that failed with `error`, under the call's original command number. If the call was never
+ * sent, sends it now. Replicas that have recorded the command number do not apply the command again. Outside
+ * `stateMachine` mode the method may still run again, for example if its first run was lost in a failover:
+ * see `Client.retry`.
  *
- * Concurrent and later retries with the same error share one attempt and its result, so replicas need not
- * retain the result. Rejects with `error` itself if the client is closed, or if the call is already decided
- * or its session has expired: another attempt would then be a new command.
+ * All retries with the same error share one attempt and its result, so replicas need not retain the result.
+ *
+ * Rejects with `error` itself in three cases: the client is closed, the call's outcome is already known, or
+ * the call's session has expired. In these cases, another attempt would be a new command.
  */
 export async function retry(error: LockstepError): Promise<unknown> {
   const failure = calls.get(error)

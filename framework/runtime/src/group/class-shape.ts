@@ -2,8 +2,8 @@ import { type ActorDefinition, newActor, WrongBuild } from "@lockstep/actor"
 import type { ReplicationMode } from "@lockstep/replication"
 
 /**
- * The version and fields of an actor class, on which its stored actors depend. Replicas store and exchange
- * this as JSON, so the format must stay compatible.
+ * The version and fields of an actor class, which determine the layout of its stored actors. Replicas store
+ * and exchange this object as JSON, so changes to it must be backward compatible.
  */
 export interface ClassShape {
   readonly type: string
@@ -20,8 +20,8 @@ interface FieldShape {
    */
   readonly type?: string
   /**
-   * Digest of the field's initial value. Set only in modes in which a stored actor falls back to the initial
-   * value for a field that it has never written.
+   * Digest of the field's initial value. Set only in replication modes that do not store a field until it is
+   * written. In those modes, changing the initial value would change the state of existing actors.
    */
   readonly default?: string
 }

@@ -37,8 +37,9 @@ export function usesLog(actorClass: ActorClass): boolean {
 }
 
 /**
- * Returns the largest quorum sizes that any of the classes requires, because a replica that is faulty for one
- * class may be faulty for all. Throws DefinitionError.
+ * Returns the quorum sizes for a group that hosts all of `actors`. Each size is the largest that any of the
+ * classes requires, because a replica that is faulty for one class may be faulty for all classes. Throws
+ * DefinitionError if the group cannot host one of the classes.
  */
 export function quorumSizesOf(actors: ReadonlyArray<ActorClass>, group: GroupDescriptor): QuorumSizes {
   const modes = actors.map((actorClass) => validatedReplicationModeOf(actorClass, group))
@@ -115,8 +116,9 @@ export function checkReadConsistency(
 }
 
 /**
- * Throws TypeError if the group's version of the class does not support the `reads` option, even though the
- * caller's version does.
+ * Throws TypeError if the replicas do not support the read consistency `reads` for this class. `hosted` lists
+ * the levels that the replicas support. These levels can differ from what the client's copy of the class
+ * declares.
  */
 export function checkGroupSupportsReadConsistency(
   reads: Reads,

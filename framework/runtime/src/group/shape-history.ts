@@ -46,9 +46,11 @@ export class ClassShapeHistory {
   }
 
   /**
-   * Adds the current classes to the history, persists the history and starts serving it to peers. Call this
-   * once the partitions are open. A class that is not yet in the history is first checked against its stored
-   * actors. Throws WrongBuild if that check fails.
+   * Adds the versions and fields of the current actor classes to the history. Then persists the history, and
+   * starts serving it to peers. Call this once the partitions are open.
+   *
+   * If a class stores its state as CRDTs and is not yet in the history, this method first checks that the
+   * class can read its stored actors. Throws WrongBuild if the class cannot.
    */
   commit(partitions: ReadonlyArray<ReplicaStatus>): void {
     if (partitions.some(({ lostLog }) => lostLog !== undefined)) return // leave the dataDir untouched
@@ -116,7 +118,8 @@ async function fetchPeerHistories(asking: Replica): Promise<ReadonlyArray<Histor
 }
 
 /**
- * Parses a shape history. Returns undefined if it is corrupt or belongs to an earlier group of the same name.
+ * Parses an encoded history of class versions and fields. Returns undefined if the history is corrupt, or if
+ * it belongs to an earlier group that had the same name.
  */
 function decode(bytes: Uint8Array, { group }: Replica): History | undefined {
   try {
@@ -128,8 +131,9 @@ function decode(bytes: Uint8Array, { group }: Replica): History | undefined {
 }
 
 /**
- * Whether to accept shape histories from peers. False in modes that vote: a faulty replica must not be able
- * to prevent another from starting.
+ * Whether this replica accepts the history of class versions and fields from its peers. False in modes in
+ * which replicas vote on results. In those modes a peer may be faulty, and a false history could prevent this
+ * replica from starting.
  */
 function trustsPeers({ definitions }: Replica): boolean {
   return [...definitions.values()].every(({ mode }) => mode.traits.decides !== "votes")

@@ -16,12 +16,12 @@ import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
 import { CheckpointTransfers } from "../transport/transfers.ts"
 
-/** The protocol options that carry a restored checkpoint. */
+/** The options that tell a new instance of the replica protocol which stored checkpoint to start from. */
 type RestoreOptions = Pick<AnyReplicaOptions, "restore" | "shardOf">
 
 /**
- * Manages one replica's checkpoints: persists its own if it has a `dataDir`, and fetches and installs those
- * of its peers.
+ * Manages the checkpoints of one replica. Writes the replica's own checkpoints to disk if the replica has a
+ * `dataDir`. Also fetches checkpoints from peers and installs them.
  */
 export class ReplicaCheckpoints {
   readonly #persister: CheckpointPersister | undefined
@@ -89,8 +89,8 @@ export class ReplicaCheckpoints {
   }
 
   /**
-   * Allows checkpoints older than `below` to be deleted, because enough replicas hold the one at that
-   * position.
+   * Allows the checkpoints older than position `below` to be deleted. Call this once enough replicas hold the
+   * checkpoint at `below`.
    */
   release(below: number): void {
     this.#persister?.release(below)
@@ -107,13 +107,13 @@ export class ReplicaCheckpoints {
   }
 
   /**
-   * Replaces the local checkpoint with one that was fetched from a peer, and calls `make` to build a protocol
-   * instance from it. The result's `begun` is that instance, or undefined if the stored checkpoint turns out
-   * to be corrupt.
+   * Replaces the local checkpoint with a checkpoint fetched from a peer. Then calls `make` to build a
+   * protocol instance from the new checkpoint.
    *
-   * The result's `isWhole` is false if a part (bucket) of the fetched checkpoint is missing locally. The
-   * instance is then built from the old checkpoint, as after a restart, and the replica fetches the missing
-   * part.
+   * The result has two fields. `begun` is the protocol instance, or undefined if the stored checkpoint turns
+   * out to be corrupt. `isWhole` is false if some rows of the fetched checkpoint are missing locally. In that
+   * case the old checkpoint stays, the instance is built from the old checkpoint, and the replica later
+   * fetches the missing rows.
    */
   install<Protocol>(
     checkpoint: StagedCheckpoint,

@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { GracefulLeave, type ReplicaStatus } from "@lockstep/replication"
 
-/** Interval at which a draining replica checks whether it can stop. */
+/** Interval at which a replica that is shutting down gracefully checks whether it can stop. */
 const POLL_MS = 5
 
 /**
- * Repeatedly announces that this replica is shutting down. Resolves when its peers have taken over, or cannot
- * do so.
+ * Repeatedly announces to the peers that this replica is shutting down. Resolves when the peers have taken
+ * over this replica's duties, such as the primary role, or when they cannot take over.
  */
 export async function announceShutdownToPeers(replicaHost: {
   /**

@@ -21,13 +21,13 @@ export type HostEvent =
   /** The log is unreachable. The replica keeps trying to reconnect. */
   | { readonly event: "log-away"; readonly partition: number; readonly detail: string }
   /**
-   * The log rejects this replica's appends, and will reject callers' too. `detail` is the server's reason.
-   * Emitted once until an append succeeds.
+   * NATS refuses to append this replica's entries to the log, and will also refuse the commands of clients.
+   * `detail` is the server's reason. The event is not emitted again until an append has succeeded.
    */
   | { readonly event: "log-refuses"; readonly partition: number; readonly detail: string }
   /**
-   * The replica stopped executing commands, because it cannot trust or cannot use either the log or its own
-   * stored data. `reason` and `detail` give the cause.
+   * The replica stopped executing commands, because the log or the replica's own stored data is inconsistent
+   * or unusable. `reason` and `detail` give the cause.
    */
   | ({ readonly event: "halted"; readonly partition: number } & HaltReport)
   /** The replica started from its own checkpoint instead of replaying the log from the first entry. */
@@ -65,7 +65,10 @@ export type HostEvent =
    * the reason.
    */
   | { readonly event: "waits"; readonly partition: number; readonly detail: string }
-  /** A new term began, possibly with a different primary. */
+  /**
+   * A new term (a numbered period with at most one primary) began. The primary may be the same replica as in
+   * the previous term.
+   */
   | ({ readonly event: "reign"; readonly partition: number } & TermStartedEvent)
   /**
    * Events that only the primary emits: it has started serving requests, or the set of in-sync backups has
@@ -75,8 +78,8 @@ export type HostEvent =
   /** A journal write failed. The replica keeps retrying, and acknowledges nothing in the meantime. */
   | { readonly event: "journal-failed"; readonly partition: number; readonly error: string }
   /**
-   * The journal had `bytes` torn or corrupt bytes after `position`, which were discarded. This is normal
-   * after a power failure.
+   * The replica found torn or corrupt data in its journal after `position`, and discarded that data. `bytes`
+   * is the number of bytes discarded. This is normal after a power failure.
    */
   | {
       readonly event: "journal-cut"
@@ -123,20 +126,22 @@ export type HostEvent =
    */
   | ({ readonly event: "log-suspect"; readonly partition: number } & HaltReport)
   /**
-   * The replica discards its state and rebuilds it, and does not vote until its peers confirm the new state.
-   * This has one of three causes: f+1 peers report a different state, the peers make progress while this
-   * replica cannot, or this replica's disk is damaged. `evidence` is the path of a copy of the discarded
-   * state.
+   * The replica is discarding its state and rebuilding it. The replica does not vote until its peers confirm
+   * the rebuilt state. `evidence` is the path of a copy of the discarded state. The cause is one of these:
+   *
+   * - f+1 peers report a state that differs from this replica's.
+   * - The peers make progress while this replica cannot.
+   * - This replica's disk is damaged.
    */
   | ({ readonly event: "rejoining"; readonly partition: number; readonly evidence?: string } & HaltReport)
   /**
-   * The replica votes again after rebuilding its state, because f+1 peers have reported the same state. This
-   * ends its probation.
+   * The replica has resumed voting after it rebuilt its state. It was on probation (not voting) until f+1
+   * peers reported the same state as its own.
    */
   | { readonly event: "trusted"; readonly partition: number }
   /**
-   * The replica's checkpoint belongs to a different log. It was moved to `file`, and the replica starts
-   * without it.
+   * The checkpoint on the replica's disk was taken from a different log than the group's current log. The
+   * replica moved the checkpoint to `file`, and starts without a checkpoint.
    */
   | { readonly event: "put-aside"; readonly partition: number; readonly file: string }
   /**
@@ -144,11 +149,14 @@ export type HostEvent =
    */
   | { readonly event: "checkpoint-damaged"; readonly partition: number; readonly error: string }
   /**
-   * A checkpoint could not be written, or could not be read for a peer. A failed write is retried with the
-   * next checkpoint.
+   * The replica failed to write a checkpoint to disk, or failed to read a checkpoint that a peer requested.
+   * After a failed write, the unwritten changes are written together with the next checkpoint.
    */
   | { readonly event: "checkpoint-failed"; readonly partition: number; readonly error: string }
-  /** Two replicas assigned to the same field concurrently, and this replica's value was overwritten. */
+  /**
+   * This replica and another replica wrote to the same field of an actor concurrently. The other replica's
+   * value won, and replaced this replica's value.
+   */
   | ({ readonly event: "overwritten"; readonly partition: number } & OverwrittenValue)
   /** The clock of `replica` is ahead of this replica's by more than the mode allows. */
   | {
@@ -177,8 +185,8 @@ export type HostEvent =
    */
   | { readonly event: "mode-warning"; readonly detail: string }
   /**
-   * Some code could not be included in the digest with which replicas check that they run the same code, for
-   * example because an import cannot be resolved. Emitted at start.
+   * Replicas compare a digest of their code to check that they all run the same version. This event warns
+   * that the digest omits some code, for example because an import cannot be resolved. Emitted at start.
    */
   | { readonly event: "build-warning"; readonly detail: string }
   /** An unexpected error stopped the partition: a bug in Lockstep, or a wrong setting. */

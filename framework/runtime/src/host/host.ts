@@ -58,7 +58,9 @@ export interface Host extends AsyncDisposable {
    * few seconds after start.
    */
   readonly logs: ReadonlyArray<LogStatus>
-  /** True unless a partition has halted or failed. */
+  /**
+   * True unless this replica has stopped running one of its partitions, after a `halted` or `failed` event.
+   */
   readonly live: boolean
   /** True once the replica has executed all entries that were in the log when it started. */
   readonly caughtUp: boolean
@@ -184,9 +186,9 @@ export async function hostWithClockOffsets(options: HostOptions, ahead?: ClockOf
 }
 
 /**
- * Opens, for each partition, the marker file that records whether this replica has lost data on disk. All
- * markers use the same id for a newly detected loss, so an operator who replaced the disk needs to pass only
- * one id in `acceptDataLoss`.
+ * Opens one marker file per partition. Each marker records whether this replica has lost data on disk. If
+ * several markers detect a new loss, they all give the loss the same id. An operator who replaced the disk
+ * therefore needs to pass only one id in `acceptDataLoss`.
  */
 function openDiskMarkers({
   connection,
@@ -299,7 +301,9 @@ function needsLog({ actors }: HostOptions): boolean {
   return actors.some(usesLog)
 }
 
-/** The replica host of one partition, with its metrics and event listener. */
+/**
+ * The objects that run one partition of this replica: the `ReplicaHost`, its metrics and its event listener.
+ */
 interface HostedPartition {
   readonly replicaHost: ReplicaHost
   readonly metrics: ReplicaMetrics

@@ -152,7 +152,10 @@ export class ReplicaHost {
     return status.caughtUp && this.#log?.isReading === false ? { ...status, caughtUp: false } : status
   }
 
-  /** Number of log entries not yet delivered, as last reported by the server. */
+  /**
+   * Number of log entries that the NATS server has not yet delivered to this replica, as last reported by
+   * that server.
+   */
   get pending(): number {
     return this.#log?.pending ?? 0
   }
@@ -181,7 +184,11 @@ export class ReplicaHost {
     this.#step({ _tag: "Roster", roster })
   }
 
-  /** Lets the peers take over if possible, then shuts down. Resolves when all writes are durable. */
+  /**
+   * Shuts down this partition of the replica. If possible, first hands the replica's duties, such as the
+   * primary role, to its peers. `drainMs` is the time allowed for running commands to finish. Resolves when
+   * all writes are durable.
+   */
   close(drainMs: number): Promise<void> {
     return (this.#closing ??= this.#close(drainMs))
   }
@@ -200,8 +207,9 @@ export class ReplicaHost {
   }
 
   /**
-   * Processes inputs in order, without re-entrancy. An input caused by an output waits until all outputs of
-   * the current step are dispatched.
+   * Queues an input for the protocol, and processes the queued inputs in order. Dispatching a protocol output
+   * can cause a nested call to this method. The nested call only queues its input, which is processed after
+   * all outputs of the current input have been dispatched.
    */
   #step(input: ReplicaInput, by?: ReplicaProtocol): void {
     this.#inputs.push({ input, by })
@@ -239,7 +247,10 @@ export class ReplicaHost {
     this.#reportCaughtUp()
   }
 
-  /** Emits `caught-up` once after start, and once after each rejoin. */
+  /**
+   * Emits the `caught-up` event if the replica has just caught up with the group. The event is emitted once
+   * after start, and once more each time the replica has discarded and rebuilt its state.
+   */
   #reportCaughtUp(): void {
     if (this.#caughtUp || !this.status.caughtUp) return
     this.#caughtUp = true

@@ -87,7 +87,10 @@ export class ReplicaLogClient {
     return this.#tail.isReading
   }
 
-  /** Number of entries not yet delivered, as last reported by the server. */
+  /**
+   * Number of log entries that the NATS server has not yet delivered to this replica, as last reported by
+   * that server.
+   */
   get pending(): number {
     return this.#tail.pending
   }
@@ -97,23 +100,27 @@ export class ReplicaLogClient {
   }
 
   /**
-   * Appends a waiver to the log, under the operator's identity. A waiver abandons the previous build (code
-   * version), and gives up the results that too few replicas of that build can confirm. If the waiver does
-   * not appear in the log, the protocol sends it again.
+   * Appends a waiver to the log, under the operator's identity. A waiver is an entry that lets a new build
+   * (code version) take over, although too few replicas of the previous build remain to confirm that build's
+   * last results. If the waiver does not appear in the log, the protocol sends it again.
    */
   waive(bytes: Uint8Array): void {
     const { group, partition } = this.#place
     void append(this.#connection, { group, partition, writer: OPERATOR }, bytes)
   }
 
-  /** Allows the log to be truncated below this position, which no replica needs. */
+  /**
+   * Reports that no replica needs the log entries before position `below`. The log may then be truncated in
+   * the background.
+   */
   truncateBelow(below: number): void {
     void this.#truncator.truncateBelow(below)
   }
 
   /**
-   * Restarts reading the log. `complaint` describes an inconsistency in the current NATS server's copy of the
-   * log. If it is given, the replica switches to another server if there is one.
+   * Restarts reading the log. Pass `complaint` if the copy of the log on the current NATS server is
+   * inconsistent. The replica then reports the complaint as an event, and switches to another server if one
+   * is available.
    */
   reattach(complaint?: HaltReport): void {
     if (complaint !== undefined) {

@@ -73,8 +73,8 @@ export class ReplicaComponents {
   /** Records which logs this replica has executed. Undefined without a `dataDir`. */
   readonly executedLogs: LogExecutionHistory | undefined
   /**
-   * A stand-in for the replica protocol that does nothing. Set only if the log that this replica executed
-   * earlier is missing from the NATS servers.
+   * A placeholder that takes the place of the replica protocol and ignores all work. Set only if the log that
+   * this replica executed earlier is missing from the NATS servers.
    */
   readonly #orphaned: OrphanedReplica | undefined
   readonly #setup: ReplicaSetup
@@ -147,7 +147,10 @@ export class ReplicaComponents {
     return this.#orphaned !== undefined
   }
 
-  /** Creates the protocol at process start. `isRestored` is true if it starts from a checkpoint. */
+  /**
+   * Creates the first instance of the replica protocol when the process starts. `isRestored` is true if the
+   * instance starts from a checkpoint on disk.
+   */
   createFirstProtocol(): { readonly protocol: ReplicaProtocol; readonly isRestored: boolean } {
     try {
       const restored = this.checkpoints?.restore((beginning) => this.createProtocol(beginning))
@@ -159,7 +162,10 @@ export class ReplicaComponents {
     }
   }
 
-  /** Creates a protocol instance, which replaces any previous one. */
+  /**
+   * Creates a new instance of the replica protocol (the replica's logic, without I/O). The caller must stop
+   * using any previous instance.
+   */
   createProtocol(beginning: Partial<AnyReplicaOptions>): ReplicaProtocol {
     const { group, definitions, options, determinism, build, environment, times, disk } = this.#setup
     const { mode, observer, replications } = this.#modeAndObservers

@@ -20,18 +20,26 @@ export interface ReplicaReport {
   readonly replica: string
   /** The group's name. */
   readonly group: string
-  /** The first eight characters of the digest of the replica's build. */
+  /**
+   * The first eight characters of the digest that identifies the replica's build (its actor code and
+   * JavaScript engine).
+   */
   readonly build: string
   /** The replica's Node version. */
   readonly engine: string | undefined
-  /** The mode with the largest quorum among the replica's classes. */
+  /**
+   * The replica's replication mode. If its actor classes have different modes, this is the mode with the
+   * largest quorum.
+   */
   readonly mode: {
     readonly kind: string
     readonly decides: string
     readonly quorum: number
     readonly usesLog: boolean
   }
-  /** True unless a partition has halted or failed. */
+  /**
+   * True unless the replica has stopped running one of its partitions, after a `halted` or `failed` event.
+   */
   readonly live: boolean
   /** True once the replica has caught up after its start. */
   readonly caughtUp: boolean
@@ -39,7 +47,10 @@ export interface ReplicaReport {
   readonly clockMs: number
   /** Free and total space of the file system that holds `dataDir`. Undefined without a `dataDir`. */
   readonly disk: { readonly freeBytes: number; readonly totalBytes: number } | undefined
-  /** The replica's default deadline for draining, in milliseconds. */
+  /**
+   * The default time that the replica allows running commands to finish during a graceful shutdown
+   * (`drain()`), in milliseconds.
+   */
   readonly drainMs: number
   /** The status of each partition. */
   readonly partitions: ReadonlyArray<PartitionReport>
@@ -68,14 +79,17 @@ interface Reporter {
 }
 
 /**
- * Subject on which operators request status reports from all replicas. The payload is a request id, which
- * each reply echoes as `survey`.
+ * Returns the NATS subject on which operators request status reports from all replicas. The payload of a
+ * request is a request id. Each reply repeats that id in its `survey` field.
  */
 export function statusRequestSubject(group: string): string {
   return `status.${group}`
 }
 
-/** Subject for one replica's status reports. NATS permissions let each replica publish only on its own. */
+/**
+ * Returns the NATS subject on which `replica` publishes its status reports. NATS permissions prevent a
+ * replica from publishing on another replica's subject.
+ */
 export function statusReportSubject(group: string, replica: string): string {
   return `status.${group}.${replica}`
 }

@@ -47,14 +47,23 @@ export class CheckpointPersister {
   readonly #onPersisted: PersistedListener
   /** Timing metrics. Undefined if metrics are disabled. */
   readonly #times: ReplicaTimings | undefined
-  /** Changes to write next, including those of a failed write. */
+  /**
+   * The checkpoint changes that are waiting to be written to disk. If a write fails, its changes are merged
+   * back into this field.
+   */
   #pendingChanges: CheckpointChanges | undefined
   #writing: CheckpointWrite | undefined
   readonly #slicer = new TimeSlicer()
   #isScheduled = false
-  /** Checkpoints that peers are reading and that must be retained, by peer. */
+  /**
+   * For each peer that is downloading a checkpoint: the position of that checkpoint, and the time until which
+   * the checkpoint must not be deleted.
+   */
   readonly #pinned = new Map<string, { readonly seq: number; readonly untilMs: number }>()
-  /** No peer will start fetching a checkpoint below this position. */
+  /**
+   * Checkpoints below this position may be deleted, unless a peer is already downloading them. No peer will
+   * start a new download of such a checkpoint.
+   */
   #floor = 0
   #closed = false
 
@@ -107,9 +116,10 @@ export class CheckpointPersister {
   }
 
   /**
-   * Calls `make` with the newest checkpoint and returns its result. Returns undefined if there is no
-   * checkpoint, or if it is corrupt, in which case the store is recreated. Throws on a transient read error,
-   * and propagates other errors from `make`.
+   * Loads the newest checkpoint, calls `make` with it, and returns the result of `make`. Returns undefined if
+   * there is no checkpoint. If the checkpoint is corrupt, recreates an empty checkpoint database and returns
+   * undefined. Throws if reading fails for another reason, such as a locked file. An error from `make` is
+   * rethrown unless it indicates corruption.
    */
   restore<Protocol>(make: (checkpoint: Checkpoint) => Protocol | undefined): Protocol | undefined {
     try {
@@ -144,8 +154,8 @@ export class CheckpointPersister {
   }
 
   /**
-   * Allows checkpoints older than `below` to be deleted with the next write, because f+1 replicas hold the
-   * one at that position.
+   * Allows the next checkpoint write to delete the checkpoints older than position `below`. Call this once
+   * f+1 replicas hold the checkpoint at `below`.
    */
   release(below: number): void {
     this.#floor = below
@@ -158,9 +168,11 @@ export class CheckpointPersister {
   }
 
   /**
-   * Whether every bucket (group of rows) of a checkpoint fetched from a peer is available locally. The fetch
-   * skips buckets that the replica already has, and a local checkpoint write may have overwritten one of
-   * those since. As a side effect, this method discards local checkpoint changes that are not yet on disk.
+   * Whether every bucket (group of rows) of a checkpoint fetched from a peer is on the local disk. A bucket
+   * can be missing because the fetch skips buckets that the replica already has. A local checkpoint write may
+   * then overwrite a skipped bucket before the fetch ends.
+   *
+   * As a side effect, this method discards local checkpoint changes that are not yet on disk.
    */
   holds({ buckets }: StagedCheckpoint): boolean {
     this.#dropChanges()

@@ -3,8 +3,9 @@ import type { DatabaseSync } from "node:sqlite"
 import { loadSqlite } from "./sqlite.ts"
 
 /**
- * Selects the SQLite page size. Erasure-coded shards use `"large"`, because a page that fits fewer than four
- * rows wastes much of its space.
+ * The typical size of the rows in a checkpoint database, which determines the SQLite page size. A database of
+ * erasure-coded shards uses `"large"`, because a page that fits fewer than four rows wastes much of its
+ * space.
  */
 export type RowSizeCategory = "small" | "large"
 

@@ -6,7 +6,11 @@ import { hasJournal } from "./journal.ts"
 import { fsyncPath } from "./synced.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 
-/** State of a replica's disk. `empty` means that no data is missing and no journal has been written yet. */
+/**
+ * State of a replica's disk. `empty`: no data is missing, and no journal has been written yet. `intact`: a
+ * journal has been written, and no data is missing. `lost-<id>`: data was lost, and the id identifies that
+ * loss.
+ */
 type State = "empty" | "intact" | `lost-${string}`
 
 interface Disk extends ReplicaLocation {
@@ -15,9 +19,9 @@ interface Disk extends ReplicaLocation {
   /** True if the replica must copy its peers' state even on its first start. */
   readonly mustCopy: boolean
   /**
-   * The id that is assigned to a disk loss if this process detects one. An operator passes the id in
-   * `acceptDataLoss` to accept that loss. The id is random, so a setting left over from an earlier loss
-   * cannot match it.
+   * A random id for any data loss that this process detects on the disk. To continue without the lost data,
+   * an operator passes this id in the `acceptDataLoss` option. Because the id is random, an option left over
+   * from an earlier loss cannot match it.
    */
   readonly lossId: string
   readonly acceptedLosses: ReadonlyArray<string>
@@ -25,15 +29,17 @@ interface Disk extends ReplicaLocation {
 
 /**
  * A marker file that records whether a replica's disk still holds every write that the replica has
- * acknowledged. Used in modes whose replicas do not read the shared log (see design decision 19). The file is
- * empty and its name encodes the state, because a rename is atomic and works on a full disk.
+ * acknowledged. The marker is used in replication modes whose replicas do not read their commands from the
+ * shared NATS log (see design decision 19).
+ *
+ * The file is empty, and its name encodes the state, because a rename is atomic and works on a full disk.
  */
 export class DiskLossMarker {
   readonly #disk: Disk
   readonly #prefix: string
   /**
-   * Any value other than `empty` or `intact` means that data was lost. Undefined while there is no marker
-   * file.
+   * The disk state, as encoded in the marker file's name. Any value other than `empty` or `intact` means that
+   * data was lost. Undefined while there is no marker file.
    */
   #state: string | undefined
   #isFirstStart = false
@@ -93,8 +99,8 @@ export class DiskLossMarker {
   }
 
   /**
-   * Checks the marker against the journal and checkpoint on disk, and marks the disk as lost if data is
-   * missing. Returns the options for a new protocol instance.
+   * Compares the marker with the journal and checkpoint found on disk, and marks the disk as lost if data is
+   * missing. Returns the disk's condition as options for starting the replication protocol.
    */
   begin(found: {
     readonly journalFirst: number | undefined
@@ -109,8 +115,8 @@ export class DiskLossMarker {
   }
 
   /**
-   * Records that a journal exists, so a missing journal later counts as data loss. Call it before
-   * acknowledging a write.
+   * Records that a journal has been written. If the journal is missing at a later start, the replica then
+   * treats that as data loss. Call this before acknowledging a write.
    */
   markJournaled(): void {
     this.#hasJournal = true

@@ -18,14 +18,17 @@ export interface ExecutedPosition {
 /** A log whose entries this replica has executed, but that is missing from the NATS servers. */
 export interface LostLog extends ExecutedPosition {
   readonly logId: string
-  /** Position of the replica's newest checkpoint of that log, if any. */
+  /**
+   * Log position of the newest checkpoint that the replica took while executing the lost log. Undefined if
+   * there is no such checkpoint.
+   */
   readonly checkpoint: number | undefined
 }
 
 /**
- * Records in `dataDir` which logs a replica has executed, and how far. This lets a restarted replica detect
- * that its log was lost or has lost entries. Checkpoints are not enough, because a replica can execute many
- * entries before its first one.
+ * A file in `dataDir` that records which logs a replica has executed, and up to which position. A restarted
+ * replica uses the file to detect that the NATS servers have lost the log or some of its entries. Checkpoints
+ * cannot serve this purpose, because a replica can execute many entries before it takes its first checkpoint.
  */
 export class LogExecutionHistory {
   readonly #directory: string
@@ -48,8 +51,9 @@ export class LogExecutionHistory {
   }
 
   /**
-   * Returns the last log position that this replica recorded as executed, with the log's cumulative hash at
-   * that position. A new protocol instance checks that the log still has the same hash there.
+   * Returns the last log position that this replica recorded as executed, and the log's cumulative hash at
+   * that position. The replication protocol receives both as startup options, and checks that the log still
+   * has the same hash at that position.
    */
   protocolOptions(): Pick<ReplicaOptions, "before"> {
     const { seq, chain } = this.#current ?? {}
@@ -61,9 +65,11 @@ export class LogExecutionHistory {
   }
 
   /**
-   * Detects that the NATS servers hold a different log than the one this replica last executed, and returns
-   * that earlier log. Returns undefined if the replica has executed the current log before, has executed no
-   * log, or may abandon the earlier log because its id is in `forgotten`.
+   * Returns the log that this replica executed last, if the NATS servers now hold a different log.
+   *
+   * Returns undefined if the replica has never executed any log, or has executed the servers' current log
+   * before. Also returns undefined if the earlier log's id is in `forgotten`, the list of logs that an
+   * operator has chosen to abandon.
    */
   findLostLog(forgotten: ReadonlyArray<string>): LostLog | undefined {
     const logs = this.#read()
@@ -83,15 +89,19 @@ export class LogExecutionHistory {
   }
 
   /**
-   * Records the position reached at shutdown or halt. After a restart, the log must match up to that
-   * position.
+   * Records the last log position that the replica executed, and the log's cumulative hash at that position.
+   * Called when the replica shuts down or halts. After a restart, the replica checks that the log is
+   * unchanged up to that position.
    */
   recordPosition({ applied: seq, chain, actors, sessions, executed }: ReplicaStatus): void {
     // Never lower the position: a replica that is still replaying knows less than its previous incarnation.
     if (actors + sessions + executed > 0 && seq > (this.#current?.seq ?? 0)) this.#write({ seq, chain })
   }
 
-  /** Resets the recorded position after peers have proven this replica's state wrong. */
+  /**
+   * Resets the record of how far this replica has executed the current log to position 0. Called when the
+   * other replicas have shown that this replica's state is wrong.
+   */
   discardPosition(): void {
     if (this.#current !== undefined) this.#write({ seq: 0 })
   }
@@ -106,7 +116,9 @@ export class LogExecutionHistory {
       : this.#inferFromFiles())
   }
 
-  /** Stores the position for the current log. The write is durable on return. */
+  /**
+   * Stores how far this replica has executed the current log. The write is durable when this method returns.
+   */
   #write(executed: ExecutedPosition): void {
     const { [this.#logId]: _, ...others } = this.#read()
     this.#logs = { ...others, [this.#logId]: executed } // the most recent log comes last
@@ -114,8 +126,8 @@ export class LogExecutionHistory {
   }
 
   /**
-   * Infers from the checkpoint and journal files which logs this replica has executed. Needed if the
-   * `dataDir` has no `.logs` file because an earlier release created it.
+   * Infers from the checkpoint and journal files which logs this replica has executed. This is the fallback
+   * for a `dataDir` from an earlier release, which did not record that information in a `.logs` file.
    */
   #inferFromFiles(): Record<string, ExecutedPosition> {
     const logs: Record<string, ExecutedPosition> = {}
@@ -135,8 +147,8 @@ export class LogExecutionHistory {
   }
 
   /**
-   * Returns the log id and position of the newest checkpoint, or undefined if it is unreadable.
-   * `CheckpointPersister` reports read errors.
+   * Returns the log id and position of the newest checkpoint. Returns undefined if the checkpoint is missing
+   * or unreadable. Read errors are ignored here, because `CheckpointPersister` reports them.
    */
   #checkpoint(): { readonly logId: string; readonly seq: number } | undefined {
     const file = join(this.#directory, `${this.#name}.sqlite`)

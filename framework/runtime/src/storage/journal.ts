@@ -33,22 +33,31 @@ export interface JournalListener {
    */
   onJournaled(write: number): void
   /**
-   * Called when a disk operation fails. A failed write is retried indefinitely, and reported only once until
-   * a write succeeds.
+   * Called when a disk operation fails. The journal retries a failed write indefinitely. Further write
+   * failures are not reported until a write has succeeded.
    */
   onFailed(error: string): void
-  /** Called on open if `bytes` torn or corrupt bytes after `position` were discarded. */
+  /**
+   * Called while the journal is being opened, if it discarded torn or corrupt data at its end. `position` is
+   * the position of the last intact record, and `bytes` is the number of bytes discarded.
+   */
   onCut(cut: { readonly position: number; readonly bytes: number }): void
   /**
    * Called on open, before the journal discards corrupt data that may include acknowledged records. Not
    * called if the discarded data is only an unfinished last write.
    */
   onDamaged?(): void
-  /** Called with the error that blocks writes, and with undefined once writes succeed again. */
+  /**
+   * Called with the error message when journal writes start to fail. Called with undefined when writes
+   * succeed again.
+   */
   onBlocked?(error: string | undefined): void
 }
 
-/** The journal interface that a replica host uses. Implemented on disk and in memory. */
+/**
+ * The journal operations that a running replica uses. `Journal` implements them on disk, and
+ * `VolatileJournal` implements them without storing anything.
+ */
 export type ReplicaJournal = Pick<Journal, "first" | "records" | "write" | "trim" | "reset" | "close">
 
 /**
@@ -74,7 +83,10 @@ export class Journal {
    */
   #resets = 0
   #resetsDone = 0
-  /** True until the first write or trim. `records()` is valid only until then. */
+  /**
+   * True until the journal is first written to or trimmed. `records()` may be called only while this flag is
+   * true.
+   */
   #untouched = true
   #running: Promise<void> | undefined
   #failing = false
@@ -103,12 +115,17 @@ export class Journal {
     this.#segments = this.#open()
   }
 
-  /** Position of the first of the {@link records}. Undefined if there is no segment file. */
+  /**
+   * Position of the first record that {@link records} returns. Undefined if the journal has no segment file.
+   */
   get first(): number | undefined {
     return this.#resets > 0 ? undefined : this.#segments[0]?.first
   }
 
-  /** Iterates in order over the records that existed on open. Must be called before any write. */
+  /**
+   * Iterates, in order, over the records that were on disk when the journal was opened. Must be called before
+   * any write.
+   */
   *records(): Generator<Buffer, void> {
     if (this.#resets > 0) return
     invariant(
@@ -177,8 +194,8 @@ export class Journal {
   }
 
   /**
-   * Parses the first position from a segment's file name. Returns undefined if the file is not a segment of
-   * this journal.
+   * Returns the position of a segment's first record, parsed from the segment's file name. Returns undefined
+   * if the file is not a segment of this journal.
    */
   #firstOf(name: string): number | undefined {
     const [, digits] = /^\.(\d{1,15})\.journal$/.exec(name.slice(this.#name.length)) ?? []
@@ -265,8 +282,9 @@ export class Journal {
   }
 
   /**
-   * Writes the oldest queued writes to disk with a single sync, for as long as their positions are contiguous
-   * and `FLUSH_BYTES_MAX` is not exceeded.
+   * Takes writes from the front of the queue, and persists them with a single sync. Stops taking writes at
+   * the first write whose position does not directly follow the previous write, or once `FLUSH_BYTES_MAX` is
+   * exceeded.
    */
   async #flush(): Promise<void> {
     const [first] = this.#queue
@@ -444,6 +462,9 @@ interface Segment {
 }
 
 const SEGMENT_BYTES_MAX = 16 * 1024 * 1024
-/** Approximate maximum bytes per sync, so the oldest queued write is acknowledged promptly. */
+/**
+ * Approximate maximum number of bytes written per disk sync. The limit keeps each sync short, so that the
+ * oldest queued write is acknowledged promptly.
+ */
 const FLUSH_BYTES_MAX = 8 * 1024 * 1024
 const RETRY_MS = 100

@@ -7,8 +7,8 @@ import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { VolatileJournal } from "./volatile-journal.ts"
 
 /**
- * Opens a replica's journal: on disk with an exclusive lock if there is a `dataDir`, otherwise a volatile
- * one.
+ * Opens a replica's journal. If `dataDir` is set, the journal is stored on disk and locked against other
+ * processes. Otherwise the journal stores nothing, so its records do not survive a restart.
  */
 export function openJournal(
   of: ReplicaLocation & { readonly logId: string; readonly dataDir: string | undefined },

@@ -15,7 +15,10 @@ export interface SegmentHeader {
   readonly chain: number
 }
 
-/** A record as stored in a segment file, with its position and chained checksum. */
+/**
+ * A journal record as stored in a segment file, with its position and checksum. The checksum (`chain`) also
+ * covers the previous record's checksum.
+ */
 export interface JournalFrame {
   readonly position: number
   readonly record: Buffer
@@ -90,9 +93,11 @@ export function* framesOf(
 }
 
 /**
- * Whether `rest`, the bytes after the last intact record of a journal file, is an unfinished write that was
- * never acknowledged. If the result is false, the bytes may be an acknowledged record that was damaged.
- * `next` gives the position expected for the next record, and the checksum of the last intact record.
+ * Returns true if the bytes in `rest` are an unfinished write, which was never acknowledged. Returns false if
+ * they may be an acknowledged record that was damaged later.
+ *
+ * `rest` holds the bytes after the last intact record of a journal file. `next.position` is the position
+ * expected for the next record. `next.chain` is the checksum of the last intact record.
  */
 export function isTornWrite(rest: Buffer, next: Pick<JournalFrame, "position" | "chain">): boolean {
   if (rest.length < FRAME_BYTES || rest.every((byte) => byte === 0)) return true

@@ -58,8 +58,8 @@ export const DELETE_OLD_VERSIONS_SQL = `
   DELETE FROM row WHERE bytes IS NULL`
 
 /**
- * SQL expression that selects a row's id as bytes. Ids contain NUL characters, and Node before 24.16
- * truncates text columns at the first one.
+ * SQL expression that selects a row's id as bytes instead of text. Ids contain NUL characters, and Node
+ * versions before 24.16 truncate a text column at the first NUL.
  */
 export const ID_AS_BLOB_SQL = "CAST(id AS BLOB) AS name"
 

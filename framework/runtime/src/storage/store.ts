@@ -23,10 +23,12 @@ import { decodeRowId, ID_AS_BLOB_SQL, DELETE_OLD_VERSIONS_SQL, PreparedStatement
 import { fsyncPath } from "./synced.ts"
 
 /**
- * Stores the recent checkpoints of one partition of a replica in SQLite (`synchronous = FULL`), as versioned
- * rows. The store retains every checkpoint from the latest one that the replicas are known to agree on, up to
- * the newest. Each checkpoint is written atomically. The store does not verify row contents: a checkpoint
- * carries its own digest, which is checked on restore.
+ * Stores a replica's recent checkpoints of one partition in SQLite (`synchronous = FULL`), as versioned rows.
+ * Each checkpoint is written atomically.
+ *
+ * The store retains the latest checkpoint that the replicas are known to agree on, and all newer checkpoints.
+ * The store does not verify row contents, because each checkpoint has a digest that is checked when the
+ * checkpoint is restored.
  */
 export class CheckpointStore implements CheckpointReader, TransferSource {
   readonly #file: string
@@ -34,11 +36,14 @@ export class CheckpointStore implements CheckpointReader, TransferSource {
   #prepared: PreparedStatements | undefined
   readonly #logId: string
   readonly #rows: RowSizeCategory
-  /** Path to which the last `load()` moved a database that belonged to another log, if any. */
+  /**
+   * If the last `load()` found a database that belongs to a different log, the path to which it moved that
+   * database. Otherwise undefined.
+   */
   aside: string | undefined
   /**
-   * For each stored checkpoint except the oldest, the rows that it changed, in the order in which the
-   * database stores them. Keyed by checkpoint position. Pruning uses this map to find obsolete row versions.
+   * Maps a checkpoint's log position to the rows that the checkpoint changed, in database order. Covers every
+   * stored checkpoint except the oldest. Pruning uses this map to find obsolete row versions.
    */
   #changed = new Map<number, ReadonlyArray<Change>>()
 
@@ -61,8 +66,9 @@ export class CheckpointStore implements CheckpointReader, TransferSource {
   }
 
   /**
-   * Returns the newest checkpoint of the current log, with lazily read rows. A database that belongs to
-   * another log is set aside first.
+   * Returns the newest checkpoint of the current log. The checkpoint's rows are read lazily. If the database
+   * file belongs to a different log, this method first renames the file, so that its data is preserved but
+   * not used.
    */
   load(): Checkpoint | undefined {
     const found = this.#newest()
@@ -80,18 +86,19 @@ export class CheckpointStore implements CheckpointReader, TransferSource {
   }
 
   /**
-   * Returns the path under which the database of the log with id `log` is kept while the replica follows a
-   * different log.
+   * Returns the path to which a checkpoint database is moved when the replica switches to a different log.
+   * `log` is the id of the log that the database belongs to.
    */
   #asidePathOf(log: string): string {
     return `${this.#file}.of-${log}`
   }
 
   /**
-   * Renames the current database file if it belongs to a different log, and restores the current log's
-   * database if it was renamed this way earlier. This preserves data if a replica is started against the
-   * wrong NATS servers. Returns the new path of the other log's file, which remains until an operator deletes
-   * it.
+   * Switches to the database file of the current log. If the open file belongs to a different log, renames
+   * that file. Then, if an earlier switch renamed the current log's file, moves that file back.
+   *
+   * Renaming preserves the data if a replica is started against the wrong NATS servers. Returns the new path
+   * of the other log's file, if any. That file remains until an operator deletes it.
    */
   #swapInOwnFile(found: HeaderRow | undefined): string | undefined {
     this.#database.close()
@@ -162,10 +169,11 @@ export class CheckpointStore implements CheckpointReader, TransferSource {
   }
 
   /**
-   * Writes a checkpoint in one transaction, yielding between steps. The checkpoint is durable when the
-   * generator finishes. If the generator throws or is closed early, nothing is written. While it is
-   * suspended, the store may be read but not written. The transaction also finds the newest checkpoint at or
-   * below position `floor`, and deletes all older ones.
+   * Writes a checkpoint in one transaction, yielding between steps. The same transaction deletes old
+   * checkpoints: it keeps the newest checkpoint at or below log position `floor`, and all later checkpoints.
+   *
+   * The checkpoint is durable when the generator finishes. If the generator throws or is closed early,
+   * nothing is written. While the generator is suspended, the store may be read but not written.
    */
   *writing(changes: CheckpointChanges, floor = 0): Generator<void, void> {
     const { seq, header, rows, buckets } = changes
@@ -241,9 +249,9 @@ export class CheckpointStore implements CheckpointReader, TransferSource {
   }
 
   /**
-   * Copies the database to a file in the same directory, whose name has the suffix `ending`. Returns the path
-   * of the copy. If that file already exists, it is left as it is: copies are created atomically, so it must
-   * be complete. Throws on a disk error, leaving no partial file.
+   * Copies the database to a file in the same directory, and returns the path of the copy. The copy's name is
+   * the database's file name with the suffix `ending`. An existing copy is left unchanged: copies are created
+   * atomically, so an existing copy is complete. Throws on a disk error, and leaves no partial file.
    */
   copy(ending: string): string {
     const file = `${this.#file}.${ending}`
@@ -268,7 +276,7 @@ export class CheckpointStore implements CheckpointReader, TransferSource {
     this.#open()
   }
 
-  /** Deletes all checkpoints and staged buckets. */
+  /** Deletes all checkpoints, and all rows that were fetched from peers but not yet installed. */
   wipe(): void {
     const all = "DELETE FROM row; DELETE FROM bucket; DELETE FROM checkpoint; DELETE FROM staged"
     this.#transaction(() => this.#database.exec(all))
@@ -301,7 +309,7 @@ export class CheckpointStore implements CheckpointReader, TransferSource {
     return (this.#prepared ??= new PreparedStatements(this.#database))
   }
 
-  /** The digests of the newest checkpoint's buckets, by index. */
+  /** The digest of each bucket (group of rows) in the newest checkpoint, indexed by bucket number. */
   get #newestBuckets(): ReadonlyArray<Digest> {
     const { seq } = this.#statements.base.get(Number.MAX_SAFE_INTEGER) as { readonly seq: number | null } // an aggregate row
     return seq === null ? [] : (this.manifest(seq)?.buckets ?? [])
@@ -399,7 +407,10 @@ function* groupByBucket(rows: CheckpointChanges["rows"]): Generator<void, Iterab
 
 type BucketedRow = readonly [bucket: number, id: string, bytes: Uint8Array | undefined]
 
-/** Number of rows to process before yielding. Takes about 0.5 ms. */
+/**
+ * Number of rows that a checkpoint write processes before it yields. Processing this many rows takes about
+ * 0.5 ms.
+ */
 const ROWS_PER_STEP = 128
 
 interface HeaderRow {

@@ -4,9 +4,9 @@
 /** The OpenTelemetry instrumentation scope of Lockstep's tracer, meter and logger. */
 export const INSTRUMENTATION_SCOPE = "lockstep"
 /**
- * The OpenTelemetry instrumentation scope of dummy metric instruments that never record a value. Lockstep
- * creates them only to obtain the SDK's instrument classes, whose methods it wraps so that commands may call
- * them.
+ * The OpenTelemetry instrumentation scope of dummy metric instruments, which never record a value. Lockstep
+ * creates these instruments only to get access to the SDK's instrument classes. It then wraps the methods of
+ * those classes, so that deterministic commands may call them.
  */
 export const DUMMY_INSTRUMENTATION_SCOPE = "lockstep/probe"
 
@@ -22,7 +22,7 @@ export const ATTRIBUTES = {
   messagingDestination: "messaging.destination.name",
   /** The name of the replica group. */
   group: "lockstep.group",
-  /** The shortened digest of the replica's build. */
+  /** The shortened digest that identifies the replica's build (version of the application code). */
   build: "lockstep.build",
   /** The replication mode of the actor's class, such as `state-machine`. */
   mode: "lockstep.mode",
@@ -39,7 +39,10 @@ export const ATTRIBUTES = {
   quorumAsked: "lockstep.quorum.asked",
   quorumAnswered: "lockstep.quorum.answered",
   quorumRepaired: "lockstep.quorum.repaired",
-  /** The mechanism that triggered a repair: `read`, `hint` or `anti-entropy`. */
+  /**
+   * The mechanism that repaired an outdated replica in `leaderless` mode: `read` (read repair), `hint`
+   * (hinted handoff) or `anti-entropy`.
+   */
   repair: "lockstep.repair",
   /** The number of voting replicas. */
   replicas: "lockstep.replicas",
@@ -51,28 +54,34 @@ export const ATTRIBUTES = {
   votesMatch: "lockstep.votes.match",
   votesDissent: "lockstep.votes.dissent",
   votesMissing: "lockstep.votes.missing",
-  /** How one replica's vote compares with the decision: `match`, `dissent` or `late`. */
+  /**
+   * How one replica's vote compares with the result that the quorum agreed on: `match`, `dissent` (a
+   * different result) or `late` (the same result, but received after the quorum was reached).
+   */
   vote: "lockstep.vote",
-  /** Digest of the command's encoded outcome. Equal on replicas that agree. */
+  /** Digest of a command's encoded result. Replicas that computed the same result report the same digest. */
   outputDigest: "lockstep.output.digest",
   /**
    * The digest of the batch results that the quorum agreed on. The next attribute, `outputActual`, is the
-   * digest that a dissenting replica voted for.
+   * digest of the different results that one replica returned.
    */
   outputExpected: "lockstep.output.expected",
   outputActual: "lockstep.output.actual",
   /** The id of the replica. */
   replica: "lockstep.replica",
-  /** Seconds from the entry's log timestamp to its execution. */
+  /** Seconds from when NATS stored a log entry until the replica executed the entry. */
   applyLag: "lockstep.apply.lag",
   /** The replica's current state: one of `REPLICA_STATES`. */
   state: "lockstep.state",
   role: "lockstep.role",
   /** The name of a NATS server that holds a copy of the log. */
   server: "lockstep.log.server",
-  /** The name of a `HostEvent`. */
+  /** The name of an operational event that a replica reported (a `HostEvent`), such as `caught-up`. */
   event: "lockstep.event",
-  /** Why a replica rejoined or halted (a `HaltReport` reason), or why a backup left the in-sync set. */
+  /**
+   * The reason why a replica halted or rebuilt its state (see `HaltReport`), or why a backup left the set of
+   * in-sync replicas.
+   */
   reason: "lockstep.reason",
   /**
    * The log position after which a replica began to replay the log at startup. The next two attributes are
@@ -84,15 +93,15 @@ export const ATTRIBUTES = {
   /** The primary's term number. */
   epoch: "lockstep.epoch",
   /**
-   * Upper bound on the number of acknowledged log positions that were lost in a failover, because only the
-   * previous primary had them.
+   * Upper bound on the number of acknowledged writes (journal records) that a failover lost. A write is lost
+   * if the new primary had not received it.
    */
   lossWindow: "lockstep.loss.window",
   /** The id of a backup replica. */
   backup: "lockstep.backup",
   /** The id of another replica of the partition, in modes in which every replica accepts writes. */
   peer: "lockstep.peer",
-  /** The class and field whose value a concurrent write overwrote. */
+  /** The actor class and field in which a concurrent write overwrote a value, formatted as `class/field`. */
   field: "lockstep.field",
   /** The id of the previous primary. */
   primaryBefore: "lockstep.master.before",
@@ -102,24 +111,36 @@ export const ATTRIBUTES = {
 
 /** Names of the OpenTelemetry spans that Lockstep creates. */
 export const SPANS = {
-  /** CLIENT span: one call, as seen by the caller. */
+  /** Name of the CLIENT span that covers one call, as seen by the caller. */
   call: (type: string, member: string): string => `${type}/${member}`,
-  /** PRODUCER span: lasts until the call is sent to the log or the primary. */
+  /**
+   * Name of the PRODUCER span for sending a call. The span ends when the client sends the call to the log or
+   * to the primary.
+   */
   send: (destination: string): string => `send ${destination}`,
-  /** INTERNAL span: from the first vote to the decision. */
+  /**
+   * Name of the INTERNAL span for the replicas' voting on a call's result. The span lasts from the first vote
+   * until enough votes match.
+   */
   vote: (type: string, member: string): string => `vote ${type}/${member}`,
-  /** CONSUMER span: one replica's processing of the command. */
+  /** Name of the CONSUMER span that covers one replica's processing of a command. */
   process: (destination: string): string => `process ${destination}`,
-  /** INTERNAL root span: a starting replica replays the log to catch up. */
+  /** Name of the INTERNAL root span that covers a replica's replay of the log at startup. */
   replay: "replay",
-  /** INTERNAL span: the command's execution. Spans created by the actor are its children. */
+  /**
+   * Name of the INTERNAL span that covers a command's execution. Spans that the actor creates are children of
+   * this span.
+   */
   apply: (type: string, member: string): string => `apply ${type}/${member}`,
   /**
    * Name of the INTERNAL span for replicating one command's state changes to one backup. The span lasts from
    * when the primary sends the changes until the backup has persisted them.
    */
   replicate: "replicate",
-  /** INTERNAL root span: a peer's concurrent write overwrote a value written on this replica. */
+  /**
+   * Name of the INTERNAL root span that is emitted when another replica's concurrent write overwrites a value
+   * written on this replica.
+   */
   merge: "merge",
   /**
    * Name of the INTERNAL span for one quorum round (read, write or write-back) in `leaderless` mode. The span
@@ -135,40 +156,51 @@ export const SPANS = {
 
 /** Event names of the OpenTelemetry log records that Lockstep emits. */
 export const EVENTS = {
-  /** WARN, in the call's trace: a replica's vote differed from the decision. */
+  /** Logged at WARN, in the call's trace, when a replica voted for a different result than the quorum. */
   dissent: "lockstep.vote.dissent",
   /**
-   * Logged at ERROR when a replica's checkpoint differs from that of f+1 other replicas. The replica rebuilds
-   * its state, and does not vote until its peers confirm the new state.
+   * Logged at ERROR when a replica's checkpoint differs from the checkpoint that f+1 other replicas agree on
+   * (f is the number of faulty replicas tolerated). The replica rebuilds its state, and does not vote until
+   * its peers confirm the new state.
    */
   diverged: "lockstep.replica.diverged",
   /**
-   * Logged at ERROR when a replica discards its state and rebuilds it, for any reason other than a checkpoint
-   * that differs from its peers' (for example, a damaged disk).
+   * Logged at ERROR when a replica discards its state and rebuilds it, for example because its disk is
+   * damaged. If the cause is a checkpoint that differs from the other replicas' checkpoints, `diverged` is
+   * logged instead.
    */
   quarantined: "lockstep.replica.quarantined",
-  /** Logged at INFO when a replica votes again, because its peers have confirmed its rebuilt state. */
+  /**
+   * Logged at INFO when a replica that rebuilt its state may vote again, because its peers have confirmed the
+   * rebuilt state.
+   */
   trusted: "lockstep.replica.trusted",
-  /** ERROR: the replica has halted. */
+  /** Logged at ERROR when a replica halts. */
   halted: "lockstep.replica.halted",
-  /** ERROR: a NATS server's copy of the log contradicts what the replica read earlier. */
+  /**
+   * Logged at ERROR when a NATS server's copy of the log contradicts the entries that the replica read
+   * earlier.
+   */
   logIntegrity: "lockstep.log.integrity",
-  /** WARN: the replica became the primary through a failover. */
+  /** Logged at WARN when a replica becomes the primary through a failover. */
   failover: "lockstep.failover",
-  /** INFO: the replica became the primary through a planned hand-over. */
+  /** Logged at INFO when a replica becomes the primary through a planned hand-over. */
   handOver: "lockstep.hand_over",
   /**
    * Logged when a backup leaves the set of in-sync replicas. The severity is INFO if the departure was
    * intentional, otherwise WARN.
    */
   outOfSync: "lockstep.backup.out_of_sync",
-  /** INFO: a backup joined the in-sync set. */
+  /** Logged at INFO when a backup has caught up with the primary and joins the set of in-sync replicas. */
   inSync: "lockstep.backup.in_sync",
-  /** WARN: writes are being acknowledged with fewer backups than the class requires. */
+  /**
+   * Logged at WARN when the primary starts to acknowledge writes that are stored on fewer backups than the
+   * actor class requires.
+   */
   degraded: "lockstep.replication.degraded",
   /**
-   * Logged at INFO when replication recovers from the degraded state: each write again reaches as many
-   * backups as the class requires before it is acknowledged.
+   * Logged at INFO when a period of reduced durability ends. The primary again waits for as many backups as
+   * the actor class requires before it acknowledges a write.
    */
   restored: "lockstep.replication.restored",
   /**

@@ -11,7 +11,10 @@ export interface CurrentPrimaryReport {
   readonly term: number
   readonly primary: string | undefined
   readonly inSync: ReadonlyArray<string>
-  /** True if the sender is the primary and holds the lease, so no other replica can be primary. */
+  /**
+   * True if the sender is the primary and holds an unexpired lease. While the lease lasts, no other replica
+   * can become the primary.
+   */
   readonly isSure: boolean
 }
 
@@ -21,8 +24,9 @@ export function encodeHandOverRequest(to: ReplicaId): Buffer {
 }
 
 /**
- * Returns the target of a hand-over request, or undefined if the message is malformed. NATS permissions, not
- * this function, restrict who can send one.
+ * Decodes an operator's request to change the primary. Returns the id of the replica that should become the
+ * primary, or undefined if the message is malformed. This function does not authorize the sender: NATS
+ * permissions restrict who can send the request.
  */
 export function decodeHandOverRequest(bytes: Uint8Array): ReplicaId | undefined {
   return tryDecode(() => ReplicaId(String(fieldsOf(bytes)["handOverTo"])))

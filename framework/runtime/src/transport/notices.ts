@@ -12,9 +12,10 @@ import type { ExecutionTracer } from "../telemetry/traces/execution-tracer.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 
 /**
- * Subscribes to clients' requests to create spans for unsampled commands on which the replicas' votes
- * disagreed. Each reply is sent on the NATS subject on which that client receives votes. Returns a function
- * that unsubscribes.
+ * Subscribes to requests in which a client asks this replica to create spans for commands that it executed
+ * without tracing. A client sends such a request when the replicas' votes on those commands disagreed. The
+ * replica replies on the NATS subject that it uses to send votes to that client. Returns a function that
+ * unsubscribes.
  */
 export function subscribeToRetroactiveTraceRequests(
   connection: Connection,
@@ -29,8 +30,9 @@ export function subscribeToRetroactiveTraceRequests(
 }
 
 /**
- * Handles operators' hand-over requests. The primary starts the hand-over, and every replica replies with its
- * view of the current primary. Returns a function that unsubscribes.
+ * Subscribes to operators' requests to hand the primary role over to another replica. On such a request, the
+ * primary starts the hand-over, and every replica replies with the id of the primary that it currently knows.
+ * Returns a function that unsubscribes.
  */
 export function subscribeToHandOverRequests(
   connection: Connection,

@@ -11,14 +11,16 @@ import {
 } from "./transfer.ts"
 
 /**
- * Maximum size of a reassembled message, because a peer may be faulty. The largest valid message is a
- * checkpoint manifest.
+ * Maximum size of a checkpoint transfer message after its fragments are reassembled. The limit protects
+ * against a faulty peer that sends oversized messages. The largest valid message is a checkpoint manifest,
+ * which lists the digests of the checkpoint's parts.
  */
 const MESSAGE_BYTES_MAX = 16 * 1024 * 1024
 
 /**
- * Serves this replica's checkpoints to peers over NATS, and requests theirs. With erasure coding, a replica
- * also requests its own shard this way.
+ * Transfers checkpoints between replicas over NATS. Serves this replica's checkpoints to its peers, and
+ * requests checkpoints from the peers. If checkpoints are erasure-coded, a replica also requests its own
+ * shard through this class.
  */
 export class CheckpointTransfers {
   readonly #connection: Connection

@@ -3,14 +3,20 @@ import type { ReplicaStatus } from "@lockstep/replication"
 /** Interval, in log positions, at which the checker compares the replicas' state digests. */
 const DIGEST_EVERY = 32
 
-/** Checks that all correct replicas agree on the chain, roster, state and checkpoint at each log position. */
+/**
+ * Checks that all non-faulty replicas agree at each log position. Compares their cumulative log hashes, lists
+ * of voting replicas, state digests and checkpoints.
+ */
 export class AgreementChecker {
   /** Descriptions of the disagreements found so far. */
   readonly disagreements: Array<string> = []
   readonly #chains = new Map<number, string>()
-  /** Voter list by epoch. */
+  /** The list of voting replicas in each membership epoch, as first reported by any replica. */
   readonly #voters = new Map<number, string>()
-  /** State digests by position and build. */
+  /**
+   * The first state digest that any replica reported, keyed by log position and build (version of the
+   * application code).
+   */
   readonly #digests = new Map<string, string>()
   readonly #checkpoints = new Map<number, string>()
   /** Latest checkpoint of each possibly faulty replica, by replica index. */
@@ -35,7 +41,10 @@ export class AgreementChecker {
     this.#suspects.set(index, { seq, state })
   }
 
-  /** Checks that a checkpoint taken or fetched by a correct replica matches all others at `seq`. */
+  /**
+   * Checks that a non-faulty replica's checkpoint at log position `seq` equals the other non-faulty replicas'
+   * checkpoints at that position. The replica may have taken the checkpoint itself or fetched it from a peer.
+   */
   checkpoint(seq: number, state: string): void {
     const known = this.#checkpoints.get(seq)
     if (known === undefined) this.#checkpoints.set(seq, state)
@@ -43,7 +52,11 @@ export class AgreementChecker {
       this.disagreements.push(`the replicas' checkpoints differ at log position ${seq}`)
   }
 
-  /** Checks that correct replicas have the same chain at each position and the same voters in each epoch. */
+  /**
+   * Checks one non-faulty replica's status against the statuses seen earlier. Replicas at the same log
+   * position must have the same cumulative log hash and membership epoch. Replicas in the same epoch must
+   * have the same list of voting replicas.
+   */
   log({ applied: seq, chain, roster }: ReplicaStatus): void {
     const known = this.#chains.get(seq)
     const actual = `${chain} in ${roster.epoch}`

@@ -1,8 +1,9 @@
 import { type ActorDefinition, callMethod, type ActorMethod } from "@lockstep/actor"
 
 /**
- * Calls a method for a checker's reference model and applies the class's `onError` policy. Rolls back from a
- * plain copy, so that it shares no rollback code with the replicas.
+ * Calls an actor method on behalf of a checker's reference model. If the method throws, the actor's state is
+ * rolled back, unless the class sets `onError: "keep"`. The rollback restores a simple deep copy, so that the
+ * checker shares no rollback code with the replicas under test.
  */
 export function callAtomically(
   { onError }: ActorDefinition,

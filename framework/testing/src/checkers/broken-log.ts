@@ -3,8 +3,8 @@ import type { BrokenLogKind } from "../faults/broken-log-fault.ts"
 import type { World } from "../simulator/world.ts"
 
 /**
- * Checks that the replicas detected a broken log. Returns a message for each replica that should have halted
- * but kept running, or halted for the wrong reason.
+ * Checks that the replicas detected the log corruption that the scenario injected. Returns a message for each
+ * replica that should have halted but kept running, and for each replica that halted for the wrong reason.
  */
 export function checkBrokenLogDetected(world: World): ReadonlyArray<string> {
   const { brokenLog } = world.scenario
@@ -20,9 +20,10 @@ export function checkBrokenLogDetected(world: World): ReadonlyArray<string> {
 }
 
 /**
- * The halt reasons that a replica may report for each kind of log fault. If the log loses its newest entries,
- * a replica may report a fork, because it can notice first that its hash chain differs from those of its
- * peers.
+ * The reasons for halting that a replica may report, for each kind of injected log fault.
+ *
+ * `log-forked` is also accepted when the log loses its newest entries. A replica may notice that its
+ * cumulative log hash differs from its peers' hashes before it notices the missing entries.
  */
 const EXPECTED_HALT_REASONS: Readonly<Record<BrokenLogKind, ReadonlyArray<HaltReport["reason"]>>> = {
   "lost-tail": ["log-lost-tail", "log-rewritten", "log-forked"],

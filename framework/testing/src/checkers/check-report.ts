@@ -1,6 +1,9 @@
 /** A violation of a checker rule in a simulated run. */
 export interface RuleFailure {
-  /** Stable name of the rule. Shrinking uses it to recognise the same failure in a smaller scenario. */
+  /**
+   * Stable name of the violated rule. When the simulator reduces a failing scenario to a smaller one, it uses
+   * this name to recognise the same failure.
+   */
   readonly rule: string
   readonly detail: string
 }
@@ -21,12 +24,16 @@ export interface CheckReport {
     readonly freshness?: number
   }
   /**
-   * Counts the anomalies that are not failures, because a documented limitation of the replication mode
-   * allows them. Keyed by the name of the limitation.
+   * The number of anomalies that were tolerated instead of being reported as failures. An anomaly is
+   * tolerated if a documented limitation of the replication mode allows it. Keyed by the name of the
+   * limitation.
    */
   readonly excused?: Readonly<Record<string, number>>
   /** Statistics on primary changes. Empty for modes without a primary. */
   readonly primaries: Readonly<Record<string, number>>
-  /** Number of keys whose linearizability check exhausted its step budget. */
+  /**
+   * Number of actor keys for which the linearizability check was inconclusive, because the search reached its
+   * step limit.
+   */
   readonly outOfSteps: number
 }

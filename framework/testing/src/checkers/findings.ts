@@ -5,7 +5,10 @@ import type { LinearizabilityVerdict } from "./linearizability.ts"
 import { CALLS_AFTER_HEALING, type CallsAfterHealing } from "./tail.ts"
 import type { World } from "../simulator/world.ts"
 
-/** Step budget per key for the linearizability checker. Far more than a simulated history needs. */
+/**
+ * Maximum number of search steps that the linearizability checker may take per actor key. The limit is far
+ * higher than a simulated history needs.
+ */
 const STEPS_MAX = 2_000_000
 
 /** Maximum number of failures recorded per `report` call. */
@@ -15,15 +18,16 @@ const FAILURES_PER_RULE_MAX = 3
 export class Findings {
   readonly failures: Array<RuleFailure> = []
   /**
-   * Counts the anomalies that are not failures, because a documented limitation of the replication mode
-   * allows them. Keyed by the name of the limitation.
+   * The number of anomalies that were tolerated instead of being reported as failures. An anomaly is
+   * tolerated if a documented limitation of the replication mode allows it. Keyed by the name of the
+   * limitation.
    */
   readonly excused: Record<string, number> = {}
 
   /**
-   * Counts anomalies that are not failures, because a documented limitation of the replication mode allows
-   * them. `limit` is the name of that limitation. A `count` of 0 still lists the limitation in the
-   * statistics.
+   * Records `count` anomalies as tolerated instead of reporting them as failures. `limit` names the
+   * documented limitation of the replication mode that allows these anomalies. With a `count` of 0, the
+   * limitation still appears in the statistics.
    */
   excuse(limit: string, count = 1): void {
     this.excused[limit] = (this.excused[limit] ?? 0) + count
@@ -91,9 +95,10 @@ export function operationsOf(world: World): ReadonlyArray<Operation> {
 }
 
 /**
- * Counts the calls that each caller completed after the last fault. Returns an empty list if there are more
- * clients than the replicas have session slots. Such clients can evict each other's sessions forever, so
- * progress is not guaranteed.
+ * Counts the calls that each caller completed after the last fault was healed.
+ *
+ * Returns an empty list if the scenario has more clients than the replicas can keep sessions for. The clients
+ * can then evict each other's sessions forever, so progress is not guaranteed.
  */
 export function countCallsAfterHealing(world: World): ReadonlyArray<CallsAfterHealing> {
   if (world.scenario.sessionLimits.sessionsMax < world.scenario.clients) return []

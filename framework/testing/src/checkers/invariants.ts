@@ -3,16 +3,17 @@ import type { Findings } from "./findings.ts"
 import { withAfterCommandHook, type Workload } from "../workloads/workload.ts"
 
 /**
- * Checks a class's own invariants after every command, on the replica that executes it. Used by modes that
- * have no single history to replay.
+ * Checks an actor class's user-defined invariants after every command, on the replica that executed the
+ * command. Used for replication modes that have no single order of commands, so that a checker cannot replay
+ * the commands afterwards.
  */
 export class InvariantChecker {
   /** Maps each violated invariant to the first command that violated it. */
   readonly #broken = new Map<string, string>()
 
   /**
-   * Returns the workload's class definitions, wrapped to check the invariants after each command. Replicas
-   * must execute these.
+   * Returns the workload's actor class definitions, wrapped so that the invariants are checked after each
+   * command. The simulated replicas must use the returned definitions instead of the originals.
    */
   instrument({ actorClass, invariants }: Workload): ReadonlyMap<string, ActorDefinition> {
     return withAfterCommandHook(defineActors([actorClass]), (actor, member) => {

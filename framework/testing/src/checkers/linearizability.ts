@@ -9,11 +9,15 @@ export interface SequentialModel<State, Input = unknown, Output = unknown> {
   /** Returns the state of the object `key` before any call. */
   initial(key: string): State
   /**
-   * Returns the state after the call, or undefined if an object in `state` cannot return `output` for
-   * `input`. An undefined `output` means that the result is unknown; the model must then return a state.
+   * Applies one call with the given `input` to `state`, and returns the next state. Returns undefined if the
+   * call could not have produced `output` in that state. If `output` is undefined, the call's result is
+   * unknown, and this method must return a state.
    */
   step(state: State, input: Input, output: Output | undefined): State | undefined
-  /** Returns a string that identifies the state. Two states of one key with equal strings must be equal. */
+  /**
+   * Returns a string that identifies the state. Different states of the same object must have different
+   * strings.
+   */
   identify(state: State): string
   /**
    * Optional optimisation for histories with many operations whose outcome is unknown. Receives the inputs of
@@ -23,8 +27,8 @@ export interface SequentialModel<State, Input = unknown, Output = unknown> {
 }
 
 /**
- * Lets the linearizability search skip states from which a result is unreachable. For example, a counter that
- * only grows can never return a smaller sum.
+ * Lets the linearizability search abandon a state early, if a recorded result can never occur from that
+ * state. For example, a counter that only grows can never return less than its current value.
  */
 export interface PruningHints<State, Input = unknown, Output = unknown> {
   /**
@@ -53,18 +57,21 @@ export type LinearizabilityVerdict =
       /** The first key, in string order, that is not linearizable. */
       readonly key: string
       /**
-       * The valid partial ordering that contains the most completed operations, among all orderings that the
-       * search tried.
+       * The longest valid sequence of operations that the search found before it got stuck. Length is
+       * measured by the number of completed operations.
        */
       readonly longest: ReadonlyArray<Operation>
       /**
-       * The completed operations that real-time order allows directly after the partial ordering in
-       * `longest`. The model rejects each of these operations at that point.
+       * The completed operations that could come next after the sequence in `longest`, judging by their call
+       * and return times. The model rejects every one of them as the next operation.
        */
       readonly stuck: ReadonlyArray<Operation>
     }
   | {
-      /** Inconclusive: the step budget ran out for `key`, and no violation was found for any other key. */
+      /**
+       * The check is inconclusive. The search reached its step limit for `key`, and found no violation for
+       * any other key.
+       */
       readonly _tag: "OutOfSteps"
       /** The key whose check was inconclusive. */
       readonly key: string
@@ -118,13 +125,16 @@ export function checkLinearizability<State, Input, Output>(
 
 const STEPS_MAX = 1_000_000
 /**
- * The search runs one quick pass for each of these limits, and then a pass without a limit. A limit caps how
- * many operations with an unknown outcome may be ordered consecutively. Each quick pass gets
- * `BOUNDED_PASS_STEP_SHARE` of the step budget.
+ * Limits on how many operations with an unknown outcome the search may place in a row. The search runs one
+ * quick pass with each limit, and then a final pass without a limit. Each quick pass may use the fraction
+ * `BOUNDED_PASS_STEP_SHARE` of the total number of steps allowed.
  */
 const INDETERMINATE_RUN_BOUNDS = [1, 2]
 const BOUNDED_PASS_STEP_SHARE = 1 / 4
-/** Number of upcoming calls to test against the model's pruning hints. */
+/**
+ * Number of not yet ordered calls that the search examines to detect a dead end. At a dead end, the model
+ * shows that one of these calls can never return its recorded result.
+ */
 const LOOKAHEAD_CALLS = 12
 
 function partition<Input, Output>(
@@ -136,11 +146,14 @@ function partition<Input, Output>(
 }
 
 /**
- * A node of the search: a partial linearization and the model state after it. An operation is "placed" if it
- * is part of that linearization. The rank of a completed operation is its index when sorted by return time.
+ * A node of the search: a partial linearization (the operations ordered so far), and the model state after
+ * those operations.
  *
- * The placed completed operations are those with a rank below `first`, plus those listed in `ahead`. The next
- * operation to place must have started no later than the return of the operation with rank `first`.
+ * Completed operations are numbered in order of return time, and that number is called the rank. The node
+ * includes every completed operation with a rank below `first`, and also the ranks listed in `ahead`.
+ *
+ * The operation with rank `first` is therefore the earliest to return among those not yet ordered. An
+ * operation may be ordered next only if it started no later than that return.
  */
 interface Configuration<State> {
   /** The parent node. Undefined for the root. */
@@ -151,18 +164,19 @@ interface Configuration<State> {
   /** The string that identifies `state`, as returned by the model's `identify` method. */
   readonly text: string
   /**
-   * Rank (index in order of return time) of the earliest completed operation that is not yet in this partial
-   * linearization.
+   * Among the completed operations that the search has not ordered yet, the one that returned first. The
+   * value is that operation's index when all completed operations are sorted by return time.
    */
   readonly first: number
   /**
-   * Ranks (indexes in order of return time) of the completed operations that are already in this partial
-   * linearization although they returned after the operation `first`. Sorted in ascending order.
+   * The completed operations that the search has already ordered, although they returned later than the still
+   * unordered operation `first`. Each value is an operation's index when all completed operations are sorted
+   * by return time. The values are in ascending order.
    */
   readonly ahead: ReadonlyArray<number>
   /** The operations with an unknown outcome that this partial linearization includes, as a bit set. */
   readonly spent: bigint
-  /** Number of consecutive indeterminate operations at the end of this linearization. */
+  /** Number of consecutive operations with an unknown outcome at the end of this partial linearization. */
   readonly run: number
 }
 
@@ -174,9 +188,9 @@ class Search<State, Input, Output> {
   readonly #calls: UnlinearizedCalls<Input, Output>
   readonly #foresight: PruningHints<State, Input, Output> | undefined
   /**
-   * The search nodes visited so far. A key encodes a node's linearized completed operations and its model
-   * state. The value has one bit set per visit, which lists the operations with an unknown outcome that the
-   * visit had linearized.
+   * The search nodes visited so far. Each map key encodes a model state and the set of completed operations
+   * ordered so far. The map value has one bit mask for each visit with that key. The mask identifies the
+   * operations with an unknown outcome that were ordered in that visit.
    */
   readonly #visited = new Map<string, Array<bigint>>()
   #runMax = 0
@@ -195,8 +209,10 @@ class Search<State, Input, Output> {
 
   /**
    * Searches for a linearization in several passes. The early passes limit how many operations with an
-   * unknown outcome may be ordered consecutively, because most linearizations need few. A failed pass proves
-   * that no linearization exists only if the pass never hit that limit.
+   * unknown outcome may be placed in a row, because most linearizations need only a few.
+   *
+   * If a pass fails without ever reaching its limit, no linearization exists. If a pass fails after reaching
+   * its limit, the search continues with the next pass.
    */
   run(stepsMax: number): LinearizabilityVerdict {
     for (const runMax of INDETERMINATE_RUN_BOUNDS) {
@@ -243,8 +259,9 @@ class Search<State, Input, Output> {
   }
 
   /**
-   * Generates the child nodes in this order: operations that leave the state unchanged, operations that
-   * change it (earliest return first), then indeterminate operations.
+   * Generates the child nodes of a search node. Each child appends one more operation. Completed operations
+   * that leave the state unchanged are tried first. Next come completed operations that change the state, in
+   * order of return time. Operations with an unknown outcome are tried last.
    */
   *#successors(current: Configuration<State>): Generator<Configuration<State>> {
     const changes: Array<Configuration<State>> = []
@@ -307,9 +324,11 @@ class Search<State, Input, Output> {
   }
 
   /**
-   * Returns whether this indeterminate call erases the effect of the indeterminate call just before it, like
-   * one write overwriting another. If so, the branch is redundant: the search reaches the same state without
-   * the earlier call, and can still place that call later.
+   * Returns whether the newly placed call erases the effect of the call just before it, as when one write
+   * overwrites another. Applies only if both calls have an unknown outcome.
+   *
+   * If the effect is erased, this branch of the search is redundant. Another branch reaches the same state
+   * without the earlier call, and can still place the earlier call later.
    */
   #isOverwritten(current: Configuration<State>, { placed, text }: Configuration<State>): boolean {
     if (current.before === undefined || current.run === 0) return false
@@ -318,8 +337,8 @@ class Search<State, Input, Output> {
   }
 
   /**
-   * Returns whether the model's pruning hints show that one of the next calls can never return its recorded
-   * result, starting from `state`.
+   * Returns true if the search cannot succeed from `state`. That is the case if the model's pruning hints
+   * show that one of the next few completed calls can never return its recorded result.
    */
   #isDeadEnd(state: State): boolean {
     const foresight = this.#foresight
@@ -331,9 +350,12 @@ class Search<State, Input, Output> {
   }
 
   /**
-   * Records a visit to a search node, and returns whether the node is worth exploring. Returns false if an
-   * earlier node had the same model state and completed operations, and used only a subset of this node's
-   * unknown-outcome operations. The earlier node could reach everything that this node can.
+   * Records a visit to a search node, and returns whether the node is worth exploring.
+   *
+   * The search compares the node with earlier nodes that had the same model state and had ordered the same
+   * completed operations. Such nodes differ only in which operations with an unknown outcome they have used.
+   * If an earlier node used a subset of the ones that this node uses, the result is false. That earlier node
+   * could reach everything that this node can.
    */
   #isNew({ first, ahead, text, spent }: Configuration<State>): boolean {
     const point = `${first}:${ahead.join()}:${text}`

@@ -10,8 +10,8 @@ export type MethodOutput = { readonly returned: unknown } | { readonly threw: st
 export type MethodTransition<State> = readonly [state: State, output: MethodOutput]
 
 /**
- * Specifies an object method by method, for {@link modelFromMethods}. A method returns undefined for invalid
- * arguments.
+ * Describes an object's behaviour as one function per method, for {@link modelFromMethods}. Each function
+ * returns the next state and the call's output, or undefined if the arguments are invalid.
  */
 export interface MethodSpecs<State> {
   readonly name: string
@@ -25,14 +25,19 @@ export interface MethodSpecs<State> {
   /** Returns a string that identifies the state. Default: {@link canonicalJsonOf}. */
   readonly identify?: (state: State) => string
   /**
-   * Pruning hints per method, for objects whose state only grows. Each returns true if the method can never
-   * return `returned` from this state or a later one. Omit methods that allow no such conclusion. Only
-   * affects speed; see `foresight` in {@link SequentialModel}.
+   * Optional functions, one per method, that speed up the linearizability search for an object whose state
+   * only grows. A function returns true if its method can never return the value `returned`, either in
+   * `state` or in any later state. Omit a method if this cannot be determined for it. See `foresight` in
+   * {@link SequentialModel}.
    */
   readonly past?: {
     readonly [member: string]: (state: State, returned: unknown, args: ReadonlyArray<unknown>) => boolean
   }
-  /** Returns whether a call with these arguments can only grow the state. Default: true for all calls. */
+  /**
+   * Returns true if a call with these arguments never shrinks the state, as when adding a non-negative number
+   * to a counter. The `past` functions are used only if this holds for every call on the object. Default:
+   * true for all calls.
+   */
   readonly isGrowth?: (args: ReadonlyArray<unknown>) => boolean
 }
 

@@ -3,8 +3,8 @@ import type { CallRecord } from "../cluster/caller.ts"
 import type { CallOutput } from "../workloads/workload.ts"
 
 /**
- * A command's position in the log or in a primary's history, and the result that sequential execution gives
- * there.
+ * The expected result of one command, obtained by replaying all commands one at a time. Also holds the
+ * command's position in the log, or in the primary's sequence of writes.
  */
 export interface ReferenceExecution {
   readonly seq: number
@@ -98,8 +98,9 @@ function checkResult(record: CallRecord, executed: ReadonlyArray<ReferenceExecut
 }
 
 /**
- * Checks real-time order. Sweeps the calls by start time, tracking the highest position among the calls that
- * have already returned.
+ * Checks that a call that returned before another call started also comes earlier in the log. Visits the
+ * calls in order of start time, and tracks the highest log position among the calls that have already
+ * returned.
  */
 function checkRealTime(
   records: ReadonlyArray<CallRecord>,

@@ -22,12 +22,15 @@ export class UnlinearizedCalls<Input, Output> {
   /** The return times of the completed calls, in ascending order. */
   readonly #returns: Float64Array
   /**
-   * For each call with an unknown outcome, the id of the previous such call that has the same input. These
-   * calls are interchangeable, so the search tries only the earliest one.
+   * For each call with an unknown outcome, the id of the previous call that has the same input and also has
+   * an unknown outcome. Such calls are interchangeable, so the search tries only the earliest remaining one.
    */
   readonly #twins: Int32Array
   readonly #isRemoved: Uint8Array
-  /** Linked-list pointers, indexed by call id. The last two slots are the heads of the two lists. */
+  /**
+   * The "next" pointers of two linked lists, indexed by call id. One list holds the completed calls, and the
+   * other holds the calls with an unknown outcome. The last two array slots are the heads of the lists.
+   */
   readonly #next: Int32Array
   readonly #previous: Int32Array
 
@@ -60,15 +63,18 @@ export class UnlinearizedCalls<Input, Output> {
     return this.#operations[id] as Operation<Input, Output> // ids come from this class
   }
 
-  /** Returns the call's index in the order of return times, or {@link NO_INDEX} for an indeterminate call. */
+  /**
+   * Returns the call's index when the completed calls are sorted by return time. Returns {@link NO_INDEX} if
+   * the call's outcome is unknown.
+   */
   rank(id: number): number {
     return this.#ranks[id] ?? NO_INDEX
   }
 
   /**
-   * Returns the ids of the completed calls that the search may order next. These are the remaining calls that
-   * started no later than a given return. `rank` is the index of that return among all return times, in
-   * ascending order.
+   * Returns the ids of the completed calls that the search may order next. A call qualifies if it is not
+   * ordered yet and started no later than a cutoff time. The cutoff is the return time at index `rank` in the
+   * sorted list of all return times.
    */
   eligible(rank: number): ReadonlyArray<number> {
     return this.#takeWhile(this.count, ({ call }) => call <= this.#returnTimeOf(rank))

@@ -20,7 +20,7 @@ import type { CallOutput, Workload, WorkloadCall } from "../workloads/workload.t
 export interface CallRecord {
   readonly id: string
   readonly caller: string
-  /** Id of the client incarnation that made the call. */
+  /** Id of the client that made the call. A client gets a new id each time it restarts. */
   readonly client: string
   readonly call: WorkloadCall
   /** Read consistency of a query, in modes that offer a choice. Undefined for commands. */
@@ -29,8 +29,8 @@ export interface CallRecord {
   returnedAtMs: number | undefined
   output: CallOutput | undefined
   /**
-   * The position in the log, or in the primary's history, at which the call was executed, as reported to the
-   * client.
+   * The call's position in the execution order, as reported to the client. Depending on the replication mode,
+   * this is a position in the log or in the primary's sequence of writes.
    */
   seq: number | undefined
   /** All errors that the caller received, including those of retries. */
@@ -50,15 +50,18 @@ export interface SimulatedCallerOptions {
   /** Mean pause between two calls. */
   readonly thinkMs: number
   /**
-   * If true, the caller sends only queries. Its client then has no pending command whose failure would reveal
-   * a failover.
+   * If true, the caller sends only queries and no commands. The client then cannot learn about a failover
+   * from a failing command.
    */
   readonly onlyReads?: boolean
   /** Read consistency of the caller's queries, in modes that offer a choice. */
   readonly reads?: Reads
   /** Marks the caller's calls as long-running, like calls that perform external I/O. */
   readonly isLong?: boolean
-  /** Returns true if the call's outcome may stay unknown forever. Such a call is not retried. */
+  /**
+   * Returns true if retrying the call may never reveal whether it took effect. The caller does not retry such
+   * a call.
+   */
   readonly isHopeless?: (record: CallRecord) => boolean
   readonly onRecord: (record: CallRecord) => void
 }

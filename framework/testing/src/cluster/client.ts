@@ -23,7 +23,10 @@ import type { SimulatedNetwork } from "./network.ts"
 import type { Random } from "../simulator/random.ts"
 import type { EventSchedule } from "../simulator/schedule.ts"
 
-/** Tick interval while the protocol has pending work. Same as in production. */
+/**
+ * Interval between the timer ticks that the client protocol receives while it has pending work. The
+ * production client uses the same interval.
+ */
 const TICK_MS = 20
 
 /**
@@ -49,8 +52,8 @@ export type SimulatedCommandResult =
   | { readonly _tag: "Abandoned" }
 
 /**
- * The version of the actor classes that one client was built with. Used to simulate a client whose classes
- * declare a different replication mode than the replicas run.
+ * Makes one simulated client use a different replication mode than the replicas. This simulates a client that
+ * was built with a different version of the actor classes.
  */
 export interface ClientModeOverride {
   readonly mode: ReplicationMode
@@ -72,7 +75,7 @@ export interface SimulatedClientOptions {
   readonly log: SimulatedLog
   readonly random: Random
   readonly toReplica: (from: string, replica: ReplicaId, bytes: Uint8Array) => void
-  /** Returns whether the NATS server sees the replica's process as subscribed. */
+  /** Returns whether the simulated NATS server believes that the replica is subscribed to client requests. */
   readonly isListening: (replica: ReplicaId) => boolean
   readonly copiedRoster: () => Roster
 }

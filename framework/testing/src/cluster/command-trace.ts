@@ -16,7 +16,10 @@ export function stubTracingObserver(replica: ReplicaId): CommandObserver {
   }
 }
 
-/** Encodes a command id as a fake traceparent. Every second command is flagged as sampled. */
+/**
+ * Encodes a command id as a fake W3C traceparent header. The header's "sampled" flag is set for every other
+ * command.
+ */
 export function encodeCommandIdAsTraceparent(id: string): string {
   return `${id.padEnd(TRACE_FLAGS_OFFSET)}0${id.charCodeAt(id.length - 1) % 2}`
 }

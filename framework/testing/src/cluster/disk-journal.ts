@@ -38,7 +38,10 @@ export class DiskJournal {
   #records: Array<Uint8Array> = []
   #unsynced: Array<JournalWrite & { readonly done: (write: number) => void }> = []
   #isSyncing = false
-  /** Incremented whenever unsynced writes are discarded, to cancel their scheduled sync. */
+  /**
+   * A counter that is incremented whenever unsynced writes are discarded. A scheduled sync does nothing if
+   * the counter has changed since the sync was scheduled.
+   */
   #generation = 0
   #backup: { readonly first: number; readonly records: ReadonlyArray<Uint8Array> } = { first: 1, records: [] }
 
@@ -96,8 +99,8 @@ export class DiskJournal {
   }
 
   /**
-   * Simulates a bit flip in a random record. Recovery cannot distinguish that from a torn write, so the
-   * journal is truncated there.
+   * Simulates a bit flip in a random record, by discarding that record and all later records. A real journal
+   * is truncated in the same way when it is reopened and finds a bad checksum.
    */
   corrupt(): void {
     if (this.#records.length > 0)

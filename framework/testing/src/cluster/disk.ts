@@ -30,7 +30,10 @@ export class SimulatedDisk implements CheckpointReader, TransferSource {
   readonly #schedule: EventSchedule
   readonly #random: Random
   readonly #name: string
-  /** Retained checkpoints, from the oldest that a peer may request to the newest. */
+  /**
+   * The checkpoints on this disk, oldest first. An old checkpoint is retained for as long as a peer may
+   * request it.
+   */
   #checkpoints: ReadonlyArray<StoredCheckpoint> = []
   #pending: Array<CheckpointChanges> = []
   /** Changes that could not be written because the disk was full. */
@@ -43,8 +46,9 @@ export class SimulatedDisk implements CheckpointReader, TransferSource {
   readonly #readAtMs = new Map<number, number>()
   readonly journal: DiskJournal
   /**
-   * The condition of the disk that the replica is told at its next start: first start, intact or lost. As in
-   * production, a restored backup or a truncated journal is reported as intact.
+   * The disk condition that is reported to the replica at its next start: `first-start`, `intact` or `lost`.
+   * A disk that was restored from a backup, or whose journal was truncated, is still reported as `intact`, as
+   * in production.
    */
   state: DiskState = "first-start"
   #backupState: DiskState = "lost"
@@ -62,8 +66,8 @@ export class SimulatedDisk implements CheckpointReader, TransferSource {
     readonly random: Random
     readonly name: string
     /**
-     * A separate random generator for the journal. With it, the journal does not change the random numbers
-     * drawn in replication modes that have no journal.
+     * A separate random number generator for the journal. If the journal shared the disk's generator, it
+     * would alter the random sequence in simulations of replication modes that do not use a journal.
      */
     readonly journalRandom: Random
   }) {
@@ -93,7 +97,10 @@ export class SimulatedDisk implements CheckpointReader, TransferSource {
     return this.#newest?.rows.get(id)
   }
 
-  /** Position of the oldest checkpoint that a peer has read within `RECENT_READ_MS`. */
+  /**
+   * Log position of the oldest checkpoint that a peer has read in the last `RECENT_READ_MS` milliseconds.
+   * Undefined if no peer has read a checkpoint in that time.
+   */
   get fetched(): number | undefined {
     const recent = [...this.#readAtMs].filter(([, atMs]) => this.#schedule.nowMs - atMs < RECENT_READ_MS)
     return recent.length === 0 ? undefined : Math.min(...recent.map(([seq]) => seq))
@@ -130,7 +137,10 @@ export class SimulatedDisk implements CheckpointReader, TransferSource {
     })
   }
 
-  /** Allows checkpoints below this position to be deleted: no peer will start fetching them. */
+  /**
+   * Allows the disk to delete the checkpoints before log position `below`. Call this once no peer will start
+   * to fetch those checkpoints.
+   */
   release(below: number): void {
     this.#floor = below
   }
@@ -157,8 +167,9 @@ export class SimulatedDisk implements CheckpointReader, TransferSource {
   }
 
   /**
-   * Replaces all checkpoints with a fetched one and clears the journal. Keeps the old checkpoints if any
-   * required bucket is missing.
+   * Installs a checkpoint that was fetched from a peer: clears the journal, and replaces all stored
+   * checkpoints with the fetched one. If part of the fetched checkpoint is missing from the disk, the journal
+   * is still cleared but the old checkpoints are kept.
    */
   install(checkpoint: StagedCheckpoint): void {
     const { seq, header, buckets } = checkpoint
@@ -193,7 +204,10 @@ export class SimulatedDisk implements CheckpointReader, TransferSource {
     this.journal.clear()
   }
 
-  /** Erases the checkpoints and the probation marker, and marks the disk as lost. */
+  /**
+   * Erases the checkpoints, and marks the disk as lost. Also erases the record that the replica is on
+   * probation (barred from voting after a state repair).
+   */
   forgetCheckpoints(): void {
     this.state = "lost"
     this.#checkpoints = []
@@ -229,7 +243,10 @@ export class SimulatedDisk implements CheckpointReader, TransferSource {
     this.journal.rollBack()
   }
 
-  /** The position up to which all records are on the disk, in the journal or in a checkpoint. */
+  /**
+   * The position of the last record that the disk holds durably, either in the journal or as part of a
+   * checkpoint.
+   */
   get lastPosition(): number {
     return Math.max(this.#newest?.seq ?? 0, this.journal.last)
   }

@@ -17,7 +17,8 @@ export interface SimulatedExecutorOptions {
   readonly replica: ReplicaId
   readonly random: Random
   /**
-   * Milliseconds that pass on the clock that commands read (`context.now`) per millisecond of simulated time.
+   * Speed of the clock that commands read (`context.now`), relative to simulated time. For example, 2 makes
+   * that clock run twice as fast.
    */
   readonly timeRate: number
   /** Fraction of executions that are slow. */
@@ -35,7 +36,10 @@ export interface SimulatedExecutorOptions {
  * result.
  */
 export class SimulatedExecutor {
-  /** Random id of the replica's current incarnation. Changes each time the replica starts. */
+  /**
+   * Random id of the replica's current process lifetime (incarnation). The id changes each time the replica
+   * starts.
+   */
   incarnation = ""
   readonly #options: SimulatedExecutorOptions
   #executor: Executor | undefined
@@ -44,7 +48,10 @@ export class SimulatedExecutor {
     this.#options = options
   }
 
-  /** Creates a fresh executor and incarnation id when the replica starts. */
+  /**
+   * Creates a new command executor, and a new random id for this lifetime of the replica's process. Call this
+   * each time the replica starts.
+   */
   startIncarnation(definitions: ReadonlyMap<string, ActorDefinition>): void {
     const { random, schedule, timeRate, state } = this.#options
     this.incarnation = `${random.bits().toString(36)}${random.bits().toString(36)}`

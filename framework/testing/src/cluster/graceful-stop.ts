@@ -3,8 +3,8 @@ import type { SimulatedReplica } from "./replica.ts"
 import type { EventSchedule } from "../simulator/schedule.ts"
 
 /**
- * Interval at which a stopping replica's protocol is told again to leave the group (the `Leave` input).
- * Production uses 5 ms.
+ * Interval at which the simulator repeats its request that a stopping replica leave the group. The request is
+ * the protocol's `Leave` input. Production repeats the request every 5 ms.
  */
 const LEAVE_RESEND_MS = 20
 

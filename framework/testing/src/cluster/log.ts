@@ -10,7 +10,7 @@ export type SimulatedAppendResult =
   | { readonly _tag: "AppendUnknown" }
   | undefined
 
-/** The log's id and bounds, as reported to a reader that attaches. */
+/** The log's id and its first and last positions, as reported to a reader that connects to the log. */
 export interface SimulatedLogState {
   readonly logId: string
   readonly firstSeq: number
@@ -26,9 +26,11 @@ interface Branch {
 const START_NS = 1_700_000_000_000_000_000n
 
 /**
- * A simulated JetStream log with its known failure modes. It can be unavailable or full, accept an entry
- * without acknowledging it, move its clock backwards on a leader change, and report stale bounds. On request
- * it also violates its guarantees by losing, rewriting or forking entries.
+ * A simulated JetStream log, with the failure modes of the real one. The log can be unavailable or full, and
+ * can accept an entry without acknowledging it. Its clock can move backwards when the leader changes. It can
+ * report an outdated last position.
+ *
+ * A test can also make the log violate its guarantees by losing, rewriting or forking entries.
  */
 export class SimulatedLog {
   readonly #schedule: EventSchedule
@@ -54,7 +56,10 @@ export class SimulatedLog {
   #skewNs = 0n
   #sealed = false
   #outageAfterAttachMs = 0
-  /** Probability that an accepted entry gets no reply, or an `AppendUnknown` reply. */
+  /**
+   * Probability that the log stores an entry but the acknowledgement is lost. The sender then gets either no
+   * reply or an `AppendUnknown` reply.
+   */
   ackLossRate = 0
 
   /**
@@ -102,7 +107,10 @@ export class SimulatedLog {
     this.#firstSeq = Math.max(this.#firstSeq, below)
   }
 
-  /** Returns the log's id and bounds. If `mayBeStale` is set, `lastSeq` is sometimes out of date. */
+  /**
+   * Returns the log's id and its first and last positions, as `node` sees them. If `mayBeStale` is set, the
+   * last position (`lastSeq`) is sometimes out of date.
+   */
   state(node: string, mayBeStale: boolean): SimulatedLogState {
     const { logId, entries } = this.#branch(node)
     const stale = mayBeStale && this.#random.chance(0.2) ? this.#random.integer(0, 5) : 0
@@ -152,7 +160,10 @@ export class SimulatedLog {
     this.#skewNs = BigInt(Math.round(skewMs * 1e6))
   }
 
-  /** Starts an outage of `forMs` right after the next reader attaches, before it has read anything. */
+  /**
+   * Arranges a log outage that lasts `forMs`. The outage starts when the next reader connects, before that
+   * reader has received any entry.
+   */
   failAfterNextAttach(forMs: number): void {
     this.#outageAfterAttachMs = forMs
   }
@@ -183,7 +194,10 @@ export class SimulatedLog {
     return lost.length
   }
 
-  /** Makes this node's server omit the next appended entry, or deliver different bytes for it. */
+  /**
+   * Corrupts the next appended entry, but only for the reader `node`. That node either does not receive the
+   * entry (`"missing"`) or receives different bytes (`"rewritten"`).
+   */
   tamper(node: string, how: "missing" | "rewritten"): void {
     const seq = this.#branch(node).entries.length + 1
     let tampered = this.#tampered.get(node)
@@ -251,7 +265,10 @@ class Reader {
     this.#next = options.from
   }
 
-  /** Schedules a delivery if an entry is available. */
+  /**
+   * Schedules the delivery of the next log entries to this reader, if the log has an entry that the reader
+   * has not received yet.
+   */
   pump(): void {
     if (this.#scheduled || this.isDead || this.#closed) return
     if (this.#options.entry(this.#next) === undefined) return

@@ -8,7 +8,9 @@ export interface NetworkRates {
    * delay of 0.1 ms.
    */
   readonly delayMeanMs: number
-  /** Fixed latency added to every message's delay, to simulate distant sites. Default: 0. */
+  /**
+   * Fixed latency added to every message's delay, to simulate machines in distant data centres. Default: 0.
+   */
   readonly latencyMs?: number
   readonly loss: number
   readonly duplication: number
@@ -50,7 +52,10 @@ export class SimulatedNetwork {
   readonly #cuts = new Map<string, number>()
   /** Message counts: randomly lost, duplicated, dropped by a cut link, and delivered. */
   readonly counts = { lost: 0, doubled: 0, cut: 0, delivered: 0 }
-  /** Called for each message that is randomly lost (`delayMs` is 0) or unusually delayed. */
+  /**
+   * Called for each message that the network randomly loses or delays for unusually long. For a lost message,
+   * `delayMs` is 0.
+   */
   onLossOrDelay: ((from: string, to: string, delayMs: number) => void) | undefined
   #healed = false
 

@@ -35,13 +35,17 @@ export interface SimulatedOperatorOptions {
    * simulation makes Byzantine.
    */
   readonly mayVote: (index: number) => boolean
-  /** Returns whether the group can currently do without this replica. */
+  /**
+   * Returns whether the replica with this index can be removed from the voters now without endangering the
+   * group.
+   */
   readonly mayLeave: (index: number) => boolean
 }
 
 /**
- * Simulates operators who change the roster by appending log entries. Also maintains the roster copy in the
- * log's metadata, which lags behind the log.
+ * Simulates operators who change the roster (the group's membership list) by appending log entries. This
+ * class also maintains the copy of the roster in the log's metadata. It updates that copy some time after
+ * each change.
  */
 export class SimulatedOperator {
   /**
@@ -49,7 +53,10 @@ export class SimulatedOperator {
    * do not read the log's entries see only this copy, which may be out of date.
    */
   copy: Roster
-  /** Log position of the roster in `copy`. Undefined for the initial roster. */
+  /**
+   * Log position of the entry that introduced the roster held in the `copy` field. Undefined while `copy`
+   * holds the initial roster, which has no log entry.
+   */
   copySince: number | undefined
   /** Number of roster changes that took effect. */
   changes = 0
@@ -85,8 +92,8 @@ export class SimulatedOperator {
   }
 
   /**
-   * Updates the copy of the roster in the log's metadata to the current roster. Later roster changes are
-   * copied there without delay.
+   * Called when the simulation stops injecting faults. Copies the current roster to the log's metadata. From
+   * then on, every roster change is copied to the metadata without delay.
    */
   heal(): void {
     this.#healed = true
@@ -94,8 +101,8 @@ export class SimulatedOperator {
   }
 
   /**
-   * Returns an entry with a bogus roster for the next epoch, to be appended by a sender that is not an
-   * operator.
+   * Returns a forged log entry that replaces all voters with unknown replicas. The simulator appends the
+   * entry as an ordinary client, to test that replicas accept roster changes only from operators.
    */
   forgeRosterEntry(): Buffer {
     const { epoch, voters } = this.#readLog()

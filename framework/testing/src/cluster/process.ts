@@ -13,7 +13,10 @@ const DEFER_MS = 10
 export class SimulatedProcess {
   readonly #schedule: EventSchedule
   readonly #name: string
-  /** Incremented on each start and crash, so that inputs for an earlier incarnation are dropped. */
+  /**
+   * A counter that increases each time the process starts or crashes. A queued input remembers the counter's
+   * value, and is dropped if the value has changed by the time the input would run.
+   */
   #incarnation = 0
   #paused = false
   /** Inputs that arrived while the process was paused. */

@@ -45,8 +45,9 @@ export interface SimulatedReplicaEnvironment {
  */
 export interface SimulatedReplicaHooks {
   /**
-   * Called whenever the replica creates its protocol. `header` belongs to the checkpoint being restored, if
-   * any. Returns the mode-specific protocol options.
+   * Called whenever the replica creates a new instance of its replication protocol, for example at a restart.
+   * Returns the mode-specific options for that instance. `header` is the header of the checkpoint that the
+   * replica is restoring, or undefined if there is no such checkpoint.
    */
   onStart(
     header: Uint8Array | undefined,
@@ -56,11 +57,17 @@ export interface SimulatedReplicaHooks {
    * implementation may alter the outputs, for example to simulate a Byzantine replica.
    */
   step(protocol: ReplicaProtocol, input: ReplicaInput, now: ClockReading): ReadonlyArray<ReplicaOutput>
-  /** Called just before the replica performs an output. */
+  /**
+   * Called just before the replica carries out an action that its protocol requested, such as sending a
+   * message or writing to disk.
+   */
   onOutput?(output: ReplicaOutput): void
   /** Called after the protocol has processed log entries. */
   onEntriesRead?(status: ReplicaStatus): void
-  /** Executes commands that only this replica runs, and calls `done` after a simulated delay. */
+  /**
+   * Executes a batch of commands, and calls `done` with the result after a simulated delay. Used in
+   * replication modes in which only one replica executes each command.
+   */
   execute?(execution: ExecutionRequest, done: (executed: ExecutionResult) => void): void
   /** Overrides how the replica serves a checkpoint to a peer, for example to corrupt it. */
   serve?(disk: TransferSource, request: TransferRequest): ReadonlyArray<TransferReply>
@@ -83,6 +90,9 @@ export interface SimulatedReplicaOptions extends SimulatedReplicaEnvironment {
   >
   readonly disk: SimulatedDisk
   readonly random: Random
-  /** Generates the replica's clock speed relative to virtual time. Called on each start. */
+  /**
+   * Returns a random speed for the replica's clock, where 1 is the speed of simulated time. Called each time
+   * the replica starts.
+   */
   readonly generateClockRate: (random: Random) => number
 }

@@ -40,15 +40,19 @@ export class SimulatedReplica {
   /** Number of times the replica discarded its state and rejoined because it disagreed with its peers. */
   repairs = 0
   /**
-   * Length of the log when the replica last replaced its state, either by discarding the state and rejoining
-   * the group or by installing a peer's checkpoint.
+   * The number of entries that the log had when this replica last replaced its whole state. A replica
+   * replaces its state when it discards the state to rejoin the group, or when it installs a peer's
+   * checkpoint.
    */
   repairedAtSeq = 0
   /** Time at which the replica last applied entries or halted. */
   activeAtMs = 0
   /** Number of checkpoints fetched from peers. */
   transfers = 0
-  /** Set if an operator stopped the replica, so that the end of a fault does not restart it. */
+  /**
+   * True if an operator has taken the replica out of service. The simulator then does not restart the replica
+   * when a fault ends.
+   */
   isRetired = false
   readonly #options: SimulatedReplicaOptions
   readonly #process: SimulatedProcess
@@ -86,7 +90,8 @@ export class SimulatedReplica {
   }
 
   /**
-   * Creates the protocol from the checkpoint on disk, or from an empty state if that checkpoint is corrupt.
+   * Creates the replica's protocol instance, with its state restored from the checkpoint on disk. If that
+   * checkpoint is corrupt, the instance starts with an empty state.
    */
   #restoreProtocol(takesOverAt?: number): ReplicaProtocol {
     const { mode, settings, disk } = this.#options
@@ -182,7 +187,10 @@ export class SimulatedReplica {
     this.#receive("peer", () => this.#step({ _tag: "Peer", from, bytes }))
   }
 
-  /** Delivers an operator's request: a hand-over, a new roster, or a graceful stop. */
+  /**
+   * Delivers an operator's request to the replica. The request is to hand over the primary role, to adopt a
+   * new roster (membership list), or to stop gracefully.
+   */
   request(input: ReplicaInput & { readonly _tag: "HandOver" | "Leave" | "Roster" }): void {
     this.#receive("a request", () => this.#step(input))
   }

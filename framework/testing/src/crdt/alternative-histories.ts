@@ -4,19 +4,25 @@ import { type WriteOp, LWW_FIELDS } from "./write-ops.ts"
 type WriteOps = ReadonlyArray<WriteOp>
 
 /**
- * Maximum number of ambiguous write conflicts per actor whose possible resolutions the checker tries. If an
- * actor's value can only be explained by a further conflict, the check fails.
+ * Limits the checker's search for a write history that explains an actor's value after a disk loss. Some
+ * write conflicts then have two acceptable results. The checker tries every combination of results for at
+ * most this many conflicts per actor. If no combination explains the value, the check fails.
  */
 const AMBIGUITIES_MAX = 12
 const ASSIGNMENTS = new Set<string>(["latest", ...LWW_FIELDS])
 
 /**
- * Generates variants of the write history `ops` whose results are also acceptable after a disk loss.
+ * Generates variants of the write history `ops`. After a disk loss, the checker accepts an actor's value if
+ * one of these variants explains the value.
  *
- * A replica that lost data may write without having seen operations that its peers have already compacted.
- * Such a write has two acceptable anomalies. A removal of a counter may leave another writer's increments in
- * place, although the removing replica had seen some of them. An assignment may win over concurrent
- * assignments with later timestamps, because compaction discarded those timestamps.
+ * A replica that lost data may make a write without having seen operations that its peers have already
+ * compacted. Such a write may cause two acceptable anomalies:
+ *
+ * If the write removes a counter, the increments of another writer may survive, even increments that the
+ * removing replica had seen.
+ *
+ * If the write assigns a value, it may win over concurrent assignments that have later timestamps, because
+ * compaction discarded those timestamps.
  *
  * Generates nothing if `ops` contains no such write.
  */

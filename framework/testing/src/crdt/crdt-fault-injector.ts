@@ -16,7 +16,10 @@ const STOPPED_MS_MAX = 5000
 export class CrdtFaultInjector {
   readonly #world: World<CrdtScenario>
   readonly #errorsMsMax: ReadonlyArray<number>
-  /** Constant clock skew by replica. Without a fault, any two clocks are within `clockErrorMs`. */
+  /**
+   * The constant offset of each replica's wall clock, by replica index. Unless a clock fault is active, any
+   * two clocks differ by at most the scenario's `clockErrorMs`.
+   */
   readonly #skewsMs: Array<number> = []
   /** Additional clock offset by replica, during a clock fault. */
   readonly #clockErrorsMs = new Map<number, number>()

@@ -91,8 +91,9 @@ function generateLongSplit(random: Random, worldMs: number): Fault {
 }
 
 /**
- * Sometimes adds a second fault at the moment a replica restarts: isolation from its peers after a disk loss,
- * or a clock set back after a crash.
+ * Returns `fault`, sometimes followed by a second fault that starts when the affected replica restarts. After
+ * a disk loss, the second fault cuts the replica off from its peers. After a crash, the second fault sets the
+ * replica's clock back.
  */
 function withFollowUpFault(random: Random, fault: Fault): ReadonlyArray<Fault> {
   const isDiskLoss = DISK_LOSS_FAULTS.has(fault.kind)

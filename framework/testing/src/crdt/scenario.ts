@@ -2,7 +2,10 @@ import type { Conflicts } from "@lockstep/replication"
 import { REPLICA_FAULTS, CLIENT_FACING_REPLICA_FAULTS } from "../faults/faults.ts"
 import type { Scenario } from "../simulator/scenario.ts"
 
-/** A scenario for a CRDT mode: multi-master, or the base of a leaderless scenario. */
+/**
+ * A simulation scenario for a replication mode that merges concurrent writes with CRDTs. The multi-master
+ * mode uses this type directly, and the leaderless mode extends it.
+ */
 export interface CrdtScenario extends Scenario {
   readonly setting: CrdtSetting
 }
@@ -14,7 +17,10 @@ export interface CrdtSetting {
   /** Fraction of executions that are slow, like commands that wait for external I/O. */
   readonly lingering: number
   readonly bufferedRecordsMax: number
-  /** Whether replicas run with `acceptDataLoss`, the operator's override for lost disks. */
+  /**
+   * Whether replicas run with the `acceptDataLoss` option. With that option, a replica that lost its disk
+   * recovers without waiting for unreachable peers, so acknowledged writes may be lost.
+   */
   readonly acceptsDataLoss: boolean
 }
 

@@ -123,8 +123,9 @@ function change(
 }
 
 /**
- * Returns a class with plain last-write-wins fields. Each command also adds a field named after its operation
- * id, so that the state shows which operations it contains.
+ * Returns an actor class with plain last-write-wins fields. Each command also adds a new field to the actor,
+ * named after the command's operation id. The field names therefore show which operations the actor's state
+ * contains.
  */
 function latestClass(onError: OnError): ActorClass {
   @Replicated({

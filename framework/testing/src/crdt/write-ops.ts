@@ -18,7 +18,7 @@ export type CrdtWorkloadCommandResult = {
   readonly act: string
   readonly of: string
   readonly amount: number
-  /** Ids of the operations that the actor contained before this command. */
+  /** Ids of the operations that had already been applied to the actor when this command ran. */
   readonly saw: ReadonlyArray<string>
 }
 
@@ -37,7 +37,11 @@ export interface WriteOp
   readonly stamp: HlcTimestamp
   /** Virtual time at which the operation was recorded. */
   readonly atMs?: number
-  /** True if the writing replica ran on a restored disk, ran with `acceptDataLoss`, or was retired. */
+  /**
+   * True if this write may conflict with operations that other replicas have already compacted. That can
+   * happen after a disk loss, or if the writing replica was removed from the group. The checkers accept
+   * additional results for such a write.
+   */
   readonly isAfterLoss: boolean
   /** Index of the command among the commands that were written together in one journal record. */
   readonly index: number

@@ -13,7 +13,10 @@ export interface BrokenLogFault {
    * kinds that affect a single replica.
    */
   readonly target: number
-  /** If true, the log rejects appends afterwards, so that no new entry can reveal the loss of old ones. */
+  /**
+   * If true, the log rejects all appends after this fault. Replicas then have to detect lost entries without
+   * the help of any new entry.
+   */
   readonly sealed: boolean
 }
 

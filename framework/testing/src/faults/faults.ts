@@ -29,8 +29,9 @@ export const REPLICA_FAULTS = [
 ] as const
 
 /**
- * Extra faults for modes whose replicas serve clients directly: slow syncs that delay replies (`disk-slow`),
- * a replica that only clients can reach (`aside`), and a graceful stop (`stop`).
+ * Extra fault kinds for replication modes in which clients send calls directly to replicas. `disk-slow` slows
+ * down disk syncs, which delays replies. `aside` cuts a replica off from its peers and the log, but not from
+ * clients. `stop` shuts a replica down gracefully.
  */
 export const CLIENT_FACING_REPLICA_FAULTS = ["disk-slow", "aside", "stop"] as const
 

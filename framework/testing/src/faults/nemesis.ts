@@ -46,7 +46,10 @@ export class Nemesis {
       schedule.after(brokenLog.atMs, `the log: ${brokenLog.kind}`, () => this.#breakLog())
   }
 
-  /** Restarts and reconnects everything. Entries that the log has lost stay lost. */
+  /**
+   * Ends the injected faults: repairs the network and the log, resumes paused replicas, and restarts crashed
+   * replicas. Entries that the log has lost stay lost.
+   */
   heal(): void {
     const { network, log, replicas, operator } = this.#world
     network.heal()

@@ -3,9 +3,12 @@ import { Random } from "./random.ts"
 import { MEMBERSHIP_CHANGE_KINDS, type Scenario } from "./scenario.ts"
 
 /**
- * Randomly adds spare replicas and roster changes to a scenario. This happens for about a third of the
- * scenarios whose faults the group must tolerate (purpose `"survive"`). In that case, `prepare` is first
- * called with this function's random generator, and returns the scenario to extend.
+ * Randomly adds spare replicas and membership changes to a scenario. Only scenarios whose faults the group
+ * must tolerate (purpose `"survive"`) are eligible, and about a third of those are changed.
+ *
+ * The optional callback `prepare` lets a replication mode adjust the scenario first. It is called only for a
+ * scenario that will be changed. It receives this function's random generator, and returns the scenario to
+ * extend.
  */
 export function withMembershipChanges<Of extends Scenario>(
   world: Of,

@@ -31,7 +31,10 @@ export interface SimulatedMode<
    * when it minimises a failing scenario.
    */
   shrinkCandidates(scenario: Of): Iterable<Of>
-  /** Returns the production mode, configured for this scenario. */
+  /**
+   * Returns the real replication mode object, as an application would create it, with the options that this
+   * scenario specifies.
+   */
   replication(scenario: Of): ReplicationMode
   /**
    * Creates the mode-specific state and hooks for one simulated run. Called before the replicas in `world`
@@ -54,7 +57,8 @@ export interface ModeSpecificRunHooks {
   /** Extra time that callers get to finish after the last fault. */
   readonly graceMs?: number
   /**
-   * Length of the quiet period at the end of the run. Default: long enough for the slowest message to arrive.
+   * Length of the final phase of the run, in which no calls are made and no faults are injected. The default
+   * is long enough for the slowest message to arrive.
    */
   readonly quietMs?: number
   /**
@@ -62,13 +66,16 @@ export interface ModeSpecificRunHooks {
    * modes that do not record roster changes in the log.
    */
   readonly operator?: { change(change: MembershipChange): void; readonly copy: Roster }
-  /** Generates the clock speed of a replica's next incarnation, relative to virtual time. */
+  /**
+   * Returns a random speed for a replica's clock, where 1 is the speed of simulated time. Called each time a
+   * replica starts.
+   */
   generateClockRate(random: Random): number
   /** Creates the mode-specific hooks for one replica. */
   hooksFor(replica: ReplicaId, index: number): SimulatedReplicaHooks
   /**
-   * Returns options for one caller of a client. By default a caller makes all kinds of calls, and its queries
-   * are linearizable.
+   * Returns the options for one simulated caller, which is one of several concurrent sources of calls within
+   * a client. By default, a caller sends both commands and queries, and its queries are linearizable.
    */
   callerOptions?(
     client: number,
@@ -89,8 +96,8 @@ export interface ModeSpecificRunHooks {
    */
   inject(fault: Fault, applyFault: ApplyFault): void
   /**
-   * Returns whether the delayed effect of an earlier fault, such as a disk rollback, may hit this replica
-   * now.
+   * Returns whether a fault of this kind may damage this replica now. The simulator calls this method for
+   * faults that do their damage some time after they start, such as a disk rollback.
    */
   allowsFault(kind: string, replica: number): boolean
   /** Returns whether an operator may make this replica a voter. Default: true. */
@@ -102,8 +109,10 @@ export interface ModeSpecificRunHooks {
 }
 
 /**
- * Injects a fault and counts it in the run's statistics. By default, uses the standard implementation for the
- * fault's kind. If the callback `how` is given, it injects the fault instead, and can pass a cleanup function
- * to `end` to undo the fault when its duration is over.
+ * Injects a fault and counts it in the run's statistics. Without `how`, the simulator uses its standard
+ * implementation for the fault's kind.
+ *
+ * `how` is a custom implementation of the fault. It receives a function `end`, with which it can register a
+ * cleanup function. The simulator calls the cleanup function when the fault's duration is over.
  */
 export type ApplyFault = (fault: Fault, how?: (end: (undo: () => void) => void) => void) => void

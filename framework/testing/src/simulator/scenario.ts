@@ -7,12 +7,19 @@ import type { NetworkRates } from "../cluster/network.ts"
 /** The class of faults that a scenario injects, which determines the guarantees to check. */
 export type ScenarioPurpose =
   /**
-   * At most f replicas are faulty at a time. Every result must be correct and every caller must be served.
+   * The number of faulty replicas stays within what the group is configured to tolerate. Every result must be
+   * correct and every caller must be served.
    */
   | "survive"
-  /** More than f replicas are faulty. Calls may fail, but must not return wrong results. */
+  /**
+   * More replicas are faulty than the group is configured to tolerate. Calls may fail, but must not return
+   * wrong results.
+   */
   | "exceed"
-  /** The log violates its guarantees. Replicas that can detect it must halt, and no result may be wrong. */
+  /**
+   * The log violates its guarantees, for example by losing entries. Every replica that can detect the
+   * violation must halt, and no call may return a wrong result.
+   */
   | "broken-log"
 
 /**
@@ -38,11 +45,12 @@ export interface Scenario {
   readonly deadlineMs: number
   readonly windowMax: number
   readonly sessionLimits: SessionLimits
-  /** Checkpoint interval in batches. 0 disables checkpoints. */
+  /** Number of command batches that a replica executes between two checkpoints. 0 disables checkpoints. */
   readonly checkpointEveryBatches: number
   /**
-   * Number of log entries that truncation keeps before the position of a checkpoint. The log is truncated
-   * only after f+1 replicas have stored that checkpoint. `EFFECTIVELY_UNLIMITED` disables truncation.
+   * Number of log entries before a checkpoint that are kept when the log is truncated. The log is truncated
+   * only after f+1 replicas have stored the checkpoint, where f is the number of tolerated faulty replicas.
+   * `EFFECTIVELY_UNLIMITED` disables truncation.
    */
   readonly truncationMargin: number
   /** Memory budget for caching actors that are already on disk. */
@@ -53,8 +61,9 @@ export interface Scenario {
   readonly sparesFromMs: number
   readonly changes: ReadonlyArray<MembershipChange>
   /**
-   * Milliseconds that pass on the clock that commands read (`context.now`) per millisecond of simulated time.
-   * Message delays and faults are not affected. Default: 1.
+   * Speed of the clock that commands read (`context.now`), as a multiple of simulated time. For example, 1000
+   * makes that clock advance one second per simulated millisecond. Message delays and faults are not
+   * affected. Default: 1.
    */
   readonly timeRate?: number
 }
@@ -90,6 +99,9 @@ export interface ScenarioConstraints {
    * check all results.
    */
   readonly oneBuild?: boolean
-  /** The mode options that the class declares. */
+  /**
+   * The replication options that the simulated class declares, such as quorum sizes. The scenario uses these
+   * options instead of randomly generated ones.
+   */
   readonly rules?: ReplicationMode["rules"]
 }

@@ -53,7 +53,10 @@ interface Event {
   readonly action: () => void
 }
 
-/** Running hash of a trace: two 32-bit FNV-1a hashes, cheap enough to include every event. */
+/**
+ * A running hash of all events in a simulated run. It consists of two 32-bit hashes in the style of FNV-1a,
+ * which are cheap enough to update for every event.
+ */
 class Trace {
   #a = 0x811c9dc5
   #b = 0x01000193

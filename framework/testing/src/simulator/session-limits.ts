@@ -2,13 +2,14 @@ import { SESSION_LIMITS, type SessionLimits } from "@lockstep/core"
 import { Random } from "./random.ts"
 
 /**
- * Generates random limits for the replicas' table of client sessions, which holds at most `sessionsMax`
- * sessions.
+ * Generates random limits for the replicas' table of client sessions. The table holds at most `sessionsMax`
+ * sessions, and retains each client's results until the client confirms receipt.
  *
- * For some seeds, replicas retain so few results that they have often evicted a result by the time the client
- * resends the request. For other seeds, each client may have so few bytes of unconfirmed results that
- * replicas postpone its commands. This function uses its own random generator, so it does not affect the
- * scenario's other random choices.
+ * Some seeds get a very small limit on the total size of all retained results. Replicas then often evict a
+ * result before the client resends its request. Other seeds get a very small limit per client. Replicas then
+ * postpone a client's commands until the client has confirmed its earlier results.
+ *
+ * This function uses its own random generator, so it does not affect the scenario's other random choices.
  */
 export function generateSessionLimits(seed: number, sessionsMax = SESSION_LIMITS.sessionsMax): SessionLimits {
   const random = new Random(`answers ${seed}`)

@@ -5,11 +5,11 @@ import { withChunksRemoved } from "./remove-chunks.ts"
 import type { Workload } from "../workloads/workload.ts"
 
 /**
- * Shrinks a failing run: returns the run of the smallest scenario found that still violates one of the same
- * rules.
+ * Minimises the scenario of a failing run. Returns the result of running the smallest scenario found that
+ * still violates at least one of the originally violated rules.
  *
- * Removes faults first, then clients, then operations, trying the largest reductions first. Stops when no
- * reduction still fails, or after `runsMax` runs (default: 300).
+ * The search removes faults first, then clients, then operations, and tries the largest reductions first. It
+ * stops when every smaller scenario passes, or after `runsMax` runs (default: 300).
  */
 export function shrinkScenario(
   failing: SimulationResult,

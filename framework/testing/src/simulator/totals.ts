@@ -14,7 +14,10 @@ export class Totals {
   failed = 0
   /** Number of calls whose outcome the caller never learned. */
   indeterminate = 0
-  /** Number of keys whose linearizability check exhausted its step budget. */
+  /**
+   * Number of runs whose linearizability check reached its limit on search steps, and therefore ended without
+   * a verdict.
+   */
   outOfSteps = 0
   /**
    * Number of runs that were executed a second time to check determinism, and produced the same event trace.
@@ -34,7 +37,10 @@ export class Totals {
    * (`exceed`), or a log that violates its guarantees (`broken-log`).
    */
   readonly purposes: Record<string, number> = {}
-  /** Statistics on primary changes. Empty for modes without a primary. */
+  /**
+   * Counters for events related to a change of primary, such as failovers and planned hand-overs, by name.
+   * Empty for replication modes that have no primary.
+   */
   readonly primaries: Record<string, number> = {}
 
   /** Adds one run to these totals. */

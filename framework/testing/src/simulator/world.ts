@@ -35,7 +35,10 @@ export interface World<Of extends Scenario = Scenario> {
   readonly faults: Readonly<Record<string, number>>
   /** Increments the counter for the fault kind `kind` in the run's `faults` statistics. */
   count(kind: string): void
-  /** Time at which the faults ended. 0 until then. */
+  /**
+   * Simulated time at which the simulator stopped injecting faults and repaired the cluster. The value is 0
+   * while faults are still being injected.
+   */
   readonly healedAtMs: number
   /** True once the callers have stopped. */
   readonly isOver: boolean

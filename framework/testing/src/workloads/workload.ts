@@ -23,8 +23,9 @@ export type CallOutput =
   | { readonly threw: string; readonly data?: CanonicalValue }
 
 /**
- * Defines the class that a simulation runs and the calls that clients make. A good workload has frequent
- * contention, conditional updates and reads: if results do not depend on command order, it finds no bugs.
+ * Defines the actor class that a simulation runs and the calls that clients make. A good workload has
+ * frequent contention, conditional updates and reads. A workload whose results do not depend on the order of
+ * commands finds no bugs.
  */
 export interface Workload {
   readonly name: string
@@ -38,17 +39,23 @@ export interface Workload {
   readonly determinism: Determinism
   /** Generates a caller's next call. */
   next(random: Random): WorkloadCall
-  /** Linearizability checker for this workload's histories. If undefined, only the log-order checker runs. */
+  /**
+   * Checks the calls of a run for linearizability. If undefined, the simulator only compares each result with
+   * a sequential replay of the log.
+   */
   readonly checkHistory: HistoryChecker | undefined
-  /** Names of the methods that the model does not cover. Their calls are omitted from the history. */
+  /**
+   * Names of the methods that the workload's sequential model does not cover. The linearizability check
+   * ignores calls to these methods.
+   */
   readonly unmodelled: ReadonlySet<string>
   /** Named predicates that must hold for every actor after every command. */
   readonly invariants: ReadonlyMap<string, (actor: object) => boolean>
 }
 
 /**
- * Checks a history for linearizability within `stepsMax` model steps per key. Returns undefined if the model
- * does not apply to this history.
+ * Checks a history of calls for linearizability against a sequential model. The search takes at most
+ * `stepsMax` steps per actor key. Returns undefined if the model does not apply to this history.
  */
 export type HistoryChecker = (
   operations: ReadonlyArray<Operation>,

@@ -7,7 +7,10 @@ import { linearizabilityCheckerFor, type Workload, type WorkloadCall } from "./w
 
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
 
-/** A counter that also exercises the context (time, random numbers) and large results. */
+/**
+ * A replicated counter. Additional methods test the command context (time and random numbers) and large
+ * results.
+ */
 @Replicated({ name: "simulation/Counter", version: 1, mode })
 class Counter {
   value = 0
@@ -34,14 +37,20 @@ class Counter {
     return String(this.value % 10).repeat(length)
   }
 
-  /** Returns the class version with the value, to reveal which build served the call. */
+  /**
+   * Returns the class's version number and the counter's value. The version number reveals whether the old or
+   * the new code served the call.
+   */
   @Query()
   edition(): ReadonlyArray<number> {
     return [1, this.value]
   }
 }
 
-/** Version 2 of the counter. Records the value at migration and the number of additions since. */
+/**
+ * Version 2 of the counter, used to test schema upgrades. It also stores the value that the counter had when
+ * it was migrated from version 1, and the number of `add` calls since that migration.
+ */
 @Replicated({
   name: "simulation/Counter",
   version: 2,

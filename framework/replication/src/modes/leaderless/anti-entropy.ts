@@ -31,8 +31,8 @@ export type PeerReadiness = Pick<LeaderlessPeerMessage<"Compared">, "isReady" | 
 interface Pass {
   readonly peer: ReplicaId
   /**
-   * The hash ranges whose digests differ from the peer's and whose actors have not yet been fetched with a
-   * `List` request. Undefined until the peer replies to `Compare`.
+   * The hash ranges that this replica still has to request with `List`, because their digests differ from the
+   * peer's digests. Undefined until the peer replies to `Compare`.
    */
   ranges: Array<number> | undefined
   ids: Array<string>
@@ -49,9 +49,9 @@ interface Pass {
 }
 
 /**
- * Repairs this replica's ranges by comparing digest trees with one peer at a time and fetching the rows that
- * differ. In the background it sends one request per tick. While the replica is starting or taking over
- * ranges, it sends the next request as soon as a reply arrives.
+ * Repairs this replica's data. The replica compares Merkle trees with one peer at a time, and fetches the
+ * rows that differ. Normally the replica sends one request per timer tick. While the replica is starting or
+ * copying newly assigned hash ranges, it sends the next request as soon as a reply arrives.
  */
 export class AntiEntropy {
   readonly #state: LeaderlessReplicaState
@@ -67,8 +67,9 @@ export class AntiEntropy {
   }
 
   /**
-   * The peers with which this replica has completed an anti-entropy pass in the current membership epoch. For
-   * the ranges that it owns, this replica has all data that such a peer held when that pass started.
+   * The peers with which this replica has completed an anti-entropy pass since the last membership change.
+   * After a completed pass, this replica has all the data that the peer held at the start of the pass. This
+   * guarantee covers only the hash ranges that this replica owns.
    */
   get compared(): ReadonlyMap<ReplicaId, PeerReadiness> {
     return this.#compared
@@ -130,8 +131,11 @@ export class AntiEntropy {
 
   /**
    * Returns whether this replica should fetch a hash range from its peers. The replica always fetches the
-   * ranges that it owns. While starting, it also fetches ranges that it owned before, until their new owners
-   * have copied them: its disk may have lost that data, and the new owners may still read from it.
+   * ranges that it owns.
+   *
+   * While starting, the replica also fetches a range that it owned before the last membership change, unless
+   * all new owners have already copied the range. The new owners may still read that range from this replica,
+   * and this replica's disk may have lost the data.
    */
   #wants(range: number): boolean {
     const { placement, replica, isReady, isPeerFilled } = this.#state

@@ -29,23 +29,26 @@ import { type ClientAttempt, InFlightBatch } from "./in-flight-batch.ts"
 import { effectiveQuorumRules } from "./effective-rules.ts"
 
 /**
- * Interval at which the client probes all replicas while calls are pending. A probe lists the attempts that
- * are still open, so replicas can free the stored results of all others. The client therefore also probes
- * after receiving `PROBE_BYTES` of results.
+ * Interval at which the client sends a liveness probe to all replicas while calls are pending. A probe also
+ * lists the client's unfinished batch attempts, which lets the replicas free the stored results of finished
+ * attempts. To free that memory sooner, the client also probes whenever it has received `PROBE_BYTES` of
+ * results.
  */
 const PROBE_MS = 250
 const PROBE_BYTES = 4 * 1024 * 1024
 /** The longest backoff before a request is sent again. */
 const RETRY_MS_MAX = 1000
 /**
- * If a coordinator has executed a batch but has not reached a write quorum this long after the attempt began,
- * the client suspects that the coordinator is cut off from the other replicas.
+ * Time that the client allows an attempt to reach a write quorum, measured from the start of the attempt. If
+ * the coordinator has executed the batch but has no quorum by then, the client suspects that the coordinator
+ * is cut off from the other replicas.
  */
 const STUCK_MS = 1500
 
 /**
- * Client protocol of the leaderless mode. Sends each batch to the first reachable owner of its actors. Fails
- * over to the next owner only when the previous attempt cannot take effect.
+ * Client protocol of the leaderless mode. Sends each batch to the first reachable replica among those that
+ * store the batch's actors. Fails over to the next such replica only when the previous attempt can never take
+ * effect.
  */
 export class LeaderlessClient<Call extends SubmittedCall> implements ClientProtocol<Call> {
   readonly #options: ClientOptions
@@ -55,8 +58,8 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
    */
   readonly #ownRules: QuorumRules
   /**
-   * The quorum settings (n, r, w) that the client uses. Derived from the settings that the replicas have
-   * published, and recomputed when the revision of those differs from `#revision`.
+   * The quorum settings (n, r, w) that the client uses, derived from the settings that the replicas have
+   * published. Recomputed whenever the published settings change, which `#revision` detects.
    */
   #rules: QuorumRules
   #revision: number | undefined
@@ -72,7 +75,10 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
    * The last id issued. Attempts, request transmissions and probes all take their ids from this one counter.
    */
   #lastNumber = 0
-  /** Recipients of the latest probe, by request token. */
+  /**
+   * Maps the request token of each message in the latest round of liveness probes to the replica that the
+   * message was sent to.
+   */
   #probes = new Map<number, ReplicaId>()
   #probeAtMs = Number.NEGATIVE_INFINITY
   #replyBytes = 0
@@ -142,9 +148,10 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
   }
 
   /**
-   * Returns the number of replicas that a batch must read from. A call may request its own `r`, which was
-   * validated only against the client's copy of the class. That value is therefore capped at the group's `n`,
-   * and raised to the group's `r` for a linearizable read.
+   * Returns the number of replicas that a batch must read from. A call may request its own `r`. The requested
+   * `r` was validated only against the client's version of the actor class, which may differ from the
+   * replicas' version. This method therefore caps `r` at the replicas' `n`. For a linearizable read, it also
+   * raises `r` to at least the configured read quorum.
    */
   #readQuorumOf({ r = this.#rules.r, reads }: InFlightBatch<Call>): number {
     return Math.min(this.#rules.n, reads === "linearizable" ? Math.max(r, this.#rules.r) : r)
@@ -211,10 +218,12 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
   }
 
   /**
-   * Returns whether the client should stop waiting for an attempt's coordinator and fence the attempt, that
-   * is, ask the witness replicas never to accept it. For an asynchronous command, a silent coordinator is not
-   * enough reason unless the caller has retried: the command may still be running and have external side
-   * effects.
+   * Returns whether the client should stop waiting for the coordinator and try to cancel (fence) the attempt.
+   * To cancel, the client asks the attempt's witnesses never to accept the write. The witnesses are the other
+   * replicas, one of which must accept the write before the coordinator applies it.
+   *
+   * An asynchronous command may still be running on a silent coordinator, and may have external side effects.
+   * For such a command, silence is a reason to cancel only after the caller has requested a retry.
    */
   #isInDoubt(
     { isLong, isRetried }: InFlightBatch<Call>,
@@ -229,8 +238,9 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
   }
 
   /**
-   * Chooses the coordinator and witnesses for a new attempt. Returns undefined if no attempt can start yet,
-   * for example because too few replicas are reachable.
+   * Starts a new attempt to execute the batch. Chooses the coordinator and the witnesses (other replicas, one
+   * of which must accept the write before the coordinator applies it). Returns undefined if no attempt can
+   * start yet, for example because too few replicas are reachable.
    */
   #beginAttempt(batch: InFlightBatch<Call>): ClientAttempt | undefined {
     const [presence, nowMs, { n, w }] = [this.#presence, this.#nowMs, this.#rules]
@@ -329,9 +339,9 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
   }
 
   /**
-   * Drops an attempt that can never take effect, and schedules the batch's next attempt. The next attempt
-   * starts immediately until the batch has had `n` attempts (the replication factor), and after `RETRY_MS`
-   * from then on.
+   * Drops an attempt that can never take effect, and schedules the batch's next attempt. If the batch has had
+   * fewer than `n` attempts (the replication factor), the next attempt starts immediately. Otherwise the next
+   * attempt starts after `INITIAL_RETRY_DELAY_MS`.
    */
   #abandonAttempt(batch: InFlightBatch<Call>, { coordinator }: ClientAttempt): void {
     this.#presence.recordDecline(coordinator, this.#nowMs)

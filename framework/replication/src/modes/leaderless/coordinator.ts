@@ -19,8 +19,9 @@ import type { RowUpdate } from "./update.ts"
 import type { QuorumWrite, WriteRounds } from "./write-rounds.ts"
 
 /**
- * Maximum number of entries in the cache that records, for each large actor, this replica's latest write that
- * is known to have no concurrent write and so can be compacted.
+ * Maximum number of actors in the coordinator's compaction cache. For each large actor, the cache holds this
+ * replica's latest write that is known to have no concurrent write. The actor's counters can be compacted up
+ * to that write.
  */
 const STABLE_CACHE_ACTORS_MAX = 65_536
 
@@ -173,9 +174,11 @@ export class Coordinator {
   }
 
   /**
-   * Sends a command's result to the witnesses, the other replicas that the client chose to accept the result.
-   * The actors stay locked until this replica has applied the new rows. Otherwise a later batch could build
-   * on those rows and replicate them although no witness had accepted them.
+   * Sends a command's write to the witnesses. The witnesses are other replicas chosen by the client, and one
+   * of them must accept the write before this replica applies it.
+   *
+   * The actors stay locked until this replica has applied the new rows. Without the lock, a later batch could
+   * build on those rows and replicate them before any witness had accepted them.
    */
   #propose(run: RunningJob, executed: ExecutionResult): void {
     const state = this.#state
@@ -210,9 +213,10 @@ export class Coordinator {
   }
 
   /**
-   * Builds the new rows, and the updates to send to other replicas, from a batch's execution result.
-   * Unchanged rows are included and must also reach a write quorum. A command may have changed nothing only
-   * because it saw an earlier write that is not yet on a quorum.
+   * Converts a batch's execution result into the new rows and the updates to send to other replicas.
+   *
+   * Unchanged rows are included, and must also reach a write quorum. The reason: a command may have skipped a
+   * change because it read an earlier write, and that earlier write may not be on a quorum yet.
    */
   #changesOf(
     { rows: before, writer }: RunningJob,
@@ -236,8 +240,8 @@ export class Coordinator {
   }
 
   /**
-   * Before replying to a linearizable query, writes the rows that the query read back to a write quorum. This
-   * ensures that no later query sees older state.
+   * Stores the rows that a linearizable query has read on a write quorum, and then replies to the query. This
+   * write-back ensures that no later query sees older state.
    */
   #writeBack({ job, rows }: RunningJob, outcomes: Uint8Array): void {
     this.#writes.begin({
@@ -253,9 +257,9 @@ export class Coordinator {
   }
 
   /**
-   * Completes a command whose result was accepted but has not reached a write quorum: writes the command's
-   * rows to a quorum of the replicas that now own its actors. A read round runs first. After a membership
-   * change, that read ensures that the former owners cannot form a quorum any more.
+   * Completes a write that this replica has applied but that has not reached a write quorum. First runs a
+   * quorum read. After a membership change, that read ensures that the actors' former owner replicas cannot
+   * form a quorum any more. Then writes the rows to a quorum of the actors' current owner replicas.
    */
   #finishWrite(id: AttemptId, taken: AppliedBatchAttempt): void {
     const { placement, epoch, store } = this.#state

@@ -11,11 +11,14 @@ const OVERHEAD_BYTES = 256
 export interface DeltaHistory {
   readonly delta: RowDelta
   readonly earlier: DeltaHistory | undefined
-  /** Estimated memory of this entry and all earlier ones. */
+  /** Estimated memory use, in bytes, of this delta and all older deltas in the list. */
   readonly bytes: number
 }
 
-/** Returns the history with `delta` added. A history above `bytesMax` first drops its older half. */
+/**
+ * Returns the history with `delta` added as the newest entry. If the history is already larger than
+ * `bytesMax`, its oldest deltas are dropped first, until at most half of `bytesMax` remains.
+ */
 export function appendDelta(
   history: DeltaHistory | undefined,
   delta: RowDelta,
@@ -54,8 +57,9 @@ export function dotOfDelta({ writer, after }: RowDelta): Dot {
 }
 
 /**
- * Whether a delta can be applied at `version`, which must include the delta's causal dependencies. A delta
- * that compacts counters needs exactly its base version, because compaction does not commute with removals.
+ * Returns whether a delta can be applied to a row at `version`. The row must already contain every write that
+ * the delta depends on. If the delta also compacts counters, the row must contain no other writes, because
+ * compaction does not commute with removals.
  */
 export function canApplyDelta({ after, stable }: RowDelta, version: VersionVector): boolean {
   return version.covers(after) && (stable === 0 || after.covers(version))

@@ -3,10 +3,12 @@ import { mostCommon } from "../../protocol/replica-contracts.ts"
 import type { QuorumRules } from "./rules.ts"
 
 /**
- * Returns the quorum settings (n, r, w) that a client uses. These are the settings that the most replicas
- * have published in `modes`; a tie goes to the larger quorums. If `own`, the settings in the client's copy of
- * the class, has a larger `r`, that `r` is used, up to `n`. Returns `own` if no replica has published
- * settings.
+ * Returns the quorum settings (n, r, w) that a client uses. `modes` holds the settings that the replicas have
+ * published. `own` holds the settings in the client's version of the actor class.
+ *
+ * The settings published by the most replicas win, and a tie goes to the larger quorums. The winning `r` is
+ * then raised to `own.r` if `own.r` is larger, but never above `n`. If no replica has published settings, the
+ * function returns `own`.
  */
 export function effectiveQuorumRules(own: QuorumRules, modes: ReadonlyArray<ModeContract>): QuorumRules {
   const stated = modes.flatMap(({ rules: { n, r, w, sloppy } }) =>

@@ -5,17 +5,21 @@ import { rangeOf, type HashRangeReplicas } from "./placement-ring.ts"
 import { type ActorRow, Row } from "./row.ts"
 import type { WriteRounds } from "./write-rounds.ts"
 
-/** Approximate size limit for the rows in one message. An owner gets at most one message per tick. */
+/**
+ * Approximate size limit for the rows in one hinted-handoff message. This replica sends at most one such
+ * message to each destination replica per timer tick.
+ */
 const BYTES_MAX = 512 * 1024
 
 /**
- * The actors for which one replica is known to have outdated state and needs this replica's rows. `ids` maps
- * each actor to how that was discovered: by a quorum read (`"read"`) or by a missed write (`"hint"`).
+ * The actors whose rows this replica must send to one peer, because the peer's copies are outdated. `ids`
+ * maps each actor id to the reason: `"read"` if a quorum read found the peer's copy outdated, or `"hint"` if
+ * the peer missed a write.
  */
 interface PendingHints {
   readonly ids: Map<string, "read" | "hint">
   readonly sinceMs: number
-  /** Number of hints being delivered. */
+  /** Number of actors whose rows are currently being sent to the peer. */
   inFlight: number
 }
 
@@ -32,8 +36,8 @@ export class HintedHandoff {
   readonly #writes: WriteRounds
   readonly #hints = new Map<ReplicaId, PendingHints>()
   /**
-   * The actors that this replica stores but does not own, grouped by the replicas that own them (keyed by
-   * route name).
+   * The actors that this replica stores on behalf of other replicas and must hand over to them. Actors with
+   * the same owner replicas form one group. The map key is the group's `HashRangeReplicas.name`.
    */
   #foreign = new Map<
     string,
@@ -168,7 +172,7 @@ export class HintedHandoff {
     })
   }
 
-  /** Returns the rows of as many leading `ids` as fit in one message. */
+  /** Returns the rows of the actors in `ids`, in order, and stops when the rows fill one message. */
   #nextRows(ids: Iterable<string>): ReadonlyArray<ActorRow> {
     const rows: Array<ActorRow> = []
     let size = 0

@@ -14,8 +14,8 @@ export interface ClientAttempt {
   readonly coordinator: ReplicaId
   readonly session: string
   /**
-   * The attempt's witnesses: the replicas, other than the coordinator, that may accept the command's result.
-   * Each is paired with the id of this client's session on that replica.
+   * The attempt's witnesses: other replicas, one of which must accept the write before the coordinator
+   * applies it. Each element pairs a witness with the id of this client's session on that witness.
    */
   readonly witnesses: ReadonlyArray<readonly [ReplicaId, string]>
   readonly sinceMs: number
@@ -24,12 +24,18 @@ export interface ClientAttempt {
    * resend has its own id.
    */
   readonly copies: Set<number>
-  /** Witnesses that have promised never to accept this attempt. */
+  /**
+   * The witnesses that have promised never to accept this attempt's write. A witness is a replica that can
+   * accept the write before the coordinator applies it. Once all witnesses have promised, the client can
+   * cancel the attempt.
+   */
   readonly fenced: Set<ReplicaId>
   /**
-   * True if the client allows the coordinator to commit the write without any witness replica accepting it.
-   * Set when a witness becomes unreachable or restarts. Cancelling the attempt needs a promise from every
-   * witness, so the attempt could otherwise stay open forever.
+   * True if the client lets the coordinator apply the write on its own. Normally one of several other
+   * replicas, the witnesses, must accept the write first.
+   *
+   * The client sets this flag when a witness becomes unreachable or restarts. Cancelling an attempt needs a
+   * reply from every witness, so without the flag the attempt could stay unresolved forever.
    */
   isWaived: boolean
   /** Replicas known to have the write on disk. Undefined until the attempt is known to have executed. */

@@ -5,9 +5,11 @@ export interface LeaderlessLimits {
   /** Maximum number of replies waiting for a journal sync. */
   readonly syncsMax: number
   /**
-   * Maximum number of hints (actors whose writes a peer has missed) remembered for each peer. Anti-entropy
-   * repairs any further actors. Also the maximum number of actors that a replica stores on behalf of other
-   * replicas under sloppy quorums.
+   * Limits two counts:
+   *
+   * - The hints that a replica remembers for each peer. A hint names an actor for which the peer has missed a
+   *   write. Anti-entropy repairs the actors beyond the limit.
+   * - The actors that a replica stores on behalf of other replicas under sloppy quorums.
    */
   readonly hintsMax: number
   /** Maximum number of actors in one repair message. */

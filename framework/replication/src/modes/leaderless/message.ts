@@ -17,7 +17,10 @@ import { attemptFields } from "./request.ts"
 
 /** Pairs of actor id and encoded update. See `update.ts`. */
 const updates = list(pair(text, bytes))
-/** Pairs of range or bucket number and digest. Empty ranges and buckets are omitted. */
+/**
+ * A list of (number, digest) pairs. The number identifies a hash range or a hash bucket, depending on the
+ * message. Empty ranges and buckets are omitted.
+ */
 const digests = list(pair(varint, varint))
 
 /**
@@ -38,7 +41,10 @@ export const LeaderlessPeerMessage = union(Format.LeaderlessPeer, {
     wallMs: varint,
     ahead: list(replica),
   },
-  /** Requests the rows that contain changes beyond the sender's `versions`. */
+  /**
+   * Asks the receiver for newer data. `versions` lists actors with the sender's version of each. The receiver
+   * replies with the changes that those versions do not include.
+   */
   Read: { token: varint, versions: updates },
   /**
    * Reply to `Read`. `rows` holds the changes that the requester is missing. `stale` lists the actors for
@@ -46,9 +52,9 @@ export const LeaderlessPeerMessage = union(Format.LeaderlessPeer, {
    */
   Rows: { token: varint, epoch: varint, isReady: flag, isFilled: flag, rows: updates, stale: list(text) },
   /**
-   * Asks the receiver to persist `updates`. If `proposal` is present, the updates are the result of a
-   * client's command attempt. The receiver then acts as a witness: it accepts the updates only if the client
-   * has not cancelled (fenced) that attempt.
+   * Asks the receiver to persist `updates`. If `proposal` is present, the updates come from a client's
+   * attempt to run a command, and the sender has not applied them yet. The receiver then accepts the updates
+   * only if the client has not cancelled that attempt.
    */
   Write: {
     token: varint,
@@ -57,9 +63,9 @@ export const LeaderlessPeerMessage = union(Format.LeaderlessPeer, {
     asksQuiet: flag,
   },
   /**
-   * Reply to `Write`: the replying replica accepted the updates in membership epoch `epoch` and has them on
-   * disk. `isQuiet` is true if that replica has no write, stored or in progress, that is concurrent with the
-   * updates.
+   * Reply to `Write`: the replying replica has the updates on disk. `epoch` is the membership version under
+   * which the replica accepted them. `isQuiet` is true if the replica knows of no write that is concurrent
+   * with the updates, neither stored nor in progress.
    */
   Written: { token: varint, epoch: varint, isQuiet: flag },
   /**
@@ -69,7 +75,9 @@ export const LeaderlessPeerMessage = union(Format.LeaderlessPeer, {
   Lacking: { token: varint },
   /** Reply to `Write`: the replying replica has not applied the updates and will not apply them later. */
   Rejected: { token: varint },
-  /** Starts an anti-entropy pass. Carries the sender's range digests. */
+  /**
+   * Starts an anti-entropy pass. Carries one digest for each hash range in which the sender stores actors.
+   */
   Compare: { token: varint, digests },
   /** Reply to `Compare`: the ranges whose digests differ. */
   Compared: { token: varint, epoch: varint, isReady: flag, isFilled: flag, ranges: list(varint) },
@@ -80,7 +88,8 @@ export const LeaderlessPeerMessage = union(Format.LeaderlessPeer, {
   List: { token: varint, ranges: list(varint), digests },
   /**
    * Reply to `List`. `actors` holds the id and digest of each actor in the hash buckets that differ between
-   * the two replicas. `ranges` is how many of the requested ranges this reply covers, counted from the first.
+   * the two replicas. The reply may be partial: it covers only the first `ranges` of the requested hash
+   * ranges.
    */
   Listed: { token: varint, ranges: varint, actors: list(pair(text, varint)) },
   /**

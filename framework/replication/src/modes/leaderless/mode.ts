@@ -93,8 +93,9 @@ export interface LeaderlessMode<
 }
 
 /**
- * Resolves to "linearizable" if r + w > n, w > n/2 and quorums are not sloppy. Values that are not literal
- * types are checked at runtime instead.
+ * A type that resolves to "linearizable" if r + w > n, w > n/2 and quorums are not sloppy, and to `never`
+ * otherwise. If n, r or w is not a literal type, the compiler cannot compare them. The type then allows
+ * "linearizable" for non-sloppy quorums, and the sizes are checked at runtime.
  */
 type Linearizable<Options extends LeaderlessOptions> = Options extends { readonly sloppy: true }
   ? never
@@ -107,8 +108,8 @@ type Linearizable<Options extends LeaderlessOptions> = Options extends { readonl
       : never
 
 /**
- * A tuple of the given length, capped at the maximum roster size. TypeScript can add and compare numbers only
- * as tuple lengths.
+ * A tuple type with `Length` elements, up to 64 (the maximum number of replicas). Used for compile-time
+ * arithmetic on n, r and w, because TypeScript can add and compare numbers only as tuple lengths.
  */
 type Units<Length, Made extends Array<0> = []> = Made["length"] extends Length | 64
   ? Made

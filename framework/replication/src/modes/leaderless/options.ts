@@ -3,8 +3,8 @@ import type { QuorumObserver } from "../../protocol/quorum.ts"
 
 export interface LeaderlessReplicaOptions extends ReplicaOptions {
   /**
-   * Receives the start and the result of each quorum read and quorum write of a call that has distributed
-   * tracing enabled.
+   * An observer for distributed tracing. For each traced call, the observer is notified when a quorum read or
+   * quorum write starts and when it ends.
    */
   readonly quorums?: QuorumObserver
 }

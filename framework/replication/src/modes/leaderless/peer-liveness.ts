@@ -4,9 +4,9 @@ import type { LeaderlessPeerMessage } from "./message.ts"
 /** A peer that is silent for this long is considered away. Peers send a heartbeat twice a second. */
 const AWAY_MS = 1600
 /**
- * A peer that is silent for this long is considered gone. If a gone peer was also removed from the roster,
- * this replica assumes that the peer's process has stopped. Silence alone never makes this replica give up on
- * writes that only the peer holds.
+ * A peer that is silent for this long is considered gone. If such a peer has also been removed from the
+ * group, this replica assumes that the peer's process has stopped. This replica still waits for any writes
+ * that only that peer holds: silence alone is never a reason to accept their loss.
  */
 const GONE_MS = 60_000
 
@@ -21,8 +21,9 @@ interface Peer {
 export class PeerLiveness {
   readonly #peers = new Map<ReplicaId, Peer>()
   /**
-   * Total time for which this replica has been listening for peer messages. Each tick adds a capped amount,
-   * so that a pause of this process does not count as silence of the peers.
+   * Total time for which this replica has been listening for peer messages. Peers' silence is measured on
+   * this clock. Each timer tick adds only a limited amount, so that a pause of this process does not make the
+   * peers appear silent.
    */
   #listenedMs = 0
 

@@ -12,18 +12,21 @@ export const BUCKETS_PER_RANGE = 16
 export interface HashRangeReplicas {
   /** The n replicas that store the range, with the preferred coordinator first. */
   readonly owners: ReadonlyArray<ReplicaId>
-  /** The preference list: the owners and, in a sloppy quorum, up to n substitutes. */
+  /**
+   * The replicas that may store the range's actors, in order of preference. The n owner replicas come first.
+   * With sloppy quorums, up to n more replicas follow, which substitute for unreachable owners.
+   */
   readonly preferred: ReadonlyArray<ReplicaId>
   /**
-   * A string that identifies the replicas of this route and its preferred coordinator. Calls to actors whose
-   * routes have the same name can be sent in one batch.
+   * A string that identifies this set of replicas and its preferred coordinator. Calls to different actors
+   * can share a batch if the actors' hash ranges have the same `name`.
    */
   readonly name: string
 }
 
 /**
- * Assigns ranges to replicas by rendezvous hashing (Thaler and Ravishankar 1998). Adding or removing a
- * replica moves only the ranges that it owns.
+ * Assigns hash ranges of actors to replicas by rendezvous hashing (Thaler and Ravishankar 1998). When a
+ * replica is added or removed, only the ranges that this replica gains or loses change owners.
  */
 export class PlacementRing {
   readonly #seeds: ReadonlyArray<readonly [ReplicaId, number]>

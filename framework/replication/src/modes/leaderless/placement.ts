@@ -3,8 +3,8 @@ import { PlacementRing } from "./placement-ring.ts"
 import { formerOwnersNeededForRebalance, type QuorumRules } from "./rules.ts"
 
 /**
- * The replicas that have replied during the current roster epoch. For each, `isFilled` states whether the
- * replica had finished copying the data of its hash ranges from their former owners.
+ * The replicas that have replied since the last membership change. `isFilled` is true for a replica that had
+ * finished copying its newly assigned hash ranges when it replied.
  */
 export type RespondingReplicasInEpoch = ReadonlyMap<ReplicaId, { readonly isFilled: boolean }>
 
@@ -28,7 +28,10 @@ export class Placement {
   readonly ring: PlacementRing
   readonly #former: PlacementRing | undefined
   readonly #formerQuorum: number
-  /** Number of former owners needed to intersect every write quorum. */
+  /**
+   * The number of a hash range's former owner replicas that must reply, so that at least one of them belongs
+   * to any earlier write quorum: n - w + 1.
+   */
   readonly #formerHolders: number
 
   constructor(roster: Roster, rules: QuorumRules) {
@@ -47,7 +50,8 @@ export class Placement {
   }
 
   /**
-   * Whether the responders together hold every write to the range that was acknowledged in earlier epochs.
+   * Returns whether the replicas in `responders`, taken together, hold every write to the hash range that was
+   * acknowledged before the last membership change.
    */
   holdEarlierWrites(range: number, responders: RespondingReplicasInEpoch): boolean {
     const former = this.formerOwners(range).filter((replica) => responders.has(replica))
@@ -55,8 +59,9 @@ export class Placement {
   }
 
   /**
-   * Whether enough replicas have responded for the new owners to take over the hash range after a roster
-   * change. This requires that the former owners that have not responded cannot form a quorum on their own.
+   * Returns whether the new owner replicas can take over the hash range after a membership change.
+   * `responders` are the replicas that have replied since the change. The takeover is safe only if the former
+   * owners that have not replied cannot form a quorum among themselves.
    */
   completesTransfer(range: number, responders: RespondingReplicasInEpoch, absent: AbsentPeers): boolean {
     if (this.#hasFilledOwner(range, responders)) return true

@@ -33,8 +33,9 @@ interface Round {
   readonly asked: Set<ReplicaId>
   readonly answered: Map<ReplicaId, ReadReply>
   /**
-   * The hash ranges of the actors being read, used to also query the replicas that owned them before the last
-   * roster change. Empty if the coordinator has already copied the data of those former owners.
+   * The hash ranges of the actors being read. The read also queries the replicas that owned these ranges
+   * before the last membership change. Empty if the coordinator owns the ranges and has already copied their
+   * data from the former owners.
    */
   readonly ranges: ReadonlyArray<number>
   readonly observed: ((end: QuorumRoundResult) => void) | undefined
@@ -145,8 +146,8 @@ export class ReadRounds {
   }
 
   /**
-   * Schedules read repair. Returns the owners that were missing changes held by the coordinator or another
-   * responder.
+   * Schedules read repair after a quorum read. Returns the owner replicas whose copies turned out to be
+   * outdated, compared with the coordinator or with another replica that replied.
    */
   #repair({ read, answered }: Round): ReadonlyArray<ReplicaId> {
     const news = [...answered.values()].flatMap(({ rows }) => rows)

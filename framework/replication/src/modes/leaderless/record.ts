@@ -24,8 +24,9 @@ export type RosterState = CodecValue<typeof standing>
 /** One record of a leaderless replica's journal. */
 export const LeaderlessJournalRecord = union(Format.LeaderlessRecord, {
   /**
-   * A journal record that replaces the stored rows of the listed actors. An actor listed without a row is
-   * deleted from this replica, which has transferred the actor to the replicas that own it.
+   * A journal record that replaces the stored rows of the listed actors. An actor that is listed without a
+   * row is deleted from this replica. This replica deletes an actor after handing it over to the replicas
+   * that own it.
    */
   Rows: { position: varint, rows: list(pair(text, optional(bytes))) },
   Standing: { position: varint, standing },

@@ -35,7 +35,10 @@ export class Recovery {
     this.#onProgress = onProgress
   }
 
-  /** Explanation for operators if the replica cannot serve until certain peers reply. */
+  /**
+   * A message for operators that names the peers this replica is waiting for, and why. Undefined unless the
+   * replica's recovery is blocked until those peers reply.
+   */
   get waitReason(): string | undefined {
     return this.#waitReason
   }
@@ -77,11 +80,11 @@ export class Recovery {
   /**
    * Returns the peers from which this replica must still fetch data after losing its disk.
    *
-   * If this replica is a voter, it must fetch from all other voters. Any of them may be coordinating a write
-   * whose quorum included the lost disk.
+   * If this replica is a voter (an active member that stores actors), it must fetch from all other voters.
+   * Any other voter may be coordinating a write whose quorum included the lost disk.
    *
-   * If this replica is not a voter, a newer roster that it has not seen may have made it one. It must fetch
-   * from enough voters that at least one of them would know such a roster.
+   * If this replica is not a voter, it may have missed a membership change that made it a voter. The replica
+   * must therefore contact enough voters to be sure of learning about such a change.
    */
   #awaitedPeers(): ReadonlyArray<ReplicaId> {
     const { placement, replica, rules } = this.#state

@@ -62,8 +62,8 @@ export class ReplicaReachability {
   }
 
   /**
-   * Whether the client has no valid probe reply from the replica, and is waiting for a probe that has not
-   * timed out yet.
+   * Returns whether the replica's reachability is still undetermined. That is the case if the client has no
+   * valid probe reply from the replica, and an outstanding probe has not timed out yet.
    */
   isProbePending(replica: ReplicaId, nowMs: number): boolean {
     return this.#isProbedWithin(replica, nowMs, PROBE_TIMEOUT_MS)
@@ -75,8 +75,9 @@ export class ReplicaReachability {
   }
 
   /**
-   * Returns the first replica in `present` that serves calls. Replicas that recently declined a batch come
-   * last, ordered by when they declined.
+   * Chooses a coordinator from `present`, the reachable replicas in order of preference. Returns the first
+   * replica that is willing to coordinate calls. A replica that recently declined a batch is chosen only as a
+   * last resort. Among such replicas, the one that declined longest ago is chosen.
    */
   chooseCoordinator(present: ReadonlyArray<ReplicaId>, nowMs: number): ReplicaId | undefined {
     const rank = (replica: ReplicaId): number =>

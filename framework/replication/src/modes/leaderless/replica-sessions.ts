@@ -3,8 +3,9 @@ import type { AttemptId, LeaderlessRequest } from "./request.ts"
 import type { ActorRow } from "./row.ts"
 
 /**
- * Approximate memory limit for all sessions. The constants below estimate the overhead of a session, an
- * attempt and an actor id, excluding outcomes.
+ * Approximate memory limit for all client sessions on this replica. The three constants below estimate the
+ * memory used by one session, one batch attempt and one actor id. Stored command results are counted
+ * separately, at their actual size.
  */
 const BYTES_MAX = 128 * 1024 * 1024
 const SESSION_BYTES = 1024
@@ -17,9 +18,15 @@ const ACTOR_BYTES = 64
  * coordinator applies it.
  */
 export type BatchAttemptState =
-  /** Waiting for a read quorum, for the actor locks or for execution. */
+  /**
+   * This replica has started to coordinate the batch. The batch is waiting for a read quorum, for the locks
+   * on its actors, or for execution to finish.
+   */
   | { readonly _tag: "Begun" }
-  /** This replica will never execute or accept the attempt. */
+  /**
+   * The attempt is cancelled or closed at this replica. The replica will not execute the attempt's batch or
+   * accept its write in the future.
+   */
   | { readonly _tag: "Fenced" }
   /**
    * This replica has executed the batch as coordinator, but has not applied the changes. It first waits for a
@@ -27,9 +34,10 @@ export type BatchAttemptState =
    */
   | { readonly _tag: "Proposed"; waive?: () => void }
   /**
-   * This replica executed the batch, but none of the witnesses (other replicas that must accept the write
-   * first) confirmed it in time. This replica keeps the changed rows, and applies them only if the client
-   * resends the request without witnesses.
+   * This replica executed the batch as coordinator, but has not applied the changes. One of the witnesses
+   * (other replicas chosen by the client) had to accept the write first, and none did so in time. This
+   * replica keeps the changed rows. It applies the rows only if the client resends the request with an empty
+   * list of witnesses.
    */
   | {
       readonly _tag: "Withheld"
@@ -61,9 +69,11 @@ interface Session {
 }
 
 /**
- * Tracks, in memory only, each client's session at this replica and the client's attempts to execute batches.
- * A session can be evicted or lost in a restart, but its name is never reused. Therefore, if a session still
- * exists and does not list an unfinished attempt, this replica has never received that attempt.
+ * Tracks each client's session at this replica, and the client's attempts to execute batches. The data is
+ * kept in memory only, so a session can be evicted or lost in a restart.
+ *
+ * A session name is never reused. A session that still exists therefore lists every unfinished attempt that
+ * this replica has received in that session.
  */
 export class ReplicaSessions {
   readonly #incarnation: string
@@ -96,8 +106,12 @@ export class ReplicaSessions {
   }
 
   /**
-   * Returns an attempt's state, or `"new"` if it is unknown, `"over"` if the client has finished with it, or
-   * `"stranger"` if the session is unknown.
+   * Returns the stored state of a client's attempt to execute a batch. If no state is stored, returns the
+   * reason:
+   *
+   * - `"stranger"`: this replica does not know the client's session.
+   * - `"over"`: the client has reported that the attempt is finished.
+   * - `"new"`: this replica has not seen the attempt before.
    */
   find({ client, session: name, attempt }: AttemptId): BatchAttemptState | "new" | "over" | "stranger" {
     const session = this.#sessions.get(client)

@@ -31,9 +31,9 @@ export class LeaderlessReplicaState {
   readonly inUse = new Set<ReadonlyArray<string>>()
   readonly counts = { executed: 0, malformed: 0, stale: 0, repaired: { read: 0, hint: 0, "anti-entropy": 0 } }
   /**
-   * The assignment of hash ranges to replicas under the current roster. The replica updates this field and
-   * `isFilled` only after the new values are on disk. After replying under one roster epoch, it therefore
-   * never reverts to an earlier epoch, even after a restart.
+   * The assignment of hash ranges to replicas under the current membership. The replica updates this field
+   * and `isFilled` only after the new values are on disk. Once the replica has replied under one membership
+   * version, even a restart cannot take it back to an older version.
    */
   placement: Placement
   isFilled: boolean
@@ -41,7 +41,10 @@ export class LeaderlessReplicaState {
   isReady = false
   /** True if the disk may have lost acknowledged writes. The replica then counts towards no quorum. */
   isLost: boolean
-  /** The error message while the disk refuses writes. */
+  /**
+   * The error message from the failed disk write, for as long as writes keep failing. Undefined while the
+   * disk works.
+   */
   diskError: string | undefined
   /**
    * The id that identifies this replica in version vectors. Each change that the replica creates is tagged
@@ -76,7 +79,10 @@ export class LeaderlessReplicaState {
     return this.placement.roster.epoch
   }
 
-  /** True just after startup, while some current or former voter has not yet sent a heartbeat. */
+  /**
+   * True while this replica has just started and is still waiting for a first heartbeat from some current or
+   * former member of the group. The wait lasts at most `DISCOVERY_MS`.
+   */
   get isDiscovering(): boolean {
     const { peers, placement, replica } = this
     if (peers.listenedMs >= DISCOVERY_MS) return false
@@ -111,9 +117,9 @@ export class LeaderlessReplicaState {
   }
 
   /**
-   * Switches to a new writer id, the id under which this replica numbers its changes. Call this when peers
-   * may hold a change that this replica created but did not store. Under the old id, the replica would give
-   * that change's sequence number to a different change.
+   * Switches to a new writer id, the id under which this replica numbers its changes. Call this method when
+   * peers may hold a change that this replica created but does not have in its own store. If the replica kept
+   * the old id, it would reuse that change's sequence number for a different change.
    */
   rotateWriterId(): void {
     this.writer = WriterId(this.replica, `${this.incarnation}${(this.#writerRotations++).toString(36)}`)

@@ -245,8 +245,8 @@ export class LeaderlessReplica implements ReplicaProtocol {
   }
 
   /**
-   * Checks whether a peer's clock is too far ahead. Network delay can only make a clock appear behind, so it
-   * causes no false alarms.
+   * Checks whether the clock in a peer's heartbeat is too far ahead of this replica's clock. Network delay
+   * causes no false alarms, because a delay can only make the peer's clock appear behind.
    */
   #compareClocks(replica: ReplicaId, { wallMs }: LeaderlessPeerMessage<"Heartbeat">): void {
     const aheadMs = wallMs - this.#state.wallMs
@@ -277,8 +277,9 @@ export class LeaderlessReplica implements ReplicaProtocol {
   }
 
   /**
-   * Handles a damaged store by rejoining with the peers' data. Halts instead if w = 1, because acknowledged
-   * writes may exist only on this disk.
+   * Handles corrupt local storage. Normally the replica rejoins the group and recovers its data from its
+   * peers. If the write quorum w is 1, the replica halts instead, because acknowledged writes may exist only
+   * on this disk.
    */
   #handleStoreDamage(detail: string): ReplicaOutput {
     const { store, rules } = this.#state

@@ -36,11 +36,11 @@ export const LeaderlessRequest = union(Format.LeaderlessCall, {
   Probe: { client, probe: varint, open: list(varint) },
   /**
    * Asks the receiving replica to coordinate the execution of a batch. A duplicate request does not start a
-   * second execution.
+   * second execution. `copy` is a unique number for each transmission of the request.
    *
-   * `witnesses` lists other replicas, each with the client's session name at that replica. One of them must
-   * accept the write before the coordinator applies it. Resending the request with an empty list removes that
-   * requirement. `copy` is a unique number for each transmission of the request.
+   * `witnesses` lists other replicas, each paired with the name of the client's session at that replica. One
+   * witness must accept the write before the coordinator applies the write. The client can lift this
+   * requirement by resending the request with an empty list.
    */
   Execute: {
     ...attemptFields,
@@ -51,9 +51,10 @@ export const LeaderlessRequest = union(Format.LeaderlessCall, {
     envelope: bytes,
   },
   /**
-   * Sent to a witness (a replica that must accept a write before the coordinator applies it) to settle an
-   * attempt. If the witness has already accepted the attempt, it completes the write. Otherwise it promises
-   * never to accept the attempt.
+   * Asks a witness to cancel a client's attempt to execute a batch. A witness is a replica that can accept
+   * the attempt's write before the coordinator applies the write. If the witness has not accepted the write
+   * yet, the witness promises never to accept it. Otherwise it is too late to cancel, and the witness
+   * replicates the write to a quorum.
    */
   Fence: attemptFields,
 })
@@ -75,11 +76,14 @@ export const LeaderlessReply = union(Format.LeaderlessCall, {
    */
   Held: { attempt: varint, holders: list(replica) },
   /**
-   * The sender has not executed or accepted the attempt, and never will. `missing` lists the replicas that
-   * did not reply to the sender.
+   * Reply from a replica that declines a client's attempt to execute a batch. The replica has not applied the
+   * attempt's write, and never will. `missing` lists the peers that did not respond to the declining replica.
    */
   Declined: { attempt: varint, detail: text, missing: list(replica) },
-  /** The sender does not know the client's session and ignored this copy of the request. */
+  /**
+   * Reply from a replica that does not know the client's session. The replica ignored the transmission of the
+   * request that `copy` identifies.
+   */
   Stranger: { attempt: varint, copy: varint },
 })
 

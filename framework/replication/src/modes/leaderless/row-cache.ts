@@ -31,7 +31,10 @@ export class RowCache {
     return this.#dirtyBytes
   }
 
-  /** Whether the dirty rows exceed the size limit. A single row always fits. */
+  /**
+   * Whether the changed rows that are not yet written to the store exceed the cache's size limit. Always
+   * false if there is only one such row, however large.
+   */
   get isFull(): boolean {
     return this.#dirty.size > 1 && this.#dirtyBytes > this.#bytesMax
   }

@@ -31,7 +31,7 @@ const HISTORY_FACTOR = 4
 const COMPACTION_UNIT_BYTES = 256
 
 interface Content {
-  /** The actor's hybrid logical clock. */
+  /** The millisecond part of the actor's hybrid logical clock. `count` is the logical part. */
   readonly ms: number
   readonly count: number
   readonly document: CrdtDocument
@@ -42,8 +42,8 @@ export interface RowChangeFromBatch {
   readonly writer: WriterId
   readonly wallMs: number
   /**
-   * Sequence number up to which the writer's changes are stable: all owners have them, and no concurrent
-   * write can arrive.
+   * The sequence number up to which this writer's earlier changes can be compacted. All replicas that own the
+   * actor have those changes, and no write concurrent with them can still arrive.
    */
   readonly stable: number
   readonly operations: Uint8Array
@@ -65,7 +65,10 @@ export class Row {
   #version: VersionVector | undefined
   #content: Content | undefined
   #history: DeltaHistory | undefined
-  /** Size of the row when it was last encoded. `#addedBytes` is the size of the operations applied since. */
+  /**
+   * Size of the row, in bytes, when it was last encoded. The changes applied after that encoding are counted
+   * in `#addedBytes`.
+   */
   #encodedBytes: number
   #addedBytes = 0
 
@@ -108,7 +111,10 @@ export class Row {
     return isSameVersion(this.#update, update)
   }
 
-  /** Returns the actor with a private copy of its document, which an execution may modify. */
+  /**
+   * Returns a snapshot of the actor on which a batch can be executed. The snapshot has its own copy of the
+   * CRDT document, so the execution cannot modify this row.
+   */
   forExecution(name: ActorName): ActorToExecute {
     return new ActorSnapshot(name, this, this.#decoded.document.copy())
   }
@@ -138,8 +144,9 @@ export class Row {
   }
 
   /**
-   * Merges an update. Returns this same row if the update has nothing new, and undefined if the update needs
-   * a base version that this row does not have. Throws Malformed.
+   * Returns the row that results from merging `update` into this row. Returns this same row if the update
+   * contains nothing new. Returns undefined if the update builds on earlier changes that this row does not
+   * have. Throws Malformed if the update cannot be decoded.
    */
   joined(update: Uint8Array): Row | undefined {
     if (update[0] === RowUpdateKind.OldDelta) return undefined

@@ -55,19 +55,22 @@ export function supportsLinearizableReads(rules: QuorumRules): boolean {
 }
 
 /**
- * Returns how many of an actor's owner replicas the coordinator reads from before it executes a command: the
- * smaller of r and w. More than w would make a command need more available replicas than its write does.
- * Fewer is unsafe after a roster change, because all the replicas read could be former owners that still use
- * the old roster.
+ * Returns how many replicas the coordinator reads an actor from before it executes a command: the smaller of
+ * r and w.
+ *
+ * Reading from more than w replicas would reduce availability, because the command's write needs only w.
+ * Reading from fewer than min(r, w) is unsafe after a membership change: the read could reach only former
+ * owners of the actor that do not know about the change.
  */
 export function readQuorumSizeForCommand({ w }: QuorumRules, r: number): number {
   return Math.min(r, w)
 }
 
 /**
- * Returns how many former owners of a hash range must switch to a new roster before the new owners can take
- * over the range. If read and write quorums overlap, that many former owners together hold every acknowledged
- * write, and the remaining former owners are too few to form a quorum.
+ * Returns how many of a hash range's former owner replicas must adopt a membership change before the new
+ * owners can take over the range. If read and write quorums overlap, the number gives two guarantees. The
+ * former owners that adopted the change together hold every acknowledged write. The remaining former owners
+ * are too few to form a quorum. If quorums do not overlap, returns 1.
  */
 export function formerOwnersNeededForRebalance(rules: QuorumRules): number {
   return quorumsOverlap(rules) ? rules.n - Math.min(rules.r, rules.w) + 1 : 1

@@ -16,9 +16,9 @@ import { type ActorRow, Row } from "./row.ts"
 import { RowUpdateKind, type RowUpdate } from "./update.ts"
 
 /**
- * A routine checkpoint is deferred until the bytes written since the last checkpoint reach this factor times
- * the size of the changed rows in the cache. This limits write amplification, because a checkpoint rewrites
- * each changed row in full.
+ * Controls how often routine checkpoints are taken. A checkpoint rewrites every changed row in full, so
+ * frequent checkpoints would cause write amplification. The store therefore waits until the bytes written
+ * since the last checkpoint are at least this factor times the total size of the changed rows in the cache.
  */
 const JOURNAL_FACTOR = 2
 
@@ -75,7 +75,10 @@ export class ReplicaStore {
     return this.#actors
   }
 
-  /** The most recently journaled roster state, which may not be synced yet. */
+  /**
+   * The group membership (roster) and data-transfer flag that this replica most recently wrote to its
+   * journal. That journal record may not be synced to disk yet.
+   */
   get rosterState(): RosterState {
     return this.#rosterState
   }
@@ -113,8 +116,8 @@ export class ReplicaStore {
   }
 
   /**
-   * Merges updates atomically and returns the number of rows that changed. Returns undefined and applies
-   * nothing if any update needs a base version that is missing here.
+   * Merges the updates into the stored rows atomically, and returns the number of rows that changed. If any
+   * update builds on earlier changes that this store does not have, applies nothing and returns undefined.
    */
   join(updates: ReadonlyArray<RowUpdate>): number | undefined {
     const steps: Array<RowStep> = []
@@ -177,8 +180,8 @@ export class ReplicaStore {
   }
 
   /**
-   * Starts a checkpoint if one is due, and emits `Persist` for a finished one once the journal is synced up
-   * to it.
+   * Starts a checkpoint if one is due. When a checkpoint has been built and the journal is synced up to the
+   * checkpoint's position, emits a `Persist` output that asks for the checkpoint to be written to disk.
    */
   checkpoint(): void {
     const [position, rosterState] = [this.#position, this.#rosterState]

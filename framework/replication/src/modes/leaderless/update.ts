@@ -41,7 +41,7 @@ const delta = struct({
   /** The version vector of the row before this change, which is the state that the batch's commands read. */
   after: versionVector,
   writer: writerId,
-  /** The actor's hybrid logical clock. */
+  /** The millisecond part of this change's hybrid logical clock timestamp. `count` is the logical part. */
   ms: varint,
   count: varint,
   /**
@@ -81,7 +81,10 @@ export function encodeDeltas(version: VersionVector, all: ReadonlyArray<RowDelta
   return scratch.take()
 }
 
-/** Returns an update with the same version and no deltas. */
+/**
+ * Takes an encoded row update and returns a new update that carries only its version vector, without any row
+ * data.
+ */
 export function encodeVersionOnlyUpdate(update: Uint8Array): Uint8Array {
   scratch.reset()
   scratch.byte(RowUpdateKind.Deltas)
@@ -90,7 +93,7 @@ export function encodeVersionOnlyUpdate(update: Uint8Array): Uint8Array {
   return scratch.take()
 }
 
-/** Decodes an update's version vector. Throws Malformed, like every function that reads an update. */
+/** Decodes the version vector of an encoded row update. Throws Malformed if the bytes are invalid. */
 export function decodeVersionOfUpdate(update: Uint8Array): VersionVector {
   const reader = new ByteReader(update, 1)
   reader.varint()

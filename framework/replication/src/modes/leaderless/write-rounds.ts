@@ -13,8 +13,8 @@ import { type RowUpdate, decodeVersionOfUpdate } from "./update.ts"
 const RETRY_MS = 150
 const TIMEOUT_MS = 3000
 /**
- * After a write has reached its quorum, the coordinator keeps waiting for confirmations from the remaining
- * owner replicas until this long after the write started.
+ * How long the coordinator waits for confirmations from all replicas that own the rows, measured from the
+ * start of the write. Applies only after the write has reached its quorum.
  */
 const LINGER_MS = 500
 
@@ -22,38 +22,40 @@ const LINGER_MS = 500
 export interface QuorumWrite {
   readonly route: HashRangeReplicas
   /**
-   * The roster epoch from which `route` was computed. A confirmation that a replica sends in another epoch
-   * does not count towards the quorum. The new owners may already have copied that replica's data, and would
-   * then miss this write.
+   * The membership version (roster epoch) from which `route` was computed. A replica's confirmation counts
+   * towards the quorum only if the replica sent it under the same version. After a membership change, the new
+   * owners may already have copied the confirming replica's data, and would then miss this write.
    */
   readonly epoch: number
   readonly needed: number
   readonly rows: ReadonlyArray<ActorRow>
   /**
-   * Compact updates that are sent first instead of `rows`: small rows, deltas, or just the versions of rows
-   * that the peers probably have.
+   * A short form of `rows` that is sent to the peers first. Each element is a complete small row, a delta, or
+   * only the version of a row that the peers probably have. A peer that cannot apply the short form is then
+   * sent the missing data.
    */
   readonly brief: ReadonlyArray<RowUpdate>
   readonly proposal?: Proposal
   readonly observed?: ((end: QuorumRoundResult) => void) | undefined
   /**
-   * Called when the coordinator has applied the rows to its own store. `holders` grows as replicas persist
-   * them.
+   * Called when the coordinator has applied the rows to its own store. `holders` is a live set of the
+   * replicas that have the rows on disk, and keeps growing after the call.
    */
   readonly onTaken?: (holders: ReadonlySet<ReplicaId>) => void
   readonly onQuorum: () => void
   readonly onFailed: () => void
   /**
-   * Called if every owner replica has persisted the rows and has reported that it knows of no concurrent
-   * write to them.
+   * Called when the write is known to have no concurrent write. That is the case if every replica that owns
+   * the rows has persisted them and has reported no concurrent write.
    */
   readonly onQuiet?: (() => void) | undefined
 }
 
 /**
- * A write that must first be applied by one of its witnesses, which are replicas that the client chose. Until
- * then no other replica applies the write, not even the coordinator. A client can therefore cancel the write
- * without reaching the coordinator: if every witness promises to reject the write, it can never take effect.
+ * A write that needs the acceptance of a witness. The witnesses are replicas that the client chose. Until one
+ * witness has applied the write, no other replica applies it, not even the coordinator. A client can
+ * therefore cancel the write without reaching the coordinator: once every witness has promised to reject the
+ * write, the write can never take effect.
  */
 interface Proposal extends Omit<AttemptId, "session"> {
   readonly outcomes: Uint8Array
@@ -74,8 +76,8 @@ interface Round {
   readonly repaired: Set<ReplicaId>
   stage: "proposed" | "taken" | "acknowledged"
   /**
-   * True if an earlier confirmation of this write cannot be trusted. The confirming replica may since have
-   * lost its disk and recovered from peers that did not have the write yet.
+   * True if the confirmations received so far for this write cannot be trusted. A replica may have confirmed
+   * the write, then lost its disk, and then recovered from peers that did not have the write yet.
    */
   isDoubted: boolean
   isQuiet: boolean
@@ -101,9 +103,9 @@ export class WriteRounds {
   }
 
   /**
-   * Starts replicating a write to a quorum. If the write has witnesses, the coordinator waits for one of
-   * these replicas to accept the write before applying it. Returns a function that ends this wait and applies
-   * the write immediately.
+   * Starts replicating a write to a quorum. If `write.proposal` is set, the coordinator does not apply the
+   * write until one of the replicas named in the proposal (the witnesses) has accepted it. Returns a function
+   * that stops waiting for the witnesses and applies the write immediately.
    */
   begin(write: QuorumWrite): () => void {
     const round: Round = {
@@ -127,9 +129,10 @@ export class WriteRounds {
   }
 
   /**
-   * Called when a peer starts to copy this replica's rows, which may mean that the peer has lost its disk.
-   * The copy omits writes that this replica has proposed but not yet applied. The peer's earlier
-   * confirmations of those writes are therefore marked as unreliable.
+   * Called when a peer starts an anti-entropy pass to copy this replica's rows. The peer may be recovering
+   * from a lost disk. The copied rows do not include writes that this replica has sent to the peer but has
+   * not yet applied itself. This method therefore marks the peer's earlier confirmations of those writes as
+   * unreliable.
    */
   handlePeerCompare(peer: ReplicaId): void {
     for (const round of this.#rounds.values())

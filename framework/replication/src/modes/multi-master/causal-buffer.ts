@@ -2,9 +2,9 @@ import type { Dot, VersionVector, WriterId } from "../../crdt/version.ts"
 import type { EncodedRecord } from "./record.ts"
 
 /**
- * Size of the buffer window for each writer. A record is buffered only if its sequence number exceeds that of
- * the writer's last applied record by at most this much. A record beyond the window is dropped and requested
- * again later.
+ * How far ahead of the applied records the buffer accepts records, per writer. If a writer's last applied
+ * record has sequence number s, the buffer accepts that writer's records up to s + `WINDOW`. A record with a
+ * higher number is dropped and requested again later.
  */
 const WINDOW = 16_384
 
@@ -38,8 +38,8 @@ export class CausalBuffer {
   }
 
   /**
-   * Returns the version vector that would result from applying, on top of `applied`, all buffered records
-   * whose dependencies are already applied or can be applied from this buffer.
+   * Returns the version vector that the replica would reach if it started at `applied` and applied as many
+   * buffered records as their causal dependencies allow. Does not change the buffer.
    */
   due(applied: VersionVector): VersionVector {
     const due = applied.copy()

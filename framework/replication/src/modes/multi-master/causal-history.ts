@@ -26,7 +26,10 @@ const incarnationStarts = list(struct({ seq: varint, run: text }))
  */
 export class CausalHistory {
   readonly vector: VersionVector
-  /** The first record of each incarnation, per writer, in ascending order. */
+  /**
+   * For each writer, the sequence numbers at which a new incarnation (process lifetime) of the writer began
+   * to create records, in ascending order.
+   */
   readonly #starts = new Map<WriterId, ReadonlyArray<IncarnationStart>>()
 
   constructor(vector = new VersionVector()) {
@@ -45,7 +48,10 @@ export class CausalHistory {
     for (const [name] of this.vector.entries()) incarnationStarts.write(writer, this.#starts.get(name) ?? [])
   }
 
-  /** Adds a writer's next record, which incarnation `run` created. */
+  /**
+   * Adds the record `dot`, which must be its writer's next record. `run` identifies the incarnation (process
+   * lifetime) of the writer that created the record.
+   */
   advance(dot: Dot, run: IncarnationId): void {
     this.vector.advance(dot)
     const starts = this.#starts.get(dot.writer) ?? []
@@ -53,7 +59,10 @@ export class CausalHistory {
       this.#starts.set(dot.writer, [...starts, { seq: dot.seq, run }].slice(-INCARNATIONS_MAX))
   }
 
-  /** Whether this history contains every record of `other`, created by the same incarnations. */
+  /**
+   * Returns whether this history contains every record of `other`. Two records with the same sequence number
+   * are different records if different incarnations (process lifetimes) of the writer created them.
+   */
   covers(other: CausalHistory): boolean {
     if (!this.vector.covers(other.vector)) return false
     for (const [writer, starts] of other.#starts) {
@@ -70,7 +79,7 @@ export class CausalHistory {
     this.vector.merge(other.vector)
   }
 
-  /** Returns a copy truncated to `vector`. */
+  /** Returns a copy of this history that contains only the records that `vector` also includes. */
   upTo(vector: VersionVector, incarnationsMax = INCARNATIONS_MAX): CausalHistory {
     const part = new CausalHistory(this.vector.meet(vector))
     for (const [writer, starts] of this.#starts) {

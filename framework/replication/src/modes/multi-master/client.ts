@@ -41,8 +41,10 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
   /** For each replica, the set of writes that the replica last reported as persisted on its disk. */
   readonly #durable = new Map<ReplicaId, CausalHistory>()
   /**
-   * A running check for lost writes, started by a `Behind` reply: the first request id of the check, the
-   * writes that the client had observed by then, and the histories that replicas have reported since.
+   * The check in progress, if any, for whether writes that this client has observed are lost on every
+   * replica. A `Behind` reply starts the check. `since` is the id of the check's first request. `seen` holds
+   * the writes that the client had observed when the check started. `found` holds the writes that each
+   * replica has since reported as persisted.
    */
   #lossCheck:
     | {
@@ -138,9 +140,10 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
   }
 
   /**
-   * Sends a batch to the selected replica. If the batch was sent to a different replica earlier, only that
-   * earlier replica may execute it. The batch then goes to both replicas, and the selected replica only
-   * reports a stored result if it has one.
+   * Sends a batch to the currently selected replica. A batch may be executed only by the replica that it was
+   * first sent to. If the client has selected another replica since then, the batch is sent to both replicas.
+   * The newly selected replica does not execute the batch, but returns the result if it has the result
+   * stored.
    */
   #send(batch: InFlightBatch<Call>, nowMs: number): void {
     batch.retryAtMs = nowMs + backoffMs(batch.sends)
@@ -198,8 +201,8 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
   }
 
   /**
-   * Starts checking whether writes that this client has observed are lost on every replica. Called when a
-   * replica reports that it is missing some.
+   * Starts checking whether writes that this client has observed are lost on every replica. Called when one
+   * replica reports that it is missing some of those writes.
    */
   #startLossCheck(nowMs: number): void {
     this.#lossCheck ??= { since: this.#nextRequestId, seen: this.#seen.vector.copy(), found: new Map() }
@@ -207,9 +210,11 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
   }
 
   /**
-   * Records which writes a replica has persisted. If the client is checking for lost writes and all voters
-   * have now replied, a write that no voter has is permanently lost. The client removes such writes from its
-   * session, so that replicas stop waiting for them.
+   * Records which writes a replica has persisted.
+   *
+   * Also completes a running check for lost writes, once all voters (the group's active replicas) have
+   * replied. A write that the client has observed but that no voter has is permanently lost. The client
+   * removes such writes from its session, so that replicas stop waiting for them.
    */
   #updateDurable(replica: ReplicaId, { requestId, durable }: Reply & { readonly _tag: "Here" }): void {
     this.#durable.set(replica, durable)
@@ -273,9 +278,9 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
   }
 
   /**
-   * Handles the case that the replica process to which a batch was sent has ended, and no replica has a
-   * record of the batch. If the caller has asked for a retry, the batch is sent again for execution.
-   * Otherwise its calls fail with `OutcomeUnknown`.
+   * Handles a batch whose result cannot be found: the replica process that the batch was sent to has ended,
+   * and no replica has a record of the batch. If the caller has asked for a retry, the batch is sent again
+   * for execution. Otherwise the batch's calls fail with `OutcomeUnknown`.
    */
   #handleUnrecorded(batch: InFlightBatch<Call>): void {
     if (!batch.isRetried) return this.#session.giveUp(batch, this.#outcomeUnknown(UNRECORDED_DETAIL))
@@ -329,7 +334,10 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
     }
   }
 
-  /** Handles `retry(error)`: from now on the batch may be executed again if no replica has recorded it. */
+  /**
+   * Handles a call to `client.retry(error)` by resending the batch. A retried batch may be executed a second
+   * time, but only if no replica has a record of the first execution.
+   */
   #retry(number: number, call: Call, nowMs: number): void {
     const batch = this.#session.retry(number, call, nowMs, this.#outcomeUnknown(SUPERSEDED_DETAIL))
     if (batch === undefined) return

@@ -8,13 +8,15 @@ const OVERHEAD_BYTES = 512
 /** Approximate limit on the bytes of dirty documents. A flush encodes them all at once. */
 const DIRTY_BYTES_MAX = 4 * 1024 * 1024
 /**
- * The most that one document counts towards `DIRTY_BYTES_MAX`. Without this cap, a large document would be
- * encoded on every change.
+ * Cap on the number of bytes that one document's existing size counts towards the flush threshold,
+ * `DIRTY_BYTES_MAX`. Without the cap, every change to a large document would trigger a flush and encode the
+ * whole document.
  */
 const COUNTED_BYTES_MAX = 4096
 /**
- * Limits write amplification for large documents. A routine checkpoint is deferred until it would write at
- * most this many bytes of large documents for each change made since the last checkpoint.
+ * Limits write amplification, because a checkpoint rewrites each changed document in full. Each change earns
+ * a write budget of this many bytes. A routine checkpoint is deferred until the budget covers the total size
+ * of the large changed documents.
  */
 const CHECKPOINT_BYTES_PER_CHANGE = 256
 const LARGE_BYTES = 64 * 1024
@@ -44,11 +46,15 @@ export class DocumentCache {
   readonly #dirtyBytesMax: number
   readonly #pinnedBytesMax: number
   #dirtyBytes = 0
-  /** The full size of the dirty documents, which cannot be evicted. */
+  /**
+   * Total estimated memory use of the dirty documents. The cache cannot evict these documents until it has
+   * flushed them.
+   */
   #pinnedBytes = 0
   /**
-   * The total size of the large dirty documents, minus `CHECKPOINT_BYTES_PER_CHANGE` for each change since
-   * the last flush. Routine checkpoints are deferred while this value is positive.
+   * The bytes of large documents that a checkpoint would write in excess of its write budget. A large
+   * document adds its size when it becomes dirty. Each change subtracts `CHECKPOINT_BYTES_PER_CHANGE`.
+   * Routine checkpoints are deferred while the value is positive.
    */
   #unamortizedBytes = 0
 
@@ -133,8 +139,9 @@ export class DocumentCache {
 }
 
 /**
- * An actor that is passed to an execution in decoded form. `row` is encoded on demand, and must be read
- * before the execution starts.
+ * An actor's state, passed to the code that executes a batch as an already decoded document. The `row` getter
+ * encodes the document on demand. Read `row` only before the execution starts, because the execution modifies
+ * the document.
  */
 class DecodedActor implements ActorToExecute {
   readonly type: string

@@ -24,7 +24,8 @@ export class InFlightBatch<Call> extends ClientBatch<Call> {
    */
   readonly copies = new Set<number>()
   /**
-   * Whether the caller has retried the batch, which allows executing it again if no replica has recorded it.
+   * Whether the caller has asked to retry the batch. A retried batch may be executed a second time if no
+   * replica has a record of the first execution.
    */
   isRetried = false
   /**
@@ -54,8 +55,8 @@ export class InFlightBatch<Call> extends ClientBatch<Call> {
   }
 
   /**
-   * Marks the batch as unsent, to be sent at the next opportunity. Call only if no replica has executed it or
-   * will.
+   * Marks the batch as unsent, so that the client sends it at the next opportunity. Call this only if no
+   * earlier transmission of the batch was executed or can still be executed.
    */
   markUnsent(): void {
     this.sentTo = undefined

@@ -34,13 +34,17 @@ const PeerMessage = union(Format.MultiMasterPeer, {
   /** Carries records in causal order. */
   Records: {
     run: text,
-    /** True if this replies to `Missing` and the sender has more records to send. */
+    /**
+     * True if this message is a partial reply to a `Missing` request. The recipient must then request the
+     * remaining records.
+     */
     isMore: flag,
     records: list(bytes),
   },
   /**
-   * Reports the records on the sender's disk (`seen`) and the latest incarnation that it knows of each roster
-   * member (`heard`).
+   * A replica's periodic progress report to its peers. `seen` is the version vector of the records on the
+   * sender's disk. `heard` maps each other member of the group to the latest incarnation (process lifetime)
+   * of that member that the sender knows.
    */
   Seen: {
     run: text,
@@ -57,14 +61,17 @@ const PeerMessage = union(Format.MultiMasterPeer, {
      */
     pending: versionVector,
     /**
-     * For each writer, the sequence number of the last record that the sender has applied or can apply
-     * without receiving further records. A writer is listed only if that record is not yet on the sender's
-     * disk.
+     * The sender's progress that is not yet on its disk. For each writer, gives the sequence number of the
+     * last record that the sender has applied, or has buffered with all dependencies present. A writer is
+     * omitted if that record is already on the sender's disk.
      */
     due: versionVector,
     heard: incarnations,
   },
-  /** Requests all records that `seen` does not cover. */
+  /**
+   * Asks a peer for the records that the sender is missing. `seen` is the version vector of the records that
+   * the sender has already applied.
+   */
   Missing: { seen: versionVector },
   /**
    * Reply to a `Missing` request when the sender has already discarded the requested records. Offers the

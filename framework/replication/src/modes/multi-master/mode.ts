@@ -8,7 +8,9 @@ import type { Conflicts } from "../../crdt/conflicts.ts"
 export interface MultiMasterOptions {
   /** How concurrent writes are merged: `lastWriteWins()` or `crdt()`. */
   readonly conflicts: Conflicts
-  /** Minimum number of replicas in a group that hosts the class. Default: 2. */
+  /**
+   * Minimum number of replicas that a group must have to host an actor class that uses this mode. Default: 2.
+   */
   readonly replicas?: number
 }
 

@@ -2,7 +2,7 @@ import { invariant, type ReplicaId, type Roster } from "@lockstep/core"
 import { VersionVector } from "../../crdt/version.ts"
 import type { PeerMessage, IncarnationId } from "./message.ts"
 
-/** Superseded incarnations remembered per peer. */
+/** Maximum number of ids of earlier processes (incarnations) that this replica remembers for each peer. */
 const SUPERSEDED_MAX = 16
 /**
  * A peer that is silent for this long counts as unreachable. Every replica sends a message at least once a
@@ -10,30 +10,32 @@ const SUPERSEDED_MAX = 16
  */
 export const PEER_TIMEOUT_MS = 3000
 /**
- * Delay before requesting missing records from a peer that has them, and the interval between such requests.
+ * How long a replica waits, after noticing that a peer has records that the replica is missing, before it
+ * requests those records. `REPAIR_RETRY_MS` is the minimum interval between such requests to one peer.
  */
 const REPAIR_DELAY_MS = 50
 const REPAIR_RETRY_MS = 250
 
 interface Peer {
   run: IncarnationId
-  /** Earlier incarnations of the peer, which `run` has superseded. */
+  /** The ids of the peer's earlier processes (incarnations). `run` is the id of the current process. */
   former: ReadonlyArray<IncarnationId>
   /** How often the peer's incarnation has changed. */
   changes: number
   /**
-   * The records that the peer had on disk when it first reported knowing the current incarnation (process) of
-   * this replica as a roster member. After losing its disk, this replica must obtain all these records before
-   * it serves clients.
+   * The recovery target for this peer: after a disk loss, this replica must obtain these records before it
+   * serves clients. The value is the set of records on the peer's disk, taken from the peer's first progress
+   * report that lists this replica's current process.
    */
   baseline: VersionVector | undefined
   lastMessageAtMs: number
   /** The records on the peer's disk, as last reported. */
   seen: VersionVector | undefined
   /**
-   * A version vector of records that every record still to arrive from the peer causally depends on. A newer
-   * value from the peer waits in `next`. That value takes effect once this replica has applied all records
-   * that the peer had when it sent the value.
+   * A lower bound on the causal dependencies of the peer's future records: any record still to arrive from
+   * the peer depends on all records in this vector. A newer bound from the peer is first stored in `next`.
+   * The newer bound replaces this one once this replica has applied all records that the peer had when it
+   * sent the bound.
    */
   known: VersionVector | undefined
   next: Pick<Seen, "seen" | "since"> | undefined
@@ -75,9 +77,9 @@ export class PeerTracker {
   }
 
   /**
-   * The latest known incarnation (process lifetime) of each other roster member. This replica broadcasts the
-   * map. By listing an incarnation, it promises not to treat a record as held by all replicas until that
-   * incarnation has the record too.
+   * Maps each other member of the group to its latest known incarnation (process lifetime). This replica
+   * broadcasts the map, and each entry is a promise to the listed process. The promise is that this replica
+   * will not treat a record as held by all replicas until the listed process has the record too.
    */
   get heard(): ReadonlyMap<ReplicaId, IncarnationId> {
     const members = [...this.#peers].filter(([replica]) => this.#members.includes(replica))
@@ -141,10 +143,13 @@ export class PeerTracker {
   }
 
   /**
-   * Returns the nonce for a `Probe` message, which asks a peer for its current incarnation id. Incarnation
-   * ids have no order, so a delayed message from a dead process can make this replica treat the live process
-   * as outdated. The nonce changes whenever this replica switches to another incarnation of the peer. A
-   * process that echoes the nonce was therefore alive after that switch, and is the newer one.
+   * Returns the nonce for a `Probe` message, which asks a peer for the id of its current process
+   * (incarnation).
+   *
+   * Probing is needed because incarnation ids have no order. A delayed message from a dead process can make
+   * this replica switch to the dead process and treat the live one as outdated. The nonce changes at each
+   * switch. A process that echoes the current nonce was therefore alive after the switch, and must be the
+   * newer process.
    */
   nonceFor(replica: ReplicaId): string {
     return `${this.#run}.${this.#peers.get(replica)?.changes ?? 0}`
@@ -181,9 +186,10 @@ export class PeerTracker {
   }
 
   /**
-   * Returns the causally stable vector: the records that all participants have, and for which every
-   * concurrent record is already applied here. See Baquero, Almeida and Shoker, Pure operation-based
-   * replicated data types, 2017.
+   * Returns the version vector of the causally stable records. A record is causally stable if two conditions
+   * hold. First, every replica has the record. Second, this replica has already applied all records that are
+   * concurrent with that record. See Baquero, Almeida and Shoker, Pure operation-based replicated data types,
+   * 2017.
    */
   stable(applied: VersionVector, since: VersionVector, nowMs: number): VersionVector {
     let stable = since.copy()
@@ -200,7 +206,10 @@ export class PeerTracker {
     return stable
   }
 
-  /** Returns a peer to request missing records from, once they have been missing for `REPAIR_DELAY_MS`. */
+  /**
+   * Returns a peer from which to request missing records, or undefined if no request is due. A peer qualifies
+   * once it has been ahead of this replica for `REPAIR_DELAY_MS`.
+   */
   pickRepairSource(applied: VersionVector, nowMs: number): ReplicaId | undefined {
     let found: ReplicaId | undefined
     for (const [replica, peer] of this.#peers) {

@@ -13,9 +13,10 @@ const SILENT_PEERS_WAIT_MS = 250
 const CATCH_UP_MS = 30_000
 
 /**
- * Decides whether a replica may serve clients. A replica that lost its disk, or is new to the roster, must
- * recover first. To recover, the replica waits until every other voter has noticed its new process, and
- * persists all records that those voters had at that moment. Recovery has no timeout.
+ * Decides whether a replica may serve clients. A replica that has lost its disk, or has just joined the
+ * group, must recover first. Recovery has two steps and no timeout. First, every other voter notices the
+ * replica's new process and reports which records that voter has. Then the replica fetches and persists all
+ * the reported records.
  */
 export class Readiness {
   /** The error message while journal writes are failing. */
@@ -48,7 +49,11 @@ export class Readiness {
     return this.#isRecovered
   }
 
-  /** Whether a voter is ready to serve, or a non-voter is ready to become a voter. */
+  /**
+   * Whether this replica has caught up with its peers and can write its journal. A voter (a full member of
+   * the group) must also have finished recovery, and may then serve clients. A non-voter that is ready may be
+   * promoted to voter.
+   */
   get isReady(): boolean {
     return (
       this.#hasCaughtUp && this.journalError === undefined && (this.#isRecovered || this.#role !== "voter")
@@ -60,7 +65,10 @@ export class Readiness {
     return !this.#isRecovered || this.journalError !== undefined || this.leavingSinceMs !== undefined
   }
 
-  /** Why the replica is not ready, if the cause may need an operator. */
+  /**
+   * A message for operators that explains why the replica is not ready: journal writes are failing, or
+   * recovery is waiting for peers. Undefined in all other cases.
+   */
   get waitReason(): string | undefined {
     if (this.journalError !== undefined) return `The replica cannot write its journal: ${this.journalError}.`
     if (this.#isRecovered || this.#role !== "voter") return undefined

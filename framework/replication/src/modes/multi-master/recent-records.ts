@@ -18,7 +18,8 @@ export class RecentRecords {
   readonly #bytesMax: number
 
   /**
-   * Retains up to two checkpoint intervals of records. A peer that is further behind must fetch a checkpoint.
+   * Creates a buffer that retains up to twice `checkpointEveryBytes`, the number of bytes written between two
+   * checkpoints. A peer that is further behind must fetch a checkpoint.
    */
   constructor(checkpointEveryBytes = RECENT_BYTES_MAX) {
     this.#bytesMax = Math.min(RECENT_BYTES_MAX, 2 * checkpointEveryBytes)
@@ -41,14 +42,17 @@ export class RecentRecords {
     this.#bytes += written.bytes.length
   }
 
-  /** Whether the buffer still holds every record that a peer at `seen` is missing. */
+  /**
+   * Whether the buffer still holds every record that a peer is missing. `seen` is the version vector of the
+   * records that the peer has.
+   */
   hasAllAfter(seen: VersionVector): boolean {
     return seen.covers(this.#discarded)
   }
 
   /**
-   * Returns the records that a peer at `seen` is missing, in causal order. Returns undefined if some were
-   * discarded.
+   * Returns the records that a peer is missing, in causal order. `seen` is the version vector of the records
+   * that the peer has. Returns undefined if the buffer has already discarded any of the missing records.
    */
   since(
     seen: VersionVector,

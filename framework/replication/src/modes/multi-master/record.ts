@@ -26,12 +26,12 @@ import type { IncarnationId } from "./message.ts"
  * every replica journals it.
  */
 export interface OperationRecord extends ChangeCausalMetadata {
-  /** The incarnation that created the record. */
+  /** The id of the replica process (incarnation) that created the record. */
   readonly run: IncarnationId
   /**
-   * A version vector of the records that the creator of this record knew to be on all replicas. A replica
-   * that applies this record compacts the CRDT metadata of the changed actors up to this vector. All replicas
-   * therefore compact identically.
+   * The version vector up to which CRDT metadata may be compacted. The replica that created this record knew
+   * that all replicas had the records in this vector. Each replica compacts the changed actors up to this
+   * vector when it applies this record, so all replicas compact identically.
    */
   readonly stable: VersionVector
   /**

@@ -4,8 +4,9 @@ import type { Reply } from "./request.ts"
 import type { ReplicaIncarnation } from "./in-flight-batch.ts"
 
 /**
- * Interval between `Locate` rounds: `LOCATE_MS` while no replica is selected, `SUSPECT_MS` while the selected
- * one is unresponsive.
+ * Interval between a client's rounds of `Locate` requests, which ask the replicas whether they are ready to
+ * serve. `LOCATE_MS` applies while no replica is selected. `SUSPECT_MS` applies while the selected replica is
+ * not replying.
  */
 const LOCATE_MS = 100
 const SUSPECT_MS = 250
@@ -18,15 +19,17 @@ const STALE_MS = 3000
 /** After this many `Locate` rounds without a reply, the roster may be outdated and is read again. */
 const UNANSWERED_ROUNDS_MAX = 5
 /**
- * The client may select a replica on another NATS server only from this round of `Locate` requests onwards.
- * The delay gives a replica on the client's own NATS server time to reply first.
+ * Number of rounds of `Locate` (replica discovery) requests that a client starts before it may select a
+ * replica on another NATS server. The delay gives a replica on the client's own NATS server time to reply
+ * first.
  */
 const LOCAL_ONLY_ROUNDS = 2
 
 /**
- * Selects the replica that a client sends to, and keeps it until it becomes unreachable. Prefers a _local_
- * replica, one connected to the same NATS server as the client, because a partition between sites cannot
- * separate the two. Otherwise the first replica to reply wins.
+ * Selects the replica to which a client sends its requests. The client keeps using that replica until the
+ * replica becomes unreachable. The selector prefers a _local_ replica, meaning one that is connected to the
+ * same NATS server as the client. A network partition between NATS servers cannot cut the client off from a
+ * local replica. If no local replica replies, the first other replica to reply is selected.
  */
 export class ReplicaSelector {
   /** The NATS server that the client is connected to. */
@@ -37,7 +40,10 @@ export class ReplicaSelector {
   #roster: Roster
   #selected: ReplicaIncarnation | undefined
   #locateAtMs = Number.NEGATIVE_INFINITY
-  /** Time of the first `Locate` round since the selected replica last replied. */
+  /**
+   * The time at which the client began to suspect that the selected replica is down, and started to look for
+   * other replicas. Cleared when the selected replica replies.
+   */
   #suspectedAtMs: number | undefined
   #unansweredRounds = 0
   #lastReplyAtMs = 0
@@ -97,8 +103,8 @@ export class ReplicaSelector {
   }
 
   /**
-   * Whether to check now for a local replica. True at most once per `STALE_MS`, while a remote replica is
-   * selected.
+   * Whether the client should now search for a replica on its own NATS server. True only while the selected
+   * replica is on another server, and at most once every `STALE_MS`.
    */
   shouldSearchForLocal(nowMs: number): boolean {
     if (this.#selected === undefined || nowMs < this.#localSearchAtMs) return false
@@ -113,8 +119,9 @@ export class ReplicaSelector {
   }
 
   /**
-   * Returns the voters to send `Locate` to, and whether to read the roster again. Returns undefined if the
-   * last round was too recent.
+   * Starts a round of `Locate` requests, which ask the replicas whether they are ready to serve. Returns the
+   * replicas to ask, and whether the client should also reload the group's member list (roster). Returns
+   * undefined if the previous round was too recent.
    */
   startLocateRound(
     nowMs: number,

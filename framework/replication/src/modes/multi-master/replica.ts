@@ -21,8 +21,9 @@ import { RecordReplicationTracer } from "./record-replication-tracer.ts"
 import type { MultiMasterReplicaOptions } from "./options.ts"
 
 /**
- * On shutdown, how long a replica waits for its clients to move (`REDIRECT_MS`) and for its peers to catch up
- * (`HAND_OVER_MS`).
+ * How long a replica that is shutting down keeps running. If another voter already has all of this replica's
+ * records, the replica waits `REDIRECT_MS`, so that clients can switch to another replica. Otherwise the
+ * replica waits up to `HAND_OVER_MS` for a peer to catch up.
  */
 const REDIRECT_MS = 50
 const HAND_OVER_MS = 300
@@ -48,7 +49,10 @@ export class MultiMasterReplica implements ReplicaProtocol {
   readonly #peers: PeerTracker
   readonly #readiness: Readiness
   readonly #causalBuffer: CausalBuffer
-  /** Writers already reported to operators for a clock that is too far ahead. */
+  /**
+   * The writers whose clocks are too far ahead and for which this replica has already emitted a `clock-ahead`
+   * event. Prevents repeated events.
+   */
   readonly #clocksAhead = new Set<WriterId>()
   #roster: Roster
   #fetch: CheckpointFetch | undefined
@@ -283,8 +287,8 @@ export class MultiMasterReplica implements ReplicaProtocol {
   }
 
   /**
-   * Starts fetching the differing rows of a peer's checkpoint, because the peer has discarded the records
-   * that are missing here.
+   * Starts fetching a peer's checkpoint. Only the rows that differ from the local rows are transferred. Used
+   * when the peer has already discarded the records that this replica is missing.
    */
   #startFetch(from: ReplicaId, checkpoint: number): void {
     if (this.#fetch !== undefined || checkpoint === 0) return

@@ -56,8 +56,8 @@ export class RequestExecutor {
   /** Keys (client, session, number) of the command batches that await a reply. */
   readonly #inFlight = new Set<string>()
   /**
-   * The causal dependencies of each started batch whose record is not yet persisted. Oldest first, so the
-   * first vector is the smallest.
+   * For each batch that has started but whose record is not yet persisted, the version vector of the records
+   * that were applied when the batch started. The map is in start order, so its first vector is the smallest.
    */
   readonly #dependencies = new Map<string, VersionVector>()
   /**
@@ -95,9 +95,9 @@ export class RequestExecutor {
   }
 
   /**
-   * Returns the subset of the records in `seen` that all of this replica's future and not yet persisted
-   * records causally depend on. The result is smaller than `seen` while a command that started before some of
-   * those records arrived is still running.
+   * Returns a lower bound on the causal dependencies of all records that this replica will persist from now
+   * on. The bound is normally `seen`. If a batch has started and its record is not yet persisted, the bound
+   * excludes the records that arrived after that batch started.
    */
   dependencyFloor(seen: VersionVector): VersionVector {
     const [oldest] = this.#dependencies.values()
@@ -153,8 +153,9 @@ export class RequestExecutor {
   }
 
   /**
-   * Handles a batch that must not be executed because it is finished, in progress, or addressed to another
-   * incarnation. Returns false if the batch should be executed.
+   * Checks whether a batch must not be executed, and sends any reply that is due in that case. Returns true
+   * if the batch has finished, is in progress, or is addressed to another replica process. Returns false if
+   * the caller should execute the batch.
    */
   #handleIfDuplicate(batch: Batch, request: ExecuteRequest): boolean {
     if (this.#inFlight.has(batchKeyOf(batch))) return true // the reply follows when the record is persisted
@@ -227,9 +228,9 @@ export class RequestExecutor {
   }
 
   /**
-   * Returns the stable vector (the records that all replicas have) to include in the next record. Returns an
-   * empty vector if the stable vector is unchanged or a recent record included it. The rate is limited
-   * because the vector makes records larger.
+   * Returns the version vector of the records that all replicas have, for inclusion in the next record.
+   * Including the vector makes a record larger, so it is done sparingly. Returns an empty vector if the
+   * vector has not advanced, or if a record included it within the last `STABLE_INTERVAL_MS`.
    */
   #newlyStable(): VersionVector {
     const { stable, nowMs } = this.#state

@@ -19,8 +19,9 @@ import { causalHistoryCodec } from "./causal-history.ts"
 
 const ClientRequest = union(Format.MultiMasterCall, {
   /**
-   * A request to execute a batch at most once. Only the incarnation named by `replica` and `run` may execute
-   * it. Any other recipient only reports whether the batch was executed.
+   * Asks for a batch to be executed at most once. `replica` and `run` (an incarnation id) name the only
+   * replica process that may execute the batch. Any other recipient only reports whether it has a record of
+   * the batch.
    */
   Execute: {
     client,
@@ -48,14 +49,16 @@ export type ExecuteRequest = Extract<ClientRequest, { readonly _tag: "Execute" }
  */
 const Reply = union(Format.MultiMasterCall, {
   /**
-   * The batch was executed, and its outcomes accompany this reply. `seen` is the replica's persisted history
-   * at that time.
+   * The batch was executed, and its results accompany this reply. `seen` identifies the writes that were on
+   * the replica's disk when the replica sent the reply.
    */
   Answered: { run: text, number: varint, seen: causalHistoryCodec },
   /**
-   * The replica has no record of the batch, and will not execute the transmission numbered `copy`. If
-   * `isFinal` is true, no replica has a record of the batch, and none will unless the client submits the
-   * batch again. An earlier execution may still have started and caused external side effects.
+   * The replica has no record of the batch, and will not execute the transmission numbered `copy`.
+   *
+   * `isFinal` extends this statement to the whole group: no replica has a record of the batch. A record can
+   * then appear only if the client submits the batch again. Even so, an earlier execution may have started
+   * and caused external side effects.
    */
   Unrecorded: { run: text, number: varint, copy: varint, isFinal: flag },
   /**
@@ -64,8 +67,8 @@ const Reply = union(Format.MultiMasterCall, {
    */
   Refused: { run: text, number: varint, detail: text },
   /**
-   * Reply to `Locate`. `durable` is the replica's persisted history, and `server` is the NATS server that it
-   * is connected to.
+   * Reply to `Locate`: the replica is ready to serve. `durable` identifies the writes that are on the
+   * replica's disk. `server` is the NATS server to which the replica is connected.
    */
   Here: { run: text, requestId: varint, server: text, durable: causalHistoryCodec },
   /**

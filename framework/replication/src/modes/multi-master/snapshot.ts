@@ -22,7 +22,10 @@ export interface Snapshot {
   readonly position: number
   /** The set of records whose effects the checkpoint contains. */
   readonly seen: CausalHistory
-  /** The records that the previous checkpoint includes. All later records are also in the journal. */
+  /**
+   * The version vector of the checkpoint before this one. The journal still holds every record that this
+   * vector does not cover.
+   */
   readonly before: VersionVector
   /**
    * The writer id (the replica's key in version vectors) under which the replica created its latest record.

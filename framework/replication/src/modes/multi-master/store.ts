@@ -63,8 +63,9 @@ export class ReplicaStore {
   readonly durable = new VersionVector()
   readonly recent: RecentRecords
   /**
-   * Journal records that could not be replayed because the checkpoint before them is damaged. They are
-   * applied once peers have sent their dependencies.
+   * Records that were found in the journal at startup but could not be replayed, because their causal
+   * dependencies were in a damaged checkpoint. The replica applies these records once peers have resent the
+   * dependencies.
    */
   readonly unappliedRecords: Array<EncodedRecord> = []
   readonly #replica: string
@@ -81,10 +82,7 @@ export class ReplicaStore {
   #writer: WriterId | undefined
   /** The latest timestamp of any applied record or merged checkpoint, in Unix milliseconds. */
   #ms = 0
-  /**
-   * The version vector of the most recently started checkpoint. The next two fields hold the vectors of the
-   * checkpoints that are not yet persisted, and the vector of the last persisted checkpoint.
-   */
+  /** The version vector of the most recently started checkpoint. */
   #startedCheckpoint = new VersionVector()
   #unpersistedCheckpoints = new Map<number, VersionVector>()
   #persistedCheckpoint = new VersionVector()
@@ -154,7 +152,10 @@ export class ReplicaStore {
     return lost
   }
 
-  /** Merges the state from a peer's checkpoint and emits its journal write. */
+  /**
+   * Merges the state from a peer's checkpoint into the local state, and emits a request to write the
+   * merged-in state to the journal.
+   */
   join(state: Omit<CheckpointMergeEntry, "position">, emit: (output: ReplicaOutput) => void): void {
     const join = { ...state, position: this.#position + 1 }
     this.#join(join)
@@ -244,7 +245,10 @@ export class ReplicaStore {
     for (const [id, row] of this.#rows.all()) if (id.startsWith(actorRowIdPrefix(type))) yield row
   }
 
-  /** The digest of each bucket of rows. */
+  /**
+   * Returns one digest for each bucket. A bucket is a group of rows, and replicas compare bucket digests to
+   * find the rows that differ.
+   */
   buckets(): ReadonlyArray<Digest> {
     this.#flush()
     return this.#rows.tree().bucketDigests()
@@ -278,9 +282,12 @@ export class ReplicaStore {
   }
 
   /**
-   * Whether this replica's persisted checkpoint includes records that are missing from `seen`, a peer's
-   * version vector. As a side effect, schedules a new checkpoint if this replica has merged another peer's
-   * checkpoint since its own last one. Peers can obtain such merged state only from a checkpoint.
+   * Whether this replica's persisted checkpoint would help a peer. True if the checkpoint includes records
+   * that are missing from `seen`, the peer's version vector.
+   *
+   * As a side effect, schedules a new checkpoint if this replica has merged in another replica's checkpoint
+   * since starting its own last checkpoint. The merged state has no individual records, so peers can obtain
+   * that state only from a checkpoint.
    */
   canOfferCheckpoint(seen: VersionVector): boolean {
     if (!this.recent.hasAllAfter(this.#startedCheckpoint)) this.#rows.wantsCheckpoint = true
@@ -288,7 +295,8 @@ export class ReplicaStore {
   }
 
   /**
-   * Handles a persisted checkpoint. Returns the output that trims the journal up to the previous checkpoint.
+   * Called when the checkpoint at `position` has been persisted. Returns an instruction for the I/O layer to
+   * delete the journal entries that the previous checkpoint covers.
    */
   persisted(position: number): ReadonlyArray<ReplicaOutput> {
     if (!this.#rows.persisted(position)) return []
@@ -371,8 +379,9 @@ export class ReplicaStore {
   }
 
   /**
-   * Stores a record's outcomes in the session table, so that a resent batch gets the same result. Sessions
-   * are ordered by record timestamps, which are equal on all replicas.
+   * Stores a record's command results in the session table, so that a resent batch gets the same results. The
+   * table orders sessions by the timestamps of their records, because a record has the same timestamp on
+   * every replica.
    */
   #recordOutcomes({ client, session, number, count, settledBelow, outcomes, stamp }: OperationRecord): void {
     if (!this.#sessions.isOpen(client, session)) this.#sessions.open(session, client)

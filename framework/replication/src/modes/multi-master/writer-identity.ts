@@ -3,25 +3,32 @@ import { type VersionVector, WriterId } from "../../crdt/version.ts"
 import type { PeerMessage, IncarnationId } from "./message.ts"
 
 /**
- * Maximum time after startup that a replica waits for its peers to confirm that the replica still has every
- * record that it created. Without that confirmation, the replica switches to a new writer id.
+ * How long a restarted replica waits for its peers to confirm that it has lost none of its own records.
+ * Without that confirmation, the replica numbers its new records under a new writer id (its key in version
+ * vectors).
  */
 const CONFIRMATION_TIMEOUT_MS = 250
 
 type Seen = PeerMessage & { readonly _tag: "Seen" }
 
 /**
- * Chooses the writer id under which this replica numbers its records in version vectors.
+ * Chooses the writer id, which is this replica's key in version vectors. The replica numbers its records
+ * under that id.
  *
- * The disk may have been restored from an older backup. Peers then hold records that this replica created but
- * has lost, and they would drop new records with the same sequence numbers as duplicates. The replica
- * therefore reuses its previous writer id only if every peer has noticed the restart and holds no such lost
- * record. Otherwise the replica takes a new writer id.
+ * Reusing the id after a restart can be unsafe, because the disk may have been restored from an older backup.
+ * The replica would then reuse sequence numbers, and peers would drop the new records as duplicates.
+ *
+ * The replica therefore reuses its previous id only if two conditions hold. Every peer has noticed the
+ * restart, and no peer holds a record that this replica created and then lost. Otherwise the replica takes a
+ * new id.
  */
 export class WriterIdentity {
   readonly run: IncarnationId
   readonly #replica: ReplicaId
-  /** The writer name found on disk, if any. */
+  /**
+   * The writer id (the replica's key in version vectors) that this replica used before it restarted.
+   * Undefined if the disk holds none.
+   */
   readonly #previousWriter: WriterId | undefined
   readonly #peers: () => ReadonlyArray<ReplicaId>
   /**
@@ -90,8 +97,9 @@ export class WriterIdentity {
   }
 
   /**
-   * Whether the previous writer name is safe to reuse: no peer holds a record with a sequence number that
-   * would be assigned next.
+   * Whether the replica can safely keep using `former`, its writer id from before the restart. Reuse is
+   * unsafe if a peer holds a record under that id which this replica has lost, because the replica would
+   * assign the same sequence number again.
    */
   #canReuse(former: WriterId, applied: VersionVector): boolean {
     const isLast = [...this.#peerReports.values()].every(
@@ -116,12 +124,12 @@ export class WriterIdentity {
   }
 }
 
-/** Returns the replica that owns a writer name. */
+/** Returns the id of the replica that uses the given writer id (a key in version vectors). */
 export function replicaIdOfWriterId(writer: WriterId): ReplicaId {
   return ReplicaId(writer.slice(0, writer.lastIndexOf("~")))
 }
 
-/** Whether the writer name belongs to `replica`. */
+/** Whether `replica` is the replica that uses the given writer id (a key in version vectors). */
 export function writerIdBelongsToReplica(writer: WriterId, replica: string): boolean {
   return writer.startsWith(`${replica}~`)
 }

@@ -13,7 +13,10 @@ import {
 } from "../../replica/prepared-batch.ts"
 import { encodeCandidacy } from "./term-entry.ts"
 
-/** Interval at which a backup repeats its acknowledgement or its candidacy. */
+/**
+ * Interval at which a backup repeats its progress report to the primary. During an election, the backup
+ * repeats its request to become the primary at the same interval.
+ */
 const ACKNOWLEDGE_INTERVAL_MS = 100
 /**
  * After this many lease periods without a renewal, a backup stands for election even if the primary still
@@ -39,33 +42,37 @@ export class Backup {
   readonly #locks = new ActorLocks()
   readonly #executing = new Map<number, (executed: ExecutionResult) => void>()
   /**
-   * The latest term in which this backup compared its records with the primary's and discarded those that
-   * differed, together with that primary. The primary counts this backup's acknowledgements only if this term
-   * is the current one.
+   * Identifies the last primary, and its term, with which this backup reconciled its records. To reconcile,
+   * the backup compares its records with the primary's records and discards those that differ. A primary
+   * counts this backup's acknowledgements only after the backup has reconciled with that primary.
    */
   #aligned: { readonly term: number; readonly primary: ReplicaId } | undefined
   /** The last term in which a message from the primary arrived. */
   #lastShipTerm = 0
   /**
-   * Set when this replica stands for election: the current term and the number of the last lease renewal that
-   * the replica had read. The replica sends no acknowledgements to the primary of that term until a later
-   * renewal appears in the log.
+   * This replica's promise to stop acknowledging records, made when the replica stands for election. `term`
+   * is the term whose primary gets no more acknowledgements. `after` is the number of the last lease renewal
+   * that the replica had read. A later renewal in the log cancels the promise.
    */
   #promise: { readonly term: number; readonly after: number } | undefined
   #lastShipAtMs: number
   /**
-   * The time at which this replica last received a message from a primary. If it has never received one, the
+   * The time from which this replica measures how long the group has been without a primary. Normally this is
+   * the time of the last message from a primary. A replica that has never received such a message uses the
    * time at which it first stood for election.
    */
   #silentSinceMs: number | undefined
-  /** Time at which this replica last read an election or a renewal from the log. */
+  /**
+   * The time at which this replica last read a log entry that elected a primary or renewed the primary's
+   * lease.
+   */
   #leaseAtMs: number
   #acknowledgedAtMs = Number.NEGATIVE_INFINITY
   #candidacyAtMs = Number.NEGATIVE_INFINITY
   /**
-   * Describes how fresh this backup's data is, for bounded-staleness queries. Every write that the primary
-   * had acknowledged by local time `atMs` has a position of at most `position`, and is committed on this
-   * backup.
+   * Describes how fresh this backup's data is, for bounded-staleness queries. The backup has committed every
+   * write that the primary had acknowledged by local time `atMs`. `position` is an upper bound on the record
+   * positions of those writes.
    */
   #fresh = { atMs: Number.NEGATIVE_INFINITY, position: 0 }
   /**
@@ -80,8 +87,9 @@ export class Backup {
   }
 
   /**
-   * The time at which this replica last received a message from a primary. If it has never received one, the
-   * time at which it first stood for election, or else the current time.
+   * The time from which this replica measures how long the group has been without a primary. Normally this is
+   * the time of the last message from a primary. A replica that has never received such a message uses the
+   * time at which it first stood for election. If neither event has happened, the value is the current time.
    */
   get silentSinceMs(): number {
     return this.#silentSinceMs ?? this.#state.nowMs
@@ -101,8 +109,8 @@ export class Backup {
   }
 
   /**
-   * Handles records or a heartbeat from the primary. Returns a checkpoint to fetch if this replica cannot
-   * continue from its own history.
+   * Handles records or a heartbeat from the primary. Normally returns undefined. If this backup has diverged
+   * or is too far behind to catch up from records alone, returns the checkpoint that the backup must fetch.
    */
   handleShip(from: ReplicaId, ship: ReplicateRecordsMessage): CheckpointSource | undefined {
     const { terms, nowMs, store, identity } = this.#state
@@ -236,8 +244,9 @@ export class Backup {
   }
 
   /**
-   * Whether this replica should stand for election, by its local clock. The log's timestamps decide whether
-   * the lease has really expired.
+   * Whether this replica should stand for election because the primary's lease appears to have expired. This
+   * check uses the local clock and is only a guess. The log's timestamps decide whether the lease has really
+   * expired.
    */
   #suspectsPrimary(): boolean {
     const { terms, rules, nowMs, identity } = this.#state
@@ -255,10 +264,10 @@ export class Backup {
   }
 
   /**
-   * Discards records from earlier terms that lie beyond the position at which the current term started. These
-   * records must never be committed, because clients may have been told that their commands were not
-   * executed. Also called before this replica stands for election, in case such records were restored from
-   * disk.
+   * Discards the records that an earlier primary created but that the current primary did not have when it
+   * was elected. These records must never be committed, because clients may have been told that the commands
+   * were not executed. The method also runs before this replica stands for election, because a restart may
+   * have restored such records from disk.
    */
   #truncateOrphanedRecords(): void {
     const { term, start } = this.#state.terms.current

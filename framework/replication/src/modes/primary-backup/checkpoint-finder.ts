@@ -8,7 +8,10 @@ import {
   type ReplicateRecordsMessage,
 } from "./message.ts"
 
-/** Interval between checkpoint searches, which is also how long offers are collected. */
+/**
+ * Interval at which a lagging replica asks its peers for a checkpoint. The replica collects the peers' offers
+ * for one interval before it chooses a checkpoint.
+ */
 const SEARCH_INTERVAL_MS = 300
 /** Number of searches without an offer (about ten seconds) before operators are notified. */
 const SEARCHES_BEFORE_REPORT = 33
@@ -16,10 +19,12 @@ const SEARCHES_BEFORE_REPORT = 33
 const NOTHING: ReadonlyArray<never> = []
 
 /**
- * Finds a checkpoint for a replica whose unread log entries have been deleted. Without those entries, the
- * replica cannot tell which replica is the primary. If a primary contacts the replica, the primary's
- * checkpoint is used. Otherwise any peer's checkpoint that covers the deleted entries is used, because
- * electing a primary may require this replica.
+ * Finds a checkpoint for a replica that has fallen behind, so that log entries were deleted before the
+ * replica read them. Without those entries, the replica cannot tell which replica is the primary.
+ *
+ * If a primary contacts the replica, the finder chooses the primary's checkpoint. The replica cannot simply
+ * wait for a primary, because the election may need this replica's participation. The finder therefore also
+ * accepts any peer's checkpoint that covers the deleted entries.
  */
 export class CheckpointFinder {
   /** The first entry that the log still holds. */
@@ -38,9 +43,9 @@ export class CheckpointFinder {
   }
 
   /**
-   * Runs the periodic search for a checkpoint. If peers have offered checkpoints since the last search,
-   * returns the most recent one. Otherwise returns the messages that ask the peers again, or nothing if the
-   * next search is not due.
+   * Runs the periodic search for a checkpoint. Returns an empty list if the next search is not yet due. If
+   * peers have offered checkpoints since the last search, returns the most recent checkpoint. If no peer has,
+   * returns the messages that ask the peers again.
    */
   tick(nowMs: number): ReadonlyArray<ReplicaOutput> | CheckpointSource {
     if (nowMs - this.#searchedAtMs < SEARCH_INTERVAL_MS) return NOTHING

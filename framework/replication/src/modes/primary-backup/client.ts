@@ -32,8 +32,9 @@ import {
 /** After this many sends without a reply, the primary may be down, and the client locates it again. */
 const SENDS_BEFORE_LOCATE = 2
 /**
- * This long before the deadline of a batch, the client asks the primary to cancel the batch unless execution
- * has started. The lead time is capped at the fraction `WITHDRAW_SHARE` of the call timeout.
+ * How long before a batch's deadline the client asks the primary to cancel the batch. The primary cancels
+ * only a batch that has not started executing. For short call timeouts, the client uses the timeout
+ * multiplied by `WITHDRAW_SHARE` if that is less.
  */
 const WITHDRAW_MS = 500
 const WITHDRAW_SHARE = 0.1
@@ -47,7 +48,10 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
   readonly #locator: PrimaryLocator
   readonly #session: ClientSession<Call, InFlightBatch<Call>>
   #token = 0
-  /** The highest position in any result that this client has received. Its reads never return older state. */
+  /**
+   * The highest record position in any result that this client has received. The client's later queries never
+   * return state from before this position.
+   */
   #lastSeenPosition: number
   #counts = { strangers: 0, appendedAgain: 0, asked: 0 }
   readonly #answers = new ReplyCounts()
@@ -111,7 +115,10 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
     return this.#session.takeOutputs()
   }
 
-  /** Sends queued batches, as far as the session and the in-flight limit allow. */
+  /**
+   * Sends queued batches until the limit on in-flight batches is reached, or until the next batch must wait
+   * for the session to open.
+   */
   #dispatch(nowMs: number): void {
     if (!this.busy) return
     if (this.#locator.primary === undefined) return this.#locateIfDue(nowMs)
@@ -307,7 +314,8 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
   }
 
   /**
-   * Handles `retry(error)`: from now on the batch may be executed again if the primary has no record of it.
+   * Handles the caller's `client.retry(error)`, and resends the batch. From now on, the primary may execute
+   * the batch again if the primary has no record of an earlier execution.
    */
   #retry(number: number, call: Call, nowMs: number): void {
     const pending = this.#session.retry(number, call, nowMs, this.#outcomeUnknown(RETRY_SUPERSEDED_MESSAGE))

@@ -7,7 +7,7 @@ import { isSameIncarnation, type TermState } from "./term-tracker.ts"
 import { RecordReplicationTracer } from "./record-replication-tracer.ts"
 import type { Incarnation } from "./term-entry.ts"
 
-/** Approximate size limit of one `Ship` message. */
+/** Approximate size limit of one message (`Ship`) that carries records from the primary to a backup. */
 const SHIP_BYTES_MAX = 256 * 1024
 /** Limit on unacknowledged records per backup, checked before each message. */
 const UNACKNOWLEDGED_MAX = 8192
@@ -24,13 +24,19 @@ const TIMEOUTS_BEFORE_FORGET = 10
 /** The primary's view of one backup. */
 export interface Follower {
   readonly identity: Incarnation
-  /** The last position of this primary's history that the backup has persisted. */
+  /**
+   * The position of the last record that the backup has confirmed as persisted. Only records that match the
+   * current primary's records count.
+   */
   acknowledgedPosition: number
   /** The last position sent to the backup. */
   sent: number
   /** The last position that the backup reports as received, persisted or not. */
   received: number
-  /** The last position and size of each message whose receipt the backup has not confirmed. */
+  /**
+   * The messages that the primary has sent and that the backup has not yet confirmed receiving. `last` is the
+   * position of the last record in a message, and `bytes` is the size of the message.
+   */
   readonly inFlight: Array<{ readonly last: number; readonly bytes: number }>
   inFlightBytes: number
   /** The last log entry that the backup's persisted checkpoint covers. */
@@ -49,8 +55,9 @@ export interface Follower {
   /** Time at which the backup last acknowledged new records, or was fully caught up. */
   progressAtMs: number
   /**
-   * The latest clock reading that the backup sent, in milliseconds. The primary echoes the value in its
-   * messages, so that the backup can bound their age with its own clock.
+   * The latest reading of the backup's clock, in milliseconds, as reported by the backup. The primary echoes
+   * this value in each message. The backup uses the echo to compute the maximum age of the message on its own
+   * clock.
    */
   clock: number
   isLeaving: boolean
@@ -207,7 +214,10 @@ export class Followers {
     }
   }
 
-  /** Announces this primary to the given replicas that have not yet contacted it. */
+  /**
+   * Sends a heartbeat to each of the given replicas that has not yet contacted this primary, so that the
+   * replica learns about the primary.
+   */
   announce(replicas: ReadonlyArray<ReplicaId>): void {
     for (const replica of replicas)
       if (replica !== this.#state.options.replica && !this.#followers.has(replica))

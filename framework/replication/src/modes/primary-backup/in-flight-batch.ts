@@ -7,13 +7,14 @@ export class InFlightBatch<Call> extends ClientBatch<Call> {
   retryAtMs = 0
   sends = 0
   /**
-   * The value of the batch's deadline when the client last sent a `Withdraw` (cancel) request for the batch.
-   * Prevents a second such request for the same deadline.
+   * The deadline for which the client has already asked the primary to cancel the batch (`Withdraw`).
+   * Prevents a second cancel request for the same deadline. Undefined if the client has sent no cancel
+   * request.
    */
   withdrawnMs: number | undefined
   /**
-   * The term whose primary may have executed the batch. Undefined if no primary can have executed this
-   * attempt.
+   * The term in which the client last asked a primary to execute the batch. Undefined if no primary can have
+   * executed the batch during the current attempt.
    */
   sentInTerm: number | undefined
   /**
@@ -22,8 +23,8 @@ export class InFlightBatch<Call> extends ClientBatch<Call> {
    */
   isRetried = false
   /**
-   * The ids of those transmissions of this batch that requested execution and that a replica may have
-   * received. Each send or resend has its own id.
+   * The ids of this batch's execution requests that a replica may have received. Each send or resend has its
+   * own id.
    */
   readonly copies = new Set<number>()
   readonly reply = new ReplyAssembler()
@@ -39,9 +40,9 @@ export class InFlightBatch<Call> extends ClientBatch<Call> {
   }
 
   /**
-   * Whether the batch has exactly one transmission that may have arrived, and that transmission went to the
-   * primary of `term`. With several transmissions, a "session expired" reply does not prove that the batch
-   * never ran: an earlier transmission may have been executed and its result evicted since.
+   * Whether the primary of `term` is the only replica that can have received the batch, and can have received
+   * it only once. Only then does a "session expired" reply prove that the batch never ran. With several
+   * transmissions, a primary may have executed an earlier transmission and then evicted the result.
    */
   isOnlyCopyIn(term: number): boolean {
     return this.copies.size === 1 && !this.isRetried && this.sentInTerm === term
@@ -77,9 +78,10 @@ export class InFlightBatch<Call> extends ClientBatch<Call> {
   }
 
   /**
-   * Handles a redirect (`Elsewhere`) reply, and forgets the transmissions of this batch that the reply proves
-   * will never be executed. Returns true if the batch is certainly unexecuted and the reply names a later
-   * term. The client can then send the batch to the new primary immediately.
+   * Handles a redirect (`Elsewhere`) reply. The reply may prove that some transmissions of this batch will
+   * never be executed, and the method forgets those transmissions. Returns true if the client can send the
+   * batch to the new primary immediately. This requires that the reply names a later term, and that no
+   * transmission can have been executed.
    */
   handleRedirect({ term, copy, untouched }: Reply & { readonly _tag: "Elsewhere" }): boolean {
     const isLater = this.sentInTerm !== undefined && this.sentInTerm < term

@@ -4,8 +4,9 @@ import { isSameIncarnation, type TermState } from "./term-tracker.ts"
 import type { Incarnation } from "./term-entry.ts"
 
 /**
- * Decides for the primary which backups keep up and belong in the in-sync set. A change takes effect only
- * once a renewal records it in the log.
+ * Decides, on the primary, which backups belong in the in-sync set: the replicas that keep up with the
+ * primary and may be elected. A change to the set takes effect only once the primary has written it to the
+ * log in a lease renewal.
  */
 export class InSyncTracker {
   readonly #state: ReplicaState
@@ -24,7 +25,10 @@ export class InSyncTracker {
     this.#sinceMs = state.nowMs
   }
 
-  /** Returns the in-sync set to propose in the next renewal, with the primary first. */
+  /**
+   * Returns the in-sync set that the primary should declare in its next lease renewal. The primary is the
+   * first element.
+   */
   next(): ReadonlyArray<Incarnation> {
     const { terms, identity } = this.#state
     const joining = [...this.#followers.all].filter((follower) => this.#hasCaughtUp(follower.identity))
@@ -41,7 +45,10 @@ export class InSyncTracker {
     return [...inSync, ...late]
   }
 
-  /** Whether the next in-sync set differs from the given one. */
+  /**
+   * Whether the primary needs to change the in-sync set. Compares the given set with the set that the primary
+   * would declare in its next lease renewal.
+   */
   differsFrom({ inSync }: Pick<TermState, "inSync">): boolean {
     const next = this.next()
     return (
@@ -64,8 +71,9 @@ export class InSyncTracker {
   }
 
   /**
-   * How many more in-sync replicas, the primary included, can fail before writes are refused or no replica is
-   * left.
+   * The number of further replica failures that the group can tolerate and still accept writes. Equals the
+   * number of responsive in-sync replicas, including the primary, minus the minimum number that a write
+   * needs.
    */
   get margin(): number {
     const { terms, rules, nowMs, identity } = this.#state
@@ -80,9 +88,9 @@ export class InSyncTracker {
   }
 
   /**
-   * Returns the position below which the log can be truncated, because the checkpoint of every in-sync
-   * replica covers those entries. Also records the position as proposed, because the caller publishes it in
-   * the next lease renewal.
+   * Returns the log position below which entries can be deleted, because every replica in `inSync` has a
+   * checkpoint that covers them. The caller publishes the position in the next lease renewal, so this method
+   * also updates `#proposedLogBelow`.
    */
   logBelow(inSync: ReadonlyArray<Incarnation>): number {
     const { store, identity } = this.#state
@@ -96,8 +104,8 @@ export class InSyncTracker {
   }
 
   /**
-   * Whether the given replicas alone hold enough copies of every acknowledged write, so that the others can
-   * be dropped.
+   * Whether the replicas in `inSync` hold the required number of copies of every acknowledged write. If so,
+   * the primary can safely drop all other replicas from the in-sync set.
    */
   #holdsAllAcknowledged(inSync: ReadonlyArray<Incarnation>): boolean {
     const { store, terms, options } = this.#state
@@ -115,8 +123,9 @@ export class InSyncTracker {
   }
 
   /**
-   * Whether a backup can join the in-sync set: it must hold every acknowledged write. That includes all
-   * records up to the start of this term, because an earlier primary may have acknowledged them.
+   * Whether a backup can join the in-sync set. To join, the backup must hold every acknowledged write. All
+   * records from before this term count as acknowledged, because an earlier primary may have acknowledged
+   * them.
    */
   #hasCaughtUp(identity: Incarnation): boolean {
     const { store, terms, nowMs, rules } = this.#state

@@ -11,8 +11,9 @@ import { encodeLeaseRenewal, type Incarnation } from "./term-entry.ts"
  */
 const HORIZON_MIN = 16
 /**
- * Minimum interval between the extra lease renewals that raise the horizon, which is the highest record
- * position that the primary may acknowledge with asynchronous replication.
+ * Minimum interval between extra lease renewals under asynchronous replication. Each renewal sets the highest
+ * record position that the primary may acknowledge. The primary sends an extra renewal when its records
+ * approach that limit.
  */
 const HORIZON_MS = 5
 
@@ -43,14 +44,17 @@ export class Lease {
   /** Local time until which no other replica can be the primary. */
   #leaseEndMs = Number.NEGATIVE_INFINITY
   /**
-   * The distance, in record positions, between the primary's last record and the horizon (the highest
-   * position that it may acknowledge), as set by the latest lease renewal.
+   * How many records the latest lease renewal allows the primary to acknowledge beyond the last record that
+   * the primary had at that time. Applies only to asynchronous replication.
    */
   #stride = HORIZON_MIN
   #lastAtRenewal: number
   /** Time at which this replica became the primary. */
   readonly #sinceMs: number
-  /** Time since which records have continuously been waiting for the disk. */
+  /**
+   * The last time at which the journal went from fully synced to having unsynced records. Undefined while all
+   * records are on disk. Used to detect a stalled disk.
+   */
   #stuckSinceMs: number | undefined
   /**
    * The hand-over of the primary role that is in progress, if any. `replica` is the next primary, and
@@ -60,7 +64,10 @@ export class Lease {
   #successor: { readonly replica: ReplicaId; readonly untilMs: number; named: boolean } | undefined
   /** Time at which the latest hand-over request expires. */
   #handOverUntilMs = Number.NEGATIVE_INFINITY
-  /** Number of running asynchronous batches. A hand-over waits for them to finish. */
+  /**
+   * Number of running batches that call an `async` method. The primary waits for these batches to finish
+   * before it hands its role to another replica.
+   */
   executing = 0
 
   constructor(state: ReplicaState, followers: Followers) {
@@ -76,19 +83,26 @@ export class Lease {
     return this.#state.nowMs < this.#leaseEndMs && !this.#mayHaveEnded
   }
 
-  /** Whether a hand-over is in progress or its result is not yet known. No new batch starts meanwhile. */
+  /**
+   * Whether the primary is handing its role to another replica, or does not yet know whether the hand-over
+   * succeeded. While this is true, the primary starts no new batch.
+   */
   get isEnding(): boolean {
     return this.#successor !== undefined || this.#mayHaveEnded
   }
 
-  /** Whether a hand-over was requested. No new asynchronous batch starts meanwhile. */
+  /**
+   * Whether the primary has been asked to hand its role to another replica. While this is true, the primary
+   * starts no new batch that calls an `async` method.
+   */
   get isLeaving(): boolean {
     return this.#state.nowMs < this.#handOverUntilMs
   }
 
   /**
-   * Whether the primary should keep renewing. False if its disk has stalled for half a lease, or if it has
-   * named a successor.
+   * Whether the primary should keep renewing its lease. False if the primary's disk has been stalled for half
+   * the lease duration. Also false once the primary has sent the log entry that hands its role to another
+   * replica.
    */
   get isHealthy(): boolean {
     const { nowMs, rules } = this.#state
@@ -111,10 +125,12 @@ export class Lease {
   }
 
   /**
-   * Returns the highest record position that the primary may acknowledge to clients. Enough members of the
-   * current in-sync set must have persisted the position. The same must hold for each in-sync set in a
-   * pending lease renewal, because that renewal may already be in the log. With asynchronous replication, the
-   * position also cannot exceed the limit (`horizon`) recorded in the log.
+   * Returns the highest record position that the primary may acknowledge to clients. Three limits apply.
+   *
+   * First, enough members of the current in-sync set must have persisted the record. Second, the primary may
+   * have proposed new in-sync sets in lease renewals that it has not yet read back from the log. Those sets
+   * may already be in effect, so enough members of each set must have persisted the record too. Third, with
+   * asynchronous replication, the position cannot exceed the limit (`horizon`) that the log records.
    */
   acknowledged(): number {
     const { store, terms, options, rules } = this.#state
@@ -152,8 +168,8 @@ export class Lease {
   }
 
   /**
-   * Requests a hand-over, by default to the most up-to-date backup. The request expires after one lease, so
-   * the caller must repeat it until the hand-over is done.
+   * Asks this primary to hand its role to the replica `to`, by default the most up-to-date backup. The
+   * request expires after one lease duration, so the caller must repeat the request until the role has moved.
    */
   handOver(to = this.#mostUpToDateBackup): void {
     const { options, rules, nowMs } = this.#state
@@ -177,9 +193,10 @@ export class Lease {
   }
 
   /**
-   * Sends a lease renewal if one is needed to raise the horizon (the highest position that may be
-   * acknowledged with asynchronous replication), or to complete a pending hand-over. Call whenever more
-   * records are written, persisted or acknowledged.
+   * Sends an extra lease renewal if one is needed. There are two reasons for an extra renewal. With
+   * asynchronous replication, a renewal raises the highest record position that the primary may acknowledge.
+   * During a hand-over, a renewal transfers the primary role. Call this method whenever more records are
+   * written, persisted or acknowledged.
    */
   advance({ isBusy }: { readonly isBusy: boolean }): void {
     const { store, nowMs } = this.#state
@@ -190,8 +207,8 @@ export class Lease {
   }
 
   /**
-   * Whether another voter could take over now or soon. Includes voters that are not yet in sync or were
-   * briefly silent.
+   * Whether another voter could become the primary now or soon. A voter counts even if it is not yet in sync,
+   * or has been silent for a short time.
    */
   get hasSuccessor(): boolean {
     const { terms, rules, options, nowMs } = this.#state

@@ -50,14 +50,14 @@ const PeerMessage = union(Format.PrimaryBackupPeer, {
      */
     fresh: lenientBooleanCodec,
     /**
-     * The clock reading that the backup sent in its latest acknowledgement, or −1 if it has sent none. From
-     * this value the backup knows that the primary sent this message no earlier than that time on the
-     * backup's own clock.
+     * Echoes the clock reading from the backup's latest acknowledgement, or is −1 if the backup has sent
+     * none. The primary sent this message after that reading was taken. The backup can therefore compute the
+     * maximum age of the message on its own clock.
      */
     echo: float64,
     /**
-     * The range of record positions that each recent term created in the primary's history. The backup uses
-     * these ranges to find where its own records diverge.
+     * For each recent term, the range of positions of the primary's records that were created in that term.
+     * The backup compares these ranges with its own to find the first record that differs.
      */
     spans: termPositionRangesCodec,
     /**
@@ -81,12 +81,15 @@ const PeerMessage = union(Format.PrimaryBackupPeer, {
   Acknowledgement: {
     incarnation: text,
     /**
-     * The term of the primary with which the backup has reconciled its records. 0 if the backup has not yet
-     * done so with the current primary, which then ignores the record positions in this message.
+     * The current term, if the backup has compared its records with the current primary's records and
+     * discarded those that differ. Otherwise 0, in which case the primary ignores the record positions in
+     * this message.
      */
     term: varint,
     position: varint,
-    /** The last position received, persisted or not. */
+    /**
+     * The position of the last record that the backup has received, whether or not the record is on disk yet.
+     */
     received: varint,
     /** The last log entry that the backup's persisted checkpoint covers. */
     log: varint,
@@ -96,8 +99,9 @@ const PeerMessage = union(Format.PrimaryBackupPeer, {
     leaving: lenientBooleanCodec,
   },
   /**
-   * Broadcast by a replica that has fallen behind the truncated log. `firstSeq` is the first entry that the
-   * log still holds. Peers with a recent enough checkpoint reply with an `Offer`.
+   * Asks all peers for a checkpoint. A replica sends this message if log entries were deleted before the
+   * replica read them. `firstSeq` is the first entry that the log still holds. A peer whose checkpoint covers
+   * the deleted entries replies with an `Offer`.
    */
   Plea: { firstSeq: varint },
   /**

@@ -53,7 +53,10 @@ export class PrimaryLocator {
     return nowMs >= this.#locateAtMs
   }
 
-  /** Returns the voters to send `Locate` to, and whether to read the roster again. */
+  /**
+   * Starts a round of `Locate` requests, which ask the voters for the current primary. Returns the voters to
+   * ask, and whether the client should also reload the group's member list (roster).
+   */
   startLocateRound(nowMs: number): {
     readonly voters: ReadonlyArray<ReplicaId>
     readonly needsRoster: boolean
@@ -70,8 +73,9 @@ export class PrimaryLocator {
   }
 
   /**
-   * Updates the primary from a reply, and returns whether it changed. A backup's reply to a bounded-staleness
-   * query does not identify the primary.
+   * Uses a replica's reply to update the client's view of which replica is the primary. Returns true if the
+   * primary or the term changed. A backup's reply to a bounded-staleness query is ignored, because that reply
+   * does not identify the primary.
    */
   updatePrimary(reply: Reply, from: ReplicaId): boolean {
     const isFromBackup = reply._tag === "Stale" || (this.#primary !== undefined && from !== this.#primary)

@@ -41,7 +41,10 @@ import {
 
 /** Maximum number of batches that are executing or waiting for actor locks. */
 const EXECUTING_MAX = 4096
-/** Maximum number of unacknowledged records. */
+/**
+ * Maximum number of records that the primary has created but not yet committed. At this limit, the primary
+ * refuses new batches.
+ */
 const UNACKNOWLEDGED_MAX = 16_384
 /** A batch that this primary has accepted but not yet acknowledged. */
 interface InFlight {
@@ -50,7 +53,10 @@ interface InFlight {
   position: number
 }
 
-/** A query result that is held until all the records that it observed are acknowledged. */
+/**
+ * A query result that may reflect uncommitted records. The primary withholds the result until the records up
+ * to `position` are committed.
+ */
 interface PendingRead {
   readonly position: number
   readonly client: ClientId
@@ -75,7 +81,10 @@ export class Primary {
   /** Unacknowledged batches and session openings, by batch key (client, session, number). */
   readonly #inFlight = new Map<string, InFlight>()
   readonly #refused = new RefusedBatches()
-  /** Cancel functions of the batches that wait for actor locks, by batch key. */
+  /**
+   * For each batch that is waiting for actor locks, a function that cancels the batch. Keyed by batch key
+   * (client, session, number).
+   */
   readonly #waiting = new Map<string, () => void>()
   /** Batch keys of the running asynchronous queries. */
   readonly #reading = new Set<string>()
@@ -134,7 +143,7 @@ export class Primary {
     return this.#executing.size + this.#inFlight.size + this.#reads.length === 0
   }
 
-  /** Number of running asynchronous batches. */
+  /** Number of running batches that call an `async` method. */
   get executing(): number {
     return this.#lease.executing
   }
@@ -191,8 +200,9 @@ export class Primary {
   }
 
   /**
-   * Requests a hand-over to `to`, or to the most up-to-date backup if `to` is undefined. Once the running
-   * asynchronous batches have finished, no new batch starts here.
+   * Asks this primary to hand its role to the replica `to`. If `to` is undefined, the most up-to-date backup
+   * is chosen. The primary first stops starting batches that call an `async` method, and waits for the
+   * running ones to finish. The primary then stops starting any batches, and transfers the role.
    */
   handOver(to: ReplicaId | undefined): void {
     this.#lease.handOver(to)
@@ -227,7 +237,10 @@ export class Primary {
     return this.#held
   }
 
-  /** Whether this primary never started the batch. The result is final once the term has ended. */
+  /**
+   * Whether this primary has not started executing the batch in `envelope`. The answer can change while this
+   * primary's term lasts, and is final once the term has ended.
+   */
   neverStarted(client: ClientId, envelope: Uint8Array): boolean {
     const batch = decodeClientEnvelope(client, envelope)
     if (batch === undefined || batch._tag === "Opening") return true
@@ -235,8 +248,9 @@ export class Primary {
   }
 
   /**
-   * Whether the commit position covers every write that was ever acknowledged. Requires a valid lease, and
-   * that the records inherited from the previous primary are committed.
+   * Whether this primary's commit position covers every write that any primary has acknowledged. Two
+   * conditions must hold. The lease must be valid, and this primary must have committed the records that it
+   * inherited from the previous primary.
    */
   get #isFresh(): boolean {
     return this.leased && this.#state.store.committed >= this.#state.terms.current.start
@@ -459,7 +473,10 @@ export class Primary {
     return this.#lease.isLeaving && hasAsynchronousCall(batch, this.#state.options.definitions)
   }
 
-  /** Retries the held requests after a hand-over has failed or this primary has caught up. */
+  /**
+   * Processes the client requests that were put on hold. The primary holds requests while it hands its role
+   * to another replica, and while it commits the previous primary's records. Does nothing during a hand-over.
+   */
   #resumeHeld(): void {
     const { isEnding, isLeaving, executing } = this.#lease
     if (isEnding || (isLeaving && executing > 0) || this.#held.length === 0) return

@@ -21,7 +21,10 @@ interface Slot {
  */
 const SPANS_MAX = 64
 
-/** The in-memory tail of a replica's records, reaching back to a checkpoint. */
+/**
+ * The most recent records of a replica, kept in memory. Older records are available only through a
+ * checkpoint.
+ */
 export class RecordHistory {
   /**
    * The position just before the first record in memory. Records up to this position are available only
@@ -60,8 +63,8 @@ export class RecordHistory {
   }
 
   /**
-   * Returns the range of record positions that each term created, considering only the records up to
-   * `position`.
+   * For each term, returns the range of positions of the records that were created in that term. Records
+   * after `position` are left out.
    */
   spansUpTo(position: number): ReadonlyArray<TermPositionRange> {
     const spans: Array<TermPositionRange> = []
@@ -142,10 +145,10 @@ export class RecordHistory {
   }
 
   /**
-   * Returns the last position up to which this history equals another replica's history. `others` gives the
-   * range of positions that each term created on the other replica. Comparing these ranges suffices, because
-   * a single primary creates all records of a term. Returns undefined if the remembered ranges do not reach
-   * back far enough.
+   * Returns the last position up to which this replica and another replica have identical records. `others`
+   * lists, for each term, the positions of the other replica's records from that term. Comparing these ranges
+   * is enough, because a single primary creates all records of a term. Each replica remembers only recent
+   * terms, and the result is undefined if those terms do not reach back far enough.
    */
   commonPrefixWith(others: ReadonlyArray<TermPositionRange>): number | undefined {
     for (const [i, { term, last }] of [...this.#spans.entries()].toReversed()) {

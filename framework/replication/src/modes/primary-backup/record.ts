@@ -25,7 +25,10 @@ export interface JournalRecord {
   /** The term of the primary that created the record. */
   readonly term: number
   readonly client: ClientId
-  /** The batch's session. In a record that opens a session, this equals `position`. */
+  /**
+   * The id of the client session that the batch belongs to. If the record opens a session, the new session's
+   * id is the record's `position`.
+   */
   readonly session: SessionId
   /** Sequence number of the batch's first command within its session. */
   readonly number: number
@@ -38,8 +41,8 @@ export interface JournalRecord {
 }
 
 /**
- * Returns the batch key of the request that produced a record. A session opening uses session 0, because its
- * request had no session id yet.
+ * Returns the key (client, session, number) of the request that produced a record. If the record opens a
+ * session, the key uses session 0, because the request had no session id yet.
  */
 export function batchKeyOfRecord(record: JournalRecord): string {
   return batchKeyOf(record.count === 0 ? { ...record, session: 0 } : record)

@@ -28,7 +28,10 @@ export const ALREADY_REFUSED: BatchRefusal = {
   detail: "The client resent a request that the primary had already refused",
 }
 
-/** The keys of recently refused batches, so that a delayed copy of one is refused too. */
+/**
+ * Remembers which batches the primary has recently refused, so that the primary also refuses a delayed
+ * duplicate of such a batch.
+ */
 export class RefusedBatches {
   readonly #keys = new Set<string>()
 

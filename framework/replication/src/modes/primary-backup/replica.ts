@@ -56,8 +56,8 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   #formerPrimary: Primary | undefined
   #fetch: CheckpointDownload | undefined
   /**
-   * The search for a checkpoint to recover from. Set only while log entries that this replica has not yet
-   * read have been deleted from the log.
+   * The ongoing search for a peer's checkpoint. A replica needs such a checkpoint if log entries were deleted
+   * before the replica read them. Undefined at all other times.
    */
   #lagging: CheckpointFinder | undefined
   /** The first entry after a gap in the log, or 0 if no gap was found. */
@@ -218,8 +218,9 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   }
 
   /**
-   * Applies the entry if it is the next one in the log. Returns false if the entries after it must not be
-   * processed.
+   * Applies `entry` if it is the next log entry, and skips it if it is a duplicate. Returns false if the
+   * replica cannot continue reading the log, for example because of a gap. The caller must then stop passing
+   * entries.
    */
   #follow(entry: Entry): boolean {
     if (this.#lagging !== undefined) return false
@@ -259,8 +260,8 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   }
 
   /**
-   * Handles an election or a renewal, and switches roles if this replica has become or ceased to be the
-   * primary.
+   * Handles a log entry that elected a primary or renewed the primary's lease. Switches this replica between
+   * the primary and backup roles if the entry requires it.
    */
   #termChanged(change: "elected" | "renewed", how: Omit<PromotionToPrimary, "silentSinceMs">): void {
     const { identity } = this.#state
@@ -353,7 +354,10 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     }
   }
 
-  /** Handles a peer's status report, and halts if this replica's mode setting conflicts with the group's. */
+  /**
+   * Handles a peer's status report. Halts this replica if its primary-backup options differ from the options
+   * of the primary or of a majority of the voters.
+   */
   #checkPeerSetting(from: string, bytes: Uint8Array): void {
     // report back immediately, so that the peer notices the change too
     if (this.#settingMismatches.handlePeerReport(from, bytes)) this.#reportedAtMs = Number.NEGATIVE_INFINITY
@@ -375,9 +379,11 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   }
 
   /**
-   * Starts fetching a checkpoint from another replica. If that replica has no checkpoint yet, there are two
-   * cases. If this replica is missing deleted log entries, it keeps waiting. Otherwise it resets to an empty
-   * state and receives all records from the primary again.
+   * Starts fetching a checkpoint from the replica `from`.
+   *
+   * If `from` has no checkpoint yet, the action depends on why this replica needs one. A replica that is
+   * missing deleted log entries keeps waiting. A replica whose records have diverged resets to an empty
+   * state, and receives all records from the primary again.
    */
   #startFetch({ from, checkpoint }: CheckpointSource): void {
     if (checkpoint === undefined)
@@ -393,8 +399,8 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   }
 
   /**
-   * Resets the replica by installing an empty checkpoint. Used when its history has diverged and the primary
-   * still has all records.
+   * Resets this replica by installing an empty checkpoint. Used if this replica's records have diverged from
+   * the primary's records and the primary can resend all records from the beginning.
    */
   #installEmptyCheckpoint(): void {
     const nothing = { position: 0, spans: [], log: this.#logCursor.position, root: new StateTree().root() }
@@ -429,9 +435,10 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   }
 
   /**
-   * Handles a log that contradicts the entries that this replica has already read. The replica first
-   * reconnects through another NATS server, which may have an intact copy of the log. If that does not help
-   * and entries are only missing, the replica fetches a checkpoint. In any other case it halts.
+   * Handles a log that has a gap, or that contradicts entries which this replica has already read. The
+   * replica first reconnects through another NATS server, which may have an intact copy of the log. If a gap
+   * remains, the replica fetches a checkpoint that covers the gap. If a contradiction remains, the replica
+   * halts.
    */
   #handleBrokenLog({ reason, detail, goesOnAt }: LogViolation): void {
     const mayBeWhole = this.#logCursor.suspect()

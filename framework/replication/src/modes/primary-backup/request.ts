@@ -36,9 +36,9 @@ const ClientRequest = union(Format.PrimaryBackupCall, {
   /** Asks for the result of a batch that an earlier primary may have executed. Never executes the batch. */
   LookUp: { client, term: varint, envelope: remainingBytes },
   /**
-   * Asks a replica to run a batch of queries. If `maxStalenessMs` is set, a backup may run the batch too. The
-   * backup's data must then be at most that stale, and the backup must have committed the records up to
-   * position `atLeast`.
+   * Asks a replica to run a batch of queries. Without `maxStalenessMs`, only the primary may run the batch.
+   * With `maxStalenessMs`, a backup may run the batch under two conditions. The backup's data must be at most
+   * `maxStalenessMs` old, and the backup must have committed the records up to position `atLeast`.
    */
   Read: { client, term: varint, maxStalenessMs: optionalMs, atLeast: varint, envelope: remainingBytes },
   /** Asks for the current primary. */
@@ -50,8 +50,9 @@ const ClientRequest = union(Format.PrimaryBackupCall, {
    */
   ExecuteAgain: { client, term: varint, copy: varint, envelope: remainingBytes },
   /**
-   * Asks the primary to refuse the batch for good if it has not started, because the caller's deadline is
-   * near. Replicas of older releases ignore this request.
+   * Asks the primary to cancel the batch, because the caller's deadline is near. If the batch has not started
+   * executing, the primary refuses the batch and any later duplicate. Replicas of older releases ignore this
+   * request.
    */
   Withdraw: { client, term: varint, envelope: remainingBytes },
 })
@@ -94,8 +95,8 @@ const Reply = union(Format.PrimaryBackupCall, {
     /** True if the batch was certainly not executed in the requested term, and never will be. */
     untouched: lenientBooleanCodec,
     /**
-     * The transmission number (`copy`) of the request that is being redirected. Set only if that transmission
-     * was not executed and never will be.
+     * Echoes the `copy` field of the redirected request, which identifies one transmission of the batch. Set
+     * only if that transmission was not executed and never will be.
      */
     copy: optionalVarint,
   },

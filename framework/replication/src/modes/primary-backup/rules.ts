@@ -39,8 +39,8 @@ export type PrimaryBackupOptions = {
 /** Failure-detection timing of the primary-backup mode. */
 export interface Timing {
   /**
-   * How long a primary may go without renewing its lease before another can be elected. Measured by the log's
-   * timestamps. Default: 1000.
+   * How long a primary may go without renewing its lease before another replica can be elected, in
+   * milliseconds. Measured by the log's timestamps. Default: 1000.
    */
   readonly leaseMs: number
   /**
@@ -49,7 +49,10 @@ export interface Timing {
    * half of `leaseMs`. Default: 100.
    */
   readonly clockErrorMs: number
-  /** How long a backup may take to acknowledge before it is removed from the in-sync set. Default: 500. */
+  /**
+   * How long a backup may take to acknowledge records, in milliseconds. The primary removes a slower backup
+   * from the in-sync set. Default: 500.
+   */
   readonly backupTimeoutMs: number
 }
 

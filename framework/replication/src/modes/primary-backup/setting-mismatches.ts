@@ -5,8 +5,9 @@ import type { PrimaryBackupRules } from "./rules.ts"
 import type { Primary } from "./primary.ts"
 
 /**
- * Describes the options that all replicas of a group must share, because they determine how the log elects
- * the primary and the in-sync set. Replicas compare this string.
+ * Returns a string that describes the options which must be equal on all replicas of a group. These options
+ * determine how a replica derives the primary and the in-sync set from the log. Replicas exchange and compare
+ * the string to detect a mismatch.
  */
 export function describeSharedModeOptions({
   replication,
@@ -47,8 +48,9 @@ export class SettingMismatches {
   }
 
   /**
-   * Returns the reason to halt if this replica's primary, or a majority of the voters, uses a different
-   * setting. Otherwise returns undefined.
+   * Returns a message that explains why this replica must halt, or undefined if the replica may continue. The
+   * replica must halt if its mode options differ from the options of the primary or of a majority of the
+   * voters.
    */
   haltReason(role: Primary | Backup): string | undefined {
     if (this.#others.size === 0) return undefined

@@ -20,8 +20,9 @@ import { decodeSnapshot, prepareCheckpointHeader } from "./snapshot.ts"
 import type { TermTracker } from "./term-tracker.ts"
 
 /**
- * The state of a primary-backup replica: its records, of which a prefix is committed, and the resulting rows.
- * Rows of uncommitted records are kept separately so that they can be rolled back.
+ * The state of a primary-backup replica. The state consists of a sequence of records (one for each executed
+ * batch) and the rows of actor state that those records produce. The newest records may be uncommitted. Their
+ * rows are kept separately, so that they can be rolled back.
  */
 export class ReplicaStore {
   readonly #options: ReplicaOptions
@@ -53,8 +54,8 @@ export class ReplicaStore {
   }
 
   /**
-   * The commit position: the last record position that this replica knows the primary has acknowledged to
-   * clients.
+   * The commit position: the position of the last record that the primary has acknowledged to clients, as far
+   * as this replica knows.
    */
   get committed(): number {
     return this.#committed
@@ -111,7 +112,10 @@ export class ReplicaStore {
     return snapshot?.log
   }
 
-  /** Appends records to the history, and returns the output that journals them. */
+  /**
+   * Appends records to the in-memory history. Returns an instruction for the I/O layer to write the records
+   * to the journal.
+   */
   append(records: ReadonlyArray<EncodedRecord>): ReplicaOutput {
     const from = this.#history.last + 1
     for (const written of records) this.#history.append(written)
@@ -121,7 +125,10 @@ export class ReplicaStore {
     )
   }
 
-  /** Discards the uncommitted records after `position`, and returns the output that truncates the journal. */
+  /**
+   * Discards the uncommitted records after `position` from memory. Returns an instruction for the I/O layer
+   * to remove the same records from the journal.
+   */
   truncate(position: number): ReplicaOutput {
     invariant(position >= this.#committed, "committed records must not be truncated")
     this.#history.truncate(position)
@@ -206,14 +213,17 @@ export class ReplicaStore {
   }
 
   /**
-   * Whether the replica should emit a `Continue` output, which asks the I/O layer to schedule the next slice
-   * of checkpoint work. After returning true, returns false until the I/O layer has scheduled that slice.
+   * Whether the replica should ask the I/O layer to schedule the next slice of checkpoint work, by emitting a
+   * `Continue` output. Returns true only once for each slice.
    */
   needsContinue(): boolean {
     return this.#rows.needsContinue()
   }
 
-  /** Does the next slice of work on the current checkpoint, paced to finish before the next one is due. */
+  /**
+   * Does the next slice of work on the checkpoint that is being built. The slices are sized so that this
+   * checkpoint is finished before the next checkpoint is due.
+   */
   continueCheckpoint(): void {
     this.#rows.proceed(this.#committed)
   }
@@ -227,17 +237,19 @@ export class ReplicaStore {
   }
 
   /**
-   * Whether a truncation of the journal is still waiting to be synced to disk. No checkpoint may start during
-   * that time. After a crash, the replica would find the discarded records still in the journal, while the
-   * checkpoint would make it skip the log entry that invalidated those records.
+   * Whether a truncation of the journal is not yet synced to disk. No checkpoint may start during that time,
+   * for the following reason. The checkpoint would cover the log entry that caused the truncation. After a
+   * crash, the replica would skip that entry, but would still find the discarded records in the journal.
    */
   get #isTruncating(): boolean {
     return this.#writes.some(({ from, last }) => last < from)
   }
 
   /**
-   * Handles a persisted checkpoint. Trims the records up to the previous checkpoint from memory and from the
-   * journal.
+   * Called when the checkpoint at `position` has been persisted. Frees the records that the previous
+   * checkpoint covers, and returns an instruction to delete those records from the journal. `fetched` is the
+   * position of an older checkpoint that a peer is still fetching. Records after `fetched` stay in memory, up
+   * to a size limit.
    */
   persisted(position: number, fetched = Number.POSITIVE_INFINITY): ReadonlyArray<ReplicaOutput> {
     if (!this.#rows.persisted(position)) return []

@@ -43,8 +43,8 @@ export interface LeaseRenewal {
   readonly primary: Incarnation
   readonly term: number
   /**
-   * Sequence number of the renewal within its term, from 1. A renewal that is appended after a later one has
-   * no effect.
+   * Sequence number of this lease renewal within its term, starting at 1. The renewal has no effect if a
+   * renewal with the same or a higher number has already taken effect.
    */
   readonly number: number
   /**
@@ -62,8 +62,8 @@ export interface LeaseRenewal {
   /** The commit position: the position of the last record that the primary has acknowledged to clients. */
   readonly committed: number
   /**
-   * The highest position that an asynchronous primary may acknowledge before another renewal raises the
-   * limit.
+   * With asynchronous replication, the highest record position that the primary may acknowledge to clients.
+   * The primary must raise the limit in another lease renewal before it acknowledges later records.
    */
   readonly horizon: number
   /**
@@ -72,16 +72,19 @@ export interface LeaseRenewal {
    */
   readonly successor: ReplicaId | undefined
   /**
-   * The log can be truncated below this position, because the checkpoints of all in-sync replicas cover it.
+   * Log entries below this position can be deleted, because every in-sync replica has a checkpoint that
+   * covers those entries.
    */
   readonly logBelow: number
 }
 
 /**
- * A log entry with which a replica stands for election as primary. With this entry, the replica also promises
- * to send no more acknowledgements to the current primary. The entry is ignored if it is appended before the
- * primary's lease has expired. A lease renewal with a number higher than `after` cancels both the candidacy
- * and the promise.
+ * A log entry with which a replica stands for election as primary. The entry is ignored if it is appended
+ * before the current primary's lease has expired.
+ *
+ * With this entry, the replica also promises to send no more acknowledgements to the current primary. If the
+ * primary renews its lease again (with a renewal number above `after`), both the entry and the promise are
+ * cancelled.
  */
 export interface Candidacy {
   readonly _tag: "Candidacy"
@@ -93,7 +96,10 @@ export interface Candidacy {
    * current term, or 0 if there is none.
    */
   readonly after: number
-  /** The term of the candidate's last record. `position` is that record's position. */
+  /**
+   * The term in which the candidate's last record was created. Together with `position`, the position of that
+   * record, it determines which candidate is the most up to date.
+   */
   readonly lastTerm: number
   readonly position: number
 }

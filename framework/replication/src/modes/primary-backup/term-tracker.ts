@@ -33,11 +33,14 @@ export interface TermState {
   /** The term number, from 1. 0 before the first election. */
   readonly term: number
   readonly primary: Incarnation | undefined
-  /** The number of the last renewal that took effect in this term, or 0 if there is none. */
+  /**
+   * The sequence number of the last lease renewal that took effect in this term, or 0 if the primary has not
+   * yet renewed its lease.
+   */
   readonly number: number
   /**
-   * The replicas known to hold every acknowledged write, including the primary. Before the first election,
-   * all voters.
+   * The in-sync set: the replicas that keep up with the primary and may be elected. The set includes the
+   * primary. Before the first election, the set contains all voters.
    */
   readonly inSync: ReadonlyArray<Incarnation>
   /** Number of in-sync backups that hold each acknowledged write. */
@@ -61,8 +64,8 @@ export interface TermState {
 export type TermChange = "elected" | "renewed" | "candidacy" | "membership" | "nothing"
 
 /**
- * With asynchronous replication, how long an election waits for more candidacies after the first. Measured by
- * the log's timestamps.
+ * How long an election waits for more candidates after the first replica has stood for election. Applies only
+ * to asynchronous replication. Measured by the log's timestamps.
  */
 const GRACE_NS = 200_000_000n
 
@@ -101,7 +104,10 @@ export class TermTracker {
   /** Each replica's offer to become the primary, if it made one since the primary last renewed its lease. */
   #candidacies = new Map<ReplicaId, Candidacy>()
   #firstCandidacyNs = 0n
-  /** The lease duration as declared by the primary, whose configuration may differ from this replica's. */
+  /**
+   * The lease duration that the primary declared in the log. The value may differ from the lease duration in
+   * this replica's own configuration.
+   */
   #leaseNs: bigint
   /** The previous primary, if its term ended by failover and not by hand-over. */
   #failedPrimary: Incarnation | undefined
@@ -133,7 +139,7 @@ export class TermTracker {
     return this.#roster
   }
 
-  /** Whether this incarnation's candidacy is already registered. */
+  /** Whether the log shows that the given replica process is standing in the current election. */
   isCandidate(identity: Incarnation): boolean {
     const candidacy = this.#candidacies.get(identity.replica)
     return candidacy !== undefined && isSameIncarnation(candidacy.candidate, identity)
@@ -152,14 +158,18 @@ export class TermTracker {
     return this.#failedPrimary !== undefined && isSameIncarnation(identity, this.#failedPrimary)
   }
 
-  /** Returns how many backups must persist a write if `inSync` replicas are in sync. */
+  /**
+   * Returns how many backups must persist a write. `inSync` is the number of in-sync replicas, including the
+   * primary.
+   */
   acknowledgementsFor(inSync: number): number {
     return this.#acknowledgements(inSync)
   }
 
   /**
-   * Applies a log entry with its log timestamp. Returns undefined if the entry does not concern terms, or is
-   * a roster change that is rejected.
+   * Applies a log entry to the term state, and returns the entry's effect. `timeNs` is the entry's log
+   * timestamp. Returns undefined for a rejected roster (membership) change, and for an entry that is
+   * unrelated to leases, elections and membership.
    */
   apply(entry: TermEntry, source: string, timeNs: bigint): TermChange | undefined {
     switch (entry._tag) {
@@ -283,8 +293,9 @@ export class TermTracker {
   }
 
   /**
-   * Restarts the lease and the grace period if the log's clock has jumped back. Otherwise no election could
-   * happen until the clock caught up.
+   * Handles a backward jump of the log's timestamps. Restarts the primary's lease, and the election's wait
+   * for more candidates, at `timeNs`. Without this correction, no election could happen until the timestamps
+   * had caught up again.
    */
   #clampDeadlines(timeNs: bigint): void {
     const latestNs = timeNs + this.#leaseNs
@@ -292,7 +303,10 @@ export class TermTracker {
     if (this.#firstCandidacyNs > timeNs) this.#firstCandidacyNs = timeNs
   }
 
-  /** Starts a new term if the candidacies determine a winner, and returns whether they did. */
+  /**
+   * Starts a new term if enough replicas have stood for election to determine a winner. Returns true if a new
+   * term started.
+   */
   #elect(timeNs: bigint): boolean {
     const winner = this.#winner(timeNs)
     if (winner === undefined) return false
@@ -379,7 +393,11 @@ export class TermTracker {
     }
   }
 
-  /** Whether a renewal's in-sync set and acknowledgement count are consistent with the rules. */
+  /**
+   * Whether a lease renewal is valid. Its in-sync set must contain the primary and no duplicates. Its
+   * required number of acknowledgements must match the number that the mode's options prescribe for a set of
+   * that size.
+   */
   #isValid({ primary, inSync, acknowledgements }: LeaseRenewal): boolean {
     const names = new Set(inSync.map(({ replica }) => replica))
     return (

@@ -20,9 +20,9 @@ import {
 import { AttestationTally, type StableCheckpoint } from "./attestation-tally.ts"
 
 /**
- * While voters run different builds (versions of the application code), results are withheld until a
- * checkpoint covers them. If no replica changes its build for this long, as measured by log timestamps,
- * replicas go back to replying immediately. This requires only that f+1 voters run the active build.
+ * How long a mix of builds (versions of the application code) must stay unchanged before replicas go back to
+ * replying immediately. Until then, replicas withhold each result until a checkpoint covers it. Immediate
+ * replies also require that at least f+1 voters run the active build. The time is measured by log timestamps.
  */
 const SETTLED_NS = 600_000_000_000n
 
@@ -33,8 +33,8 @@ const SETTLED_NS = 600_000_000_000n
 export interface BuildActivation {
   readonly build: Build
   /**
-   * The build starts from the checkpoint at this position and executes all later entries. 0 for the first
-   * build.
+   * Log position of the checkpoint from which the build (version of the application code) takes over. The
+   * build executes all entries after this position. 0 for the group's first build.
    */
   readonly since: number
   /** Position of the entry that activated the build. */
@@ -53,17 +53,21 @@ interface BuildAnnouncement {
 }
 
 /**
- * Determines from the log which build (version of the application code) is active, meaning that it executes
- * the log's entries. Every replica processes the same entries here, regardless of its own build, so all
- * replicas agree on the active build at every log position.
+ * Determines from the log which build (version of the application code) is active. The active build is the
+ * one that executes the log's entries. Every replica feeds the same entries to this tracker, whichever build
+ * the replica runs. All replicas therefore agree on the active build at every log position.
  *
- * While all voters run the same build, replicas send results immediately. Otherwise they withhold each result
- * until it is certified: f+1 voters have persisted a checkpoint that covers its entry. Another build can then
- * take over from the last certified checkpoint without contradicting any result that a caller has seen.
- * Results that the old build computed after that checkpoint were never sent, and are discarded.
+ * While all voters run the same build, replicas send results immediately. While builds differ, replicas
+ * withhold each result until a certified checkpoint covers the result's entry. A checkpoint is certified once
+ * f+1 voters have persisted it.
  *
- * No build is active until every voter has announced its build and confirmed the announcements of the other
- * voters. Until then, some replicas may run a Lockstep release that does not support this protocol.
+ * A new build takes over from the last certified checkpoint. Results that the old build computed after that
+ * checkpoint were never sent, and are discarded. The new build therefore cannot contradict a result that a
+ * caller has seen.
+ *
+ * The first build becomes active only after every voter has announced its build and confirmed the other
+ * voters' announcements. Until then, some replicas may run a Lockstep release that does not support this
+ * protocol.
  */
 export class ActiveBuildTracker {
   readonly #votes: number
@@ -71,13 +75,16 @@ export class ActiveBuildTracker {
   #stated: BuildActivation | undefined
   readonly #announcements = new Map<ReplicaId, BuildAnnouncement>()
   #certificates: AttestationTally
-  /** Position of a requested checkpoint that is not yet certified; 0 if there is none. */
+  /**
+   * The log position at which this tracker has requested a checkpoint. Reset to 0 once a quorum of voters has
+   * persisted that checkpoint, and 0 if no checkpoint is requested.
+   */
   #mark = 0
   /** Position of the last entry that a caller expects a result for. */
   #lastCall = 0
   /**
-   * The last log position whose result replicas may have sent to a caller without first waiting for a
-   * checkpoint to cover it.
+   * The log position up to which replicas may have sent results to callers immediately. For later entries,
+   * replicas withhold each result until a checkpoint covers it, unless immediate replies have resumed.
    */
   #answered = 0
   #isImmediate = false
@@ -91,8 +98,8 @@ export class ActiveBuildTracker {
   #hasEnded = false
 
   /**
-   * Creates the tracker. `votes` is the number of voters that must report the same persisted checkpoint
-   * before the checkpoint counts as certified.
+   * Creates the tracker. `votes` is the quorum size: the number of voters that must persist the same
+   * checkpoint before results that were waiting for the checkpoint are released.
    */
   constructor(votes: number, roster: Roster) {
     this.#votes = votes
@@ -109,7 +116,10 @@ export class ActiveBuildTracker {
     return this.#stated
   }
 
-  /** The latest checkpoint that f+1 replicas have persisted, taken by the active build or its predecessor. */
+  /**
+   * The latest checkpoint that f+1 voters have persisted. The checkpoint was taken by the active build
+   * (version of the application code), or by the build that was active before it.
+   */
   get certified(): StableCheckpoint | undefined {
     return this.#certificates.durable
   }
@@ -127,7 +137,8 @@ export class ActiveBuildTracker {
   }
 
   /**
-   * The range of entries whose results callers may have seen, but that no certified checkpoint covers yet.
+   * The range of log entries whose results callers may have seen, but that no checkpoint on a quorum of
+   * voters covers yet. Undefined if there are no such entries, and while replicas reply immediately.
    */
   get uncertified(): { readonly from: number; readonly to: number } | undefined {
     const from = this.#certifiedSeq + 1
@@ -137,9 +148,10 @@ export class ActiveBuildTracker {
   }
 
   /**
-   * Detects that results were sent to callers but can never be covered by a checkpoint, because no voter
-   * still runs the build that computed them. If another build is waiting to take over, this is the log
-   * position of the last such result. Otherwise it is undefined.
+   * Detects a blocked switch to a new build (version of the application code). The switch must wait until a
+   * checkpoint covers all results that callers have received. If no voter still runs the old build, no
+   * replica can take that checkpoint. In that case, the value is the log position of the last such result.
+   * Otherwise the value is undefined.
    */
   get abandonedUpTo(): number | undefined {
     const { uncertified } = this
@@ -147,7 +159,10 @@ export class ActiveBuildTracker {
     return uncertified !== undefined && isGone && this.#successor() !== undefined ? uncertified.to : undefined
   }
 
-  /** Returns a replica's latest announcement in the log. */
+  /**
+   * Returns the latest announcement in the log of which build (version of the application code) the given
+   * replica runs.
+   */
   announcementOf(
     replica: ReplicaId,
   ): Pick<BuildAnnouncement, "build" | "isLeaving" | "knowsAll"> | undefined {
@@ -160,8 +175,9 @@ export class ActiveBuildTracker {
   }
 
   /**
-   * Whether a replica may shut down. The log must contain the replica's announcement that it is leaving, and
-   * a checkpoint persisted by a quorum must cover all results sent to callers so far.
+   * Whether a replica may shut down. Two conditions must hold. First, the replica must have announced in the
+   * log that it is leaving. Second, a quorum must have persisted a checkpoint that covers all results sent to
+   * callers so far.
    */
   mayLeave(replica: ReplicaId): boolean {
     if (this.#stated === undefined) return true
@@ -215,7 +231,10 @@ export class ActiveBuildTracker {
     if (this.#stated !== undefined && !areClassVersionsEqual(own, versions)) this.#hasEnded = true
   }
 
-  /** Whether an attestation was made by the active build. */
+  /**
+   * Whether a replica's checkpoint report (attestation) comes from the active build, which is the version of
+   * the application code that executes the log. Always true before the first build is active.
+   */
   counts({ replica, seq }: Attestation): boolean {
     if (this.#stated === undefined) return true
     return (
@@ -248,7 +267,11 @@ export class ActiveBuildTracker {
     this.#changedNs = timeNs
   }
 
-  /** Activates the first build, once all voters run it and each has seen the others' announcements. */
+  /**
+   * Activates the group's first build (version of the application code) if the voters are ready. All voters
+   * must have announced the same build, and every voter must have confirmed reading the other voters'
+   * announcements.
+   */
   #begin(seq: number, timeNs: bigint): BuildActivation | undefined {
     const { voters } = this.#roster
     const announcements = voters.map((voter) => this.#announcements.get(voter))
@@ -270,9 +293,10 @@ export class ActiveBuildTracker {
   }
 
   /**
-   * Counts a replica's checkpoint attestation, but only if the replica runs the active build and made the
-   * attestation under the current roster. A checkpoint computed by another build does not confirm the state
-   * of the active build.
+   * Counts a replica's checkpoint report (attestation) towards the quorum. The report is ignored if the
+   * replica made it under a different membership (roster). The report is also ignored if the replica does not
+   * run the active version of the application code, because another version's checkpoint does not confirm the
+   * active version's state.
    */
   #attest(attestation: Attestation): void {
     if (this.counts(attestation) && attestation.epoch === this.#roster.epoch)
@@ -307,9 +331,10 @@ export class ActiveBuildTracker {
   }
 
   /**
-   * Returns the build that should replace the active build, or undefined if there is none. A quorum of voters
-   * must run the new build, and more voters must run it than run the active build. If the counts are equal,
-   * the most recently announced build wins.
+   * Returns the build (version of the application code) that should replace the active build, or undefined if
+   * there is none. A new build qualifies if a quorum of voters runs it and it can read the active build's
+   * state. The qualifying builds then compete with the active build, and the build that the most voters run
+   * wins. In a tie, the most recently announced build wins.
    */
   #successor(): Build | undefined {
     const stated = this.#stated?.build

@@ -9,8 +9,8 @@ import {
 } from "@lockstep/core"
 
 /**
- * A checkpoint with f+1 equal attestations. At least one comes from a correct replica, so the checkpoint is
- * correct.
+ * A checkpoint for which f+1 replicas have reported the same digests, where f is the number of replicas that
+ * may be faulty. At least one of those replicas is correct, so the checkpoint is correct.
  */
 export interface StableCheckpoint {
   readonly seq: number
@@ -19,8 +19,9 @@ export interface StableCheckpoint {
 }
 
 /**
- * The quorum sizes for a checkpoint: how many replicas must report the same digest for it to be trusted
- * (stable), and how many must persist it for it to survive failures (durable).
+ * The two quorum sizes for a checkpoint. A checkpoint is stable (trusted to be correct) once `votes` replicas
+ * have reported the same digest. A checkpoint is durable (able to survive failures) once `holders` replicas
+ * have persisted it.
  */
 export interface CheckpointQuorum {
   /**
@@ -42,13 +43,17 @@ export interface CheckpointQuorum {
 const PENDING_MAX = 16
 
 /**
- * Counts the checkpoint attestations in the log. All replicas read the same log, so they see a checkpoint
- * become stable at the same entry.
+ * Counts attestations, which are log entries in which a replica reports the digests of its checkpoint. A
+ * checkpoint becomes stable once enough attestations match. All replicas read the same log, so all replicas
+ * see a checkpoint become stable at the same entry.
  */
 export class AttestationTally {
   readonly #quorum: CheckpointQuorum
   #voters: ReadonlyArray<ReplicaId>
-  /** Attestations by position and voter. A voter's first attestation of a position is binding. */
+  /**
+   * The voters' checkpoint reports (attestations), keyed by the checkpoint's log position and then by voter.
+   * A voter cannot change the digests that it first reported for a position.
+   */
   readonly #attestations = new Map<number, Map<ReplicaId, Attestation>>()
   #stable: StableCheckpoint | undefined
   #durable: StableCheckpoint | undefined
@@ -63,12 +68,18 @@ export class AttestationTally {
     return this.#stable
   }
 
-  /** The latest checkpoint that `holders` replicas have persisted. The log before it may be truncated. */
+  /**
+   * The latest checkpoint that enough replicas (`CheckpointQuorum.holders`) have persisted to survive
+   * failures. Log entries before this checkpoint may be deleted.
+   */
   get durable(): StableCheckpoint | undefined {
     return this.#durable
   }
 
-  /** Returns a replica's attestation of this position, if it is still remembered. */
+  /**
+   * Returns the report (attestation) that `replica` made for the checkpoint at log position `seq`. Returns
+   * undefined if the tally has no such report or has dropped it.
+   */
   attested(seq: number, replica: ReplicaId): Attestation | undefined {
     return this.#attestations.get(seq)?.get(replica)
   }
@@ -104,7 +115,8 @@ export class AttestationTally {
   }
 
   /**
-   * Serializes the whole tally, so that a replica that restores it counts exactly like one that read the log.
+   * Serializes the whole tally. A replica that restores the tally from these bytes reaches the same state as
+   * a replica that read the attestations from the log.
    */
   write(writer: ByteWriter): void {
     for (const checkpoint of [this.#stable, this.#durable]) {
@@ -152,9 +164,9 @@ export class AttestationTally {
   }
 
   /**
-   * Drops the attestations below the latest durable checkpoint, and the given replica's oldest attestations
-   * in excess of `PENDING_MAX`. The limit applies to each voter separately, because a faulty voter could
-   * otherwise flood the tally.
+   * Drops checkpoint reports (attestations) to bound memory. First drops all reports for positions before the
+   * latest durable checkpoint. Then keeps only the newest `PENDING_MAX` reports from `replica`. The limit
+   * applies to each voter separately, because a faulty voter could otherwise flood the tally.
    */
   #forget(replica: ReplicaId): void {
     for (const seq of this.#attestations.keys())

@@ -49,7 +49,10 @@ export class BatchVoteCollector {
     return this.#tally.missing
   }
 
-  /** Whether at least one correct replica has executed the batch, which proves that it is in the log. */
+  /**
+   * Whether enough replicas have voted that at least one of them must be correct. A correct replica votes
+   * only after executing the batch, so this proves that the batch is in the log.
+   */
   get ordered(): boolean {
     return this.#tally.votes.size >= this.#needed
   }
@@ -100,7 +103,10 @@ export class BatchVoteCollector {
     return undefined
   }
 
-  /** Total size of the outcome bytes that this ballot retains. */
+  /**
+   * Total size, in bytes, of the encoded results that this collector has received from replicas and still
+   * holds.
+   */
   get bytes(): number {
     let bytes = 0
     for (const body of this.#bodies.values()) bytes += body.bytes
@@ -120,7 +126,9 @@ export class BatchVoteCollector {
   }
 
   /**
-   * Summary of the votes so far: matching, dissenting and missing replicas, and when the first vote arrived.
+   * Summary of the votes so far. Lists the replicas that voted for the agreed result, the replicas that voted
+   * for a different result, and the replicas that have not voted. Also gives the arrival time of the first
+   * vote.
    */
   get decision(): Decision {
     const match = this.holders

@@ -29,8 +29,9 @@ import type { StateMachineReplicaOptions } from "./options.ts"
 const ANNOUNCE_RETRY_TICKS = 2
 
 /**
- * A batch result that the replica withholds from its caller during a build change, until enough replicas have
- * persisted a checkpoint that covers it.
+ * A batch result that the replica withholds from the client while the group switches to a new build (version
+ * of the application code). The replica sends the result once enough replicas have persisted a checkpoint
+ * that includes the batch.
  */
 interface HeldResult {
   readonly client: ClientId
@@ -50,13 +51,14 @@ export class BuildCutover {
   readonly #firstSemantics: number
   readonly #stated: ActiveBuildTracker
   /**
-   * Whether this replica announces its build in the log. Only a replica that persists complete checkpoints
-   * does so, because the next build must start from one.
+   * Whether this replica announces in the log which build (code version) it runs. Only replicas that persist
+   * complete checkpoints announce their build, because the next build must start from a complete checkpoint.
    */
   readonly #participates: boolean
   /**
-   * Set while this replica's build takes over from the previous build. The replica re-executes the entries up
-   * to this log position, and withholds their results until it gets there.
+   * The log position at which this replica's build (code version) became active. Set only while that build
+   * takes over from the previous build. The replica re-executes the entries up to this position, and sends no
+   * results to clients until it has reached the position.
    */
   #takesOverAt: number | undefined
   #isFollowing = false
@@ -81,9 +83,9 @@ export class BuildCutover {
   }
 
   /**
-   * The build that this replica announces; normally the one it runs. If `acceptsEngines` is set and the
-   * active build has the same code on another JavaScript engine, the replica announces the active build
-   * instead.
+   * The build (code version) that this replica announces in the log. Normally this is the build that the
+   * replica runs. Exception: with `acceptsEngines`, the replica announces the group's active build if the two
+   * builds differ only in their JavaScript engine.
    */
   get #own(): Build | undefined {
     const stated = this.#stated.statement?.build
@@ -96,8 +98,9 @@ export class BuildCutover {
   }
 
   /**
-   * Whether a rolling restart may proceed to the next replica. True if this replica executes the log. Also
-   * true once it has announced its build in the log and persisted checkpoints cover all results that callers
+   * Whether a rolling restart may proceed to the next replica. Always true if this replica executes the log.
+   * A replica that only reads the log must meet two conditions. First, the log contains the replica's
+   * announcement of its build (code version). Second, persisted checkpoints include every result that callers
    * may have received.
    */
   get isReady(): boolean {
@@ -106,14 +109,19 @@ export class BuildCutover {
     return isAnnounced && this.#stated.uncertified === undefined
   }
 
-  /** Whether the replica is re-executing the previous build's entries, and still withholds the results. */
+  /**
+   * Whether this replica's build (code version) is still taking over from the previous build. During the
+   * takeover, the replica re-executes the log entries that precede the switch, and sends no results to
+   * clients.
+   */
   get takesOver(): boolean {
     return this.#takesOverAt !== undefined
   }
 
   /**
-   * The version of the framework's command execution rules that applies to the last entry read. The log
-   * determines this version, so a replay uses the same rules.
+   * The version number of the framework's rules for executing commands, as of the last log entry read. The
+   * log determines the version, so a replica that replays an entry applies the same rules as the original
+   * execution.
    */
   get semantics(): number {
     const { statement } = this.#stated
@@ -130,8 +138,8 @@ export class BuildCutover {
   }
 
   /**
-   * Restores the build state from a checkpoint header. Throws WrongBuild if this build could never use that
-   * checkpoint.
+   * Restores the record of the active build (the code version that executes the log) from a checkpoint
+   * header. Throws WrongBuild if this replica's build could never load that checkpoint.
    */
   restore({ builds, roster, seq }: CheckpointHeader): void {
     if (builds === undefined) return
@@ -143,8 +151,8 @@ export class BuildCutover {
   }
 
   /**
-   * Updates the build state from a log entry, before the entry is executed. If the entry changes the active
-   * build, returns a description of that change.
+   * Passes a log entry to the tracker of the active build (the code version that executes the log). Call it
+   * before executing the entry. If the entry activates another build, returns a description of the change.
    */
   read(
     entry: { readonly seq: number; readonly timeNs: bigint; readonly source: string },
@@ -172,22 +180,26 @@ export class BuildCutover {
     this.#stated.upgraded(schema)
   }
 
-  /** Whether an attestation was made by the active build. Those of other builds are ignored. */
+  /**
+   * Whether an attestation (a replica's report of its checkpoint digest) comes from the group's active build.
+   * The replica ignores attestations from other builds.
+   */
   counts(attestation: Attestation): boolean {
     return this.#stated.counts(attestation)
   }
 
   /**
-   * Whether a pending build change requires this replica to take a checkpoint at log position `seq`. All
-   * executing replicas take one at the same position.
+   * Whether this replica must take a checkpoint at log position `seq`, because the group is about to switch
+   * to another build (code version). All executing replicas take that checkpoint at the same position.
    */
   isMarked(seq: number): boolean {
     return this.#takesOverAt === undefined && !this.#isFollowing && this.#stated.isMarked(seq)
   }
 
   /**
-   * Whether a batch result may be sent to its client now. If it may not and `isDue` is set, an executing
-   * replica queues the result, and `released()` returns it later.
+   * Whether the replica may send a batch result to the client now. The answer can be false while the group
+   * switches builds (code versions). Pass `isDue` to queue a result that cannot be sent yet; `released()`
+   * returns the result later. A replica that does not execute the log queues nothing.
    */
   mayReply(client: ClientId, answer: StoredBatchResult, isDue = false): boolean {
     if (!this.#isFollowing && this.#takesOverAt === undefined && this.#stated.mayAnswer(answer.seq))
@@ -196,7 +208,10 @@ export class BuildCutover {
     return false
   }
 
-  /** Removes and returns the held results that may now be sent. */
+  /**
+   * Dequeues and returns the batch results that were withheld during a switch of builds (code versions) and
+   * may now be sent to clients.
+   */
   *released(): Generator<HeldResult> {
     while (this.#held.length > 0 && this.#takesOverAt === undefined) {
       const [next] = this.#held
@@ -206,7 +221,10 @@ export class BuildCutover {
     }
   }
 
-  /** The checkpoint to fetch, if this replica's build has become active and needs its starting state. */
+  /**
+   * The checkpoint that this replica must fetch before it can start executing. Defined only if the group has
+   * activated this replica's build (code version) and the replica is not executing yet.
+   */
   get due(): { readonly certified: StableCheckpoint; readonly takesOverAt: number | undefined } | undefined {
     const { certified, statement } = this.#stated
     if (!this.#isFollowing || !this.#isOwnBuildActive || certified === undefined || statement === undefined)
@@ -216,7 +234,8 @@ export class BuildCutover {
   }
 
   /**
-   * Marks the replica as shutting down. Its next build announcement in the log tells the other replicas so.
+   * Marks the replica as shutting down. The other replicas learn of the shutdown from the next build
+   * announcement that this replica appends to the log.
    */
   leave(): void {
     this.#isLeaving = true
@@ -231,8 +250,9 @@ export class BuildCutover {
   }
 
   /**
-   * Returns the build announcement to append to the log; undefined if it is already there or was just sent.
-   * `seen` is the last position read.
+   * Returns a log entry that announces which build (code version) this replica runs. Returns undefined if the
+   * log already contains the announcement, or if the replica sent it very recently. `seen` is the last log
+   * position that the replica has read.
    */
   announcement(seen: number): Uint8Array | undefined {
     if (this.#own === undefined || !this.#participates) return undefined
@@ -256,8 +276,9 @@ export class BuildCutover {
   }
 
   /**
-   * A waiver to append to the log, if one is needed. A waiver lets a new build take over although no
-   * checkpoint covers the last results of the old build. Produced only if the `mayWaive` option is set.
+   * The waiver entry to append to the log now, if any. A waiver lets a new build (code version) take over
+   * even though no checkpoint includes the old build's last results. Always undefined unless the `mayWaive`
+   * option is set.
    */
   get waiver(): Uint8Array | undefined {
     const { abandonedUpTo } = this.#stated
@@ -279,8 +300,8 @@ export class BuildCutover {
   }
 
   /**
-   * Why the replica does not execute and what to do about it, for operators; undefined if it runs the active
-   * build.
+   * A message that tells operators why this replica executes no commands, and what to do. Undefined if the
+   * replica runs the group's active build (code version).
    */
   get waitReason(): string | undefined {
     const { statement, uncertified } = this.#stated
@@ -306,7 +327,10 @@ export class BuildCutover {
   }
 }
 
-/** Throws WrongBuild if the build `own` can never use the state left by the active build. */
+/**
+ * Throws WrongBuild if this replica's build, `own`, can never load the actor state written by the group's
+ * active build, `stated`.
+ */
 function assertCanSucceed(own: Build, stated: Build, seq: number): void {
   for (const [type, { version, fields }] of stated.classes) {
     const next = own.classes.get(type)

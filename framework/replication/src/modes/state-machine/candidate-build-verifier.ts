@@ -32,14 +32,20 @@ export type BuildVerifierInput =
   | { readonly _tag: "Reply"; readonly from: string; readonly bytes: Uint8Array }
   | { readonly _tag: "Tick" }
 
-/** Outputs of a `CandidateBuildVerifier`. It only reads from peers and the log, and never appends. */
+/**
+ * Outputs of a `CandidateBuildVerifier`: requests for a peer's checkpoint, and requests to reconnect to the
+ * log. The verifier never appends to the log.
+ */
 export type BuildVerifierOutput = TransferRequestOutput | { readonly _tag: "Reattach" }
 
 /** A `CandidateBuildVerifier`'s progress and comparison results. */
 export interface BuildVerifierStatus {
   /** The log position to read from. */
   readonly from: number
-  /** Position of the checkpoint that the gate started from; undefined while it is being fetched. */
+  /**
+   * Log position of the checkpoint that the verifier started from. Undefined while the verifier is still
+   * fetching the checkpoint.
+   */
   readonly checkpoint: number | undefined
   readonly caughtUp: boolean
   /** Number of calls executed. */
@@ -49,8 +55,9 @@ export interface BuildVerifierStatus {
 }
 
 /**
- * Tests a candidate build against one partition of a live group. Starting from a checkpoint that a quorum has
- * attested, it executes the log without voting, and compares its results with those of the voting replicas.
+ * Tests a candidate build (a new version of the application code) against one partition of a live group. The
+ * verifier fetches a checkpoint whose digest a quorum of replicas agrees on. It then executes the log from
+ * that checkpoint without voting, and compares its own results with the results of the voting replicas.
  */
 export class CandidateBuildVerifier {
   readonly #options: StateMachineReplicaOptions
@@ -65,12 +72,12 @@ export class CandidateBuildVerifier {
   #lastSeq = Number.POSITIVE_INFINITY
 
   /**
-   * `options.roster` is the current roster. `from` is the log position at which the search for a checkpoint
-   * starts.
+   * Creates a verifier. `options.roster` is the group's current membership. `from` is the log position at
+   * which the search for a checkpoint starts.
    *
-   * `stated` optionally holds the classes of the active build. Past votes are not stored, so without these
-   * classes only new entries can be compared. With them, the gate executes both builds and compares every
-   * entry since the checkpoint.
+   * `stated` optionally holds the actor classes of the build that the group runs now. If `stated` is given,
+   * the verifier executes both builds and compares every entry since the checkpoint. Otherwise the verifier
+   * can compare only new entries, because the replicas' past votes are not stored.
    */
   constructor(
     options: StateMachineReplicaOptions,
@@ -166,7 +173,10 @@ export class CandidateBuildVerifier {
   }
 }
 
-/** The actors and sessions that one build computes from the log. */
+/**
+ * A private copy of the actors and client sessions, computed by executing the log with one build (code
+ * version). The verifier uses the copy only to compare results.
+ */
 class ShadowState {
   semantics: number = SEMANTICS_VERSION
   readonly #actors: ActorTable
@@ -188,7 +198,10 @@ class ShadowState {
     this.#sessions.restore(sessions)
   }
 
-  /** Executes an entry. Returns undefined unless it holds a batch that was not executed before. */
+  /**
+   * Executes a log entry. Returns the batch and its result if the entry holds a batch that has not been
+   * executed before. Otherwise returns undefined.
+   */
   execute(entry: Entry): { readonly batch: Batch; readonly answer: StoredBatchResult } | undefined {
     const envelope = decodeAuthenticatedEnvelope(entry)
     if (envelope?._tag === "Opening") this.#execution.open(envelope)

@@ -9,12 +9,16 @@ import {
 } from "@lockstep/core"
 import { type CheckpointQuorum, AttestationTally, type StableCheckpoint } from "./attestation-tally.ts"
 
-/** Interval, in ticks, at which the roster is reread while attestations from an unknown epoch are seen. */
+/**
+ * Interval, in ticks, between rereads of the roster (the group's membership). Applies only while the log
+ * contains checkpoint attestations made under a newer roster than the scanner knows.
+ */
 const ROSTER_REFRESH_TICKS = 8
 
 /**
- * Finds certified checkpoints by scanning the log without executing it. A checkpoint is certified by f+1
- * equal attestations.
+ * Finds certified checkpoints by scanning the log without executing it. Each replica appends an attestation
+ * with the digest of its checkpoint. A checkpoint is certified once f+1 replicas have attested the same
+ * digest.
  */
 export class CheckpointCertificateScanner {
   /** The position to scan from: the start of the part of the log that still exists. */
@@ -28,7 +32,10 @@ export class CheckpointCertificateScanner {
   #isOutdated = false
   #outdatedTicks = 0
 
-  /** `roster` is the latest known roster. Only its voters' attestations count. */
+  /**
+   * Creates a scanner. `roster` is the latest known membership of the group. The scanner counts checkpoint
+   * attestations only from the voters in that roster.
+   */
   constructor(options: {
     readonly from: number
     readonly roster: Roster
@@ -46,9 +53,12 @@ export class CheckpointCertificateScanner {
   }
 
   /**
-   * The checkpoints that may be fetched, in order of preference. First is the latest one that enough replicas
-   * have persisted. Second is the latest one that a quorum agrees on, as a fallback in case a roster change
-   * left too few shards of the first.
+   * The checkpoints that a replica may fetch, in order of preference:
+   *
+   * 1. The latest checkpoint that enough replicas have persisted.
+   * 2. The latest checkpoint whose digest a quorum agrees on.
+   *
+   * The second is a fallback, because a membership change may have left too few shards of the first.
    */
   get all(): ReadonlyArray<StableCheckpoint> {
     const { durable, stable } = this.#stability
@@ -65,11 +75,13 @@ export class CheckpointCertificateScanner {
   }
 
   /**
-   * Restarts the scan at position `from` after the replica has connected to the log. `roster` comes from the
-   * stream's metadata, because its log entry may have been truncated. `since` is the position of that entry.
+   * Restarts the scan at position `from`, after the replica has connected to the log. `roster` is the current
+   * membership, read from the stream's metadata because the log entry that introduced it may have been
+   * truncated. `since` is the position of that log entry.
    *
-   * If this reader knows the preceding roster, it keeps using that one for entries before `since`. The old
-   * voters may have attested a checkpoint that the new voters do not have yet.
+   * If the scanner knows the preceding roster, it keeps using the preceding roster for entries before
+   * `since`. The reason is that the old voters may have attested a checkpoint that the new voters do not have
+   * yet.
    */
   attached(from: number, roster: Roster, since: number | undefined): void {
     this.from = from
@@ -81,8 +93,9 @@ export class CheckpointCertificateScanner {
   }
 
   /**
-   * Call once per tick. Returns whether to reread the roster, because the log has attestations from an epoch
-   * whose roster entry was truncated.
+   * Returns whether the replica should reread the roster (the group's membership) from the stream's metadata.
+   * A reread is needed if the log contains attestations made under a newer roster, but the entry that
+   * introduced that roster was truncated. Call once per tick.
    */
   needsRoster(): boolean {
     return this.#isOutdated && ++this.#outdatedTicks % ROSTER_REFRESH_TICKS === 0

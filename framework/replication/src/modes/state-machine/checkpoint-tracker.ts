@@ -25,12 +25,15 @@ import { type CheckpointQuorum, AttestationTally } from "./attestation-tally.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 
 /**
- * Retry interval, in ticks, for an attestation that is not yet in the log, and for a checkpoint write that
- * has not completed.
+ * Interval, in ticks, at which the replica retries two operations: appending its checkpoint attestation (the
+ * checkpoint's digest) to the log, and writing a checkpoint to disk.
  */
 const ATTEST_RETRY_TICKS = 4
 
-/** The quorum sizes for checkpoints, and how replicas store them. */
+/**
+ * The quorum sizes for checkpoints, and whether replicas store checkpoints as whole copies or as
+ * erasure-coded shards.
+ */
 export interface CheckpointPolicy extends CheckpointQuorum {
   /** The erasure code; undefined if each replica stores a whole copy. */
   readonly coding: Coding | undefined
@@ -48,25 +51,30 @@ interface OwnCheckpoint {
   readonly chain: Digest
   readonly state: Digest
   /**
-   * Whether the checkpoint was restored, or taken while replaying old entries. Such a checkpoint normally
-   * needs no attestation in its own epoch: the other replicas have already attested it, or never will.
+   * Whether the replica loaded this checkpoint from disk, or took it while replaying old log entries. The
+   * replica normally does not attest such a checkpoint (report its digest in the log) unless the membership
+   * has changed since. The other replicas have either attested the checkpoint already, or never will.
    */
   readonly isReplayed: boolean
   /**
-   * Other replicas wait for this checkpoint or may start from it, so it is attested even if it was replayed.
+   * Whether other replicas wait for this checkpoint or may start from it. If so, this replica attests the
+   * checkpoint (reports its digest in the log) even if `isReplayed` is true.
    */
   readonly isAwaited: boolean
-  /** The epoch in which the checkpoint was taken. */
+  /** The membership epoch (version number of the roster) in which the checkpoint was taken. */
   readonly epoch: Epoch
   /**
-   * Whether this replica stores a complete copy or an erasure-coded shard of the checkpoint, which peers can
-   * fetch.
+   * Whether this replica stores data of the checkpoint for peers to fetch: either a complete copy or an
+   * erasure-coded shard.
    */
   readonly isKept: boolean
   durable: boolean
 }
 
-/** The consequences of an attestation for this replica. */
+/**
+ * The result of comparing this replica's checkpoint with the checkpoint digests that replicas have attested
+ * in the log.
+ */
 export interface AttestationResult {
   /** Set if f+1 replicas attest a state that differs from this replica's. Describes the mismatch. */
   readonly diverged?: string
@@ -102,7 +110,10 @@ export class CheckpointTracker {
   readonly #currentPosition: () => CheckpointHeaderWithoutRoot
   readonly #checkpointer: Checkpointer
   readonly #stability: AttestationTally
-  /** This replica's checkpoints since the latest durable one, by position. */
+  /**
+   * This replica's own checkpoints, keyed by log position. A checkpoint is removed once enough replicas have
+   * persisted a later one.
+   */
   readonly #taken = new Map<number, OwnCheckpoint>()
   /** Number of shards per checkpoint; 0 for whole copies. */
   readonly #shards: number
@@ -127,8 +138,8 @@ export class CheckpointTracker {
    */
   #isContinuePending = false
   /**
-   * A checkpoint that a schema or roster change triggered, and that is not yet on disk. Its write is retried,
-   * because the next regular checkpoint may be far off.
+   * A checkpoint that was triggered by a schema or membership change and is not yet on disk. The replica
+   * retries writing this checkpoint, because the next regular checkpoint may not be due for a long time.
    */
   #unpersisted: CheckpointChanges | undefined
 
@@ -241,9 +252,12 @@ export class CheckpointTracker {
   }
 
   /**
-   * Limits memory use by serializing the changed actors whenever entries totalling half of `actorBytesMax`
-   * have been read. Changed actors cannot be evicted until a checkpoint is persisted, and the previous
-   * checkpoint may still occupy the other half of the budget. Replicas may do this at different entries.
+   * Limits memory use between checkpoints by serializing the actors that have changed. This happens each time
+   * the replica has read log entries whose total size exceeds half of `actorBytesMax`.
+   *
+   * A changed actor cannot be evicted until a checkpoint has persisted it. The threshold is only half of the
+   * budget, because the previous checkpoint may still occupy the other half. Different replicas may serialize
+   * at different entries.
    */
   #serializeIfLarge(bytes: number): void {
     this.#bytesSinceSerialized += bytes
@@ -253,8 +267,9 @@ export class CheckpointTracker {
   }
 
   /**
-   * Takes a complete checkpoint at an entry that changes the schema or the shard assignment. All replicas do
-   * so, because the new builds or voters start from it.
+   * Takes a checkpoint immediately, in a single step. Every replica calls this at a log entry that changes
+   * the class versions or the assignment of shards to voters. Replicas that run the new code, and new voters,
+   * start from that checkpoint.
    */
   takeNow(isReplayed: boolean): ReadonlyArray<CheckpointChanges> {
     if (this.#options.checkpointEveryBatches === undefined) return NONE
@@ -264,8 +279,8 @@ export class CheckpointTracker {
   }
 
   /**
-   * Begins a checkpoint that a pending build change requires at the current entry. Replicas withhold results
-   * from callers until f+1 replicas have persisted this checkpoint.
+   * Begins a checkpoint at the current log entry, because the group is about to switch to another build (code
+   * version). Replicas withhold results from callers until f+1 replicas have persisted this checkpoint.
    */
   takeAtMark(isReplayed: boolean): ReadonlyArray<CheckpointChanges> {
     return this.#mark(isReplayed, this.#options.checkpointRows ?? CHECKPOINT_ROWS_PER_STEP, true)
@@ -278,8 +293,8 @@ export class CheckpointTracker {
   }
 
   /**
-   * Finishes any checkpoint in progress, then begins one of the current state and collects up to `rows` of
-   * its rows.
+   * Finishes any checkpoint in progress. Then begins a new checkpoint of the current state, and collects at
+   * most `rows` rows for it. Returns the checkpoints that this call completed.
    */
   #mark(isReplayed: boolean, rows: number, isAwaited = false): ReadonlyArray<CheckpointChanges> {
     const position = this.#currentPosition()
@@ -337,8 +352,8 @@ export class CheckpointTracker {
   }
 
   /**
-   * Records that the checkpoint at `seq` is on this replica's disk. Returns the attestation to append, if
-   * any.
+   * Records that the checkpoint at log position `seq` is on this replica's disk. Returns the attestation (a
+   * log entry that reports the checkpoint's digest) to append, if any.
    */
   persisted(seq: number): Uint8Array | undefined {
     const taken = this.#taken.get(seq)
@@ -350,8 +365,9 @@ export class CheckpointTracker {
   }
 
   /**
-   * Handles a roster change: discards the old epoch's attestations that did not reach a quorum. The last
-   * checkpoint is then attested again, so that replicas that join later find it attested by voters they know.
+   * Handles a membership change. Discards the attestations (reports of checkpoint digests) that did not reach
+   * a quorum under the old membership. This replica then attests its last checkpoint again, so that replicas
+   * that join later find attestations from current voters.
    */
   reconfigured(): void {
     this.#stability.adopt(this.#voter.roster.voters)
@@ -359,9 +375,11 @@ export class CheckpointTracker {
   }
 
   /**
-   * Returns this replica's encoded attestation of the checkpoint at `seq`. Returns undefined if the replica
-   * may not vote. Also returns undefined for a checkpoint of the current epoch that was only restored or
-   * replayed, unless other replicas are waiting for it.
+   * Returns this replica's attestation of the checkpoint at `seq`: a log entry that reports the checkpoint's
+   * digest. Returns undefined if the replica has no such checkpoint or may not vote.
+   *
+   * Also returns undefined if the replica only loaded the checkpoint, or took it while replaying old entries.
+   * Such a checkpoint is attested only if other replicas wait for it, or if the membership has changed since.
    */
   attestation(seq: number): Uint8Array | undefined {
     const taken = this.#taken.get(seq)
@@ -382,7 +400,10 @@ export class CheckpointTracker {
     return last === undefined ? undefined : this.attestation(last)
   }
 
-  /** Call once per tick. Returns an attestation to resend, if it has not appeared in the log. */
+  /**
+   * Returns this replica's latest attestation (a log entry that reports a checkpoint's digest) if the
+   * attestation has not appeared in the log and a resend is due. Call once per tick.
+   */
   tick(): Uint8Array | undefined {
     const [last] = [...this.#taken.keys()].slice(-1)
     if (last === undefined || ++this.#ticks % ATTEST_RETRY_TICKS !== 0) return undefined
@@ -415,8 +436,9 @@ export class CheckpointTracker {
   }
 
   /**
-   * Compares the latest checkpoint that a quorum attests with this replica's checkpoint at the same position.
-   * Call it whenever either becomes available, because they can come in either order.
+   * Compares two checkpoints at the same log position: the latest checkpoint whose digest a quorum agrees on,
+   * and this replica's own. Either checkpoint can become available first, so call this method after each of
+   * them does.
    */
   compare(): AttestationResult {
     const { stable } = this.#stability

@@ -33,7 +33,8 @@ import { Format } from "../../wire/formats.ts"
 import { CheckpointShards } from "./shards.ts"
 
 /**
- * A checkpoint's metadata: its log position, the replicated configuration there, and the digest of its rows.
+ * A checkpoint's metadata: the log position, the group's membership and class versions at that position, and
+ * the digest of the checkpoint's rows.
  */
 export interface CheckpointHeader {
   readonly seq: number
@@ -53,8 +54,8 @@ export interface CheckpointHeader {
   readonly schema: Schema
   readonly since: number
   /**
-   * The encoded `ActiveBuildTracker`: the active build, and each replica's build. Undefined until a build is
-   * active.
+   * The encoded `ActiveBuildTracker`. It records which build (code version) executes the log, and which build
+   * each replica runs. Undefined until the log has named an active build.
    */
   readonly builds?: Uint8Array | undefined
   /** Root digest of all rows. */
@@ -103,8 +104,9 @@ export class Checkpointer {
   }
 
   /**
-   * Completes a checkpoint: returns the changes collected since the last call, with the digest of the whole
-   * state. `slot` is this replica's shard index.
+   * Completes the checkpoint in progress. Returns the rows that have changed since the previous checkpoint,
+   * and the digest of the whole state. With erasure coding, `slot` is the index of the shard that this
+   * replica stores.
    */
   take(position: Omit<CheckpointHeader, "root">, slot: number): CheckpointChanges {
     const rows = this.#rows

@@ -22,14 +22,16 @@ import { RosterRefreshBackoff } from "../../client/roster-refresh-backoff.ts"
 import { VoteAudit } from "./vote-audit.ts"
 
 /**
- * Client protocol of the state machine mode, for one partition: appends commands to the log and counts the
- * votes. It trusts only f+1 equal votes from distinct replicas. Any other input can at worst delay a call.
+ * Client protocol of the state machine mode, for one partition. The client appends commands to the log, and
+ * each replica replies with its result (a vote). The client accepts a result only after f+1 distinct replicas
+ * have sent equal votes. Any other message can at worst delay a call.
  */
 export class StateMachineClient<Call extends SubmittedCall> implements ClientProtocol<Call> {
   readonly #options: ClientOptions
   /**
-   * Minimum number of equal votes that a decision needs, taken from the caller's own class definition. The
-   * client requires more if the replicas' reported configuration calls for it.
+   * Minimum number of equal votes (replica results) needed to accept a result, according to the actor class
+   * in the client's own code. The client requires more votes if the replicas report that they are configured
+   * with a larger quorum.
    */
   readonly #neededMin: number
   /**
@@ -48,7 +50,10 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
   readonly #inbox: VoteInbox
   readonly #session: ClientSession<Call, PendingBatch<Call>>
   readonly #audit = new VoteAudit()
-  /** The last session opening that the log accepted but too few replicas confirmed in time. */
+  /**
+   * The most recent request to open a session that reached the log, but that too few replicas confirmed
+   * before its deadline.
+   */
   #unconfirmed: PendingBatch<Call> | undefined
   /** When a non-final part of a multi-part vote last arrived. */
   #partMs = Number.NEGATIVE_INFINITY
@@ -222,9 +227,9 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
   }
 
   /**
-   * Switches to a new roster, and requests fresh votes on every undecided batch. Votes from different epochs
-   * must not be combined: otherwise a faulty replica that was removed and a faulty current voter could
-   * together form a quorum.
+   * Switches to a new roster (group membership), and requests fresh votes on every batch that has no quorum
+   * yet. Votes cast under different rosters must not be combined. Otherwise a faulty replica that was removed
+   * and a faulty current voter could together form a quorum.
    */
   #adopt(roster: Roster, nowMs: number): void {
     if (roster.epoch <= this.#epoch) return
@@ -236,7 +241,10 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
     this.#tick(nowMs)
   }
 
-  /** Discards the votes on every undecided batch; the next tick requests them again. */
+  /**
+   * Switches to a new quorum, and discards the votes on every batch that is still undecided. On the next
+   * tick, the client asks the replicas to vote on those batches again.
+   */
   #recount(quorum: VoteQuorum, nowMs: number): void {
     this.#quorum = quorum
     for (const batches of [this.#session.inFlight.values(), this.#session.undecided.all])
@@ -247,8 +255,8 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
   }
 
   /**
-   * Handles a vote on a batch whose callers already have a result or an error. If the batch is undecided, the
-   * vote is kept for a retry.
+   * Handles a replica's vote that arrives after the batch's callers have received a result or an error. If
+   * the batch never reached a quorum, the client stores the vote in case a caller retries.
    */
   #handleLateVote(received: ReceivedVote): void {
     this.#session.undecided.get(received.statement.number)?.ballot.add(received)

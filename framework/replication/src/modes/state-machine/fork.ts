@@ -4,20 +4,27 @@ import type { Digest, PeerReport, ReplicaId } from "@lockstep/core"
 const CHAIN_HISTORY_LENGTH = 1024
 
 /**
- * Detects a forked log by comparing this replica's hash chain with its peers' reports. One peer may lie. If
- * f+1 report a different chain, at least one of them is correct and has read a different log.
+ * Detects a forked log by comparing this replica's hash chain of the log with the hashes that peers report. A
+ * single differing report proves nothing, because the peer may lie. If f+1 peers report a different hash, at
+ * least one of those peers is correct and has read a different log.
  */
 export class ForkDetector {
   readonly #needed: number
   /** Chain digests, indexed by position modulo {@link CHAIN_HISTORY_LENGTH}. */
   readonly #chains: Array<Digest | undefined> = Array.from({ length: CHAIN_HISTORY_LENGTH })
-  /** One report per peer about a position that this replica has not reached yet. */
+  /**
+   * For each peer, the earliest report about a log position that this replica has not reached yet. The report
+   * is compared once the replica reaches that position.
+   */
   readonly #ahead = new Map<ReplicaId, PeerReport>()
-  /** Peers whose chain differs, with the first position at which that was seen. */
+  /**
+   * Peers whose hash chain of the log differs from this replica's, each with the log position at which the
+   * difference was first seen.
+   */
   readonly #differing = new Map<ReplicaId, number>()
   /**
-   * For each peer, the log position at which this replica last told it that their hash chains differ.
-   * Prevents duplicate replies.
+   * For each peer, the log position for which this replica last notified the peer of a hash chain mismatch.
+   * Prevents duplicate notifications.
    */
   readonly #contradicted = new Map<ReplicaId, number>()
   #applied = 0
@@ -26,7 +33,10 @@ export class ForkDetector {
     this.#needed = needed
   }
 
-  /** Records the chain after an entry, and checks the reports that were waiting for that position. */
+  /**
+   * Records the log's hash chain value after the entry at `seq`. Then compares that value with any peer
+   * reports for `seq` that arrived earlier.
+   */
   executed(seq: number, chain: Digest): void {
     this.#applied = seq
     this.#chains[seq % CHAIN_HISTORY_LENGTH] = chain
@@ -39,8 +49,9 @@ export class ForkDetector {
   }
 
   /**
-   * Forgets which peers have been told that their hash chain differs, so that they are told again in case the
-   * message was lost. Call it whenever this replica broadcasts its own report.
+   * Forgets which peers this replica has notified of a hash chain mismatch. Those peers are then notified
+   * again, in case the first message was lost. Call this method whenever this replica broadcasts its own
+   * report.
    */
   resetContradictions(): void {
     this.#contradicted.clear()
@@ -73,14 +84,20 @@ export class ForkDetector {
       for (const peer of known.keys()) if (!peers.includes(peer)) known.delete(peer)
   }
 
-  /** Describes the fork once enough peers report a different chain; undefined otherwise. */
+  /**
+   * A message that describes the fork in the log. Undefined until a quorum of peers has reported a hash chain
+   * that differs from this replica's.
+   */
   get verdict(): string | undefined {
     if (this.#differing.size < this.#needed) return undefined
     const peers = [...this.#differing].map(([peer, seq]) => `${peer} (at ${seq})`)
     return `this replica's log differs from the log executed by ${peers.join(", ")}`
   }
 
-  /** Returns the local chain if it differs from the reported one. */
+  /**
+   * Compares the log hash in a peer's report with this replica's hash at the same position, and records the
+   * result. Returns this replica's hash if the two differ.
+   */
   #compare(report: PeerReport): Digest | undefined {
     const own = this.#chains[report.seq % CHAIN_HISTORY_LENGTH]
     if (own === undefined || own === report.chain) {

@@ -8,7 +8,10 @@ export interface StateMachineReplicaOptions extends ReplicaOptions {
    * them. Default: the sizes of this mode.
    */
   readonly caution?: QuorumSizes
-  /** The build that this replica runs. If omitted, the replica takes no part in build cutovers. */
+  /**
+   * The build (version of the application code) that this replica runs. If omitted, the replica takes no part
+   * in switching the group from one build to another.
+   */
   readonly build?: Build
   /**
    * If true, the replica executes even when the group's active build runs the same code on a different
@@ -16,9 +19,9 @@ export interface StateMachineReplicaOptions extends ReplicaOptions {
    */
   readonly acceptsEngines?: boolean
   /**
-   * If true, a new build takes over automatically once no replica runs the active build, even if no
-   * checkpoint covers the last results that callers received. Intended for development; in production an
-   * operator makes this decision.
+   * If true, a new build (code version) takes over automatically once no replica runs the active build. The
+   * takeover happens even if callers have received results that no checkpoint includes. Intended for
+   * development; in production an operator makes this decision.
    */
   readonly mayWaive?: boolean
   /**
@@ -27,17 +30,17 @@ export interface StateMachineReplicaOptions extends ReplicaOptions {
    */
   readonly takesOverAt?: number
   /**
-   * The version of the framework's command execution rules to use until the log names an active build.
-   * Default: the current version.
+   * The version number of the framework's rules for executing commands. Applies only until the log names an
+   * active build (code version), which then determines the number. Default: the current version.
    */
   readonly semantics?: number
   /**
-   * The checkpoint header on disk, if this replica stores only an erasure-coded shard of that checkpoint. The
-   * replica cannot restore its state from one shard, but it reads the schema and the active build from the
-   * header.
+   * The header of the checkpoint on disk. Set only if this replica stores a single erasure-coded shard of
+   * that checkpoint. The replica cannot restore its state from one shard, but it reads the class versions and
+   * the active build from the header.
    */
   readonly shardOf?: Uint8Array
-  /** Is notified of the execution of traced commands. */
+  /** An observer that the replica notifies when it executes a traced command. */
   readonly observer?: CommandObserver
   /** Measures how long commands take to execute. */
   readonly stopwatch?: Stopwatch

@@ -45,7 +45,8 @@ const BYTES_MAX = 64 * 1024 * 1024
 const OVERHEAD_BYTES = 1024
 
 /**
- * Compares a build's results with those that f+1 voters sent to callers. The two may arrive in either order.
+ * Compares the results of a build under test with the results that f+1 voting replicas sent to callers. For
+ * each batch, the local result and the replicas' votes may arrive in either order.
  */
 export class OutcomeComparator {
   readonly #of: Pick<ReplicaOptions, "partition" | "roster">
@@ -64,7 +65,10 @@ export class OutcomeComparator {
     return this.#methods
   }
 
-  /** Records the local result of a batch, and compares it once the votes are decided. */
+  /**
+   * Records the result that the build under test computed for a batch. The result is compared with the
+   * replicas' result once a quorum of replicas agrees on one.
+   */
   executed(batch: Batch, answer: StoredBatchResult, entryBytes: number): void {
     const open = this.#grow(answer, entryBytes + answer.outcomes.length)
     open.own = { batch, answer }
@@ -117,7 +121,10 @@ export class OutcomeComparator {
     this.compare(own.batch, own.answer, decided)
   }
 
-  /** Compares the local result of a batch with its decided outcomes, call by call. */
+  /**
+   * Compares the locally computed result of a batch with the reference result `decided`, call by call, and
+   * updates the per-method counts.
+   */
   compare(batch: Batch, { seq, count, outcomes }: StoredBatchResult, decided: Uint8Array): void {
     const [theirs, ours] = [splitOutcomes(decided, count), splitOutcomes(outcomes, count)]
     for (const [index, { method, key }] of batch.commands.entries()) {

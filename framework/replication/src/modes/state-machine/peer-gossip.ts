@@ -14,7 +14,10 @@ import type { Voter } from "./voter.ts"
 /** Interval, in ticks, at which an unchanged position is reported again, because reports may be lost. */
 const REPORT_RESEND_TICKS = 10
 
-/** Exchanges position and chain reports with the other replicas, to detect a forked log. */
+/**
+ * Exchanges reports with the other replicas to detect a forked log. Each report holds a replica's log
+ * position and its hash of the log up to that position.
+ */
 export class PeerGossip {
   readonly #options: ReplicaOptions
   readonly #voter: Voter
@@ -22,8 +25,8 @@ export class PeerGossip {
   readonly #votes: number
   readonly #fork: ForkDetector
   /**
-   * Each voter's position in its first report after this replica halted. `#progressing` holds those that have
-   * advanced since.
+   * For each voter, the log position in the first report that it sent after this replica halted.
+   * `#progressing` holds the voters that have since reported a higher position.
    */
   readonly #firstSeqAfterHalt = new Map<ReplicaId, number>()
   readonly #progressing = new Set<ReplicaId>()
@@ -31,9 +34,7 @@ export class PeerGossip {
   #reportedSeq = -1
   #ticksSinceReport = 0
 
-  /**
-   * `votes` is the quorum size: the number of agreeing voters that must include at least one correct replica.
-   */
+  /** `votes` is the quorum size (f+1). Any set of that many voters includes at least one correct replica. */
   constructor(options: ReplicaOptions, voter: Voter, build: SchemaTracker, votes: number) {
     this.#options = options
     this.#voter = voter
@@ -42,7 +43,10 @@ export class PeerGossip {
     this.#fork = new ForkDetector(votes)
   }
 
-  /** Describes the fork once enough peers report a different chain; undefined otherwise. */
+  /**
+   * A message that describes the fork in the log. Undefined until a quorum of peers has reported a hash chain
+   * that differs from this replica's.
+   */
   get verdict(): string | undefined {
     return this.#fork.verdict
   }
@@ -57,8 +61,8 @@ export class PeerGossip {
   }
 
   /**
-   * Returns the report to broadcast now, if any. Operators' tools also use these reports to see which
-   * replicas are up, and their positions.
+   * Returns the report of this replica's log position and log hash, if a broadcast is due on this tick.
+   * Operator tools also read these reports, to see which replicas are up and how far each replica has read.
    */
   tick(applied: number, chain: Digest): Uint8Array | undefined {
     if (this.#reportedSeq === applied && ++this.#ticksSinceReport < REPORT_RESEND_TICKS) return undefined
@@ -68,7 +72,10 @@ export class PeerGossip {
     return this.#report(applied, chain)
   }
 
-  /** Handles a peer's report. Returns a report to send back if this replica's chain differs. */
+  /**
+   * Handles a peer's report of its log position and log hash. If this replica has a different hash at that
+   * position, returns this replica's own report to send back.
+   */
   handleReport(from: string, bytes: Uint8Array): Uint8Array | "malformed" | undefined {
     const report = this.#parseReport(from, bytes)
     if (report === undefined) return "malformed"
@@ -82,8 +89,10 @@ export class PeerGossip {
    * voters are still advancing past that position.
    *
    * A voter counts as advancing only after two reports with increasing positions, because a single report may
-   * be a delayed message. Always returns false if the quorum is one, because two replicas could then each
-   * discard their state in favour of the other's.
+   * be a delayed message.
+   *
+   * Always returns false if the quorum size is one. A true result makes this replica discard its state, and
+   * with a quorum of one, two replicas could each make the other do so.
    */
   handleReportAfterHalt(from: string, bytes: Uint8Array, applied: number): boolean {
     const report = this.#parseReport(from, bytes)
@@ -115,8 +124,9 @@ export class PeerGossip {
   }
 
   /**
-   * Returns the report if a peer sent it under its own name, for this partition. Any epoch is accepted,
-   * because a forked log may hide a later epoch from this replica.
+   * Decodes a peer's report. Returns undefined unless the report is for this partition and names its actual
+   * sender, `from`. The report's membership epoch is not checked, because a replica on a forked log may have
+   * missed a membership change.
    */
   #parseReport(from: string, bytes: Uint8Array): PeerReport | undefined {
     try {

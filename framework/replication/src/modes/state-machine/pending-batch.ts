@@ -19,11 +19,14 @@ const APPEND_UNKNOWN_MS = 100
 /** Initial delay before requesting missing votes; doubles up to `VOTE_REQUEST_MS_MAX`. */
 const VOTE_REQUEST_MS = 100
 const VOTE_REQUEST_MS_MAX = 1000
-/** Delay before requesting the outcome bytes of a decided batch, if no replica has sent them. */
+/**
+ * Delay before the client requests a batch's full results from a replica. Applies if a quorum has agreed on
+ * the digest of the results, but no replica has sent the results themselves.
+ */
 const BYTES_REQUEST_MS = 20
 /**
- * Number of rounds of vote requests after which a batch counts as late. The client then rereads the roster,
- * in case it is waiting for replicas that have been removed.
+ * Number of times that the client requests missing votes before it treats a batch as late. For a late batch,
+ * the client rereads the group's membership, in case it is waiting for replicas that have been removed.
  */
 const LATE_AFTER_REQUESTS = 3
 /**
@@ -45,15 +48,18 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
   unconfirmed = true
   appendAtMs = 0
   requestAtMs = 0
-  /** After this time, missing votes are requested even while a multi-part vote is arriving. */
+  /**
+   * The time at which the client stops postponing its requests for missing votes. Before this time, the
+   * client postpones those requests while a large vote is arriving in parts.
+   */
   #graceUntilMs: number | undefined
   /** The log's last error for an append of this batch. */
   #appendError: string | undefined
   requests = 0
   #quorum: VoteQuorum
   /**
-   * Whether f+1 voters voted on the batch before a change of roster or quorum discarded those votes. That
-   * proves that the batch is in the log.
+   * Whether f+1 replicas had already voted on the batch when a membership or quorum change made the client
+   * discard the votes. If so, the batch is known to be in the log.
    */
   #wasOrdered = false
 
@@ -76,8 +82,9 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
   }
 
   /**
-   * Whether the content of a vote refers to this batch. The session id is not compared for a request that
-   * opens a session, because those votes carry the id of the new session.
+   * Whether a replica's vote refers to this batch, judging by the session id and the number of calls. If this
+   * batch is a request to open a session, the session id is not compared, because the vote carries the id of
+   * the new session.
    */
   isAnsweredBy(statement: VoteStatement): boolean {
     const isOurs = this.kind === "opening" || statement.session === this.session
@@ -103,7 +110,10 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
     return this.requests >= LATE_AFTER_REQUESTS
   }
 
-  /** Whether the batch was sent once, recently, so that its votes are expected soon. */
+  /**
+   * Whether the client expects votes on the batch soon. True if the batch was sent only once, and the client
+   * has requested missing votes fewer than `LATE_AFTER_REQUESTS` times.
+   */
   get isPrompt(): boolean {
     return this.appends === 1 && !this.isLate
   }
@@ -113,16 +123,17 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
   }
 
   /**
-   * Brings forward the next request to a replica. Used when a quorum agrees on the digest of the outcomes,
-   * but no replica has sent the outcomes themselves.
+   * Schedules an early request for the batch's full results. Used when a quorum agrees on the digest of the
+   * results, but no replica has sent the results themselves.
    */
   requestBytesSoon(nowMs: number): void {
     this.requestAtMs = Math.min(this.requestAtMs, nowMs + BYTES_REQUEST_MS)
   }
 
   /**
-   * Whether to request missing votes now. `partMs` is when a non-final part of any multi-part vote last
-   * arrived.
+   * Whether the client should request the missing votes now. The request is postponed while a large vote on
+   * any batch is still arriving in parts. `partMs` is the arrival time of the latest such part, not counting
+   * final parts.
    */
   shouldRequest({ nowMs, heardMs }: ClientTickTimestamps, partMs: number): boolean {
     const mayCome = nowMs < partMs + VOTE_REQUEST_MS && nowMs < (this.#graceUntilMs ?? 0)
@@ -147,8 +158,8 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
   }
 
   /**
-   * Switches to a new quorum. Unless the batch is decided, discards its votes and schedules a request to all
-   * voters.
+   * Switches to a new quorum size and set of voters. If the batch is still undecided, discards the votes
+   * received so far and schedules a new vote request to all voters.
    */
   adopt(quorum: VoteQuorum, nowMs: number): void {
     this.#wasOrdered ||= this.ballot.ordered
@@ -161,9 +172,12 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
   }
 
   /**
-   * Discards the votes received so far, because faulty replicas may have been repaired since they voted. Also
-   * marks the batch for resending, even if it is already in the log. If the replicas have dropped the batch's
-   * result, the duplicate entry makes them all report that at the same log position.
+   * Starts collecting votes on the batch afresh. Discards the votes received so far, because faulty replicas
+   * may have been repaired since they voted.
+   *
+   * Also marks the batch to be appended again, even if it is already in the log. This helps if the replicas
+   * have discarded the batch's cached result. Every replica then replies to the duplicate entry that the
+   * result has expired. These replies name the same log position, so they form a quorum.
    */
   restartVote(): void {
     this.unconfirmed = true
@@ -186,7 +200,10 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
     })
   }
 
-  /** Returns the error for the command at `index` when the batch has no decision. */
+  /**
+   * Returns the error for the command at `index` in a batch for which no quorum of replicas agreed on a
+   * result.
+   */
   error(
     reason: "diverged" | "too-late",
     index: number,
@@ -219,8 +236,8 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
 export interface ClientTickTimestamps {
   readonly nowMs: number
   /**
-   * The time up to which the client is known to have received every message that the server had for it. A
-   * vote that was due before this time is not merely in transit, so the client requests it again.
+   * The client has received every message that the NATS server had for it up to this time. If a vote was due
+   * before this time and has not arrived, the vote is not merely in transit, so the client requests it again.
    */
   readonly heardMs: number
 }

@@ -31,9 +31,9 @@ import { BuildCutover } from "./build-cutover.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 
 /**
- * Replica protocol of the state machine mode, for one partition: executes log entries and emits votes. Its
- * state depends only on the log. Two replicas that read the same log are equal, however the entries are timed
- * or chunked.
+ * Replica protocol of the state machine mode, for one partition. The replica executes log entries, and sends
+ * each result to the client as a vote. The replica's state depends only on the content of the log, not on
+ * when the entries arrive or how they are grouped for delivery.
  */
 export class StateMachineReplica implements ReplicaProtocol {
   readonly #options: StateMachineReplicaOptions
@@ -59,11 +59,15 @@ export class StateMachineReplica implements ReplicaProtocol {
   #stoppedAt: { readonly seq: number; readonly chain: Digest } | undefined
   #reportedWaitReason: string | undefined
   /**
-   * Whether the replica has finished its one-time step after first catching up: resending its latest
-   * attestation, in case the log never received it.
+   * Whether the replica has done its one-time resend of its latest attestation (a log entry that reports a
+   * checkpoint's digest). The replica does this when it first catches up, in case the log never received the
+   * attestation.
    */
   #hasAttestedAtStart = false
-  /** Set if f+1 other replicas attest a different state. Describes the mismatch. */
+  /**
+   * A message that describes how this replica's state has diverged. Set if f+1 other replicas report a
+   * checkpoint digest that differs from this replica's.
+   */
   #divergence: string | undefined
   /** The state transfer in progress, if any. */
   #transfer: StateTransfer | undefined
@@ -76,9 +80,9 @@ export class StateMachineReplica implements ReplicaProtocol {
   #isDone = false
   readonly #cursor: LogCursor
   /**
-   * The last log position when this replica first connected to the log. The replica replays entries up to
-   * this position without voting: other replicas have already voted on them, and a client that lacks a vote
-   * requests it.
+   * The position at which the log ended when this replica first connected to it. The replica replays the
+   * entries up to this position without sending votes, because other replicas have already voted on those
+   * entries. A client that still needs a vote requests it.
    */
   #replayUntil: number | undefined
   #halted: HaltReport | undefined
@@ -194,8 +198,9 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   /**
-   * Advances the build cutover: releases held votes, announces this replica's build, and starts a state
-   * transfer if that build takes over.
+   * Advances the switch between builds (code versions). Sends the withheld votes that may now be sent, and
+   * announces this replica's build in the log. If the group has just activated this replica's build, starts
+   * fetching the checkpoint to execute from.
    */
   #stepCutover(outputs: Array<ReplicaOutput>): void {
     for (const { client, answer } of this.#cutover.released())
@@ -300,7 +305,10 @@ export class StateMachineReplica implements ReplicaProtocol {
     outputs.push(...this.#transfer.tick())
   }
 
-  /** `due` is the checkpoint to fetch if this replica's build is taking over. */
+  /**
+   * Creates a state transfer that searches the log for a checkpoint, starting at position `from`. Pass `due`
+   * to fetch one specific checkpoint instead, when this replica's build takes over from another build.
+   */
   #newTransfer(from: number, due?: BuildCutover["due"]): StateTransfer {
     const { replica, staged = [] } = this.#options
     const [roster, holding, build] = [this.#voter.latest, this.#holding, this.#build]
@@ -336,8 +344,8 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   /**
-   * Handles a gap or inconsistency in the delivered log entries, either by reconnecting to the log or by
-   * treating it as a log violation.
+   * Handles a gap or inconsistency in the delivered log entries. If `why` is `"reattach"`, reconnects to the
+   * log. Otherwise passes the problem to `#handleViolation()`.
    */
   #handleDiscontinuity(why: "reattach" | LogViolation, outputs: Array<ReplicaOutput>): false {
     if (why === "reattach") outputs.push({ _tag: "Reattach" })
@@ -346,7 +354,8 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   /**
-   * Executes the entry if it continues the log. Returns false if the following entries must not be processed.
+   * Executes the entry if it is the next one in the log. Returns false if the caller must stop processing the
+   * remaining delivered entries.
    */
   #follow(entry: Entry, outputs: Array<ReplicaOutput>): boolean {
     const continuation = this.#cursor.follow(entry)
@@ -402,8 +411,8 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   /**
-   * Handles a change of the active build. The new build may start at an entry that this replica has already
-   * executed.
+   * Handles the group's switch to another build (code version). The switch can be retroactive: the new build
+   * may be responsible for entries that this replica has already executed.
    */
   #handleBuildChange(change: BuildActivation, outputs: Array<ReplicaOutput>): void {
     this.#build.handleBuildChange(change)
@@ -441,9 +450,9 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   /**
-   * Whether this replica's build is known to be the right one for the entries it has executed. While this is
-   * false, an unread entry may still name another build, so the replica does not vote, attest or act on a
-   * divergence.
+   * Whether this replica knows that it executed the log with the right build (code version). False while an
+   * unread log entry could still name another build. In that case the replica sends no votes, reports no
+   * checkpoint digests, and does not act on a state mismatch with its peers.
    */
   get #isBuildConfirmed(): boolean {
     if (this.#cutover.isStated) return this.#hasReadAll && !this.#cutover.isFollowing
@@ -506,9 +515,9 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   /**
-   * Acts on the comparison of this replica's checkpoint with the attestations in the log. A match ends the
-   * replica's probation. A mismatch with a quorum is recorded as a divergence, which stops the replica from
-   * voting.
+   * Acts on the comparison of this replica's checkpoint digest with the digest that a quorum has reported in
+   * the log. If the digests match, a replica on probation (barred from voting after a fault) may vote again.
+   * If they differ, the mismatch is recorded, and the replica later discards its state or halts.
    */
   #handleAttestationResult(
     { confirmed, diverged, truncatable }: AttestationResult,
@@ -520,8 +529,9 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   /**
-   * Handles a client's request to resend a vote. Votes on the stored result again, and includes large
-   * outcomes in full if the client asked for them.
+   * Handles a client's request to resend a vote. The replica builds the vote from the batch's cached result.
+   * A large result is included in full only if the client asked for that; otherwise the vote carries its
+   * digest.
    */
   #handleVoteRequest(bytes: Uint8Array, outputs: Array<ReplicaOutput>): void {
     try {
@@ -547,8 +557,9 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   /**
-   * Handles a log that is inconsistent on the current server. Tries another server first. If the log is
-   * inconsistent there too, fetches a checkpoint past the gap if possible, or halts.
+   * Handles an inconsistent log from the current NATS server. The first time, the replica reconnects to
+   * another server. If that server's log is inconsistent too, the replica halts, with one exception. If the
+   * problem is a gap that a peer's checkpoint may cover, the replica tries to fetch that checkpoint instead.
    */
   #handleViolation(outputs: Array<ReplicaOutput>, { reason, detail, goesOnAt }: LogViolation): void {
     const mayBeWhole = this.#cursor.suspect()
@@ -563,9 +574,9 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   /**
-   * Handles a peer's report while this replica is halted. Rejoins the group if f+1 voters advance past the
-   * entry at which it halted. That proves that the fault is local, because a bad entry would have halted
-   * those voters too.
+   * Handles a peer's progress report while this replica is halted. If f+1 voters advance past the entry at
+   * which this replica halted, this replica discards its state and rejoins the group. Their progress proves
+   * that the fault is local, because a bad entry would have halted those voters too.
    */
   #handleReportAfterHalt(
     report: HaltReport,
@@ -579,8 +590,9 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   /**
-   * Discards the replica's state and rejoins the group on probation. If the replica has been on probation
-   * before, halts instead, because a repeated failure is unlikely to be transient.
+   * Discards the replica's state and rejoins the group on probation: the replica does not vote until peers
+   * confirm its rebuilt state. A replica that has been on probation before halts instead, because a repeated
+   * failure is unlikely to be transient.
    */
   #rejoin(outputs: Array<ReplicaOutput>, reason: HaltReport["reason"], detail: string): void {
     if (this.#voter.probation !== undefined) return this.#halt(outputs, reason, detail)

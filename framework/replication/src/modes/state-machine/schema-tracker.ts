@@ -15,11 +15,15 @@ export type SchemaEntryResult =
   | "ignored"
   /** The schema matches this build, which continues to execute. */
   | "goes-on"
-  /** Another build must execute from here on. The state up to here is valid. */
+  /**
+   * The entry declares class versions that this replica's build does not have, so the replica stops
+   * executing. The state that the replica has computed up to this entry is valid.
+   */
   | "stops"
   /**
-   * The entry declares the first schema, and this build does not match it. This build should not have
-   * executed the earlier entries, so the replica's state is invalid.
+   * The entry is the log's first declaration of class versions, and this replica's build has different
+   * versions. The declaration also applies to the earlier entries, so the state that the replica computed
+   * from them is invalid.
    */
   | "wrong-past"
 
@@ -63,14 +67,18 @@ export class SchemaTracker {
     return this.#schema
   }
 
-  /** The schema fields of a checkpoint header. */
+  /**
+   * The current class versions and the log position at which they took effect, to be stored in a checkpoint
+   * header.
+   */
   get stated(): Pick<CheckpointHeader, "schema" | "since"> {
     return { schema: this.#schema, since: this.#since }
   }
 
   /**
-   * Decides how to start, given the checkpoint on disk. Throws WrongBuild if the checkpoint requires a later
-   * build. For other mismatches, the replica waits.
+   * Decides how the replica starts, given the header of the checkpoint on its disk. Throws WrongBuild if the
+   * checkpoint requires newer class versions than this build has, unless the checkpoint was taken exactly at
+   * the upgrade entry. For any other version mismatch, the replica starts but waits instead of executing.
    */
   startFrom(header: CheckpointHeader, kept: "whole" | "shard"): StartupAction {
     const { schema } = header
@@ -96,9 +104,9 @@ export class SchemaTracker {
   }
 
   /**
-   * Whether a checkpoint was taken exactly at the entry that upgrades the schema beyond this build's
-   * versions. This is the only checkpoint of a newer schema that this build may store, so that the next build
-   * can start from it.
+   * Whether a checkpoint was taken exactly at a log entry that declares newer class versions than this build
+   * has. This build stores such a checkpoint so that the next build can start from it. This build may not
+   * store any other checkpoint with newer class versions.
    */
   endsWith({ schema, since, seq }: Pick<CheckpointHeader, "schema" | "since" | "seq">): boolean {
     return seq === since && seq > 0 && this.#isOlderThan(schema)

@@ -35,8 +35,9 @@ export class CheckpointShards {
   }
 
   /**
-   * Applies changed rows, and returns this replica's shards of the affected buckets. `slot` is its shard
-   * index, or −1 if it stores none. If `slot` has changed, the shards of all buckets are replaced.
+   * Applies changed rows, and returns this replica's new shards of the affected buckets (hash partitions of
+   * the rows). `slot` is the index of the shard that this replica stores, or −1 if the replica stores none.
+   * If `slot` differs from the previous call, the result replaces the shards of all buckets.
    */
   take(
     changes: ReadonlyMap<string, Uint8Array | undefined>,
@@ -74,9 +75,9 @@ export class CheckpointShards {
   }
 
   /**
-   * Reassembles a bucket's rows from the peers' shards; undefined until enough correct shards have arrived.
-   * Corrupt shards cannot be identified in advance, so each combination is checked against the digest
-   * `wanted`.
+   * Reassembles the rows of one bucket (a hash partition of the checkpoint) from the peers' shards. Returns
+   * undefined until enough correct shards have arrived. A corrupt shard cannot be recognised on its own, so
+   * this method tries combinations of shards until the decoded rows have the digest `wanted`.
    */
   restoreBucket(
     index: number,

@@ -23,12 +23,15 @@ import { cannotCatchUpMessage } from "../../replica/left-behind.ts"
 import type { StableCheckpoint } from "./attestation-tally.ts"
 import type { BuildCutover } from "./build-cutover.ts"
 
-/** Ticks without a completed bucket before a download is abandoned. */
+/**
+ * The replica abandons a checkpoint download after this many ticks in which no bucket (hash partition of the
+ * rows) finished downloading.
+ */
 const IDLE_TICKS = 4
 
 /**
- * Number of ticks without a checkpoint to fetch after which the transfer counts as stalled. Equals ten
- * seconds.
+ * The transfer counts as stalled after this many ticks (ten seconds) in which it has found no checkpoint to
+ * fetch.
  */
 const STALLED_TICKS = 20
 
@@ -39,7 +42,7 @@ export type TransferRequestOutput = ReplicaOutput & { readonly _tag: "Request" }
 interface Download {
   readonly seq: number
   readonly header: Uint8Array
-  /** Bucket digests by index, without the empty buckets. */
+  /** The digest of each non-empty bucket (hash partition of the checkpoint's rows), keyed by bucket index. */
   readonly buckets: ReadonlyMap<number, Digest>
   readonly holders: Map<ReplicaId, TransferPeer>
   /** The buckets still missing, each with the copies or shards received so far. */
@@ -101,16 +104,16 @@ export class StateTransfer {
   }
 
   /**
-   * Position of the entry that activated this replica's build, if the checkpoint being fetched is the
-   * previous build's.
+   * The log position at which this replica's build (code version) became active. Defined only if the
+   * checkpoint being fetched was taken by the previous build.
    */
   get takesOverAt(): number | undefined {
     return this.#due?.takesOverAt
   }
 
   /**
-   * Whether this replica has tried for too long to fetch the checkpoint that its build needs in order to take
-   * over.
+   * Whether the replica should abandon this transfer because it has taken too long. Applies only to a
+   * transfer of the specific checkpoint from which a newly activated build (code version) must start.
    */
   get isOutdated(): boolean {
     return this.#due !== undefined && this.#stalledTicks >= STALLED_TICKS
@@ -152,7 +155,10 @@ export class StateTransfer {
     return asks
   }
 
-  /** Handles a peer's reply. Returns the bucket to stage, if one is complete, and the next requests. */
+  /**
+   * Handles a peer's reply to a transfer request. Returns the requests to send next. If the reply completes a
+   * bucket (hash partition of the rows), also returns that bucket, to be stored until the transfer ends.
+   */
   handleReply(
     from: ReplicaId,
     answer: TransferReply,
@@ -248,7 +254,10 @@ export class StateTransfer {
     }
   }
 
-  /** Abandons the download and tries the next peer. Verified buckets stay staged. */
+  /**
+   * Abandons the current download and tries the next peer. Buckets that are already downloaded and verified
+   * are not downloaded again.
+   */
   #giveUp(): ReadonlyArray<TransferRequestOutput> {
     this.#source = undefined
     this.#peer++

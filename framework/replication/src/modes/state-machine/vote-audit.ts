@@ -17,11 +17,14 @@ const SETTLED_BYTES_MAX = 16 * 1024 * 1024
 type Dissent = ClientOutput<never> & { readonly _tag: "Dissent" }
 type Late = ClientOutput<never> & { readonly _tag: "Late" }
 
-/** Checks the votes on decided batches, including late ones: counts matches, and reports dissents. */
+/**
+ * Compares each replica's vote on a batch with the result that the quorum decided, including votes that
+ * arrive after the decision. Counts the matching votes, and reports the differing ones.
+ */
 export class VoteAudit {
   /** Number of votes that matched the decision, by replica. */
   readonly #matches = new Map<ReplicaId, number>()
-  /** Number of dissenting votes, by replica. */
+  /** Number of votes that differed from the quorum's result, by replica. */
   readonly #dissents = new Map<ReplicaId, number>()
   readonly #health = new VoterHealth()
   /** The vote tallies of batches that are already decided, but on which some replicas have not voted yet. */
@@ -51,7 +54,11 @@ export class VoteAudit {
     return dissent.map((replica) => this.#dissent(ballot, replica))
   }
 
-  /** Checks a vote that arrived after the decision, and returns the outputs that report it. */
+  /**
+   * Compares a vote that arrived after its batch was decided with the decided result. Returns a `Late`
+   * output, plus a `Dissent` output if the vote differs. Returns nothing if the batch is not tracked or the
+   * vote is not counted.
+   */
   late(received: ReceivedVote): ReadonlyArray<Dissent | Late> {
     const { number } = received.statement
     const ballot = this.#open.get(number)?.ballot
@@ -67,7 +74,10 @@ export class VoteAudit {
     return [late]
   }
 
-  /** Handles a roster change: stops waiting for the old voters. */
+  /**
+   * Handles a membership change: stops waiting for late votes on decided batches, and resets the record of
+   * voter health.
+   */
   adopt(): void {
     this.#open.clear()
     this.#bytes = 0

@@ -38,9 +38,12 @@ export class VoteInbox {
   }
 
   /**
-   * Decodes a vote. Returns it if a voter of the current epoch sent it under its own name, for this group,
-   * partition and client. Returns `"later"` if the vote claims a later epoch. Treat `"later"` only as a hint
-   * to reread the roster, because a removed replica can claim any epoch.
+   * Decodes and validates a vote. A valid vote is addressed to this group, partition and client, names its
+   * actual sender, and comes from a voter of the current membership epoch. Returns undefined for an invalid
+   * vote.
+   *
+   * Returns `"later"` if the vote claims a later epoch. Treat `"later"` only as a hint to reread the
+   * membership, because a removed replica can claim any epoch.
    */
   read(from: string, bytes: Uint8Array): ReceivedVote | "later" | undefined {
     try {

@@ -10,13 +10,17 @@ export const LATE_VOTE_MS_MAX = 1000
  */
 export class VoterHealth {
   /**
-   * For each voter, the time since which it has failed to vote: the first decision that it missed after its
-   * last matching vote. The value is −∞ if the voter's last vote differed from the decision.
+   * The time at which each voter began to miss votes. This is the time of the first batch that was decided
+   * without that voter. A vote that matches the quorum's result deletes the voter's entry. A vote that
+   * differs sets the entry to −∞, so the voter counts as unhealthy at once.
    */
   readonly #sinceMs = new Map<ReplicaId, number>()
   #isDecided = false
 
-  /** Records a decision that was reached without the votes of `missing`. */
+  /**
+   * Records that a quorum has decided a batch. `missing` lists the replicas whose votes had not arrived by
+   * then.
+   */
   decided(missing: ReadonlyArray<ReplicaId>, nowMs: number): void {
     this.#isDecided = true
     for (const replica of missing) if (!this.#sinceMs.has(replica)) this.#sinceMs.set(replica, nowMs)
@@ -36,7 +40,10 @@ export class VoterHealth {
     this.#isDecided = false
   }
 
-  /** Returns the number of healthy voters beyond the quorum. Undefined before the first decision. */
+  /**
+   * Returns how many more voters may fail before the quorum is lost: the number of healthy voters minus the
+   * quorum size. Returns undefined until a batch has been decided.
+   */
   margin({ needed, replicas }: VoteQuorum, nowMs: number): number | undefined {
     if (!this.#isDecided) return undefined
     const isHealthy = (replica: ReplicaId): boolean =>

@@ -21,14 +21,15 @@ import type { Probation, ReplicaRole } from "../../protocol/status.ts"
 export type VoteOutcomeInclusion = "designated" | VoteRequest["wants"]
 
 /**
- * Every replica sends outcomes up to this size with its vote. For larger ones, one replica sends the bytes
- * and the rest a digest.
+ * Maximum size of a batch's encoded results that every replica includes in full in its vote. For larger
+ * results, one replica sends the full bytes, and the other replicas send only a digest.
  */
 export const INLINE_OUTCOME_BYTES_MAX = 64 * 1024
 
 /**
- * Tracks whether this replica may vote, and in which epoch, and encodes its votes. The roster comes only from
- * the log, so all replicas have the same roster at the same position.
+ * Encodes this replica's votes (the batch results that it sends to clients), and tracks whether the replica
+ * may vote. Also tracks the roster, which lists the group's voters. The roster changes only through log
+ * entries, so all replicas have the same roster at the same log position.
  */
 export class Voter {
   readonly #options: ReplicaOptions
@@ -47,19 +48,28 @@ export class Voter {
     this.#probation = options.probation
   }
 
-  /** The probation state; undefined if this replica has never been found faulty. */
+  /**
+   * Whether this replica, after being found faulty, is still barred from voting (`"open"`) or may vote again
+   * (`"passed"`). Undefined if the replica has never been found faulty.
+   */
   get probation(): Probation | undefined {
     return this.#probation
   }
 
-  /** Records that f+1 other replicas attest this replica's state. Returns true if that ends its probation. */
+  /**
+   * Records that f+1 other replicas have reported the same checkpoint digest as this replica. Returns true if
+   * this ends the replica's probation, the period after a fault during which it may not vote.
+   */
   confirm(): boolean {
     if (this.#probation !== "open") return false
     this.#probation = "passed"
     return true
   }
 
-  /** Whether this replica may vote and attest: it is a voter, and not on probation. */
+  /**
+   * Whether this replica may vote on results and report checkpoint digests. True if the replica is listed as
+   * a voter and is not on probation (barred from voting after a fault).
+   */
   get mayVote(): boolean {
     return this.isVoter && this.#probation !== "open"
   }
@@ -69,7 +79,10 @@ export class Voter {
     return this.#roster
   }
 
-  /** Records the roster of the checkpoint, or checkpoint shard, on this replica's disk. */
+  /**
+   * Records the roster (group membership) found in the header of the checkpoint on this replica's disk. The
+   * replica may store only a shard of that checkpoint.
+   */
   held(roster: Roster): void {
     this.#held = roster
   }
@@ -105,9 +118,11 @@ export class Voter {
   }
 
   /**
-   * Encodes this replica's vote on a result as one or more messages; none if it may not vote. The vote names
-   * the current epoch, not the one in which the batch was executed, so a client can request all votes again
-   * after a roster change.
+   * Encodes this replica's vote on a batch result as one or more messages. Returns no messages if the replica
+   * may not vote.
+   *
+   * The vote names the current membership epoch, even if the batch was executed in an earlier epoch. A client
+   * can therefore collect a fresh quorum of votes after a membership change.
    */
   vote(
     client: ClientId,

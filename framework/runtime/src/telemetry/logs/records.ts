@@ -6,15 +6,18 @@ import type { ClientOutput } from "@lockstep/replication"
 import { ATTRIBUTES, EVENTS, INSTRUMENTATION_SCOPE } from "../names.ts"
 import { locationAttributes, type ReplicaLocation } from "../replica-location.ts"
 
-/** Number of recent trace contexts to retain, because a dissenting vote may arrive after the decision. */
+/**
+ * Number of recent calls whose trace contexts are retained. A replica's disagreeing vote can arrive after the
+ * call's result was decided, and the log record about that vote needs the call's trace context.
+ */
 const CONTEXTS_MAX = 128
 
-/** The client protocol's report that a replica's vote differs from the decision. */
+/** The client protocol's report that one replica voted for a different result than the quorum. */
 export type DissentingVoteReport = ClientOutput<never> & { readonly _tag: "Dissent" }
 
 /**
- * Emits an OpenTelemetry log record for each dissenting vote, attached to the trace of an affected call if
- * there is one.
+ * Emits an OpenTelemetry log record whenever a replica votes for a different result than the quorum. If one
+ * of the affected calls is traced, the record is attached to that call's trace.
  */
 export class DissentLogger {
   readonly #attributes: Attributes
@@ -26,7 +29,10 @@ export class DissentLogger {
     this.#attributes = { [ATTRIBUTES.group]: group, [ATTRIBUTES.partition]: partition }
   }
 
-  /** Remembers the trace context of a call that was decided at `seq`. */
+  /**
+   * Remembers the trace context of a call whose result the replicas have agreed on. `seq` is the call's log
+   * position.
+   */
   decided(seq: number, context: Context): void {
     this.#contexts.set(seq, context)
     if (this.#contexts.size > CONTEXTS_MAX) this.#contexts.shift()
@@ -37,9 +43,11 @@ export class DissentLogger {
   }
 
   /**
-   * Emits a log record for each queued dissenting vote. Call this after the client has settled all calls of a
-   * batch. The callback `traceRetroactively` must create spans for the unsampled calls that a dissent
-   * affects, and return the trace context of one of those calls.
+   * Emits a log record for each queued dissent, which is a vote that differed from the quorum's result. Call
+   * this after the client has completed all calls of a batch.
+   *
+   * The callback `traceRetroactively` must create spans for the affected calls that were not sampled. It must
+   * return the trace context of one of those calls.
    */
   flush(traceRetroactively: (dissent: DissentingVoteReport) => Context | undefined): void {
     if (this.#pending.length === 0) return
@@ -70,8 +78,8 @@ export class DissentLogger {
 export class HostEventLogger {
   readonly #attributes: Attributes
   /**
-   * Whether, as of the last event, this replica was the primary and had fewer acknowledging backups than the
-   * class requires.
+   * True if the latest event showed this replica to be a primary with reduced durability. Durability is
+   * reduced when fewer backups acknowledge each write than the actor class requires.
    */
   #isDegraded = false
 
@@ -213,7 +221,10 @@ function inSyncRecordsOf({
   ]
 }
 
-/** Intentional reasons for leaving the in-sync set. They are logged at INFO instead of WARN. */
+/**
+ * The intentional reasons for which a backup leaves the set of in-sync replicas. A departure for one of these
+ * reasons is logged at INFO instead of WARN.
+ */
 const PLANNED_DEPARTURES: ReadonlySet<InSyncRemovalReason> = new Set(["leaving", "removed", "hand-over"])
 
 function recordOf(event: HostEvent): LogRecordFields | undefined {

@@ -12,7 +12,10 @@ import {
 import { errorTypeOf, CallAttributeCache } from "../call-attributes.ts"
 import { ATTRIBUTES } from "../names.ts"
 
-/** Maximum number of batches tracked while they await the log's acknowledgement, which may never come. */
+/**
+ * Maximum number of sent batches whose send time is remembered until the log acknowledges them. The limit is
+ * needed because an acknowledgement may never arrive.
+ */
 const UNACKNOWLEDGED_MAX = 1024
 
 interface WatchedClient {
@@ -39,7 +42,10 @@ export class ClientMetrics {
    * identifies the append.
    */
   readonly #sentMs = new Map<number, number>()
-  /** The last decision recorded. All calls of a batch share one decision, which must be counted once. */
+  /**
+   * The most recent voting result whose duration was recorded. All calls of a batch share one voting result,
+   * and this field prevents recording its duration more than once.
+   */
   #lastDecision: Decision | undefined
   readonly #unregister: () => void
 
@@ -119,9 +125,11 @@ function seconds(durationMs: number): number {
 }
 
 /**
- * Sums the metrics of all clients in this process that call the same partition, because their metric
- * attributes are identical. The counts of closed clients remain in the sum while any client is open, because
- * monitoring would interpret a decreasing counter as a reset.
+ * Sums the metrics of all clients in this process that call the same partition. These clients have identical
+ * metric attributes, so they cannot be reported separately.
+ *
+ * The counts of a closed client stay in the sum until the last client closes. Otherwise a counter would
+ * decrease, and monitoring would interpret that as a reset.
  */
 class PartitionClientTotals {
   readonly #open = new Set<WatchedClient>()

@@ -480,10 +480,13 @@ export const METRICS = {
 
 /** The values of the `lockstep.state` attribute, from most to least severe. */
 export const REPLICA_STATES = [
-  /** Stopped by an invariant violation. */
+  /** The replica has stopped because it violated an internal invariant. */
   "failed",
   "halted",
-  /** Paused because the next log entries require a different build. */
+  /**
+   * The replica has paused, because the next log entries must be executed by a different build (version of
+   * the application code).
+   */
   "waiting",
   /**
    * The replica is rebuilding its state. It executes commands, but does not vote until its peers confirm that

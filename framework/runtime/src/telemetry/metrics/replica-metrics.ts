@@ -16,7 +16,7 @@ import { ReplicaTimings } from "./replica-timings.ts"
 
 type MetricAttributes = Readonly<Record<string, string | number>>
 
-/** The parts of a replica host that metrics are read from. */
+/** The properties of a running replica from which its metrics are read. */
 interface WatchedReplica {
   readonly status: ReplicaStatus
   readonly live: boolean
@@ -105,7 +105,10 @@ export class ReplicaMetrics {
       report("logMissing", missing, { ...this.#attributes, [ATTRIBUTES.server]: server })
   }
 
-  /** Reports the size, bytes written and age of the checkpoints on disk. */
+  /**
+   * Reports three checkpoint metrics: the size of the checkpoint files, the total bytes written, and the time
+   * since the last checkpoint was persisted.
+   */
   #collectCheckpoints(report: ReportMetricCallback, bytes: number | undefined): void {
     if (bytes === undefined || this.times === undefined) return
     report("checkpointSize", bytes, this.#attributes)
@@ -156,7 +159,10 @@ function collectQuorums(
     report("quorumRepaired", count, { ...attributes, [ATTRIBUTES.repair]: cause })
 }
 
-/** Returns the most severe state that applies to the replica. */
+/**
+ * Returns the value of the replica's `lockstep.state` metric attribute. If several states apply, returns the
+ * most severe one.
+ */
 function stateOf({ status, live }: WatchedReplica): (typeof REPLICA_STATES)[number] {
   if (status.halted !== undefined) return "halted"
   if (!live) return "failed"
@@ -167,7 +173,10 @@ function stateOf({ status, live }: WatchedReplica): (typeof REPLICA_STATES)[numb
 
 export const REPLICA_ROLES: ReadonlyArray<ReplicaRole> = ["voter", "standby", "unlisted"]
 
-/** A zero count for every host event. The type forces new events to be listed here. */
+/**
+ * Initial values (all 0) of the counters for the events that a replica reports. The type causes a compile
+ * error if a new event is not listed here.
+ */
 export const ZERO_EVENT_COUNTS: Readonly<Record<HostEvent["event"], number>> = {
   attached: 0,
   "caught-up": 0,
@@ -206,7 +215,10 @@ export const ZERO_EVENT_COUNTS: Readonly<Record<HostEvent["event"], number>> = {
   failed: 0,
 }
 
-/** A zero count for every reason a replica may rejoin. */
+/**
+ * Initial values (all 0) of the counters for rejoins, by reason. In a rejoin, a replica discards its state
+ * and rebuilds it.
+ */
 export const ZERO_REJOIN_COUNTS: Readonly<Record<HaltReport["reason"], number>> = {
   "log-recreated": 0,
   "log-gap": 0,

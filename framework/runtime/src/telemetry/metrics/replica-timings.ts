@@ -13,8 +13,9 @@ import { locationAttributes, type ReplicaLocation } from "../replica-location.ts
 export const TIMED_COMMANDS_PER_SECOND_MAX = 2000
 
 /**
- * Records the duration histograms of one replica in one partition: command execution, apply time and lag, and
- * checkpoint writes.
+ * Records the duration histograms of one replica in one partition. The histograms measure the time to execute
+ * a command, the time to apply log entries, the delay between logging an entry and applying it, and the time
+ * to write a checkpoint.
  */
 export class ReplicaTimings implements Stopwatch {
   readonly #attributes: Attributes
@@ -48,8 +49,8 @@ export class ReplicaTimings implements Stopwatch {
   }
 
   /**
-   * Resets the count that limits how many commands are timed per second, if a second has passed since the
-   * last reset. Call this whenever the replica receives input.
+   * Only a limited number of commands are timed per second. This method refills that allowance if at least
+   * one second has passed since the last refill. Call it whenever the replica receives input.
    */
   refillBudget(nowMs: number): void {
     if (nowMs - this.#windowStartMs < 1000) return
@@ -71,8 +72,9 @@ export class ReplicaTimings implements Stopwatch {
   }
 
   /**
-   * Records two durations for log entries that were delivered together: the time taken to apply them, and the
-   * delay since the last entry's log timestamp. Call this after the replies for these entries have been sent.
+   * Records two durations for log entries that were delivered together. The first is the time that the
+   * replica took to apply the entries. The second is the time since NATS stored the last of the entries. Call
+   * this after the replica has sent its replies for the entries.
    */
   applied(entries: ReadonlyArray<Entry>, sinceMs: number): void {
     this.#applies.record((performance.now() - sinceMs) / 1000, this.#attributes)

@@ -39,7 +39,10 @@ export interface CallSpanSetup {
   readonly votes: UnfinishedVotingSpanBuffer
 }
 
-/** The outcome of a completed call, with its log position and voting decision if the mode has them. */
+/**
+ * The outcome of a completed call. In replication modes that order calls or vote on results, it also includes
+ * the call's log position or the replicas' votes.
+ */
 export interface CallResult {
   readonly outcome: Outcome
   /**
@@ -54,8 +57,8 @@ export interface CallResult {
 /** The client-side spans (call, send and vote) of one sampled call. */
 export class CallSpan {
   /**
-   * The encoded context of the send span. It is sent with the call, and becomes the parent of the replicas'
-   * spans.
+   * The encoded trace context of the span that covers sending the call. The client sends this context with
+   * the call, so that the replicas' spans become children of that span.
    */
   readonly traceContext: string | undefined
   readonly #setup: CallSpanSetup
@@ -127,8 +130,9 @@ export class CallSpan {
 }
 
 /**
- * Returns the numbers of matching, dissenting and missing votes as span attributes. A dissenting vote does
- * not mark the call as failed if a quorum of other votes matched.
+ * Returns span attributes that count the replicas' votes on a call: votes that matched the accepted result,
+ * votes that differed from it, and missing votes. A differing vote does not mark the call as failed if a
+ * quorum of other votes matched.
  */
 export function voteAttributesOf({ match, dissent, missing }: Decision): Attributes {
   return {
@@ -139,8 +143,8 @@ export function voteAttributesOf({ match, dissent, missing }: Decision): Attribu
 }
 
 /**
- * Records a call's outcome on its span. If the actor threw an error, only the `error.type` attribute is set,
- * because that is a valid result. If Lockstep refused the call, for example for an invalid argument, the
+ * Records a call's outcome on its span. An error thrown by the actor is a valid result, so it sets only the
+ * `error.type` attribute. If Lockstep refused the call, for example because of an invalid argument, the
  * span's status is also set to error.
  */
 export function setSpanOutcome(call: Span, outcome: Outcome): void {
@@ -148,7 +152,7 @@ export function setSpanOutcome(call: Span, outcome: Outcome): void {
   if (outcome._tag === "Refused") fail(call, outcome.reason, outcome.detail)
 }
 
-/** Marks the span of a call that ended without a result as failed. */
+/** Marks a call's span as failed. Used when the call ended with a Lockstep error instead of a result. */
 export function setSpanFailure(call: Span, { _tag, message }: LockstepError): void {
   fail(call, _tag, message)
 }

@@ -29,7 +29,10 @@ import {
   UnsampledCalls,
 } from "./unsampled/unsampled.ts"
 
-/** The tracing state of one call: its own spans, or just a parent context to propagate. */
+/**
+ * The tracing state of one call. It is either the spans that the client created for the call, or only the
+ * caller's trace context, which the client forwards to the replicas.
+ */
 export type CallTrace = CallSpan | PropagatedTrace
 
 /** A call about to be sent, with the caller's trace context. */
@@ -71,7 +74,7 @@ export class CallTracer {
   readonly #samplerAttributes: Attributes
   readonly #sampledAttributes: Attributes
   readonly #methods = new Map<ActorMethod, TracedMethod>()
-  /** One-entry cache in front of `#methods`. */
+  /** The most recently used entry of `#methods`, cached to avoid a map lookup. */
   #lastMethod: { readonly of: ActorMethod; readonly method: TracedMethod } | undefined
   /** Whether tracing has been active for any call so far. */
   #isTracing = false
@@ -136,9 +139,11 @@ export class CallTracer {
   }
 
   /**
-   * Starts tracing the calls made in one event loop turn. As an optimisation, a separate first loop reads all
-   * parent spans, which are scattered in memory. With 4,096 concurrent callers, this reduced the cost per
-   * call from about 1 µs to about 0.25 µs.
+   * Starts tracing the calls that were made in one event loop turn.
+   *
+   * The calls' parent spans are scattered in memory, so the method first reads them all in a separate loop.
+   * With 4,096 concurrent callers, this optimisation reduced the cost per call from about 1 µs to about 0.25
+   * µs.
    */
   begin(calls: ReadonlyArray<OutgoingCall>, turn: TracedTurn): void {
     const tracer = registeredTracer()
@@ -163,7 +168,10 @@ export class CallTracer {
       turn.overlooked = { above, methods, keys: this.#traceKeys ? calls.map(({ callee }) => callee.key) : [] }
   }
 
-  /** Starts a call's span. If the span is not sampled, returns its span context for retroactive tracing. */
+  /**
+   * Starts a call's span. If the sampler drops the span, returns the span's context, so that the call can
+   * still be traced later if the replicas disagree on its result. Otherwise returns undefined.
+   */
   #begin(tracer: Tracer, made: OutgoingCall, method: TracedMethod): SpanContext | undefined {
     const { parent } = made
     const span = tracer.startSpan(method.name, method.options, parent)
@@ -186,7 +194,7 @@ export class CallTracer {
     this.#unsampled?.sent(calls, nowMs)
   }
 
-  /** Ends the spans of calls that were decided together. */
+  /** Ends the spans of a batch of calls whose results have arrived. */
   settled(settled: SettledCalls<InFlightCall>, nowMs: number): void {
     if (!this.#isTracing) return
     const { calls, outcomes, seq, decision } = settled
@@ -209,16 +217,16 @@ export class CallTracer {
   }
 
   /**
-   * Returns the caller's trace context for sending to the replicas, without creating any span. Used if no
-   * OpenTelemetry SDK is registered. Returns undefined unless another tracer, such as Effect's, created a
-   * sampled parent span.
+   * Forwards the caller's trace context to the replicas without creating a span. This method is used when no
+   * OpenTelemetry SDK is registered, but another tracer, such as Effect's, may have created a parent span.
+   * Returns undefined if there is no sampled parent span.
    */
   #propagate({ parent }: OutgoingCall, above: Span | undefined): PropagatedTrace | undefined {
     if (above === undefined || (above.spanContext().traceFlags & TraceFlags.SAMPLED) === 0) return undefined
     return new PropagatedTrace(encodeTraceContext(above, encodeBaggage(parent, this.#baggage)))
   }
 
-  /** Handles a vote that arrived after the decision. */
+  /** Handles a replica's vote that arrived after the call's result had already been decided. */
   handleLateVote(vote: LateVote): void {
     this.#votes.late(vote)
     this.#unsampled?.late(vote)
@@ -238,8 +246,9 @@ export class CallTracer {
   }
 
   /**
-   * Emits the queued log records about dissenting votes, and sends the queued requests for replicas to trace
-   * the affected calls. Call this after the client has settled all calls of a batch.
+   * Emits the queued log records about votes that differed from the quorum's result. Also sends the queued
+   * requests that ask the replicas to trace the affected calls. Call this after the client has completed all
+   * calls of a batch.
    */
   flush(): void {
     this.#dissents.flush(this.#traceRetroactively)

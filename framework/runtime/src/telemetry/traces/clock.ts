@@ -1,7 +1,7 @@
 /**
- * Maximum difference, in milliseconds, between the system clock and the wall time derived from the monotonic
- * clock. Beyond this difference, for example after a clock change or a suspend, the offset between the two
- * clocks is recomputed.
+ * Span timestamps are the monotonic clock plus an offset. If they drift from the system clock by more than
+ * this many milliseconds, the offset is recomputed. Such drift occurs, for example, after a clock change or a
+ * suspend.
  */
 const DRIFT_MS_MAX = 2
 

@@ -68,8 +68,9 @@ export class ExecutionTracer implements CommandObserver {
   }
 
   /**
-   * Handles a client's request to create spans for already executed, unsampled commands on which the
-   * replicas' votes disagreed. See {@link RetroactiveCommandTracer}.
+   * Handles a client's request to create spans for commands that this replica has already executed without
+   * tracing them. The client sends the request when the replicas' votes on those commands disagreed. See
+   * {@link RetroactiveCommandTracer}.
    */
   handleNotice(notice: Uint8Array, reply: (to: ClientId, bytes: Uint8Array) => void): void {
     this.#retroactiveSpans.handleNotice(notice, reply)
@@ -109,13 +110,16 @@ export class ExecutionTracer implements CommandObserver {
 type ExecutionTracerOptions = ReplicaLocation & {
   readonly mode: ReplicationMode
   readonly definitions: ReadonlyMap<string, ActorDefinition>
-  /** The digest of the replica's build. */
+  /** The digest that identifies the replica's build (version of the application code). */
   readonly build: string
   /** Whether spans include the actor's key. */
   readonly traceKeys: boolean
 }
 
-/** A command to create spans for. The actor key is unknown if the command is traced retroactively. */
+/**
+ * The details of a command that are needed to create its spans. `key`, the actor's key, is missing if the
+ * spans are created only after the command has finished.
+ */
 type CommandToTrace = Omit<TracedCommand, "key"> & Partial<Pick<TracedCommand, "key">>
 
 class RunningCommand implements CommandTraceHandle {
@@ -143,8 +147,9 @@ class RunningCommand implements CommandTraceHandle {
 }
 
 /**
- * A context that suppresses span creation. Without it, each span created by an untraced command would start
- * its own trace. The key is the one that `@opentelemetry/core` uses.
+ * A trace context that suppresses span creation. Untraced commands run in this context, because each span
+ * that they create would otherwise start its own trace. The context key is the one that `@opentelemetry/core`
+ * uses to suppress tracing.
  */
 const UNTRACED_CONTEXT = ROOT_CONTEXT.setValue(
   createContextKey("OpenTelemetry SDK Context Key SUPPRESS_TRACING"),

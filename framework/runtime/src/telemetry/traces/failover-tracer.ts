@@ -4,8 +4,8 @@ import { ATTRIBUTES, INSTRUMENTATION_SCOPE, SPANS } from "../names.ts"
 import { locationAttributes, type ReplicaLocation } from "../replica-location.ts"
 
 /**
- * Creates one span per failover on the new primary, from its last contact with the old primary until it
- * serves requests.
+ * Creates a span for each failover in which this replica becomes the primary. The span starts at this
+ * replica's last contact with the old primary, and ends when this replica starts to serve requests.
  */
 export class FailoverTracer {
   readonly #attributes: Attributes

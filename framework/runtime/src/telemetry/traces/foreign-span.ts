@@ -17,9 +17,10 @@ export interface ForeignSpan {
 }
 
 /**
- * Runs `run` so that the spans of its actor calls become children of a span from a non-OpenTelemetry tracer,
- * such as Effect's. This includes calls that asynchronous schema validation delays. Works whether or not an
- * OpenTelemetry context manager is registered.
+ * Calls `run` with the given span as the parent of all actor calls that `run` makes. The span comes from a
+ * tracer that does not use OpenTelemetry, such as Effect's. The span is also the parent of calls that are
+ * sent later because their arguments are validated asynchronously. No OpenTelemetry context manager needs to
+ * be registered.
  */
 export function withForeignSpan<Result>(
   { traceId, spanId, isSampled, isRemote }: ForeignSpan,
@@ -52,7 +53,7 @@ export function callerTraceContext(): Context {
 }
 
 /**
- * Holds the trace context set by `withForeignSpan` across asynchronous calls, if no OpenTelemetry context
- * manager is registered.
+ * Carries the trace context set by `withForeignSpan` across asynchronous calls. Used only if no OpenTelemetry
+ * context manager is registered.
  */
 let fallbackStorage: AsyncLocalStorage<Context> | undefined

@@ -18,11 +18,14 @@ import {
 import { DUMMY_INSTRUMENTATION_SCOPE, INSTRUMENTATION_SCOPE } from "../names.ts"
 
 /**
- * Lets actor commands use the registered OpenTelemetry SDK. The SDK reads clocks and random numbers, which
- * the determinism guard normally forbids in commands, so this function wraps the SDK's methods to run outside
- * the guard. The methods are replaced in place, because actors may already hold a tracer. An error in a
- * wrapped method never fails the command, because other replicas may have a different SDK or none, and must
- * reach the same result.
+ * Lets actor commands use the registered OpenTelemetry SDK.
+ *
+ * Commands must be deterministic, so a guard normally forbids them to read clocks or random numbers. The SDK
+ * needs both, so this function wraps the SDK's methods to run outside that guard. The methods are replaced in
+ * place, because actors may already hold a tracer.
+ *
+ * An error in a wrapped method never fails the command. Other replicas may have a different SDK or none, and
+ * all replicas must reach the same result.
  */
 export function allowTelemetryInCommands(): void {
   const tracer = registeredTracer()
@@ -114,8 +117,9 @@ const SPAN_METHODS: ReadonlyArray<keyof Span> = [
 const NO_SPAN = trace.wrapSpanContext(INVALID_SPAN_CONTEXT)
 
 /**
- * Wraps `startSpan` to force new spans under the command's span, even if `root` is requested. Otherwise each
- * replica would start a separate trace.
+ * Wraps `Tracer.startSpan` for use inside a command. The new span always becomes a descendant of the
+ * command's span, even if the caller sets the `root` option. Otherwise each replica would start a separate
+ * trace.
  */
 const startSpan: GuardExemptCallHandler = ({ args, isSilent, original }) => {
   const [name, options, given] = args as Parameters<Tracer["startSpan"]> // wraps Tracer.startSpan
@@ -150,9 +154,10 @@ function quietly(silent: unknown): GuardExemptCallHandler {
 }
 
 /**
- * Returns the parent context for a span that a command creates. This is `given` (default: the active context)
- * if that context has a valid span, and otherwise the context of the running command. Returns undefined
- * outside a traced command.
+ * Returns the parent context for a span that a command creates. Outside a traced command, returns undefined.
+ *
+ * The preferred parent is `given`, which defaults to the active context. If that context has no valid span,
+ * the function returns the running command's context instead.
  */
 function parentOf(given: Context | undefined): Context | undefined {
   if (commandContext === undefined) return undefined

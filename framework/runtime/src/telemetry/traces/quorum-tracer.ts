@@ -6,8 +6,9 @@ import { locationAttributes, type ReplicaLocation } from "../replica-location.ts
 import { decodeTraceContext } from "./traceparent.ts"
 
 /**
- * Creates a span for each quorum round of a leaderless coordinator, in the trace of every call involved.
- * Spans are created when the round ends, so none can be left open.
+ * Creates spans for the quorum reads and writes that this replica coordinates in `leaderless` mode. One
+ * quorum read or write can serve several calls, and each call's trace gets its own span. The spans are
+ * created only when the read or write ends, so no span can be left open.
  */
 export class QuorumTracer implements QuorumObserver {
   readonly #attributes: Attributes

@@ -19,19 +19,23 @@ import { ATTRIBUTES, INSTRUMENTATION_SCOPE, SPANS } from "../names.ts"
 import { locationAttributes, type ReplicaLocation } from "../replica-location.ts"
 
 /**
- * Maximum number of trace contexts retained for executed commands whose state changes have not yet been
- * recorded for replication. The limit is needed because the changes are never recorded if this replica loses
- * the primary role first.
+ * Maximum number of trace contexts held for commands that are waiting to be replicated. A context is normally
+ * released when the command's state changes are recorded for replication. That never happens if this replica
+ * loses the primary role first, so a limit is needed.
  */
 const CONTEXTS_MAX = 4096
 
 /**
- * Why the primary stopped waiting for a backup: a reason from the protocol, or `"ended"` if this replica
- * stops or rejoins.
+ * The reason why the primary stopped waiting for a backup to acknowledge a write. The replication protocol
+ * supplies every reason except `"ended"`, which means that this replica stopped or began to rebuild its
+ * state.
  */
 type EndReason = Parameters<RecordDeliveryObserver["end"]>[0] | "ended"
 
-/** Intentional reasons to stop waiting for a backup. They do not mark the span as failed. */
+/**
+ * The intentional reasons for which the primary stops waiting for a backup's acknowledgement. A `replicate`
+ * span that ends for one of these reasons is not marked as failed.
+ */
 const PLANNED_END_REASONS: ReadonlySet<EndReason> = new Set(["leaving", "removed", "hand-over", "ended"])
 
 /**
@@ -93,8 +97,9 @@ export class ReplicationTracer implements BackupReplicationObserver {
   }
 
   /**
-   * Emits a `merge` span for a value that a concurrent write overwrote. The span omits the actor's key and
-   * the value, which may be personal data. The `overwritten` host event includes both.
+   * Emits a `merge` span to report that a concurrent write overwrote a value. The span omits the actor's key
+   * and the value, because they may be personal data. Both are available in the `overwritten` event that the
+   * replica reports.
    */
   #traceOverwrite({ type, field, by }: OverwrittenValue): void {
     const attributes = { ...this.#attributes, [ATTRIBUTES.peer]: by, [ATTRIBUTES.field]: `${type}/${field}` }

@@ -11,13 +11,13 @@ import type { LeaderlessScenario } from "./scenario.ts"
 const SETTLE_MS = 2500
 const SAMPLE_MS = 250
 /**
- * A command that runs longer than this delays other calls, so the checker accepts it as an explanation for
- * their errors.
+ * Threshold above which a command's execution counts as slow. A slow command delays other calls, so the
+ * checker accepts errors from calls that ran at about the same time.
  */
 const SLOW_EXECUTION_MS = 100
 const SLOWING_FAULTS: ReadonlySet<string> = new Set(["slow", "disk-slow"])
 
-/** The causes for which the leaderless documentation allows a call to fail. */
+/** The reasons why a call may fail in the leaderless mode, according to the mode's documentation. */
 const CAUSES = [
   "too few owners",
   "failover",
@@ -34,7 +34,9 @@ interface Period {
   readonly cause: Cause
   readonly fromMs: number
   readonly untilMs: number
-  /** The affected client. Default: all clients. */
+  /**
+   * The only client whose calls may fail during this period. If undefined, the calls of all clients may fail.
+   */
   readonly client?: string | undefined
 }
 

@@ -6,21 +6,23 @@ import type { World } from "../../simulator/world.ts"
 type Session = readonly [replica: ReplicaId, name: string]
 
 /**
- * Tracks, for each call, the replicas that can determine its outcome, and whether those replicas are still
- * running. They are the coordinator, which executes the call, and the call's witnesses.
+ * Tracks whether any replica can still tell a caller if its call took effect. Two kinds of replica can know
+ * that. The coordinator is the replica that executes the call. The witnesses are other replicas, named in the
+ * request, that can confirm the outcome when the coordinator is unavailable.
  */
 export class CallCoordinatorTracker {
   /**
-   * Ids of the calls whose outcome cannot be determined, because the coordinating replica became unavailable.
-   * If the call had witnesses (other replicas that can confirm the outcome), at least one witness became
-   * unavailable too.
+   * Ids of the calls whose outcome no available replica can determine. A call is added if its coordinator
+   * (the replica that executes the call) has become unavailable. If the request named other replicas that can
+   * confirm the outcome, at least one of those replicas must also be unavailable.
    */
   readonly stranded = new Set<string>()
   readonly #world: World
   readonly #requests: Array<readonly [ReplicaId, Uint8Array]> = []
   /**
-   * For each replica, the prefix of all session names created since its last start. A session with another
-   * prefix ended when the replica restarted.
+   * For each replica, the prefix of the names of all client sessions that the replica has created since its
+   * last start. A session name with a different prefix belongs to a session that ended when the replica
+   * restarted.
    */
   readonly #sessionPrefixes = new Map<ReplicaId, string>()
 
@@ -37,9 +39,11 @@ export class CallCoordinatorTracker {
   }
 
   /**
-   * Classifies a call that ended with an unknown outcome. Returns `"hopeless"` if no retry can determine the
-   * outcome, because the replicas that could know it have restarted or been retired. Otherwise returns
-   * `"open"`. While faults are still being injected, always returns `"open"`, so that callers keep retrying.
+   * Decides whether a caller should keep retrying a call whose outcome is unknown. Returns `"open"` to keep
+   * retrying, or `"hopeless"` to give up.
+   *
+   * While the simulator is still injecting faults, the result is always `"open"`. After that, a call is
+   * `"hopeless"` if the replicas that could know its outcome have restarted or have been stopped permanently.
    */
   classifyUndecided({ id, caller }: CallRecord): "hopeless" | "open" {
     for (const [coordinator, bytes] of this.#requests.toReversed()) {

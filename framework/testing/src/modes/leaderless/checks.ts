@@ -20,16 +20,18 @@ import { runFinalQueries, type CallWithSeenWrites, callsWithSeenWritesOf } from 
 import { LEADERLESS_WORKLOADS } from "./workloads.ts"
 
 /**
- * Names of the leaderless mode's documented limitations. The checker counts an anomaly that a limitation
- * allows under that name, instead of reporting a failure.
+ * Names of the leaderless mode's documented limitations. If one of these limitations explains an anomaly, the
+ * checker does not report a failure. Instead, the checker increments a counter that has the limitation's
+ * name.
  */
 const LOST = "acknowledged write lost after losing a write quorum of disks"
 const STALE = "stale read after losing a write quorum of disks"
 const PARTLY_REMOVED = "counter not removed after losing a write quorum of disks"
 
 /**
- * Runs all checkers on a finished leaderless simulation. Individual writes are checked only for the built-in
- * workloads, because only their calls return the ids of the writes that they saw.
+ * Runs all checkers on a finished leaderless simulation. The checks of individual writes run only for the
+ * simulator's built-in workloads. Those checks need every call to return the ids of the writes that the call
+ * saw, which user-defined classes do not do.
  */
 export function checkLeaderlessRun(run: LeaderlessRun): CheckReport {
   const { world } = run
@@ -139,8 +141,8 @@ function checkWriteOps(
 }
 
 /**
- * Checks that each command took effect at most once, and that no command took effect if its caller was told
- * that it had not. Returns the commands that took effect although their caller got no result.
+ * Checks that each command took effect at most once. Also checks that a command had no effect if its caller
+ * received an error that says so. Returns the commands that took effect although their caller got no result.
  */
 function checkEffects(
   records: LeaderlessRun["world"]["records"],
@@ -172,8 +174,9 @@ function checkEffects(
 }
 
 /**
- * Checks the guarantees of overlapping quorums. Returns the linearizability verdict, or undefined if the
- * quorum sizes do not allow linearizable reads.
+ * Checks that calls see earlier writes, as is guaranteed when every read quorum overlaps every write quorum.
+ * If the quorum sizes also allow linearizable reads, checks linearizability and returns the verdict.
+ * Otherwise returns undefined.
  */
 function checkOrdering(
   run: LeaderlessRun,
@@ -182,8 +185,8 @@ function checkOrdering(
 ): LinearizabilityVerdict | undefined {
   const { world } = run
   /**
-   * For each actor key, the start time of the first call that missed a write because of disk losses. Queries
-   * that return after that time are left out of the linearizability check.
+   * For each actor key, the start time of the first call that did not see an earlier write because disks had
+   * lost the write. The linearizability check ignores the actor's queries that return after that time.
    */
   const excusedMs = new Map<string, number>()
   const checkVisibility = (rule: string, calls: Parameters<typeof findMissedWrites>[1]): void => {

@@ -22,14 +22,14 @@ const POLL_MS = 1000
  */
 export class DiskLossTracker {
   /**
-   * Ids of the writes that may be permanently lost. Each was missing at the same time from at least w (the
-   * write quorum size) disks that had stored it.
+   * Ids of the writes that the group is allowed to lose permanently. A write is added when w disks have lost
+   * the write and none of those disks has got it back yet. Here w is the size of the write quorum.
    */
   readonly forfeited = new Set<string>()
   /**
-   * For each write id, the periods in which a call is allowed not to see the write. A period starts when w
-   * disks (a write quorum) have lost the write. It ends when every replica that owns the key stores the write
-   * again.
+   * For each write id, the periods in which a call is allowed not to see the write. A period starts when the
+   * number of disks that have lost the write reaches the write quorum size. The period ends when all replicas
+   * that are responsible for the written actor store the write again.
    */
   readonly #excusedPeriods = new Map<string, Array<Period>>()
   readonly #ownersOf: (key: string) => ReadonlyArray<string>
@@ -71,11 +71,12 @@ export class DiskLossTracker {
 
   /**
    * Called when a replica has finished recovering from a disk loss. If read and write quorums always overlap,
-   * the tracker forgets which writes the replica lost.
+   * the tracker assumes that the replica has got all its lost writes back.
    *
-   * Otherwise the tracker keeps treating those writes as missing from this disk. Recovery does not restore
-   * copies that the replica held on behalf of other replicas (sloppy quorum), or copies that were being moved
-   * to new owners.
+   * With other quorum settings, the tracker keeps treating those writes as missing from this disk, because
+   * recovery may not have restored them all. Recovery does not restore writes that the replica held on behalf
+   * of an unreachable replica (sloppy quorum). Nor does it restore writes that were being moved to other
+   * replicas after a membership change.
    */
   onRecovered(replica: number): void {
     if (quorumGuaranteesOf(this.#world.scenario.setting).isFresh) this.#lost.delete(replica)

@@ -3,20 +3,23 @@ import type { LeaderlessRun } from "./run.ts"
 import type { CallWithSeenWrites } from "./observations.ts"
 
 /**
- * A stale read: a call did not see a write, although another call had already returned that write to its
- * caller before this call started.
+ * A stale read: a call that did not see a write, although an earlier call had made or seen that write. The
+ * earlier call had completed before the stale call started.
  */
 export interface MissedWrite {
   readonly record: CallRecord
   readonly detail: string
-  /** True if the stale read is acceptable, because a write quorum of disks had lost the write. */
+  /**
+   * True if the stale read is acceptable, because the number of disks that had lost the write was at least
+   * the write quorum size.
+   */
   readonly isExcused: boolean
 }
 
 /**
- * Finds stale reads. A call in `later` must see every write that a call in `earlier` had returned before the
- * `later` call started. For this check, a command returns its own write, and a query returns all writes that
- * it saw.
+ * Finds stale reads by comparing two lists of calls on the same actors. Suppose that call A from `earlier`
+ * completed before call B from `later` started. If A made a write, B must see that write. If A only read the
+ * actor, B must see every write that A saw.
  */
 export function findMissedWrites(
   { losses }: LeaderlessRun,

@@ -19,8 +19,8 @@ import { LEADERLESS_WORKLOADS } from "./workloads.ts"
 const DURATIONS_MS_MAX = { dense: 3000, usual: 12_000, long: 110_000 }
 
 /**
- * Generates a leaderless scenario from a seed. Compresses the callers and faults of a multi-master scenario
- * into less time, and adds quorums and roster changes.
+ * Generates a leaderless scenario from a seed. Starts from the multi-master scenario for the same seed, and
+ * scales its calls and faults to a shorter run. Then adds quorum sizes and membership changes.
  */
 export function generateLeaderlessScenario(seed: number, limits: ScenarioConstraints): LeaderlessScenario {
   const random = new Random(`leaderless ${seed}`)
@@ -97,8 +97,8 @@ function withPartialWrites(random: Random, scenario: LeaderlessScenario): Leader
 }
 
 /**
- * Returns a variant of the scenario whose only fault is one replica that stays out of service. The checker
- * then accepts almost no call errors.
+ * Returns a variant of the scenario with a single fault: one replica goes out of service until the fault
+ * phase ends. Few call errors can be blamed on that fault, so the variant is a strict test of availability.
  */
 function withOneOutage(random: Random, scenario: LeaderlessScenario): LeaderlessScenario {
   const { setting, network } = scenario
@@ -142,8 +142,9 @@ function generateQuorums(random: Random, rules: ScenarioConstraints["rules"]): Q
 }
 
 /**
- * Generates faults around a critical time such as a roster change: some owners miss writes or the new roster,
- * and then a replica crashes or loses its disk.
+ * Generates faults around the time `atMs`, which is often the time of a membership change. First, a network
+ * fault or a crash makes some replicas miss writes or miss the new membership list. Sometimes a second fault
+ * follows, in which a replica crashes or loses its disk. The result may also be empty.
  */
 function generateFaultsAround(
   random: Random,

@@ -5,7 +5,7 @@ import type { World } from "../../simulator/world.ts"
 /**
  * Blocks random one-way network links, and returns a function that restores them. The fault kind `links`
  * blocks links between replicas. The fault kind `client-links` blocks links from clients to replicas, so that
- * clients choose different replicas as coordinators.
+ * different clients send their calls to different replicas.
  */
 export function cutRandomNetworkLinks(
   { replicas, clients, network }: World,

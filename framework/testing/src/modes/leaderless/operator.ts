@@ -32,8 +32,9 @@ export class LeaderlessOperator {
   }
 
   /**
-   * The roster (membership list) that a replica or client receives when it starts or asks for an update. At
-   * random, this is an outdated roster.
+   * The roster (membership list) that a replica or client receives when it starts or asks for an update. To
+   * simulate stale information, 30 % of reads pick a random roster from all rosters so far, instead of the
+   * current roster.
    */
   get copy(): Roster {
     return this.#random.chance(0.3) ? this.#random.pick(this.#rosters) : this.roster
@@ -62,9 +63,9 @@ export class LeaderlessOperator {
   }
 
   /**
-   * Returns whether the operator may safely change the roster. At most n − w voters (replication factor minus
-   * write quorum) may be unreachable. Every reachable voter must have fetched all actors that it owns under
-   * the current roster.
+   * Returns whether the operator may safely change the roster (membership list). Two conditions must hold.
+   * First, at most n − w voters are unreachable, where n is the replication factor and w is the write quorum
+   * size. Second, every reachable voter has fetched all actors that the current roster assigns to that voter.
    */
   #mayChange(): boolean {
     const { replicas, scenario } = this.#world
@@ -124,8 +125,9 @@ export class LeaderlessOperator {
   }
 
   /**
-   * Returns whether any replica is still waiting for the given replica although the last fault ended at least
-   * `RECOVERY_TIMEOUT_MS` ago.
+   * Returns whether another replica is stuck waiting for the given replica. Always returns false until
+   * `RECOVERY_TIMEOUT_MS` after the end of the fault phase, so that replicas first get time to recover
+   * without the operator.
    */
   #isAwaited({ replica }: SimulatedReplica): boolean {
     const { replicas, schedule, scenario } = this.#world

@@ -20,8 +20,8 @@ import { LeaderlessOperator } from "./operator.ts"
 import { type LeaderlessScenario, quorumGuaranteesOf } from "./scenario.ts"
 
 /**
- * Simulated time after which replicas stop waiting for an unresponsive peer. Equals one minute on the slowest
- * simulated clock.
+ * Simulated time after which a replica is certain to have stopped waiting for an unresponsive peer. A replica
+ * waits for one minute on its own clock, and the slowest simulated clock runs at 80 % of the correct speed.
  */
 const PEER_GONE_MS = 75_000
 /**

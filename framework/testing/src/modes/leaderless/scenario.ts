@@ -13,9 +13,10 @@ export interface LeaderlessScenario extends CrdtScenario {
 export type QuorumSettings = Required<Omit<LeaderlessOptions, "conflicts">>
 
 /**
- * Returns the consistency guarantees that the quorum settings provide. `isFresh` means that every read quorum
- * overlaps every write quorum. `isOrdered` means that write quorums also overlap each other. This function
- * shares no code with the protocol, because the simulator uses it to check the protocol.
+ * Returns the consistency guarantees that the quorum settings provide. `isFresh` is true if every read quorum
+ * overlaps every write quorum. `isOrdered` is true if, in addition, any two write quorums overlap. This
+ * function shares no code with the replication protocol, so that a bug in the protocol cannot also hide in
+ * the checker.
  */
 export function quorumGuaranteesOf({ n, r, w, sloppy }: QuorumSettings): {
   readonly isFresh: boolean

@@ -6,9 +6,9 @@ import type { Workload } from "../../workloads/workload.ts"
 type ModelledWorkload = Workload & { readonly model: CrdtModel }
 
 /**
- * The actor keys that calls pick from, with repeats to skew the distribution. Actor "a" grows so large that
- * replicas send deltas instead of its full state. The last keys are called so rarely that a stale copy is
- * updated only by replica repair.
+ * The actor keys from which each call picks one at random. Some keys are repeated so that they are picked
+ * more often. Actor "a" grows so large that replicas send deltas instead of its full state. Actors "c", "d"
+ * and "e" are called so rarely that only background repair between replicas updates their stale copies.
  */
 const KEYS = ["a", "a", "a", "a", "a", "a", "b", "b", "c", "d", "e"]
 

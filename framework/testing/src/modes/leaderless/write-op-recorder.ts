@@ -5,15 +5,16 @@ import { VersionVector, type WriterId } from "@lockstep/replication/crdt"
 import { type WriteOp, isCrdtWorkloadCommandResult } from "../../crdt/write-ops.ts"
 
 /**
- * Records every execution of a command, whether or not it took effect. The recorder computes each write's dot
- * (writer id and sequence number) and timestamp itself, from the writes that the command saw and from the
- * executing replica's clock. It does not rely on the data that the replicas store.
+ * Records every execution of a command for the checkers, whether or not the execution took effect. The
+ * recorder does not trust the metadata that replicas store. Instead, the recorder computes each write's id
+ * (writer and sequence number) and timestamp independently. Its inputs are the writes that the command saw
+ * and the clock of the executing replica.
  */
 export class WriteOpRecorder {
   readonly ops = new Map<string, WriteOp>()
   /**
-   * The writes that may have been compacted. A write is included once the replica that made it has made a
-   * later write that depends on it.
+   * The writes that replicas may have compacted. A write is added when its author (the replica that made the
+   * write) makes a later write that causally depends on the first one.
    */
   readonly compactable = new VersionVector()
 

@@ -23,8 +23,9 @@ const AFTERMATH_MS = 2500
 /** Time allowed for a lagging replica to catch up, which may include fetching a checkpoint. */
 const CATCH_UP_MS = 5000
 /**
- * Maximum time for which a replica delays a call while it is missing writes that the client has already seen.
- * The replica then rejects the call. Covers 1 s on the slowest simulated clock, plus one timer tick.
+ * Upper bound, in simulated time, on how long a lagging replica delays a call before rejecting the call. A
+ * replica is lagging if it is missing writes that the calling client has already seen. The replica waits for
+ * 1 s on its own clock. This bound also allows for the slowest simulated clock and for one timer tick.
  */
 const HOLD_MS = 1500
 
@@ -40,8 +41,9 @@ interface Period {
 export class MultiMasterAvailabilityChecker {
   readonly #world: World<CrdtScenario>
   /**
-   * The periods in which a component was unavailable. A key is a replica id, the name of a link between a
-   * client and a replica, or `PEERS`, which stands for replication between any replicas.
+   * The periods of unavailability, by component. A key identifies a replica, or a network link between a
+   * client and a replica. The special key `PEERS` collects every period in which replication between any two
+   * replicas was disturbed.
    */
   readonly #outages = new Map<string, Array<Period>>()
   /**
@@ -92,8 +94,8 @@ export class MultiMasterAvailabilityChecker {
   }
 
   /**
-   * Reports each unexplained error. `lossAtMs` is the time at which a disk first lost a record that a client
-   * may have seen.
+   * Reports to `findings` each client error that no injected fault explains. `lossAtMs` is the time at which
+   * a disk first lost a write that a client may have seen.
    */
   check(findings: Findings, lossAtMs: number): void {
     const unexplained: Array<string> = []
@@ -108,8 +110,9 @@ export class MultiMasterAvailabilityChecker {
   }
 
   /**
-   * Whether the call failed because a replica lacked writes of the client's session: refused, or timed out
-   * while held.
+   * Returns whether the call got an error because it reached a lagging replica, meaning a replica that was
+   * missing writes that the client had already seen. Such a replica either rejects the call, or delays the
+   * call until the call times out.
    */
   failedAtLaggingReplica({ client, calledAtMs, errors, failedAtMs }: CallRecord): boolean {
     return errors.some(
@@ -119,7 +122,10 @@ export class MultiMasterAvailabilityChecker {
     )
   }
 
-  /** Whether a lagging replica held one of the client's batches during the period, and then refused it. */
+  /**
+   * Returns whether a replica delayed one of the client's requests during the given period and then rejected
+   * the request. A replica does that when it is missing writes that the client has already seen.
+   */
   #wasHeld(client: string, { fromMs, untilMs }: Period): boolean {
     return this.#behindAtMs.get(client)?.some((atMs) => atMs >= fromMs && atMs <= untilMs + HOLD_MS) === true
   }

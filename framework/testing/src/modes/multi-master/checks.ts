@@ -141,7 +141,10 @@ function checkQueryReport(
   return []
 }
 
-/** Queries every actor on each voter in turn, from a restarted client that can reach only that voter. */
+/**
+ * Queries every actor on every voting replica, one replica at a time. To direct the queries to one replica,
+ * the function restarts a client and cuts that client's links to all other replicas.
+ */
 function runFinalQueries({ world, operator }: MultiMasterRun): {
   readonly views: ReadonlyMap<string, CrdtWorkloadQueryResult>
   readonly silent: ReadonlyArray<string>
@@ -207,8 +210,8 @@ function duplicatedWrites(
 }
 
 /**
- * Checks read-your-writes and monotonic reads: each call must see all writes that its client had seen before
- * making it.
+ * Checks read-your-writes and monotonic reads. A call must see every write that the same client had made or
+ * seen before the call started.
  */
 function checkSessionGuarantees(
   { world: { records }, journals, availability }: MultiMasterRun,
@@ -239,8 +242,9 @@ function checkSessionGuarantees(
 }
 
 /**
- * Checks Lamport's clock condition: a write must be stamped later than every write it saw. Commands in one
- * record share its timestamp.
+ * Checks Lamport's clock condition: a write's timestamp must be later than the timestamp of every write that
+ * its command saw. Commands in the same journal record have equal timestamps, so their order in the record
+ * breaks the tie.
  */
 function checkClockCondition(
   { journals: { ops }, world }: MultiMasterRun,

@@ -16,13 +16,13 @@ import { type WriteOp, isCrdtWorkloadCommandResult } from "../../crdt/write-ops.
  */
 export class JournalTracker {
   readonly ops = new Map<string, WriteOp>()
-  /** Ids of the writes whose only copy was on a disk that lost it. */
+  /** Ids of the writes that are permanently lost, because the last disk that stored them lost its data. */
   readonly lostEverywhere = new Set<string>()
   /** Ids of the writes that some disk lost, even if other disks still hold them. */
   readonly lostSomewhere = new Set<string>()
   /**
-   * The writes that replicas may have compacted. A write is included once any journal record has declared it
-   * stable, which means that all replicas have received it.
+   * The writes that replicas may have compacted. A write is added as soon as any journal record states that
+   * all replicas have received the write.
    */
   readonly compacted = new VersionVector()
   /** Simulated time of the first loss of a write from any disk. Infinity if no disk has lost a write. */
@@ -30,7 +30,8 @@ export class JournalTracker {
   readonly #disks: ReadonlyArray<TrackedDisk>
   readonly #schedule: EventSchedule
   /**
-   * Cache of decoded records by their bytes. Every replica journals each record and rereads it on each start.
+   * Cache of decoded journal records, keyed by their encoded bytes. The same bytes recur often, because every
+   * replica stores every record and reads its journal again at each start.
    */
   readonly #records = new Map<string, OperationRecord>()
 
@@ -40,7 +41,8 @@ export class JournalTracker {
   }
 
   /**
-   * Recomputes the contents of a replica's disk from the checkpoint header and journal that it starts with.
+   * Called when a replica starts. Recomputes which writes the replica's disk holds, from the checkpoint
+   * header and the journal records that the replica found on that disk.
    */
   onReplicaStart(replica: number, header: Uint8Array | undefined, journal: ReadonlyArray<Uint8Array>): void {
     const disk = this.#disk(replica)
@@ -75,7 +77,10 @@ export class JournalTracker {
     this.#disk(replica).writes.push({ write: output.write, adds })
   }
 
-  /** Marks the disk as lost or corrupt. It counts as empty until its replica restarts. */
+  /**
+   * Records that the replica's disk was erased or corrupted. The tracker treats the disk as empty until the
+   * replica restarts.
+   */
   onDiskLoss(replica: number): void {
     this.markDiskFaulty(replica)
     this.#reset(this.#disk(replica), new VersionVector())
@@ -90,18 +95,19 @@ export class JournalTracker {
   }
 
   /**
-   * Records that this replica may from now on make writes without having seen operations that its peers have
-   * already compacted, for example after a disk rollback. The checkers accept additional results for such
-   * writes.
+   * Tells the checkers to accept additional results for this replica's future writes. Call this method after
+   * an event such as a disk rollback. The replica may then make writes without having seen operations that
+   * its peers have already compacted, which can change how conflicts are resolved.
    */
   allowStaleWrites(replica: number): void {
     this.#disk(replica).mayWriteStale = true
   }
 
   /**
-   * Records that the replica was removed from the roster. The other replicas then compact operations without
-   * waiting for the removed replica. Any write of the removed replica, even an earlier one, may therefore
-   * reach them after that compaction.
+   * Records that the replica was removed from the roster (membership list). The remaining replicas then
+   * compact operations without waiting for the removed replica. A write from the removed replica may
+   * therefore arrive after the operations that it conflicts with were compacted. The checkers accept
+   * additional results for all past and future writes of the removed replica.
    */
   onRemoved(replica: number): void {
     this.allowStaleWrites(replica)
@@ -109,7 +115,10 @@ export class JournalTracker {
       if (deed.dot.writer.startsWith(`r${replica}~`)) this.ops.set(name, { ...deed, isAfterLoss: true })
   }
 
-  /** Records what the peers' disks hold when this replica starts to recover. */
+  /**
+   * Called when `replica` starts to recover from a disk loss. Remembers which writes each peer in `from`
+   * stores at this moment, so that `hasRecovered` can later check that `replica` fetched all those writes.
+   */
   onRecoveryStart(replica: number, from: ReadonlyArray<number>): void {
     this.#disk(replica).owed = new Map(from.map((peer) => [this.#disk(peer), this.#disk(peer).has.copy()]))
   }

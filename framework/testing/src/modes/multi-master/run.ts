@@ -25,7 +25,7 @@ import { CrdtFaultInjector } from "../../crdt/crdt-fault-injector.ts"
  * The possible bounds on an injected clock error: 15 seconds or one day. Each clock fault picks one of them.
  */
 const CLOCK_ERRORS_MS = [15_000, 86_400_000]
-/** Interval at which outages are sampled. */
+/** Interval at which the simulator checks which replicas and network links are unavailable. */
 const SAMPLE_MS = 250
 /** Faults that make a replica reply late or never. */
 const SLOWING_FAULTS: ReadonlySet<string> = new Set(["slow", "disk-slow", "disk-full", "stop"])
@@ -43,16 +43,19 @@ export class MultiMasterRun implements ModeSpecificRunHooks {
   readonly availability: MultiMasterAvailabilityChecker
   readonly operator: MultiMasterOperator
   readonly invariants = new InvariantChecker()
-  /** Replicas that reported ready after a disk loss while missing a write that another voter held. */
+  /**
+   * One message for each replica that reported ready too early after a disk loss. Too early means that the
+   * replica was still missing a write that another voting replica stored.
+   */
   readonly unrecovered: Array<string> = []
   /**
-   * One message for each journal record whose timestamp is more than `clockErrorMs` ahead of the clock of the
-   * replica that wrote the record.
+   * One message for each journal record whose timestamp is too far in the future. A timestamp may be at most
+   * `clockErrorMs` ahead of the writing replica's own clock.
    */
   readonly postdated: Array<string> = []
   /**
-   * The replicas that have started but are not yet caught-up voters. Maps each replica's index to the
-   * condition of its disk when it started.
+   * The replicas that are still starting up, because they have not caught up or are not voters yet. Maps each
+   * replica's index to the state of its disk at startup, such as intact or lost.
    */
   readonly #starting = new Map<number, DiskState>()
   readonly #sites: CrdtFaultInjector
@@ -77,9 +80,9 @@ export class MultiMasterRun implements ModeSpecificRunHooks {
   }
 
   /**
-   * Returns whether the call's outcome will stay unknown forever. That is the case if the call was sent to a
-   * replica that has since been removed from the roster, because only that replica could confirm that it did
-   * not execute the call.
+   * Returns whether the call's outcome will stay unknown forever. This happens if the call was sent to a
+   * replica that an operator has since removed from the group. Only the removed replica could confirm whether
+   * it executed the call.
    */
   isStranded({ errors, output }: CallRecord): boolean {
     const error = errors.at(-1)

@@ -90,9 +90,11 @@ export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
 }
 
 /**
- * Checks the results of all calls against the history of the last primary. Returns the acknowledged commands
- * that are missing from that history, and the queries that saw their effects. Only asynchronous replication
- * may lose commands, so the list is empty for the other replication settings.
+ * Checks the results of all calls against the journal records of the last primary.
+ *
+ * Returns the calls that a failover lost. These are the acknowledged commands that are missing from those
+ * records, plus the queries that saw the effects of such commands. Only asynchronous replication may lose
+ * commands. With any other kind of replication, the returned list is empty.
  */
 function checkResults(run: PrimaryBackupRun, findings: Findings): ReadonlyArray<CallRecord> {
   const { recorder } = run
@@ -145,7 +147,10 @@ function checkResults(run: PrimaryBackupRun, findings: Findings): ReadonlyArray<
   return [...lost, ...queriesOfLostWrites]
 }
 
-/** Reports the queries whose result matches none of `histories`. */
+/**
+ * Returns a message for each query whose result is wrong in all of the replayed `histories`. A history is a
+ * sequence of journal records that some replica held during the run.
+ */
 function findQueriesMatchingNoHistory(
   queries: ReadonlyArray<CallRecord>,
   histories: ReadonlyArray<ReplayResult>,
@@ -159,9 +164,9 @@ function findQueriesMatchingNoHistory(
 }
 
 /**
- * Returns the replicas' reports of who is the primary in each term. If the scenario corrupts the log, omits
- * the reports of the targeted replica and of replicas that halted, because those replicas may legitimately
- * disagree.
+ * Returns the replicas' reports of which replica is the primary in each term. If the scenario corrupts the
+ * log, some replicas may legitimately disagree, so their reports are omitted. Those replicas are the target
+ * of the corruption and every replica that halted.
  */
 function announcementsOf(run: PrimaryBackupRun): ReadonlyArray<TermAnnouncement> {
   const { recorder } = run
@@ -205,8 +210,8 @@ function committedOf(run: PrimaryBackupRun): number {
 }
 
 /**
- * Reports each replica that is not a voter but is still the primary, or still in the in-sync set, in the
- * latest term.
+ * Checks that replicas which were removed from the voters have also lost their role in replication. Returns a
+ * message for each non-voter that the latest term still lists as the primary or as an in-sync backup.
  */
 function findNonVotersInSync(run: PrimaryBackupRun): ReadonlyArray<string> {
   const { voters } = run.world.operator.stated
@@ -265,7 +270,10 @@ function findUnexplainedErrors(
   )
 }
 
-/** Requires a minimum number of completed calls if the faults left the group available most of the time. */
+/**
+ * Checks that a minimum number of calls completed while faults were being injected. The check applies only if
+ * the faults left the group available for most of that time.
+ */
 function checkProgress(run: PrimaryBackupRun): ReadonlyArray<string> {
   const { scenario, records, healedAtMs, clients } = run.world
   const { events, changes, durationMs, setting, network, sessionLimits } = scenario

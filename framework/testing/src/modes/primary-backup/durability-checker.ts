@@ -5,15 +5,16 @@ import type { PrimaryBackupSetting } from "./scenario.ts"
 
 /**
  * Checks durability by inspecting the disks whenever a primary acknowledges a write. The write must be on the
- * primary's disk, and on as many backup disks as the class's replication options require. If those options
- * allow running with fewer backups (`below: "degrade"`), and the log records such a reduced number, the
- * reduced number applies.
+ * primary's disk, and on as many backup disks as the class's replication options require.
+ *
+ * The option `below: "degrade"` lets the primary lower the required number of backups when too few are
+ * available. Once the log records a lower number, the checker uses that number.
  */
 export class DurabilityChecker {
   readonly violations: Array<string> = []
   readonly #setting: PrimaryBackupSetting
   readonly #diskOf: (replica: ReplicaId) => SimulatedDisk | undefined
-  /** The last acknowledged position that was checked, by term. */
+  /** For each term, the highest acknowledged journal position that this checker has already examined. */
   readonly #checked = new Map<number, number>()
 
   constructor(setting: PrimaryBackupSetting, diskOf: (replica: ReplicaId) => SimulatedDisk | undefined) {

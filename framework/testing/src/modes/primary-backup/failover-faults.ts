@@ -8,9 +8,9 @@ import {
 } from "./scenario.ts"
 
 /**
- * Adds faults that target the most fragile moments of a failover: the latest writes have reached only some
- * backups, the primary is gone, and the candidate or new primary then fails too. Randomly timed faults hit
- * these moments too rarely.
+ * Randomly adds faults that hit the most fragile moments of a failover, because randomly timed faults hit
+ * these moments too rarely. A typical sequence has three faults. First, a backup is cut off, so that it
+ * misses the latest writes. Next, the primary fails. Finally, the replica that is taking over fails too.
  */
 export function addFailoverFaults(world: PrimaryBackupScenario, replicas: number): PrimaryBackupScenario {
   // a separate generator, so that the rest of the scenario is the same with or without these faults

@@ -6,7 +6,8 @@ import type { WriteQuorum, TermObserver } from "./term-tracker.ts"
 
 /**
  * Decides whether a primary-backup group can tolerate another fault. A replica counts as impaired from the
- * start of a fault until the fault has ended and the log lists the replica's current incarnation as in sync.
+ * moment a fault hits it. The replica stays impaired until the fault has ended and the log lists the
+ * replica's currently running process as in sync with the primary.
  */
 export class FaultBudget {
   readonly #scenario: PrimaryBackupScenario
@@ -22,7 +23,10 @@ export class FaultBudget {
     readonly scenario: PrimaryBackupScenario
     readonly succession: TermObserver
     readonly replicas: () => ReadonlyArray<SimulatedReplica>
-    /** Returns the id of a replica's current incarnation. */
+    /**
+     * Returns the incarnation id of the replica with this index. The id identifies the replica's process, and
+     * changes at every restart.
+     */
     readonly incarnationOf: (index: number) => string | undefined
   }) {
     this.#scenario = options.scenario
@@ -80,8 +84,9 @@ export class FaultBudget {
   }
 
   /**
-   * Whether a power failure of all replicas may be injected now. In a scenario whose faults must be
-   * survivable, this is false while any voter or in-sync replica has not recovered from a disk loss.
+   * Whether a power failure of all replicas may be injected now. Always true in scenarios that may exceed the
+   * group's fault tolerance. In other scenarios, true only if every voter and every in-sync replica has
+   * recovered from its earlier disk losses.
    */
   get allowsPowerFailure(): boolean {
     this.#dropRecovered()
@@ -128,8 +133,9 @@ export class FaultBudget {
   }
 
   /**
-   * Returns whether `member` refers to the replica's current incarnation (its process since the last start).
-   * Before the first election, `member` has an empty incarnation id, which matches every incarnation.
+   * Returns whether `member` identifies the replica's current process, rather than a process from before a
+   * restart. Before the first election, the incarnation id (process id) in `member` is empty. An empty id
+   * matches any process of the replica.
    */
   #isCurrentIncarnation(member: Incarnation, index = this.#indexOf(member)): boolean {
     const replica = this.#replicas()[index]

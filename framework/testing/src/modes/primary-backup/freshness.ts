@@ -1,10 +1,11 @@
 import type { CallRecord } from "../../cluster/caller.ts"
 
 /**
- * Checks bounded staleness. A query must see every call that completed more than `maxStalenessMs` before the
- * query started. It must also see every earlier call by the same client. This function compares only
- * positions in the primary's history. Other checkers verify that each result matches the state at its
- * position.
+ * Checks the queries that allow bounded staleness. Such a query must see every call that completed more than
+ * `maxStalenessMs` before the query started. The query must also see every earlier call by the same client.
+ *
+ * This function compares only the journal positions that the calls reported. Other checkers verify that each
+ * result matches the actor's state at the reported position.
  */
 export function checkBoundedStaleness(
   records: ReadonlyArray<CallRecord>,

@@ -68,8 +68,9 @@ export function generatePrimaryBackupScenario(
 }
 
 /**
- * Returns how many replicas may be faulty at the same time. Up to this number, the group either loses no
- * acknowledged write or, with asynchronous replication, reports every possible loss.
+ * Returns how many replicas may be faulty at the same time. Within this limit, synchronous and
+ * semi-synchronous replication lose no acknowledged write. Asynchronous replication may lose acknowledged
+ * writes, but must report every possible loss.
  */
 function faultsMax({ replication, replicas, acknowledgements }: PrimaryBackupSetting): number {
   switch (replication) {
@@ -154,9 +155,11 @@ function generateReplicaFaults(
 }
 
 /**
- * Generates power failures and operator requests to hand over the primary role. Half of these events occur
- * soon after a primary returns from a network outage that outlasted its lease. A crash at that moment could
- * make the former primary forget what it has just learned about the newer term.
+ * Generates power failures, and operator requests to hand over the primary role.
+ *
+ * About half of these events are timed to follow a network outage that cut off the primary for longer than
+ * its lease. When such an outage ends, the former primary learns that a newer term has begun. A crash soon
+ * afterwards tests whether the former primary forgets that newer term.
  */
 function generateGroupFaults(
   random: Random,

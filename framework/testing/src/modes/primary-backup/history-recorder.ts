@@ -16,8 +16,8 @@ export interface TermAnnouncement {
 
 /**
  * Records every history (sequence of journal records) that any replica of a primary-backup group has held
- * during a run. A term and a position identify a record, because only that term's primary creates the record,
- * and only once.
+ * during a run. The recorder identifies each record by its term and position. That pair is unique, because a
+ * term has one primary, and a primary creates only one record for each position.
  */
 export class HistoryRecorder {
   /** Descriptions of the inconsistencies found in or between the replicas' histories. */
@@ -26,7 +26,7 @@ export class HistoryRecorder {
   readonly #nodes = new Map<string, HistoryNode>()
   /** The highest position that each term's primary acknowledged, by term. */
   readonly #acknowledged = new Map<number, number>()
-  /** The last record of each replica. */
+  /** For each replica, the last record in the replica's journal. */
   readonly #last = new Map<ReplicaId, HistoryNode | undefined>()
   /** Maps the digest of a checkpoint's header to the last journal record that the checkpoint covers. */
   readonly #checkpoints = new Map<string, HistoryNode | undefined>()
@@ -100,8 +100,9 @@ export class HistoryRecorder {
   }
 
   /**
-   * One item per term, in ascending order. Each item has the first and the last record that the term's
-   * primary created, and the highest position that this primary acknowledged.
+   * A summary of each term that has journal records, in ascending order of term. A summary holds the first
+   * and the last record that the primary created during the term. It also holds the highest position that the
+   * primary acknowledged.
    */
   get terms(): ReadonlyArray<{
     readonly term: number

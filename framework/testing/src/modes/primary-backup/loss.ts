@@ -3,8 +3,9 @@ import type { TermAnnouncement } from "./history-recorder.ts"
 import type { ReferenceExecution } from "../../checkers/order.ts"
 
 /**
- * Returns the acknowledged commands that the primary's history does not contain at the position reported to
- * the caller. This includes a command that was lost and then executed at a different position by a retry.
+ * Returns the acknowledged commands that were lost. An acknowledgement tells the caller at which journal
+ * position the command was executed. A command counts as lost if the primary's journal does not have the
+ * command at that position, even if a retry executed the command at another position.
  */
 export function lostCalls(
   records: ReadonlyArray<CallRecord>,
@@ -17,9 +18,10 @@ export function lostCalls(
 }
 
 /**
- * Checks that a failover reported the possible loss of every lost call. Each failover reports the position at
- * which the new primary starts, and a `lossWindow`. A lost call must lie within the `lossWindow` positions
- * after such a start position.
+ * Checks that the group reported a possible data loss for every call in `lost`. At each failover, replicas
+ * report the journal position at which the new primary starts. They also report `lossWindow`, the number of
+ * following positions whose writes may have been lost. The position of every lost call must lie in one of
+ * these reported ranges.
  */
 export function checkLossWasReported(
   lost: ReadonlyArray<Pick<CallRecord, "id" | "seq">>,

@@ -28,12 +28,12 @@ export interface TermRecordRange {
 }
 
 /**
- * Checks that each new primary starts from a gap-free prefix of the previous primary's history, and at the
- * position that the log recorded for the new term.
+ * Checks that each new primary continues the history (sequence of journal records) of the previous primary.
+ * The new primary must start from a gap-free prefix of that history. The prefix must end at the position that
+ * the log recorded as the start of the new term.
  *
- * If `mayPassOver` is set, the check ignores a previous primary that acknowledged none of the records that it
- * created. Any backup may take over from such a primary, even a backup whose history comes from an earlier
- * term.
+ * `mayPassOver` relaxes the check for a previous primary that created records but acknowledged none of them.
+ * The new primary may then continue the history of an earlier primary instead.
  */
 export function checkNewPrimariesContinueHistory(
   terms: ReadonlyArray<TermRecordRange>,

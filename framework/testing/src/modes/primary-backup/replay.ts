@@ -9,8 +9,9 @@ import type { CallOutput, Workload, WorkloadCall } from "../../workloads/workloa
 /** The result of re-executing a history and comparing it with the recorded outcomes. */
 export interface ReplayResult {
   /**
-   * Position and output of each call, by call id. A command has its recorded output; a query has the output
-   * expected at its position.
+   * The journal position and the output of each call, by call id. For a command, the output is the one that
+   * the primary recorded in its journal. For a query, the output is the one that the replay computed at the
+   * position that the query read.
    */
   readonly executions: ReadonlyMap<string, ReadonlyArray<ReferenceExecution>>
   /** Descriptions of the recorded outcomes that differ from sequential re-execution. */
@@ -47,18 +48,19 @@ export interface ReplayOptions {
 }
 
 /**
- * The index that the replay assigns to a query within its history position. The value is larger than any
- * command's index, so that queries sort after all commands at the same position.
+ * Sort index for queries. Calls are ordered by journal position, and then by their index within that
+ * position. This value is larger than any command's index, so a query sorts after all commands at the same
+ * position.
  */
 const QUERY_INDEX = 100_000
 
 /**
- * Re-executes a primary's history sequentially on fresh actor objects, and compares the results with the
- * recorded outcomes.
+ * Re-executes the commands in a primary's journal records, in order and on fresh actor objects. Compares each
+ * result with the outcome that the primary recorded.
  *
- * A nondeterministic call cannot be verified by re-execution, so the replay trusts its recorded outcome. The
- * replay also trusts all other calls to the same actor in that journal record, and loads the actor's state
- * from the record.
+ * Re-execution cannot verify a nondeterministic call. If a journal record contains such a call, the replay
+ * skips all of that record's calls to the same actor and trusts their recorded outcomes. The replay then
+ * continues from the actor state that is stored in the record.
  */
 export function replayHistory(
   history: ReadonlyArray<Pick<HistoryNode, "record">>,

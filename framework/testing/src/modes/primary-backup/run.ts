@@ -27,8 +27,8 @@ import {
 import { TermObserver } from "./term-tracker.ts"
 
 /**
- * A simulated power failure may roll a disk back to its latest backup, but only if that backup is younger
- * than this.
+ * Maximum age of a disk snapshot that a simulated power failure may roll the disk back to. Older snapshots
+ * are not used.
  */
 const COPY_AGE_MAX_MS = 5000
 
@@ -53,11 +53,15 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
   /** Faults that are waiting for a failover step to trigger them. */
   readonly #triggeredFaults: Array<{ readonly fault: PrimaryBackupFault; readonly happen: ApplyFault }> = []
   /**
-   * For each replica, the number of commands that it acknowledged with fewer copies than the class requires.
-   * `before` counts those before the replica's last restart, and `now` counts those since.
+   * For each replica, the number of commands that the replica acknowledged while fewer replicas stored them
+   * than the class requires. `before` is the count up to the replica's last restart. `now` is the count since
+   * that restart.
    */
   readonly #degraded: Array<{ before: number; now: number }> = []
-  /** The replica whose disk was backed up last, and the time of that backup. */
+  /**
+   * The most recent disk snapshot: the index of the replica that owns the disk, and the time at which the
+   * snapshot was taken.
+   */
   #copied: { readonly index: number; readonly atMs: number } | undefined
 
   constructor(world: World<PrimaryBackupScenario>, random: Random) {
@@ -169,8 +173,9 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
   }
 
   /**
-   * Called when replica `target` takes a step of a failover. If any faults are waiting for that step as their
-   * trigger, schedules the first of them against `target`.
+   * Called when the replica with index `target` takes a step of a failover, such as asking to become the
+   * primary. Some faults wait for a particular step to trigger them. This method takes the first fault that
+   * waits for `step`, and schedules that fault to hit `target`.
    */
   #onFailoverStep(step: FailoverStep, target: number): void {
     const { schedule, scenario } = this.world
@@ -229,8 +234,9 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
   }
 
   /**
-   * Backs up the disk of a replica that was isolated. The disk may hold records that the other replicas will
-   * never have.
+   * Takes a snapshot of a replica's disk just after the replica was cut off from its peers. A later power
+   * failure may roll the disk back to this snapshot. The snapshot is a useful test case, because it may hold
+   * records that no other replica will ever have.
    */
   #backUpDisk(index: number): void {
     this.world.disks[index]?.backUp()
@@ -238,9 +244,12 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
   }
 
   /**
-   * Chooses how a power failure damages one disk, or returns undefined for no damage. About half of all power
-   * failures cause damage. If a disk was backed up recently, that disk is rolled back to its backup.
-   * Otherwise the target's disk is erased or corrupted.
+   * Chooses the disk damage that a power failure causes. Returns undefined for no damage, which is the result
+   * for about half of all power failures.
+   *
+   * If the simulator recently took a snapshot of a disk, the damage rolls that disk back to the snapshot.
+   * Otherwise the damage erases or corrupts the disk of the replica `target`. Damage that the group could not
+   * tolerate is skipped.
    */
   #diskDamageOf({ amount, target }: PrimaryBackupFault): DiskDamage | undefined {
     if (amount < 0.5) return undefined

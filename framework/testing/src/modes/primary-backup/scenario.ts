@@ -12,9 +12,11 @@ export interface PrimaryBackupScenario extends Scenario {
 export interface PrimaryBackupSetting {
   readonly replication: PrimaryBackupOptions["replication"]
   readonly replicas: number
-  /** Minimum number of in-sync replicas. Synchronous replication only. */
+  /** Minimum number of in-sync replicas. Only synchronous replication uses this setting. */
   readonly inSyncMin: number
-  /** Number of backups that must acknowledge a write (k). Semi-synchronous replication only. */
+  /**
+   * Number of backups that must acknowledge each write. Only semi-synchronous replication uses this setting.
+   */
   readonly acknowledgements: number
   readonly below: "refuse" | "degrade"
   readonly timing: Timing
@@ -40,15 +42,17 @@ export interface PrimaryBackupFault extends Fault {
    */
   readonly ofPrimary?: boolean
   /**
-   * If set, the fault is not injected at `atMs`. It is injected when a replica next takes the specified
-   * failover step after `atMs`, and it affects that replica instead of `target`.
+   * Makes the fault wait for a step of a failover, instead of starting at `atMs`. The first replica that
+   * takes the specified step after `atMs` triggers the fault. The fault then hits that replica, and `target`
+   * is ignored.
    */
   readonly ambush?: FaultTrigger
 }
 
 /**
- * A step of a failover: a replica offers to take over (`candidacy`), writes the in-sync set to the log
- * (`renewal`), or becomes the primary (`term`).
+ * A step that a replica takes during a failover. `"candidacy"`: the replica asks to become the primary.
+ * `"renewal"`: the replica renews the primary's lease, which also writes the list of in-sync replicas to the
+ * log. `"term"`: the replica starts a new term as the primary.
  */
 export type FailoverStep = "candidacy" | "renewal" | "term"
 
@@ -60,8 +64,8 @@ export interface FaultTrigger {
 
 export const PRIMARY_BACKUP_REPLICA_FAULTS = [...REPLICA_FAULTS, ...CLIENT_FACING_REPLICA_FAULTS] as const
 /**
- * Events that affect the whole group: a power failure, which may also damage one disk, and an operator's
- * hand-over request.
+ * Fault kinds that affect the whole group. `power-failure` crashes all replicas at once, and may also damage
+ * one disk. `hand-over` is an operator's request to move the primary role to another replica.
  */
 export const WHOLE_GROUP_FAULTS = ["power-failure", "hand-over"] as const
 
@@ -82,8 +86,9 @@ export function modeOptionsOf(setting: PrimaryBackupSetting): PrimaryBackupOptio
 }
 
 /**
- * Returns the simulated clock errors: the maximum drift rate of a replica's clock, and the maximum jump of
- * the log's clock at a leader change.
+ * Returns upper bounds on the clock errors that the simulator injects. `rate` is the maximum drift of a
+ * replica's clock, as a fraction of elapsed time. `logMs` is the maximum offset of the clock that timestamps
+ * log entries. That offset changes when the log's servers elect a new leader.
  */
 export function clockErrorBounds({ timing }: PrimaryBackupSetting): {
   readonly rate: number

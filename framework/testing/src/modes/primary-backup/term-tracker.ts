@@ -44,8 +44,9 @@ export class TermObserver {
   /** Rosters that operators have sent, whether or not they have reached the log. */
   readonly #rosters: () => ReadonlyArray<Roster>
   /**
-   * The in-sync replicas and the required number of acknowledgements, from the latest lease renewal. This
-   * value is kept after an election, because an election does not reveal which replicas store which writes.
+   * The in-sync replicas and the required number of acknowledgements, as a primary last wrote them to the log
+   * when renewing its lease. After an election, this value stays in use until the new primary renews its
+   * lease. The election itself does not reveal which replicas store which writes.
    */
   #lastAnnounced: Pick<TermState, "inSync" | "acknowledgements"> | undefined
 
@@ -67,9 +68,9 @@ export class TermObserver {
   }
 
   /**
-   * Every write quorum that may be in effect. The list has the quorum according to the log, plus each quorum
-   * that would result from entries that were sent but are not in the log yet. An example is the quorum of the
-   * successor during a hand-over.
+   * Every write quorum that may be in effect. The first item is the quorum according to the log. Replicas and
+   * operators may also have sent entries that have not reached the log yet. The other items are the quorums
+   * that those entries could produce, such as the next primary's quorum during a hand-over.
    */
   get quorums(): ReadonlyArray<WriteQuorum> {
     this.#catchUp()
@@ -90,8 +91,10 @@ export class TermObserver {
   }
 
   /**
-   * Returns the possible term states: the given state `now`, plus each state that would result if a pending
-   * lease renewal or the pending requests to become primary reached the log next.
+   * Returns the states that the group's leadership (primary, lease and in-sync replicas) could be in next.
+   * The first item is the unchanged state `now`. One item follows for each lease renewal that has been sent
+   * but is not in the log yet. The last item assumes that the pending requests to become primary reach the
+   * log.
    */
   #withPendingEntries(now: TermTracker): ReadonlyArray<TermTracker> {
     return [
@@ -102,8 +105,8 @@ export class TermObserver {
   }
 
   /**
-   * Returns the term state that would follow `now` if the lease renewal `renewal` were the next entry in the
-   * log.
+   * Returns a copy of the leadership state `now` (primary, lease and in-sync replicas), updated as if the
+   * lease renewal `renewal` were the next entry in the log.
    */
   #afterRenewal(renewal: LeaseRenewal, now: TermTracker): TermTracker {
     const terms = this.#copy(now)
@@ -112,8 +115,9 @@ export class TermObserver {
   }
 
   /**
-   * Returns the term state that would follow `now` if the pending requests to become primary reached the log
-   * just as the current lease expires.
+   * Returns a copy of the leadership state `now` (primary, lease and in-sync replicas), updated with the
+   * pending requests to become primary. Assumes that those requests reach the log just as the current lease
+   * expires.
    */
   #afterCandidacies(now: TermTracker): TermTracker {
     const terms = this.#copy(now)
@@ -122,9 +126,10 @@ export class TermObserver {
   }
 
   /**
-   * Returns the possible term states: the given state `now`, plus one state for each proposed roster that is
-   * not in the log yet. Each such state assumes that the roster reaches the log just as the primary's lease
-   * expires.
+   * Returns the states that the group's leadership (primary, lease and in-sync replicas) could be in after a
+   * pending membership change. The first item is the unchanged state `now`. One item follows for each
+   * proposed roster (membership list) that is not in the log yet. Each of those items assumes that its roster
+   * reaches the log just as the primary's lease expires.
    */
   #withRosters(now: TermTracker): ReadonlyArray<TermTracker> {
     const stated = this.#rosters().filter(({ epoch }) => epoch > this.#terms.roster.epoch)

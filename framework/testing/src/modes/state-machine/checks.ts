@@ -71,15 +71,10 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
   findings.report("an injected fault explains every client error", findUnexplainedErrors(records, scenario))
   if (survives) {
     findings.report("a replica with corrupted state halts", findUnstoppedDivergence(run))
-    findings.report(
-      "correct replicas converge",
-      checkConvergence(finalStates(run), { lastSeq: run.world.log.entries().length }),
-    )
+    const lastSeq = world.log.entries().length
+    findings.report("correct replicas converge", checkConvergence(finalStates(run), { lastSeq }))
     findings.report("every caller is served after the last fault", checkTail(countCallsAfterHealing(world)))
-    findings.report(
-      "a replica resumes voting after repairing its corrupted state",
-      findUnrepairedReplicas(run),
-    )
+    findings.report("a replica resumes voting after repairing its state", findUnrepairedReplicas(run))
     findings.report("some calls complete while faults are being injected", checkProgress(run))
   }
   return {
@@ -133,8 +128,9 @@ function definitionsAt(
 }
 
 /**
- * Reports each replica that keeps running although its checkpoint differs from the checkpoint on which f+1
- * other replicas agree.
+ * Returns a message for each replica that should have halted because its state diverged, but kept running. A
+ * replica has diverged if f+1 other replicas agree on a checkpoint and the replica's own checkpoint differs.
+ * Here f is the number of faulty replicas that the group tolerates.
  */
 function findUnstoppedDivergence(run: StateMachineRun): ReadonlyArray<string> {
   return run.agreement.divergedReplicas.flatMap(([index, seq]) => {
@@ -149,8 +145,8 @@ function findUnstoppedDivergence(run: StateMachineRun): ReadonlyArray<string> {
 }
 
 /**
- * Reports each replica that repaired its corrupted state long ago but is still on probation, which means that
- * it is not yet allowed to vote again.
+ * Returns a message for each replica that has not resumed voting, although it repaired its corrupted state
+ * more than 20 checkpoint intervals ago.
  */
 function findUnrepairedReplicas(run: StateMachineRun): ReadonlyArray<string> {
   const entries = run.world.log.entries().length
@@ -187,7 +183,10 @@ function finalStates(run: StateMachineRun) {
   )
 }
 
-/** Requires a minimum number of completed calls during the fault phase, because an idle run finds no bugs. */
+/**
+ * Checks that a minimum number of calls completed while faults were being injected. A run in which almost no
+ * call completes would find no bugs.
+ */
 function checkProgress(run: StateMachineRun): ReadonlyArray<string> {
   const { events, changes, upgrade, durationMs } = run.world.scenario
   const answered = run.world.records.filter(
@@ -244,8 +243,9 @@ function findUnexplainedErrors(
 }
 
 /**
- * Reports replicas that stay halted although f+1 others made progress afterwards, which proves that the log
- * is readable.
+ * Returns a message for each halted replica that should have rejoined the group. A replica must rejoin if f+1
+ * other replicas made progress after it halted, because their progress proves that the log is readable. Here
+ * f is the number of faulty replicas that the group tolerates.
  */
 function findStrandedReplicas(run: StateMachineRun): ReadonlyArray<string> {
   return run.world.replicas.flatMap(({ replica, protocol, repairs, activeAtMs: haltedAtMs }) => {

@@ -13,12 +13,15 @@ import type { ReplicaOutput } from "@lockstep/replication"
 import type { Random } from "../../simulator/random.ts"
 
 /**
- * Simulates two colluding Byzantine replicas. Returns a copy of one replica's vote or checkpoint attestation,
- * with the sender changed to `accomplice`, a Byzantine replica that was removed from the roster. Returns
- * undefined for any other output.
+ * Simulates two colluding Byzantine replicas. `output` comes from one of them. The other, `accomplice`, has
+ * been removed from the group.
  *
- * A copied vote claims either the current or the previous roster epoch. Receivers then get the same wrong
- * result from two replicas, and must not count the copy from the removed replica.
+ * If `output` is a vote on a result or an announcement of a checkpoint's digest, returns a copy that names
+ * `accomplice` as the sender. Returns undefined for any other output. A copied vote claims to belong to
+ * either the current or the previous membership epoch.
+ *
+ * Receivers then get the same wrong result from two replicas. They must not count the copy from the removed
+ * replica.
  */
 export function copyOutputWithOtherSender(
   output: ReplicaOutput,

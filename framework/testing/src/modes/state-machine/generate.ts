@@ -181,8 +181,9 @@ function withSuccessorLiar(
 }
 
 /**
- * Returns a roster change that replaces the Byzantine replica `heir.heirOf` with another replica. That change
- * is the signal for the replica `heir` to start lying.
+ * Returns a membership change that replaces a Byzantine replica. `heir` describes a second Byzantine replica,
+ * which behaves correctly until the first one is removed. `heir.heirOf` is the index of the replica to
+ * replace.
  */
 function liarReplacement(heir: LyingReplica, durationMs: number, random: Random): MembershipChange {
   return {

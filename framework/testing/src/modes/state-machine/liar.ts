@@ -39,17 +39,17 @@ export const LIES = [
   "wrong-value",
   /** Sends correct results to some clients and wrong results to others. */
   "two-faced",
-  /** Sends an earlier vote instead of the current one. */
+  /** The replica resends one of its earlier votes, instead of its vote on the current result. */
   "replayed-vote",
   /** The replica's vote states a wrong log position. */
   "other-seq",
   /** The replica reports a wrong hash of the log entries that it has read. */
   "other-chain",
-  /** Sends result bytes that do not match the digest in its vote. */
+  /** The replica sends a vote whose result bytes do not match the result digest in the same vote. */
   "wrong-bytes",
-  /** Votes with the wrong batch number. */
+  /** The replica's vote states a wrong sequence number for the client's batch of commands. */
   "other-number",
-  /** Sends corrupted chunks to a peer that is fetching its checkpoint. */
+  /** The replica sends corrupted checkpoint chunks to a peer that is downloading a checkpoint. */
   "wrong-chunk",
   /**
    * The replica serves peers a checkpoint with corrupted rows, and recomputes the digests so that the
@@ -58,7 +58,7 @@ export const LIES = [
   "forged-checkpoint",
   /** The replica announces a wrong state digest for its checkpoint. */
   "wrong-state-attested",
-  /** Votes under another replica's name. */
+  /** The replica sends its vote under another replica's name. */
   "false-name",
   /** Sends random bytes. */
   "garbage",
@@ -226,8 +226,9 @@ export class Liar {
   }
 
   /**
-   * Returns a copy of the vote `honest` in which the fields returned by `claim`, such as the log position or
-   * the result digest, replace the true values.
+   * Returns a falsified copy of the vote `honest`. The callback `claim` receives the vote's true fields, such
+   * as the log position and the result digest. The fields that `claim` returns replace the true ones in the
+   * copy.
    */
   #withStatement(
     honest: ReplicaOutput & { _tag: "Send" },

@@ -7,12 +7,13 @@ import type { World } from "../../simulator/world.ts"
 import type { StateMachineScenario } from "./scenario.ts"
 
 /**
- * Simulates a misconfigured client of a Byzantine-fault-tolerant group. For a random subset of clients,
- * returns a version of the classes that wrongly declares the weaker `"crash"` fault model. Returns undefined
- * for the other clients.
+ * Simulates a misconfigured client of a Byzantine-fault-tolerant group. The client's actor classes wrongly
+ * declare the weaker `"crash"` fault model. Only a random subset of clients is misconfigured, and the
+ * function returns undefined for the other clients.
  *
- * Correct replicas announce the true replication settings to such a client. Byzantine replicas announce
- * either the weaker model or a quorum size that the group cannot reach.
+ * The result also defines which replication settings each replica announces to the misconfigured client.
+ * Correct replicas announce the true settings. Byzantine replicas announce either the weaker fault model or a
+ * quorum size that the group cannot reach.
  */
 export function maybeClientClassesWithWeakerFaultModel(
   client: string,

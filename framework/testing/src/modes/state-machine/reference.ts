@@ -80,7 +80,7 @@ export class ReferenceExecutor {
     }
   }
 
-  /** Returns the current actor object for a key, or undefined if it was never called. */
+  /** Returns the actor object that has this key, or undefined if no call has reached that actor. */
   actorOf(key: string): object | undefined {
     return [...this.#actors].find(([name]) => name.endsWith(`\0${key}`))?.[1]
   }
@@ -113,9 +113,11 @@ export class ReferenceExecutor {
   }
 
   /**
-   * Returns whether the batch must be executed. That requires an open client session, a batch that the client
-   * has not yet confirmed as finished, and no command number that was executed before. Also records the batch
-   * in the session.
+   * Returns whether the batch of commands is new and must therefore be executed. A batch is new if three
+   * conditions hold. The client's session is open. The client has not confirmed that the batch is finished.
+   * None of the batch's command numbers was executed before in this session.
+   *
+   * Also records the batch in the session, so that a duplicate is recognised later.
    */
   #isNew(batch: Batch): boolean {
     const session = this.#sessions.get(batch.session)
@@ -201,8 +203,9 @@ type CallPayload =
 const IDEMPOTENCY_TTL_MS = 24 * 3_600_000
 
 /**
- * Size in bytes of the outcome that a replica returns when it postpones a command instead of executing it. A
- * replica postpones commands while the client's retained results exceed their size limit.
+ * Size in bytes of the placeholder result that a replica returns when it postpones a command instead of
+ * executing it. Replicas retain each client's results until the client confirms receipt. While those retained
+ * results exceed their size limit, replicas postpone that client's commands.
  */
 const POSTPONED_BYTES = 3
 

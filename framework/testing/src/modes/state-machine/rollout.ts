@@ -15,10 +15,15 @@ import type { EventSchedule } from "../../simulator/schedule.ts"
 
 /** Interval at which the supervisor checks whether a restarted replica is ready. */
 const POLL_INTERVAL_MS = 50
-/** How long the supervisor waits for a replica to drain. */
+/**
+ * How long the simulated supervisor waits for a replica to shut down gracefully before killing the replica.
+ */
 const DRAIN_TIMEOUT_MS = 5000
 
-/** Randomly adds a rolling restart with new code to a scenario that can tolerate one. */
+/**
+ * Randomly adds a rolling restart to the scenario, in which the replicas switch to new code one at a time.
+ * Returns the scenario unchanged if the group could not tolerate the restarts.
+ */
 export function maybeAddRollingRestart(world: StateMachineScenario, replicas: number): StateMachineScenario {
   // a separate generator, so that the rest of the scenario is the same with or without a rollout
   const random = new Random(`rollout ${world.seed}`)
@@ -98,8 +103,8 @@ export class SimulatedRollout {
   }
 
   /**
-   * Starts the rolling restart, after waiting until the log records which build (code version) the replicas
-   * run. The code must not change before the log has that record.
+   * Starts the rolling restart. First waits until every replica has read the log entry that records the
+   * group's current build (code version), because the code must not change before that entry exists.
    */
   #begin(): void {
     if (this.#replicas().every(({ protocol }) => protocol?.status.build !== undefined)) return this.#next()
@@ -150,10 +155,12 @@ export function createFakeBuildDescriptor(
 }
 
 /**
- * Wraps the class definitions so that every method result also contains the build number (code version)
- * `number`, and a hash of the build numbers that executed the actor's earlier commands. A replica that
- * executes a log entry with a different build than its peers then returns a different result, even if that
- * happened while replaying the log.
+ * Wraps the class definitions so that results reveal which build (code version) executed each call. Every
+ * method result gains two values. The first is the build number `number`. The second is a hash of the numbers
+ * of the builds that executed the actor's commands so far.
+ *
+ * If two replicas execute the same log entry with different builds, their results for that actor differ from
+ * then on. This also exposes a mismatch that occurred while a replica was replaying the log.
  */
 export function withBuildNumberInResults(
   definitions: ReadonlyMap<string, ActorDefinition>,

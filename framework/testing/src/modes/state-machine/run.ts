@@ -179,8 +179,10 @@ export class StateMachineRun implements ModeSpecificRunHooks {
   }
 
   /**
-   * Returns a callback that makes a removed Byzantine replica send copies of this replica's votes and
-   * attestations. Returns undefined unless the scenario makes this replica start lying after that removal.
+   * Sets up collusion between two Byzantine replicas. In some scenarios, the replica `index` starts lying
+   * after another Byzantine replica has been removed from the group. The returned callback receives each
+   * output of the replica `index`. It makes the removed replica send a copy of every vote and checkpoint
+   * announcement under its own name. Returns undefined if the replica `index` has no such partner.
    */
   #collusionOf(index: number): ((output: ReplicaOutput) => void) | undefined {
     const { scenario } = this.world
@@ -196,8 +198,8 @@ export class StateMachineRun implements ModeSpecificRunHooks {
   }
 
   /**
-   * Returns a getter for the class definitions that a replica runs: the first version, or the next one after
-   * its upgrade.
+   * Returns a function that gives the class definitions that the replica with this index currently runs. The
+   * definitions change when the replica restarts with new code, during a schema upgrade or a rolling restart.
    */
   #buildsOf(index: number): () => ReadonlyMap<string, ActorDefinition> {
     const { rollout } = this

@@ -6,7 +6,10 @@ import type { Lie } from "./liar.ts"
 export interface StateMachineScenario extends Scenario {
   readonly faultModel: FaultModel
   readonly liars: ReadonlyArray<LyingReplica>
-  /** Number of shards needed to restore a checkpoint, or 0 if each replica stores a full copy. */
+  /**
+   * If checkpoints are erasure-coded, the number of shards that are needed to restore a checkpoint. 0 means
+   * that each replica stores a full copy of the checkpoint instead.
+   */
   readonly dataShards: number
   readonly upgrade?: UpgradePlan | undefined
   /** A rolling restart that changes the code during the run. */
@@ -20,7 +23,10 @@ export interface StateMachineScenario extends Scenario {
  */
 export const MEMORY_BIT_FLIP_FAULT = "memory-flip"
 
-/** A replica that is Byzantine for the whole run, or until it is restarted manually. */
+/**
+ * Describes one Byzantine replica of a scenario: which replica it is, how it falsifies its messages, and how
+ * often.
+ */
 export interface LyingReplica {
   readonly replica: number
   readonly lies: ReadonlyArray<Lie>
@@ -50,7 +56,10 @@ export interface UpgradePlan {
    * replicas have persisted the checkpoint taken at the schema upgrade.
    */
   readonly restartsAfterMs: ReadonlyArray<number>
-  /** Index of a replica that restarts with the next build before the log has the new schema. */
+  /**
+   * Index of a replica that is upgraded too early: the replica restarts with the new code before the operator
+   * has written the new schema to the log. Undefined if no replica is upgraded early.
+   */
   readonly tooEarly: number | undefined
   /**
    * If true, the log also receives two schema entries that replicas must ignore: one with an outdated schema

@@ -99,7 +99,7 @@ export class SimulatedUpgrade {
     this.#restartAll()
   }
 
-  /** Whether this replica runs the next build. */
+  /** Returns whether the replica with this index has been switched to the upgraded code. */
   isUpgraded(index: number): boolean {
     return this.#upgraded.has(index)
   }
@@ -140,9 +140,9 @@ export class SimulatedUpgrade {
   }
 
   /**
-   * Returns the largest number of voters that report having persisted the same checkpoint at the log position
-   * of the schema upgrade. Ignores non-voters, because a removed Byzantine replica may copy another replica's
-   * report.
+   * Returns how many voters report that they have persisted the checkpoint taken at the schema upgrade. If
+   * the reports name different state digests, counts only the largest set of matching reports. Ignores
+   * reports from non-voters, because a removed Byzantine replica may copy another replica's report.
    */
   #holdersOfUpgrade(): number {
     const entries = this.#options.log.entries()

@@ -4,8 +4,8 @@ import { type Attributes, type Context, logs, ROOT_CONTEXT, SeverityNumber } fro
 import { ATTRIBUTES, EVENTS, INSTRUMENTATION_SCOPE } from "../../names.ts"
 
 /**
- * Emits log records for calls that failed with too few matching votes: one in the trace of each traced call,
- * and a single record for untraced calls that fail together.
+ * Emits log records for calls that failed because too few replicas voted for the same result. Each traced
+ * call gets a record in its own trace. Untraced calls that fail at the same time share a single record.
  */
 export class NoQuorumLogger {
   readonly #attributes: Attributes
@@ -35,7 +35,9 @@ export class NoQuorumLogger {
     else this.#emit(error, context)
   }
 
-  /** Emits one record for the untraced calls that failed together. */
+  /**
+   * Emits a single log record for all untraced calls that have failed to reach a quorum since the last flush.
+   */
   flush(): void {
     if (this.#untraced === undefined) return
     const error = this.#untraced

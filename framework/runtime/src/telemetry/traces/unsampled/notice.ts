@@ -8,8 +8,8 @@ import { TRACEPARENT_LENGTH, TRACESTATE_LENGTH_MAX } from "../traceparent.ts"
 export const CALLS_PER_TRACE_REQUEST_MAX = 8
 const BYTES_MAX = 8 * 1024
 /**
- * Maximum length of one call's encoded trace context in a request for retroactive tracing. It allows for a
- * traceparent and a tracestate, because these requests carry no baggage.
+ * Maximum length of one call's encoded trace context, in a request that asks replicas to trace already
+ * executed calls. The length covers a W3C traceparent and a tracestate. These requests carry no baggage.
  */
 const TRACE_LENGTH_MAX = TRACEPARENT_LENGTH + 1 + TRACESTATE_LENGTH_MAX
 
@@ -20,7 +20,7 @@ const TRACE_LENGTH_MAX = TRACEPARENT_LENGTH + 1 + TRACESTATE_LENGTH_MAX
 export interface RetroactiveTraceRequest {
   /** The client to reply to. */
   readonly client: ClientId
-  /** The log position of the disputed batch. */
+  /** The log position of the batch on which the replicas' votes disagreed. */
   readonly seq: number
   readonly calls: ReadonlyArray<CallToTraceRetroactively>
 }
@@ -30,7 +30,10 @@ export interface CallToTraceRetroactively {
   readonly index: number
   readonly type: string
   readonly member: string
-  /** The context of the call's send span: a traceparent, plus tracestate if present. */
+  /**
+   * The trace context of the client's span for sending the call: a W3C traceparent, followed by a tracestate
+   * if there is one.
+   */
   readonly trace: string
 }
 

@@ -4,23 +4,26 @@ import { type Span, TraceFlags } from "@opentelemetry/api"
 import { ATTRIBUTES } from "../../names.ts"
 import type { RetroactiveTraceReply } from "./notice.ts"
 
-/** How long a vote span stays open for replicas that have not voted yet. */
+/**
+ * How long the span that covers the voting on a call is kept open to wait for the remaining replicas' votes.
+ */
 const WAIT_MS = 1000
 /**
- * Maximum number of vote spans held open for late votes. On overflow, those of the oldest position are ended
- * first.
+ * Maximum number of vote spans that are kept open to wait for late votes. A vote span covers the replicas'
+ * voting on one call. If the limit is exceeded, the spans of the oldest batch are ended first.
  */
 export const UNFINISHED_VOTING_SPANS_MAX = 4096
 
 /**
- * How a replica's vote compares with the decision. `late` is a matching vote that arrived after the decision.
+ * How a replica's vote compares with the result that the quorum agreed on. `match`: the same result.
+ * `dissent`: a different result. `late`: the same result, but received after the quorum was reached.
  */
 export type VoteVerdict = "match" | "dissent" | "late"
 
 /**
- * The span that covers the replicas' voting on one call, after the call's result has been decided. The span's
- * end timestamp is already fixed. Ending the span is delayed, so that it can still link to the spans of
- * replicas that respond later.
+ * A span that covers the replicas' voting on one call, and is kept open although the call's result is already
+ * decided. Keeping the span open allows adding links to the spans of replicas that vote late. The wait does
+ * not lengthen the span, because its end timestamp is already fixed.
  */
 export class UnfinishedVotingSpan {
   readonly seq: number
@@ -30,22 +33,24 @@ export class UnfinishedVotingSpan {
   readonly #awaitsNoticeReplies: boolean
   readonly #missing: Set<ReplicaId>
   /**
-   * For each replica that has voted but whose span id is not known yet, whether its vote matched the decided
-   * result.
+   * The votes that cannot be linked to a replica's span yet, because the replica has not reported its span
+   * id. Maps each such replica to whether its vote matched the decided result.
    */
   readonly #verdicts = new Map<ReplicaId, VoteVerdict>()
   /**
-   * The ids of retroactively created spans, by replica, for replicas that reported these ids before their
-   * vote arrived.
+   * The span ids that each replica reported before its vote arrived. The links to those spans are added when
+   * the replica's vote arrives.
    */
   readonly #earlySpans = new Map<ReplicaId, VoteTraceSpanIds>()
   #dissents: number
   #isEnded = false
 
   /**
-   * Wraps the already started vote span of one call. `index` is the call's index in its batch. `endTime` is
-   * in Unix epoch milliseconds. Set `linksTo` if the call is traced retroactively: the replicas then report
-   * their span ids in separate replies instead of in their votes.
+   * Wraps the already started span that covers the voting on one call. `index` is the call's index in its
+   * batch. `endTime` is in Unix epoch milliseconds.
+   *
+   * Replicas normally include their span ids in their votes. Set `linksTo` if the call is traced only after
+   * it has completed, because the replicas then send their span ids in separate replies.
    */
   constructor(of: {
     readonly span: Span
@@ -68,8 +73,8 @@ export class UnfinishedVotingSpan {
   }
 
   /**
-   * True once every replica has voted and, if the call is traced retroactively, every replica has also
-   * reported its span id.
+   * True once this span has nothing left to wait for. Every replica must have voted. If the call is traced
+   * only after it has completed, every replica must also have reported its span id.
    */
   get isComplete(): boolean {
     return this.#missing.size === 0 && (!this.#awaitsNoticeReplies || this.#verdicts.size === 0)
@@ -119,7 +124,10 @@ export class UnfinishedVotingSpanBuffer {
   #timer: NodeJS.Timeout | undefined
   #isClosed = false
 
-  /** Ends the span now if it is complete; otherwise holds it open. */
+  /**
+   * Ends the given vote span now if all replicas have responded. Otherwise keeps the span open to wait for
+   * the remaining replicas.
+   */
   add(vote: UnfinishedVotingSpan): void {
     if (vote.isComplete || this.#isClosed) return vote.end()
     const waiting = this.#bySeq.get(vote.seq)

@@ -1,4 +1,7 @@
-/** Number of recent batches that a replica retains for retroactive tracing. */
+/**
+ * Number of executed batches that a replica remembers, so that it can create spans for their commands later
+ * if a client asks.
+ */
 export const RECENT_EXECUTIONS_MAX = 2048
 /** Size of the ring buffer that holds the outcomes of recent batches. */
 export const RECENT_OUTCOME_BYTES_MAX = 4 * 1024 * 1024
@@ -6,13 +9,14 @@ export const RECENT_OUTCOME_BYTES_MAX = 4 * 1024 * 1024
 /** Timing and outcomes of one executed batch. `startMs` and `endMs` use the `performance.now()` clock. */
 export interface RecentExecution {
   readonly count: number
-  /** The entry's log timestamp, in Unix epoch milliseconds. */
+  /** The time at which NATS stored the batch in the log, in Unix epoch milliseconds. */
   readonly orderedMs: number
   readonly startMs: number
   readonly endMs: number
   /**
-   * The batch's encoded outcomes, or undefined if evicted. A view into the ring buffer, valid only until the
-   * next `add()`.
+   * The encoded results of the batch's commands. Undefined if the ring buffer does not hold them, for example
+   * because newer results overwrote them. The array is a view into the ring buffer, and is valid only until
+   * the next `add()`.
    */
   readonly outcomes: Uint8Array | undefined
   /** Indexes of the commands that have already been traced retroactively. */
@@ -32,14 +36,15 @@ export class RecentExecutions {
   readonly #startMs = new Float64Array(RECENT_EXECUTIONS_MAX)
   readonly #endMs = new Float64Array(RECENT_EXECUTIONS_MAX)
   /**
-   * Ring buffer that holds copies of the encoded results of recent batches. Copying is cheaper than retaining
-   * the original reply buffers, which delays the reuse of their memory and costs about 5% of a replica's CPU
-   * time.
+   * Ring buffer that holds copies of the encoded results of recent batches. Retaining the original reply
+   * buffers would be slower than copying: it delays the reuse of their memory, which costs about 5% of a
+   * replica's CPU time.
    */
   readonly #outcomes = Buffer.allocUnsafeSlow(RECENT_OUTCOME_BYTES_MAX)
   /**
-   * For each batch, the offset of its results in the ring buffer, as a running byte count that does not wrap
-   * around. −1 if the results were larger than the buffer.
+   * For each batch, the offset at which its results start. An offset counts from the first byte ever written,
+   * so take it modulo the ring buffer's size to get an index. The offset is −1 if the results were larger
+   * than the buffer.
    */
   readonly #starts = new Float64Array(RECENT_EXECUTIONS_MAX)
   readonly #lengths = new Float64Array(RECENT_EXECUTIONS_MAX)

@@ -34,9 +34,9 @@ export interface CommandSpans {
 type SendReply = (to: ClientId, bytes: Uint8Array) => void
 
 /**
- * Creates a replica's spans for unsampled commands that it has already executed, when a client reports that
- * the replicas' votes on those commands disagreed. Retains data about recent batches for this purpose, but
- * only if a tracer is registered.
+ * Creates spans for commands that this replica has already executed without tracing them. A client requests
+ * these spans when the replicas' votes on the commands disagreed. To serve such requests, the class remembers
+ * recently executed batches, but only if an OpenTelemetry tracer is registered.
  */
 export class RetroactiveCommandTracer {
   readonly #hostsMethod: (type: string, member: string) => boolean
@@ -125,7 +125,10 @@ function endSpans(
   process.end(endTime)
 }
 
-/** Splits a batch's outcomes by command. Returns an empty array if they have been evicted. */
+/**
+ * Splits a batch's encoded results into one result per command. Returns an empty array if the results are
+ * malformed, or the ring buffer does not hold them.
+ */
 function outcomesOf({ outcomes, count }: RecentExecution): ReadonlyArray<Uint8Array> {
   try {
     return outcomes === undefined ? [] : splitOutcomes(outcomes, count)

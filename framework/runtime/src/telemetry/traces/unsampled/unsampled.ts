@@ -29,14 +29,23 @@ import { RateLimiter } from "../../rate-limiter.ts"
 import type { DissentingVoteReport } from "../../logs/records.ts"
 import { encodeTraceContext } from "../traceparent.ts"
 
-/** Maximum number of completed calls that a client retains for retroactive tracing. */
+/**
+ * Maximum number of completed calls that a client remembers, so that it can create their spans later if the
+ * replicas' votes disagree.
+ */
 export const UNSAMPLED_CALLS_MAX = 4096
-/** Maximum number of calls per batch that are traced retroactively after a dissent. */
+/**
+ * When the replicas' votes on a batch disagree, the client creates spans for the batch's unsampled calls
+ * after the fact. This is the maximum number of such calls per batch.
+ */
 export const RETROACTIVE_TRACES_PER_BATCH_MAX = CALLS_PER_TRACE_REQUEST_MAX
-/** Maximum number of calls per second that are traced retroactively after dissents. */
+/**
+ * When the replicas' votes disagree, the client creates spans for the affected unsampled calls after the
+ * fact. This is the maximum number of such calls per second.
+ */
 export const RETROACTIVE_TRACES_PER_SECOND_MAX = 64
 
-/** Calls that were decided together, with their outcomes at the same indexes. */
+/** The calls of one batch whose results have arrived. `outcomes[i]` is the result of `calls[i]`. */
 export interface SettledCalls<Waiting extends CallInEventLoopTurn = CallInEventLoopTurn> {
   readonly calls: ReadonlyArray<Waiting | undefined>
   readonly outcomes: ReadonlyArray<Outcome>
@@ -52,13 +61,15 @@ export interface FailedCall<Waiting extends CallInEventLoopTurn = CallInEventLoo
 }
 
 /**
- * Trace data for the calls of one event loop turn, at least one of which was not sampled. The arrays are
- * indexed by the call's position in the turn.
+ * The data needed to create spans later for calls that were not sampled for tracing. One object covers all
+ * calls made in one event loop turn. Each array has one item per call, in call order, including the sampled
+ * calls.
  */
 export interface UnsampledCallTraceData {
   /**
-   * For each unsampled call, a span context that identifies the call's trace: either the context of the
-   * parent span, or that of the call's own non-recording span. Undefined for a sampled call.
+   * One item per call: a span context that identifies the call's trace, or undefined if the call was sampled.
+   * The context belongs either to the caller's unsampled parent span, or to the call's own non-recording
+   * span.
    */
   readonly above: ReadonlyArray<SpanContext | undefined>
   /** The method of each call, sampled or not. */
@@ -71,7 +82,7 @@ export interface CallInEventLoopTurn {
   readonly turn:
     | { readonly startMs: number; readonly overlooked: UnsampledCallTraceData | undefined }
     | undefined
-  /** The call's index within its event loop turn. */
+  /** The call's index among the calls made in the same event loop turn. */
   readonly place: number
 }
 
@@ -86,9 +97,9 @@ interface CallRange extends UnsampledCallTraceData {
 }
 
 /**
- * The data needed to trace the unsampled calls of one decided batch retroactively. Avoids per-call objects,
- * because thousands of calls are retained and almost none is ever traced. Times use the `performance.now()`
- * clock.
+ * The data needed to create spans later for the unsampled calls of one completed batch. The data is stored in
+ * arrays instead of one object per call, because thousands of calls are retained and almost none is ever
+ * traced. Times use the `performance.now()` clock.
  */
 interface Batch {
   readonly size: number
@@ -107,9 +118,12 @@ interface Batch {
 }
 
 /**
- * Remembers a client's recent calls that were not sampled for tracing. If a replica's vote on such a call
- * differs, or too few votes match, this class creates the call's spans afterwards, with their original times
- * and trace id. It also asks the replicas to create their spans.
+ * Remembers a client's recent calls that were not sampled for tracing, so that they can still be traced if
+ * something goes wrong. That is the case if a replica votes for a different result than the quorum, or if too
+ * few votes match.
+ *
+ * The class then creates the call's spans after the fact, with the call's original timestamps and trace id.
+ * It also asks the replicas to create their own spans for the call.
  */
 export class UnsampledCalls {
   readonly #client: ClientId
@@ -129,7 +143,10 @@ export class UnsampledCalls {
   constructor(of: {
     readonly client: ClientId
     readonly notify: (notice: Uint8Array) => void
-    /** Returns the span setup for a method, or undefined if no tracer is registered. */
+    /**
+     * Returns the tracer and span options for an actor method's calls, or undefined if no tracer is
+     * registered.
+     */
     readonly spanSetupFor: (method: TracedMethod) => CallSpanSetup | undefined
   }) {
     this.#client = of.client
@@ -202,7 +219,10 @@ export class UnsampledCalls {
     return known
   }
 
-  /** Retroactively traces a call that failed with too few matching votes. Returns its context. */
+  /**
+   * Creates spans, after the fact, for an unsampled call that failed because too few replicas voted for the
+   * same result. Returns the call's trace context, or undefined if no spans were created.
+   */
   failed({ call, error, calls = [] }: FailedCall, nowMs: number): Context | undefined {
     if (!(error instanceof NoQuorum || error instanceof Diverged)) return undefined
     const { startMs = nowMs, overlooked } = call.turn ?? {}
@@ -237,7 +257,10 @@ export class UnsampledCalls {
     this.#undecided.clear()
   }
 
-  /** Evicts the oldest batches, but never the newest, whose calls are still being settled. */
+  /**
+   * Evicts the oldest batches until at most `UNSAMPLED_CALLS_MAX` calls are retained. The newest batch is
+   * never evicted, because the client is still completing its calls.
+   */
   #forgetOldest(): void {
     while (this.#size > UNSAMPLED_CALLS_MAX && this.#batches.size > 1)
       this.#size -= this.#batches.shift()?.size ?? 0
@@ -283,9 +306,11 @@ export class UnsampledCalls {
   }
 
   /**
-   * Creates the call span and the send span of an already completed call, with the call's original
-   * timestamps. Returns undefined if no tracer is registered, or if the sampler drops the call span even
-   * though its parent is now marked as sampled.
+   * Starts the span of an already completed call, and creates the child span for sending the call. Both spans
+   * get the call's original timestamps.
+   *
+   * The parent context is marked as sampled, so that the sampler keeps the spans. Returns undefined if the
+   * sampler still drops the call's span, or if no tracer is registered.
    */
   #begin({
     above,
@@ -312,7 +337,10 @@ export class UnsampledCalls {
   }
 }
 
-/** Groups a batch's calls into ranges by event loop turn, omitting turns with no unsampled calls. */
+/**
+ * Splits a batch's calls into ranges of consecutive calls that were made in the same event loop turn. Omits a
+ * range if every call of its turn was sampled.
+ */
 function callRangesOf(calls: SettledCalls["calls"]): ReadonlyArray<CallRange> {
   const ranges: Array<CallRange> = []
   for (let index = 0; index < calls.length;) {
@@ -331,9 +359,9 @@ function callRangesOf(calls: SettledCalls["calls"]): ReadonlyArray<CallRange> {
 }
 
 /**
- * Returns how many consecutive calls, starting at index `from`, were made in the same event loop turn.
- * Usually all remaining calls were. Calls keep their order, so the function detects that case by checking
- * only the last call.
+ * Returns how many consecutive calls, starting at index `from`, were made in the same event loop turn. In the
+ * common case, that turn includes all remaining calls. Calls keep their order, so checking the last call is
+ * enough to detect this case.
  */
 function callRangeLength(calls: SettledCalls["calls"], from: number, first: CallInEventLoopTurn): number {
   const isNext = (call: CallInEventLoopTurn | undefined, at: number): boolean =>
@@ -361,7 +389,10 @@ function* unsampledCallsOf({ ranges }: Batch): Generator<UnsampledCall> {
     }
 }
 
-/** Returns the decision updated with the votes that arrived after it. */
+/**
+ * Returns a copy of the vote tally `decision` that also counts the `late` votes, which arrived after the
+ * result was decided.
+ */
 function withLate(decision: Decision, late: ReadonlyArray<LateVote>): Decision {
   const lateVoters = (isMatch: boolean) =>
     late.filter((vote) => vote.isMatch === isMatch).map(({ replica }) => replica)
