@@ -9,8 +9,8 @@ import {
 } from "../framework/runtime/src/telemetry/metrics/metrics.ts"
 import { ATTRIBUTES } from "../framework/runtime/src/telemetry/names.ts"
 import {
-  ZERO_EVENT_COUNTS,
-  ZERO_REJOIN_COUNTS,
+  INITIAL_HOST_EVENT_COUNTS,
+  INITIAL_REJOIN_COUNTS_BY_REASON,
   REPLICA_ROLES,
 } from "../framework/runtime/src/telemetry/metrics/replica-metrics.ts"
 
@@ -53,8 +53,8 @@ const everyLabel: ReadonlySet<string> = new Set([
 const said: Readonly<Record<string, ReadonlySet<string>>> = {
   [underscored(ATTRIBUTES.state)]: new Set(REPLICA_STATES),
   [underscored(ATTRIBUTES.role)]: new Set(REPLICA_ROLES),
-  [underscored(ATTRIBUTES.event)]: new Set(Object.keys(ZERO_EVENT_COUNTS)),
-  [underscored(ATTRIBUTES.reason)]: new Set(Object.keys(ZERO_REJOIN_COUNTS)),
+  [underscored(ATTRIBUTES.event)]: new Set(Object.keys(INITIAL_HOST_EVENT_COUNTS)),
+  [underscored(ATTRIBUTES.reason)]: new Set(Object.keys(INITIAL_REJOIN_COUNTS_BY_REASON)),
   [underscored(ATTRIBUTES.errorType)]: new Set(Object.keys(core)),
   [underscored(ATTRIBUTES.rpcSystem)]: new Set(["lockstep"]),
 }

@@ -1,5 +1,5 @@
 import { Epoch, GroupName, Partition, ReplicaId } from "@lockstep/core"
-import { openConnection, startServer, appendRoster } from "@lockstep/nats"
+import { openConnection, startServer, appendRosterChange } from "@lockstep/nats"
 import { changeMembership, crdt, leaderless, MoveRefused, Query, Replicated } from "lockstep"
 import { describe, expect, it } from "vitest"
 import { GroupDescriptorCache } from "../../framework/runtime/src/group/cached-group.ts"
@@ -99,7 +99,7 @@ describe("a roster change that rebalances actors", { timeout: 120_000 }, () => {
     await Promise.all([group.stop("r0"), group.stop("r1")])
     const operator = await openConnection({ servers: group.server.url, name: "operator" })
     const roster = { epoch: Epoch(2), voters: ["a", "b", "c"].map(ReplicaId), standbys: [] }
-    await appendRoster(operator, { group: GroupName("main"), partition: Partition(0) }, roster)
+    await appendRosterChange(operator, { group: GroupName("main"), partition: Partition(0) }, roster)
     await operator.close()
     await expect(change(group, "a b c r2")).rejects.toThrow(
       /Membership was not changed.*a is still copying, from other replicas, the actors that it must store under the new member list \(epoch 2\)/,

@@ -68,7 +68,7 @@ export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
     name: "anybody-is-an-operator",
     bug: "a roster takes effect even if no operator wrote it",
     file: ROSTER,
-    find: "if (source !== OPERATOR) return",
+    find: "if (source !== OPERATOR_SOURCE) return",
     replace: "if (source.length === 0) return",
     seed: 2,
     seedsMax: 500,

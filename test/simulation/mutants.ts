@@ -311,7 +311,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     bug: "a command that changed its actor and then failed runs again under the same idempotency key",
     file: ACTORS,
     find: "shouldCacheOutcomeForIdempotency(outcome))",
-    replace: "isSuccessOutcomeAt(writer, start))",
+    replace: "isSuccessOutcomeAtOffset(writer, start))",
     seed: 5,
     seedsMax: 100,
   },

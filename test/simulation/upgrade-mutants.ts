@@ -65,7 +65,7 @@ export const UPGRADE_MUTANTS: ReadonlyArray<Mutant> = [
     name: "upgraded-by-anybody",
     bug: "a schema takes effect even if no operator wrote it",
     file: SCHEMA,
-    find: "if (source !== OPERATOR) return",
+    find: "if (source !== OPERATOR_SOURCE) return",
     replace: "if (source.length === 0) return",
     seed: 49,
     seedsMax: 1500,

@@ -5,7 +5,7 @@ import {
   downgradeOutcomeForOldClient,
   isOutcomeOfExecutedCommand,
   shouldCacheOutcomeForIdempotency,
-  isSuccessOutcomeAt,
+  isSuccessOutcomeAtOffset,
   markOutcomeRolledBack,
   type RefusalReason,
   SEMANTICS_VERSION,
@@ -22,7 +22,7 @@ import { determinismGuard } from "./guard.ts"
 import { IdempotencyCache, argumentsOf, type IdempotentCall, idempotencyKeyOwnerOf } from "./idempotency.ts"
 import { ActorMethodInvoker, type InvokedMethod, type UncaughtError } from "./invoker.ts"
 import { WrongBuild } from "./migration.ts"
-import { ModuleState } from "./module-state.ts"
+import { ModuleVariableTracker } from "./module-state.ts"
 import { ResidentActor } from "./resident-actor.ts"
 import { EvictionQueue } from "./eviction-queue.ts"
 import {
@@ -80,7 +80,7 @@ export class ActorTable {
   readonly #residents = new Map<string, Map<string, ResidentActor>>()
   #changes: ChangeTracker | undefined
   readonly #checked: boolean
-  readonly #moduleState: ModuleState | undefined
+  readonly #moduleState: ModuleVariableTracker | undefined
   readonly #invoker: ActorMethodInvoker
   readonly #callers: CallerIdentityMode | undefined
   #passivation: { readonly rowSource: ActorRowSource; readonly residents: EvictionQueue } | undefined
@@ -97,7 +97,7 @@ export class ActorTable {
     this.#definitions = options.definitions
     this.#checked = options.determinism === "checked"
     if (this.#checked)
-      this.#moduleState = new ModuleState(
+      this.#moduleState = new ModuleVariableTracker(
         [...options.definitions.values()].map(({ actorClass }) => actorClass),
       )
     for (const type of options.definitions.keys()) this.#residents.set(type, new Map())
@@ -182,7 +182,7 @@ export class ActorTable {
   ): void {
     const start = writer.length
     this.#execute(writer, target, command, position)
-    if (!isSuccessOutcomeAt(writer, start))
+    if (!isSuccessOutcomeAtOffset(writer, start))
       downgradeOutcomeForOldClient(writer, start, target.isLegacy ? undefined : position.caller)
   }
 
@@ -378,7 +378,7 @@ export class ActorTable {
     }
     const { definition, member } = target
     this.#invoker.run(writer, target, resident, args, position)
-    if (isSuccessOutcomeAt(writer, start) || member.kind === "query") {
+    if (isSuccessOutcomeAtOffset(writer, start) || member.kind === "query") {
       // Record queries too: one may change the actor undetected, and replicas start their undo logs at
       // different calls.
       undo.calls.push({ member, command, position: { ...position } })
@@ -427,7 +427,7 @@ export class ActorTable {
     resident.lastState = before
     this.#invoker.run(writer, target, resident, args, position)
     const isAtomic = target.definition.onError === "rollback" && target.member.kind === "command"
-    if (isAtomic && !isSuccessOutcomeAt(writer, start)) {
+    if (isAtomic && !isSuccessOutcomeAtOffset(writer, start)) {
       resident.actor = actorFromState(target.definition, before)
       return false
     }

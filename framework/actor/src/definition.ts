@@ -77,7 +77,7 @@ export function defineActor(actorClass: ActorClass): ActorDefinition {
     helpers,
   })
   const state = crdtAdapterOf(options.mode)
-  if (state === undefined) checkPlainFields(actorClass)
+  if (state === undefined) checkFieldsArePlainData(actorClass)
   else state.checkFields(definition)
   definitions.set(actorClass, definition)
   return definition
@@ -324,7 +324,7 @@ const PRIMITIVES: ReadonlyMap<unknown, string> = new Map<unknown, string>([
  * data. Both instances must have equal state and must not share any object. Throws {@link DefinitionError} if
  * a check fails, or if the instances are frozen or sealed.
  */
-export function checkPlainFields(actorClass: ActorClass): void {
+export function checkFieldsArePlainData(actorClass: ActorClass): void {
   const fail = (problem: string, remedy: string, cause?: unknown): never => {
     throw new DefinitionError({ actorClass: actorClass.name, problem, remedy, cause })
   }

@@ -16,7 +16,7 @@ interface CommandLocation {
  * The `ActorContext` in modes where a single replica executes a command. Uses that replica's clock and
  * randomness.
  */
-export class ExecutorContext implements ActorContext {
+export class SingleReplicaActorContext implements ActorContext {
   readonly #options: ExecutorOptions
   readonly #location: CommandLocation
   #hasEnded = false

@@ -22,7 +22,7 @@ import { determinismGuard } from "./guard.ts"
 import { IdempotencyCache, argumentsOf, type IdempotentCall, idempotencyKeyOwnerOf } from "./idempotency.ts"
 import { WrongBuild } from "./migration.ts"
 import { type CommandTraceHandle, isSampled } from "./observer.ts"
-import { ExecutorContext } from "./executor-context.ts"
+import { SingleReplicaActorContext } from "./executor-context.ts"
 import { OutcomeBuffer } from "./outcome-buffer.ts"
 import { isThenable } from "./promise.ts"
 import { callMethod } from "./rehydrate.ts"
@@ -178,7 +178,7 @@ export class Executor {
     const admitted = this.#admit(job, index, loaded)
     if (admitted === undefined) return undefined
     const { actor, member, args, keyed, restore } = admitted
-    const context = new ExecutorContext(this.#options, { execution, target, index, keyed })
+    const context = new SingleReplicaActorContext(this.#options, { execution, target, index, keyed })
     if (needsContextArgument(member, args)) args.push(context)
     const observation = this.#observe(command, target, execution.kind)
     const lap = this.#options.stopwatch?.start()
@@ -371,7 +371,7 @@ interface RunningCommand {
   readonly keyed: IdempotentCall | undefined
   /** Restores the actor's state from before this command. Set only if the class has `onError: "rollback"`. */
   readonly restore: RestoreActor | undefined
-  readonly context: ExecutorContext
+  readonly context: SingleReplicaActorContext
   readonly outcomes: OutcomeBuffer
   readonly observation: CommandTraceHandle | undefined
   readonly lap: FinishTiming | undefined

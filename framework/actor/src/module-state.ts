@@ -6,7 +6,7 @@ import type { ActorClass } from "./actor-class.ts"
  * command must not depend on them, because a freshly started replica would have their initial contents. To
  * detect such a dependency, `"checked"` determinism reruns each command with these variables reset.
  */
-export class ModuleState {
+export class ModuleVariableTracker {
   readonly #holders: ReadonlyArray<TrackedContainer>
 
   constructor(classes: Iterable<ActorClass>) {

@@ -1,7 +1,7 @@
 import {
   ByteWriter,
   downgradeOutcomeForOldClient,
-  isSuccessOutcomeAt,
+  isSuccessOutcomeAtOffset,
   markOutcomeRolledBack,
   type RefusalReason,
   writeRefusedOutcome,
@@ -96,7 +96,7 @@ export class OutcomeBuffer {
    */
   downgradeLast(): void {
     const start = this.#ends.at(-2) ?? 0
-    if (isSuccessOutcomeAt(this.#writer, start)) return
+    if (isSuccessOutcomeAtOffset(this.#writer, start)) return
     downgradeOutcomeForOldClient(this.#writer, start, this.client)
     this.#ends[this.#ends.length - 1] = this.#writer.length
   }

@@ -5,7 +5,7 @@ import {
   Unsupported,
   writeRefusedOutcome,
   writeReturnedOutcome,
-  writeThrewOutcome,
+  writeThrownErrorOutcome,
 } from "@lockstep/core"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
@@ -59,8 +59,8 @@ export function writeOutcomeForError(writer: ByteWriter, error: unknown): "refus
   writer.setLimit(WRITTEN_BYTES_MAX)
   try {
     const isMeant = isActorError(error)
-    if (isMeant) writeThrewOutcome(writer, String(error.code), error.data)
-    else writeThrewOutcome(writer, error instanceof Error ? String(error.name) : "NonError", null)
+    if (isMeant) writeThrownErrorOutcome(writer, String(error.code), error.data)
+    else writeThrownErrorOutcome(writer, error instanceof Error ? String(error.name) : "NonError", null)
     writer.setLimit()
     return isMeant ? "refusal" : "uncaught"
   } catch (cause) {

@@ -24,7 +24,7 @@ export function convertArgumentsToPlainData(
     const indexes = [...args.keys()].filter((index) => data[index] !== args[index])
     const sent = decode(encode(data)) as ReadonlyArray<unknown> // an array was encoded
     const isSame = indexes.every((index) => {
-      const rehydrated = rehydrate(schemas[index], sent[index])
+      const rehydrated = rebuildInstanceFromPlainData(schemas[index], sent[index])
       return rehydrated !== undefined && isDeepEqual(rehydrated.value, args[index])
     })
     return isSame && indexes.length > 0 ? [...data, indexes] : undefined
@@ -62,7 +62,7 @@ export function callMethod(member: ActorMethod, actor: object, args: Array<unkno
   if (schemas !== undefined && args.length > schemas.length && hasInstanceIndexesArgument(schemas, args)) {
     const [indexes] = args.splice(schemas.length, 1) as [ReadonlyArray<number>] // just checked
     for (const index of indexes) {
-      const rehydrated = rehydrate(schemas[index], args[index])
+      const rehydrated = rebuildInstanceFromPlainData(schemas[index], args[index])
       if (rehydrated === undefined) throw new TypeError(`argument ${index + 1} does not match its schema`)
       args[index] = rehydrated.value
     }
@@ -87,7 +87,7 @@ function dehydrateResult(schema: StandardSchemaV1, result: unknown): unknown {
  * Runs the schema on plain data and returns its output. Returns undefined if the schema rejects the data,
  * throws, or is asynchronous: a replica cannot wait.
  */
-export function rehydrate(
+export function rebuildInstanceFromPlainData(
   schema: StandardSchemaV1 | undefined,
   data: unknown,
 ): { readonly value: unknown } | undefined {

@@ -192,7 +192,7 @@ export const ACTOR_KEY_LENGTH_MAX = 256
  * Maximum length of an actor type name or a method name, in characters. Error replies quote these names, so
  * the limit keeps those replies small.
  */
-export const NAME_LENGTH_MAX = 128
+export const TYPE_OR_METHOD_NAME_LENGTH_MAX = 128
 /**
  * Upper bound on the size in bytes of an encoded batch's header, which holds ids and counters. The bound
  * excludes commands, method names and trace contexts.
@@ -484,7 +484,9 @@ function readBatch(reader: ByteReader, bytes: Buffer): Batch {
 
 function readName(reader: ByteReader): string {
   const name = reader.string()
-  if (name.length === 0 || name.length > NAME_LENGTH_MAX)
-    throw new Malformed(`an actor type or method name is empty or longer than ${NAME_LENGTH_MAX} characters`)
+  if (name.length === 0 || name.length > TYPE_OR_METHOD_NAME_LENGTH_MAX)
+    throw new Malformed(
+      `an actor type or method name is empty or longer than ${TYPE_OR_METHOD_NAME_LENGTH_MAX} characters`,
+    )
   return name
 }

@@ -353,7 +353,7 @@ type ErrorClass = abstract new (...args: never) => Error
  * same class if they were registered here under the same name. User-defined subclasses keep the normal
  * `instanceof` behaviour.
  */
-export function recogniseErrorsAcrossCopies(classes: Readonly<Record<string, ErrorClass>>): void {
+export function enableInstanceofAcrossPackageCopies(classes: Readonly<Record<string, ErrorClass>>): void {
   for (const [name, errorClass] of Object.entries(classes))
     Object.defineProperties(errorClass, {
       [NAME]: { value: name },
@@ -379,7 +379,7 @@ function nameOf(errorClass: object): unknown {
   return Object.getOwnPropertyDescriptor(errorClass, NAME)?.value
 }
 
-recogniseErrorsAcrossCopies({
+enableInstanceofAcrossPackageCopies({
   LockstepError,
   InvalidArgument,
   Forbidden,

@@ -57,7 +57,7 @@ export function writeReturnedOutcome(writer: ByteWriter, value: unknown): void {
  * Writes the outcome of a command that threw an error. If `data` cannot be encoded or `code` is not a string,
  * writes nothing and throws `Unsupported`.
  */
-export function writeThrewOutcome(writer: ByteWriter, code: string, data: unknown): void {
+export function writeThrownErrorOutcome(writer: ByteWriter, code: string, data: unknown): void {
   if (typeof code !== "string") throw new Unsupported("code", `must be a string, but has type ${typeof code}`)
   const start = writer.length
   writer.byte(Kind.Threw)
@@ -114,7 +114,7 @@ export function isOutcomeOfExecutedCommand(bytes: Uint8Array): boolean {
 }
 
 /** Whether the outcome at offset `start` in `writer` says that the command returned normally. */
-export function isSuccessOutcomeAt(writer: ByteWriter, start: number): boolean {
+export function isSuccessOutcomeAtOffset(writer: ByteWriter, start: number): boolean {
   return writer.at(start) === Kind.Returned
 }
 

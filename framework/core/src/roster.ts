@@ -27,7 +27,7 @@ export interface Roster {
  * The author name of log entries that an operator writes. It is the last token of the NATS subject for those
  * entries. NATS permissions allow only operators to publish to that subject.
  */
-export const OPERATOR = "operator"
+export const OPERATOR_SOURCE = "operator"
 /** Maximum number of replicas in a roster. */
 export const ROSTER_REPLICAS_MAX = 64
 
@@ -55,7 +55,7 @@ export function rosterRejectionReason(
 ): string | undefined {
   const { source, current, quorum } = context
   const names = [...next.voters, ...next.standbys]
-  if (source !== OPERATOR) return `${source} is not an operator`
+  if (source !== OPERATOR_SOURCE) return `${source} is not an operator`
   if (next.epoch !== current.epoch + 1)
     return `the new roster has epoch ${next.epoch}, expected ${current.epoch + 1} (the current epoch plus 1)`
   if (new Set(names).size < names.length) return "the new roster lists a replica twice"

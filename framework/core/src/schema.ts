@@ -1,5 +1,5 @@
 import { type ByteReader, type ByteWriter, Malformed } from "./bytes.ts"
-import { OPERATOR } from "./roster.ts"
+import { OPERATOR_SOURCE } from "./roster.ts"
 
 /**
  * The actor class versions that a group currently uses to execute log entries: one version number for each
@@ -39,7 +39,7 @@ export function schemaRejectionReason(
   context: { readonly source: string; readonly current: Schema },
 ): string | undefined {
   const { source, current } = context
-  if (source !== OPERATOR) return `${source} is not an operator`
+  if (source !== OPERATOR_SOURCE) return `${source} is not an operator`
   if (next.number !== current.number + 1)
     return `the new schema has number ${next.number}, expected ${current.number + 1} (the current schema's number plus 1)`
   if (next.versions.size === 0) return "the new schema lists no classes"

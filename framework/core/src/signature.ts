@@ -4,7 +4,7 @@ import { asBuffer } from "./bytes.ts"
 import { type CredentialIdentity, verifyCredential, SIGNATURE_BYTES } from "./credential.ts"
 import { digest } from "./digest.ts"
 import type { ReplicaId } from "./ids.ts"
-import { OPERATOR } from "./roster.ts"
+import { OPERATOR_SOURCE } from "./roster.ts"
 
 // In a signed group, every entry and every request to a replica has this layout: "S", credential length,
 // credential, signature, payload. The signature covers the log's id, the destination, and the payload, which
@@ -76,7 +76,7 @@ export class MessageVerifier {
     const end = start + SIGNATURE_BYTES
     if (bytes[0] !== VERSION || bytes.length <= end) return REJECTED
     const [identity, payload] = [this.#identify(bytes.subarray(2, start)), bytes.subarray(end)]
-    if (identity === undefined || identity.holder !== requiredSignerOfSource(sourceOf(payload)))
+    if (identity === undefined || identity.holder !== requiredSignerForEntrySource(sourceOf(payload)))
       return REJECTED
     const signature = bytes.subarray(start, end)
     return verify(null, signedBytes(this.#logId, destination, payload), identity.key, signature)
@@ -107,8 +107,8 @@ export function callerNameOfClientId(client: string): string | undefined {
  * source `replica.r0` requires the holder `replica-r0`. Returns undefined if no holder may write with this
  * source.
  */
-export function requiredSignerOfSource(source: string): string | undefined {
-  if (source === OPERATOR) return OPERATOR
+export function requiredSignerForEntrySource(source: string): string | undefined {
+  if (source === OPERATOR_SOURCE) return OPERATOR_SOURCE
   if (source.startsWith("replica.")) return source.replace(".", "-")
   const caller = source.startsWith("client.")
     ? callerNameOfClientId(source.slice("client.".length))

@@ -5,7 +5,7 @@ import type { Digest } from "./ids.ts"
  * Number of buckets (leaves) in the Merkle tree of a replica's state. Each row of the state belongs to one
  * bucket, chosen by a hash of the row's id. Changing a row therefore requires rehashing only one bucket.
  */
-export const BUCKET_COUNT = 4096
+export const STATE_TREE_BUCKET_COUNT = 4096
 /**
  * Number of buckets under each intermediate node of the Merkle tree. With this intermediate level, updating
  * the root does not require hashing the digests of all buckets.
@@ -21,8 +21,8 @@ const BUCKETS_PER_GROUP = 64
  * tree stores only 64 bytes per row: a hash of the row's id and a hash of the row's bytes.
  */
 export class StateTree {
-  readonly #buckets: Array<Bucket | undefined> = Array.from({ length: BUCKET_COUNT })
-  readonly #digests: Array<Digest> = Array.from({ length: BUCKET_COUNT }, () => EMPTY)
+  readonly #buckets: Array<Bucket | undefined> = Array.from({ length: STATE_TREE_BUCKET_COUNT })
+  readonly #digests: Array<Digest> = Array.from({ length: STATE_TREE_BUCKET_COUNT }, () => EMPTY)
   readonly #groups: Array<Digest> = [...EMPTY_GROUPS]
   /**
    * `#stale` holds the buckets whose rows have changed since they were last hashed. `#fresh` holds the
@@ -204,6 +204,7 @@ function groupDigest(buckets: ReadonlyArray<Digest>, group: number): Digest {
 }
 
 const EMPTY = digest("an empty bucket")
-const EMPTY_GROUPS: ReadonlyArray<Digest> = Array.from({ length: BUCKET_COUNT / BUCKETS_PER_GROUP }, () =>
-  digest(EMPTY.repeat(BUCKETS_PER_GROUP)),
+const EMPTY_GROUPS: ReadonlyArray<Digest> = Array.from(
+  { length: STATE_TREE_BUCKET_COUNT / BUCKETS_PER_GROUP },
+  () => digest(EMPTY.repeat(BUCKETS_PER_GROUP)),
 )

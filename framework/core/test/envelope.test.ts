@@ -9,7 +9,7 @@ import {
   type Envelope,
   ACTOR_KEY_LENGTH_MAX,
   Malformed,
-  NAME_LENGTH_MAX,
+  TYPE_OR_METHOD_NAME_LENGTH_MAX,
   SessionId,
   sliceOf,
 } from "@lockstep/core"
@@ -20,8 +20,8 @@ import { wellFormed } from "./text.ts"
 import { runs } from "./runs.ts"
 
 const name = fc
-  .oneof(wellFormed, fc.constant("€".repeat(NAME_LENGTH_MAX)))
-  .filter((text) => text.length > 0 && text.length <= NAME_LENGTH_MAX)
+  .oneof(wellFormed, fc.constant("€".repeat(TYPE_OR_METHOD_NAME_LENGTH_MAX)))
+  .filter((text) => text.length > 0 && text.length <= TYPE_OR_METHOD_NAME_LENGTH_MAX)
 const command = fc.record({
   type: fc.oneof(fc.constantFrom("bank/Account", "Counter"), name),
   member: fc.oneof(fc.constantFrom("deposit", "add"), name),

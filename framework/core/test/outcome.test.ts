@@ -8,7 +8,7 @@ import {
   Unsupported,
   writeRefusedOutcome,
   writeReturnedOutcome,
-  writeThrewOutcome,
+  writeThrownErrorOutcome,
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
@@ -52,7 +52,7 @@ function written(outcomes: ReadonlyArray<Outcome>): Buffer {
         writeReturnedOutcome(writer, one.value)
         break
       case "Threw":
-        writeThrewOutcome(writer, one.code, one.data)
+        writeThrownErrorOutcome(writer, one.code, one.data)
         break
       case "Refused":
         writeRefusedOutcome(writer, one.reason, one.detail)
@@ -124,8 +124,8 @@ describe("the outcomes of a batch", () => {
 describe("an outcome that cannot be encoded", () => {
   const writing: ReadonlyArray<readonly [string, (writer: ByteWriter) => void, string]> = [
     ["a result", (writer) => writeReturnedOutcome(writer, [1, Symbol("s")]), "result[1]"],
-    ["data of an error", (writer) => writeThrewOutcome(writer, "Code", { a: Symbol("s") }), "data.a"],
-    ["a non-string code", (writer) => writeThrewOutcome(writer, 404 as never, null), "code"],
+    ["data of an error", (writer) => writeThrownErrorOutcome(writer, "Code", { a: Symbol("s") }), "data.a"],
+    ["a non-string code", (writer) => writeThrownErrorOutcome(writer, 404 as never, null), "code"],
   ]
 
   it.for(writing)("leaves the writer unchanged, and the error has the path: %s", ([, write, path]) => {

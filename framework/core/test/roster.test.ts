@@ -5,7 +5,7 @@ import {
   initialRoster,
   isSameMembership,
   rosterRejectionReason,
-  OPERATOR,
+  OPERATOR_SOURCE,
   ReplicaId,
   type Roster,
   ROSTER_REPLICAS_MAX,
@@ -27,7 +27,7 @@ const anyRoster: fc.Arbitrary<Roster> = fc.record({
 const current = initialRoster(names("r0", "r1", "r2"))
 const next: Roster = { epoch: Epoch(2), voters: names("r0", "r1", "r3"), standbys: names("r2") }
 
-function rejectionOf(change: Partial<Roster>, source = OPERATOR): string | undefined {
+function rejectionOf(change: Partial<Roster>, source = OPERATOR_SOURCE): string | undefined {
   return rosterRejectionReason({ ...next, ...change }, { source, current, quorum: 2 })
 }
 
@@ -74,8 +74,8 @@ describe("a roster in the log", () => {
 
   it("is accepted only from the first of two operators who change the same epoch", () => {
     const first = { ...next, voters: names("r0", "r1", "r4") }
-    expect(rosterRejectionReason(first, { source: OPERATOR, current, quorum: 2 })).toBeUndefined()
-    expect(rosterRejectionReason(next, { source: OPERATOR, current: first, quorum: 2 })).toMatch(
+    expect(rosterRejectionReason(first, { source: OPERATOR_SOURCE, current, quorum: 2 })).toBeUndefined()
+    expect(rosterRejectionReason(next, { source: OPERATOR_SOURCE, current: first, quorum: 2 })).toMatch(
       /has epoch 2, expected 3/,
     )
   })

@@ -4,7 +4,7 @@ import {
   areClassVersionsEqual,
   Malformed,
   schemaRejectionReason,
-  OPERATOR,
+  OPERATOR_SOURCE,
   type Schema,
   SCHEMA_ACTOR_TYPES_MAX,
 } from "@lockstep/core"
@@ -27,7 +27,7 @@ function schema(number: number, versions: Readonly<Record<string, number>>): Sch
 
 const current = schema(3, { Account: 2, Bank: 1 })
 
-function rejectionOf(next: Schema, source = OPERATOR): string | undefined {
+function rejectionOf(next: Schema, source = OPERATOR_SOURCE): string | undefined {
   return schemaRejectionReason(next, { source, current })
 }
 
@@ -90,7 +90,7 @@ describe("a schema in the log", () => {
   it("may have any versions if it is the first, because the log does not record the earlier ones", () => {
     const unstated = schema(0, { Account: 5 })
     const first = schema(1, { Account: 1 })
-    expect(schemaRejectionReason(first, { source: OPERATOR, current: unstated })).toBeUndefined()
+    expect(schemaRejectionReason(first, { source: OPERATOR_SOURCE, current: unstated })).toBeUndefined()
   })
 })
 

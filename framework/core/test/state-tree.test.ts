@@ -1,4 +1,4 @@
-import { BUCKET_COUNT, bucketDigest, bucketOf, rootDigestOf, StateTree } from "@lockstep/core"
+import { STATE_TREE_BUCKET_COUNT, bucketDigest, bucketOf, rootDigestOf, StateTree } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "./runs.ts"
@@ -64,7 +64,7 @@ describe("a state digest", () => {
     const rows = Array.from({ length: 500 }, (_, i) => [`row ${i}`, Buffer.from(`bytes ${i}`)] as const)
     const tree = treeOf(rows)
     const byBucket = Map.groupBy(rows, ([row]) => bucketOf(row))
-    const buckets = Array.from({ length: BUCKET_COUNT }, (_, i) =>
+    const buckets = Array.from({ length: STATE_TREE_BUCKET_COUNT }, (_, i) =>
       bucketDigest(new Map(byBucket.get(i) ?? [])),
     )
     expect(tree.bucketDigests()).toEqual(buckets)

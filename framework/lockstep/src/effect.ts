@@ -9,7 +9,7 @@ import {
   type NotEnoughReplicas,
   type OutcomeUnknown,
   type Overloaded,
-  recogniseErrorsAcrossCopies,
+  enableInstanceofAcrossPackageCopies,
   type SessionExpired,
   type Forbidden,
 } from "@lockstep/core"
@@ -203,7 +203,7 @@ export class ConnectError extends Error {
   readonly _tag = "ConnectError"
   override readonly name = "ConnectError"
 }
-recogniseErrorsAcrossCopies({ ConnectError })
+enableInstanceofAcrossPackageCopies({ ConnectError })
 
 /**
  * Connects to a replica group, and closes the connection when the scope closes. Connecting can take a long
@@ -320,7 +320,7 @@ function call(runner: CallRunner): Effect.Effect<unknown, CallError> {
     const span = exportedSpan(services)
     const run = (): Promise<unknown> => runner.run(Context.get(services, Schedule.CurrentMetadata))
     return Effect.callback<unknown, CallError>((resume) => {
-      const result = span === undefined ? run() : runtime.withForeignSpan(span, run)
+      const result = span === undefined ? run() : runtime.withNonOpenTelemetryParentSpan(span, run)
       result.then(
         (value) => resume(Effect.succeed(value)),
         (cause: unknown) =>
@@ -335,7 +335,7 @@ function call(runner: CallRunner): Effect.Effect<unknown, CallError> {
  * Returns the current tracing span if it can be exported to a tracing backend. Otherwise returns the nearest
  * ancestor span that can be exported, or undefined if there is none.
  */
-function exportedSpan(services: Context.Context<never>): runtime.ForeignSpan | undefined {
+function exportedSpan(services: Context.Context<never>): runtime.NonOpenTelemetrySpan | undefined {
   const isExported =
     Context.get(services, Tracer.Tracer) === Tracer.nativeTracer
       ? ({ _tag }: Tracer.AnySpan) => _tag === "ExternalSpan" // the native tracer exports nothing

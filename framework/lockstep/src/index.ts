@@ -4,7 +4,7 @@
  */
 import "./node-version.ts"
 import { DefinitionError, Nondeterminism, WrongBuild } from "@lockstep/actor"
-import { recogniseErrorsAcrossCopies } from "@lockstep/core"
+import { enableInstanceofAcrossPackageCopies } from "@lockstep/core"
 import {
   GroupMismatch,
   LogUnavailable,
@@ -126,7 +126,7 @@ export {
 } from "@lockstep/runtime"
 
 // Makes `instanceof` work across copies of the package for errors defined outside core.
-recogniseErrorsAcrossCopies({
+enableInstanceofAcrossPackageCopies({
   DefinitionError,
   Nondeterminism,
   WrongBuild,

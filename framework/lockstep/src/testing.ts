@@ -1,7 +1,7 @@
 /** The deterministic simulator and the history checkers, for testing your own actor classes. */
 import "./node-version.ts"
 import { guardProcess } from "@lockstep/actor"
-import { recogniseErrorsAcrossCopies } from "@lockstep/core"
+import { enableInstanceofAcrossPackageCopies } from "@lockstep/core"
 import { MalformedHistory, SimulationFailed } from "@lockstep/testing"
 
 export {
@@ -22,7 +22,7 @@ export {
   writeHistory,
 } from "@lockstep/testing"
 
-recogniseErrorsAcrossCopies({ MalformedHistory, SimulationFailed })
+enableInstanceofAcrossPackageCopies({ MalformedHistory, SimulationFailed })
 
 // Classes imported after this point get the same determinism guard as on a production replica.
 guardProcess()

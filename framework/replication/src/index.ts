@@ -8,17 +8,17 @@ export * from "./protocol/event.ts"
 export type { ExecutionInput, ExecutionOutput } from "./protocol/execution.ts"
 export type { HaltReport } from "./protocol/halt.ts"
 export type { JournalInput, JournalOutput } from "./protocol/journal.ts"
-export type { LogAttached, LogInput, LogOutput } from "./protocol/log.ts"
+export type { LogConnectedInput, LogInput, LogOutput } from "./protocol/log.ts"
 export * from "./protocol/status.ts"
 export * from "./protocol/term.ts"
 export {
-  type Candidacy,
+  type PrimaryElectionCandidacy,
   decodeTermEntry,
   type Incarnation,
   type LeaseRenewal,
   type TermEntry,
 } from "./modes/primary-backup/term-entry.ts"
-export { SHUTDOWN_HANDOVER_WAIT_MS_MAX, GracefulLeave } from "./replica/graceful-leave.ts"
+export { SHUTDOWN_HANDOVER_WAIT_MS_MAX, ShutdownHandoverTimer } from "./replica/graceful-leave.ts"
 export type {
   RecordReplicationObserver,
   RecordDeliveryObserver,
@@ -39,7 +39,7 @@ export type {
   BucketRequest,
 } from "./protocol/checkpoint.ts"
 export { mergeCheckpointDeltas } from "./storage/checkpoint-deltas.ts"
-export { transferRepliesTo, type TransferSource } from "./storage/transfer-replies.ts"
+export { transferRepliesTo, type CheckpointTransferSource } from "./storage/transfer-replies.ts"
 export { InMemoryStaging } from "./storage/in-memory-staging.ts"
 export {
   type CheckpointHeader,

@@ -1,7 +1,7 @@
 export * from "./faults/broken-log-fault.ts"
 export * from "./checkers/class-model.ts"
 export * from "./checkers/convergence.ts"
-export { operationsOf } from "./checkers/findings.ts"
+export { operationHistoryOfRun } from "./checkers/findings.ts"
 export * from "./checkers/history.ts"
 export * from "./checkers/check-report.ts"
 export * from "./checkers/linearizability.ts"

@@ -4,7 +4,7 @@ import type { StandardSchemaV1 } from "@standard-schema/spec"
 import type { ActorDefinition, ActorMethod } from "../actor-class.ts"
 import { argumentCountProblem } from "../argument-bytes.ts"
 import { formatSchemaIssues, argumentTypeProblem } from "../arguments.ts"
-import { hasInstanceIndexesArgument, rehydrate } from "../rehydrate.ts"
+import { hasInstanceIndexesArgument, rebuildInstanceFromPlainData } from "../rehydrate.ts"
 import type { ArgumentValidator } from "./validator.ts"
 import { validatorOf } from "./vendors.ts"
 
@@ -29,7 +29,7 @@ export function validateArgumentsAtReplica(member: ActorMethod, args: Array<unkn
   for (let i = 0; i < schemas.length; i++) {
     if (i >= given || instances?.includes(i) === true) {
       // The client did not send this schema's output, so run the full schema, including transforms.
-      const made = rehydrate(schemas[i], args[i])
+      const made = rebuildInstanceFromPlainData(schemas[i], args[i])
       if (made === undefined)
         return `argument ${i + 1} ${i < given ? "does not match its schema" : "is missing"}`
       args[i] = i < given ? made.value : unshared(made.value)

@@ -1,7 +1,7 @@
 import { Command, Flag } from "effect/cli"
 import { Failure } from "../failure.ts"
 import { toCommandHandler, manifestFlag, print } from "../subcommand.ts"
-import { formatCheck } from "./finding.ts"
+import { formatDoctorCheckResult } from "./finding.ts"
 
 export const doctorCommand = Command.make(
   "doctor",
@@ -20,7 +20,7 @@ export const doctorCommand = Command.make(
     const { readManifest } = await import("../manifest/read.ts")
     const { runDoctorChecks } = await import("./run-checks.ts")
     const checks = await runDoctorChecks(readManifest(manifest), out)
-    print(json ? JSON.stringify(checks) : checks.map(formatCheck).join("\n"))
+    print(json ? JSON.stringify(checks) : checks.map(formatDoctorCheckResult).join("\n"))
     const failed = checks.filter(({ result }) => result === "failed").map(({ check }) => check)
     if (failed.length > 0)
       throw new Failure(

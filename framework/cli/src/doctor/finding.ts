@@ -20,7 +20,7 @@ export function toDoctorCheckResult(
   return { check, result: findings.length === 0 ? "ok" : "failed", findings }
 }
 
-export function formatCheck({ check, result, findings }: DoctorCheckResult): string {
+export function formatDoctorCheckResult({ check, result, findings }: DoctorCheckResult): string {
   const lines = findings.flatMap(({ found, remedy }) => [found, `  Remedy: ${remedy}`])
   // parts of the text come from replicas and servers, so strip terminal control characters
   return [

@@ -143,7 +143,7 @@ export function* checkClockSkew(
       }
 }
 
-export function* checkDrainTimes(
+export function* checkShutdownTimeouts(
   { replicas }: GroupStatusSnapshot,
   killMs: number,
 ): Generator<DoctorFinding> {

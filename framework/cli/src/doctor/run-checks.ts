@@ -10,7 +10,7 @@ import {
   checkClockSkew,
   checkLogCopies,
   checkDiskSpace,
-  checkDrainTimes,
+  checkShutdownTimeouts,
   checkReplicaHealth,
 } from "./group.ts"
 import {
@@ -45,7 +45,7 @@ export async function runDoctorChecks(
     toDoctorCheckResult("clocks", servers && checkClockSkew(servers, survey)),
     toDoctorCheckResult(
       "drain time",
-      hasReplicaReports ? checkDrainTimes(survey, killTimeoutMsOf(manifest, out)) : undefined,
+      hasReplicaReports ? checkShutdownTimeouts(survey, killTimeoutMsOf(manifest, out)) : undefined,
     ),
   ]
 }

@@ -6,7 +6,7 @@ import { print, printStderr } from "../subcommand.ts"
 import { planCertificates } from "./certificates.ts"
 import { writeKeyFiles } from "./files.ts"
 import { planNkeyFiles } from "./nkeys.ts"
-import { permissionsOf } from "./permissions.ts"
+import { natsPermissionsOf } from "./permissions.ts"
 
 /** Values of `--rotate` and `--retire`, as the user typed them. */
 interface KeyChanges {
@@ -37,7 +37,7 @@ export async function generateMissingKeys(
   manifest: Manifest,
   changes: KeyChanges = {},
 ): Promise<ReadonlyArray<string>> {
-  const users = [...permissionsOf(manifest).keys()]
+  const users = [...natsPermissionsOf(manifest).keys()]
   const servers = manifest.tls ? manifest.log.servers.map(({ name }) => `server-${name}` as const) : []
   const [rotate, retire] = [
     resolveHolder(changes.rotate, [...users, ...servers]),

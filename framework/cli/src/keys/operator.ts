@@ -1,5 +1,5 @@
 import { existsSync } from "node:fs"
-import { caCertificatePath, keyFilePathOf, type Manifest, urlOf } from "../manifest/manifest.ts"
+import { caCertificatePath, keyFilePathOf, type Manifest, natsServerUrlOf } from "../manifest/manifest.ts"
 import { missingKeyFailure } from "./files.ts"
 
 /** Server addresses and credentials for connecting as the operator. */
@@ -16,6 +16,6 @@ export interface OperatorConnectionOptions {
 export function operatorConnectionOptionsOf(manifest: Manifest): OperatorConnectionOptions {
   const [key, caFile] = [keyFilePathOf(manifest, "operator", "key"), caCertificatePath(manifest)]
   for (const file of [key, caFile]) if (file !== undefined && !existsSync(file)) throw missingKeyFailure(file)
-  const servers = manifest.log.servers.map(urlOf)
+  const servers = manifest.log.servers.map(natsServerUrlOf)
   return { servers, keyFile: key, ...(caFile !== undefined && { tls: { caFile } }) }
 }

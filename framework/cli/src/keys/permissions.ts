@@ -33,7 +33,7 @@ export function natsAccountsOf(manifest: Manifest): {
   readonly accounts: Readonly<Record<string, object>>
   readonly system_account: string
 } {
-  const users = [...permissionsOf(manifest)].flatMap(([holder, { publish, subscribe }]) => {
+  const users = [...natsPermissionsOf(manifest)].flatMap(([holder, { publish, subscribe }]) => {
     const nkeys = publicKeysOf(manifest, holder)
     if (nkeys.length === 0) throw missingKeyFailure(keyFilePathOf(manifest, holder, "pub"))
     const permissions = {
@@ -55,7 +55,7 @@ export function natsAccountsOf(manifest: Manifest): {
 /**
  * Returns the NATS permissions of every user that may connect: the operator, the replicas and the callers.
  */
-export function permissionsOf({
+export function natsPermissionsOf({
   group,
   replicas,
   callers,

@@ -1,5 +1,5 @@
 import { isIP } from "node:net"
-import { isLoopback, type Manifest, type ManifestServer, urlOf } from "../manifest/manifest.ts"
+import { isLoopback, type Manifest, type ManifestServer, natsServerUrlOf } from "../manifest/manifest.ts"
 import { natsAccountsOf } from "./permissions.ts"
 
 /** File paths on a NATS server's host. Without TLS only `store` is needed. */
@@ -19,7 +19,8 @@ export function serverConfig(manifest: Manifest, server: ManifestServer, paths: 
   const tls = manifest.tls && { ca_file: paths.ca, cert_file: paths.cert, key_file: paths.key, timeout: 5 }
   const host = isLoopback(server.host) ? server.host : "0.0.0.0"
   // advertise the host name that is in the server's certificate
-  const address = (port: number): string => urlOf({ host: server.host, port }).replace("nats://", "")
+  const address = (port: number): string =>
+    natsServerUrlOf({ host: server.host, port }).replace("nats://", "")
   // routes always require a certificate, but nats-server can verify the peer's identity only by DNS name
   const areNamed = servers.every((one) => isIP(one.host) === 0)
   const cluster = {
@@ -27,7 +28,7 @@ export function serverConfig(manifest: Manifest, server: ManifestServer, paths: 
     host,
     port: server.routePort,
     advertise: address(server.routePort),
-    routes: servers.map((one) => urlOf({ host: one.host, port: one.routePort })),
+    routes: servers.map((one) => natsServerUrlOf({ host: one.host, port: one.routePort })),
     tls: tls && { ...tls, verify_cert_and_check_known_urls: areNamed },
   }
   const config = {

@@ -32,7 +32,7 @@ export function caCertificatePath({ folder, tls }: Manifest): string | undefined
   return tls && resolve(folder, tls.ca)
 }
 
-export function urlOf({ host, port }: Pick<ManifestServer, "host" | "port">): string {
+export function natsServerUrlOf({ host, port }: Pick<ManifestServer, "host" | "port">): string {
   return `nats://${isIPv6(host) ? `[${host}]` : host}:${port}`
 }
 

@@ -1,11 +1,11 @@
 import { SERVER_VERSION_MIN } from "@lockstep/nats"
 import { natsAccountsOf } from "../keys/permissions.ts"
-import { type Manifest, urlOf } from "../manifest/manifest.ts"
+import { type Manifest, natsServerUrlOf } from "../manifest/manifest.ts"
 import { CA_FILE_NAME } from "./credentials.ts"
 import {
   HARDENED_CONTAINER_SPEC,
   HARDENED_POD_SPEC,
-  labelsOf,
+  kubernetesLabelsOf,
   resourceNameOf,
   namespaceOf,
   statefulSetNumberingOf,
@@ -25,7 +25,7 @@ export function natsChartValues(manifest: Manifest): object {
   const { servers } = manifest.log
   const [name, labels, { own }] = [
     resourceNameOf(manifest, "nats"),
-    labelsOf(manifest, "nats"),
+    kubernetesLabelsOf(manifest, "nats"),
     statefulSetNumberingOf(servers),
   ]
   return {
@@ -92,7 +92,7 @@ function config(manifest: Manifest): object {
       port: servers[0]?.routePort,
       tls: { enabled: true, merge: { ...certificate, verify_cert_and_check_known_urls: true } },
       // use the host names in the certificates
-      merge: { routes: servers.map(({ host, routePort }) => urlOf({ host, port: routePort })) },
+      merge: { routes: servers.map(({ host, routePort }) => natsServerUrlOf({ host, port: routePort })) },
     },
     jetstream: {
       enabled: true,

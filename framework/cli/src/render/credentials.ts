@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs"
 import { isIP } from "node:net"
 import { basename } from "node:path"
 import { Failure, errorMessageOf } from "../failure.ts"
-import { permissionsOf } from "../keys/permissions.ts"
+import { natsPermissionsOf } from "../keys/permissions.ts"
 import {
   caCertificatePath,
   type KeyHolder,
@@ -86,7 +86,7 @@ export function operatorFiles(manifest: Manifest, actors: string): ReadonlyArray
   return [
     yamlFile("lockstep.yaml", { ...settings, actors, keys: ".", tls: tls && { ca: CA_FILE_NAME } }),
     renderKeyFileCopy(manifest, "operator"),
-    ...[...permissionsOf(manifest).keys()].map((holder) => renderKeyFileCopy(manifest, holder, "pub")),
+    ...[...natsPermissionsOf(manifest).keys()].map((holder) => renderKeyFileCopy(manifest, holder, "pub")),
     ...certified.map(({ name }) => renderKeyFileCopy(manifest, `server-${name}`, "pem")),
   ]
 }

@@ -1,5 +1,5 @@
 import { join } from "node:path"
-import { type Manifest, urlOf } from "../manifest/manifest.ts"
+import { type Manifest, natsServerUrlOf } from "../manifest/manifest.ts"
 import { natsChartValues } from "./chart-values.ts"
 import {
   CA_FILE_NAME,
@@ -22,7 +22,7 @@ import {
   validateManifestForKubernetes,
   HARDENED_CONTAINER_SPEC,
   HARDENED_POD_SPEC,
-  labelsOf,
+  kubernetesLabelsOf,
   resourceNameOf,
   namespaceOf,
   statefulSetNumberingOf,
@@ -81,7 +81,7 @@ Next, in ${folder}:
  * rollout restarts them one at a time. Kubernetes would update separate StatefulSets concurrently.
  */
 function replicaObjects(manifest: KubernetesReadyManifest): ReadonlyArray<object> {
-  const [name, labels] = [resourceNameOf(manifest, "replica"), labelsOf(manifest, "replica")]
+  const [name, labels] = [resourceNameOf(manifest, "replica"), kubernetesLabelsOf(manifest, "replica")]
   const [metadata, selector] = [{ name, labels }, { matchLabels: labels }]
   const storage = toKubernetesQuantity(manifest.kubernetes.storage)
   const set = {
@@ -113,7 +113,7 @@ function replicaObjects(manifest: KubernetesReadyManifest): ReadonlyArray<object
  * server with the same index, the list starts with that server, so that each replica prefers a different one.
  */
 function serversOfPod(manifest: KubernetesReadyManifest): string {
-  const [urls, set] = [manifest.log.servers.map(urlOf), resourceNameOf(manifest, "nats")]
+  const [urls, set] = [manifest.log.servers.map(natsServerUrlOf), resourceNameOf(manifest, "nats")]
   const hasOwn = statefulSetNumberingOf(manifest.replicas).start + manifest.replicas.length <= urls.length
   const own = urls.slice(0, Number(hasOwn)).map((url) => url.replace(`${set}-0.`, `${set}-$(POD_INDEX).`))
   return [...own, ...urls].join(",")
@@ -156,7 +156,7 @@ function replicaPod(manifest: KubernetesReadyManifest): object {
   }
   return {
     ...HARDENED_POD_SPEC,
-    ...podPlacement(manifest.replicas, labelsOf(manifest, "replica")),
+    ...podPlacement(manifest.replicas, kubernetesLabelsOf(manifest, "replica")),
     terminationGracePeriodSeconds: gracePeriodSeconds(manifest),
     containers: [container],
     volumes: volumes(resourceNameOf(manifest, "replica")),
@@ -165,9 +165,11 @@ function replicaPod(manifest: KubernetesReadyManifest): object {
 
 function serverPolicy(manifest: Manifest): object {
   const [server] = manifest.log.servers
-  const servers = labelsOf(manifest, "nats")
+  const servers = kubernetesLabelsOf(manifest, "nats")
   const callers = { namespaceSelector: {}, ...podsWith({ [callerLabel(manifest)]: "true" }) }
-  const members = [labelsOf(manifest, "replica"), labelsOf(manifest, "operator")].map(podsWith)
+  const members = [kubernetesLabelsOf(manifest, "replica"), kubernetesLabelsOf(manifest, "operator")].map(
+    podsWith,
+  )
   return policy(resourceNameOf(manifest, "nats"), servers, [
     { from: [...members, callers], ports: [{ port: server?.port }] },
     { from: [podsWith(servers)], ports: [{ port: server?.routePort }] },
@@ -179,7 +181,7 @@ function serverPolicy(manifest: Manifest): object {
  * subcommands in its pod, because the NATS servers' host names resolve only inside the cluster.
  */
 function operatorDeployment(manifest: KubernetesReadyManifest): object {
-  const [name, labels] = [resourceNameOf(manifest, "operator"), labelsOf(manifest, "operator")]
+  const [name, labels] = [resourceNameOf(manifest, "operator"), kubernetesLabelsOf(manifest, "operator")]
   const container = {
     name: "lockstep",
     image: manifest.kubernetes.image,

@@ -65,7 +65,7 @@ export function namespaceOf({ kubernetes }: Manifest): string {
   return kubernetes?.namespace ?? "default"
 }
 
-export function labelsOf({ group }: Manifest, role: Role): Record<string, string> {
+export function kubernetesLabelsOf({ group }: Manifest, role: Role): Record<string, string> {
   return { "lockstep/member": `${group}-${role}` }
 }
 

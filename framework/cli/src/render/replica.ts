@@ -1,4 +1,4 @@
-import { type Manifest, type ManifestServer, urlOf, zoneOf } from "../manifest/manifest.ts"
+import { type Manifest, type ManifestServer, natsServerUrlOf, zoneOf } from "../manifest/manifest.ts"
 
 /**
  * Path of the replica's entry point, relative to the project folder. Run it without `npx`, so that it
@@ -28,7 +28,7 @@ export function replicaEnvironment(
   const { group, log, tls, telemetry, drainMs } = manifest
   return {
     NODE_ENV: "production",
-    LOCKSTEP_SERVERS: nearestFirst(manifest, own.name).map(urlOf).join(","),
+    LOCKSTEP_SERVERS: nearestFirst(manifest, own.name).map(natsServerUrlOf).join(","),
     LOCKSTEP_GROUP: group,
     LOCKSTEP_REPLICA: own.name,
     LOCKSTEP_MODULE: own.module,

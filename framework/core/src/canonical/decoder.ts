@@ -1,6 +1,6 @@
 import { type ByteReader, Malformed } from "../bytes.ts"
 import {
-  SMALL_BIGINT_MAX,
+  VARINT_BIGINT_MAX,
   type CanonicalValue,
   NESTING_DEPTH_MAX,
   type EncodingPurpose,
@@ -176,7 +176,7 @@ function readBigBytes(reader: ByteReader): bigint {
   const bytes = reader.bytes()
   if (bytes.length === 0 || bytes[0] === 0) throw new Malformed("a big number is not in its shortest form")
   const value = BigInt(`0x${bytes.toString("hex")}`)
-  if (value <= SMALL_BIGINT_MAX) throw new Malformed("a big number is not in its shortest form")
+  if (value <= VARINT_BIGINT_MAX) throw new Malformed("a big number is not in its shortest form")
   return value
 }
 

@@ -1,5 +1,5 @@
 import type { ByteWriter } from "../bytes.ts"
-import { SMALL_BIGINT_MAX, NESTING_DEPTH_MAX, type EncodingPurpose, ValueTag } from "./format.ts"
+import { VARINT_BIGINT_MAX, NESTING_DEPTH_MAX, type EncodingPurpose, ValueTag } from "./format.ts"
 
 // Replicas vote on the `Unsupported` messages in this file. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -95,7 +95,7 @@ function writeNumber(writer: ByteWriter, value: number): void {
 }
 
 function writeBigint(writer: ByteWriter, value: bigint): void {
-  if (value >= 0n ? value <= SMALL_BIGINT_MAX : value >= -SMALL_BIGINT_MAX) {
+  if (value >= 0n ? value <= VARINT_BIGINT_MAX : value >= -VARINT_BIGINT_MAX) {
     writer.byte(value >= 0n ? ValueTag.BigNatural : ValueTag.BigNegative)
     writer.varint(value >= 0n ? Number(value) : -1 - Number(value))
   } else {

@@ -51,4 +51,4 @@ export type EncodingPurpose = "value" | "state"
 /** Maximum nesting depth of an encoded value. This limit also makes the encoder reject cyclic values. */
 export const NESTING_DEPTH_MAX = 64
 /** The largest magnitude of a bigint encoded as a varint. Larger ones are encoded as bytes. */
-export const SMALL_BIGINT_MAX = BigInt(Number.MAX_SAFE_INTEGER)
+export const VARINT_BIGINT_MAX = BigInt(Number.MAX_SAFE_INTEGER)

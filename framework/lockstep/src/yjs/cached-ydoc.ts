@@ -7,7 +7,7 @@ import {
   fromByteString,
 } from "@lockstep/replication/crdt"
 import { applyUpdate, Doc, encodeStateAsUpdate, mergeUpdates } from "yjs"
-import { onPendingUpdate } from "./pending-updates.ts"
+import { onOutOfOrderUpdate } from "./pending-updates.ts"
 import { MutationDetector } from "./mutation-detector.ts"
 
 /** Limit on the estimated memory of all idle Yjs documents in a process. */
@@ -69,7 +69,7 @@ export class CachedYDoc {
   private constructor() {
     const { doc } = this
     doc.on("update", (update) => this.#write(update))
-    onPendingUpdate(doc, (update) => this.#write(update))
+    onOutOfOrderUpdate(doc, (update) => this.#write(update))
     doc.on("afterTransaction", (transaction) => {
       // Stops Yjs from deleting redundant formatting, which would change only the cached copy.
       if (this.#isLoading) transaction["_needFormattingCleanup"] = false

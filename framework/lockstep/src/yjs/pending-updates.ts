@@ -10,7 +10,7 @@ const EMPTY_UPDATE = Uint8Array.of(0, 0)
  * Each change is reported once. To achieve this, the function sets aside the existing pending changes for the
  * duration of each Yjs transaction.
  */
-export function onPendingUpdate(doc: Doc, report: (update: Uint8Array) => void): void {
+export function onOutOfOrderUpdate(doc: Doc, report: (update: Uint8Array) => void): void {
   const { store } = doc
   let backlog: Pick<Doc["store"], "pendingStructs" | "pendingDs"> | undefined
   let isRetrying = false

@@ -32,7 +32,7 @@ const HEAD_START_MS = 250
  * Dials the addresses with staggered starts, and returns the first acceptable server that sends its INFO
  * line. Closes all other sockets.
  */
-export function raceHandshakes(
+export function dialFirstRespondingServer(
   addresses: ReadonlyArray<Server>,
   isAcceptable: (info: ServerInfo) => boolean,
   signal: AbortSignal,

@@ -16,7 +16,12 @@ import {
 } from "@nats-io/transport-node"
 import { nodeResolveHost } from "@nats-io/transport-node/lib/node_transport.js"
 import { type ServerAddress, ServerAddressList } from "./addresses.ts"
-import { setStallTolerantTimeout, HANDSHAKE_TIMEOUT_MS, raceHandshakes, type Handshake } from "./handshake.ts"
+import {
+  setStallTolerantTimeout,
+  HANDSHAKE_TIMEOUT_MS,
+  dialFirstRespondingServer,
+  type Handshake,
+} from "./handshake.ts"
 import { LIVENESS_CHECK_MS, FailureDetector } from "./failure-detector.ts"
 import { SocketTransport } from "./socket-transport.ts"
 
@@ -229,7 +234,7 @@ export class ReconnectingConnection extends ProtocolHandler {
     const excludedIds = new Set([this.#abandonedServerId, this.#excludedServerId])
     for (let isLastTry = false; ;) {
       const found = await this.#resolveEndpoints()
-      const { handshake, failures } = await raceHandshakes(
+      const { handshake, failures } = await dialFirstRespondingServer(
         found.flatMap(({ server }) => (tried.has(server.listen) ? [] : [server])),
         ({ server_id: id }) => !excludedIds.has(id),
         this.#shutdown.signal,
@@ -281,7 +286,7 @@ export class ReconnectingConnection extends ProtocolHandler {
    */
   async #returnTo(address: ServerAddress): Promise<boolean> {
     const servers = (await resolveAddress(address)).map(({ server }) => server)
-    const { handshake } = await raceHandshakes(servers, () => true, this.#shutdown.signal)
+    const { handshake } = await dialFirstRespondingServer(servers, () => true, this.#shutdown.signal)
     handshake?.socket.destroy()
     if (handshake === undefined || !this.connected) return false
     const isElsewhere = handshake.info.server_id !== this.info?.server_id

@@ -10,7 +10,7 @@ import { entrySubject, streamName } from "../log/subjects.ts"
  * is a log entry that a replica appends when it first starts. Only in a log with this key does a missing
  * marker prove that a replica has never started.
  */
-export const RECORDS_REPLICA_STARTS_METADATA_KEY = "lockstep.starts"
+export const START_MARKERS_ENABLED_METADATA_KEY = "lockstep.starts"
 
 /**
  * Payload of the log entry that marks a replica's first start. The content is irrelevant, because the entry's
@@ -41,7 +41,7 @@ export function recordFirstReplicaStart(
       if (ownSeq === undefined) {
         const { config, state } = await streams.info(stream, { subjects_filter: subject })
         if (
-          config.metadata?.[RECORDS_REPLICA_STARTS_METADATA_KEY] === undefined ||
+          config.metadata?.[START_MARKERS_ENABLED_METADATA_KEY] === undefined ||
           state.subjects?.[subject] !== undefined
         )
           return false

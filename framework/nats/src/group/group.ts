@@ -14,7 +14,7 @@ import {
   type LogSettings,
   readFsyncSettings,
 } from "./settings.ts"
-import { RECORDS_REPLICA_STARTS_METADATA_KEY } from "./first-start.ts"
+import { START_MARKERS_ENABLED_METADATA_KEY } from "./first-start.ts"
 import { INITIAL_REPLICAS_METADATA_KEY, initialReplicasOf, rosterFromMetadata } from "./roster.ts"
 import { logIdentityMetadata, parseLogIdentity } from "../auth/signed-log.ts"
 import { addStream, jetStreamManagerOf, readStreamInfo } from "../log/stream.ts"
@@ -140,7 +140,7 @@ export async function createGroup(
     logStreamConfig(group, Partition(index), log, {
       ...logIdentityMetadata({ logId: randomUUID(), ...(authority !== undefined && { authority }) }),
       [INITIAL_REPLICAS_METADATA_KEY]: replicas.join(","),
-      [RECORDS_REPLICA_STARTS_METADATA_KEY]: "1",
+      [START_MARKERS_ENABLED_METADATA_KEY]: "1",
       [META.semantics]: String(SEMANTICS_VERSION),
       [META.partitions]: String(partitions),
       [META.checkpoints]: String(options.checkpointEveryBatches),

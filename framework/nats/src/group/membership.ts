@@ -2,7 +2,7 @@ import {
   encodeReconfiguration,
   type GroupName,
   rosterRejectionReason,
-  OPERATOR,
+  OPERATOR_SOURCE,
   type Partition,
   type Roster,
 } from "@lockstep/core"
@@ -50,10 +50,10 @@ export async function readCurrentRosterFromLog(
 ): Promise<RosterWithLogPosition> {
   const stream = streamName(log.group, log.partition)
   let current: RosterWithLogPosition = { roster: copy, since: undefined }
-  const subject = entrySubject(log.group, log.partition, OPERATOR)
+  const subject = entrySubject(log.group, log.partition, OPERATOR_SOURCE)
   for await (const { seq, envelope } of readEnvelopes(connection, { stream, subject })) {
     if (envelope._tag !== "Reconfiguration") continue
-    const stated = { source: OPERATOR, current: current.roster, quorum }
+    const stated = { source: OPERATOR_SOURCE, current: current.roster, quorum }
     if (rosterRejectionReason(envelope.roster, stated) === undefined)
       current = { roster: envelope.roster, since: seq, before: current.roster }
   }
@@ -61,8 +61,12 @@ export async function readCurrentRosterFromLog(
 }
 
 /** Appends a roster change to the log as the operator. */
-export function appendRoster(connection: Connection, log: LogRef, roster: Roster): Promise<AppendResult> {
-  return append(connection, { ...log, writer: OPERATOR }, encodeReconfiguration(roster))
+export function appendRosterChange(
+  connection: Connection,
+  log: LogRef,
+  roster: Roster,
+): Promise<AppendResult> {
+  return append(connection, { ...log, writer: OPERATOR_SOURCE }, encodeReconfiguration(roster))
 }
 
 /**

@@ -1,4 +1,4 @@
-import { type Attestation, encodeSchemaUpgradeEntry, OPERATOR, type Schema } from "@lockstep/core"
+import { type Attestation, encodeSchemaUpgradeEntry, OPERATOR_SOURCE, type Schema } from "@lockstep/core"
 import { append, type AppendResult } from "../log/append.ts"
 import type { Connection } from "../connection/connection.ts"
 import { readEnvelopes } from "../log/envelopes.ts"
@@ -6,8 +6,12 @@ import type { LogRef } from "./membership.ts"
 import { attestationsSubject, entrySubject, streamName } from "../log/subjects.ts"
 
 /** Appends a schema upgrade entry to the log as the operator. */
-export function appendSchema(connection: Connection, log: LogRef, schema: Schema): Promise<AppendResult> {
-  return append(connection, { ...log, writer: OPERATOR }, encodeSchemaUpgradeEntry(schema))
+export function appendSchemaUpgrade(
+  connection: Connection,
+  log: LogRef,
+  schema: Schema,
+): Promise<AppendResult> {
+  return append(connection, { ...log, writer: OPERATOR_SOURCE }, encodeSchemaUpgradeEntry(schema))
 }
 
 /**
@@ -21,7 +25,7 @@ export async function readSchemaUpgradesFromLog(
   const schemas: Array<{ readonly seq: number; readonly schema: Schema }> = []
   const [stream, subject] = [
     streamName(log.group, log.partition),
-    entrySubject(log.group, log.partition, OPERATOR),
+    entrySubject(log.group, log.partition, OPERATOR_SOURCE),
   ]
   for await (const { seq, envelope } of readEnvelopes(connection, { stream, subject }))
     if (envelope._tag === "Upgrade") schemas.push({ seq, schema: envelope.schema })

@@ -4,7 +4,7 @@ import type { Connection } from "../connection/connection.ts"
 import { failoverTimerFor } from "../connection/failover-timer.ts"
 import { messageSignerForLog } from "../auth/signed-log.ts"
 import { readStreamState } from "./stream.ts"
-import { entrySubject, entrySourceOf, streamName, type LogWriter } from "./subjects.ts"
+import { entrySubject, entrySourceOf, streamName, type LogEntryAuthor } from "./subjects.ts"
 
 /**
  * Why the log rejected an entry: storage is full, the entry is too large, or the log accepts no entries at
@@ -42,7 +42,7 @@ export function openLogAppender(
   log: {
     readonly group: GroupName
     readonly partition: Partition
-    readonly writer: LogWriter
+    readonly writer: LogEntryAuthor
     readonly signer?: MessageSigner | undefined
   },
   onResult: (token: number, result: AppendResult) => void,
@@ -85,7 +85,7 @@ export function openLogAppender(
  */
 export async function append(
   connection: Connection,
-  log: { readonly group: GroupName; readonly partition: Partition; readonly writer: LogWriter },
+  log: { readonly group: GroupName; readonly partition: Partition; readonly writer: LogEntryAuthor },
   payload: Uint8Array,
 ): Promise<AppendResult> {
   let signer: MessageSigner | undefined

@@ -15,7 +15,7 @@ import {
   type Server,
   startServer,
   readCurrentRosterFromLog,
-  appendRoster,
+  appendRosterChange,
   readStreamState,
   UnknownGroup,
   UnsafeSetting,
@@ -129,7 +129,7 @@ describe("a group", () => {
     }
     const refused = [next(2, "r0"), next(3, "r0", "r1")]
     for (const roster of [...refused, next(2, "r0", "r1"), next(2, "r1", "r2"), next(3, "r0", "r3")])
-      expect(await appendRoster(connection, partition, roster)).toMatchObject({ _tag: "Appended" })
+      expect(await appendRosterChange(connection, partition, roster)).toMatchObject({ _tag: "Appended" })
     // The first two rosters are invalid, and the second valid roster for epoch 2 came too late.
     expect(await readCurrentRosterFromLog(connection, partition, genesis, 2)).toEqual({
       roster: next(3, "r0", "r3"),

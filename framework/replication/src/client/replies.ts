@@ -11,7 +11,7 @@ export type ReplyMessage = Vote
  * Decodes a reply that arrived on the NATS subject of replica `from`, and passes the reply to `handle`.
  * Returns false if the reply is malformed, or if the sender named inside the reply is not `from`.
  */
-export function receiveReply<Reply>(
+export function decodeAndHandleReply<Reply>(
   { from, bytes }: { readonly from: string; readonly bytes: Uint8Array },
   decode: (statement: Uint8Array) => Reply,
   handle: (reply: Reply, message: ReplyMessage) => void,

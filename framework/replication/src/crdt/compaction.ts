@@ -5,7 +5,7 @@ import {
   type DottedValue,
   LeafNode,
   type DotSet,
-  withoutTimestamp,
+  compactLastWriteWinsAssignment,
 } from "./leaf-node.ts"
 import { type NodeEntry, MapNode } from "./map-node.ts"
 import type { TreeAggregator } from "./sorted-tree.ts"
@@ -90,7 +90,7 @@ export function applyCompaction(places: MapNode, stable: DotSet, plan: MapNode):
         : // An assignment that is not in the plan was the only one the planner had.
           node?.replaced(
             stable,
-            planned instanceof LeafNode ? (item) => asPlanned(item, planned) : withoutTimestamp,
+            planned instanceof LeafNode ? (item) => asPlanned(item, planned) : compactLastWriteWinsAssignment,
           )
     compacted = compacted.with(name, next)
   }

@@ -48,7 +48,7 @@ export function isCrdt(value: unknown): value is Crdt {
  * Connects the CRDT object `value` to the document node that stores its data. Also freezes the object, so
  * that an assignment such as `map[key] = 1` throws.
  */
-export function bindToNode(value: Crdt, ref: NodeRef): void {
+export function bindCrdtToDocumentNode(value: Crdt, ref: NodeRef): void {
   value[NODE_REF_SYMBOL] = ref
   Object.freeze(value)
 }

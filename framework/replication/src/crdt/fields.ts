@@ -1,4 +1,4 @@
-import { type ActorDefinition, checkPlainFields, DefinitionError, newActor } from "@lockstep/actor"
+import { type ActorDefinition, checkFieldsArePlainData, DefinitionError, newActor } from "@lockstep/actor"
 import { hasNestedCrdtProperty, isCrdt, NODE_REF_SYMBOL } from "./crdt.ts"
 
 /** Description of an invalid field, and how to fix it. */
@@ -27,7 +27,7 @@ export function checkLastWriteWinsFields(definition: ActorDefinition): void {
         `the field is a CRDT (${value.constructor.name}), but lastWriteWins() requires plain data`,
         "Use conflicts: crdt(), or make the field plain data",
       ])
-  checkPlainFields(definition.actorClass)
+  checkFieldsArePlainData(definition.actorClass)
 }
 
 function refuse({ actorClass }: ActorDefinition, member: string, fault: FieldProblem | undefined): void {

@@ -196,14 +196,14 @@ function withoutLosers(items: ReadonlyArray<DottedValue>, stable: DotSet): Array
   const left = items.filter((item) => item === winner || !stable.has(item))
   const [only] = left
   if (only === undefined || left.length > 1 || only.isStable || !stable.has(only)) return left
-  return [withoutTimestamp(only)]
+  return [compactLastWriteWinsAssignment(only)]
 }
 
 /**
  * Returns the compacted form of a last-write-wins assignment that every replica has received: `isStable` is
  * set and the timestamp is zeroed.
  */
-export function withoutTimestamp(item: DottedValue): DottedValue {
+export function compactLastWriteWinsAssignment(item: DottedValue): DottedValue {
   return item.isStable ? item : { ...item, ms: 0, count: 0, isStable: true }
 }
 

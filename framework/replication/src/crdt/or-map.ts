@@ -1,5 +1,5 @@
 import {
-  bindToNode,
+  bindCrdtToDocumentNode,
   Crdt,
   NESTED_NODE_KINDS_SYMBOL,
   hasNestedCrdtProperty,
@@ -66,7 +66,7 @@ export class ORMap<K, V extends Crdt> extends Crdt {
     if (!made[NODE_REF_SYMBOL].isStandalone)
       throw new TypeError("The ORMap factory must return a new value for each key.")
     checkEmptyValue(made)
-    bindToNode(made, this[NODE_REF_SYMBOL].child(name))
+    bindCrdtToDocumentNode(made, this[NODE_REF_SYMBOL].child(name))
     this.#valueCache.set(name, made)
     return made
   }

@@ -1,7 +1,7 @@
 import type { ActorDefinition, CrdtAdapter } from "@lockstep/actor"
 import { digest, encode, Unsupported } from "@lockstep/core"
 import { encodeChanges } from "./change.ts"
-import { bindToNode, type Crdt, isCrdt, NODE_REF_SYMBOL } from "./crdt.ts"
+import { bindCrdtToDocumentNode, type Crdt, isCrdt, NODE_REF_SYMBOL } from "./crdt.ts"
 import { toByteString, fromByteString } from "./byte-string.ts"
 import { CrdtDocument } from "./document.ts"
 import { type CallKind, DocumentDraft, NodeRef } from "./draft.ts"
@@ -42,7 +42,7 @@ export const crdtFieldsAdapter: CrdtAdapter = {
         layout.set(name, slot)
       }
       checkFieldTypeMatchesStoredData(definition.type, draft.places, slot.nodeName, slot.type)
-      bindToNode(value, new NodeRef(draft, slot.nodeName))
+      bindCrdtToDocumentNode(value, new NodeRef(draft, slot.nodeName))
       fields[name] = value
     }
     return attachBinding(actor, { draft, settle: () => refuseReplacedFields(actor, fields) })

@@ -5,7 +5,7 @@ import type { Mode } from "@lockstep/core"
  * Describes the classes that a replica hosts. Plain data sent as JSON, so a reader needs none of the classes'
  * code.
  */
-export interface Contract {
+export interface HostedClassesContract {
   /** Format version. Readers ignore unknown fields, so adding one needs no new version. */
   readonly format: 1
   /** The hosted actor classes, sorted by name. All of them use the same kind of replication mode. */
@@ -41,7 +41,7 @@ export interface MethodContract {
  */
 export function contractOf(
   hosted: ReadonlyArray<readonly [ActorDefinition, Mode & Omit<ModeContract, "reads">]>,
-): Contract {
+): HostedClassesContract {
   const classes = hosted.map(([{ type, version, members }, mode]): ClassContract => ({
     name: type,
     version,
@@ -51,7 +51,7 @@ export function contractOf(
   return { format: 1, classes: classes.toSorted((a, b) => (a.name < b.name ? -1 : 1)) }
 }
 
-export function encodeContract(contract: Contract): Buffer {
+export function encodeContract(contract: HostedClassesContract): Buffer {
   return Buffer.from(JSON.stringify(contract))
 }
 
@@ -59,7 +59,7 @@ export function encodeContract(contract: Contract): Buffer {
  * Decodes a contract: a replica's description of the classes that it hosts. Returns undefined if the bytes
  * are invalid, because a faulty replica may send anything.
  */
-export function decodeContract(bytes: Uint8Array): Contract | undefined {
+export function decodeContract(bytes: Uint8Array): HostedClassesContract | undefined {
   try {
     const parsed: unknown = JSON.parse(Buffer.from(bytes).toString())
     return isContract(parsed) ? parsed : undefined
@@ -91,7 +91,7 @@ const isClass = objectOf({
   ),
 })
 
-function isContract(value: unknown): value is Contract {
+function isContract(value: unknown): value is HostedClassesContract {
   return objectOf({ format: (format) => format === 1, classes: arrayOf(isClass) })(value)
 }
 

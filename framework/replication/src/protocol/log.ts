@@ -4,7 +4,7 @@ import type { HaltReport } from "./halt.ts"
 // Inputs and outputs for the ordered log, which a replica reads and appends attestations to.
 
 export type LogInput =
-  | LogAttached
+  | LogConnectedInput
   /** Entries in log order, starting at `status.from`. */
   | { readonly _tag: "Entries"; readonly entries: ReadonlyArray<Entry> }
 
@@ -12,7 +12,7 @@ export type LogInput =
  * Reports that the I/O layer has connected or reconnected to the log. `firstSeq` and `lastSeq` are the log's
  * first and last positions according to the connected server, and may be stale.
  */
-export interface LogAttached {
+export interface LogConnectedInput {
   readonly _tag: "Attached"
   readonly logId: string
   readonly firstSeq: number

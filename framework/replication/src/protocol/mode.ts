@@ -23,7 +23,7 @@ import type { JournalInput, JournalOutput } from "./journal.ts"
 import type { ClientLimits } from "./limits.ts"
 import type { LogInput, LogOutput } from "./log.ts"
 import type { ReplicaContracts } from "./replica-contracts.ts"
-import type { Probation, ReplicaStatus } from "./status.ts"
+import type { ProbationState, ReplicaStatus } from "./status.ts"
 import type { QuorumStatus } from "./quorum.ts"
 import type { BackupReplicationObserver } from "./replication-observer.ts"
 
@@ -191,7 +191,7 @@ export interface ReplicaOptions extends PartitionMembership {
    * Set if this replica was found faulty before. `"open"` means that the replica is still barred from voting,
    * and `"passed"` means that it may vote again.
    */
-  readonly probation?: Probation
+  readonly probation?: ProbationState
   /** This replica's own checkpoint, to start from instead of the start of the log. */
   readonly restore?: Checkpoint
   /**

@@ -1,5 +1,5 @@
 import type { Mode, ReplicaId } from "@lockstep/core"
-import { type Contract, decodeContract, type ModeContract } from "./contract.ts"
+import { type HostedClassesContract, decodeContract, type ModeContract } from "./contract.ts"
 
 /**
  * Collects the contracts (descriptions of hosted classes and their modes) that a group's replicas report to
@@ -12,7 +12,10 @@ import { type Contract, decodeContract, type ModeContract } from "./contract.ts"
  */
 export class ReplicaContracts {
   readonly #founders: number
-  readonly #stated = new Map<ReplicaId, { readonly bytes: Buffer; readonly contract: Contract }>()
+  readonly #stated = new Map<
+    ReplicaId,
+    { readonly bytes: Buffer; readonly contract: HostedClassesContract }
+  >()
   /**
    * Replicas for which the NATS server found no subscriber. A replica that has reported its contract (the
    * description of its classes) is never added, because the contract stays valid after the replica stops.
@@ -123,7 +126,7 @@ export class ReplicaContracts {
     return count >= needed ? item : undefined
   }
 
-  #contractsOf(voters: ReadonlyArray<ReplicaId>): ReadonlyArray<Contract> {
+  #contractsOf(voters: ReadonlyArray<ReplicaId>): ReadonlyArray<HostedClassesContract> {
     return voters.flatMap((voter) => this.#stated.get(voter)?.contract ?? [])
   }
 
@@ -134,7 +137,7 @@ export class ReplicaContracts {
  * Returns the quorum size that a contract gives for the class `type`. If the contract does not list the
  * class, which may have been added in a later build, returns the largest quorum in the contract.
  */
-function quorumIn({ classes }: Contract, type: string): number {
+function quorumIn({ classes }: HostedClassesContract, type: string): number {
   const listed = classes.find(({ name }) => name === type)
   return listed?.mode.quorum ?? classes.reduce((largest, { mode }) => Math.max(largest, mode.quorum), 1)
 }

@@ -15,7 +15,7 @@ import type { QuorumStatus } from "./quorum.ts"
  * - `"open"`: the replica does not vote until f+1 other replicas report the same state digest.
  * - `"passed"`: the replica votes again, but halts if it is found to be wrong a second time.
  */
-export type Probation = "open" | "passed"
+export type ProbationState = "open" | "passed"
 
 /**
  * A replica's role in the roster. `"unlisted"`: the roster does not name it, because it is new or was
@@ -24,7 +24,7 @@ export type Probation = "open" | "passed"
 export type ReplicaRole = "voter" | "standby" | "unlisted"
 
 /** Status fields that replicas of every mode report. */
-export interface CommonStatus {
+export interface CommonReplicaStatus {
   /**
    * Whether the replica believes that it has caught up after starting. The target is the state that its peers
    * had at the time of that start.
@@ -84,7 +84,7 @@ export interface LogStatus {
    * Set if this replica was found faulty: `"open"` while it is barred from voting, and `"passed"` afterwards.
    * Pass this value to the protocol instance that replaces the current one.
    */
-  readonly probation: Probation | undefined
+  readonly probation: ProbationState | undefined
   /** The class versions that entries are executed with. */
   readonly schema: Schema
   /**
@@ -106,7 +106,7 @@ export interface CheckpointStatus {
  * The full status of a replica. A mode without a log or checkpoints leaves those fields as in
  * {@link initialStatus}.
  */
-export interface ReplicaStatus extends CommonStatus, LogStatus, CheckpointStatus {
+export interface ReplicaStatus extends CommonReplicaStatus, LogStatus, CheckpointStatus {
   /** The current term, in modes with a primary. */
   readonly term?: TermStatus
   /**

@@ -7,7 +7,7 @@ export const SHUTDOWN_HANDOVER_WAIT_MS_MAX = 2000
 const BACKUP_LEAVE_WAIT_MS_MAX = 300
 
 /** Decides how long a replica that is shutting down keeps running, so that the others can take over first. */
-export class GracefulLeave {
+export class ShutdownHandoverTimer {
   /** Deadline for finishing the commands in progress. */
   readonly #untilMs: number
   /**

@@ -1,11 +1,11 @@
 import { type Digest, type Entry, extendHashChain, initialChainHash } from "@lockstep/core"
 import type { HaltReport } from "../protocol/halt.ts"
-import type { LogAttached } from "../protocol/log.ts"
+import type { LogConnectedInput } from "../protocol/log.ts"
 import type { ReplicaOptions } from "../protocol/mode.ts"
-import { LogTailCheck } from "./log-tail-check.ts"
+import { LogTailLossDetector } from "./log-tail-check.ts"
 
 /** The result of checking a delivered entry against the replica's log cursor. */
-export type EntryCheckResult =
+export type LogEntryCheckResult =
   /** The entry is the next one in the log. The cursor has advanced to it, and the replica must execute it. */
   | "next"
   /** The entry is an unchanged redelivery of the last entry read, and must not be executed again. */
@@ -54,7 +54,7 @@ export class LogCursor {
    */
   #chainBefore: Digest
   #timeNs = 0n
-  readonly #tail = new LogTailCheck()
+  readonly #tail = new LogTailLossDetector()
   /**
    * The position at which the log ended when the replica most recently connected. The next field,
    * `#firstEnd`, is the position at which the log ended when the replica first connected.
@@ -71,7 +71,7 @@ export class LogCursor {
    * the log must give the same hash at that position.
    */
   readonly #before: ReplicaOptions["before"]
-  readonly #tailBefore = new LogTailCheck()
+  readonly #tailBefore = new LogTailLossDetector()
 
   constructor({ logId, before }: Pick<ReplicaOptions, "logId" | "before">) {
     this.#chain = this.#chainBefore = initialChainHash(logId)
@@ -113,7 +113,7 @@ export class LogCursor {
     this.#timeNs = timeNs
   }
 
-  attached(log: Pick<LogAttached, "lastSeq">, nowMs: number): void {
+  attached(log: Pick<LogConnectedInput, "lastSeq">, nowMs: number): void {
     this.#lastSeq = log.lastSeq
     if (this.#firstEnd === 0) this.#firstEnd = log.lastSeq
     this.#tail.attached(log, this.#seq, nowMs)
@@ -147,7 +147,7 @@ export class LogCursor {
    * Checks that the entry is the next one in the log. If so, advances the cursor and adds the entry to the
    * hash chain.
    */
-  follow(entry: Entry): EntryCheckResult {
+  follow(entry: Entry): LogEntryCheckResult {
     if (entry.seq === this.#seq && this.#tail.isAwaited) {
       if (extendHashChain(this.#chainBefore, entry) !== this.#chain)
         return {

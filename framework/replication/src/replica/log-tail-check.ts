@@ -17,7 +17,7 @@ export const LOG_LOSS_CONFIRMATIONS_REQUIRED = 3
  * The entry counts as lost only if the server reports, on several connections in a row, that the log ends
  * before that entry. An unreachable or unresponsive log is not treated as a loss.
  */
-export class LogTailCheck {
+export class LogTailLossDetector {
   #sinceMs: number | undefined
   /**
    * Whether the server reported, at the latest connection, that the log ends before the last entry that this

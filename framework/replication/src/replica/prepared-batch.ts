@@ -19,11 +19,11 @@ import { actorRowIdPrefix } from "../storage/row.ts"
  */
 export interface PreparedBatch {
   readonly batch: Batch
-  readonly actors: ReadonlyArray<ActorName>
+  readonly actors: ReadonlyArray<BatchActorRef>
   readonly commands: ExecutionRequest["commands"]
 }
 
-export interface ActorName {
+export interface BatchActorRef {
   readonly type: string
   readonly key: string
   /**
@@ -48,7 +48,7 @@ export const EMPTY_BATCH: Batch = {
 /** Resolves the actors and methods of a batch's commands. Throws Malformed for an invalid method index. */
 export function prepareBatchForExecution(batch: Batch): PreparedBatch {
   const indexes = new Map<string, number>()
-  const actors: Array<ActorName> = []
+  const actors: Array<BatchActorRef> = []
   const ids = batch.methods.map(({ type }) => actorRowIdPrefix(type))
   const commands = batch.commands.map((command) => {
     const { method, key, args } = command

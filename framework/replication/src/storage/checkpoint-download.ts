@@ -1,6 +1,6 @@
 import {
   bucketDigest,
-  BUCKET_COUNT,
+  STATE_TREE_BUCKET_COUNT,
   type Digest,
   Malformed,
   type ReplicaId,
@@ -94,7 +94,7 @@ export class CheckpointDownload {
   ): ReadonlyArray<ReplicaOutput> {
     const { position, root } = this.#read(header)
     if (this.#header !== undefined || position !== this.#seq) return []
-    if (buckets.length !== BUCKET_COUNT || rootDigestOf(buckets) !== root)
+    if (buckets.length !== STATE_TREE_BUCKET_COUNT || rootDigestOf(buckets) !== root)
       throw new Malformed(
         "the checksums of the downloaded checkpoint's parts do not match the overall checksum in the checkpoint header",
       )

@@ -23,7 +23,7 @@ export const TRANSFER_REPLY_BYTES_MAX = 4 * 1024 * 1024
 export const BUCKETS_PER_REQUEST_MAX = 512
 
 /** Read access to the stored checkpoints that a replica serves to its peers. */
-export interface TransferSource {
+export interface CheckpointTransferSource {
   /** Returns the header and bucket digests of the checkpoint at `seq`, if it is still stored. */
   manifest(seq: number): { readonly header: Uint8Array; readonly buckets: ReadonlyArray<Digest> } | undefined
   /** Returns the rows of one bucket of the checkpoint at `seq`. */
@@ -32,7 +32,7 @@ export interface TransferSource {
 
 /** Generates the reply messages for a peer's transfer request. */
 export function* transferRepliesTo(
-  library: TransferSource,
+  library: CheckpointTransferSource,
   request: TransferRequest,
 ): Generator<TransferReply> {
   const { seq } = request

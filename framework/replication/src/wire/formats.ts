@@ -5,7 +5,7 @@
  * can arrive on the same subject or be read from the same file. That includes the formats of
  * `@lockstep/core`: log entries (0x4c), peer reports (0x52), signed messages (0x53) and votes (0x56, 0x57).
  */
-export const Format = {
+export const WireFormatByte = {
   StateMachineCheckpoint: 0x43,
   StateMachineCheckpointWithBuilds: 0x44,
 

@@ -1,8 +1,8 @@
-import { bucketDigest, BUCKET_COUNT, type Digest } from "@lockstep/core"
+import { bucketDigest, STATE_TREE_BUCKET_COUNT, type Digest } from "@lockstep/core"
 import {
   type Checkpoint,
   type CheckpointChanges,
-  type TransferSource,
+  type CheckpointTransferSource,
   bucketOfRow,
   type ReplicationMode,
   type CheckpointReader,
@@ -19,7 +19,7 @@ interface Kept {
 }
 
 /** The checkpoints on one replica's disk. The replica starts from the newest; peers can fetch any. */
-export class Checkpoints implements CheckpointReader, TransferSource {
+export class Checkpoints implements CheckpointReader, CheckpointTransferSource {
   readonly #stage = new InMemoryStaging()
   #kept: ReadonlyArray<Kept> = []
   /** If true, the disk drops new checkpoints. */
@@ -75,7 +75,7 @@ export class Checkpoints implements CheckpointReader, TransferSource {
     const kept = this.#kept.find((other) => other.seq === seq)
     if (kept === undefined) return undefined
     const buckets = Array.from(
-      { length: BUCKET_COUNT },
+      { length: STATE_TREE_BUCKET_COUNT },
       (_, index) => kept.buckets.get(index) ?? EMPTY_BUCKET,
     )
     return { header: kept.header, buckets }

@@ -1,4 +1,4 @@
-import { decodeEnvelope, type Entry, OPERATOR } from "@lockstep/core"
+import { decodeEnvelope, type Entry, OPERATOR_SOURCE } from "@lockstep/core"
 
 /** The log of one partition. */
 export class Log {
@@ -28,7 +28,7 @@ export class Log {
 export function writerOf(payload: Uint8Array): string {
   try {
     const envelope = decodeEnvelope(payload)
-    if (["Reconfiguration", "Upgrade", "Waiver"].includes(envelope._tag)) return OPERATOR
+    if (["Reconfiguration", "Upgrade", "Waiver"].includes(envelope._tag)) return OPERATOR_SOURCE
     if (envelope._tag === "ModeSpecificEntry") return "replica.anybody"
     return "replica" in envelope
       ? `replica.${envelope.replica}`

@@ -1,6 +1,6 @@
 import { type Digest, type Entry, extendHashChain, initialChainHash } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
-import { type EntryCheckResult, LogCursor } from "../../src/replica/log-cursor.ts"
+import { type LogEntryCheckResult, LogCursor } from "../../src/replica/log-cursor.ts"
 
 const entries = [1, 2, 3, 4].map((seq): Entry => ({
   seq,
@@ -12,7 +12,7 @@ const chain = entries.reduce<Digest>(
   (before, entry) => extendHashChain(before, entry),
   initialChainHash("log"),
 )
-const follow = (cursor: LogCursor, log: ReadonlyArray<Entry>): ReadonlyArray<EntryCheckResult> =>
+const follow = (cursor: LogCursor, log: ReadonlyArray<Entry>): ReadonlyArray<LogEntryCheckResult> =>
   log.map((entry) => cursor.follow(entry))
 
 describe("a restarted replica's log cursor", () => {

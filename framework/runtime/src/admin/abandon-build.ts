@@ -1,4 +1,4 @@
-import { encodeAbandonBuildEntry, GroupName, OPERATOR, Partition } from "@lockstep/core"
+import { encodeAbandonBuildEntry, GroupName, OPERATOR_SOURCE, Partition } from "@lockstep/core"
 import {
   append,
   checkSigningKey,
@@ -54,7 +54,7 @@ export async function abandonBuild(options: AbandonBuildOptions): Promise<void> 
       )
     const result = await append(
       connection,
-      { group, partition, writer: OPERATOR },
+      { group, partition, writer: OPERATOR_SOURCE },
       encodeAbandonBuildEntry(options.through),
     )
     if (result._tag !== "Appended")

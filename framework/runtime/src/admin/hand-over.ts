@@ -7,7 +7,7 @@ import {
   type LogRef,
   openConnection,
 } from "@lockstep/nats"
-import { handOverSubject, peerSenderOf, currentPrimaryReportSubject } from "../transport/subjects.ts"
+import { handOverSubject, senderOfPeerSubject, currentPrimaryReportSubject } from "../transport/subjects.ts"
 import {
   decodeCurrentPrimaryReport,
   encodeHandOverRequest,
@@ -118,7 +118,7 @@ async function requestHandOver(
     currentPrimaryReportSubject(log.group, log.partition, "*"),
     (subject, bytes) => {
       const view = decodeCurrentPrimaryReport(bytes)
-      if (view !== undefined) views.set(peerSenderOf(subject), view)
+      if (view !== undefined) views.set(senderOfPeerSubject(subject), view)
     },
   )
   try {

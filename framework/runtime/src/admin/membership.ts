@@ -20,7 +20,7 @@ import {
   openConnection,
   readRosterFromStreamMetadata,
   readCurrentRosterFromLog,
-  appendRoster,
+  appendRosterChange,
   streamName,
   readStreamState,
 } from "@lockstep/nats"
@@ -423,7 +423,7 @@ async function commitRoster(
   const before = current
   for (let left = APPEND_ATTEMPTS_MAX; left > 0 && !isSameMembership(wanted, current); left--) {
     // Retrying is safe: a duplicate entry takes effect only once.
-    const result = await appendRoster(connection, log, nextRoster(before, wanted))
+    const result = await appendRosterChange(connection, log, nextRoster(before, wanted))
     if (result._tag === "Refused")
       throw new LogUnavailable(connection.nats.getServer(), result.detail, RETRY_ADVICE, MAYBE_RECORDED)
     current = (await readCurrentRosterFromLog(connection, log, current, quorum)).roster

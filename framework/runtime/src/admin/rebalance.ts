@@ -3,7 +3,7 @@ import type { Partition, ReplicaId, Roster } from "@lockstep/core"
 import type { Connection, LogRef } from "@lockstep/nats"
 import type { RebalanceReport, RebalanceRules } from "@lockstep/replication"
 import { PEER_REPORT_TIMEOUT_MS } from "../transport/reports.ts"
-import { peerSenderOf, allPeersSubject } from "../transport/subjects.ts"
+import { senderOfPeerSubject, allPeersSubject } from "../transport/subjects.ts"
 
 /**
  * Actors cannot be moved to the requested voters now, because replicas are missing or the previous move is
@@ -83,7 +83,8 @@ export class RebalanceMonitor {
     this.#moves = moves
     connection.subscribe(allPeersSubject(group, partition), (subject, bytes) => {
       const report = moves.reportIn(bytes)
-      if (report !== undefined) this.#reports.set(peerSenderOf(subject), { report, atMs: this.#listenedMs })
+      if (report !== undefined)
+        this.#reports.set(senderOfPeerSubject(subject), { report, atMs: this.#listenedMs })
     })
   }
 

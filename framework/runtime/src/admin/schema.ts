@@ -4,7 +4,7 @@ import {
   GroupName,
   areClassVersionsEqual,
   schemaRejectionReason,
-  OPERATOR,
+  OPERATOR_SOURCE,
   Partition,
   type ReplicaId,
   type Schema,
@@ -20,7 +20,7 @@ import {
   openConnection,
   readCurrentRosterFromLog,
   readSchemaUpgradesFromLog,
-  appendSchema,
+  appendSchemaUpgrade,
 } from "@lockstep/nats"
 import { quorumSizesOf } from "../group/hosting.ts"
 import { subscribeToPeerReports, PEER_REPORT_TIMEOUT_MS } from "../transport/reports.ts"
@@ -224,7 +224,7 @@ class PartitionUpgrade {
     this.#current = await this.#reportedSchema()
     await this.#readSchemaUpgradesFromLog()
     const { number, versions } = this.#current
-    if (number === 0) await this.#appendSchema({ number: 1, versions })
+    if (number === 0) await this.#appendSchemaUpgrade({ number: 1, versions })
     const objection = this.#objectionTo(wanted)
     if (objection !== undefined)
       throw this.#refusal(
@@ -248,7 +248,7 @@ class PartitionUpgrade {
    */
   async upgrade(wanted: Versions): Promise<number | undefined> {
     if (!areClassVersionsEqual(this.#current.versions, wanted))
-      await this.#appendSchema({ number: this.#current.number + 1, versions: wanted })
+      await this.#appendSchemaUpgrade({ number: this.#current.number + 1, versions: wanted })
     const { needed } = this.#options
     const holders = await this.#waitForHolders()
     if (this.#seq !== undefined && holders.length < needed)
@@ -261,7 +261,7 @@ class PartitionUpgrade {
     if (areClassVersionsEqual(versions, wanted)) return undefined
     return schemaRejectionReason(
       { number: number + 1, versions: wanted },
-      { source: OPERATOR, current: this.#current },
+      { source: OPERATOR_SOURCE, current: this.#current },
     )
   }
 
@@ -303,18 +303,19 @@ class PartitionUpgrade {
   /** Reads the schema entries in the log, and updates the current schema to the latest valid one. */
   async #readSchemaUpgradesFromLog(): Promise<void> {
     for (const { seq, schema } of await readSchemaUpgradesFromLog(this.#connection, this.#log)) {
-      const isNext = schemaRejectionReason(schema, { source: OPERATOR, current: this.#current }) === undefined
+      const isNext =
+        schemaRejectionReason(schema, { source: OPERATOR_SOURCE, current: this.#current }) === undefined
       if (!isNext && !(schema.number > 0 && isSameSchema(schema, this.#current))) continue
       if (isNext || this.#seq === undefined) this.#seq = seq
       this.#current = schema
     }
   }
 
-  async #appendSchema(next: Schema): Promise<void> {
+  async #appendSchemaUpgrade(next: Schema): Promise<void> {
     const before = this.#current.number
     for (let left = APPEND_ATTEMPTS_MAX; left > 0 && this.#current.number === before; left--) {
       // Retrying is safe: a duplicate entry takes effect only once.
-      const result = await appendSchema(this.#connection, this.#log, next)
+      const result = await appendSchemaUpgrade(this.#connection, this.#log, next)
       if (result._tag === "Refused") throw this.#unavailable(result.detail)
       await this.#readSchemaUpgradesFromLog()
     }

@@ -1,7 +1,7 @@
 import { ClientId, type GroupName, type Partition, type ReplicaId, type Roster } from "@lockstep/core"
 import { type RequestSender, type Connection, type GroupDescriptor, openRequestSender } from "@lockstep/nats"
 import {
-  type Contract,
+  type HostedClassesContract,
   encodeContract,
   type ModeContract,
   type ReplicationMode,
@@ -183,7 +183,7 @@ export type AgreedReplicationMode = Pick<ModeContract, "kind" | "reads"> | undef
 export function serveReplicaContract(
   connection: Connection,
   { group, replica }: { readonly group: GroupName; readonly replica: ReplicaId },
-  contract: Contract,
+  contract: HostedClassesContract,
 ): void {
   const bytes = encodeContract(contract)
   connection.subscribe(replicaContractRequestSubject(group, replica), (_, request) => {

@@ -33,7 +33,7 @@ import { CallTracer } from "../telemetry/traces/call-tracer.ts"
 import { NoQuorumLogger } from "../telemetry/traces/unsampled/no-quorum-logger.ts"
 import { ClientMetrics } from "../telemetry/metrics/client-metrics.ts"
 import { registeredTracer } from "../telemetry/traces/in-commands.ts"
-import { hasUsedForeignSpan, callerTraceContext } from "../telemetry/traces/foreign-span.ts"
+import { hasSeenNonOpenTelemetrySpan, callerTraceContext } from "../telemetry/traces/foreign-span.ts"
 import { isRetroactiveTraceReply } from "../telemetry/traces/unsampled/notice.ts"
 import { type CallRequest, type EventLoopTurn, PendingCall } from "./pending-call.ts"
 
@@ -185,7 +185,7 @@ export class PartitionClient {
       }
       const turn = this.#turn
       const made = {
-        parent: turn.isTraced || hasUsedForeignSpan() ? callerTraceContext() : ROOT_CONTEXT,
+        parent: turn.isTraced || hasSeenNonOpenTelemetrySpan() ? callerTraceContext() : ROOT_CONTEXT,
         turn,
         place,
       }

@@ -2,7 +2,7 @@ import type { Connection } from "@lockstep/nats"
 import {
   type Checkpoint,
   type CheckpointChanges,
-  type Probation,
+  type ProbationState,
   type ReplicaInput,
   type AnyReplicaOptions,
   type ReplicationMode,
@@ -133,7 +133,7 @@ export class ReplicaCheckpoints {
    * Records on disk whether the replica is on probation (not voting until peers confirm its state), so that
    * probation survives a restart.
    */
-  setProbation(probation: Probation): void {
+  setProbation(probation: ProbationState): void {
     this.#persister?.setProbation(probation)
   }
 

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import { GracefulLeave, type ReplicaStatus } from "@lockstep/replication"
+import { ShutdownHandoverTimer, type ReplicaStatus } from "@lockstep/replication"
 
 /** Interval at which a replica that is shutting down gracefully checks whether it can stop. */
 const POLL_MS = 5
@@ -18,7 +18,7 @@ export async function announceShutdownToPeers(replicaHost: {
   /** Time allowed for running commands to finish. */
   readonly drainMs: number
 }): Promise<void> {
-  const leave = new GracefulLeave(performance.now(), replicaHost.drainMs)
+  const leave = new ShutdownHandoverTimer(performance.now(), replicaHost.drainMs)
   while (leave.isNeeded(replicaHost.status(), performance.now())) {
     replicaHost.leave()
     await sleep(POLL_MS)

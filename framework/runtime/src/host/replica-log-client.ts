@@ -1,4 +1,4 @@
-import { OPERATOR, type MessageSigner } from "@lockstep/core"
+import { OPERATOR_SOURCE, type MessageSigner } from "@lockstep/core"
 import {
   append,
   type AppendResult,
@@ -106,7 +106,7 @@ export class ReplicaLogClient {
    */
   waive(bytes: Uint8Array): void {
     const { group, partition } = this.#place
-    void append(this.#connection, { group, partition, writer: OPERATOR }, bytes)
+    void append(this.#connection, { group, partition, writer: OPERATOR_SOURCE }, bytes)
   }
 
   /**

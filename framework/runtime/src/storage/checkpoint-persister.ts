@@ -11,7 +11,7 @@ import {
   transferRepliesTo,
   type Checkpoint,
   type CheckpointChanges,
-  type Probation,
+  type ProbationState,
   type ReplicationMode,
   type CheckpointReader,
   type StagedBucket,
@@ -105,12 +105,12 @@ export class CheckpointPersister {
    * state), otherwise an empty object. Probation is recorded in its own file, so it survives a restart and
    * the loss of the checkpoint database.
    */
-  probationOptions(): { readonly probation?: Probation } {
+  probationOptions(): { readonly probation?: ProbationState } {
     return this.#probationMarker.isOpen ? { probation: "open" } : {}
   }
 
   /** Records on disk whether the replica is on probation (not voting until peers confirm its state). */
-  setProbation(probation: Probation): void {
+  setProbation(probation: ProbationState): void {
     if (probation === "open") this.#probationMarker.begin()
     else this.#probationMarker.end()
   }

@@ -13,7 +13,7 @@ import { type FileHandle, open, readFile, rm } from "node:fs/promises"
 import { join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { type GroupName, invariant, type Partition, type ReplicaId } from "@lockstep/core"
-import { switchDataFilesToLog } from "./set-aside.ts"
+import { swapInDataFilesForLogId } from "./set-aside.ts"
 import { decodeSegmentHeader, encodeFrames, encodeSegmentHeader, framesOf, isTornWrite } from "./segment.ts"
 import { openForDurableWrites, fsyncPath, writeDurably } from "./synced.ts"
 
@@ -220,7 +220,7 @@ export class Journal {
       logId: decodeSegmentHeader(readFileSync(file))?.logId,
     }))
     const isOurs = (name: string): boolean => this.#firstOf(name) !== undefined
-    if (switchDataFilesToLog(this.#directory, files, this.#logId, isOurs)) fsyncPath(this.#directory)
+    if (swapInDataFilesForLogId(this.#directory, files, this.#logId, isOurs)) fsyncPath(this.#directory)
   }
 
   /** Loads the segments up to the first torn or corrupt record, and discards the rest. */

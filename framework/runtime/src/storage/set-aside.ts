@@ -16,7 +16,7 @@ export interface FileWithLogId {
  * the wrong NATS servers. Renamed files remain until an operator deletes them. `isOurs` selects the file
  * names that may be restored. Returns whether any file was moved.
  */
-export function switchDataFilesToLog(
+export function swapInDataFilesForLogId(
   directory: string,
   files: ReadonlyArray<FileWithLogId>,
   logId: string,

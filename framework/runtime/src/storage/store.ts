@@ -3,7 +3,7 @@ import { dirname, join } from "node:path"
 import type { DatabaseSync } from "node:sqlite"
 import {
   bucketDigest,
-  BUCKET_COUNT,
+  STATE_TREE_BUCKET_COUNT,
   type Digest,
   type GroupName,
   type Partition,
@@ -12,7 +12,7 @@ import {
 import {
   type Checkpoint,
   type CheckpointChanges,
-  type TransferSource,
+  type CheckpointTransferSource,
   bucketOfRow,
   type CheckpointReader,
   type StagedBucket,
@@ -30,7 +30,7 @@ import { fsyncPath } from "./synced.ts"
  * The store does not verify row contents, because each checkpoint has a digest that is checked when the
  * checkpoint is restored.
  */
-export class CheckpointStore implements CheckpointReader, TransferSource {
+export class CheckpointStore implements CheckpointReader, CheckpointTransferSource {
   readonly #file: string
   #database: DatabaseSync
   #prepared: PreparedStatements | undefined
@@ -144,7 +144,7 @@ export class CheckpointStore implements CheckpointReader, TransferSource {
   ): { readonly header: Uint8Array; readonly buckets: ReadonlyArray<Digest> } | undefined {
     const kept = this.#statements.checkpoint.get(seq) as HeaderRow | undefined // matches the SQL schema
     if (kept === undefined) return undefined
-    const buckets = Array.from({ length: BUCKET_COUNT }, () => EMPTY_BUCKET)
+    const buckets = Array.from({ length: STATE_TREE_BUCKET_COUNT }, () => EMPTY_BUCKET)
     for (const row of this.#statements.buckets.iterate(seq)) {
       const { bucket, digest } = row as { readonly bucket: number; readonly digest: Digest } // matches the SQL schema
       buckets[bucket] = digest

@@ -2,7 +2,7 @@ import type { GroupName, Partition, ReplicaId } from "@lockstep/core"
 import type { Connection } from "@lockstep/nats"
 import type { ReplicationMode } from "@lockstep/replication"
 import { Fragmenter, FRAGMENT_BYTES_MAX } from "./fragmenter.ts"
-import { directPeerSubject, peerSenderOf, allPeersSubject, peerSubject } from "./subjects.ts"
+import { directPeerSubject, senderOfPeerSubject, allPeersSubject, peerSubject } from "./subjects.ts"
 
 /** Identifies one replica of one partition. */
 interface ReplicaAddress {
@@ -34,7 +34,7 @@ export class PeerChannel {
     this.#place = place
     const { group, partition, replica } = place
     const handleMessage = (subject: string, message: Uint8Array): void => {
-      const from = peerSenderOf(subject)
+      const from = senderOfPeerSubject(subject)
       const bytes = from === replica ? undefined : this.#fragmenter.reassemble(subject, message)
       if (bytes !== undefined) onMessage(from, bytes)
     }

@@ -1,6 +1,6 @@
 import { decodePeerReport, Malformed, type PeerReport } from "@lockstep/core"
 import type { Connection, LogRef } from "@lockstep/nats"
-import { peerSenderOf, allPeersSubject } from "./subjects.ts"
+import { senderOfPeerSubject, allPeersSubject } from "./subjects.ts"
 
 /**
  * How long to wait for the progress report that each replica broadcasts to its peers. Replicas send one at
@@ -28,7 +28,7 @@ function reportOf(log: LogRef, subject: string, bytes: Uint8Array): PeerReport |
   try {
     const report = decodePeerReport(bytes)
     const isOurs = report.group === log.group && report.partition === log.partition
-    return isOurs && report.replica === peerSenderOf(subject) ? report : undefined
+    return isOurs && report.replica === senderOfPeerSubject(subject) ? report : undefined
   } catch (cause) {
     if (cause instanceof Malformed) return undefined
     throw cause

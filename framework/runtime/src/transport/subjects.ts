@@ -131,7 +131,7 @@ export function checkpointTransferSenderOf(subject: string): string {
  * Returns the name of the replica that sent a message, parsed from the message's NATS subject. The subject
  * must have been built by {@link peerSubject} or {@link currentPrimaryReportSubject}.
  */
-export function peerSenderOf(subject: string): string {
+export function senderOfPeerSubject(subject: string): string {
   return token(subject, 3)
 }
 

@@ -1,5 +1,5 @@
 import { digest, encodePeerReport, Epoch, GroupName, Partition, ReplicaId } from "@lockstep/core"
-import { openConnection, readRosterFromStreamMetadata, appendRoster } from "@lockstep/nats"
+import { openConnection, readRosterFromStreamMetadata, appendRosterChange } from "@lockstep/nats"
 import {
   changeMembership,
   connect,
@@ -68,7 +68,7 @@ describe("a membership change", () => {
     const log = { group: GroupName("main"), partition: Partition(0) }
     const { epoch } = await readRosterFromStreamMetadata(connection, log)
     const voters = ["r0", "r1", "r4"].map(ReplicaId)
-    await appendRoster(connection, log, { epoch: Epoch(epoch + 1), voters, standbys: [] })
+    await appendRosterChange(connection, log, { epoch: Epoch(epoch + 1), voters, standbys: [] })
     await expect.poll(() => hosts[4]?.status[0]?.role, soon).toBe("voter")
     expect((await readRosterFromStreamMetadata(connection, log)).epoch).toBe(epoch)
     const { rosters } = await change(["r0", "r1", "r4"])

@@ -1,5 +1,5 @@
 import { GroupName, Partition } from "@lockstep/core"
-import { openConnection, appendSchema } from "@lockstep/nats"
+import { openConnection, appendSchemaUpgrade } from "@lockstep/nats"
 import { SchemaConflict, UpgradeRefused, UpgradeUnfinished } from "lockstep"
 import { describe, expect, it, vi } from "vitest"
 import { Clerk, Tally, TallyOfTenths, upgrades } from "./upgrades.ts"
@@ -32,7 +32,7 @@ describe("an upgrade", () => {
     await using connection = await openConnection({ servers: servers(), name: "a quicker operator" })
     const slow = upgrade([TallyOfTenths])
     for (const index of [0, 1])
-      await appendSchema(
+      await appendSchemaUpgrade(
         connection,
         { group: GroupName("main"), partition: Partition(index) },
         { number: 2, versions: new Map([["test/Tally", 7]]) },
@@ -48,7 +48,7 @@ describe("an upgrade", () => {
     await using connection = await openConnection({ servers: servers(), name: "an operator who dies" })
     await stop()
     for (const index of [0, 1])
-      await appendSchema(
+      await appendSchemaUpgrade(
         connection,
         { group: GroupName("main"), partition: Partition(index) },
         { number: 2, versions: new Map([["test/Tally", 2]]) },

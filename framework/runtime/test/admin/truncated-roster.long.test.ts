@@ -1,5 +1,5 @@
 import { Epoch, GroupName, Partition, ReplicaId } from "@lockstep/core"
-import { openConnection, appendRoster } from "@lockstep/nats"
+import { openConnection, appendRosterChange } from "@lockstep/nats"
 import { jetstreamManager } from "@nats-io/jetstream"
 import { changeMembership, stateMachine } from "lockstep"
 import { expect, it, vi } from "vitest"
@@ -23,7 +23,7 @@ it("a membership change succeeds after an unfinished one was truncated from the 
   await using connection = await openConnection({ servers, name: "an operator who dies" })
   const log = { group: GroupName("main"), partition: Partition(0) }
   const voters = ["r0", "r1", "r3"].map(ReplicaId)
-  const stated = await appendRoster(connection, log, { epoch: Epoch(2), voters, standbys: [] })
+  const stated = await appendRosterChange(connection, log, { epoch: Epoch(2), voters, standbys: [] })
   const seq = stated._tag === "Appended" ? stated.seq : 0
   // The calls are executed, but the client cannot count their votes.
   while ((group.host("r0").status[0]?.durable ?? 0) <= seq)

@@ -1,4 +1,4 @@
-import { ClientId, encode, NAME_LENGTH_MAX } from "@lockstep/core"
+import { ClientId, encode, TYPE_OR_METHOD_NAME_LENGTH_MAX } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import {
@@ -50,7 +50,7 @@ describe("a dissent notice", () => {
     ["too many calls", { client: "c", seq: 1, calls: Array.from({ length: 9 }, (_, i) => [i, ...fits]) }],
     [
       "a name that is too long",
-      { client: "c", seq: 1, calls: [[0, "x".repeat(NAME_LENGTH_MAX + 1), "m", "00-"]] },
+      { client: "c", seq: 1, calls: [[0, "x".repeat(TYPE_OR_METHOD_NAME_LENGTH_MAX + 1), "m", "00-"]] },
     ],
     ["a negative index", { client: "c", seq: 1, calls: [[-1, ...fits]] }],
     ["a fractional position", { client: "c", seq: 1.5, calls: [] }],

@@ -5,7 +5,7 @@ import { type ActorDefinition, callMethod, type ActorMethod } from "@lockstep/ac
  * rolled back, unless the class sets `onError: "keep"`. The rollback restores a simple deep copy, so that the
  * checker shares no rollback code with the replicas under test.
  */
-export function callAtomically(
+export function callMethodWithRollback(
   { onError }: ActorDefinition,
   member: ActorMethod,
   actor: object,

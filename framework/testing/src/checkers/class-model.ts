@@ -6,7 +6,7 @@ import {
   encodedStateOf,
 } from "@lockstep/actor"
 import { ActorError, decode, encode, encodeState, Unsupported } from "@lockstep/core"
-import { callAtomically } from "./atomically.ts"
+import { callMethodWithRollback } from "./atomically.ts"
 import type { SequentialModel } from "./linearizability.ts"
 
 /**
@@ -48,7 +48,9 @@ export function classModel(actorClass: ActorClass | ActorDefinition): Sequential
       if (member === undefined) return undefined
       const actor = actorFromState(definition, Buffer.from(state, "latin1"))
       const argsCopy = decode(encode(args)) as Array<unknown> // a deep copy: the actor may retain it
-      const actual = outputOf(() => decode(encode(callAtomically(definition, member, actor, argsCopy))))
+      const actual = outputOf(() =>
+        decode(encode(callMethodWithRollback(definition, member, actor, argsCopy))),
+      )
       if (output !== undefined && !encode(actual).equals(encode(output))) return undefined
       const after = encodedStateOf(actor)
       return after instanceof Unsupported ? state : after.toString("latin1") // replicas undo such a command

@@ -53,7 +53,7 @@ export function checkRunLinearizability(
     )
   )
     return undefined
-  const verdict = world.workload.checkHistory?.(operationsOf(world), { stepsMax: STEPS_MAX })
+  const verdict = world.workload.checkHistory?.(operationHistoryOfRun(world), { stepsMax: STEPS_MAX })
   if (verdict?._tag === "NotLinearizable")
     findings.report("histories are linearizable", [
       `the calls on key ${verdict.key} are not linearizable: no valid order exists for the operations ${JSON.stringify(verdict.stuck, bigintReplacer)}`,
@@ -80,7 +80,7 @@ export function describeReplicaInvariantFailures(world: World): ReadonlyArray<st
 }
 
 /** Converts the calls of a run to a history for the linearizability checker or an external tool. */
-export function operationsOf(world: World): ReadonlyArray<Operation> {
+export function operationHistoryOfRun(world: World): ReadonlyArray<Operation> {
   return world.records
     .filter(({ call, tookEffect }) => tookEffect !== "no" && !world.workload.unmodelled.has(call.member))
     .filter(({ reads }) => typeof reads !== "object") // bounded-staleness reads may be stale
@@ -116,7 +116,7 @@ export function countCallsAfterHealing(world: World): ReadonlyArray<CallsAfterHe
  * Returns a message for each command that replicas refused because the class broke a rule, such as being
  * nondeterministic or using values that are not plain data.
  */
-export function refusedCommands(records: ReadonlyArray<CallRecord>): ReadonlyArray<string> {
+export function describeRefusedCommands(records: ReadonlyArray<CallRecord>): ReadonlyArray<string> {
   return records.flatMap(({ call, output }) =>
     output !== undefined && "threw" in output && output.threw.startsWith("refused: ")
       ? [`${call.member}: ${output.threw.slice("refused: ".length)}`]

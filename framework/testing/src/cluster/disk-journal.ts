@@ -10,7 +10,7 @@ export interface JournalWrite {
   readonly records: ReadonlyArray<Uint8Array>
 }
 
-export interface DiskJournalOptions {
+export interface SimulatedJournalOptions {
   readonly schedule: EventSchedule
   readonly random: Random
   readonly name: string
@@ -28,11 +28,11 @@ const RETRY_MS = 100
  * together by the next sync. A crash keeps a random, possibly empty prefix of the unsynced writes. The last
  * surviving write may be incomplete.
  */
-export class DiskJournal {
+export class SimulatedJournal {
   /** Called when writes begin to fail, and when they succeed again. */
   onHealth: ((input: ReplicaInput) => void) | undefined
   #isFailing = false
-  readonly #options: DiskJournalOptions
+  readonly #options: SimulatedJournalOptions
   /** Position of the first record in `#records`, which holds the synced records. */
   #first = 1
   #records: Array<Uint8Array> = []
@@ -45,7 +45,7 @@ export class DiskJournal {
   #generation = 0
   #backup: { readonly first: number; readonly records: ReadonlyArray<Uint8Array> } = { first: 1, records: [] }
 
-  constructor(options: DiskJournalOptions) {
+  constructor(options: SimulatedJournalOptions) {
     this.#options = options
   }
 

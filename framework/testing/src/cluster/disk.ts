@@ -1,17 +1,17 @@
-import { bucketDigest, BUCKET_COUNT, type Digest } from "@lockstep/core"
+import { bucketDigest, STATE_TREE_BUCKET_COUNT, type Digest } from "@lockstep/core"
 import {
   type Checkpoint,
   type CheckpointChanges,
   type DiskState,
-  type TransferSource,
-  type Probation,
+  type CheckpointTransferSource,
+  type ProbationState,
   bucketOfRow,
   type CheckpointReader,
   InMemoryStaging,
   type StagedCheckpoint,
   mergeCheckpointDeltas,
 } from "@lockstep/replication"
-import { DiskJournal } from "./disk-journal.ts"
+import { SimulatedJournal } from "./disk-journal.ts"
 import type { Random } from "../simulator/random.ts"
 import type { EventSchedule } from "../simulator/schedule.ts"
 
@@ -26,7 +26,7 @@ interface StoredCheckpoint {
  * One replica's simulated disk. Checkpoint writes are atomic, and a crash may keep or lose each unsynced
  * write. Faults can also corrupt the disk or restore an old backup.
  */
-export class SimulatedDisk implements CheckpointReader, TransferSource {
+export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource {
   readonly #schedule: EventSchedule
   readonly #random: Random
   readonly #name: string
@@ -44,7 +44,7 @@ export class SimulatedDisk implements CheckpointReader, TransferSource {
   #floor = 0
   /** Time of the last read by a peer, by checkpoint position. */
   readonly #readAtMs = new Map<number, number>()
-  readonly journal: DiskJournal
+  readonly journal: SimulatedJournal
   /**
    * The disk condition that is reported to the replica at its next start: `first-start`, `intact` or `lost`.
    * A disk that was restored from a backup, or whose journal was truncated, is still reported as `intact`, as
@@ -59,7 +59,7 @@ export class SimulatedDisk implements CheckpointReader, TransferSource {
    * The persisted record of the replica's probation, the period after a state repair in which the replica may
    * not vote. Undefined if the replica was never on probation.
    */
-  probation: Probation | undefined
+  probation: ProbationState | undefined
 
   constructor(options: {
     readonly schedule: EventSchedule
@@ -75,7 +75,7 @@ export class SimulatedDisk implements CheckpointReader, TransferSource {
     this.#schedule = schedule
     this.#random = options.random
     this.#name = name
-    this.journal = new DiskJournal({
+    this.journal = new SimulatedJournal({
       schedule,
       random: options.journalRandom,
       name,
@@ -106,7 +106,7 @@ export class SimulatedDisk implements CheckpointReader, TransferSource {
     return recent.length === 0 ? undefined : Math.min(...recent.map(([seq]) => seq))
   }
 
-  manifest(seq: number): ReturnType<TransferSource["manifest"]> {
+  manifest(seq: number): ReturnType<CheckpointTransferSource["manifest"]> {
     this.#readAtMs.set(seq, this.#schedule.nowMs)
     const kept = this.#checkpoints.find((checkpoint) => checkpoint.seq === seq)
     if (kept === undefined) return undefined
@@ -273,4 +273,7 @@ export class SimulatedDisk implements CheckpointReader, TransferSource {
 
 const RECENT_READ_MS = 1000
 const EMPTY_BUCKET = bucketDigest(new Map())
-const EMPTY_BUCKETS: ReadonlyArray<Digest> = Array.from({ length: BUCKET_COUNT }, () => EMPTY_BUCKET)
+const EMPTY_BUCKETS: ReadonlyArray<Digest> = Array.from(
+  { length: STATE_TREE_BUCKET_COUNT },
+  () => EMPTY_BUCKET,
+)

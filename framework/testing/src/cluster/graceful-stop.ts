@@ -1,4 +1,4 @@
-import { GracefulLeave } from "@lockstep/replication"
+import { ShutdownHandoverTimer } from "@lockstep/replication"
 import type { SimulatedReplica } from "./replica.ts"
 import type { EventSchedule } from "../simulator/schedule.ts"
 
@@ -21,7 +21,7 @@ export function stopGracefully(
 ): void {
   const { schedule, killAfterMs, onStopped } = options
   const sinceMs = schedule.nowMs
-  const leave = new GracefulLeave(sinceMs, DRAIN_TIMEOUT_MS)
+  const leave = new ShutdownHandoverTimer(sinceMs, DRAIN_TIMEOUT_MS)
   const poll = (): void => {
     // another fault has already killed the replica
     if (replica.protocol === undefined) return onStopped()

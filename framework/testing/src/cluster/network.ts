@@ -2,7 +2,7 @@ import type { Random } from "../simulator/random.ts"
 import type { EventSchedule } from "../simulator/schedule.ts"
 
 /** Delay and fault rates of the simulated network. Generated for each seed. */
-export interface NetworkRates {
+export interface NetworkDelayAndFaultRates {
   /**
    * Mean of the random, exponentially distributed part of a message's delay. Every message also has a fixed
    * delay of 0.1 ms.
@@ -18,7 +18,7 @@ export interface NetworkRates {
   readonly straggling: number
 }
 
-export function generateNetworkRates(random: Random): NetworkRates {
+export function generateNetworkRates(random: Random): NetworkDelayAndFaultRates {
   return {
     delayMeanMs: random.pick([0.2, 1, 5, 20]),
     loss: random.pick([0, 0, 0.01, 0.1]),
@@ -31,7 +31,7 @@ export function generateNetworkRates(random: Random): NetworkRates {
  * Like {@link generateNetworkRates}, but sometimes adds so much latency that a round trip exceeds the
  * protocols' short timeouts.
  */
-export function generateWideAreaNetworkRates(random: Random): NetworkRates {
+export function generateWideAreaNetworkRates(random: Random): NetworkDelayAndFaultRates {
   return { ...generateNetworkRates(random), latencyMs: random.pick([0, 0, 0, 40, 150]) }
 }
 
@@ -44,7 +44,7 @@ export type DeliveryMode = "connection" | "datagram"
 export class SimulatedNetwork {
   readonly #schedule: EventSchedule
   readonly #random: Random
-  readonly #rates: NetworkRates
+  readonly #rates: NetworkDelayAndFaultRates
   /**
    * For each directed link, the number of active faults that block it. The link works again when the number
    * reaches zero.
@@ -59,7 +59,7 @@ export class SimulatedNetwork {
   onLossOrDelay: ((from: string, to: string, delayMs: number) => void) | undefined
   #healed = false
 
-  constructor(schedule: EventSchedule, random: Random, rates: NetworkRates) {
+  constructor(schedule: EventSchedule, random: Random, rates: NetworkDelayAndFaultRates) {
     this.#schedule = schedule
     this.#random = random
     this.#rates = rates

@@ -4,7 +4,7 @@ import {
   Epoch,
   Malformed,
   rosterRejectionReason,
-  OPERATOR,
+  OPERATOR_SOURCE,
   ReplicaId,
   type Roster,
 } from "@lockstep/core"
@@ -119,8 +119,8 @@ export class SimulatedOperator {
     const { network, log, schedule } = this.#options
     const entry = encodeReconfiguration(roster)
     this.proposed.push(roster)
-    network.send(OPERATOR, "log", "roster", "connection", () => {
-      log.append(OPERATOR, OPERATOR, entry)
+    network.send(OPERATOR_SOURCE, "log", "roster", "connection", () => {
+      log.append(OPERATOR_SOURCE, OPERATOR_SOURCE, entry)
       schedule.after(this.#healed ? 0 : copiedAfterMs, "the roster is copied", () => this.#publishCopy())
     })
   }

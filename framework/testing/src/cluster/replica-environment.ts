@@ -1,7 +1,7 @@
 import type { ExecutionResult, ExecutionRequest } from "@lockstep/actor"
 import type { ClientId, ReplicaId, Roster } from "@lockstep/core"
 import type {
-  TransferSource,
+  CheckpointTransferSource,
   PartitionMembership,
   ClockReading,
   ReplicaInput,
@@ -70,7 +70,7 @@ export interface SimulatedReplicaHooks {
    */
   execute?(execution: ExecutionRequest, done: (executed: ExecutionResult) => void): void
   /** Overrides how the replica serves a checkpoint to a peer, for example to corrupt it. */
-  serve?(disk: TransferSource, request: TransferRequest): ReadonlyArray<TransferReply>
+  serve?(disk: CheckpointTransferSource, request: TransferRequest): ReadonlyArray<TransferReply>
 }
 
 export interface SimulatedReplicaOptions extends SimulatedReplicaEnvironment {

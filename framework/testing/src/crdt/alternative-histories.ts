@@ -1,5 +1,5 @@
 import type { VersionVector } from "@lockstep/replication/crdt"
-import { type WriteOp, LWW_FIELDS } from "./write-ops.ts"
+import { type WriteOp, LAST_WRITE_WINS_FIELD_NAMES } from "./write-ops.ts"
 
 type WriteOps = ReadonlyArray<WriteOp>
 
@@ -9,7 +9,7 @@ type WriteOps = ReadonlyArray<WriteOp>
  * most this many conflicts per actor. If no combination explains the value, the check fails.
  */
 const AMBIGUITIES_MAX = 12
-const ASSIGNMENTS = new Set<string>(["latest", ...LWW_FIELDS])
+const ASSIGNMENTS = new Set<string>(["latest", ...LAST_WRITE_WINS_FIELD_NAMES])
 
 /**
  * Generates variants of the write history `ops`. After a disk loss, the checker accepts an actor's value if

@@ -15,8 +15,8 @@ import type { Random } from "../simulator/random.ts"
 import type { Workload } from "../workloads/workload.ts"
 import {
   type CrdtWorkloadCommandResult,
-  compareByName,
-  LWW_FIELDS,
+  compareEntriesByKey,
+  LAST_WRITE_WINS_FIELD_NAMES,
   lastWriteWinsModel,
   crdtFieldsModel,
   type CrdtModel,
@@ -68,7 +68,9 @@ function mergedClass(onError: OnError): ActorClass {
         value: {
           count: count.value,
           things: things.values.toSorted(),
-          tallies: [...tallies].map(([name, { value }]) => [name, value] as const).toSorted(compareByName),
+          tallies: [...tallies]
+            .map(([name, { value }]) => [name, value] as const)
+            .toSorted(compareEntriesByKey),
           title: title.values.toSorted(),
           latest: latest.value ?? null,
           flag: flag.value,
@@ -157,7 +159,7 @@ function latestClass(onError: OnError): ActorClass {
 
     @Query()
     look(): CrdtWorkloadQueryResult {
-      return { saw: opIdsOf(this), value: LWW_FIELDS.map((field) => this[field]) }
+      return { saw: opIdsOf(this), value: LAST_WRITE_WINS_FIELD_NAMES.map((field) => this[field]) }
     }
   }
   return Latest
@@ -234,7 +236,7 @@ const LATEST: CrdtWorkloadSpec = {
   name: "latest",
   kind: "last-write-wins",
   classOf: latestClass,
-  acts: LWW_FIELDS,
+  acts: LAST_WRITE_WINS_FIELD_NAMES,
   model: lastWriteWinsModel,
 }
 

@@ -72,7 +72,7 @@ export const crdtFieldsModel: CrdtModel = (ops) => {
   return {
     count: sumOf(of("count")),
     things: namesOf(notRemoved(of("add"), of("remove"))),
-    tallies: [...tallies].map(([name, all]) => [name, sumOf(all)] as const).toSorted(compareByName),
+    tallies: [...tallies].map(([name, all]) => [name, sumOf(all)] as const).toSorted(compareEntriesByKey),
     title: namesOf(of("title").filter(({ deed }) => !of("title").some(({ saw }) => saw.has(deed)))),
     latest: latestOf(of("latest")),
     flag: of("enable").some(({ deed }) => !of("disable").some(({ saw }) => saw.has(deed))),
@@ -81,9 +81,9 @@ export const crdtFieldsModel: CrdtModel = (ops) => {
 
 /** Model of the last-write-wins workload: each field holds its latest assignment. */
 export const lastWriteWinsModel: CrdtModel = (ops) =>
-  LWW_FIELDS.map((field) => latestOf(ops.filter(({ act }) => act === field)))
+  LAST_WRITE_WINS_FIELD_NAMES.map((field) => latestOf(ops.filter(({ act }) => act === field)))
 
-export const LWW_FIELDS = ["red", "green", "blue"] as const
+export const LAST_WRITE_WINS_FIELD_NAMES = ["red", "green", "blue"] as const
 
 /**
  * Returns the operations in `ops` that are still in effect. An operation is cancelled if one of `removals`
@@ -111,6 +111,6 @@ function namesOf(ops: ReadonlyArray<WriteOp>): ReadonlyArray<string> {
   return [...new Set(ops.map(({ of }) => of))].toSorted()
 }
 
-export function compareByName([a]: readonly [string, number], [b]: readonly [string, number]): number {
+export function compareEntriesByKey([a]: readonly [string, number], [b]: readonly [string, number]): number {
   return a < b ? -1 : 1
 }

@@ -2,7 +2,7 @@
  * Generates shrinking candidates by removing one chunk of `items` at a time: first the whole list, then each
  * half, each quarter, and so on down to single items. `make` builds a candidate from the remaining items.
  */
-export function* withChunksRemoved<Item, Smaller>(
+export function* shrinkByRemovingChunks<Item, Smaller>(
   items: ReadonlyArray<Item>,
   make: (left: ReadonlyArray<Item>) => Smaller,
 ): Generator<Smaller> {

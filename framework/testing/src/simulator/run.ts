@@ -1,4 +1,4 @@
-import { operationsOf } from "../checkers/findings.ts"
+import { operationHistoryOfRun } from "../checkers/findings.ts"
 import type { RuleFailure, CheckReport } from "../checkers/check-report.ts"
 import type { Operation } from "../checkers/history.ts"
 import { generateScenario, SIMULATED_MODES, simulatedModeOf } from "../modes/index.ts"
@@ -41,7 +41,7 @@ export function runScenario(
     virtualMs: schedule.nowMs,
     entries: log.entries().length,
     faults: faultCountsOf(simulation),
-    operations: () => operationsOf(simulation),
+    operations: () => operationHistoryOfRun(simulation),
     story: () => mode.explainFailure(simulation.modeRun),
   }
 }

@@ -2,7 +2,7 @@ import type { SessionLimits } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
 import type { BrokenLogFault } from "../faults/broken-log-fault.ts"
 import type { Fault } from "../faults/faults.ts"
-import type { NetworkRates } from "../cluster/network.ts"
+import type { NetworkDelayAndFaultRates } from "../cluster/network.ts"
 
 /** The class of faults that a scenario injects, which determines the guarantees to check. */
 export type ScenarioPurpose =
@@ -39,7 +39,7 @@ export interface Scenario {
   readonly operations: number
   /** Length of the phase with calls and faults, in virtual time. */
   readonly durationMs: number
-  readonly network: NetworkRates
+  readonly network: NetworkDelayAndFaultRates
   readonly events: ReadonlyArray<Fault>
   readonly brokenLog: BrokenLogFault | undefined
   readonly deadlineMs: number

@@ -1,7 +1,7 @@
 import { simulatedModeOf } from "../modes/index.ts"
 import { type SimulationResult, runScenario } from "./run.ts"
 import type { Scenario } from "./scenario.ts"
-import { withChunksRemoved } from "./remove-chunks.ts"
+import { shrinkByRemovingChunks } from "./remove-chunks.ts"
 import type { Workload } from "../workloads/workload.ts"
 
 /**
@@ -35,8 +35,8 @@ export function shrinkScenario(
 
 /** Generates smaller variants of a scenario, largest reduction first. */
 function* shrinkCandidates(scenario: Scenario): Generator<Scenario> {
-  yield* withChunksRemoved(scenario.events, (events) => ({ ...scenario, events }))
-  yield* withChunksRemoved(scenario.changes, (changes) => ({ ...scenario, changes }))
+  yield* shrinkByRemovingChunks(scenario.events, (events) => ({ ...scenario, events }))
+  yield* shrinkByRemovingChunks(scenario.changes, (changes) => ({ ...scenario, changes }))
   yield* simulatedModeOf(scenario.mode).shrinkCandidates(scenario)
   const { network } = scenario
   for (const rate of ["loss", "duplication", "straggling"] as const)

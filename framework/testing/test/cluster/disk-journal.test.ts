@@ -1,12 +1,12 @@
 import { describe, expect, it } from "vitest"
-import { DiskJournal } from "../../src/cluster/disk-journal.ts"
+import { SimulatedJournal } from "../../src/cluster/disk-journal.ts"
 import { Random } from "../../src/simulator/random.ts"
 import { EventSchedule } from "../../src/simulator/schedule.ts"
 
 function journalOf(seed = 0) {
   const schedule = new EventSchedule()
   const disk = { isFull: false }
-  const journal = new DiskJournal({
+  const journal = new SimulatedJournal({
     schedule,
     random: new Random(seed),
     name: "r0",

@@ -1,7 +1,7 @@
 import type { ReplicaId } from "@lockstep/core"
 import type { LeaderlessPeerMessage } from "./message.ts"
 import type { LeaderlessReplicaState } from "./replica-state.ts"
-import { bucketOf } from "./placement-ring.ts"
+import { hashBucketOfActor } from "./placement-ring.ts"
 
 /** Pause between two background anti-entropy passes. */
 const PASS_INTERVAL_MS = 2000
@@ -92,7 +92,7 @@ export class AntiEntropy {
     } else if (reply._tag === "Listed") {
       pass.ranges?.splice(0, reply.ranges)
       pass.ids = reply.actors.flatMap(([id, sum]) =>
-        store.tree.actors(bucketOf(id)).get(id) === sum ? [] : id,
+        store.tree.actors(hashBucketOfActor(id)).get(id) === sum ? [] : id,
       )
     } else {
       const changed = store.join(reply.rows)

@@ -8,7 +8,7 @@ import {
 } from "@lockstep/core"
 import { ReplyCounts } from "../../client/reply-counts.ts"
 import { backoffMs, INITIAL_RETRY_DELAY_MS } from "../../client/backoff.ts"
-import { receiveReply, ReplyAssembler, type ReplyMessage } from "../../client/replies.ts"
+import { decodeAndHandleReply, ReplyAssembler, type ReplyMessage } from "../../client/replies.ts"
 import { ClientSession } from "../../client/client-session.ts"
 import type {
   ClientCounts,
@@ -280,7 +280,7 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
   }
 
   #handleReply(from: string, bytes: Uint8Array): void {
-    const isValid = receiveReply(
+    const isValid = decodeAndHandleReply(
       { from, bytes },
       (statement) => decode(LeaderlessReply, statement),
       (reply, message) => {

@@ -8,15 +8,15 @@ import {
   type PreparedBatch,
   prepareBatchForExecution,
 } from "../../replica/prepared-batch.ts"
-import type { ReadRounds } from "./read-rounds.ts"
+import type { QuorumReader } from "./read-rounds.ts"
 import type { LeaderlessReplicaState } from "./replica-state.ts"
-import type { AttemptId, LeaderlessRequest } from "./request.ts"
+import type { BatchAttemptId, LeaderlessRequest } from "./request.ts"
 import type { HashRangeReplicas } from "./placement-ring.ts"
 import type { ActorRow } from "./row.ts"
 import { readQuorumSizeForCommand } from "./rules.ts"
 import type { BatchAttemptState, AppliedBatchAttempt } from "./replica-sessions.ts"
 import type { RowUpdate } from "./update.ts"
-import type { QuorumWrite, WriteRounds } from "./write-rounds.ts"
+import type { QuorumWrite, QuorumWriter } from "./write-rounds.ts"
 
 /**
  * Maximum number of actors in the coordinator's compaction cache. For each large actor, the cache holds this
@@ -52,13 +52,13 @@ interface RunningJob {
  */
 export class Coordinator {
   readonly #state: LeaderlessReplicaState
-  readonly #reads: ReadRounds
-  readonly #writes: WriteRounds
+  readonly #reads: QuorumReader
+  readonly #writes: QuorumWriter
   readonly #locks = new ActorLocks()
   readonly #running = new Map<number, RunningJob>()
   readonly #stable = new ApproximateLruCache<string, Dot>(STABLE_CACHE_ACTORS_MAX, () => 1)
 
-  constructor(state: LeaderlessReplicaState, reads: ReadRounds, writes: WriteRounds) {
+  constructor(state: LeaderlessReplicaState, reads: QuorumReader, writes: QuorumWriter) {
     this.#state = state
     this.#reads = reads
     this.#writes = writes
@@ -261,7 +261,7 @@ export class Coordinator {
    * quorum read. After a membership change, that read ensures that the actors' former owner replicas cannot
    * form a quorum any more. Then writes the rows to a quorum of the actors' current owner replicas.
    */
-  #finishWrite(id: AttemptId, taken: AppliedBatchAttempt): void {
+  #finishWrite(id: BatchAttemptId, taken: AppliedBatchAttempt): void {
     const { placement, epoch, store } = this.#state
     const groups = Map.groupBy(taken.ids, (actor) => placement.ring.routeOf(actor).name)
     let [open, isShort] = [groups.size, false]
@@ -329,7 +329,7 @@ export class Coordinator {
     }
   }
 
-  #acknowledge({ client, attempt }: AttemptId, taken: AppliedBatchAttempt): void {
+  #acknowledge({ client, attempt }: BatchAttemptId, taken: AppliedBatchAttempt): void {
     taken.stage = "acknowledged"
     this.#state.reply(client, { _tag: "Answered", attempt }, taken.outcomes)
   }
@@ -340,7 +340,7 @@ export class Coordinator {
     this.#state.reply(request.client, { _tag: "Answered", attempt: request.attempt }, outcomes)
   }
 
-  #decline(id: AttemptId, detail: string, missing: ReadonlyArray<ReplicaId> = []): void {
+  #decline(id: BatchAttemptId, detail: string, missing: ReadonlyArray<ReplicaId> = []): void {
     this.#state.sessions.set(id, { _tag: "Fenced" })
     this.#state.reply(id.client, { _tag: "Declined", attempt: id.attempt, detail, missing })
   }

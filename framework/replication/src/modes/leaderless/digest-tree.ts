@@ -1,5 +1,5 @@
 import { digest } from "@lockstep/core"
-import { bucketOf, BUCKETS_PER_RANGE } from "./placement-ring.ts"
+import { hashBucketOfActor, BUCKETS_PER_RANGE } from "./placement-ring.ts"
 
 /**
  * Digests are summed modulo this value. An accidental collision has probability 2^-48, and this mode does not
@@ -34,7 +34,7 @@ export class DigestTree {
   }
 
   has(id: string): boolean {
-    return this.#changed.has(id) || this.#actors.get(bucketOf(id))?.has(id) === true
+    return this.#changed.has(id) || this.#actors.get(hashBucketOfActor(id))?.has(id) === true
   }
 
   ranges(): ReadonlyMap<number, number> {
@@ -64,7 +64,7 @@ export class DigestTree {
   #refresh(): void {
     if (this.#changed.size === 0) return
     for (const [id, head] of this.#changed) {
-      const bucket = bucketOf(id)
+      const bucket = hashBucketOfActor(id)
       const actors = this.#actors.get(bucket) ?? new Map<string, number>()
       const difference = (head === undefined ? 0 : digestOf(id, head)) - (actors.get(id) ?? 0)
       this.#actors.set(bucket, actors)

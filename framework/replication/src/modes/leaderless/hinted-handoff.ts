@@ -1,9 +1,9 @@
 import { invariant, type ReplicaId } from "@lockstep/core"
 import type { QuorumStatus } from "../../protocol/quorum.ts"
 import type { LeaderlessReplicaState } from "./replica-state.ts"
-import { rangeOf, type HashRangeReplicas } from "./placement-ring.ts"
+import { hashRangeOfActor, type HashRangeReplicas } from "./placement-ring.ts"
 import { type ActorRow, Row } from "./row.ts"
-import type { WriteRounds } from "./write-rounds.ts"
+import type { QuorumWriter } from "./write-rounds.ts"
 
 /**
  * Approximate size limit for the rows in one hinted-handoff message. This replica sends at most one such
@@ -33,7 +33,7 @@ interface PendingHints {
  */
 export class HintedHandoff {
   readonly #state: LeaderlessReplicaState
-  readonly #writes: WriteRounds
+  readonly #writes: QuorumWriter
   readonly #hints = new Map<ReplicaId, PendingHints>()
   /**
    * The actors that this replica stores on behalf of other replicas and must hand over to them. Actors with
@@ -45,7 +45,7 @@ export class HintedHandoff {
   >()
   #convergedMs = 0
 
-  constructor(state: LeaderlessReplicaState, writes: WriteRounds) {
+  constructor(state: LeaderlessReplicaState, writes: QuorumWriter) {
     this.#state = state
     this.#writes = writes
     state.store.onActorAdded = (id) => this.#trackIfForeign(id)
@@ -73,7 +73,9 @@ export class HintedHandoff {
    */
   hasCapacityFor(id: string): boolean {
     return (
-      !this.#state.rules.sloppy || this.#state.owns(rangeOf(id)) || this.foreign < this.#state.limits.hintsMax
+      !this.#state.rules.sloppy ||
+      this.#state.owns(hashRangeOfActor(id)) ||
+      this.foreign < this.#state.limits.hintsMax
     )
   }
 

@@ -3,7 +3,7 @@ import { ClientBatch, type EncodedClientBatch } from "../../client/client-batch.
 import type { SubmittedCall } from "../../protocol/mode.ts"
 import type { ReplyAssembler } from "../../client/replies.ts"
 import { actorRowId } from "../../storage/row.ts"
-import { rangeOf } from "./placement-ring.ts"
+import { hashRangeOfActor } from "./placement-ring.ts"
 
 /**
  * One attempt by a client to execute a batch through one coordinator replica. For a batch of commands, the
@@ -62,7 +62,7 @@ export class InFlightBatch<Call extends SubmittedCall> extends ClientBatch<Call>
   constructor(batch: EncodedClientBatch<Call>) {
     super(batch)
     for (const call of batch.calls)
-      if (call !== undefined) this.ranges.add(rangeOf(actorRowId(call.type, call.key)))
+      if (call !== undefined) this.ranges.add(hashRangeOfActor(actorRowId(call.type, call.key)))
     this.r = batch.calls[0]?.r
     this.isLong = batch.kind === "command" && batch.calls[0]?.isLong === true
   }

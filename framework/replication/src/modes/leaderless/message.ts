@@ -12,8 +12,8 @@ import {
   type CodecValue,
   varint,
 } from "../../wire/codec.ts"
-import { Format } from "../../wire/formats.ts"
-import { attemptFields } from "./request.ts"
+import { WireFormatByte } from "../../wire/formats.ts"
+import { batchAttemptIdFields } from "./request.ts"
 
 /** Pairs of actor id and encoded update. See `update.ts`. */
 const updates = list(pair(text, bytes))
@@ -27,7 +27,7 @@ const digests = list(pair(varint, varint))
  * Messages between leaderless replicas. Sent over core NATS, so any message may be lost or delayed. A reply
  * carries its request's `token`.
  */
-export const LeaderlessPeerMessage = union(Format.LeaderlessPeer, {
+export const LeaderlessPeerMessage = union(WireFormatByte.LeaderlessPeer, {
   /**
    * Broadcast twice a second. `ahead` lists the replicas whose clocks are too far ahead of the sender's.
    * `foreign` counts the actors that the sender holds but does not own.
@@ -59,7 +59,7 @@ export const LeaderlessPeerMessage = union(Format.LeaderlessPeer, {
   Write: {
     token: varint,
     updates,
-    proposal: optional(struct({ ...attemptFields, outcomes: bytes })),
+    proposal: optional(struct({ ...batchAttemptIdFields, outcomes: bytes })),
     asksQuiet: flag,
   },
   /**

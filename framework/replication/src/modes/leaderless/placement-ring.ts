@@ -5,7 +5,7 @@ import type { QuorumRules } from "./rules.ts"
  * Actors are hashed into this many ranges, each with `BUCKETS_PER_RANGE` buckets. Clients and replicas of all
  * releases must agree on everything in this file.
  */
-export const RANGE_COUNT = 256
+export const HASH_RANGE_COUNT = 256
 export const BUCKETS_PER_RANGE = 16
 
 /** The replicas responsible for one range of actors. */
@@ -31,7 +31,7 @@ export interface HashRangeReplicas {
 export class PlacementRing {
   readonly #seeds: ReadonlyArray<readonly [ReplicaId, number]>
   readonly #rules: QuorumRules
-  readonly #routes: Array<HashRangeReplicas | undefined> = Array.from({ length: RANGE_COUNT })
+  readonly #routes: Array<HashRangeReplicas | undefined> = Array.from({ length: HASH_RANGE_COUNT })
 
   constructor(voters: ReadonlyArray<ReplicaId>, rules: QuorumRules) {
     this.#seeds = voters.toSorted().map((voter) => [voter, Number.parseInt(digest(voter).slice(0, 8), 16)])
@@ -44,7 +44,7 @@ export class PlacementRing {
 
   /** Returns the replicas that are responsible for the actor with this id. */
   routeOf(id: string): HashRangeReplicas {
-    return this.route(rangeOf(id))
+    return this.route(hashRangeOfActor(id))
   }
 
   #rank(range: number): HashRangeReplicas {
@@ -56,18 +56,18 @@ export class PlacementRing {
   }
 }
 
-export function rangeOf(id: string): number {
-  return Math.floor(bucketOf(id) / BUCKETS_PER_RANGE)
+export function hashRangeOfActor(id: string): number {
+  return Math.floor(hashBucketOfActor(id) / BUCKETS_PER_RANGE)
 }
 
 /**
  * Hashes an actor id to its bucket. Uses the fast FNV-1a hash, because every call needs it on the client and
  * on each owner.
  */
-export function bucketOf(id: string): number {
+export function hashBucketOfActor(id: string): number {
   let hash = 0x81_1c_9d_c5
   for (let i = 0; i < id.length; i++) hash = Math.imul(hash ^ id.charCodeAt(i), 0x01_00_01_93)
-  return mixBits(hash) % (RANGE_COUNT * BUCKETS_PER_RANGE)
+  return mixBits(hash) % (HASH_RANGE_COUNT * BUCKETS_PER_RANGE)
 }
 
 /** The MurmurHash3 finaliser: makes each output bit depend on all input bits. */

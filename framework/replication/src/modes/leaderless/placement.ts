@@ -23,7 +23,7 @@ interface AbsentPeers {
  * copied every write that the former owners of its ranges acknowledged. Until then, the new owner sends its
  * reads to both the former and the new owners.
  */
-export class Placement {
+export class HashRangePlacement {
   readonly roster: Roster
   readonly ring: PlacementRing
   readonly #former: PlacementRing | undefined

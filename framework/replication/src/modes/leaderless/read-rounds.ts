@@ -1,9 +1,9 @@
 import type { ReplicaId } from "@lockstep/core"
 import type { QuorumRoundResult } from "../../protocol/quorum.ts"
 import type { LeaderlessPeerMessage } from "./message.ts"
-import type { Placement } from "./placement.ts"
+import type { HashRangePlacement } from "./placement.ts"
 import type { LeaderlessReplicaState } from "./replica-state.ts"
-import { rangeOf, type HashRangeReplicas } from "./placement-ring.ts"
+import { hashRangeOfActor, type HashRangeReplicas } from "./placement-ring.ts"
 import type { RowUpdate } from "./update.ts"
 
 /**
@@ -28,7 +28,7 @@ type ReadReply = Pick<LeaderlessPeerMessage<"Rows">, "isFilled" | "rows" | "stal
 interface Round {
   readonly read: QuorumRead
   readonly token: number
-  readonly placement: Placement
+  readonly placement: HashRangePlacement
   readonly sinceMs: number
   readonly asked: Set<ReplicaId>
   readonly answered: Map<ReplicaId, ReadReply>
@@ -47,7 +47,7 @@ interface Round {
  * Runs quorum reads. The coordinator sends its row versions to the other owners and merges the newer changes
  * that they return.
  */
-export class ReadRounds {
+export class QuorumReader {
   readonly #state: LeaderlessReplicaState
   readonly #onStale: (owner: ReplicaId, ids: ReadonlyArray<string>) => void
   readonly #rounds = new Map<number, Round>()
@@ -72,7 +72,7 @@ export class ReadRounds {
       sinceMs: state.nowMs,
       asked: new Set([replica]),
       answered: new Map(state.isReady ? [[replica, { isFilled, rows: [], stale: [] }]] : []),
-      ranges: isFilled && route.owners.includes(replica) ? [] : [...new Set(ids.map(rangeOf))],
+      ranges: isFilled && route.owners.includes(replica) ? [] : [...new Set(ids.map(hashRangeOfActor))],
       observed:
         traces.length === 0 ? undefined : state.options.quorums?.begin({ kind: "read", needed, traces }),
       versions: undefined,

@@ -11,7 +11,7 @@ import {
   type CodecValue,
   varint,
 } from "../../wire/codec.ts"
-import { Format } from "../../wire/formats.ts"
+import { WireFormatByte } from "../../wire/formats.ts"
 
 /**
  * Codec for a replica's current roster and its `isFilled` flag. The flag is true once the replica has copied
@@ -22,7 +22,7 @@ const standing = struct({ roster, isFilled: flag })
 export type RosterState = CodecValue<typeof standing>
 
 /** One record of a leaderless replica's journal. */
-export const LeaderlessJournalRecord = union(Format.LeaderlessRecord, {
+export const LeaderlessJournalRecord = union(WireFormatByte.LeaderlessRecord, {
   /**
    * A journal record that replaces the stored rows of the listed actors. An actor that is listed without a
    * row is deleted from this replica. This replica deletes an actor after handing it over to the replicas
@@ -40,6 +40,6 @@ export const LeaderlessJournalRecord = union(Format.LeaderlessRecord, {
 export type LeaderlessJournalRecord = CodecValue<typeof LeaderlessJournalRecord>
 
 /** Checkpoint metadata stored alongside the rows. `root` is the digest of the rows. */
-export const LeaderlessCheckpointHeader = union(Format.LeaderlessCheckpoint, {
+export const LeaderlessCheckpointHeader = union(WireFormatByte.LeaderlessCheckpoint, {
   Header: { position: varint, standing, root: text },
 })

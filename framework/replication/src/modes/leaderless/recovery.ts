@@ -2,7 +2,7 @@ import { invariant, type ReplicaId } from "@lockstep/core"
 import type { PeerReadiness } from "./anti-entropy.ts"
 import type { RespondingReplicasInEpoch } from "./placement.ts"
 import type { LeaderlessReplicaState } from "./replica-state.ts"
-import { RANGE_COUNT } from "./placement-ring.ts"
+import { HASH_RANGE_COUNT } from "./placement-ring.ts"
 
 /**
  * Maximum time that a replica with an intact disk spends fetching missed writes before it serves. Quorum
@@ -10,14 +10,14 @@ import { RANGE_COUNT } from "./placement-ring.ts"
  */
 const WARM_UP_MS = 10_000
 
-const ALL_RANGES = Array.from({ length: RANGE_COUNT }, (_, range) => range)
+const ALL_RANGES = Array.from({ length: HASH_RANGE_COUNT }, (_, range) => range)
 
 /**
  * Decides when a replica is ready to serve clients, and when the replica has copied all data of its newly
  * assigned hash ranges (`isFilled`). Both decisions depend on which peers the replica has completed an
  * anti-entropy pass with.
  */
-export class Recovery {
+export class ReplicaRecovery {
   readonly #state: LeaderlessReplicaState
   readonly #compared: ReadonlyMap<ReplicaId, PeerReadiness>
   readonly #onProgress: () => void

@@ -1,5 +1,5 @@
 import type { ClientId, ReplicaId } from "@lockstep/core"
-import type { AttemptId, LeaderlessRequest } from "./request.ts"
+import type { BatchAttemptId, LeaderlessRequest } from "./request.ts"
 import type { ActorRow } from "./row.ts"
 
 /**
@@ -113,13 +113,13 @@ export class ReplicaSessions {
    * - `"over"`: the client has reported that the attempt is finished.
    * - `"new"`: this replica has not seen the attempt before.
    */
-  find({ client, session: name, attempt }: AttemptId): BatchAttemptState | "new" | "over" | "stranger" {
+  find({ client, session: name, attempt }: BatchAttemptId): BatchAttemptState | "new" | "over" | "stranger" {
     const session = this.#sessions.get(client)
     if (session?.name !== name) return "stranger"
     return session.attempts.get(attempt) ?? (isOver(session, attempt) ? "over" : "new")
   }
 
-  set({ client, session: name, attempt: number }: AttemptId, attempt: BatchAttemptState): void {
+  set({ client, session: name, attempt: number }: BatchAttemptId, attempt: BatchAttemptState): void {
     const session = this.#sessions.get(client)
     if (session?.name !== name) return
     const before = session.attempts.get(number)

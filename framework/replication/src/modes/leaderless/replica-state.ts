@@ -6,7 +6,7 @@ import { ReplicaStore } from "./store.ts"
 import type { LeaderlessLimits } from "./limits.ts"
 import { LeaderlessPeerMessage } from "./message.ts"
 import { PeerLiveness } from "./peer-liveness.ts"
-import { Placement } from "./placement.ts"
+import { HashRangePlacement } from "./placement.ts"
 import { LeaderlessReply } from "./request.ts"
 import type { HashRangeReplicas } from "./placement-ring.ts"
 import type { QuorumRules } from "./rules.ts"
@@ -35,7 +35,7 @@ export class LeaderlessReplicaState {
    * and `isFilled` only after the new values are on disk. Once the replica has replied under one membership
    * version, even a restart cannot take it back to an older version.
    */
-  placement: Placement
+  placement: HashRangePlacement
   isFilled: boolean
   /** True if the replica coordinates calls and counts towards read quorums. Never true while `isLost`. */
   isReady = false
@@ -71,7 +71,7 @@ export class LeaderlessReplicaState {
     this.store = new ReplicaStore(options, (output) => this.emit(output))
     this.isLost = options.disk === "lost" || this.store.hasGap
     const { roster, isFilled } = this.store.rosterState
-    this.placement = new Placement(roster, rules)
+    this.placement = new HashRangePlacement(roster, rules)
     this.isFilled = isFilled || roster.previous === undefined
   }
 

@@ -15,13 +15,13 @@ import {
   handlePeerReadRequest,
   handlePeerWriteRequest,
 } from "./owner.ts"
-import { Placement } from "./placement.ts"
-import { ReadRounds } from "./read-rounds.ts"
-import { Recovery } from "./recovery.ts"
+import { HashRangePlacement } from "./placement.ts"
+import { QuorumReader } from "./read-rounds.ts"
+import { ReplicaRecovery } from "./recovery.ts"
 import { LeaderlessReplicaState } from "./replica-state.ts"
 import { LeaderlessRequest } from "./request.ts"
 import type { QuorumRules } from "./rules.ts"
-import { WriteRounds } from "./write-rounds.ts"
+import { QuorumWriter } from "./write-rounds.ts"
 import type { LeaderlessReplicaOptions } from "./options.ts"
 
 const HEARTBEAT_MS = 500
@@ -32,11 +32,11 @@ const CLOCK_AHEAD = "has a clock that is ahead of the other replicas' clocks by 
  */
 export class LeaderlessReplica implements ReplicaProtocol {
   readonly #state: LeaderlessReplicaState
-  readonly #reads: ReadRounds
-  readonly #writes: WriteRounds
+  readonly #reads: QuorumReader
+  readonly #writes: QuorumWriter
   readonly #handoff: HintedHandoff
   readonly #antiEntropy: AntiEntropy
-  readonly #recovery: Recovery
+  readonly #recovery: ReplicaRecovery
   readonly #coordinator: Coordinator
   readonly #initial: ReplicaStatus
   /** Peers whose clocks are too far ahead of this replica's. */
@@ -54,11 +54,11 @@ export class LeaderlessReplica implements ReplicaProtocol {
     limits: LeaderlessLimits = DEFAULT_LEADERLESS_LIMITS,
   ) {
     const state = (this.#state = new LeaderlessReplicaState(options, rules, limits))
-    this.#reads = new ReadRounds(state, (owner, ids) => this.#handoff.hint(owner, ids, "read"))
-    this.#writes = new WriteRounds(state, (owner, ids) => this.#handoff.hint(owner, ids, "hint"))
+    this.#reads = new QuorumReader(state, (owner, ids) => this.#handoff.hint(owner, ids, "read"))
+    this.#writes = new QuorumWriter(state, (owner, ids) => this.#handoff.hint(owner, ids, "hint"))
     this.#handoff = new HintedHandoff(state, this.#writes)
     this.#antiEntropy = new AntiEntropy(state, () => this.#recovery.check())
-    this.#recovery = new Recovery(state, this.#antiEntropy.compared, () => this.#sendHeartbeat())
+    this.#recovery = new ReplicaRecovery(state, this.#antiEntropy.compared, () => this.#sendHeartbeat())
     this.#coordinator = new Coordinator(state, this.#reads, this.#writes)
     this.#initial = initialStatus(options)
     this.#adoptRoster(options.roster)
@@ -261,7 +261,7 @@ export class LeaderlessReplica implements ReplicaProtocol {
     if (roster.epoch <= state.store.rosterState.roster.epoch) return
     state.store.recordRosterState({ roster, isFilled: false })
     state.store.whenSynced(() => {
-      state.placement = new Placement(roster, state.rules)
+      state.placement = new HashRangePlacement(roster, state.rules)
       state.isFilled = false
       this.#antiEntropy.restart()
       this.#handoff.handleRosterChange()

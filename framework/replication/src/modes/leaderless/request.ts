@@ -12,14 +12,14 @@ import {
   type CodecValue,
   varint,
 } from "../../wire/codec.ts"
-import { Format } from "../../wire/formats.ts"
+import { WireFormatByte } from "../../wire/formats.ts"
 
 /**
  * Fields that identify one attempt to execute a batch, within the client's session at the receiving replica.
  */
-export const attemptFields = { client, session: text, attempt: varint }
+export const batchAttemptIdFields = { client, session: text, attempt: varint }
 
-export interface AttemptId {
+export interface BatchAttemptId {
   readonly client: ClientId
   readonly session: string
   readonly attempt: number
@@ -28,7 +28,7 @@ export interface AttemptId {
 /**
  * Requests from clients to leaderless replicas. Sent over core NATS, so any request may be lost or delayed.
  */
-export const LeaderlessRequest = union(Format.LeaderlessCall, {
+export const LeaderlessRequest = union(WireFormatByte.LeaderlessCall, {
   /**
    * Checks that the replica is alive. Also tells the replica which batch attempts it may forget: all attempts
    * with a number lower than `probe`, except those listed in `open`.
@@ -43,7 +43,7 @@ export const LeaderlessRequest = union(Format.LeaderlessCall, {
    * requirement by resending the request with an empty list.
    */
   Execute: {
-    ...attemptFields,
+    ...batchAttemptIdFields,
     copy: varint,
     r: varint,
     writesBack: flag,
@@ -56,7 +56,7 @@ export const LeaderlessRequest = union(Format.LeaderlessCall, {
    * yet, the witness promises never to accept it. Otherwise it is too late to cancel, and the witness
    * replicates the write to a quorum.
    */
-  Fence: attemptFields,
+  Fence: batchAttemptIdFields,
 })
 
 export type LeaderlessRequest<Tag = string> = Extract<
@@ -65,7 +65,7 @@ export type LeaderlessRequest<Tag = string> = Extract<
 >
 
 /** Replies from leaderless replicas to clients. */
-export const LeaderlessReply = union(Format.LeaderlessCall, {
+export const LeaderlessReply = union(WireFormatByte.LeaderlessCall, {
   /** Reply to `Probe`. `serves` is true if the replica is willing to coordinate calls. */
   Here: { probe: varint, session: text, serves: flag, roster },
   /** The attempt completed. Its outcomes are attached to the message. */

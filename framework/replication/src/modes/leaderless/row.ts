@@ -2,7 +2,7 @@ import type { ActorToExecute } from "@lockstep/actor"
 import { invariant } from "@lockstep/core"
 import { CrdtDocument } from "../../crdt/document.ts"
 import { VersionVector, type WriterId } from "../../crdt/version.ts"
-import type { ActorName } from "../../replica/prepared-batch.ts"
+import type { BatchActorRef } from "../../replica/prepared-batch.ts"
 import { canApplyDelta, deltasBetween, dotOfDelta, appendDelta, type DeltaHistory } from "./delta-history.ts"
 import {
   type RowDelta,
@@ -115,7 +115,7 @@ export class Row {
    * Returns a snapshot of the actor on which a batch can be executed. The snapshot has its own copy of the
    * CRDT document, so the execution cannot modify this row.
    */
-  forExecution(name: ActorName): ActorToExecute {
+  forExecution(name: BatchActorRef): ActorToExecute {
     return new ActorSnapshot(name, this, this.#decoded.document.copy())
   }
 
@@ -243,7 +243,7 @@ class ActorSnapshot implements ActorToExecute {
   readonly decoded: CrdtDocument
   readonly #row: Row
 
-  constructor({ type, key, id }: ActorName, row: Row, decoded: CrdtDocument) {
+  constructor({ type, key, id }: BatchActorRef, row: Row, decoded: CrdtDocument) {
     this.type = type
     this.key = key
     this.id = id

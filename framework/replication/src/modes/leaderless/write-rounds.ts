@@ -2,7 +2,7 @@ import { invariant, type ReplicaId } from "@lockstep/core"
 import type { QuorumRoundResult } from "../../protocol/quorum.ts"
 import type { LeaderlessPeerMessage } from "./message.ts"
 import type { LeaderlessReplicaState } from "./replica-state.ts"
-import type { AttemptId } from "./request.ts"
+import type { BatchAttemptId } from "./request.ts"
 import type { HashRangeReplicas } from "./placement-ring.ts"
 import type { ActorRow } from "./row.ts"
 import { type RowUpdate, decodeVersionOfUpdate } from "./update.ts"
@@ -57,7 +57,7 @@ export interface QuorumWrite {
  * therefore cancel the write without reaching the coordinator: once every witness has promised to reject the
  * write, the write can never take effect.
  */
-interface Proposal extends Omit<AttemptId, "session"> {
+interface Proposal extends Omit<BatchAttemptId, "session"> {
   readonly outcomes: Uint8Array
   /**
    * Maps each witness (a replica that may accept the write first) to the name of the client's session at that
@@ -85,7 +85,7 @@ interface Round {
 }
 
 /** Runs quorum writes: sends rows to their owners, retries, and reports the owners that missed them. */
-export class WriteRounds {
+export class QuorumWriter {
   readonly #state: LeaderlessReplicaState
   readonly #onMissed: (owner: ReplicaId, ids: ReadonlyArray<string>) => void
   readonly #rounds = new Map<number, Round>()

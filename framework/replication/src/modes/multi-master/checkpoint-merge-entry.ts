@@ -9,7 +9,7 @@ import {
   varint,
   versionedStruct,
 } from "../../wire/codec.ts"
-import { Format } from "../../wire/formats.ts"
+import { WireFormatByte } from "../../wire/formats.ts"
 import { type CausalHistory, causalHistoryCodec } from "./causal-history.ts"
 
 /**
@@ -26,7 +26,7 @@ export interface CheckpointMergeEntry {
   readonly rows: ReadonlyArray<readonly [id: string, bytes: Uint8Array]>
 }
 
-const codec = versionedStruct(Format.MultiMasterJoinEntry, "join entry", {
+const codec = versionedStruct(WireFormatByte.MultiMasterJoinEntry, "join entry", {
   position: withValidation(
     varint,
     (position) => position > 0,
@@ -46,5 +46,5 @@ export function encodeCheckpointMergeEntry(entry: CheckpointMergeEntry): Buffer 
  * entry is an ordinary record. Throws `Malformed` if the bytes are invalid.
  */
 export function decodeCheckpointMergeEntry(bytes: Uint8Array): CheckpointMergeEntry | undefined {
-  return bytes[0] === Format.MultiMasterJoinEntry ? decode(codec, bytes) : undefined
+  return bytes[0] === WireFormatByte.MultiMasterJoinEntry ? decode(codec, bytes) : undefined
 }

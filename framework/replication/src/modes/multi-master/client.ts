@@ -8,7 +8,7 @@ import {
 } from "@lockstep/core"
 import { ReplyCounts } from "../../client/reply-counts.ts"
 import { backoffMs } from "../../client/backoff.ts"
-import { receiveReply, type ReplyMessage } from "../../client/replies.ts"
+import { decodeAndHandleReply, type ReplyMessage } from "../../client/replies.ts"
 import { ClientSession } from "../../client/client-session.ts"
 import type { VersionVector } from "../../crdt/version.ts"
 import type {
@@ -191,7 +191,7 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
 
   #handleReply({ from, bytes, server = "", nowMs }: ClientInput<Call> & { readonly _tag: "Reply" }): void {
     this.#selector.server = server
-    const isValid = receiveReply({ from, bytes }, decodeReply, (reply, message) => {
+    const isValid = decodeAndHandleReply({ from, bytes }, decodeReply, (reply, message) => {
       if (reply._tag === "Here") this.#updateDurable(message.replica, reply)
       this.#handleBatchReply(reply, message, nowMs)
       if (this.#selector.handleReply(message.replica, reply, nowMs)) this.#resendInFlight(nowMs)

@@ -1,7 +1,7 @@
 import type { ActorToExecute } from "@lockstep/actor"
 import { ApproximateLruCache } from "@lockstep/core"
 import { CrdtDocument } from "../../crdt/document.ts"
-import type { ActorName } from "../../replica/prepared-batch.ts"
+import type { BatchActorRef } from "../../replica/prepared-batch.ts"
 
 /** Estimated memory per cached actor, in addition to its encoded row. */
 const OVERHEAD_BYTES = 512
@@ -76,7 +76,7 @@ export class DocumentCache {
   /**
    * Returns a copy of the actor's current state, which an execution can modify without affecting the cache.
    */
-  copyForExecution(name: ActorName): ActorToExecute {
+  copyForExecution(name: BatchActorRef): ActorToExecute {
     return new DecodedActor(name, this.read(name.id).copy())
   }
 
@@ -149,7 +149,7 @@ class DecodedActor implements ActorToExecute {
   readonly id: string
   readonly decoded: CrdtDocument
 
-  constructor({ type, key, id }: ActorName, decoded: CrdtDocument) {
+  constructor({ type, key, id }: BatchActorRef, decoded: CrdtDocument) {
     this.type = type
     this.key = key
     this.id = id

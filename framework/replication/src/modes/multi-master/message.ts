@@ -15,7 +15,7 @@ import {
   varint,
   versionVector,
 } from "../../wire/codec.ts"
-import { Format } from "../../wire/formats.ts"
+import { WireFormatByte } from "../../wire/formats.ts"
 
 // Messages between multi-master replicas. They travel over core NATS, so any of them may be lost or delayed.
 
@@ -30,7 +30,7 @@ const incarnations: Codec<ReadonlyMap<ReplicaId, IncarnationId>> = mapCodec(list
   fromWire: (entries) => new Map(entries),
 })
 
-const PeerMessage = union(Format.MultiMasterPeer, {
+const PeerMessage = union(WireFormatByte.MultiMasterPeer, {
   /** Carries records in causal order. */
   Records: {
     run: text,
@@ -95,5 +95,5 @@ export function encodeMessage(message: PeerMessage): Buffer {
  * `Malformed` if the message is invalid.
  */
 export function decodeMessage(encoded: Uint8Array): PeerMessage | undefined {
-  return encoded[0] === Format.MultiMasterPeer ? decode(PeerMessage, encoded) : undefined
+  return encoded[0] === WireFormatByte.MultiMasterPeer ? decode(PeerMessage, encoded) : undefined
 }

@@ -18,7 +18,7 @@ const CATCH_UP_MS = 30_000
  * replica's new process and reports which records that voter has. Then the replica fetches and persists all
  * the reported records.
  */
-export class Readiness {
+export class ReplicaReadinessTracker {
   /** The error message while journal writes are failing. */
   journalError: string | undefined
   /** Time at which shutdown was requested. */

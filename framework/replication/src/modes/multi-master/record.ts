@@ -18,7 +18,7 @@ import {
   versionVector,
   writerId,
 } from "../../wire/codec.ts"
-import { Format } from "../../wire/formats.ts"
+import { WireFormatByte } from "../../wire/formats.ts"
 import type { IncarnationId } from "./message.ts"
 
 /**
@@ -56,7 +56,7 @@ export interface EncodedRecord {
   readonly bytes: Buffer
 }
 
-const codec = versionedStruct(Format.MultiMasterRecord, "record", {
+const codec = versionedStruct(WireFormatByte.MultiMasterRecord, "record", {
   dot: struct({ writer: writerId, seq: varint }),
   /**
    * The record's hybrid logical clock timestamp. The writer id of the timestamp is not encoded here, because

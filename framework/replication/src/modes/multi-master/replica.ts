@@ -7,12 +7,12 @@ import { initialStatus, type PeerLag, type ReplicaStatus } from "../../protocol/
 import { CheckpointFetch } from "./checkpoint-fetch.ts"
 import { CausalBuffer } from "./causal-buffer.ts"
 import { RequestExecutor } from "./request-executor.ts"
-import { WriterIdentity, writerIdBelongsToReplica, replicaIdOfWriterId } from "./writer-identity.ts"
+import { WriterIdSelector, writerIdBelongsToReplica, replicaIdOfWriterId } from "./writer-identity.ts"
 import { StoreDamaged } from "../../storage/store-damaged.ts"
 import { ReplicaStore, type OverwrittenField } from "./store.ts"
 import { decodeMessage, encodeMessage, type PeerMessage } from "./message.ts"
 import { PeerTracker } from "./peer-tracker.ts"
-import { Readiness } from "./readiness.ts"
+import { ReplicaReadinessTracker } from "./readiness.ts"
 import { decodeRecord, type EncodedRecord } from "./record.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { decodeRequest, encodeReply } from "./request.ts"
@@ -43,11 +43,11 @@ export class MultiMasterReplica implements ReplicaProtocol {
   readonly #options: MultiMasterReplicaOptions
   readonly #state: ReplicaState
   readonly #store: ReplicaStore
-  readonly #identity: WriterIdentity
+  readonly #identity: WriterIdSelector
   readonly #clock: HybridClock
   readonly #executor: RequestExecutor
   readonly #peers: PeerTracker
-  readonly #readiness: Readiness
+  readonly #readiness: ReplicaReadinessTracker
   readonly #causalBuffer: CausalBuffer
   /**
    * The writers whose clocks are too far ahead and for which this replica has already emitted a `clock-ahead`
@@ -88,9 +88,9 @@ export class MultiMasterReplica implements ReplicaProtocol {
     for (const written of this.#store.unappliedRecords) this.#causalBuffer.add(written)
     const former = this.#store.writer
     const peers = (): ReadonlyArray<ReplicaId> => this.#peers.participants(this.#state.nowMs)
-    this.#identity = new WriterIdentity({ replica, incarnation, former, peers })
+    this.#identity = new WriterIdSelector({ replica, incarnation, former, peers })
     this.#peers = new PeerTracker(replica, this.#identity.run, roster)
-    this.#readiness = new Readiness(options, this.#peers, this.#store)
+    this.#readiness = new ReplicaReadinessTracker(options, this.#peers, this.#store)
     this.#clock = new HybridClock(former ?? WriterId(replica, this.#identity.run), conflicts)
     if (this.#store.ms > 0) this.#clock.observe({ ms: this.#store.ms + 1, count: 0 })
     this.#state = {

@@ -11,13 +11,13 @@ import {
   type CodecValue,
   varint,
 } from "../../wire/codec.ts"
-import { Format } from "../../wire/formats.ts"
+import { WireFormatByte } from "../../wire/formats.ts"
 import { causalHistoryCodec } from "./causal-history.ts"
 
 // Requests from clients to multi-master replicas, and their replies. They travel over core NATS, so any of
 // them may be lost.
 
-const ClientRequest = union(Format.MultiMasterCall, {
+const ClientRequest = union(WireFormatByte.MultiMasterCall, {
   /**
    * Asks for a batch to be executed at most once. `replica` and `run` (an incarnation id) name the only
    * replica process that may execute the batch. Any other recipient only reports whether it has a record of
@@ -47,7 +47,7 @@ export type ExecuteRequest = Extract<ClientRequest, { readonly _tag: "Execute" }
  * A replica's reply to a client. `run` is the replica's incarnation. `number` identifies the batch by the
  * sequence number of its first command.
  */
-const Reply = union(Format.MultiMasterCall, {
+const Reply = union(WireFormatByte.MultiMasterCall, {
   /**
    * The batch was executed, and its results accompany this reply. `seen` identifies the writes that were on
    * the replica's disk when the replica sent the reply.

@@ -10,7 +10,7 @@ import {
   versionVector,
   writerId,
 } from "../../wire/codec.ts"
-import { Format } from "../../wire/formats.ts"
+import { WireFormatByte } from "../../wire/formats.ts"
 import { type CausalHistory, causalHistoryCodec } from "./causal-history.ts"
 
 /** The header of a multi-master checkpoint: everything except the rows. */
@@ -45,8 +45,11 @@ const fields = {
   writer: optional(writerId),
   ms: varint,
 }
-const withoutRoot = versionedStruct(Format.MultiMasterCheckpoint, "checkpoint", fields)
-const withRoot = versionedStruct(Format.MultiMasterCheckpoint, "checkpoint", { ...fields, root: hexDigest })
+const withoutRoot = versionedStruct(WireFormatByte.MultiMasterCheckpoint, "checkpoint", fields)
+const withRoot = versionedStruct(WireFormatByte.MultiMasterCheckpoint, "checkpoint", {
+  ...fields,
+  root: hexDigest,
+})
 
 /**
  * Encodes a checkpoint header before the root digest of its rows is known. Returns a function that completes

@@ -20,7 +20,7 @@ import { CrdtDocument, type OverwrittenAssignment } from "../../crdt/document.ts
 import { VersionVector, type WriterId } from "../../crdt/version.ts"
 import type { ReplicaOptions, ReplicaOutput } from "../../protocol/mode.ts"
 import { actorRowIdPrefix, isActorRowId, sessionRowId, parseSessionRowId } from "../../storage/row.ts"
-import type { ActorName } from "../../replica/prepared-batch.ts"
+import type { BatchActorRef } from "../../replica/prepared-batch.ts"
 import { StoreDamaged } from "../../storage/store-damaged.ts"
 import { DocumentCache } from "./document-cache.ts"
 import { isCausallyReady } from "./causal-buffer.ts"
@@ -207,7 +207,7 @@ export class ReplicaStore {
    * Returns a copy of the actor's current state for an execution. Throws {@link StoreDamaged} if its row is
    * corrupt.
    */
-  copyForExecution(name: ActorName): ActorToExecute {
+  copyForExecution(name: BatchActorRef): ActorToExecute {
     return this.#documents.copyForExecution(name)
   }
 

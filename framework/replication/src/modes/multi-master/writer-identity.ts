@@ -22,7 +22,7 @@ type Seen = PeerMessage & { readonly _tag: "Seen" }
  * restart, and no peer holds a record that this replica created and then lost. Otherwise the replica takes a
  * new id.
  */
-export class WriterIdentity {
+export class WriterIdSelector {
   readonly run: IncarnationId
   readonly #replica: ReplicaId
   /**

@@ -10,7 +10,7 @@ import {
 } from "@lockstep/core"
 import { ReplyCounts } from "../../client/reply-counts.ts"
 import { backoffMs } from "../../client/backoff.ts"
-import { receiveReply, type ReplyMessage } from "../../client/replies.ts"
+import { decodeAndHandleReply, type ReplyMessage } from "../../client/replies.ts"
 import { ClientSession } from "../../client/client-session.ts"
 import type {
   ClientCounts,
@@ -25,7 +25,7 @@ import { InFlightBatch } from "./in-flight-batch.ts"
 import { decodeReply, encodeRequest, type Reply } from "./request.ts"
 import {
   OUTCOME_UNKNOWN_ADVICE,
-  RETRY_SUPERSEDED_MESSAGE,
+  SUPERSEDED_BY_NEWER_RETRY_MESSAGE,
   NO_RECORD_OF_COMMAND_MESSAGE,
 } from "./outcome-unknown.ts"
 
@@ -175,7 +175,7 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
   }
 
   #handleReply(from: string, bytes: Uint8Array, nowMs: number): void {
-    const isValid = receiveReply({ from, bytes }, decodeReply, (reply, message) => {
+    const isValid = decodeAndHandleReply({ from, bytes }, decodeReply, (reply, message) => {
       this.#updatePrimary(reply, message.replica, nowMs)
       this.#handleBatchReply(reply, message, nowMs)
     })
@@ -318,7 +318,12 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
    * the batch again if the primary has no record of an earlier execution.
    */
   #retry(number: number, call: Call, nowMs: number): void {
-    const pending = this.#session.retry(number, call, nowMs, this.#outcomeUnknown(RETRY_SUPERSEDED_MESSAGE))
+    const pending = this.#session.retry(
+      number,
+      call,
+      nowMs,
+      this.#outcomeUnknown(SUPERSEDED_BY_NEWER_RETRY_MESSAGE),
+    )
     if (pending === undefined) return
     pending.resetForRetry()
     this.#send(pending, nowMs)

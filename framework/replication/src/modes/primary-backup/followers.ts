@@ -22,7 +22,7 @@ const RESEND_MS_PER_BYTE = 1e-4
 const TIMEOUTS_BEFORE_FORGET = 10
 
 /** The primary's view of one backup. */
-export interface Follower {
+export interface BackupProgress {
   readonly identity: Incarnation
   /**
    * The position of the last record that the backup has confirmed as persisted. Only records that match the
@@ -64,10 +64,10 @@ export interface Follower {
 }
 
 /** Tracks each backup's progress for the primary, and ships records to the backups. */
-export class Followers {
+export class BackupProgressTracker {
   readonly #state: ReplicaState
   readonly #term: number
-  readonly #followers = new Map<ReplicaId, Follower>()
+  readonly #followers = new Map<ReplicaId, BackupProgress>()
   readonly #shipments: RecordReplicationTracer
 
   constructor(state: ReplicaState, term: number) {
@@ -86,7 +86,7 @@ export class Followers {
     }
   }
 
-  get all(): Iterable<Follower> {
+  get all(): Iterable<BackupProgress> {
     return this.#followers.values()
   }
 
@@ -94,7 +94,7 @@ export class Followers {
    * Returns the primary's state for the given backup. Returns undefined if the backup is unknown, or if the
    * state belongs to a different incarnation (process) of that replica.
    */
-  get(identity: Incarnation): Follower | undefined {
+  get(identity: Incarnation): BackupProgress | undefined {
     const follower = this.#followers.get(identity.replica)
     return follower?.identity.incarnation === identity.incarnation ? follower : undefined
   }
@@ -228,7 +228,7 @@ export class Followers {
         })
   }
 
-  #send(follower: Follower, records: ReadonlyArray<Buffer>, committed: number, fresh: boolean): void {
+  #send(follower: BackupProgress, records: ReadonlyArray<Buffer>, committed: number, fresh: boolean): void {
     const bytes = this.#encodeReplicateRecordsMessage(follower, records, committed, fresh)
     follower.sent += records.length
     if (records.length > 0) {
@@ -240,7 +240,7 @@ export class Followers {
   }
 
   #encodeReplicateRecordsMessage(
-    follower: Follower | undefined,
+    follower: BackupProgress | undefined,
     records: ReadonlyArray<Buffer>,
     committed: number,
     fresh: boolean,
@@ -265,7 +265,7 @@ export class Followers {
 }
 
 /** Removes the messages up to `position` from the follower's in-flight list. */
-function releaseInFlight(follower: Follower, position: number): void {
+function releaseInFlight(follower: BackupProgress, position: number): void {
   const { inFlight } = follower
   const left = inFlight.findIndex(({ last }) => last > position)
   for (const { bytes } of inFlight.splice(0, left < 0 ? inFlight.length : left))
@@ -276,7 +276,7 @@ function releaseInFlight(follower: Follower, position: number): void {
  * Returns the position of the last record from this primary that a backup has persisted. Returns 0 if the
  * backup is unknown, or has not yet reconciled its records with the primary's.
  */
-export function durablePositionOf(follower: Follower | undefined): number {
+export function durablePositionOf(follower: BackupProgress | undefined): number {
   return follower?.isAligned === true ? follower.acknowledgedPosition : 0
 }
 

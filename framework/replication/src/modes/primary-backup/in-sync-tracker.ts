@@ -1,4 +1,4 @@
-import { acknowledgedPosition, type Followers, durablePositionOf } from "./followers.ts"
+import { acknowledgedPosition, type BackupProgressTracker, durablePositionOf } from "./followers.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { isSameIncarnation, type TermState } from "./term-tracker.ts"
 import type { Incarnation } from "./term-entry.ts"
@@ -10,7 +10,7 @@ import type { Incarnation } from "./term-entry.ts"
  */
 export class InSyncTracker {
   readonly #state: ReplicaState
-  readonly #followers: Followers
+  readonly #followers: BackupProgressTracker
   /** The time at which this replica became the primary. A backup's timeout never starts before this time. */
   readonly #sinceMs: number
   /**
@@ -19,7 +19,7 @@ export class InSyncTracker {
    */
   #proposedLogBelow = 0
 
-  constructor(state: ReplicaState, followers: Followers) {
+  constructor(state: ReplicaState, followers: BackupProgressTracker) {
     this.#state = state
     this.#followers = followers
     this.#sinceMs = state.nowMs

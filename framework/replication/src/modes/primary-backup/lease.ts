@@ -1,5 +1,5 @@
 import type { ReplicaId } from "@lockstep/core"
-import { acknowledgedPosition, type Followers, durablePositionOf } from "./followers.ts"
+import { acknowledgedPosition, type BackupProgressTracker, durablePositionOf } from "./followers.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { InSyncTracker } from "./in-sync-tracker.ts"
 import type { TermState } from "./term-tracker.ts"
@@ -36,7 +36,7 @@ interface Proposal extends Pick<TermState, "inSync" | "acknowledgements" | "hori
  */
 export class Lease {
   readonly #state: ReplicaState
-  readonly #followers: Followers
+  readonly #followers: BackupProgressTracker
   readonly #inSync: InSyncTracker
   #proposals: Array<Proposal> = []
   #number = 0
@@ -70,7 +70,7 @@ export class Lease {
    */
   executing = 0
 
-  constructor(state: ReplicaState, followers: Followers) {
+  constructor(state: ReplicaState, followers: BackupProgressTracker) {
     this.#state = state
     this.#followers = followers
     this.#inSync = new InSyncTracker(state, followers)

@@ -13,7 +13,7 @@ import {
   type CodecValue,
   varint,
 } from "../../wire/codec.ts"
-import { Format } from "../../wire/formats.ts"
+import { WireFormatByte } from "../../wire/formats.ts"
 
 // Messages between primary-backup replicas. They travel over core NATS, so any of them may be lost or
 // delayed.
@@ -31,7 +31,7 @@ export const termPositionRangesCodec: Codec<ReadonlyArray<TermPositionRange>> = 
   struct({ term: varint, last: varint }),
 )
 
-const PeerMessage = union(Format.PrimaryBackupPeer, {
+const PeerMessage = union(WireFormatByte.PrimaryBackupPeer, {
   /** Carries the next records from the primary to a backup. Without records, it is a heartbeat. */
   Ship: {
     /**
@@ -123,7 +123,9 @@ export type CheckpointOffer = Extract<PeerMessage, { readonly _tag: "Offer" }>
  * `Malformed` if the message is empty or invalid.
  */
 export function decodeMessage(bytes: Uint8Array): PeerMessage | undefined {
-  return bytes.length > 0 && bytes[0] !== Format.PrimaryBackupPeer ? undefined : decode(PeerMessage, bytes)
+  return bytes.length > 0 && bytes[0] !== WireFormatByte.PrimaryBackupPeer
+    ? undefined
+    : decode(PeerMessage, bytes)
 }
 
 export function encodeReplicateRecordsMessage(ship: Omit<ReplicateRecordsMessage, "_tag">): Buffer {

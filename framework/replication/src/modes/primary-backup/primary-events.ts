@@ -1,20 +1,20 @@
 import type { InSyncRemovalReason } from "../../protocol/term.ts"
-import type { Followers } from "./followers.ts"
+import type { BackupProgressTracker } from "./followers.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { isSameIncarnation } from "./term-tracker.ts"
-import { type PromotionToPrimary, termReport } from "./term-report.ts"
+import { type PromotionToPrimary, summarizeCurrentTerm } from "./term-report.ts"
 import type { Incarnation } from "./term-entry.ts"
 
 /** Emits a primary's events for operators: changes of the in-sync set, and the start of service. */
-export class PrimaryEvents {
+export class PrimaryEventReporter {
   readonly #state: ReplicaState
-  readonly #followers: Followers
+  readonly #followers: BackupProgressTracker
   readonly #accession: PromotionToPrimary
   /** The in-sync set at the time of the last `in-sync` event, used to detect changes. */
   #inSync: ReadonlyArray<Incarnation>
   #hasServed = false
 
-  constructor(state: ReplicaState, followers: Followers, accession: PromotionToPrimary) {
+  constructor(state: ReplicaState, followers: BackupProgressTracker, accession: PromotionToPrimary) {
     this.#state = state
     this.#followers = followers
     this.#accession = accession
@@ -33,7 +33,7 @@ export class PrimaryEvents {
     if (joined.length === 0 && left.length === 0) return
     this.#inSync = now
     for (const { life: identity, reason } of left) this.#followers.left(identity, reason)
-    const { inSync, acknowledgements, degraded } = termReport(this.#state)
+    const { inSync, acknowledgements, degraded } = summarizeCurrentTerm(this.#state)
     this.#state.emit({
       _tag: "Report",
       event: {

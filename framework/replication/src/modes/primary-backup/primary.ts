@@ -8,10 +8,10 @@ import {
   SessionId,
 } from "@lockstep/core"
 import type { InSyncRemovalReason } from "../../protocol/term.ts"
-import { Followers } from "./followers.ts"
+import { BackupProgressTracker } from "./followers.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import type { Acknowledgement } from "./message.ts"
-import { PrimaryEvents } from "./primary-events.ts"
+import { PrimaryEventReporter } from "./primary-events.ts"
 import type { PromotionToPrimary } from "./term-report.ts"
 import { encodeRecord, type JournalRecord, batchKeyOfRecord } from "./record.ts"
 import { createBatchResultReply, sendReply } from "./reply.ts"
@@ -20,11 +20,11 @@ import { Lease } from "./lease.ts"
 import {
   REFUSAL_DEADLINE_EXPIRED_IN_QUEUE,
   PRIMARY_BUSY,
-  NOT_STARTED_BY_DEADLINE,
+  REFUSAL_NOT_STARTED_BY_DEADLINE,
   type BatchRefusal,
   RefusedBatches,
   ALREADY_REFUSED,
-  QUERY_EXCEEDS_DEADLINE,
+  REFUSAL_QUERY_EXCEEDS_DEADLINE,
 } from "./refusals.ts"
 import { ActorLocks } from "../../replica/actor-locks.ts"
 import {
@@ -71,9 +71,9 @@ interface PendingRead {
 export class Primary {
   readonly term: number
   readonly #state: ReplicaState
-  readonly #followers: Followers
+  readonly #followers: BackupProgressTracker
   readonly #lease: Lease
-  readonly #events: PrimaryEvents
+  readonly #events: PrimaryEventReporter
   readonly #locks = new ActorLocks()
   readonly #sinceMs: number
   /** Completion callbacks of running executions, by token. */
@@ -99,9 +99,9 @@ export class Primary {
     )
     this.#state = state
     this.term = state.terms.current.term
-    this.#followers = new Followers(state, this.term)
+    this.#followers = new BackupProgressTracker(state, this.term)
     this.#lease = new Lease(state, this.#followers)
-    this.#events = new PrimaryEvents(state, this.#followers, accession)
+    this.#events = new PrimaryEventReporter(state, this.#followers, accession)
     this.#sinceMs = state.nowMs
     const { history } = state.store
     // the log shows that these records are committed
@@ -289,7 +289,7 @@ export class Primary {
   #withdraw(batch: Batch): void {
     const { client, session, number } = batch
     const key = batchKeyOf(batch)
-    if (this.#reading.has(key)) return this.#refuse(client, number, QUERY_EXCEEDS_DEADLINE)
+    if (this.#reading.has(key)) return this.#refuse(client, number, REFUSAL_QUERY_EXCEEDS_DEADLINE)
     const leave = this.#waiting.get(key)
     // the batch has started, even if a duplicate is held, so its reply will follow
     if (leave === undefined && this.#inFlight.has(key)) return
@@ -302,7 +302,7 @@ export class Primary {
     this.#refuse(
       client,
       number,
-      leave === undefined ? NOT_STARTED_BY_DEADLINE : REFUSAL_DEADLINE_EXPIRED_IN_QUEUE,
+      leave === undefined ? REFUSAL_NOT_STARTED_BY_DEADLINE : REFUSAL_DEADLINE_EXPIRED_IN_QUEUE,
     )
     leave?.()
   }

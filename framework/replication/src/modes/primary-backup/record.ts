@@ -13,7 +13,7 @@ import {
   varint,
   versionedStruct,
 } from "../../wire/codec.ts"
-import { Format } from "../../wire/formats.ts"
+import { WireFormatByte } from "../../wire/formats.ts"
 
 /**
  * The result of one batch: its outcomes and the changed actors. The primary creates the record, and every
@@ -48,7 +48,7 @@ export function batchKeyOfRecord(record: JournalRecord): string {
   return batchKeyOf(record.count === 0 ? { ...record, session: 0 } : record)
 }
 
-const codec = versionedStruct(Format.PrimaryBackupRecord, "record", {
+const codec = versionedStruct(WireFormatByte.PrimaryBackupRecord, "record", {
   position: varint,
   term: varint,
   client,

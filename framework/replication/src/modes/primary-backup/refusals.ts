@@ -15,11 +15,11 @@ export const REFUSAL_DEADLINE_EXPIRED_IN_QUEUE: BatchRefusal = {
   reason: "Overloaded",
   detail: "The call's deadline passed while the call was queued behind other calls on the same actor",
 }
-export const NOT_STARTED_BY_DEADLINE: BatchRefusal = {
+export const REFUSAL_NOT_STARTED_BY_DEADLINE: BatchRefusal = {
   reason: "Overloaded",
   detail: "The call's deadline passed before the primary could start the call",
 }
-export const QUERY_EXCEEDS_DEADLINE: BatchRefusal = {
+export const REFUSAL_QUERY_EXCEEDS_DEADLINE: BatchRefusal = {
   reason: "Overloaded",
   detail: "The query did not finish before its deadline",
 }

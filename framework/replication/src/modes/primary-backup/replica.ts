@@ -1,7 +1,7 @@
 import { type Entry, Malformed, ReplicaId, StateTree } from "@lockstep/core"
 import { CheckpointDownload } from "../../storage/checkpoint-download.ts"
 import type { HaltReport } from "../../protocol/halt.ts"
-import type { LogAttached } from "../../protocol/log.ts"
+import type { LogConnectedInput } from "../../protocol/log.ts"
 import type {
   ClockReading,
   ReplicaInput,
@@ -21,11 +21,11 @@ import type { PromotionToPrimary } from "./term-report.ts"
 import { Primary } from "./primary.ts"
 import { decodeAndVerifyTermEntry } from "./term-entry.ts"
 import { isSameIncarnation, TermTracker } from "./term-tracker.ts"
-import { termStartReport } from "./term-report.ts"
+import { createTermStartedEvent } from "./term-report.ts"
 import { encodeStatusReportForPeers, termStatus, supportedSchemaOf, rosterRoleOf } from "./term-status.ts"
 import { sendReply } from "./reply.ts"
 import { decodeRequest, type ClientRequest } from "./request.ts"
-import { SettingMismatches } from "./setting-mismatches.ts"
+import { ModeOptionMismatchTracker } from "./setting-mismatches.ts"
 import { decodeSnapshot, encodeSnapshot } from "./snapshot.ts"
 import { CheckpointFinder } from "./checkpoint-finder.ts"
 
@@ -69,7 +69,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   #isDone = false
   #malformed = 0
   #reportedAtMs = Number.NEGATIVE_INFINITY
-  readonly #settingMismatches: SettingMismatches
+  readonly #settingMismatches: ModeOptionMismatchTracker
 
   constructor(options: ReplicaOptions, rules: PrimaryBackupRules) {
     this.#options = options
@@ -95,7 +95,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
       emit: (...outputs) => void this.#outputs.push(...outputs),
     }
     this.#role = new Backup(this.#state)
-    this.#settingMismatches = new SettingMismatches(this.#state)
+    this.#settingMismatches = new ModeOptionMismatchTracker(this.#state)
   }
 
   get status(): ReplicaStatus {
@@ -189,7 +189,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     }
   }
 
-  #attach(log: LogAttached): void {
+  #attach(log: LogConnectedInput): void {
     if (log.logId !== this.#options.logId)
       return this.#halt(
         "log-recreated",
@@ -273,7 +273,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     if (change === "elected") {
       this.#state.emit({
         _tag: "Report",
-        event: { event: "term", ...termStartReport(this.#state, { ...how, isPrimary }) },
+        event: { event: "term", ...createTermStartedEvent(this.#state, { ...how, isPrimary }) },
       })
       const backup = role instanceof Primary ? this.#resign(role, how.cause) : role
       if (isPrimary) {

@@ -14,7 +14,7 @@ import {
   type CodecValue,
   varint,
 } from "../../wire/codec.ts"
-import { Format } from "../../wire/formats.ts"
+import { WireFormatByte } from "../../wire/formats.ts"
 
 // Requests from clients to primary-backup replicas, and their replies. They travel over core NATS, so any of
 // them may be lost.
@@ -26,7 +26,7 @@ const optionalMs: Codec<number | undefined> = {
 }
 
 /** A request from a client to a primary-backup replica. */
-const ClientRequest = union(Format.PrimaryBackupCall, {
+const ClientRequest = union(WireFormatByte.PrimaryBackupCall, {
   /**
    * Asks the primary of `term` to execute `envelope`, which is an encoded batch or a request to open a
    * session. `copy` is a number that is unique for each transmission by this client, including resends. The
@@ -80,7 +80,7 @@ const refusalReason: Codec<"NotEnoughReplicas" | "Overloaded"> = mapCodec(lenien
 /**
  * A replica's reply to a client. `number` identifies the batch by the sequence number of its first command.
  */
-const Reply = union(Format.PrimaryBackupCall, {
+const Reply = union(WireFormatByte.PrimaryBackupCall, {
   /** The batch was executed, and its outcomes accompany this reply. */
   Answered: { term: varint, number: batchNumber, session: varint, count: varint, position: varint },
   /**

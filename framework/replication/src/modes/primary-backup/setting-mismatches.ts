@@ -25,7 +25,7 @@ export function describeSharedModeOptions({
  * own options to derive the primary from the log, so replicas with different options could disagree about the
  * primary. A replica whose options differ from the group's must therefore halt.
  */
-export class SettingMismatches {
+export class ModeOptionMismatchTracker {
   readonly #state: ReplicaState
   readonly #others = new Map<ReplicaId, string>()
 

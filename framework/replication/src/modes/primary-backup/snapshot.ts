@@ -1,7 +1,7 @@
 import { ByteReader, ByteWriter, type Digest } from "@lockstep/core"
 import type { LogCursorPosition } from "../../replica/log-cursor.ts"
 import { encode, hexDigest, struct, uint64, varint, versionedStruct } from "../../wire/codec.ts"
-import { Format } from "../../wire/formats.ts"
+import { WireFormatByte } from "../../wire/formats.ts"
 import { type TermPositionRange, termPositionRangesCodec } from "./message.ts"
 import type { TermTracker } from "./term-tracker.ts"
 
@@ -20,7 +20,7 @@ export interface Snapshot {
  * Codec for the first part of a checkpoint header. In the encoded header, this part is followed by the root
  * digest of the rows, and then by the state of the `TermTracker`.
  */
-const beforeRoot = versionedStruct(Format.PrimaryBackupCheckpoint, "checkpoint", {
+const beforeRoot = versionedStruct(WireFormatByte.PrimaryBackupCheckpoint, "checkpoint", {
   position: varint,
   spans: termPositionRangesCodec,
   log: struct({ seq: varint, chain: hexDigest, chainBefore: hexDigest, timeNs: uint64 }),

@@ -86,7 +86,7 @@ export interface LeaseRenewal {
  * primary renews its lease again (with a renewal number above `after`), both the entry and the promise are
  * cancelled.
  */
-export interface Candidacy {
+export interface PrimaryElectionCandidacy {
   readonly _tag: "Candidacy"
   readonly candidate: Incarnation
   /** The term that the candidate wants to lead: the current term + 1. */
@@ -105,7 +105,7 @@ export interface Candidacy {
 }
 
 /** A decoded log entry of a primary-backup group. */
-export type TermEntry = Exclude<Envelope, ModeSpecificEntry> | LeaseRenewal | Candidacy
+export type TermEntry = Exclude<Envelope, ModeSpecificEntry> | LeaseRenewal | PrimaryElectionCandidacy
 
 const RENEWAL = 5
 const CANDIDACY = 6
@@ -135,7 +135,7 @@ const renewalCodec = struct({
   logBelow: varint,
 })
 
-export const candidacyCodec: Codec<Omit<Candidacy, "_tag">> = struct({
+export const candidacyCodec: Codec<Omit<PrimaryElectionCandidacy, "_tag">> = struct({
   candidate: incarnationCodec,
   term: varint,
   after: varint,
@@ -170,11 +170,11 @@ export function encodeLeaseRenewal(renewal: Omit<LeaseRenewal, "_tag">): Buffer 
   return encodeModeSpecificEntry(RENEWAL, (writer) => renewalCodec.write(writer, renewal))
 }
 
-export function encodeCandidacy(candidacy: Omit<Candidacy, "_tag">): Buffer {
+export function encodeCandidacy(candidacy: Omit<PrimaryElectionCandidacy, "_tag">): Buffer {
   return encodeModeSpecificEntry(CANDIDACY, (writer) => candidacyCodec.write(writer, candidacy))
 }
 
-function readTermEntry({ kind, body }: ModeSpecificEntry): LeaseRenewal | Candidacy {
+function readTermEntry({ kind, body }: ModeSpecificEntry): LeaseRenewal | PrimaryElectionCandidacy {
   if (kind === RENEWAL) return { _tag: "Renewal", ...decode(renewalCodec, body) }
   if (kind === CANDIDACY) return { _tag: "Candidacy", ...decode(candidacyCodec, body) }
   throw new Malformed(

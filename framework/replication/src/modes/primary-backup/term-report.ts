@@ -14,7 +14,7 @@ export interface PromotionToPrimary extends Pick<PrimaryChange, "cause"> {
 }
 
 /** Summarises the current term for status reports and events. */
-export function termReport({ terms, rules }: ReplicaState): TermReport {
+export function summarizeCurrentTerm({ terms, rules }: ReplicaState): TermReport {
   const { term, primary, inSync, acknowledgements, start, lossWindow } = terms.current
   return {
     term,
@@ -28,9 +28,9 @@ export function termReport({ terms, rules }: ReplicaState): TermReport {
 }
 
 /** Builds the event that reports the start of a new term. */
-export function termStartReport(
+export function createTermStartedEvent(
   state: ReplicaState,
   { before, cause, isPrimary }: Omit<PromotionToPrimary, "silentSinceMs"> & Pick<TermStarted, "isPrimary">,
 ): TermStarted {
-  return { ...termReport(state), cause, before: before.primary?.replica, isPrimary }
+  return { ...summarizeCurrentTerm(state), cause, before: before.primary?.replica, isPrimary }
 }

@@ -4,7 +4,7 @@ import type { TermStatus } from "../../protocol/term.ts"
 import type { Backup } from "./backup.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { Primary } from "./primary.ts"
-import { termReport } from "./term-report.ts"
+import { summarizeCurrentTerm } from "./term-report.ts"
 import { VOTERS_MIN } from "./term-tracker.ts"
 import { describeSharedModeOptions } from "./setting-mismatches.ts"
 
@@ -12,7 +12,7 @@ import { describeSharedModeOptions } from "./setting-mismatches.ts"
 export function termStatus(state: ReplicaState, role: Primary | Backup): TermStatus {
   const isPrimary = role instanceof Primary
   return {
-    ...termReport(state),
+    ...summarizeCurrentTerm(state),
     isPrimary: isPrimary,
     mayLeave: isPrimary ? !role.hasSuccessor && role.isIdle : !state.terms.isInSync(state.identity),
     executing: isPrimary ? role.executing : 0,

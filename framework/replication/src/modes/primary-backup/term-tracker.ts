@@ -16,7 +16,7 @@ import {
 } from "../../wire/codec.ts"
 import type { PrimaryBackupRules } from "./rules.ts"
 import {
-  type Candidacy,
+  type PrimaryElectionCandidacy,
   candidacyCodec,
   type Incarnation,
   incarnationCodec,
@@ -102,7 +102,7 @@ export class TermTracker {
   #roster: Roster
   #current: TermState
   /** Each replica's offer to become the primary, if it made one since the primary last renewed its lease. */
-  #candidacies = new Map<ReplicaId, Candidacy>()
+  #candidacies = new Map<ReplicaId, PrimaryElectionCandidacy>()
   #firstCandidacyNs = 0n
   /**
    * The lease duration that the primary declared in the log. The value may differ from the lease duration in
@@ -233,7 +233,7 @@ export class TermTracker {
     this.renew(renewal, timeNs)
   }
 
-  candidacy(candidacy: Candidacy, timeNs: bigint): TermChange {
+  candidacy(candidacy: PrimaryElectionCandidacy, timeNs: bigint): TermChange {
     this.#clampDeadlines(timeNs)
     const { term, number, inSync, leaseEndNs } = this.#current
     const { candidate } = candidacy
@@ -333,7 +333,7 @@ export class TermTracker {
    * A candidate that has restarted since it joined the in-sync set may have lost data. It is eligible only
    * once all s replicas are candidates.
    */
-  #winner(timeNs: bigint): Candidacy | undefined {
+  #winner(timeNs: bigint): PrimaryElectionCandidacy | undefined {
     const { inSync, acknowledgements, committed } = this.#current
     const candidacies = inSync.flatMap(({ replica }) => this.#candidacies.get(replica) ?? [])
     const allAreCandidates = candidacies.length === inSync.length
@@ -422,6 +422,6 @@ export function isSameIncarnation(a: Incarnation, b: Incarnation): boolean {
  */
 const ANY_INCARNATION = ""
 
-function isFurther(a: Candidacy, b: Candidacy): boolean {
+function isFurther(a: PrimaryElectionCandidacy, b: PrimaryElectionCandidacy): boolean {
   return a.lastTerm > b.lastTerm || (a.lastTerm === b.lastTerm && a.position > b.position)
 }

@@ -9,7 +9,7 @@ import {
   invariant,
   areClassVersionsEqual,
   Malformed,
-  OPERATOR,
+  OPERATOR_SOURCE,
   readBuild,
   ReplicaId,
   type Roster,
@@ -17,7 +17,7 @@ import {
   type Schema,
   writeBuild,
 } from "@lockstep/core"
-import { AttestationTally, type StableCheckpoint } from "./attestation-tally.ts"
+import { CheckpointAttestationTally, type StableCheckpoint } from "./attestation-tally.ts"
 
 /**
  * How long a mix of builds (versions of the application code) must stay unchanged before replicas go back to
@@ -74,7 +74,7 @@ export class ActiveBuildTracker {
   #roster: Roster
   #stated: BuildActivation | undefined
   readonly #announcements = new Map<ReplicaId, BuildAnnouncement>()
-  #certificates: AttestationTally
+  #certificates: CheckpointAttestationTally
   /**
    * The log position at which this tracker has requested a checkpoint. Reset to 0 once a quorum of voters has
    * persisted that checkpoint, and 0 if no checkpoint is requested.
@@ -206,7 +206,11 @@ export class ActiveBuildTracker {
     if (envelope?._tag === "Batch" || envelope?._tag === "Opening") {
       if (!this.#hasEnded) this.#lastCall = seq
     } else if (envelope?._tag === "Attestation") this.#attest(envelope)
-    else if (envelope?._tag === "Waiver" && source === OPERATOR && envelope.answered === this.#answered)
+    else if (
+      envelope?._tag === "Waiver" &&
+      source === OPERATOR_SOURCE &&
+      envelope.answered === this.#answered
+    )
       this.#answered = Math.min(this.#answered, this.#certifiedSeq)
     return this.#isImmediate ? undefined : this.#settle(seq, timeNs)
   }
@@ -387,8 +391,8 @@ export class ActiveBuildTracker {
     return this.#certificates.durable?.seq ?? 0
   }
 
-  #newCertificates(): AttestationTally {
-    return new AttestationTally({ votes: this.#votes, holders: this.#votes }, this.#roster.voters)
+  #newCertificates(): CheckpointAttestationTally {
+    return new CheckpointAttestationTally({ votes: this.#votes, holders: this.#votes }, this.#roster.voters)
   }
 
   /** Serializes the whole state for a checkpoint header. Undefined until a build is active. */

@@ -47,7 +47,7 @@ const PENDING_MAX = 16
  * checkpoint becomes stable once enough attestations match. All replicas read the same log, so all replicas
  * see a checkpoint become stable at the same entry.
  */
-export class AttestationTally {
+export class CheckpointAttestationTally {
   readonly #quorum: CheckpointQuorum
   #voters: ReadonlyArray<ReplicaId>
   /**

@@ -9,7 +9,7 @@ import {
 } from "@lockstep/core"
 import { decodeAuthenticatedEnvelope } from "../../replica/authentic-envelope.ts"
 import type { Checkpoint, TransferReply } from "../../protocol/checkpoint.ts"
-import type { LogAttached } from "../../protocol/log.ts"
+import type { LogConnectedInput } from "../../protocol/log.ts"
 import { LogCursor } from "../../replica/log-cursor.ts"
 import { InMemoryStaging } from "../../storage/in-memory-staging.ts"
 import { SchemaTracker } from "./schema-tracker.ts"
@@ -26,7 +26,7 @@ import type { StateMachineReplicaOptions } from "./options.ts"
  * ticks.
  */
 export type BuildVerifierInput =
-  | { readonly _tag: "Attached"; readonly log: Pick<LogAttached, "lastSeq"> }
+  | { readonly _tag: "Attached"; readonly log: Pick<LogConnectedInput, "lastSeq"> }
   | { readonly _tag: "Entries"; readonly entries: ReadonlyArray<Entry> }
   | { readonly _tag: "Answer"; readonly from: ReplicaId; readonly answer: TransferReply }
   | { readonly _tag: "Reply"; readonly from: string; readonly bytes: Uint8Array }

@@ -7,7 +7,11 @@ import {
   type ReplicaId,
   type Roster,
 } from "@lockstep/core"
-import { type CheckpointQuorum, AttestationTally, type StableCheckpoint } from "./attestation-tally.ts"
+import {
+  type CheckpointQuorum,
+  CheckpointAttestationTally,
+  type StableCheckpoint,
+} from "./attestation-tally.ts"
 
 /**
  * Interval, in ticks, between rereads of the roster (the group's membership). Applies only while the log
@@ -24,7 +28,7 @@ export class CheckpointCertificateScanner {
   /** The position to scan from: the start of the part of the log that still exists. */
   from: number
   readonly #quorum: CheckpointQuorum
-  readonly #stability: AttestationTally
+  readonly #stability: CheckpointAttestationTally
   #roster: Roster
   /** The next roster, and the position at which it takes effect. */
   #next: { readonly roster: Roster; readonly since: number } | undefined
@@ -44,7 +48,7 @@ export class CheckpointCertificateScanner {
     this.from = options.from
     this.#quorum = options.quorum
     this.#roster = options.roster
-    this.#stability = new AttestationTally(options.quorum, options.roster.voters)
+    this.#stability = new CheckpointAttestationTally(options.quorum, options.roster.voters)
   }
 
   /** The latest checkpoint that enough replicas have persisted. */

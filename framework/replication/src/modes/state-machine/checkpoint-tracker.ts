@@ -21,7 +21,7 @@ import {
 import type { Coding } from "../../storage/erasure-coded.ts"
 import { Checkpointer, type CheckpointHeader } from "./checkpoint.ts"
 import type { Voter } from "./voter.ts"
-import { type CheckpointQuorum, AttestationTally } from "./attestation-tally.ts"
+import { type CheckpointQuorum, CheckpointAttestationTally } from "./attestation-tally.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 
 /**
@@ -75,7 +75,7 @@ interface OwnCheckpoint {
  * The result of comparing this replica's checkpoint with the checkpoint digests that replicas have attested
  * in the log.
  */
-export interface AttestationResult {
+export interface AttestationComparison {
   /** Set if f+1 replicas attest a state that differs from this replica's. Describes the mismatch. */
   readonly diverged?: string
   /** True if f+1 replicas attest the same state that this replica has just computed. */
@@ -109,7 +109,7 @@ export class CheckpointTracker {
    */
   readonly #currentPosition: () => CheckpointHeaderWithoutRoot
   readonly #checkpointer: Checkpointer
-  readonly #stability: AttestationTally
+  readonly #stability: CheckpointAttestationTally
   /**
    * This replica's own checkpoints, keyed by log position. A checkpoint is removed once enough replicas have
    * persisted a later one.
@@ -156,7 +156,7 @@ export class CheckpointTracker {
     this.#voter = voter
     this.#actors = actors
     this.#sessions = sessions
-    this.#stability = new AttestationTally(holding, voter.roster.voters)
+    this.#stability = new CheckpointAttestationTally(holding, voter.roster.voters)
     this.#checkpointer = new Checkpointer(holding.coding)
     const { data = 0, parity = 0 } = holding.coding ?? {}
     this.#shards = data + parity
@@ -424,7 +424,7 @@ export class CheckpointTracker {
     return slot < this.#shards ? slot : -1
   }
 
-  handleAttestation(attestation: Attestation): AttestationResult {
+  handleAttestation(attestation: Attestation): AttestationComparison {
     if (attestation.epoch !== this.#voter.roster.epoch) return {}
     const before = this.durable
     this.#stability.add(attestation)
@@ -440,7 +440,7 @@ export class CheckpointTracker {
    * and this replica's own. Either checkpoint can become available first, so call this method after each of
    * them does.
    */
-  compare(): AttestationResult {
+  compare(): AttestationComparison {
     const { stable } = this.#stability
     const own = stable && this.#taken.get(stable.seq)
     if (stable !== undefined && own !== undefined && own.state !== stable.state)

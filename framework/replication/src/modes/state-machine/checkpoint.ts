@@ -29,7 +29,7 @@ import {
   varint,
   versionedStruct,
 } from "../../wire/codec.ts"
-import { Format } from "../../wire/formats.ts"
+import { WireFormatByte } from "../../wire/formats.ts"
 import { CheckpointShards } from "./shards.ts"
 
 /**
@@ -195,11 +195,11 @@ const commonFields = {
   schema: { write: writeSchema, read: readSchema },
   since: varint,
 }
-const withoutBuilds = versionedStruct(Format.StateMachineCheckpoint, "checkpoint", {
+const withoutBuilds = versionedStruct(WireFormatByte.StateMachineCheckpoint, "checkpoint", {
   ...commonFields,
   root: hexDigest,
 })
-const withBuilds = versionedStruct(Format.StateMachineCheckpointWithBuilds, "checkpoint", {
+const withBuilds = versionedStruct(WireFormatByte.StateMachineCheckpointWithBuilds, "checkpoint", {
   ...commonFields,
   builds: copiedBytes,
   root: hexDigest,
@@ -207,7 +207,7 @@ const withBuilds = versionedStruct(Format.StateMachineCheckpointWithBuilds, "che
 
 /** Decodes a checkpoint header. Throws Malformed. */
 export function decodeCheckpointHeader(bytes: Uint8Array): CheckpointHeader {
-  if (bytes[0] === Format.StateMachineCheckpointWithBuilds) return decode(withBuilds, bytes)
+  if (bytes[0] === WireFormatByte.StateMachineCheckpointWithBuilds) return decode(withBuilds, bytes)
   return { ...decode(withoutBuilds, bytes), builds: undefined }
 }
 

@@ -19,7 +19,7 @@ import type {
 import { type ReceivedVote, VoteInbox } from "./vote-inbox.ts"
 import { APPEND_RETRY_MS, PendingBatch, type VoteQuorum, type ClientTickTimestamps } from "./pending-batch.ts"
 import { RosterRefreshBackoff } from "../../client/roster-refresh-backoff.ts"
-import { VoteAudit } from "./vote-audit.ts"
+import { DecidedVoteAuditor } from "./vote-audit.ts"
 
 /**
  * Client protocol of the state machine mode, for one partition. The client appends commands to the log, and
@@ -49,7 +49,7 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
   readonly #rosterRefresh = new RosterRefreshBackoff()
   readonly #inbox: VoteInbox
   readonly #session: ClientSession<Call, PendingBatch<Call>>
-  readonly #audit = new VoteAudit()
+  readonly #audit = new DecidedVoteAuditor()
   /**
    * The most recent request to open a session that reached the log, but that too few replicas confirmed
    * before its deadline.

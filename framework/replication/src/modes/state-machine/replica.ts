@@ -14,15 +14,15 @@ import {
 } from "@lockstep/core"
 import type { CheckpointChanges } from "../../protocol/checkpoint.ts"
 import type { HaltReport } from "../../protocol/halt.ts"
-import type { LogAttached } from "../../protocol/log.ts"
+import type { LogConnectedInput } from "../../protocol/log.ts"
 import type { ClockReading, ReplicaInput, ReplicaOutput, ReplicaProtocol } from "../../protocol/mode.ts"
 import type { ReplicaStatus } from "../../protocol/status.ts"
 import { decodeAuthenticatedEnvelope } from "../../replica/authentic-envelope.ts"
 import { SchemaTracker } from "./schema-tracker.ts"
 import { decodeCheckpointHeader } from "./checkpoint.ts"
-import { CheckpointTracker, type AttestationResult, type CheckpointPolicy } from "./checkpoint-tracker.ts"
+import { CheckpointTracker, type AttestationComparison, type CheckpointPolicy } from "./checkpoint-tracker.ts"
 import { BatchExecutor } from "./batch-executor.ts"
-import { type VoteOutcomeInclusion, Voter } from "./voter.ts"
+import { type VotePayloadMode, Voter } from "./voter.ts"
 import { type LogViolation, LogCursor } from "../../replica/log-cursor.ts"
 import { PeerGossip } from "./peer-gossip.ts"
 import type { BuildActivation } from "./active-build-tracker.ts"
@@ -270,7 +270,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     this.#reportedWaitReason = waits
   }
 
-  #attach(log: LogAttached, outputs: Array<ReplicaOutput>): void {
+  #attach(log: LogConnectedInput, outputs: Array<ReplicaOutput>): void {
     if (log.logId !== this.#options.logId)
       return this.#halt(
         outputs,
@@ -290,7 +290,7 @@ export class StateMachineReplica implements ReplicaProtocol {
    * Starts a state transfer, because the log cannot be replayed from this replica's position. Halts if
    * checkpoints are disabled.
    */
-  #catchUpFromPeers(log: LogAttached, outputs: Array<ReplicaOutput>): void {
+  #catchUpFromPeers(log: LogConnectedInput, outputs: Array<ReplicaOutput>): void {
     const { checkpointEveryBatches } = this.#options
     const firstSeq = Math.max(log.firstSeq, this.#fetchFrom ?? 0)
     if (checkpointEveryBatches === undefined)
@@ -520,7 +520,7 @@ export class StateMachineReplica implements ReplicaProtocol {
    * If they differ, the mismatch is recorded, and the replica later discards its state or halts.
    */
   #handleAttestationResult(
-    { confirmed, diverged, truncatable }: AttestationResult,
+    { confirmed, diverged, truncatable }: AttestationComparison,
     outputs: Array<ReplicaOutput>,
   ): void {
     if (confirmed === true && this.#voter.confirm()) outputs.push({ _tag: "Trusted" })
@@ -549,7 +549,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     client: ClientId,
     answer: StoredBatchResult,
     outputs: Array<ReplicaOutput>,
-    send: VoteOutcomeInclusion,
+    send: VotePayloadMode,
   ): void {
     if (!this.#isBuildConfirmed) return
     for (const bytes of this.#voter.vote(client, answer, send, this.#execution.spansOf(answer)))

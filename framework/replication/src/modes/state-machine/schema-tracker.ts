@@ -28,7 +28,7 @@ export type SchemaEntryResult =
   | "wrong-past"
 
 /** How a replica starts, given the checkpoint on its disk. */
-export type StartupAction =
+export type CheckpointStartupAction =
   /**
    * Start executing from the checkpoint on disk. A replica that stores only an erasure-coded shard starts
    * from the first log entry instead.
@@ -80,7 +80,7 @@ export class SchemaTracker {
    * checkpoint requires newer class versions than this build has, unless the checkpoint was taken exactly at
    * the upgrade entry. For any other version mismatch, the replica starts but waits instead of executing.
    */
-  startFrom(header: CheckpointHeader, kept: "whole" | "shard"): StartupAction {
+  startFrom(header: CheckpointHeader, kept: "whole" | "shard"): CheckpointStartupAction {
     const { schema } = header
     if (this.fits(header)) {
       // A replica with a shard replays from the first entry, which only the first schema covers.

@@ -1,6 +1,6 @@
 import {
   bucketDigest,
-  BUCKET_COUNT,
+  STATE_TREE_BUCKET_COUNT,
   type Digest,
   digest,
   type Entry,
@@ -17,7 +17,7 @@ import { CheckpointCertificateScanner } from "./checkpoint-certificate-scanner.t
 import type { SchemaTracker } from "./schema-tracker.ts"
 import { decodeCheckpointHeader } from "./checkpoint.ts"
 import type { CheckpointPolicy } from "./checkpoint-tracker.ts"
-import { TransferPeer } from "./transfer-peer.ts"
+import { PeerDownloadProgress } from "./transfer-peer.ts"
 import { CheckpointShards } from "./shards.ts"
 import { cannotCatchUpMessage } from "../../replica/left-behind.ts"
 import type { StableCheckpoint } from "./attestation-tally.ts"
@@ -44,7 +44,7 @@ interface Download {
   readonly header: Uint8Array
   /** The digest of each non-empty bucket (hash partition of the checkpoint's rows), keyed by bucket index. */
   readonly buckets: ReadonlyMap<number, Digest>
-  readonly holders: Map<ReplicaId, TransferPeer>
+  readonly holders: Map<ReplicaId, PeerDownloadProgress>
   /** The buckets still missing, each with the copies or shards received so far. */
   readonly missing: Map<number, Map<ReplicaId, Uint8Array>>
   /** Ticks since a bucket was last completed. */
@@ -193,7 +193,7 @@ export class StateTransfer {
     const state = digest(answer.header)
     const certificate = this.#wanted.find((known) => known.state === state)
     if (this.#source !== undefined || certificate === undefined) return []
-    if (answer.buckets.length !== BUCKET_COUNT) return []
+    if (answer.buckets.length !== STATE_TREE_BUCKET_COUNT) return []
     const header = decodeCheckpointHeader(answer.header)
     if (rootDigestOf(answer.buckets) !== header.root) return []
     const isKnown = header.builds !== undefined // then the log decides which build is active
@@ -209,7 +209,7 @@ export class StateTransfer {
       seq: certificate.seq,
       header: answer.header,
       buckets,
-      holders: new Map(holders.map((holder) => [holder, new TransferPeer()])),
+      holders: new Map(holders.map((holder) => [holder, new PeerDownloadProgress()])),
       missing: new Map(missing.map(([index]) => [index, new Map()])),
       idleTicks: 0,
     }

@@ -5,7 +5,7 @@ import { PartAssembler } from "../../wire/part-assembler.ts"
 const REQUEST_RETRY_TICKS = 2
 
 /** Tracks the download from one peer during a state transfer. */
-export class TransferPeer {
+export class PeerDownloadProgress {
   /** Parts of incomplete buckets, by bucket index. */
   readonly #parts = new Map<number, PartAssembler>()
   /** Whether the peer has sent new data since the last request. */

@@ -21,7 +21,7 @@ type Late = ClientOutput<never> & { readonly _tag: "Late" }
  * Compares each replica's vote on a batch with the result that the quorum decided, including votes that
  * arrive after the decision. Counts the matching votes, and reports the differing ones.
  */
-export class VoteAudit {
+export class DecidedVoteAuditor {
   /** Number of votes that matched the decision, by replica. */
   readonly #matches = new Map<ReplicaId, number>()
   /** Number of votes that differed from the quorum's result, by replica. */

@@ -11,14 +11,14 @@ import {
   type VoteTraceSpanIds,
 } from "@lockstep/core"
 import type { ReplicaOptions } from "../../protocol/mode.ts"
-import type { Probation, ReplicaRole } from "../../protocol/status.ts"
+import type { ProbationState, ReplicaRole } from "../../protocol/status.ts"
 
 /**
  * Selects whether a vote carries large outcomes in full or only their digest. `"bytes"`: in full. `"vote"`:
  * only the digest. `"designated"`: in full only if it is this replica's turn; the voters take turns by log
  * position.
  */
-export type VoteOutcomeInclusion = "designated" | VoteRequest["wants"]
+export type VotePayloadMode = "designated" | VoteRequest["wants"]
 
 /**
  * Maximum size of a batch's encoded results that every replica includes in full in its vote. For larger
@@ -37,7 +37,7 @@ export class Voter {
   readonly quorum: number
   #roster: Roster
   #held: Roster | undefined
-  #probation: Probation | undefined
+  #probation: ProbationState | undefined
   /** Cached digests of large outcomes. */
   readonly #digests = new WeakMap<StoredBatchResult, Digest>()
 
@@ -52,7 +52,7 @@ export class Voter {
    * Whether this replica, after being found faulty, is still barred from voting (`"open"`) or may vote again
    * (`"passed"`). Undefined if the replica has never been found faulty.
    */
-  get probation(): Probation | undefined {
+  get probation(): ProbationState | undefined {
     return this.#probation
   }
 
@@ -127,7 +127,7 @@ export class Voter {
   vote(
     client: ClientId,
     answer: StoredBatchResult,
-    send: VoteOutcomeInclusion,
+    send: VotePayloadMode,
     spans: VoteTraceSpanIds | undefined,
   ): ReadonlyArray<Buffer> {
     if (!this.mayVote) return []

@@ -1,7 +1,11 @@
 import { ReplicaId } from "@lockstep/core"
 import { crdt, leaderless, type ReadsOf } from "@lockstep/replication"
 import { describe, expect, expectTypeOf, it } from "vitest"
-import { rangeOf, RANGE_COUNT, PlacementRing } from "../../../src/modes/leaderless/placement-ring.ts"
+import {
+  hashRangeOfActor,
+  HASH_RANGE_COUNT,
+  PlacementRing,
+} from "../../../src/modes/leaderless/placement-ring.ts"
 import { quorumRulesOf } from "../../../src/modes/leaderless/rules.ts"
 
 const conflicts = crdt()
@@ -38,7 +42,7 @@ describe("the quorum settings n, r and w", () => {
 function owners(replicas: number) {
   const voters = Array.from({ length: replicas }, (_, i) => ReplicaId(`r${i}`))
   const ring = new PlacementRing(voters, quorumRulesOf({ n: 3, r: 2, w: 2, conflicts }))
-  return Array.from({ length: RANGE_COUNT }, (_, range) => ring.route(range).owners)
+  return Array.from({ length: HASH_RANGE_COUNT }, (_, range) => ring.route(range).owners)
 }
 
 describe("the placement ring", () => {
@@ -54,7 +58,7 @@ describe("the placement ring", () => {
   })
 
   it("matches a golden placement that must never change", () => {
-    const range = rangeOf("actor\0Session\0s1")
+    const range = hashRangeOfActor("actor\0Session\0s1")
     expect(`${range}: ${owners(5)[range]?.join()}`).toMatchInlineSnapshot(`"17: r4,r0,r1"`)
   })
 })

@@ -1,4 +1,4 @@
-import { ByteReader, ByteWriter, Epoch, initialRoster, OPERATOR, ReplicaId } from "@lockstep/core"
+import { ByteReader, ByteWriter, Epoch, initialRoster, OPERATOR_SOURCE, ReplicaId } from "@lockstep/core"
 import {
   primaryBackup,
   type PrimaryBackupOptions,
@@ -7,7 +7,7 @@ import {
 } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
 import {
-  type Candidacy,
+  type PrimaryElectionCandidacy,
   encodeCandidacy,
   encodeLeaseRenewal,
   type Incarnation,
@@ -26,7 +26,7 @@ function group(options: PrimaryBackupOptions) {
   const names = Array.from({ length: rules.replicas }, (_, i) => ReplicaId(`r${i}`))
   const lives = names.map((replica): Incarnation => ({ replica, incarnation: "first" }))
   const terms = new TermTracker(rules, initialRoster(names))
-  const candidacy = (life: Incarnation | undefined, position: number): Candidacy => {
+  const candidacy = (life: Incarnation | undefined, position: number): PrimaryElectionCandidacy => {
     const { term, number: after } = terms.current
     if (life === undefined) throw new Error("there are not so many")
     return { _tag: "Candidacy", candidate: life, term: term + 1, after, lastTerm: term, position }
@@ -52,7 +52,7 @@ function group(options: PrimaryBackupOptions) {
   /** An operator removes all other replicas after the lease has expired. */
   const leave = (staying: ReadonlyArray<Incarnation>): void => {
     const roster = { epoch: Epoch(2), voters: staying.map(({ replica }) => replica), standbys: [] }
-    expect(terms.reconfigure(roster, OPERATOR, atMs(5000))).toBe("membership")
+    expect(terms.reconfigure(roster, OPERATOR_SOURCE, atMs(5000))).toBe("membership")
   }
   return { terms, primary, backups, candidacy, leave }
 }
@@ -103,7 +103,7 @@ describe("the log truncation point", () => {
   }))
 
   /** Returns how far a log with these entries, 600 ms apart, may be truncated. */
-  function below(envelopes: ReadonlyArray<LeaseRenewal | Candidacy>): number | undefined {
+  function below(envelopes: ReadonlyArray<LeaseRenewal | PrimaryElectionCandidacy>): number | undefined {
     const certificates = primaryBackup({ replication: "synchronous", replicas: 2 }).certificates({
       from: 1,
       roster: initialRoster([ReplicaId("r0"), ReplicaId("r1")]),
@@ -135,7 +135,7 @@ describe("the log truncation point", () => {
 
   it("ignores a renewal that arrives after a successor's election, because its in-sync set is outdated", () => {
     if (primary === undefined || backup === undefined) throw new Error("there are two")
-    const candidacy: Candidacy = {
+    const candidacy: PrimaryElectionCandidacy = {
       _tag: "Candidacy",
       candidate: backup,
       term: 2,

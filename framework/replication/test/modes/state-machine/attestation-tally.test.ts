@@ -1,6 +1,6 @@
 import { type Attestation, digest, Epoch, ReplicaId } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
-import { AttestationTally } from "../../../src/modes/state-machine/attestation-tally.ts"
+import { CheckpointAttestationTally } from "../../../src/modes/state-machine/attestation-tally.ts"
 
 const [r0, r1, r2, r3] = ["r0", "r1", "r2", "r3"].map(ReplicaId) as [
   ReplicaId,
@@ -23,7 +23,7 @@ function attestation(replica: ReplicaId, state: string, seq = 10): Attestation {
 
 describe("an attestation tally", () => {
   it("marks a checkpoint stable on f+1 matching attestations, ignoring non-voters", () => {
-    const tally = new AttestationTally({ votes: 2, holders: 2 }, [r0, r1, r2])
+    const tally = new CheckpointAttestationTally({ votes: 2, holders: 2 }, [r0, r1, r2])
     tally.add(attestation(r0, "right"))
     tally.add(attestation(r3, "right"))
     expect(tally.stable).toBeUndefined()
@@ -33,14 +33,14 @@ describe("an attestation tally", () => {
   })
 
   it("counts only a voter's first attestation for a position", () => {
-    const tally = new AttestationTally({ votes: 2, holders: 2 }, [r0, r1, r2])
+    const tally = new CheckpointAttestationTally({ votes: 2, holders: 2 }, [r0, r1, r2])
     for (const state of ["wrong", "right"]) tally.add(attestation(r2, state))
     tally.add(attestation(r0, "right"))
     expect(tally.stable).toBeUndefined()
   })
 
   it("does not combine attestations across rosters, so a removed faulty voter does not count", () => {
-    const tally = new AttestationTally({ votes: 2, holders: 2 }, [r0, r1, r2])
+    const tally = new CheckpointAttestationTally({ votes: 2, holders: 2 }, [r0, r1, r2])
     tally.add(attestation(r2, "wrong"))
     tally.adopt([r0, r1, r3])
     tally.add(attestation(r1, "wrong"))
@@ -51,7 +51,7 @@ describe("an attestation tally", () => {
   })
 
   it("keeps a checkpoint certified after a roster change, and takes new attestations for it", () => {
-    const tally = new AttestationTally({ votes: 2, holders: 3 }, [r0, r1, r2])
+    const tally = new CheckpointAttestationTally({ votes: 2, holders: 3 }, [r0, r1, r2])
     tally.add(attestation(r0, "right"))
     tally.add(attestation(r1, "right"))
     tally.adopt([r0, r1, r3])
@@ -62,7 +62,7 @@ describe("an attestation tally", () => {
   })
 
   it("still counts correct voters while a faulty one attests invented positions", () => {
-    const tally = new AttestationTally({ votes: 2, holders: 2 }, [r0, r1, r2])
+    const tally = new CheckpointAttestationTally({ votes: 2, holders: 2 }, [r0, r1, r2])
     for (let seq = 10; seq < 100; seq += 10) {
       tally.add(attestation(r0, "right", seq))
       for (let i = 0; i < 16; i++) tally.add(attestation(r2, "right", 1_000_000 + seq * 100 + i))

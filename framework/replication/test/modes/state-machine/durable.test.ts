@@ -11,7 +11,7 @@ import {
   Epoch,
   initialRoster,
   GroupName,
-  OPERATOR,
+  OPERATOR_SOURCE,
   Partition,
   ReplicaId,
   SessionId,
@@ -85,7 +85,7 @@ function step(protocol: ReplicaProtocol, entries: ReadonlyArray<Entry>): Readonl
 function claims(mode: ReplicationMode, more: Partial<ReplicaOptions>, kept: "kept" | "not kept"): boolean {
   const restored = replica(mode, { restore: checkpoint(), ...more })
   const next = encodeReconfiguration({ ...roster, epoch: Epoch(2) })
-  step(restored, [entry(2, batch()), entry(3, next, OPERATOR)])
+  step(restored, [entry(2, batch()), entry(3, next, OPERATOR_SOURCE)])
   // With shards, the roster change also causes a checkpoint.
   const told = kept === "kept" ? [2, 3].flatMap((seq) => restored.step({ _tag: "Persisted", seq })) : []
   const ticks = [1, 2, 3, 4].flatMap((nowMs) => restored.step({ _tag: "Tick" }, at(nowMs)))
@@ -117,7 +117,7 @@ describe("a checkpoint at an operator entry that fails to persist", () => {
       [1, 2, 3, 4].flatMap((nowMs) => persisted(protocol.step({ _tag: "Tick" }, at(nowMs))))
     step(protocol, [
       entry(1, encodeOpenSessionEntry({ client, number: 0 })),
-      entry(2, encodeSchemaUpgradeEntry(schema), OPERATOR),
+      entry(2, encodeSchemaUpgradeEntry(schema), OPERATOR_SOURCE),
     ])
     expect(keptAgain()).toEqual([2])
     expect(persisted(protocol.step({ _tag: "Entries", entries: [entry(3, batch())] }))).toEqual([3])

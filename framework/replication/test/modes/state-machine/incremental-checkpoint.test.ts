@@ -12,7 +12,7 @@ import {
   Epoch,
   initialRoster,
   GroupName,
-  OPERATOR,
+  OPERATOR_SOURCE,
   Partition,
   ReplicaId,
   SessionId,
@@ -144,7 +144,11 @@ describe("an incremental checkpoint", () => {
   it("is completed immediately at an upgrade, because no more entries may follow", () => {
     const protocol = replica(1)
     const upgrade = (seq: number, number: number, version: number): Entry =>
-      entry(seq, encodeSchemaUpgradeEntry({ number, versions: new Map([["Counter", version]]) }), OPERATOR)
+      entry(
+        seq,
+        encodeSchemaUpgradeEntry({ number, versions: new Map([["Counter", version]]) }),
+        OPERATOR_SOURCE,
+      )
     read(protocol, upgrade(2, 1, 1), batch(3), batch(4))
     const outputs = read(protocol, upgrade(5, 2, 2))
     expect(kept(outputs).map(({ seq }) => seq)).toEqual([4, 5])
@@ -198,7 +202,7 @@ describe("a checkpoint triggered by log bytes", () => {
     const upgrade = entry(
       2,
       encodeSchemaUpgradeEntry({ number: 1, versions: new Map([["Counter", 1]]) }),
-      OPERATOR,
+      OPERATOR_SOURCE,
     )
     const protocol = replica(undefined, 1000, options)
     const [first] = kept(read(protocol, upgrade))

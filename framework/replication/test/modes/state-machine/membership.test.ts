@@ -5,7 +5,7 @@ import {
   encodeVoteStatement,
   encodeVote,
   Epoch,
-  OPERATOR,
+  OPERATOR_SOURCE,
   ReplicaId,
   type Roster,
 } from "@lockstep/core"
@@ -106,8 +106,8 @@ describe("after a roster change, a replica", () => {
     w.put(encodeReconfiguration(second), "replica.r0")
     w.put(encodeReconfiguration(second), "client.operator")
     w.put(encodeReconfiguration(roster(2, [r0], [])))
-    w.put(encodeReconfiguration(second), OPERATOR)
-    w.put(encodeReconfiguration(roster(2, [r1, r2], [])), OPERATOR)
+    w.put(encodeReconfiguration(second), OPERATOR_SOURCE)
+    w.put(encodeReconfiguration(roster(2, [r1, r2], [])), OPERATOR_SOURCE)
     w.read(r0)
     expect(w.replica(r0).status).toMatchObject({ roster: second, malformed: 4 })
   })

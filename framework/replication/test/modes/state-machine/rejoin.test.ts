@@ -10,7 +10,12 @@ import {
   Partition,
   ReplicaId,
 } from "@lockstep/core"
-import { type Probation, type ReplicaOutput, type ReplicaProtocol, stateMachine } from "@lockstep/replication"
+import {
+  type ProbationState,
+  type ReplicaOutput,
+  type ReplicaProtocol,
+  stateMachine,
+} from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
 import { byzantine, Counter } from "../../counter.ts"
 import { Cluster } from "../../harness/cluster.ts"
@@ -22,7 +27,7 @@ const group = GroupName("group")
 const partition = Partition(0)
 
 /** Returns a replica that has read no entries. */
-function fresh(name: ReplicaId, probation?: Probation): ReplicaProtocol {
+function fresh(name: ReplicaId, probation?: ProbationState): ReplicaProtocol {
   return byzantine.replica({
     group,
     partition,
@@ -37,7 +42,7 @@ function fresh(name: ReplicaId, probation?: Probation): ReplicaProtocol {
 }
 
 /** Returns r0 after it has executed three entries. */
-function replica(probation?: Probation): ReplicaProtocol {
+function replica(probation?: ProbationState): ReplicaProtocol {
   const protocol = fresh(r0, probation)
   attach(protocol, 3)
   read(protocol, 1, 2, 3)

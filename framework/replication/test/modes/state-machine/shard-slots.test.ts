@@ -16,7 +16,7 @@ import {
   initialChainHash,
   initialRoster,
   GroupName,
-  OPERATOR,
+  OPERATOR_SOURCE,
   Partition,
   ReplicaId,
   type Roster,
@@ -118,7 +118,7 @@ describe("after a change of shard slots, shards", () => {
     const kept = outputs.filter((output) => output._tag === "Persist")
     expect(kept.map(({ changes }) => changes.rows.size)).toEqual([0]) // a non-voter stores no shard
     // The roster changes during the disk write.
-    read(protocol, entry(3, encodeReconfiguration(second), OPERATOR))
+    read(protocol, entry(3, encodeReconfiguration(second), OPERATOR_SOURCE))
     const said = attestations([...protocol.step({ _tag: "Persisted", seq: 2 }), ...ticks(protocol, 8)])
     expect(said.filter(({ seq, durable }) => seq === 2 && durable)).toEqual([])
   })
@@ -143,7 +143,7 @@ describe("after a change of shard slots, shards", () => {
           word(r0, 101),
           word(r1, 102),
           word(r3, 103),
-          entry(104, encodeReconfiguration(third), OPERATOR),
+          entry(104, encodeReconfiguration(third), OPERATOR_SOURCE),
         ),
         ...ticks(protocol, 40),
       ]

@@ -1,7 +1,7 @@
 import {
   bucketDigest,
   bucketOf,
-  BUCKET_COUNT,
+  STATE_TREE_BUCKET_COUNT,
   type Digest,
   digest,
   encodeAttestation,
@@ -13,7 +13,7 @@ import {
 import {
   transferRepliesTo,
   encodeCheckpointHeader,
-  type TransferSource,
+  type CheckpointTransferSource,
   InMemoryStaging,
   type TransferReply,
   type TransferRequest,
@@ -28,7 +28,7 @@ const schema = { number: 0, versions: new Map() }
 const CHAIN = digest("chain")
 
 /** One peer's checkpoints, in memory. */
-class MemoryCheckpoints implements TransferSource {
+class MemoryCheckpoints implements CheckpointTransferSource {
   readonly #checkpoints = new Map<number, ReadonlyMap<number, ReadonlyMap<string, Uint8Array>>>()
 
   add(seq: number, rows: ReadonlyMap<string, Uint8Array>): this {
@@ -40,7 +40,7 @@ class MemoryCheckpoints implements TransferSource {
   manifest(seq: number): { readonly header: Buffer; readonly buckets: ReadonlyArray<Digest> } | undefined {
     const rows = this.#checkpoints.get(seq)
     if (rows === undefined) return undefined
-    const buckets = Array.from({ length: BUCKET_COUNT }, () => EMPTY_BUCKET)
+    const buckets = Array.from({ length: STATE_TREE_BUCKET_COUNT }, () => EMPTY_BUCKET)
     for (const [index, bucket] of rows) buckets[index] = bucketDigest(bucket)
     const header = encodeCheckpointHeader({
       seq,
@@ -68,7 +68,7 @@ function rowsOf(count: number, text: string): ReadonlyMap<string, Uint8Array> {
 
 /** Returns log entries with these replicas' attestations of a checkpoint. */
 function attested(
-  library: TransferSource,
+  library: CheckpointTransferSource,
   seq: number,
   replicas: ReadonlyArray<ReplicaId>,
   how?: "not durable",
@@ -101,11 +101,11 @@ class Fetching {
   })
   readonly stage = new InMemoryStaging()
   readonly asked: Array<TransferRequest & { readonly to: ReplicaId }> = []
-  readonly #peers: ReadonlyMap<ReplicaId, TransferSource>
+  readonly #peers: ReadonlyMap<ReplicaId, CheckpointTransferSource>
   readonly #distort: (from: ReplicaId, answer: TransferReply) => ReadonlyArray<TransferReply>
 
   constructor(
-    peers: ReadonlyMap<ReplicaId, TransferSource>,
+    peers: ReadonlyMap<ReplicaId, CheckpointTransferSource>,
     distort: (from: ReplicaId, answer: TransferReply) => ReadonlyArray<TransferReply> = (_, answer) => [
       answer,
     ],
@@ -194,7 +194,7 @@ describe("a replica that fetches a checkpoint", () => {
       [library, garbage],
       [library, silent],
     ] as const) {
-      const peers = new Map<ReplicaId, TransferSource>([
+      const peers = new Map<ReplicaId, CheckpointTransferSource>([
         [r0, peer],
         [r1, library],
       ])

@@ -14,7 +14,7 @@ import {
 import { describe, expect, it } from "vitest"
 import { BatchVoteCollector } from "../../../src/modes/state-machine/batch-vote-collector.ts"
 import type { ReceivedVote } from "../../../src/modes/state-machine/vote-inbox.ts"
-import { VoteAudit } from "../../../src/modes/state-machine/vote-audit.ts"
+import { DecidedVoteAuditor } from "../../../src/modes/state-machine/vote-audit.ts"
 
 const replicas = ["r0", "r1", "r2"].map(ReplicaId)
 const [r0, r1, r2] = replicas as [ReplicaId, ReplicaId, ReplicaId] // three names above
@@ -46,7 +46,7 @@ describe("a late vote", () => {
   ] as const)("%s", (_, says, isMatch) => {
     const ballot = new BatchVoteCollector({ needed: 2, replicas, count: 1 })
     for (const replica of [r0, r1]) ballot.add(vote(replica, "right"))
-    const audit = new VoteAudit()
+    const audit = new DecidedVoteAuditor()
     audit.decided({ number: 1, ballot }, ballot.decision, 0)
     const told = audit.late(vote(r2, says))
     expect(told[0]).toMatchObject({ _tag: "Late", replica: r2, seq: 7, isMatch })
@@ -56,7 +56,7 @@ describe("a late vote", () => {
 
   it("is not awaited once the retained decisions exceed a byte limit", () => {
     const large = "x".repeat(500_000)
-    const audit = new VoteAudit()
+    const audit = new DecidedVoteAuditor()
     for (let number = 0; number < 100; number++) {
       const ballot = new BatchVoteCollector({ needed: 2, replicas, count: 1 })
       for (const replica of [r0, r1]) ballot.add(vote(replica, large, number))

@@ -19,7 +19,7 @@ export type DissentingVoteReport = ClientOutput<never> & { readonly _tag: "Disse
  * Emits an OpenTelemetry log record whenever a replica votes for a different result than the quorum. If one
  * of the affected calls is traced, the record is attached to that call's trace.
  */
-export class DissentLogger {
+export class VoteMismatchLogger {
   readonly #attributes: Attributes
   /** Trace contexts of the most recent traced calls, by log position. */
   readonly #contexts = new FifoMap<Context>()

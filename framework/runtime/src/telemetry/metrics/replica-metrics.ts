@@ -31,8 +31,8 @@ interface WatchedReplica {
 export class ReplicaMetrics {
   readonly #attributes: MetricAttributes
   // Start every counter at 0, or a rate query would miss the first increment.
-  readonly #events: Record<HostEvent["event"], number> = { ...ZERO_EVENT_COUNTS }
-  readonly #rejoins: Record<HaltReport["reason"], number> = { ...ZERO_REJOIN_COUNTS }
+  readonly #events: Record<HostEvent["event"], number> = { ...INITIAL_HOST_EVENT_COUNTS }
+  readonly #rejoins: Record<HaltReport["reason"], number> = { ...INITIAL_REJOIN_COUNTS_BY_REASON }
   /**
    * Records the replica's duration histograms. Undefined if no OpenTelemetry meter provider is registered.
    */
@@ -177,7 +177,7 @@ export const REPLICA_ROLES: ReadonlyArray<ReplicaRole> = ["voter", "standby", "u
  * Initial values (all 0) of the counters for the events that a replica reports. The type causes a compile
  * error if a new event is not listed here.
  */
-export const ZERO_EVENT_COUNTS: Readonly<Record<HostEvent["event"], number>> = {
+export const INITIAL_HOST_EVENT_COUNTS: Readonly<Record<HostEvent["event"], number>> = {
   attached: 0,
   "caught-up": 0,
   "log-away": 0,
@@ -219,7 +219,7 @@ export const ZERO_EVENT_COUNTS: Readonly<Record<HostEvent["event"], number>> = {
  * Initial values (all 0) of the counters for rejoins, by reason. In a rejoin, a replica discards its state
  * and rebuilds it.
  */
-export const ZERO_REJOIN_COUNTS: Readonly<Record<HaltReport["reason"], number>> = {
+export const INITIAL_REJOIN_COUNTS_BY_REASON: Readonly<Record<HaltReport["reason"], number>> = {
   "log-recreated": 0,
   "log-gap": 0,
   "log-regression": 0,

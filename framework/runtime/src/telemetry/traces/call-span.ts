@@ -12,7 +12,7 @@ import {
 import { toWallClockMs } from "./clock.ts"
 import { ATTRIBUTES } from "../names.ts"
 import { UnfinishedVotingSpan, type UnfinishedVotingSpanBuffer } from "./unsampled/open-vote-spans.ts"
-import type { DissentLogger } from "../logs/records.ts"
+import type { VoteMismatchLogger } from "../logs/records.ts"
 import { encodeTraceContext } from "./traceparent.ts"
 
 /** Span names and attributes shared by all calls of one actor method. */
@@ -65,7 +65,7 @@ export class CallSpan {
   readonly #call: Span
   readonly #send: Span
   readonly #context: Context
-  readonly #dissents: DissentLogger
+  readonly #dissents: VoteMismatchLogger
   #isSent = false
 
   /**
@@ -76,7 +76,7 @@ export class CallSpan {
   constructor(
     spanSetup: CallSpanSetup,
     { call, within, baggage }: { readonly call: Span; readonly within: Context; readonly baggage: string },
-    dissents: DissentLogger,
+    dissents: VoteMismatchLogger,
   ) {
     this.#setup = spanSetup
     this.#call = call

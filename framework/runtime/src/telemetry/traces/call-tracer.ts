@@ -14,12 +14,12 @@ import {
 import { encodeBaggage } from "./baggage.ts"
 import { CallSpan, type TracedMethod, type CallSpanSetup } from "./call-span.ts"
 import { registeredTracer } from "./in-commands.ts"
-import { hasUsedForeignSpan } from "./foreign-span.ts"
+import { hasSeenNonOpenTelemetrySpan } from "./foreign-span.ts"
 import { ATTRIBUTES, MESSAGING_SYSTEM, SPANS, RPC_SYSTEM } from "../names.ts"
 import { decodeRetroactiveTraceReply } from "./unsampled/notice.ts"
 import { UnfinishedVotingSpanBuffer } from "./unsampled/open-vote-spans.ts"
 import { messagingDestinationOf } from "../replica-location.ts"
-import { DissentLogger, type DissentingVoteReport } from "../logs/records.ts"
+import { VoteMismatchLogger, type DissentingVoteReport } from "../logs/records.ts"
 import { encodeTraceContext } from "./traceparent.ts"
 import {
   type FailedCall,
@@ -82,7 +82,7 @@ export class CallTracer {
   readonly #baggage: ReadonlyArray<string>
   readonly #traceKeys: boolean
   readonly #votes = new UnfinishedVotingSpanBuffer()
-  readonly #dissents: DissentLogger
+  readonly #dissents: VoteMismatchLogger
   /**
    * Remembers recent unsampled calls, so that their spans can be created later if a replica's vote disagrees.
    * Undefined in replication modes without voting.
@@ -126,7 +126,7 @@ export class CallTracer {
       [ATTRIBUTES.messagingDestination]: destination,
     }
     this.#sending = { name: SPANS.send(destination), options: { kind: SpanKind.PRODUCER, attributes } }
-    this.#dissents = new DissentLogger({ group, partition })
+    this.#dissents = new VoteMismatchLogger({ group, partition })
     if (mode.traits.decides === "votes")
       this.#unsampled = new UnsampledCalls({
         client,
@@ -147,7 +147,7 @@ export class CallTracer {
    */
   begin(calls: ReadonlyArray<OutgoingCall>, turn: TracedTurn): void {
     const tracer = registeredTracer()
-    if (tracer === undefined && !hasUsedForeignSpan()) return
+    if (tracer === undefined && !hasSeenNonOpenTelemetrySpan()) return
     this.#isTracing = true
     const spans = calls.map(({ parent }) => trace.getSpan(parent))
     if (tracer === undefined) {

@@ -12,7 +12,11 @@ import {
   trace,
 } from "@opentelemetry/api"
 import { RetroactiveCommandTracer, type CommandSpans } from "./unsampled/retroactive-spans.ts"
-import { allowSpanInCommands, allowTracerInCommands, runInCommandContext } from "./in-commands.ts"
+import {
+  exemptSpanFromDeterminismGuard,
+  exemptTracerFromDeterminismGuard,
+  runInCommandContext,
+} from "./in-commands.ts"
 import { ATTRIBUTES, MESSAGING_SYSTEM, INSTRUMENTATION_SCOPE, SPANS } from "../names.ts"
 import { locationAttributes, messagingDestinationOf, type ReplicaLocation } from "../replica-location.ts"
 import type { ReplicationTracer } from "./replication-tracer.ts"
@@ -89,7 +93,7 @@ export class ExecutionTracer implements CommandObserver {
     if (orderedMs !== undefined)
       attributes[ATTRIBUTES.applyLag] = Math.max(0, (startTime ?? Date.now()) - orderedMs) / 1000
     const tracer = trace.getTracer(INSTRUMENTATION_SCOPE)
-    allowTracerInCommands(tracer)
+    exemptTracerFromDeterminismGuard(tracer)
     const time = startTime === undefined ? {} : { startTime }
     const process = tracer.startSpan(
       SPANS.process(this.#destination),
@@ -102,7 +106,7 @@ export class ExecutionTracer implements CommandObserver {
       { kind: SpanKind.INTERNAL, ...time },
       trace.setSpan(parent, process),
     )
-    return { process, apply: allowSpanInCommands(apply), inside: trace.setSpan(parent, apply) }
+    return { process, apply: exemptSpanFromDeterminismGuard(apply), inside: trace.setSpan(parent, apply) }
   }
 }
 

@@ -9,7 +9,7 @@ import {
 } from "@opentelemetry/api"
 
 /** A span from a tracer that does not use the OpenTelemetry API, such as Effect's. */
-export interface ForeignSpan {
+export interface NonOpenTelemetrySpan {
   readonly traceId: string
   readonly spanId: string
   readonly isSampled: boolean
@@ -22,8 +22,8 @@ export interface ForeignSpan {
  * sent later because their arguments are validated asynchronously. No OpenTelemetry context manager needs to
  * be registered.
  */
-export function withForeignSpan<Result>(
-  { traceId, spanId, isSampled, isRemote }: ForeignSpan,
+export function withNonOpenTelemetryParentSpan<Result>(
+  { traceId, spanId, isSampled, isRemote }: NonOpenTelemetrySpan,
   run: () => Result,
 ): Result {
   const span = { traceId, spanId, isRemote, traceFlags: isSampled ? TraceFlags.SAMPLED : TraceFlags.NONE }
@@ -39,21 +39,23 @@ export function withForeignSpan<Result>(
   })
 }
 
-/** Whether {@link withForeignSpan} has ever been called in this process. */
-export function hasUsedForeignSpan(): boolean {
+/** Whether {@link withNonOpenTelemetryParentSpan} has ever been called in this process. */
+export function hasSeenNonOpenTelemetrySpan(): boolean {
   return isUsed
 }
 
 let isUsed = false
 
-/** Returns the caller's current trace context, including a span set by {@link withForeignSpan}. */
+/**
+ * Returns the caller's current trace context, including a span set by {@link withNonOpenTelemetryParentSpan}.
+ */
 export function callerTraceContext(): Context {
   const active = context.active()
   return active === ROOT_CONTEXT ? (fallbackStorage?.getStore() ?? active) : active
 }
 
 /**
- * Carries the trace context set by `withForeignSpan` across asynchronous calls. Used only if no OpenTelemetry
- * context manager is registered.
+ * Carries the trace context set by `withNonOpenTelemetryParentSpan` across asynchronous calls. Used only if
+ * no OpenTelemetry context manager is registered.
  */
 let fallbackStorage: AsyncLocalStorage<Context> | undefined

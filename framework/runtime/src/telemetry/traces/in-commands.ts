@@ -29,10 +29,10 @@ import { DUMMY_INSTRUMENTATION_SCOPE, INSTRUMENTATION_SCOPE } from "../names.ts"
  */
 export function allowTelemetryInCommands(): void {
   const tracer = registeredTracer()
-  if (tracer !== undefined) allowTracerInCommands(tracer)
+  if (tracer !== undefined) exemptTracerFromDeterminismGuard(tracer)
   const starting = trace.getActiveSpan()
   // it stays active afterwards, including in commands
-  if (starting !== undefined) allowSpanInCommands(starting)
+  if (starting !== undefined) exemptSpanFromDeterminismGuard(starting)
   const logger = logs.getLogger(INSTRUMENTATION_SCOPE)
   determinismGuard.admit(logger, ["emit"], emitInCommand)
   determinismGuard.admit(logger, ["enabled"], quietly(true))
@@ -74,13 +74,13 @@ export function runInCommandContext<Result>(parent: Context, run: () => Result):
 /** The parent context for spans created by the running command. Undefined if the command is not traced. */
 let commandContext: Context | undefined
 
-export function allowTracerInCommands(tracer: Tracer): void {
+export function exemptTracerFromDeterminismGuard(tracer: Tracer): void {
   if (!needsWrapping(tracer)) return
   determinismGuard.admit(tracer, ["startSpan"], startSpan)
   determinismGuard.admit(tracer, ["startActiveSpan"], startActiveSpan)
 }
 
-export function allowSpanInCommands<Some extends Span>(span: Some): Some {
+export function exemptSpanFromDeterminismGuard<Some extends Span>(span: Some): Some {
   if (!needsWrapping(span)) return span
   determinismGuard.admit(span, SPAN_METHODS, ({ self, isSilent, original }) =>
     isSilent || commandContext === undefined ? self : (tryTelemetry(original) ?? self),
@@ -126,7 +126,7 @@ const startSpan: GuardExemptCallHandler = ({ args, isSilent, original }) => {
   const parent = parentOf(given)
   if (isSilent || parent === undefined) return NO_SPAN
   const span = tryTelemetry(() => original([name, { ...options, root: false }, parent]) as Span | undefined) // startSpan returns a Span
-  return span === undefined ? NO_SPAN : allowSpanInCommands(span)
+  return span === undefined ? NO_SPAN : exemptSpanFromDeterminismGuard(span)
 }
 
 const startActiveSpan: GuardExemptCallHandler = ({ self, args, isSilent }) => {

@@ -3,7 +3,7 @@ import {
   describeReplicaInvariantFailures,
   countCallsByOutcome,
   Findings,
-  refusedCommands,
+  describeRefusedCommands,
 } from "../../checkers/findings.ts"
 import type { CheckReport } from "../../checkers/check-report.ts"
 import type { LinearizabilityVerdict } from "../../checkers/linearizability.ts"
@@ -16,7 +16,7 @@ import { checkRegisterLinearizability } from "./registers.ts"
 import { diskContentsAsText } from "./rows.ts"
 import type { LeaderlessRun } from "./run.ts"
 import { quorumGuaranteesOf } from "./scenario.ts"
-import { runFinalQueries, type CallWithSeenWrites, callsWithSeenWritesOf } from "./observations.ts"
+import { runFinalQueries, type CallWithSeenWrites, extractWritesSeenByCalls } from "./observations.ts"
 import { LEADERLESS_WORKLOADS } from "./workloads.ts"
 
 /**
@@ -42,7 +42,7 @@ export function checkLeaderlessRun(run: LeaderlessRun): CheckReport {
   const { model } = Object.values(LEADERLESS_WORKLOADS).find(({ name }) => name === workload.name) ?? {}
   const last = model === undefined ? new Map<string, CrdtWorkloadQueryResult>() : runFinalQueries(world)
   findings.report("no internal assertion of the framework fails", describeReplicaInvariantFailures(world))
-  findings.report("no command is rejected by the framework", refusedCommands(records))
+  findings.report("no command is rejected by the framework", describeRefusedCommands(records))
   run.invariants.check(findings)
   run.availability.check(findings, run.attempts.stranded)
   for (const limit of [LOST, STALE, PARTLY_REMOVED]) findings.excuse(limit, 0)
@@ -62,7 +62,7 @@ export function checkLeaderlessRun(run: LeaderlessRun): CheckReport {
     "the replicas assigned to an actor converge to identical state, and no other replica stores the actor",
     problems,
   )
-  const observations = model === undefined ? [] : callsWithSeenWritesOf(records)
+  const observations = model === undefined ? [] : extractWritesSeenByCalls(records)
   const unanswered = model === undefined ? [] : checkWriteOps(run, { model, observations, last }, findings)
   const { isFresh } = quorumGuaranteesOf(scenario.setting)
   const verdict =

@@ -27,7 +27,9 @@ export interface CallWithSeenWrites {
  * Returns one {@link CallWithSeenWrites} for each call whose result lists the writes that the call saw. Skips
  * all other calls.
  */
-export function callsWithSeenWritesOf(records: ReadonlyArray<CallRecord>): ReadonlyArray<CallWithSeenWrites> {
+export function extractWritesSeenByCalls(
+  records: ReadonlyArray<CallRecord>,
+): ReadonlyArray<CallWithSeenWrites> {
   return records.flatMap((record) => {
     const result =
       record.output !== undefined && "returned" in record.output ? record.output.returned : undefined

@@ -5,8 +5,8 @@ import {
   type SequentialModel,
   type LinearizabilityVerdict,
 } from "../../checkers/linearizability.ts"
-import { LWW_FIELDS } from "../../crdt/write-ops.ts"
-import { callsWithSeenWritesOf } from "./observations.ts"
+import { LAST_WRITE_WINS_FIELD_NAMES } from "../../crdt/write-ops.ts"
+import { extractWritesSeenByCalls } from "./observations.ts"
 
 /** The input of a read operation. Any other input is a value to write. */
 const READ = "read"
@@ -21,7 +21,7 @@ const register: SequentialModel<string> = {
  * history consists of the commands that assign the field and the queries that requested linearizable reads.
  */
 export function checkRegisterLinearizability(records: ReadonlyArray<CallRecord>): LinearizabilityVerdict {
-  const reads = callsWithSeenWritesOf(records.filter((record) => record.reads === "linearizable")).flatMap(
+  const reads = extractWritesSeenByCalls(records.filter((record) => record.reads === "linearizable")).flatMap(
     ({ record, value }) =>
       registersIn(value).map(([field, held]) =>
         Object.assign(operationOf(record, field), {
@@ -42,7 +42,7 @@ export function checkRegisterLinearizability(records: ReadonlyArray<CallRecord>)
 }
 
 function registersIn(value: unknown): ReadonlyArray<readonly [field: string, held: unknown]> {
-  if (Array.isArray(value)) return LWW_FIELDS.map((field, i) => [field, value[i]])
+  if (Array.isArray(value)) return LAST_WRITE_WINS_FIELD_NAMES.map((field, i) => [field, value[i]])
   return Object.entries(value ?? {}).filter(([field]) => field === "latest")
 }
 

@@ -7,7 +7,7 @@ import {
   countCallsByOutcome,
   countCallsAfterHealing,
   Findings,
-  refusedCommands,
+  describeRefusedCommands,
 } from "../../checkers/findings.ts"
 import type { CheckReport } from "../../checkers/check-report.ts"
 import { checkTail } from "../../checkers/tail.ts"
@@ -33,7 +33,7 @@ export function checkMultiMasterRun(run: MultiMasterRun): CheckReport {
   const findings = new Findings()
   findings.report("no internal assertion of the framework fails", describeReplicaInvariantFailures(world))
   run.invariants.check(findings)
-  findings.report("no command is rejected by the framework", refusedCommands(records))
+  findings.report("no command is rejected by the framework", describeRefusedCommands(records))
   findings.report("no replica halts unexpectedly", unexplainedHalts(run, findings))
   findings.report("every caller is served after the last fault", checkTail(countCallsAfterHealing(world)))
   findings.excuse(

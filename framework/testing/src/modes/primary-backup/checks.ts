@@ -10,15 +10,15 @@ import {
   countCallsAfterHealing,
   Findings,
   checkRunLinearizability,
-  operationsOf,
-  refusedCommands,
+  operationHistoryOfRun,
+  describeRefusedCommands,
 } from "../../checkers/findings.ts"
 import { checkBoundedStaleness } from "./freshness.ts"
 import type { CheckReport } from "../../checkers/check-report.ts"
 import { checkLossWasReported, lostCalls } from "./loss.ts"
 import { checkOnePrimaryPerTerm, checkNewPrimariesContinueHistory } from "./primaries.ts"
 import { checkResultsAgainstLog, checkLogOrder } from "../../checkers/order.ts"
-import { commandsExecutedIn, type ReplayResult, replayHistory } from "./replay.ts"
+import { executedCommandsOfJournalRecord, type ReplayResult, replayHistory } from "./replay.ts"
 import type { PrimaryBackupRun } from "./run.ts"
 import { clockErrorBounds, type PrimaryBackupScenario } from "./scenario.ts"
 import { canSessionLimitsEvictResults } from "../../simulator/session-limits.ts"
@@ -32,7 +32,7 @@ export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
   const survives = scenario.purpose === "survive"
 
   findings.report("no internal assertion of the framework fails", describeReplicaInvariantFailures(world))
-  if (survives) findings.report("no command is rejected by the framework", refusedCommands(records))
+  if (survives) findings.report("no command is rejected by the framework", describeRefusedCommands(records))
   findings.report("each term has at most one primary", checkOnePrimaryPerTerm(announcementsOf(run)))
   if (scenario.purpose === "broken-log")
     findings.report("replicas detect a corrupted log and halt", checkBrokenLogDetected(world))
@@ -79,7 +79,7 @@ export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
     ...countCallsByOutcome(records),
     checked: {
       order: survives ? records.length : 0,
-      linearizability: linearizable === undefined ? 0 : operationsOf(world).length,
+      linearizability: linearizable === undefined ? 0 : operationHistoryOfRun(world).length,
       convergence: survives ? committedOf(run) : 0,
       tail: survives ? run.world.callers.length : 0,
       freshness: isWhole ? records.filter(({ reads }) => typeof reads === "object").length : 0,
@@ -183,7 +183,9 @@ function findDuplicateCommands(run: PrimaryBackupRun): ReadonlyArray<string> {
     const seen = new Set<string>()
     return run.recorder
       .historyOf(replica)
-      .flatMap(({ record }) => commandsExecutedIn(record).map(({ id }) => [id, record.position] as const))
+      .flatMap(({ record }) =>
+        executedCommandsOfJournalRecord(record).map(({ id }) => [id, record.position] as const),
+      )
       .filter(([id]) => seen.size === seen.add(id).size)
       .map(([id, position]) => `${replica}: command ${id} appears a second time at position ${position}`)
   })

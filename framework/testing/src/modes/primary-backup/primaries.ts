@@ -19,7 +19,7 @@ export function checkOnePrimaryPerTerm(
 }
 
 /** The range of records that the primary of one term created. */
-export interface TermRecordRange {
+export interface JournalRangeOfTerm {
   readonly term: number
   readonly first: HistoryNode
   readonly last: HistoryNode
@@ -36,7 +36,7 @@ export interface TermRecordRange {
  * The new primary may then continue the history of an earlier primary instead.
  */
 export function checkNewPrimariesContinueHistory(
-  terms: ReadonlyArray<TermRecordRange>,
+  terms: ReadonlyArray<JournalRangeOfTerm>,
   announcements: ReadonlyArray<Pick<TermAnnouncement, "report">>,
   { mayPassOver = false }: { readonly mayPassOver?: boolean } = {},
 ): ReadonlyArray<string> {
@@ -60,7 +60,7 @@ export function checkNewPrimariesContinueHistory(
   })
 }
 
-function acknowledgedItsOwn({ first, acknowledged }: TermRecordRange): boolean {
+function acknowledgedItsOwn({ first, acknowledged }: JournalRangeOfTerm): boolean {
   return acknowledged >= first.record.position
 }
 

@@ -1,6 +1,6 @@
 import { type ActorDefinition, decodeActorFromRow } from "@lockstep/actor"
 import { ActorError, type CanonicalValue, decode, decodeOutcomes, encode, type Outcome } from "@lockstep/core"
-import { callAtomically } from "../../checkers/atomically.ts"
+import { callMethodWithRollback } from "../../checkers/atomically.ts"
 import type { CallRecord } from "../../cluster/caller.ts"
 import type { HistoryNode } from "./history-recorder.ts"
 import type { ReferenceExecution } from "../../checkers/order.ts"
@@ -24,7 +24,7 @@ export interface ReplayResult {
  * Returns the commands of a journal record with their outcomes. Skips commands whose execution the primary
  * postponed, because a later record holds their real outcome.
  */
-export function commandsExecutedIn({
+export function executedCommandsOfJournalRecord({
   position,
   traces,
   count,
@@ -80,7 +80,7 @@ export function replayHistory(
     const member = definition.members.get(call.member)
     if (member === undefined || isNondeterministic(call, definition)) return recorded
     const args = decode(encode(call.args)) as Array<CanonicalValue> // a copy of the list, as the actor may keep it
-    return outputOf(() => callAtomically(definition, member, actor, args))
+    return outputOf(() => callMethodWithRollback(definition, member, actor, args))
   }
   const note = (id: string, execution: ReferenceExecution): void =>
     void executions.set(id, [...(executions.get(id) ?? []), execution])
@@ -93,7 +93,7 @@ export function replayHistory(
   query(0)
   for (const { record } of history) {
     const { position } = record
-    const executed = commandsExecutedIn(record)
+    const executed = executedCommandsOfJournalRecord(record)
     const made = executed.flatMap(({ id }) => calls.get(id) ?? [])
     const trustedKeys = new Set(
       made.filter((call) => isNondeterministic(call, definition)).map(({ key }) => key),

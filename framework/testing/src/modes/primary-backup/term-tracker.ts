@@ -1,6 +1,6 @@
-import { ByteReader, ByteWriter, Malformed, OPERATOR, type Roster } from "@lockstep/core"
+import { ByteReader, ByteWriter, Malformed, OPERATOR_SOURCE, type Roster } from "@lockstep/core"
 import {
-  type Candidacy,
+  type PrimaryElectionCandidacy,
   decodeTermEntry,
   type Incarnation,
   type LeaseRenewal,
@@ -40,7 +40,7 @@ export class TermObserver {
    * The requests to become primary that replicas have sent during the current term, whether or not these
    * requests have reached the log.
    */
-  #candidacies: Array<Candidacy> = []
+  #candidacies: Array<PrimaryElectionCandidacy> = []
   /** Rosters that operators have sent, whether or not they have reached the log. */
   readonly #rosters: () => ReadonlyArray<Roster>
   /**
@@ -135,7 +135,7 @@ export class TermObserver {
     const stated = this.#rosters().filter(({ epoch }) => epoch > this.#terms.roster.epoch)
     const restated = stated.map((roster) => {
       const terms = this.#copy(now)
-      terms.reconfigure(roster, OPERATOR, terms.current.leaseEndNs)
+      terms.reconfigure(roster, OPERATOR_SOURCE, terms.current.leaseEndNs)
       return terms
     })
     return [now, ...restated]

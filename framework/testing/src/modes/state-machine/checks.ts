@@ -17,8 +17,8 @@ import {
   countCallsAfterHealing,
   Findings,
   checkRunLinearizability,
-  operationsOf,
-  refusedCommands,
+  operationHistoryOfRun,
+  describeRefusedCommands,
 } from "../../checkers/findings.ts"
 import type { CheckReport } from "../../checkers/check-report.ts"
 import { checkLogOrder } from "../../checkers/order.ts"
@@ -38,7 +38,7 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
   const isWhole = scenario.purpose !== "broken-log"
 
   findings.report("no internal assertion of the framework fails", describeReplicaInvariantFailures(world))
-  if (survives) findings.report("no command is rejected by the framework", refusedCommands(records))
+  if (survives) findings.report("no command is rejected by the framework", describeRefusedCommands(records))
   findings.report("correct replicas have the same state at every log position", agreement.disagreements)
   if (isWhole) {
     const reference = replayLogOnReferenceExecutor(run)
@@ -82,7 +82,7 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
     ...countCallsByOutcome(records),
     checked: {
       order: isWhole ? records.length : 0,
-      linearizability: linearizable === undefined ? 0 : operationsOf(world).length,
+      linearizability: linearizable === undefined ? 0 : operationHistoryOfRun(world).length,
       convergence: survives ? run.world.log.entries().length : 0,
       tail: survives ? run.world.callers.length : 0,
     },

@@ -23,7 +23,7 @@ import type { Random } from "../../simulator/random.ts"
  * Receivers then get the same wrong result from two replicas. They must not count the copy from the removed
  * replica.
  */
-export function copyOutputWithOtherSender(
+export function copyMessageAsColludingReplica(
   output: ReplicaOutput,
   accomplice: ReplicaId,
   random: Random,

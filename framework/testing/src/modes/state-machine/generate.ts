@@ -7,7 +7,7 @@ import { EFFECTIVELY_UNLIMITED, Random } from "../../simulator/random.ts"
 import type { MembershipChange, ScenarioPurpose, ScenarioConstraints } from "../../simulator/scenario.ts"
 import { generateSessionLimits } from "../../simulator/session-limits.ts"
 import { WORKLOADS } from "../../workloads/workloads.ts"
-import { LIES } from "./liar.ts"
+import { BYZANTINE_BEHAVIOURS } from "./liar.ts"
 import { maybeAddRollingRestart } from "./rollout.ts"
 import { type LyingReplica, MEMORY_BIT_FLIP_FAULT, type StateMachineScenario } from "./scenario.ts"
 import { maybeAddUpgrade } from "./upgrade.ts"
@@ -96,7 +96,7 @@ function generateLiars(
   const names = random.shuffle(Array.from({ length: replicas }, (_, i) => i)).slice(0, count)
   return names.map((replica) => ({
     replica,
-    lies: random.shuffle(LIES).slice(0, random.integer(1, 4)),
+    lies: random.shuffle(BYZANTINE_BEHAVIOURS).slice(0, random.integer(1, 4)),
     rate: random.pick([0.05, 0.3, 1]),
     // two builds with the same bug can agree on a wrong result; no protocol can mask that, so such a run
     // proves nothing

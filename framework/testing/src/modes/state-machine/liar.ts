@@ -19,12 +19,12 @@ import {
   type VoteStatement,
   writeRefusedOutcome,
   writeReturnedOutcome,
-  writeThrewOutcome,
+  writeThrownErrorOutcome,
 } from "@lockstep/core"
 import {
   decodeCheckpointHeader,
   encodeCheckpointHeader,
-  type TransferSource,
+  type CheckpointTransferSource,
   type ReplicaOutput,
   type TransferReply,
 } from "@lockstep/replication"
@@ -34,7 +34,7 @@ import type { Random } from "../../simulator/random.ts"
  * The ways in which a simulated Byzantine replica can falsify its messages. The list does not include
  * corrupted actor state, which the simulator produces by running deliberately buggy actor code.
  */
-export const LIES = [
+export const BYZANTINE_BEHAVIOURS = [
   /** Votes for a wrong result. */
   "wrong-value",
   /** Sends correct results to some clients and wrong results to others. */
@@ -66,14 +66,14 @@ export const LIES = [
   "silence",
 ] as const
 
-export type Lie = (typeof LIES)[number]
+export type ByzantineBehaviour = (typeof BYZANTINE_BEHAVIOURS)[number]
 
 /**
  * Makes a replica Byzantine: sits between its protocol and the network, and falsifies some of its outputs.
  */
-export class Liar {
+export class ByzantineMessageFalsifier {
   readonly #random: Random
-  readonly #lies: ReadonlyArray<Lie>
+  readonly #lies: ReadonlyArray<ByzantineBehaviour>
   readonly #rate: number
   /**
    * A number that is mixed into falsified values, so that different Byzantine replicas send different wrong
@@ -87,7 +87,7 @@ export class Liar {
 
   constructor(options: {
     readonly random: Random
-    readonly lies: ReadonlyArray<Lie>
+    readonly lies: ReadonlyArray<ByzantineBehaviour>
     /** Fraction of messages to falsify. */
     readonly rate: number
     readonly salt: number
@@ -110,13 +110,13 @@ export class Liar {
    * `"forged-checkpoint"` lie, the source returns corrupted checkpoints. Otherwise the source is `disk`
    * itself.
    */
-  forgeCheckpoints(disk: TransferSource): TransferSource {
+  forgeCheckpoints(disk: CheckpointTransferSource): CheckpointTransferSource {
     if (!this.#lies.includes("forged-checkpoint") || !this.isActive()) return disk
     const bucket = (seq: number, index: number): ReadonlyMap<string, Uint8Array> => {
       const rows = disk.bucket(seq, index)
       return new Map([...rows].map(([id, bytes]) => [id, id.startsWith("actor") ? flipped(bytes) : bytes]))
     }
-    const manifest = (seq: number): ReturnType<TransferSource["manifest"]> => {
+    const manifest = (seq: number): ReturnType<CheckpointTransferSource["manifest"]> => {
       const right = disk.manifest(seq)
       if (right === undefined) return undefined
       const buckets = right.buckets.map((held, index) =>
@@ -170,7 +170,7 @@ export class Liar {
     return this.#lie(this.#random.pick(this.#lies), output)
   }
 
-  #lie(lie: Lie, honest: ReplicaOutput & { _tag: "Send" }): ReadonlyArray<ReplicaOutput> {
+  #lie(lie: ByzantineBehaviour, honest: ReplicaOutput & { _tag: "Send" }): ReadonlyArray<ReplicaOutput> {
     switch (lie) {
       case "wrong-value":
         return [this.#withOutcomes(honest, (outcomes) => this.#wrongOutcomes(outcomes))]
@@ -273,7 +273,7 @@ function encodeAll(outcomes: ReadonlyArray<Outcome>): Buffer {
   const writer = new ByteWriter()
   for (const outcome of outcomes) {
     if (outcome._tag === "Returned") writeReturnedOutcome(writer, outcome.value)
-    else if (outcome._tag === "Threw") writeThrewOutcome(writer, outcome.code, outcome.data)
+    else if (outcome._tag === "Threw") writeThrownErrorOutcome(writer, outcome.code, outcome.data)
     else writeRefusedOutcome(writer, outcome.reason, outcome.detail)
   }
   return writer.take()

@@ -15,7 +15,7 @@ import type { StateMachineScenario } from "./scenario.ts"
  * Correct replicas announce the true settings. Byzantine replicas announce either the weaker fault model or a
  * quorum size that the group cannot reach.
  */
-export function maybeClientClassesWithWeakerFaultModel(
+export function maybeMisconfigureClientFaultModel(
   client: string,
   { scenario, mode, replicas }: World<StateMachineScenario>,
   definitions: ReadonlyArray<ActorDefinition>,

@@ -1,6 +1,6 @@
 import { erasureCoded, type ReplicationMode, stateMachine } from "@lockstep/replication"
 import type { SimulatedMode } from "../../simulator/mode.ts"
-import { withChunksRemoved } from "../../simulator/remove-chunks.ts"
+import { shrinkByRemovingChunks } from "../../simulator/remove-chunks.ts"
 import { generateStateMachineScenario } from "./generate.ts"
 import { checkStateMachineRun } from "./checks.ts"
 import { StateMachineRun } from "./run.ts"
@@ -26,18 +26,18 @@ function replication({ faults, faultModel, dataShards: data }: StateMachineScena
 function* smaller(scenario: StateMachineScenario): Generator<StateMachineScenario> {
   const { rollout } = scenario
   if (rollout !== undefined)
-    yield* withChunksRemoved(rollout.restarts, (restarts) => ({
+    yield* shrinkByRemovingChunks(rollout.restarts, (restarts) => ({
       ...scenario,
       rollout: { ...rollout, restarts },
     }))
   if (scenario.upgrade !== undefined) yield { ...scenario, upgrade: undefined }
-  yield* withChunksRemoved(scenario.liars, (liars) => ({ ...scenario, liars }))
+  yield* shrinkByRemovingChunks(scenario.liars, (liars) => ({ ...scenario, liars }))
   for (const [i, liar] of scenario.liars.entries()) {
     const replace = (changed: Partial<typeof liar>): StateMachineScenario => ({
       ...scenario,
       liars: scenario.liars.with(i, { ...liar, ...changed }),
     })
     if (liar.damageRate > 0) yield replace({ damageRate: 0 })
-    yield* withChunksRemoved(liar.lies, (lies) => replace({ lies }))
+    yield* shrinkByRemovingChunks(liar.lies, (lies) => replace({ lies }))
   }
 }

@@ -16,7 +16,7 @@ import {
   type SessionLimits,
   commandTraceOf,
 } from "@lockstep/core"
-import { callAtomically } from "../../checkers/atomically.ts"
+import { callMethodWithRollback } from "../../checkers/atomically.ts"
 import { decodeCommandIdFromTraceparent } from "../../cluster/command-trace.ts"
 import type { ReferenceExecution } from "../../checkers/order.ts"
 import type { CallOutput } from "../../workloads/workload.ts"
@@ -160,7 +160,9 @@ export class ReferenceExecutor {
       const isKnown = before !== undefined && nowMs - before.atMs < IDEMPOTENCY_TTL_MS
       const output = isKnown
         ? before.output
-        : outcomeOf(() => callAtomically(definition, member, actor, withContext(member, args, this.#context)))
+        : outcomeOf(() =>
+            callMethodWithRollback(definition, member, actor, withContext(member, args, this.#context)),
+          )
       if (name !== undefined && !isKnown) this.#answers.set(name, { output, atMs: nowMs })
       this.#context.end()
       answer.bytes += bytesOf(output)

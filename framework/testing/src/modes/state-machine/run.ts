@@ -13,13 +13,13 @@ import {
   type BitFlipTrigger,
 } from "../../workloads/workload.ts"
 import type { World } from "../../simulator/world.ts"
-import { copyOutputWithOtherSender } from "./collusion.ts"
-import { Liar } from "./liar.ts"
+import { copyMessageAsColludingReplica } from "./collusion.ts"
+import { ByzantineMessageFalsifier } from "./liar.ts"
 import { DiskLossBudget } from "./disk-loss-budget.ts"
 import { withBuildNumberInResults, createFakeBuildDescriptor, SimulatedRollout } from "./rollout.ts"
 import { MEMORY_BIT_FLIP_FAULT, type StateMachineScenario } from "./scenario.ts"
 import { WorkloadVersions, SimulatedUpgrade } from "./upgrade.ts"
-import { maybeClientClassesWithWeakerFaultModel } from "./misconfigured-client.ts"
+import { maybeMisconfigureClientFaultModel } from "./misconfigured-client.ts"
 
 /**
  * The part of a simulated run that is specific to state machine replication. Injects Byzantine behaviour,
@@ -34,7 +34,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
   readonly #upgrade: SimulatedUpgrade | undefined
   readonly #diskLossBudget: DiskLossBudget
   readonly #random: Random
-  readonly #liars: ReadonlyMap<number, Liar>
+  readonly #liars: ReadonlyMap<number, ByzantineMessageFalsifier>
   readonly #memories = new Map<number, BitFlipTrigger>()
 
   constructor(world: World<StateMachineScenario>, random: Random) {
@@ -47,7 +47,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
     this.#liars = new Map(
       scenario.liars.map((liar) => [
         liar.replica,
-        new Liar({
+        new ByzantineMessageFalsifier({
           ...liar,
           random: random.fork("liar"),
           // colluding liars share a salt, so their lies match
@@ -108,9 +108,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
   }
 
   classCopyOf(client: string): ClientModeOverride | undefined {
-    return maybeClientClassesWithWeakerFaultModel(client, this.world, [
-      ...this.builds.definitions[0].values(),
-    ])
+    return maybeMisconfigureClientFaultModel(client, this.world, [...this.builds.definitions[0].values()])
   }
 
   schedule(): void {
@@ -192,7 +190,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
     return (output) => {
       const accomplice = this.world.replicas[heirOf]
       if (accomplice?.isUp !== true || !this.#hasSeenRemoval(index, heirOf)) return
-      const echoed = copyOutputWithOtherSender(output, accomplice.replica, random)
+      const echoed = copyMessageAsColludingReplica(output, accomplice.replica, random)
       if (echoed !== undefined) accomplice.emit(echoed)
     }
   }

@@ -1,6 +1,6 @@
 import type { FaultModel } from "@lockstep/core"
 import type { Scenario } from "../../simulator/scenario.ts"
-import type { Lie } from "./liar.ts"
+import type { ByzantineBehaviour } from "./liar.ts"
 
 /** The parameters and faults of one state machine simulation. */
 export interface StateMachineScenario extends Scenario {
@@ -29,7 +29,7 @@ export const MEMORY_BIT_FLIP_FAULT = "memory-flip"
  */
 export interface LyingReplica {
   readonly replica: number
-  readonly lies: ReadonlyArray<Lie>
+  readonly lies: ReadonlyArray<ByzantineBehaviour>
   readonly rate: number
   /**
    * Probability that a method call on this replica corrupts the actor's state, which simulates buggy code. 0

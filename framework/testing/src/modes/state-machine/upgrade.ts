@@ -6,7 +6,7 @@ import {
   type Envelope,
   Malformed,
   schemaRejectionReason,
-  OPERATOR,
+  OPERATOR_SOURCE,
   type ReplicaId,
   type Schema,
 } from "@lockstep/core"
@@ -111,9 +111,9 @@ export class SimulatedUpgrade {
   #poll(): void {
     const { schedule, upgrading, builds } = this.#options
     const { number } = this.#currentSchema
-    if (number === 0) this.#appendSchema({ number: 1, versions: builds.versions[0] })
+    if (number === 0) this.#appendSchemaUpgrade({ number: 1, versions: builds.versions[0] })
     else if (number === 1 && (this.#healed || schedule.nowMs >= upgrading.atMs)) {
-      this.#appendSchema({ number: 2, versions: builds.versions[1] })
+      this.#appendSchemaUpgrade({ number: 2, versions: builds.versions[1] })
       if (upgrading.isContested) this.#contest()
     } else if (number === 2 && this.#holdersOfUpgrade() >= this.#options.mode.holders) {
       this.#isCheckpointDurable = true
@@ -122,7 +122,7 @@ export class SimulatedUpgrade {
     schedule.after(POLL_INTERVAL_MS, "an operator looks again", () => this.#poll())
   }
 
-  #appendSchema(schema: Schema, source = OPERATOR): void {
+  #appendSchemaUpgrade(schema: Schema, source = OPERATOR_SOURCE): void {
     const { network, log } = this.#options
     network.send(source, "log", "schema", "connection", () =>
       log.append(source, source, encodeSchemaUpgradeEntry(schema)),
@@ -135,8 +135,8 @@ export class SimulatedUpgrade {
    */
   #contest(): void {
     const further = new Map([...this.#options.builds.versions[1], ["simulation/Other", 1]])
-    this.#appendSchema({ number: 1, versions: further })
-    this.#appendSchema({ number: 3, versions: further }, "client.mallory")
+    this.#appendSchemaUpgrade({ number: 1, versions: further })
+    this.#appendSchemaUpgrade({ number: 3, versions: further }, "client.mallory")
   }
 
   /**

@@ -2,7 +2,7 @@ import { describe, expect, it } from "vitest"
 import {
   checkOnePrimaryPerTerm,
   checkNewPrimariesContinueHistory,
-  type TermRecordRange,
+  type JournalRangeOfTerm,
 } from "../../../src/modes/primary-backup/primaries.ts"
 import type { HistoryNode } from "../../../src/modes/primary-backup/history-recorder.ts"
 import { historyOf, announcement } from "./fixtures.ts"
@@ -82,7 +82,11 @@ function at(last: HistoryNode, position: number): HistoryNode {
   return page
 }
 
-function termChanged(term: number, last: HistoryNode, acknowledged = last.record.position): TermRecordRange {
+function termChanged(
+  term: number,
+  last: HistoryNode,
+  acknowledged = last.record.position,
+): JournalRangeOfTerm {
   let first = last
   while (first.before?.record.term === term) first = first.before
   return { term, first, last, acknowledged }

@@ -1,4 +1,11 @@
-import { ClientId, decode, encode, Malformed, NAME_LENGTH_MAX, SPAN_ID_LENGTH_MAX } from "@lockstep/core"
+import {
+  ClientId,
+  decode,
+  encode,
+  Malformed,
+  TYPE_OR_METHOD_NAME_LENGTH_MAX,
+  SPAN_ID_LENGTH_MAX,
+} from "@lockstep/core"
 import { TRACEPARENT_LENGTH, TRACESTATE_LENGTH_MAX } from "../traceparent.ts"
 
 /**
@@ -65,8 +72,8 @@ export function decodeRetroactiveTraceRequest(bytes: Uint8Array): RetroactiveTra
       const [index, type, member, trace] = arrayOf(call)
       return {
         index: countOf(index),
-        type: textOf(type, NAME_LENGTH_MAX),
-        member: textOf(member, NAME_LENGTH_MAX),
+        type: textOf(type, TYPE_OR_METHOD_NAME_LENGTH_MAX),
+        member: textOf(member, TYPE_OR_METHOD_NAME_LENGTH_MAX),
         trace: textOf(trace, TRACE_LENGTH_MAX),
       }
     })
