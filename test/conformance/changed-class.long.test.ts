@@ -8,7 +8,7 @@ const plain = () => ({ cents: 0, limits: { daily: 5 } })
 const converging = () => ({ cents: new PNCounter(), lines: new ORMap(() => new PNCounter()) })
 const refusal = (field: string): RegExp =>
   new RegExp(
-    `Account.*\`${field}.*(set the class's version to 2|keep the field|keep both the old and the new field|restore the original type)`,
+    `Account.*\`${field}.*(set the class's version to 2|keep the field|keep both the old and the new field|restore the original type|restore the field's previous type|declare both the old and the new field)`,
   )
 
 describe.each(FOUR_MODES)("a changed class under %s", (name, mode) => {

@@ -61,7 +61,7 @@ describe("a primary-backup row without a recorded class shape", () => {
 
   it("is rejected and left unchanged if a field was renamed", () => {
     expect(run(WithFee, { member: "total", row: rowWith("euros") })).toMatchObject({
-      outcome: { detail: expect.stringMatching(/Account.*removes `euros`.*version 2/) },
+      outcome: { detail: expect.stringMatching(/Account.*removes `euros`.*version to 2/) },
       row: undefined,
     })
   })

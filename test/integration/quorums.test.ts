@@ -73,10 +73,12 @@ it("an option that the mode cannot support is rejected with the reason", async (
   expect(() => createInMemoryClient([Everywhere]).actor(Everywhere, "a", { r: 1 })).toThrow(/no read quorum/)
 })
 
-it("develop() warns once about quorums that may not overlap, and prints errors from any coordinator", async () => {
+it("develop() warns once about quorums that might not overlap, and prints errors from any coordinator", async () => {
   const told = vi.spyOn(process.stderr, "write").mockReturnValue(true)
   await using group = await develop([Loose])
-  expect(told.mock.calls).toEqual([[expect.stringMatching(/^Loose: Read and write quorums may not overlap/)]])
+  expect(told.mock.calls).toEqual([
+    [expect.stringMatching(/^Loose: Read and write quorums might not overlap/)],
+  ])
   await using client = await connect({ servers: group.servers })
   for (const key of "abcdefgh")
     await expect(client.actor(Loose, key).append("")).rejects.toThrow(/failed: Error/)

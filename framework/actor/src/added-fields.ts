@@ -28,7 +28,7 @@ export function decodeActorAddingMissingFields(
     throw new WrongBuild(
       type,
       `at version ${version}, but this build adds \`${missing[0]}\` and removes \`${undeclared}\` without raising the class's version`,
-      `raise the class to version ${version + 1}, and add a migration from version ${version} that produces the new fields`,
+      `set the class's version to ${version + 1}, and add a migration that converts version ${version} state to the new fields`,
     )
   for (const name of missing) Reflect.set(actor, name, Reflect.get(fresh, name))
   const completed = encodeActorRow(version, { actor, answers })

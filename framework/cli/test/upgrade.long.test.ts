@@ -104,7 +104,7 @@ it(
     using misreading = group.upgrade(counter({ mode, fields: "value = 0; fee = 2" }), "--watch", "0")
     expect(await misreading.ended).toMatchObject({
       code: 3,
-      stderr: expect.stringMatching(/Counter.*`fee` was added.*version 2/),
+      stderr: expect.stringMatching(/Counter.*`fee` was added.*version to 2/),
     })
     expect(group.restarts).toEqual([])
     using upgrade = group.upgrade(counter({ mode, before: "// new" }))

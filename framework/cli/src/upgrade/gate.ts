@@ -119,7 +119,7 @@ async function runComparison(
   try {
     if (!(await waitUntil(timeoutMs, () => readStatuses().every(({ caughtUp }) => caughtUp))))
       throw new Error(
-        "timed out (--timeout) while this command's trial run of the new code was loading the group's checkpoint and replaying the log",
+        "timed out (--timeout) while testing the new code against the group's checkpoint and log",
       )
     printStderr(
       "The new build has caught up with the log. Comparing its results with those of the running replicas.",

@@ -94,5 +94,5 @@ export function describeQuorums(rules: QuorumRules): string {
 /** Returns a warning if r + w ≤ n, which allows stale reads and may be unintended. */
 export function quorumWarningOf({ n, r, w }: QuorumRules): string | undefined {
   if (r + w > n) return undefined
-  return `Read and write quorums may not overlap (r + w = ${r + w} is not above n = ${n}), so a query may miss an acknowledged write. Raise r or w to prevent this.`
+  return `Read and write quorums might not overlap (r + w = ${r + w} is not above n = ${n}), so a query may miss an acknowledged write. Raise r or w to prevent this.`
 }

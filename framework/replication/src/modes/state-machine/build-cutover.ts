@@ -349,7 +349,7 @@ function assertCanSucceed(own: Build, stated: Build, seq: number): void {
       throw new WrongBuild(
         type,
         `at version ${version} (log entry ${seq}). In this build the class ${describeFieldChanges(missing, added)}, but the class version was not raised`,
-        `raise the class to version ${version + 1}, and add a migration from version ${version} that produces the new fields`,
+        `set the class's version to ${version + 1}, and add a migration that converts version ${version} state to the new fields`,
       )
   }
   if (!canTakeOverStateFromBuild(own.classes, stated.classes))

@@ -47,36 +47,20 @@ export class StateMachineReplica implements ReplicaProtocol {
   readonly #peers: PeerGossip
   readonly #checkpoints: CheckpointTracker
   readonly #holding: CheckpointPolicy
-  /**
-   * The log position from which to search for an attested checkpoint. Set only if this replica must replace
-   * its state with a checkpoint from a peer.
-   */
+  /** Where to search the log for an attested checkpoint, if this replica needs one from a peer. */
   #fetchFrom: number | undefined
-  /**
-   * The last log entry that this replica executed before a schema upgrade that requires another build.
-   * Undefined unless such an upgrade has stopped the replica.
-   */
+  /** The last executed entry, if a schema upgrade that requires another build has stopped the replica. */
   #stoppedAt: { readonly seq: number; readonly chain: Digest } | undefined
   #reportedWaitReason: string | undefined
-  /**
-   * Whether the replica has done its one-time resend of its latest attestation (a log entry that reports a
-   * checkpoint's digest). The replica does this when it first catches up, in case the log never received the
-   * attestation.
-   */
+  /** Whether the replica has resent its last checkpoint digest, which the log may have missed. */
   #hasAttestedAtStart = false
-  /**
-   * A message that describes how this replica's state has diverged. Set if f+1 other replicas report a
-   * checkpoint digest that differs from this replica's.
-   */
+  /** Describes the mismatch if f+1 other replicas report a checkpoint digest that differs from ours. */
   #divergence: string | undefined
   /** The state transfer in progress, if any. */
   #transfer: StateTransfer | undefined
   /** The rows of the checkpoint that the replica starts from, if they still have to be written to disk. */
   #toPersist: CheckpointChanges | undefined
-  /**
-   * Whether this instance is finished. Set once it has emitted `Install` or `Rejoin`, after which the I/O
-   * layer replaces it with a new instance.
-   */
+  /** Set after `Install` or `Rejoin`: the I/O layer then replaces this instance with a new one. */
   #isDone = false
   readonly #cursor: LogCursor
   /**
