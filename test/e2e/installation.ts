@@ -44,6 +44,8 @@ export function useInstallation(packages: ReadonlyArray<string>): string {
     await pack(folder)
     const tarballs = globSync("*.tgz", { cwd: folder }).map((tarball) => `./${tarball}`)
     run(folder, "npm", "init", "-y")
+    // `npm run` passes on strict-allow-scripts, and the OpenTelemetry SDK's protobufjs has an install script
+    run(folder, "npm", "pkg", "set", "--json", "allowScripts.protobufjs=false")
     run(folder, "npm", "install", "--prefer-offline", "--no-audit", ...tarballs, ...packages.map(pinned))
   }, 480_000)
   afterAll(() => rmSync(folder, { recursive: true, force: true }), 60_000)
