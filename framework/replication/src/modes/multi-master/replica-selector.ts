@@ -37,6 +37,11 @@ export class ReplicaSelector {
   /** The NATS server that each replica last reported. */
   readonly #servers = new Map<ReplicaId, string>()
   readonly #rosterNews = new RosterRefreshBackoff()
+  /**
+   * Replicas that have refused to serve. They still reply to lookups. Selecting one for such a reply would
+   * resend all batches to it, and each of its replies would cause further resends.
+   */
+  readonly #unavailable = new Set<ReplicaId>()
   #roster: Roster
   #selected: ReplicaIncarnation | undefined
   #locateAtMs = Number.NEGATIVE_INFINITY
@@ -137,10 +142,13 @@ export class ReplicaSelector {
   /** Updates the selection from a reply. Returns whether a different replica or incarnation was selected. */
   handleReply(replica: ReplicaId, reply: Reply, nowMs: number): boolean {
     if (reply._tag === "Unavailable") {
+      this.#unavailable.add(replica)
       if (this.#local?.place.replica === replica) this.#local = undefined
       if (this.#selected?.replica === replica) this.deselect()
       return false
     }
+    if (reply._tag === "Here") this.#unavailable.delete(replica)
+    if (this.#unavailable.has(replica)) return false
     const { run } = reply
     this.#unansweredRounds = 0
     if (!this.voters.includes(replica)) return false

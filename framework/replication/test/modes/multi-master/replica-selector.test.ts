@@ -1,5 +1,7 @@
-import { ReplicaId } from "@lockstep/core"
+import { Epoch, ReplicaId } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
+import { CausalHistory } from "../../../src/modes/multi-master/causal-history.ts"
+import { ReplicaSelector } from "../../../src/modes/multi-master/replica-selector.ts"
 import { value } from "../../harness/call.ts"
 import type { Cluster } from "../../harness/cluster.ts"
 import { CLIENT } from "../../harness/network.ts"
@@ -71,4 +73,16 @@ describe("the selected replica", () => {
     cluster.advance(5000)
     expect(value(cluster.call("add", "k", 1))).toBe(2)
   })
+})
+
+it("selects an unavailable replica again only when it replies to Locate, so that resends cannot multiply", () => {
+  const [r0, run] = [ReplicaId("r0"), "1"]
+  const selector = new ReplicaSelector({ epoch: Epoch(1), voters: [r0], standbys: [] })
+  const here = { _tag: "Here", run, requestId: 0, server: "", durable: new CausalHistory() } as const
+  expect(selector.handleReply(r0, here, 0)).toBe(true)
+  selector.handleReply(r0, { _tag: "Unavailable", run, number: 1, copy: 1 }, 1)
+  expect(selector.handleReply(r0, { _tag: "Unrecorded", run, number: 2, copy: 2, isFinal: false }, 2)).toBe(
+    false,
+  )
+  expect(selector.handleReply(r0, here, 3)).toBe(true)
 })
