@@ -110,7 +110,7 @@ it(
     using upgrade = group.upgrade(counter({ mode, before: "// new" }))
     expect(await upgrade.ended).toMatchObject({
       code: 0,
-      stderr: expect.stringContaining("Skipping the comparison of results"),
+      stderr: expect.stringContaining("Skipping the comparison of the old and new code"),
     })
     await load.round()
     expect(group.restarts.slice(2)).toEqual([primary])
