@@ -47,7 +47,7 @@ export class StateMachineReplica implements ReplicaProtocol {
   readonly #peers: PeerGossip
   readonly #checkpoints: CheckpointTracker
   readonly #holding: CheckpointPolicy
-  /** Where to search the log for an attested checkpoint, if this replica needs one from a peer. */
+  /** The log position from which to search for an attested checkpoint, if one is needed from a peer. */
   #fetchFrom: number | undefined
   /** The last executed entry, if a schema upgrade that requires another build has stopped the replica. */
   #stoppedAt: { readonly seq: number; readonly chain: Digest } | undefined
