@@ -20,14 +20,21 @@ export async function loadClasses({ folder, actors: module, placeOf }: Manifest)
   guardProcess() // install the guard before the classes load, as a replica does
   try {
     const { actors } = (await import(pathToFileURL(resolve(folder, module)).href)) as Partial<LoadedClasses> // `defineActor` checks each
-    const [mode] = (Array.isArray(actors) ? actors : []).map(modeOf).toSorted((a, b) => b.quorum - a.quorum)
-    if (actors !== undefined && mode !== undefined) return { actors, mode }
+    if (Array.isArray(actors) && actors.length > 0) return describeClasses(actors)
   } catch (cause) {
     const message = `${placeOf("actors")}: ${module} cannot be loaded: ${errorMessageOf(cause)}`
     throw new Failure("usage", message, "build your project, then run the same command again")
   }
   const message = `${placeOf("actors")}: ${module} does not export an \`actors\` array of classes.`
   throw new Failure("usage", message, "add this line to the actors module: export const actors = [YourClass]")
+}
+
+/** Pairs a non-empty list of classes with the mode that needs the largest quorum. */
+export function describeClasses(actors: ReadonlyArray<ActorClass>): LoadedClasses {
+  return {
+    actors,
+    mode: actors.map(modeOf).reduce((most, mode) => (mode.quorum > most.quorum ? mode : most)),
+  }
 }
 
 /**

@@ -15,6 +15,30 @@ export type Manifest = z.output<typeof ManifestSchema> & {
 export type ManifestServer = Manifest["log"]["servers"][number]
 export type ManifestReplica = Manifest["replicas"][number]
 
+/**
+ * Returns the names of the manifest's groups, the default group first. The list includes the groups of the
+ * classes only if the manifest comes from `loadProject`.
+ */
+export function groupNamesOf({ group, groups }: Manifest): ReadonlyArray<string> {
+  return [...new Set([group, ...Object.keys(groups)])]
+}
+
+/** Returns a manifest that describes only the group `name`, with that group's partitions and replicas. */
+export function manifestOfGroup(manifest: Manifest, name: string): Manifest {
+  const own = Object.hasOwn(manifest.groups, name) ? manifest.groups[name] : undefined
+  return {
+    ...manifest,
+    group: name,
+    groups: {},
+    partitions: own?.partitions ?? manifest.partitions,
+    replicas: manifest.replicas.filter((replica) => own?.replicas?.includes(replica.name) ?? true),
+    placeOf: (...path) =>
+      own !== undefined && path.length === 1 && String(path[0]) in own
+        ? manifest.placeOf("groups", name, ...path)
+        : manifest.placeOf(...path),
+  }
+}
+
 /** The owner of a key or certificate. Also the base name of its files. */
 export type KeyHolder = "operator" | `replica-${string}` | `caller-${string}` | `server-${string}`
 

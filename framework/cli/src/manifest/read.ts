@@ -39,7 +39,7 @@ export function readManifest(file: string): Manifest {
       ),
     )
   const manifest = { ...data, folder: dirname(resolve(file)), placeOf }
-  throwIfManifestErrors([...findInconsistencies(manifest)])
+  throwIfManifestErrors([...findInconsistencies(manifest), ...findUnknownReplicas(manifest)])
   return manifest
 }
 
@@ -88,8 +88,11 @@ function* normalizeKeys(
   node: unknown,
   schema: unknown,
 ): Generator<readonly [offset: number | undefined, problem: string]> {
-  const { properties, items } = (schema ?? {}) as z.core.JSONSchema.BaseSchema // part of our own schema
+  const { properties, additionalProperties, items } = (schema ?? {}) as z.core.JSONSchema.BaseSchema // our own
   if (isSeq(node)) for (const item of node.items) yield* normalizeKeys(item, items)
+  // the keys of a map such as `groups` are the user's names
+  if (isMap(node) && properties === undefined)
+    for (const { value } of node.items) yield* normalizeKeys(value, additionalProperties)
   if (!isMap(node) || properties === undefined) return
   const [names, seen] = [Object.keys(properties), new Set<string>()]
   for (const { key, value } of node.items) {
@@ -119,7 +122,7 @@ function describeTypeIssue(issue: z.core.$ZodRawIssue): string | undefined {
   if (issue.code !== "invalid_type") return undefined
   if (issue.input === undefined) return "is missing"
   if (issue.expected === "array") return "must be a list, such as [a, b]"
-  return issue.expected === "object"
+  return issue.expected === "object" || issue.expected === "record"
     ? "must be a map of settings, such as { name: value }"
     : "must be a single value"
 }
@@ -148,6 +151,15 @@ function* findInconsistencies({ log, replicas, callers, tls, placeOf }: Manifest
   const open = servers.findIndex(({ host }) => !isLoopback(host))
   if (tls === undefined && open >= 0)
     yield `${placeOf("log", "servers", open, "host")}: a server on a non-loopback address needs TLS: add tls: { ca: ca.pem }`
+}
+
+/** Yields an error message for each replica that a group names but the manifest does not list. */
+function* findUnknownReplicas({ groups, replicas, placeOf }: Manifest): Generator<string> {
+  const names = replicas.map(({ name }) => name)
+  for (const [group, settings] of Object.entries(groups))
+    for (const [i, name] of (settings.replicas ?? []).entries())
+      if (!names.includes(name))
+        yield `${placeOf("groups", group, "replicas", i)}: no replica is named ${name}; expected one of ${names.join(", ")}`
 }
 
 /**

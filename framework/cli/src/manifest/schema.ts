@@ -61,9 +61,27 @@ const replica = z.strictObject({
   healthPort: port.optional().describe("Port of the /live, /ready and /status endpoints."),
 })
 
+const groupName = z.string().regex(/^[A-Za-z0-9][\w-]{0,63}$/)
+const GROUP_NAME_ERROR = "must be named with 1 to 64 letters, digits, _ or -"
+
+const groupSettings = z.strictObject({
+  partitions: wholeNumber(1, 256).optional().describe("Default: the manifest's `partitions`."),
+  replicas: z
+    .array(name)
+    .min(1, "must list at least one replica")
+    .optional()
+    .describe("Names of the replicas that host this group. Default: all replicas."),
+})
+
 /** The manifest format. Both the parser and the JSON Schema are derived from this definition. */
 export const ManifestSchema = z.strictObject({
-  group: name,
+  group: name.describe("Name of the project, and the group of classes that name no group."),
+  groups: z
+    .record(groupName, groupSettings, {
+      error: ({ code }) => (code === "invalid_key" ? GROUP_NAME_ERROR : undefined),
+    })
+    .default({})
+    .describe("Settings of individual groups, by name. A group needs no entry unless its settings differ."),
   actors: line.describe("Path of the module that exports `actors`, relative to the manifest's folder."),
   partitions: wholeNumber(1, 256).default(1),
   log: z.strictObject({
