@@ -16,6 +16,9 @@ const source = {
 /** Slow tests. Only `npm run test:long` runs them. */
 const LONG = "**/*.long.test.ts"
 
+/** Tests under real supervisors, which need root. Only `npm run test:hosts` runs them. */
+const HOSTS = "test/hosts/**/*.hosts.test.ts"
+
 /** Tests that modify globals, and therefore need an isolated worker. */
 const ALONE = ["framework/actor/test/actors-twice.test.ts", "framework/actor/test/guard.test.ts"]
 
@@ -45,7 +48,7 @@ export default defineConfig({
             "{services,samples}/*/test/**/*.test.ts",
             "test/**/*.test.ts",
           ],
-          exclude: [...configDefaults.exclude, LONG],
+          exclude: [...configDefaults.exclude, LONG, HOSTS],
           // Generous, to catch hangs without failing on a busy machine.
           testTimeout: 120_000,
         },
@@ -53,6 +56,10 @@ export default defineConfig({
       {
         ...source,
         test: { name: "long", include: [LONG], testTimeout: 300_000 },
+      },
+      {
+        ...source,
+        test: { name: "hosts", include: [HOSTS], testTimeout: 600_000, hookTimeout: 600_000 },
       },
     ],
   },
