@@ -42,7 +42,7 @@ export function describeClasses(actors: ReadonlyArray<ActorClass>): LoadedClasse
  * per shortfall: too few replicas, too few log copies, or too many of either in one zone.
  */
 export function findFaultToleranceGaps(
-  { replicas, log, placeOf }: Manifest,
+  { replicas, log, existingCluster, placeOf }: Manifest,
   { actors }: LoadedClasses,
 ): ReadonlyArray<string> {
   return actors.flatMap((actorClass) => {
@@ -66,7 +66,7 @@ export function findFaultToleranceGaps(
       found.push(
         `${placeOf("log", "copies")}: class ${name} needs ${copies} log copies for the fault tolerance that its replication mode declares, but the manifest specifies ${log.copies}`,
       )
-    else if (2 * crowdedLog.size >= log.copies)
+    else if (existingCluster === undefined && 2 * crowdedLog.size >= log.copies)
       found.push(
         `${placeOf("log", "servers")}: zone ${crowdedLog.zone} may hold ${crowdedLog.size} of the log's ${log.copies} copies, so losing that zone would make class ${name} unavailable: spread the servers over more zones`,
       )

@@ -1,4 +1,5 @@
 import * as z from "zod"
+import { ExistingClusterSchema } from "./existing-cluster-schema.ts"
 
 // The YAML parser returns every scalar as a string, and the schema converts it. So `no` is a valid zone, and
 // `"4"` is a valid number.
@@ -107,6 +108,11 @@ export const ManifestSchema = z.strictObject({
       ca: line.describe("Path of the CA certificate. `lockstep keys` generates one if it does not exist."),
     })
     .optional(),
+  existingCluster: ExistingClusterSchema.optional(),
+  guests: z
+    .array(line)
+    .default([])
+    .describe("Other projects that use these servers: paths of their `lockstep permissions --format json`."),
   telemetry: z
     .url({ protocol: /^https?$/, error: "must be an http or https URL" })
     .optional()
