@@ -25,6 +25,8 @@ export interface ReplicaReport {
    * JavaScript engine).
    */
   readonly build: string
+  /** The id of the release that the replica runs. Absent if it was not started from `lockstep build`. */
+  readonly release?: string | undefined
   /** The replica's Node version. */
   readonly engine: string | undefined
   /**
@@ -137,6 +139,7 @@ export function replicaReportOf(host: Reporter, { actors, dataDir, drainMs }: Ho
     replica: host.replica,
     group: host.group.group,
     build: host.build.digest.slice(0, 8),
+    release: host.build.parts.get("release"),
     shapes: actors.map(defineActor).map(classShapeOf),
     followsRosters: true,
     engine: host.build.parts.get("Node"),
