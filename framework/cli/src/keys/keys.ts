@@ -1,12 +1,13 @@
 import { relative } from "node:path"
 import { Failure } from "../failure.ts"
+import { managesServers } from "../manifest/existing-cluster.ts"
 import type { KeyHolder, Manifest } from "../manifest/manifest.ts"
 import { readManifest } from "../manifest/read.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { planCertificates } from "./certificates.ts"
 import { writeKeyFiles } from "./files.ts"
-import { planNkeyFiles } from "./nkeys.ts"
-import { natsPermissionsOf } from "./permissions.ts"
+import { canIssueKeys, planNkeyFiles } from "./nkeys.ts"
+import { hasSurgeKey, isSurgeNameFree, listedHoldersOf, SURGE_HOLDER } from "./permissions.ts"
 
 /** Values of `--rotate` and `--retire`, as the user typed them. */
 interface KeyChanges {
@@ -37,15 +38,19 @@ export async function generateMissingKeys(
   manifest: Manifest,
   changes: KeyChanges = {},
 ): Promise<ReadonlyArray<string>> {
-  const users = [...natsPermissionsOf(manifest).keys()]
-  const servers = manifest.tls ? manifest.log.servers.map(({ name }) => `server-${name}` as const) : []
+  const listed = listedHoldersOf(manifest)
+  // An older project may keep its authority key elsewhere. It then goes without the optional surge key.
+  const hasSurge = hasSurgeKey(manifest) || (isSurgeNameFree(manifest) && canIssueKeys(manifest, listed))
+  const users = hasSurge ? [...listed, SURGE_HOLDER] : listed
+  const isCertified = managesServers(manifest) && manifest.tls !== undefined
+  const servers = isCertified ? manifest.log.servers.map(({ name }) => `server-${name}` as const) : []
   const [rotate, retire] = [
     resolveHolder(changes.rotate, [...users, ...servers]),
     resolveHolder(changes.retire, users),
   ]
   const files = [
     ...planNkeyFiles(manifest, users, { rotate, retire }),
-    ...(await planCertificates(manifest, rotate)),
+    ...(isCertified ? await planCertificates(manifest, rotate) : []),
   ]
   writeKeyFiles(manifest, files)
   return files.map(({ path }) => path)

@@ -44,6 +44,15 @@ export function publicKeysOf(manifest: Manifest, holder: KeyHolder): ReadonlyArr
   return found ?? []
 }
 
+/** Whether the authority key is present, or may be generated because no holder has a key yet. */
+export function canIssueKeys(manifest: Manifest, holders: ReadonlyArray<KeyHolder>): boolean {
+  const files = holders.flatMap((one) => [
+    keyFilePathOf(manifest, one, "key"),
+    keyFilePathOf(manifest, one, "pub"),
+  ])
+  return existsSync(pathInKeysFolder(manifest, "authority.key")) || !files.some((file) => existsSync(file))
+}
+
 /**
  * Returns the group's authority key, which signs the credentials of all other keys. If the authority key's
  * file is missing, generates a new key and yields the file to write. A group can never change its authority
@@ -53,11 +62,7 @@ function* planAuthority(manifest: Manifest, holders: ReadonlyArray<KeyHolder>): 
   const path = pathInKeysFolder(manifest, "authority.key")
   const found = readKeyFile(path, parseKey)
   if (found !== undefined) return found
-  const files = holders.flatMap((one) => [
-    keyFilePathOf(manifest, one, "key"),
-    keyFilePathOf(manifest, one, "pub"),
-  ])
-  if (files.some((file) => existsSync(file)))
+  if (!canIssueKeys(manifest, holders))
     throw new Failure(
       "refused",
       `${path} does not exist. New keys cannot be issued without the signing key in that file, which also signed the existing keys. Nothing was changed.`,

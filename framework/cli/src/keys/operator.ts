@@ -1,21 +1,33 @@
 import { existsSync } from "node:fs"
-import { caCertificatePath, keyFilePathOf, type Manifest, natsServerUrlOf } from "../manifest/manifest.ts"
+import { Failure } from "../failure.ts"
+import { managesServers } from "../manifest/existing-cluster.ts"
+import { caCertificatePath, type KeyHolder, type Manifest, natsServerUrlOf } from "../manifest/manifest.ts"
 import { missingKeyFailure } from "./files.ts"
+import { type HolderLogin, loginFilesOf, loginOf } from "./login.ts"
 
-/** Server addresses and credentials for connecting as the operator. */
-export interface OperatorConnectionOptions {
-  readonly servers: ReadonlyArray<string>
-  readonly keyFile: string
-  readonly tls?: { readonly caFile: string }
+/** Server addresses and credentials for connecting as the operator, or as another holder. */
+export type OperatorConnectionOptions = HolderLogin & { readonly servers: ReadonlyArray<string> }
+
+/** Returns the operator's connection options. Throws a `Failure` if one of their files is missing. */
+export function operatorConnectionOptionsOf(manifest: Manifest): OperatorConnectionOptions {
+  return connectionOptionsOf(manifest, "operator")
 }
 
-/**
- * Returns the operator's connection options. Throws a `Failure` if the operator's key or the CA certificate
- * is missing.
- */
-export function operatorConnectionOptionsOf(manifest: Manifest): OperatorConnectionOptions {
-  const [key, caFile] = [keyFilePathOf(manifest, "operator", "key"), caCertificatePath(manifest)]
-  for (const file of [key, caFile]) if (file !== undefined && !existsSync(file)) throw missingKeyFailure(file)
-  const servers = manifest.log.servers.map(natsServerUrlOf)
-  return { servers, keyFile: key, ...(caFile !== undefined && { tls: { caFile } }) }
+/** Returns a holder's connection options on this machine. Throws a `Failure` if a file is missing. */
+export function connectionOptionsOf(manifest: Manifest, holder: KeyHolder): OperatorConnectionOptions {
+  checkLoginFiles(manifest, holder)
+  return { servers: manifest.log.servers.map(natsServerUrlOf), ...loginOf(manifest, holder) }
+}
+
+/** Throws a `Failure` that says where to get the file, if the holder lacks one or the CA certificate. */
+export function checkLoginFiles(manifest: Manifest, holder: KeyHolder): void {
+  const files = [...loginFilesOf(manifest, holder), caCertificatePath(manifest)]
+  const missing = files.find((file) => file !== undefined && !existsSync(file))
+  if (missing === undefined) return
+  if (missing === files[0] || managesServers(manifest)) throw missingKeyFailure(missing)
+  throw new Failure(
+    "refused",
+    `${missing} does not exist. Nothing was changed.`,
+    "get that file from the cluster's administrator; lockstep permissions prints what to ask for",
+  )
 }

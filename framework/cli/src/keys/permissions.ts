@@ -1,14 +1,26 @@
-import { inboxPrefixOf } from "@lockstep/nats"
-import { type KeyHolder, keyFilePathOf, type Manifest } from "../manifest/manifest.ts"
+import { Partition, GroupName } from "@lockstep/core"
+import { inboxPrefixOf, streamName } from "@lockstep/nats"
+import {
+  groupNamesOf,
+  type KeyHolder,
+  keyFilePathOf,
+  type Manifest,
+  manifestOfGroup,
+} from "../manifest/manifest.ts"
 import { throwIfManifestErrors } from "../manifest/read.ts"
 import { missingKeyFailure } from "./files.ts"
+import { keyListMetadataOf } from "./key-list.ts"
 import { publicKeysOf } from "./nkeys.ts"
 
-/** The NATS subjects that a user may use. All others are denied, except the user's own inbox. */
-interface Permissions {
+/** The NATS subjects that a user may use. All others are denied. */
+export interface Permissions {
   readonly publish: ReadonlyArray<string>
   readonly subscribe: ReadonlyArray<string>
 }
+
+/** The name of the temporary extra voter that `lockstep upgrade` runs. */
+export const SURGE_NAME = "surge"
+export const SURGE_HOLDER = `replica-${SURGE_NAME}` as const
 
 /**
  * The reserved replica name that `lockstep upgrade` uses to fetch checkpoints from the real replicas, when it
@@ -16,14 +28,9 @@ interface Permissions {
  */
 const GATE_NAME = "gate"
 const SETTINGS = { asked: "lockstep.settings", served: "$SYS.REQ.SERVER.PING.JSZ" }
-const DESCRIBE = ["$JS.API.STREAM.INFO.*", "$JS.API.STREAM.NAMES"]
-const READ = [
-  ...DESCRIBE,
-  "$JS.API.CONSUMER.CREATE.*.*",
-  "$JS.API.CONSUMER.DELETE.*.*",
-  "$JS.FC.>",
-  SETTINGS.asked,
-]
+const API = "$JS.API."
+/** Not limited to the project's logs, so that a process can find out that a group does not exist. */
+const DESCRIBE = [`${API}STREAM.INFO.*`, `${API}STREAM.NAMES`]
 
 /**
  * Returns the accounts section of a NATS server's configuration, which contains only public keys. Throws a
@@ -32,14 +39,12 @@ const READ = [
 export function natsAccountsOf(manifest: Manifest): {
   readonly accounts: Readonly<Record<string, object>>
   readonly system_account: string
+  readonly server_metadata: Readonly<Record<string, string>>
 } {
   const users = [...natsPermissionsOf(manifest)].flatMap(([holder, { publish, subscribe }]) => {
     const nkeys = publicKeysOf(manifest, holder)
     if (nkeys.length === 0) throw missingKeyFailure(keyFilePathOf(manifest, holder, "pub"))
-    const permissions = {
-      publish: { allow: publish },
-      subscribe: { allow: [...subscribe, `${inboxPrefixOf(holder)}.>`] },
-    }
+    const permissions = { publish: { allow: publish }, subscribe: { allow: subscribe } }
     return nkeys.map((nkey) => ({ nkey, permissions }))
   })
   const imports = [{ service: { account: "SYS", subject: SETTINGS.served }, to: SETTINGS.asked }]
@@ -49,43 +54,102 @@ export function natsAccountsOf(manifest: Manifest): {
       LOCKSTEP: { jetstream: "enabled", imports, users },
     },
     system_account: "SYS",
+    server_metadata: keyListMetadataOf(
+      [...natsPermissionsOf(manifest).keys()].map((holder) => [holder, publicKeysOf(manifest, holder)]),
+    ),
   }
 }
 
-/**
- * Returns the NATS permissions of every user that may connect: the operator, the replicas and the callers.
- */
-export function natsPermissionsOf({
-  group,
-  replicas,
-  callers,
-  placeOf,
-}: Manifest): ReadonlyMap<KeyHolder, Permissions> {
+/** Returns the holders that the manifest names: the operator, the replicas and the callers. */
+export function listedHoldersOf({ replicas, callers, placeOf }: Manifest): ReadonlyArray<KeyHolder> {
   const gate = replicas.findIndex(({ name }) => name === GATE_NAME)
   if (gate >= 0)
     throwIfManifestErrors([
       `${placeOf("replicas", gate, "name")}: the replica name "${GATE_NAME}" is reserved for lockstep upgrade`,
     ])
-  return new Map<KeyHolder, Permissions>([
-    ["operator", operatorPermissions(group)],
-    ...replicas.map(({ name }) => [`replica-${name}`, replicaPermissions(group, name)] as const),
-    ...callers.map((name) => [`caller-${name}`, callerPermissions(group, name)] as const),
-  ])
+  return [
+    "operator",
+    ...replicas.map(({ name }) => `replica-${name}` as const),
+    ...callers.map((name) => `caller-${name}` as const),
+  ]
+}
+
+/** Whether the name `surge` is free for `lockstep upgrade`. An older manifest may give it to a replica. */
+export function isSurgeNameFree({ replicas }: Manifest): boolean {
+  return replicas.every(({ name }) => name.toLowerCase() !== SURGE_NAME)
+}
+
+/** Whether `lockstep keys` has generated a key for the extra voter of `lockstep upgrade`. */
+export function hasSurgeKey(manifest: Manifest): boolean {
+  return isSurgeNameFree(manifest) && publicKeysOf(manifest, SURGE_HOLDER).length > 0
+}
+
+/**
+ * Returns the NATS permissions of every user that may connect, in all of the manifest's groups. A replica
+ * gets those of the groups that list it.
+ */
+export function natsPermissionsOf(manifest: Manifest): ReadonlyMap<KeyHolder, Permissions> {
+  const groups = groupNamesOf(manifest).map((name) => manifestOfGroup(manifest, name))
+  const surge = hasSurgeKey(manifest) ? [SURGE_HOLDER] : []
+  const permissionsIn = (group: Manifest, holder: KeyHolder): ReadonlyArray<Permissions> => {
+    const name = holder.slice(holder.indexOf("-") + 1)
+    if (holder === "operator") return [operatorPermissions(group)]
+    if (holder.startsWith("caller-")) return [callerPermissions(group, name)]
+    const isMember = surge.some((one) => one === holder) || group.replicas.some((one) => one.name === name)
+    return isMember ? [replicaPermissions(group, name)] : []
+  }
+  return new Map(
+    [...listedHoldersOf(manifest), ...surge].map((holder) => {
+      const parts = groups.flatMap((group) => permissionsIn(group, holder))
+      const publish = [...parts.flatMap((part) => part.publish), ...DESCRIBE]
+      const subscribe = [...parts.flatMap((part) => part.subscribe), `${inboxPrefixOf(holder)}.>`]
+      return [holder, { publish: withDomain(manifest, [...new Set(publish)]), subscribe }]
+    }),
+  )
+}
+
+/**
+ * Adds the JetStream domain's form of each API subject. A server of that domain removes the domain before it
+ * checks permissions, and any other server does not, so users need both forms.
+ */
+function withDomain({ existingCluster }: Manifest, subjects: ReadonlyArray<string>): ReadonlyArray<string> {
+  const domain = existingCluster?.domain
+  if (domain === undefined) return subjects
+  return subjects.flatMap((subject) =>
+    subject.startsWith(API) ? [subject, `$JS.${domain}.API.${subject.slice(API.length)}`] : subject,
+  )
+}
+
+/** Returns the group's stream names. A wildcard cannot match a part of a name, so each is listed. */
+function streamsOf({ group, partitions }: Manifest): ReadonlyArray<string> {
+  return Array.from({ length: partitions }, (_, index) => streamName(GroupName(group), Partition(index)))
+}
+
+/** Returns the subjects for reading the group's logs and the servers' settings. */
+function readSubjectsOf(manifest: Manifest): ReadonlyArray<string> {
+  const consumers = streamsOf(manifest).flatMap((stream) =>
+    ["CREATE", "DELETE"].map((verb) => `${API}CONSUMER.${verb}.${stream}.*`),
+  )
+  // The tokens of a flow control subject depend on the server's version, flags and domain.
+  return [...consumers, "$JS.FC.>", SETTINGS.asked]
 }
 
 /**
  * Returns the NATS permissions of the operator, who may administer the group but can neither call actors nor
  * vote.
  */
-function operatorPermissions(group: string): Permissions {
+function operatorPermissions(manifest: Manifest): Permissions {
+  const { group } = manifest
   return {
     publish: [
       `cmd.${group}.*.operator`,
       `operator.${group}.*`,
       `status.${group}`,
       `transfer.${group}.*.*.${GATE_NAME}`,
-      ...["CREATE", "UPDATE", "PURGE", "MSG.GET"].map((verb) => `$JS.API.STREAM.${verb}.*`),
-      ...READ,
+      ...streamsOf(manifest).flatMap((stream) =>
+        ["CREATE", "UPDATE", "PURGE", "MSG.GET"].map((verb) => `${API}STREAM.${verb}.${stream}`),
+      ),
+      ...readSubjectsOf(manifest),
     ],
     subscribe: [
       `peer.${group}.*.*`,
@@ -104,7 +168,8 @@ function operatorPermissions(group: string): Permissions {
  * Returns the NATS permissions of one replica. A replica may publish only to subjects that contain its own
  * name, so it cannot forge another replica's votes.
  */
-function replicaPermissions(group: string, name: string): Permissions {
+function replicaPermissions(manifest: Manifest, name: string): Permissions {
+  const { group } = manifest
   return {
     publish: [
       `vote.${group}.${name}.*`,
@@ -115,7 +180,7 @@ function replicaPermissions(group: string, name: string): Permissions {
       `cmd.${group}.*.replica.${name}`,
       `transfer.${group}.*.*.${name}`,
       `status.${group}.${name}`,
-      ...READ,
+      ...readSubjectsOf(manifest),
     ],
     subscribe: [
       `ask.${group}`,
@@ -134,15 +199,9 @@ function replicaPermissions(group: string, name: string): Permissions {
  * Returns the NATS permissions of one caller (a client application). If the group authenticates callers,
  * replies go to subjects that contain the caller's name, so each caller can read only its own results.
  */
-function callerPermissions(group: string, name: string): Permissions {
+function callerPermissions({ group }: Manifest, name: string): Permissions {
   return {
-    publish: [
-      `cmd.${group}.*.client.*`,
-      `ask.${group}`,
-      `ask.${group}.*.*`,
-      `dissent.${group}.*`,
-      ...DESCRIBE,
-    ],
+    publish: [`cmd.${group}.*.client.*`, `ask.${group}`, `ask.${group}.*.*`, `dissent.${group}.*`],
     subscribe: [`vote.${group}.*.*`, `answer.${group}.*.${name}.*`],
   }
 }

@@ -1,3 +1,5 @@
+import { loginEnvironmentOf, loginOf } from "../keys/login.ts"
+import { acceptedRisksOf } from "../manifest/existing-cluster.ts"
 import { type Manifest, type ManifestServer, natsServerUrlOf, zoneOf } from "../manifest/manifest.ts"
 
 /**
@@ -25,7 +27,8 @@ export function replicaEnvironment(
   manifest: Manifest,
   own: Readonly<Record<"name" | "module" | "data" | "key" | "ca", string>>,
 ): Record<string, string> {
-  const { group, log, tls, telemetry, drainMs } = manifest
+  const { group, telemetry, drainMs } = manifest
+  const accepted = acceptedRisksOf(manifest)
   return {
     NODE_ENV: "production",
     LOCKSTEP_SERVERS: nearestFirst(manifest, own.name).map(natsServerUrlOf).join(","),
@@ -33,12 +36,10 @@ export function replicaEnvironment(
     LOCKSTEP_REPLICA: own.name,
     LOCKSTEP_MODULE: own.module,
     LOCKSTEP_DATA_DIR: own.data,
-    LOCKSTEP_KEY_FILE: own.key,
+    ...loginEnvironmentOf(loginOf(manifest, `replica-${own.name}`, own)),
     LOCKSTEP_DRAIN_MS: String(drainMs),
     LOCKSTEP_STANDBY: "true", // the replica may start before it is in the roster, and votes once it is added
-    ...(tls !== undefined && { LOCKSTEP_TLS_CA_FILE: own.ca }),
-    // validation has already rejected this if a class needs more copies
-    ...(log.copies === 1 && { LOCKSTEP_ACCEPT: "single-copy-log" }),
+    ...(accepted.length > 0 && { LOCKSTEP_ACCEPT: accepted.join(",") }),
     ...(telemetry !== undefined && { OTEL_EXPORTER_OTLP_ENDPOINT: telemetry }),
   }
 }

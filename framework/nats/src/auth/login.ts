@@ -9,6 +9,10 @@ export interface LoginOptions {
   readonly user?: string
   /** The password of `user`. */
   readonly password?: string
+  /** Path of a file that contains the password of `user`. It is re-read on every reconnect. */
+  readonly passwordFile?: string
+  /** Path of a NATS `.creds` file, with a user JWT and its seed. It is re-read on every reconnect. */
+  readonly credsFile?: string
   /** The contents of a key file created by `lockstep keys`, or a plain nkey seed. */
   readonly key?: string
   /**
@@ -20,7 +24,12 @@ export interface LoginOptions {
    * Requires TLS. Each value is the path of a PEM file: the CA that signed the server certificates, this
    * client's certificate, and its private key.
    */
-  readonly tls?: { readonly caFile?: string; readonly certFile?: string; readonly keyFile?: string }
+  readonly tls?: {
+    readonly caFile?: string
+    readonly certFile?: string
+    readonly keyFile?: string
+    readonly handshakeFirst?: boolean
+  }
 }
 
 /**
@@ -76,7 +85,7 @@ function authenticator(options: LoginOptions, first: NatsKey): Authenticator {
 function validateTls(tls: NonNullable<LoginOptions["tls"]>): Record<string, string> {
   if ((tls.certFile === undefined) !== (tls.keyFile === undefined))
     throw new TypeError("tls.certFile and tls.keyFile must be set together. Nothing was sent.")
-  const files = Object.entries(tls).filter(([, file]) => file !== undefined)
+  const files = Object.entries(tls).filter((entry): entry is [string, string] => typeof entry[1] === "string")
   for (const [name, file] of files) {
     if (!["caFile", "certFile", "keyFile"].includes(name))
       throw new TypeError(

@@ -18,6 +18,8 @@ import { isSupportedServerVersion, SERVER_VERSION_MIN } from "../dev-server/serv
 export interface ConnectionOptions extends LoginOptions {
   /** NATS server URLs, such as `"nats://127.0.0.1:4222"`, as an array or a comma-separated string. */
   readonly servers: string | ReadonlyArray<string>
+  /** The JetStream domain that stores the logs. Default: that of the connected server. */
+  readonly jetStreamDomain?: string
   /** The connection name shown in NATS server monitoring. */
   readonly name: string
 }
@@ -37,6 +39,8 @@ export interface Connection extends AsyncDisposable {
   readonly nats: NatsConnection
   /** The key used to log in, if any. */
   readonly key: NatsKey | undefined
+  /** The prefix of JetStream API subjects, without a final dot: `$JS.API`, or `$JS.<domain>.API`. */
+  readonly jetStreamApi: string
   /** The name of the current server, or of the last one while disconnected. */
   readonly server: string | undefined
   /** Returns a new, unique subject on which this connection may receive replies. */
@@ -255,6 +259,7 @@ function connectionOf(
   return {
     nats,
     key,
+    jetStreamApi: "$JS.API",
     get server() {
       return nats.info?.server_name
     },
