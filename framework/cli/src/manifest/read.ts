@@ -4,7 +4,8 @@ import { decodeTextFile } from "@lockstep/replica-service/text"
 import { type Document, isMap, isNode, isScalar, isSeq, LineCounter, parseDocument } from "yaml"
 import type * as z from "zod"
 import { Failure, errorMessageOf } from "../failure.ts"
-import { isLoopback, type Manifest } from "./manifest.ts"
+import { findClusterInconsistencies, managesServers } from "./existing-cluster.ts"
+import type { Manifest } from "./manifest.ts"
 import { jsonSchema, ManifestSchema } from "./schema.ts"
 
 const BYTES_MAX = 256 * 1024
@@ -131,10 +132,14 @@ function describeTypeIssue(issue: z.core.$ZodRawIssue): string | undefined {
  * Yields an error message for each conflict between manifest fields, such as a duplicate name or port. Covers
  * only the conflicts that can be found without loading the actor classes.
  */
-function* findInconsistencies({ log, replicas, callers, tls, placeOf }: Manifest): Generator<string> {
-  const { servers, copies } = log
+function* findInconsistencies(manifest: Manifest): Generator<string> {
+  const { log, replicas, callers, placeOf } = manifest
+  const { servers } = log
   const addresses = [
-    ...servers.flatMap(({ host, port, routePort }) => [`${host} port ${port}`, `${host} port ${routePort}`]),
+    ...(managesServers(manifest) ? servers : []).flatMap(({ host, port, routePort }) => [
+      `${host} port ${port}`,
+      `${host} port ${routePort}`,
+    ]),
     ...replicas.flatMap(({ host, healthPort }) =>
       healthPort === undefined ? [] : `${host} port ${healthPort}`,
     ),
@@ -146,11 +151,7 @@ function* findInconsistencies({ log, replicas, callers, tls, placeOf }: Manifest
   for (const name of duplicatesOf(callers)) yield `${placeOf("callers")}: two callers are named ${name}`
   for (const address of duplicatesOf(addresses))
     yield `${placeOf("log", "servers")}: ${address} is used twice: each port, routePort and healthPort on a host must be unique`
-  if (copies > servers.length)
-    yield `${placeOf("log", "copies")}: ${copies} copies need ${copies} servers, but the manifest lists ${servers.length}`
-  const open = servers.findIndex(({ host }) => !isLoopback(host))
-  if (tls === undefined && open >= 0)
-    yield `${placeOf("log", "servers", open, "host")}: a server on a non-loopback address needs TLS: add tls: { ca: ca.pem }`
+  yield* findClusterInconsistencies(manifest)
 }
 
 /** Yields an error message for each replica that a group names but the manifest does not list. */
