@@ -11,6 +11,8 @@ export interface ActorDefinition {
   readonly type: string
   readonly version: number
   readonly mode: Mode
+  /** The group that the class names. Undefined if the class leaves the choice to Lockstep. */
+  readonly group?: string
   readonly actorClass: ActorClass
   readonly onError: "keep" | "rollback"
   readonly idempotencyKeys: "per-caller" | "shared"

@@ -19,6 +19,12 @@ export interface ReplicatedOptions<ClassMode extends Mode = Mode> {
    */
   readonly mode: ClassMode
   /**
+   * The replica group that hosts the class. All classes of a group need the same mode. An actor's state stays
+   * in the group that stored it, so a class that moves to another group starts empty there. Default: the
+   * `group` of `connect()` or `host()`, or a group named after it if that group runs another mode.
+   */
+  readonly group?: string
+  /**
    * {@link Migration} functions that upgrade stored state, keyed by source version: `1` converts version 1 to
    * version 2. A stored actor is migrated only when a command needs it, so keep a migration as long as any
    * checkpoint may contain its source version.

@@ -64,6 +64,7 @@ export function defineActor(actorClass: ActorClass): ActorDefinition {
     type: options.name,
     version: options.version,
     mode: options.mode,
+    ...(options.group !== undefined && { group: options.group }),
     actorClass,
     migrations: readMigrations(options.migrations, options.version, (problem, remedy) => {
       throw new DefinitionError({ actorClass: actorClass.name, problem, remedy })
@@ -105,6 +106,7 @@ export function defineActors(actorClasses: ReadonlyArray<ActorClass>): ReadonlyM
 
 const definitions = new WeakMap<ActorClass, ActorDefinition>()
 const NAME = /^[A-Za-z][A-Za-z0-9._/-]{0,127}$/
+const GROUP = /^[A-Za-z0-9_-]{1,64}$/
 const CHOICES = [
   ["onError", "rollback", "keep"],
   ["idempotencyKeys", "per-caller", "shared"],
@@ -127,6 +129,11 @@ function readOptions(actorClass: ActorClass): ReplicatedOptions {
     )
   if (!Number.isSafeInteger(options.version) || options.version < 1)
     fail(`version must be a positive integer, got ${String(options.version)}`, "Start with version: 1")
+  if (options.group !== undefined && !(typeof options.group === "string" && GROUP.test(options.group)))
+    fail(
+      `the group ${JSON.stringify(options.group)} in @Replicated is invalid`,
+      'Use 1 to 64 letters, digits, "-" or "_", such as "shop"',
+    )
   for (const [option, ...choices] of CHOICES) {
     const value = options[option]
     if (value !== undefined && !choices.some((choice) => choice === value))

@@ -17,7 +17,7 @@ import {
 import { START_MARKERS_ENABLED_METADATA_KEY } from "./first-start.ts"
 import { INITIAL_REPLICAS_METADATA_KEY, initialReplicasOf, rosterFromMetadata } from "./roster.ts"
 import { logIdentityMetadata, parseLogIdentity } from "../auth/signed-log.ts"
-import { addStream, jetStreamManagerOf, readStreamInfo } from "../log/stream.ts"
+import { addStream, callJetStreamWithRetries, readStreamInfo } from "../log/stream.ts"
 import { streamName } from "../log/subjects.ts"
 
 /**
@@ -57,6 +57,18 @@ export interface GroupDescriptor {
    * the group's metadata sets no such limit.
    */
   readonly checkpointEveryBytes: number
+  /** What the group was created to host. Undefined if its creator named no classes. */
+  readonly createdFor?: GroupPurpose
+}
+
+/** The mode and the classes that a group was created for. Callers and replicas find a class's group by it. */
+export interface GroupPurpose {
+  /** The kind of replication mode, such as `"state-machine"`. It never changes. */
+  readonly mode: string
+  /** The mode with the settings that all classes of a group share. Later builds may change the settings. */
+  readonly settings: string
+  /** The names of the classes. Later builds may add and remove classes. */
+  readonly classes: ReadonlyArray<string>
 }
 
 /**
@@ -130,6 +142,8 @@ export async function createGroup(
      * omitted, differences are ignored.
      */
     readonly adjustment?: LogSettingsReconcileOptions
+    /** Recorded in a new group. An existing group keeps its record. */
+    readonly createdFor?: GroupPurpose | undefined
   },
 ): Promise<GroupDescriptor> {
   const { group, replicas, partitions, log, adjustment } = options
@@ -145,6 +159,7 @@ export async function createGroup(
       [META.partitions]: String(partitions),
       [META.checkpoints]: String(options.checkpointEveryBatches),
       [META.checkpointBytes]: String(checkpointEveryBytes(log)),
+      ...purposeMetadataOf(options.createdFor),
     })
   // Reject unsafe settings even if JetStream is currently unavailable.
   checkLogConfig(configOf(0) as Parameters<typeof checkLogConfig>[0], options) // has every field that is checked
@@ -227,11 +242,12 @@ export async function describeGroup(
   const near = settings?.filter((one) => cluster === undefined || (one.cluster ?? cluster) === cluster)
   checkServerVersions(near, options.environment)
   checkFsyncSettings(near, options)
-  if (first === undefined) throw new UnknownGroup(group, await groupNames(connection))
+  if (first === undefined) throw new UnknownGroup(group, await listGroups(connection))
   checkLogConfig(first.config, options)
   const metadata = first.config.metadata ?? {}
   const partitions = Number(metadata[META.partitions])
   const { logId, ...signed } = parseLogIdentity(metadata)
+  const createdFor = purposeFromMetadata(metadata)
   const logIds = [logId]
   const rosters = [rosterFromMetadata(metadata)]
   for (let index = 1; index < partitions; index++) {
@@ -251,7 +267,29 @@ export async function describeGroup(
     entryBytesMax: entryBytesMax(connection, first),
     checkpointEveryBatches: Number(metadata[META.checkpoints]),
     checkpointEveryBytes: Number(metadata[META.checkpointBytes] ?? Number.POSITIVE_INFINITY),
+    ...(createdFor && { createdFor }),
   })
+}
+
+/** Reads what a group was created for from the metadata of one of its streams. */
+export function purposeFromMetadata(
+  metadata: Readonly<Record<string, string>> = {},
+): GroupPurpose | undefined {
+  const [mode, settings = "", classes = ""] = [META.mode, META.settings, META.classes].map(
+    (key) => metadata[key],
+  )
+  return mode === undefined ? undefined : { mode, settings, classes: classes.split(",").filter(Boolean) }
+}
+
+/** Whether replicas have marked their first start in this stream since it was created. */
+export function recordsReplicaStarts(metadata: Readonly<Record<string, string>> = {}): boolean {
+  return START_MARKERS_ENABLED_METADATA_KEY in metadata
+}
+
+function purposeMetadataOf(purpose: GroupPurpose | undefined): Readonly<Record<string, string>> {
+  if (purpose === undefined) return {}
+  const { mode, settings, classes } = purpose
+  return { [META.mode]: mode, [META.settings]: settings, [META.classes]: classes.join(",") }
 }
 
 /** Returns the lower of the stream's `max_msg_size` and the server's `max_payload`. */
@@ -268,6 +306,9 @@ const META = {
   partitions: "lockstep.partitions",
   checkpoints: "lockstep.checkpoint_every_batches",
   checkpointBytes: "lockstep.checkpoint_every_bytes",
+  mode: "lockstep.mode",
+  settings: "lockstep.mode_settings",
+  classes: "lockstep.classes",
 }
 
 /**
@@ -330,11 +371,14 @@ async function awaitLog(
   )
 }
 
-async function groupNames(connection: Connection): Promise<ReadonlyArray<string>> {
-  const names: Array<string> = []
-  for await (const name of (await jetStreamManagerOf(connection)).streams.names()) {
-    const group = /^LOG_(.+)_0$/.exec(name)?.[1]
-    if (group !== undefined) names.push(group)
-  }
-  return names.toSorted()
+/** Returns the names of all groups on the servers, sorted. Rejects with LogUnavailable. */
+export function listGroups(connection: Connection): Promise<ReadonlyArray<string>> {
+  return callJetStreamWithRetries(connection, "could not list the groups", async (streams) => {
+    const names: Array<string> = []
+    for await (const name of streams.names()) {
+      const group = /^LOG_(.+)_0$/.exec(name)?.[1]
+      if (group !== undefined) names.push(group)
+    }
+    return names.toSorted()
+  })
 }

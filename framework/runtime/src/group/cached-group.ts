@@ -1,7 +1,7 @@
 import { existsSync, mkdirSync, readFileSync } from "node:fs"
 import { dirname, join } from "node:path"
 import { Epoch, GroupName, Malformed, ReplicaId, type Roster } from "@lockstep/core"
-import type { GroupDescriptor } from "@lockstep/nats"
+import type { GroupDescriptor, GroupPurpose } from "@lockstep/nats"
 import { replaceFileAtomically } from "../storage/synced.ts"
 
 /**
@@ -61,6 +61,7 @@ export function decodeGroupDescriptor(bytes: Uint8Array): GroupDescriptor {
       checkpointEveryBatches: positiveCount(given.checkpointEveryBatches),
       // JSON encodes Infinity as null
       checkpointEveryBytes: positiveCount(given.checkpointEveryBytes ?? Number.POSITIVE_INFINITY),
+      ...(given.createdFor !== undefined && { createdFor: purposeOf(given.createdFor) }),
     })
   } catch {
     throw new Malformed(`invalid group descriptor: ${text.slice(0, 200)}`)
@@ -74,6 +75,10 @@ function rosterOf({ epoch, voters, standbys, previous }: Roster): Roster {
     standbys: standbys.map(ReplicaId),
     ...(previous && { previous: previous.map(ReplicaId) }),
   }
+}
+
+function purposeOf({ mode, settings, classes }: GroupPurpose): GroupPurpose {
+  return { mode: String(mode), settings: String(settings), classes: classes.map(String) }
 }
 
 function positiveCount(value: number): number {

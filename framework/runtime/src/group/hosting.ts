@@ -161,13 +161,18 @@ export function defaultReadConsistencyOf(mode: ReplicationMode): Reads {
   return mode.defaultReads ?? (mode.traits.reads.includes("linearizable") ? "linearizable" : "eventual")
 }
 
+/** Describes a mode by the settings that all classes of a group must share. */
+export function sharedSettingsOf(mode: Mode): string {
+  if (!isReplicationMode(mode)) return mode.kind
+  // State machine replicas apply each class's own quorum per command, so only the kind of checkpoints must
+  // match.
+  return mode.traits.executes === "all" ? checkpointsOf(mode) : ruleOf(mode)
+}
+
 function differenceOf(mode: Mode, other: Mode): readonly [string, string] | undefined {
   if (mode.kind !== other.kind) return [mode.kind, other.kind]
   if (!isReplicationMode(mode) || !isReplicationMode(other)) return undefined
-  // State machine replicas apply each class's own quorum per command, so only the kind of checkpoints must
-  // match.
-  const describeMode = mode.traits.executes === "all" ? checkpointsOf : ruleOf
-  const [mine, theirs] = [describeMode(mode), describeMode(other)]
+  const [mine, theirs] = [sharedSettingsOf(mode), sharedSettingsOf(other)]
   return mine === theirs ? undefined : [mine, theirs]
 }
 
@@ -189,6 +194,6 @@ function sizeOf(group: GroupDescriptor): number {
   return Math.max(group.replicas.length, Math.min(...group.rosters.map(({ voters }) => voters.length)))
 }
 
-function isReplicationMode(mode: Mode): mode is ReplicationMode {
+export function isReplicationMode(mode: Mode): mode is ReplicationMode {
   return "clientKey" in mode && "replica" in mode && "client" in mode
 }

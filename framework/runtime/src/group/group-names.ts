@@ -1,0 +1,37 @@
+import { digest, GroupName } from "@lockstep/core"
+
+/**
+ * Returns the name of a group for classes that name no group and cannot join the default group, such as
+ * `shop-multi-master`. `ordinal` counts from 1, and distinguishes incompatible settings of one kind of mode.
+ * Stored data depends on these names, so they never change.
+ */
+export function derivedGroupName(defaultGroup: string, kind: string, ordinal = 1): GroupName {
+  const suffix = kind.replaceAll(/[^\w-]/g, "-").slice(0, KIND_LENGTH_MAX)
+  return GroupName(`${stemOf(defaultGroup)}-${suffix}${ordinal === 1 ? "" : `-${ordinal}`}`)
+}
+
+/**
+ * Returns the kind of mode that `name` was derived for, or undefined if `name` is not derived from
+ * `defaultGroup`. Recognises the built-in modes and `otherKinds`.
+ */
+export function derivedKindOf(
+  name: string,
+  defaultGroup: string,
+  otherKinds: ReadonlyArray<string>,
+): string | undefined {
+  return [...BUILT_IN_KINDS, ...otherKinds].find((kind) => {
+    const first = derivedGroupName(defaultGroup, kind)
+    return name.startsWith(first) && /^(-([2-9]|[1-9]\d))?$/.test(name.slice(first.length))
+  })
+}
+
+const BUILT_IN_KINDS = ["state-machine", "primary-backup", "multi-master", "leaderless"]
+// 40 + 1 + 20 + 3 characters for the ordinal make 64, the limit of a group's name.
+const STEM_LENGTH_MAX = 40
+const KIND_LENGTH_MAX = 20
+
+/** Shortens a long name. The digest keeps names with a common beginning apart. */
+function stemOf(name: string): string {
+  if (name.length <= STEM_LENGTH_MAX) return name
+  return `${name.slice(0, STEM_LENGTH_MAX - 9)}-${digest(Buffer.from(name)).slice(0, 8)}`
+}
