@@ -1,3 +1,4 @@
+import type { ActorClass } from "@lockstep/actor"
 import { GroupName, ReplicaId } from "@lockstep/core"
 import {
   type AcceptedRisk,
@@ -8,11 +9,17 @@ import {
   type LogSettings,
   openConnection,
 } from "@lockstep/nats"
+import { purposeOf } from "../group/assignment.ts"
 
 /** Options for {@link createGroup}. */
 export interface CreateGroupOptions extends Omit<ConnectionOptions, "name"> {
   /** Name of the replica group. Default: `"main"`. */
   readonly group?: string
+  /**
+   * The classes that the group will host, which must share a mode. A new group records their mode and names,
+   * so that callers and replicas with classes of several modes find each class's group.
+   */
+  readonly actors?: ReadonlyArray<ActorClass>
   /**
    * Names of the replicas. Tolerating f replicas that return wrong results takes 2f+1; tolerating f crashes
    * takes f+1.
@@ -91,6 +98,7 @@ export async function createGroup(options: CreateGroupOptions): Promise<CreatedG
       environment,
       accept,
       authority,
+      createdFor: purposeOf(options.actors ?? []),
       adjustment: {
         how: "grow",
         wanted: { ...log, checkpointEveryBatches: options.checkpointEveryBatches },
