@@ -10,25 +10,41 @@ const RETRY_ADVICE = "check lockstep status, then run the same command again"
 
 /**
  * Runs `lockstep apply`. All checks run before the first change. No state is kept between runs: each run
- * compares the manifest with the live group.
+ * compares the manifest with the live groups.
  */
 export async function applyManifest(options: {
   readonly manifest: string
   readonly timeoutMs: number
   readonly dryRun: boolean
 }): Promise<void> {
-  await using deployment = await Deployment.open(await Deployment.read(options.manifest), options.timeoutMs)
-  const steps = await plan(deployment)
+  const project = await Deployment.readProject(options.manifest)
+  await using groups = await Deployment.openAll(project, options.timeoutMs)
+  const qualify = ({ manifest }: Deployment, text: string): string =>
+    groups.length === 1 || text.includes(`group ${manifest.group}:`) ? text : `${manifest.group}: ${text}`
+  const plans = groups.map(async (group) =>
+    (await plan(group)).map(({ text, run }) => ({ text: qualify(group, text), run })),
+  )
+  const steps = (await Promise.all(plans)).flat()
   if (options.dryRun) {
     for (const { text } of steps) print(text)
     return printStderr(steps.length === 0 ? "There is nothing to change." : "Dry run: nothing was changed.")
   }
   for (const { text, run } of steps) {
     await run().catch((cause: unknown) => {
-      throw new Failure("unfinished", `could not ${text}: ${errorMessageOf(cause)}`, RETRY_ADVICE)
+      throw new Failure("unfinished", `the step "${text}" failed: ${errorMessageOf(cause)}`, RETRY_ADVICE)
     })
     print(text)
   }
+  await Promise.all(groups.map(waitUntilReady))
+  const names = groups.map(({ manifest }) => manifest.group).join(", ")
+  printStderr(
+    groups.length === 1
+      ? `Group ${names} matches the manifest and is ready.`
+      : `Groups ${names} match the manifest and are ready.`,
+  )
+}
+
+async function waitUntilReady(deployment: Deployment): Promise<void> {
   const obstacles = await deployment.waitFor((survey) => [
     ...describeUnreadyReplicas(deployment.names, survey),
     ...describeStaleCopies(survey),
@@ -36,10 +52,9 @@ export async function applyManifest(options: {
   if (obstacles !== undefined)
     throw new Failure(
       "unfinished",
-      `the manifest was applied, but the group is not ready: ${obstacles}.`,
+      `the manifest was applied, but group ${deployment.manifest.group} is not ready: ${obstacles}.`,
       RETRY_ADVICE,
     )
-  printStderr(`Group ${deployment.manifest.group} matches the manifest and is ready.`)
 }
 
 async function plan(deployment: Deployment): Promise<ReadonlyArray<ApplyStep>> {

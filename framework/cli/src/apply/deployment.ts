@@ -3,6 +3,7 @@ import { type Connection, LogUnavailable, openConnection } from "@lockstep/nats"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import { type LoadedClasses, loadClasses, findFaultToleranceGaps } from "../manifest/classes.ts"
 import type { Manifest } from "../manifest/manifest.ts"
+import { findProjectGaps, findProjectGroups, loadProject, type Project } from "../manifest/project.ts"
 import { readManifest, throwIfManifestErrors } from "../manifest/read.ts"
 import { type GroupStatusSnapshot, collectGroupStatus } from "../status/survey.ts"
 import { printStderr } from "../subcommand.ts"
@@ -17,7 +18,10 @@ const CONNECT_TIMEOUT_MS = 10_000
 
 type DesiredState = Pick<Deployment, "manifest" | "classes">
 
-/** A manifest that was validated against its actor classes, plus the operator's connection to its servers. */
+/** The groups of a project. They share one connection, which disposal closes. */
+export type Deployments = ReadonlyArray<Deployment> & AsyncDisposable
+
+/** One group's manifest and classes, plus the operator's connection to its servers. */
 export class Deployment implements AsyncDisposable {
   readonly manifest: Manifest
   readonly classes: LoadedClasses
@@ -26,6 +30,33 @@ export class Deployment implements AsyncDisposable {
   readonly forbidden: ReadonlySet<string>
   /** Timeout for each step. */
   readonly timeoutMs: number
+
+  /** Reads a manifest and checks it against its classes, without connecting. */
+  static async readProject(file: string): Promise<Project> {
+    const project = await loadProject(readManifest(file))
+    throwIfManifestErrors(findProjectGaps(project))
+    return project
+  }
+
+  static async openAll(project: Project, timeoutMs: number): Promise<Deployments> {
+    const forbidden = new Set<string>()
+    const connectMs = Math.min(timeoutMs, CONNECT_TIMEOUT_MS)
+    const connection = await retryWhileUnavailable(connectMs, () =>
+      openConnection(
+        { ...operatorConnectionOptionsOf(project.manifest), name: "lockstep-operator" },
+        (_, subject) => void forbidden.add(subject),
+      ),
+    )
+    try {
+      const groups = await retryWhileUnavailable(timeoutMs, () => findProjectGroups(project, connection))
+      throwIfManifestErrors(groups.flatMap((one) => findFaultToleranceGaps(one.manifest, one.classes)))
+      const all = groups.map((group) => new Deployment({ ...group, connection, forbidden, timeoutMs }))
+      return Object.assign(all, { [Symbol.asyncDispose]: () => connection.close() })
+    } catch (cause) {
+      await connection.close()
+      throw cause
+    }
+  }
 
   static async read(file: string): Promise<DesiredState> {
     const manifest = readManifest(file)
@@ -36,10 +67,11 @@ export class Deployment implements AsyncDisposable {
 
   static async open({ manifest, classes }: DesiredState, timeoutMs: number): Promise<Deployment> {
     const forbidden = new Set<string>()
-    const connection = await connectWithRetry(
-      manifest,
-      Math.min(timeoutMs, CONNECT_TIMEOUT_MS),
-      (_, subject) => void forbidden.add(subject),
+    const connection = await retryWhileUnavailable(Math.min(timeoutMs, CONNECT_TIMEOUT_MS), () =>
+      openConnection(
+        { ...operatorConnectionOptionsOf(manifest), name: "lockstep-operator" },
+        (_, subject) => void forbidden.add(subject),
+      ),
     )
     return new Deployment({ manifest, classes, connection, forbidden, timeoutMs })
   }
@@ -94,17 +126,13 @@ export class Deployment implements AsyncDisposable {
   }
 }
 
-async function connectWithRetry(
-  manifest: Manifest,
+async function retryWhileUnavailable<Result>(
   timeoutMs: number,
-  onForbidden: Parameters<typeof openConnection>[1],
-): Promise<Connection> {
+  attempt: () => Promise<Result>,
+): Promise<Result> {
   for (const deadlineMs = performance.now() + timeoutMs; ; await sleep(POLL_INTERVAL_MS))
     try {
-      return await openConnection(
-        { ...operatorConnectionOptionsOf(manifest), name: "lockstep-operator" },
-        onForbidden,
-      )
+      return await attempt()
     } catch (cause) {
       if (!(cause instanceof LogUnavailable) || performance.now() >= deadlineMs) throw cause
     }

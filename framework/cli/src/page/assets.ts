@@ -18,7 +18,7 @@ function markStale() {
 }
 
 async function refresh() {
-  const response = await fetch(".", { signal: AbortSignal.timeout(15000) })
+  const response = await fetch(location.href, { signal: AbortSignal.timeout(15000) })
   if (!response.ok) return markStale()
   const next = new DOMParser().parseFromString(await response.text(), "text/html")
   for (const part of ["title", "[role=status]", "main"]) update(document.querySelector(part), next.querySelector(part))
@@ -53,6 +53,10 @@ main, dl { display: grid; gap: 1rem; grid-template-columns: minmax(0, 1fr); }
 dl { grid-template-columns: repeat(auto-fit, minmax(13rem, 1fr)); }
 dd { font-size: 1.5rem; font-weight: 600; }
 section, dl div, ul { padding: 1rem 1.25rem; border: 1px solid var(--line); border-radius: 0.6rem; background: var(--card); }
+nav { display: flex; flex-wrap: wrap; gap: 0.5rem; }
+nav a { padding: 0.5rem 0.9rem; border: 1px solid var(--line); border-radius: 0.6rem; color: inherit; text-decoration: none; }
+nav a:hover, nav [aria-current=page] { border-color: var(--quiet); background: var(--card); }
+nav .badge { margin-left: 0.3rem; }
 section { overflow-x: auto; }
 ul { padding-left: 2.25rem; overflow-wrap: anywhere; }
 ul:empty { display: none; }

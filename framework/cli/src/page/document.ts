@@ -1,8 +1,11 @@
 import type { GroupOverview } from "../status/observer.ts"
 import { type TableCell, summaryFiguresOf, type StatusTable, statusTablesOf } from "../status/tables.ts"
 
-/** Renders the status page as HTML. The page is complete without JavaScript; its script only refreshes it. */
-export function renderStatusPage(overview: GroupOverview): string {
+/**
+ * Renders one group's status page as HTML, with links to all groups of the project. The page is complete
+ * without JavaScript; its script only refreshes it.
+ */
+export function renderStatusPage(overview: GroupOverview, all: ReadonlyArray<GroupOverview>): string {
   const { group, health, problems } = overview
   const figures = summaryFiguresOf(overview).map(
     ([name, value]) => markup`<div><dt>${name}</dt><dd>${value}</dd></div>`,
@@ -24,12 +27,21 @@ export function renderStatusPage(overview: GroupOverview): string {
     <label><input type="checkbox" checked> Live updates</label>
   </header>
   <main>
+    ${all.length > 1 ? [navigationOf(all, group)] : []}
     <ul aria-label="Problems">${problems.map((problem) => markup`<li>${problem}</li>`)}</ul>
     <dl>${figures}</dl>
     ${statusTablesOf(overview).map(sectionOf)}
   </main>
 </body>
 </html>`.source
+}
+
+function navigationOf(all: ReadonlyArray<GroupOverview>, current: string): Markup {
+  const links = all.map(
+    ({ group, health }) =>
+      markup`<a href="?group=${group}" aria-current="${group === current ? "page" : "false"}">${group} <span class="badge ${health}">${health}</span></a>`,
+  )
+  return markup`<nav aria-label="Groups">${links}</nav>`
 }
 
 /**

@@ -2,7 +2,7 @@ import { once } from "node:events"
 import { createServer, type IncomingMessage } from "node:http"
 import type { AddressInfo } from "node:net"
 import { Failure, errorMessageOf } from "../failure.ts"
-import type { GroupObserver } from "../status/observer.ts"
+import type { GroupOverview } from "../status/observer.ts"
 import { PAGE_SCRIPT, PAGE_STYLE } from "./assets.ts"
 import { renderStatusPage } from "./document.ts"
 
@@ -20,16 +20,21 @@ const HEADERS = {
  */
 const ALLOWED_HOST = /^(127\.0\.0\.1|localhost|\[::1\])(:\d+)?$/i
 
+/** Returns the current overview of one group, or of each group of a project. */
+interface PageSource {
+  look(): Promise<GroupOverview | ReadonlyArray<GroupOverview>>
+}
+
 /**
  * Serves the status page over HTTP. Listens on loopback only, because the page shows call results and has no
- * authentication. Port 0 picks a free port.
+ * authentication. Port 0 picks a free port. The page shows the first group, or the one that `?group=` names.
  */
 export async function serveStatusPage(
-  observer: Pick<GroupObserver, "look">,
+  observers: PageSource,
   port: number,
 ): Promise<Disposable & { readonly url: string }> {
   const server = createServer((request, response) => {
-    void handleRequest(request, observer)
+    void handleRequest(request, observers)
       .catch((cause: unknown): PageResponse => [503, "text/plain", errorMessageOf(cause)])
       .then(([status, type, body]) =>
         response.writeHead(status, { ...HEADERS, "content-type": `${type}; charset=utf-8` }).end(body),
@@ -53,16 +58,24 @@ type PageResponse = readonly [status: number, type: string, body: string]
 
 async function handleRequest(
   { headers, method, url = "" }: IncomingMessage,
-  observer: Pick<GroupObserver, "look">,
+  observers: PageSource,
 ): Promise<PageResponse> {
   if (!ALLOWED_HOST.test(headers.host ?? ""))
     return [403, "text/plain", "Open this page through 127.0.0.1 or localhost."]
   if (method !== "GET" && method !== "HEAD") return [405, "text/plain", "Only GET and HEAD are allowed."]
-  switch (url.replace(/\?.*/, "")) {
+  const [path, query] = url.split("?", 2)
+  switch (path) {
     case "/":
-      return [200, "text/html", renderStatusPage(await observer.look())]
-    case "/status.json":
-      return [200, "application/json", JSON.stringify(await observer.look())]
+    case "/status.json": {
+      const all = [await observers.look()].flat()
+      const name = new URLSearchParams(query).get("group")
+      const shown = all.find(({ group }) => name === null || group === name)
+      if (shown === undefined)
+        return [404, "text/plain", `No such group. Use one of: ${all.map(({ group }) => group).join(", ")}.`]
+      return path === "/"
+        ? [200, "text/html", renderStatusPage(shown, all)]
+        : [200, "application/json", JSON.stringify(shown)]
+    }
     case "/page.js":
       return [200, "text/javascript", PAGE_SCRIPT]
     case "/page.css":

@@ -1,3 +1,4 @@
+import { Option } from "effect"
 import { Command, Flag } from "effect/cli"
 import { portFlag } from "../page/port.ts"
 import { toCommandHandler, manifestFlag } from "../subcommand.ts"
@@ -6,9 +7,13 @@ export const statusCommand = Command.make(
   "status",
   {
     manifest: manifestFlag,
+    group: Flag.String("group").pipe(
+      Flag.withDescription("Show only this group (default: all groups of the project)"),
+      Flag.optional,
+    ),
     watch: Flag.Boolean("watch").pipe(Flag.withDescription("Refresh every second"), Flag.withDefault(false)),
     json: Flag.Boolean("json").pipe(
-      Flag.withDescription("Print one line of JSON per refresh"),
+      Flag.withDescription("Print one line of JSON per group and refresh"),
       Flag.withDefault(false),
     ),
     page: Flag.Boolean("page").pipe(
@@ -17,9 +22,11 @@ export const statusCommand = Command.make(
     ),
     pagePort: portFlag("page-port", "Port of the status page (default: a free port)"),
   },
-  toCommandHandler(async (options) => (await import("./status.ts")).showStatus(options)),
+  toCommandHandler(async ({ group, ...options }) =>
+    (await import("./status.ts")).showStatus({ ...options, group: Option.getOrUndefined(group) }),
+  ),
 ).pipe(
   Command.withDescription(
-    "Show the group's health. Exits with 1 if the group is down, or with 5 if replicas disagree about state or results (diverged).",
+    "Show the health of each group. Exits with 1 if a group is down, or with 5 if replicas disagree about state or results (diverged).",
   ),
 )

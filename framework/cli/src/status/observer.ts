@@ -35,6 +35,26 @@ export interface GroupObserver extends AsyncDisposable {
  */
 const SURVEY_MS_MAX = 6000
 
+/** Polls the status of several groups. */
+export interface GroupsObserver extends AsyncDisposable {
+  /** Polls all groups once, and returns their overviews in the order given. Rejects with `UnknownGroup`. */
+  look(): Promise<ReadonlyArray<GroupOverview>>
+}
+
+/** Like {@link observeGroup}, for several groups. */
+export async function observeGroups(groups: ReadonlyArray<GroupStatusQueryOptions>): Promise<GroupsObserver> {
+  const observers: Array<GroupObserver> = []
+  const close = async (): Promise<void> =>
+    void (await Promise.all(observers.map((observer) => observer[Symbol.asyncDispose]())))
+  try {
+    for (const options of groups) observers.push(await observeGroup(options))
+  } catch (cause) {
+    await close()
+    throw cause
+  }
+  return { look: () => Promise.all(observers.map((one) => one.look())), [Symbol.asyncDispose]: close }
+}
+
 /**
  * Connects to the servers and returns an observer of the group. Rejects with `LogUnavailable` or
  * `ServerTooOld`.

@@ -6,11 +6,13 @@ import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import { readManifest } from "../manifest/read.ts"
 import { serveStatusPage } from "../page/server.ts"
 import { shutdownSignal, print, printStderr } from "../subcommand.ts"
-import { observeGroup, type GroupObserver, type GroupOverview } from "./observer.ts"
+import { observeGroups, type GroupsObserver, type GroupOverview } from "./observer.ts"
+import { selectGroups } from "./selection.ts"
 import { formatOverview } from "./terminal.ts"
 
 interface StatusOptions {
   readonly manifest: string
+  readonly group: string | undefined
   readonly watch: boolean
   readonly json: boolean
   readonly page: boolean
@@ -29,18 +31,19 @@ export async function showStatus(options: StatusOptions): Promise<void> {
       "--page-port requires --page, and --page cannot be combined with --watch or --json.",
       "lockstep status --page",
     )
-  const manifest = readManifest(options.manifest)
-  const expected = manifest.replicas.map(({ name }) => name)
-  await using observer = await observeGroup({
-    ...operatorConnectionOptionsOf(manifest),
-    group: manifest.group,
-    expected,
-  })
-  let overview = await observer.look().catch((cause: unknown) => {
+  const groups = await selectGroups(readManifest(options.manifest), options.group)
+  await using observer = await observeGroups(
+    groups.map((one) => ({
+      ...operatorConnectionOptionsOf(one),
+      group: one.group,
+      expected: one.replicas.map(({ name }) => name),
+    })),
+  )
+  let overviews = await observer.look().catch((cause: unknown) => {
     throw cause instanceof UnknownGroup
       ? new Failure(
           "failed",
-          `group ${manifest.group} does not exist on the NATS servers listed in the manifest.`,
+          `group ${cause.group} does not exist on the NATS servers listed in the manifest.`,
           "lockstep apply",
         )
       : cause
@@ -48,20 +51,18 @@ export async function showStatus(options: StatusOptions): Promise<void> {
   if (page) return await showPage(observer, pagePort)
   const signal = watch ? shutdownSignal() : undefined
   while (await sleep(POLL_INTERVAL_MS, true, { signal }).catch(() => false)) {
-    overview = await observer.look()
-    if (json) print(JSON.stringify(overview))
-    else
-      print(
-        watch
-          ? `${process.stdout.isTTY ? CLEAR_SCREEN : ""}${formatOverview(overview)}\n`
-          : formatOverview(overview),
-      )
+    overviews = await observer.look()
+    if (json) for (const overview of overviews) print(JSON.stringify(overview))
+    else {
+      const text = overviews.map(formatOverview).join("\n\n\n")
+      print(watch ? `${process.stdout.isTTY ? CLEAR_SCREEN : ""}${text}\n` : text)
+    }
     if (!watch) break
   }
-  throwIfUnhealthy(overview)
+  throwIfUnhealthy(overviews)
 }
 
-async function showPage(observer: GroupObserver, port: number): Promise<void> {
+async function showPage(observer: GroupsObserver, port: number): Promise<void> {
   using page = await serveStatusPage(observer, port)
   const signal = shutdownSignal()
   print(page.url)
@@ -69,17 +70,19 @@ async function showPage(observer: GroupObserver, port: number): Promise<void> {
   await once(signal, "abort")
 }
 
-function throwIfUnhealthy({ group, health }: GroupOverview): void {
-  if (health === "diverged")
+function throwIfUnhealthy(overviews: ReadonlyArray<GroupOverview>): void {
+  const diverged = overviews.find(({ health }) => health === "diverged")
+  const down = overviews.find(({ health }) => health === "down")
+  if (diverged !== undefined)
     throw new Failure(
       "diverged",
-      `the replicas of group ${group} have diverged: they disagree about state, results or log contents.`,
+      `the replicas of group ${diverged.group} have diverged: they disagree about state, results or log contents.`,
       "check the output of the replica that disagrees with the others; lockstep status --watch shows the differing results of new calls",
     )
-  if (health === "down")
+  if (down !== undefined)
     throw new Failure(
       "failed",
-      `group ${group} is down, or unreachable from this machine.`,
+      `group ${down.group} is down, or unreachable from this machine.`,
       "lockstep doctor",
     )
 }
