@@ -1,0 +1,58 @@
+import { readFileSync, renameSync, writeFileSync } from "node:fs"
+import { join, resolve } from "node:path"
+import type { Manifest } from "../manifest/manifest.ts"
+
+/** What to do about a group whose log has disappeared. */
+export const LOST_LOG_ADVICE =
+  "check that the servers have their data disks. If the log is lost, run lockstep restore FILE, or lockstep restore --from-replicas (docs/operating/backup.md)"
+
+/** Explains that the manifest's group is not on the servers, and says what to do. */
+export function describeMissingGroup(manifest: Manifest): {
+  readonly message: string
+  readonly next: string
+} {
+  const { group } = manifest
+  if (isGroupRecorded(manifest))
+    return {
+      message: `group ${group} has existed, but its log is missing from the NATS servers.`,
+      next: LOST_LOG_ADVICE,
+    }
+  return {
+    message: `group ${group} does not exist on the NATS servers.`,
+    next: `for a new group, run lockstep apply. If the group has existed, ${LOST_LOG_ADVICE}`,
+  }
+}
+
+/** Whether a command on this machine has ever found the manifest's group on the servers. */
+export function isGroupRecorded(manifest: Manifest): boolean {
+  return readRecord(manifest).has(manifest.group)
+}
+
+/**
+ * Records beside the keys that the manifest's group exists. The record is extra evidence, so a folder that
+ * cannot be written is no error.
+ */
+export function recordGroup(manifest: Manifest, logIds: ReadonlyArray<string>): void {
+  const record = readRecord(manifest)
+  if (JSON.stringify(record.get(manifest.group)) === JSON.stringify({ logIds })) return
+  record.set(manifest.group, { logIds })
+  const file = recordPathOf(manifest)
+  try {
+    writeFileSync(`${file}.new`, `${JSON.stringify(Object.fromEntries(record), undefined, 2)}\n`)
+    renameSync(`${file}.new`, file)
+  } catch {
+    // In a container, the keys are on a read-only volume.
+  }
+}
+
+function readRecord(manifest: Manifest): Map<string, unknown> {
+  try {
+    return new Map(Object.entries(JSON.parse(readFileSync(recordPathOf(manifest), "utf8"))))
+  } catch {
+    return new Map()
+  }
+}
+
+function recordPathOf({ folder, keys }: Manifest): string {
+  return join(resolve(folder, keys), "groups.json")
+}
