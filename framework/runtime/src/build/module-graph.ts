@@ -1,4 +1,4 @@
-import { readFileSync } from "node:fs"
+import { existsSync, readFileSync } from "node:fs"
 import { isBuiltin } from "node:module"
 import { basename, join } from "node:path"
 import { digest } from "@lockstep/core"
@@ -27,7 +27,20 @@ export interface ModuleDependencies {
  * custom loader.
  */
 export function dependenciesOfFiles(entries: ReadonlyArray<string>): ModuleDependencies {
-  return new ModuleGraph(entries).walk()
+  return new ModuleGraph(entries.map((file) => findBundleAround(file) ?? file)).walk()
+}
+
+/**
+ * The start of an actors module that `lockstep build` wrote. Such a module changes whenever the classes or
+ * their packages do, so its imports are not followed. A release does not contain the parser that finds them.
+ */
+const BUNDLE_HEADER = "// Bundled by `lockstep build`."
+
+/** Returns the actors module of the release whose `node_modules` holds `file`, if there is one. */
+function findBundleAround(file: string): string | undefined {
+  return [...file.matchAll(/[\\/]node_modules[\\/]/g)]
+    .map(({ index }) => join(file.slice(0, index), "actors.js"))
+    .find((path) => existsSync(path) && readFileSync(path, "latin1").startsWith(BUNDLE_HEADER))
 }
 
 /**
@@ -112,7 +125,7 @@ class ModuleGraph {
     const text = isScript || path.endsWith(".json") ? bytes.toString().replaceAll("\r\n", "\n") : undefined
     const id = digest(text === undefined ? bytes : Buffer.from(text)).slice(0, 16)
     this.#files.push([basename(path), id])
-    if (!isScript || text === undefined) return
+    if (!isScript || text === undefined || text.startsWith(BUNDLE_HEADER)) return
     let found = parsed.get(path)
     if (found?.id !== id) parsed.set(path, (found = { id, ...importsOf(path, text) }))
     for (const problem of found.problems) this.#warn(path, problem)
