@@ -1,4 +1,5 @@
 import { applyCommand } from "./apply/command.ts"
+import { buildCommand } from "./build/command.ts"
 import { devCommand } from "./dev/command.ts"
 import { doctorCommand } from "./doctor/command.ts"
 import { keysCommand } from "./keys/command.ts"
@@ -13,6 +14,7 @@ import { upgradeCommand } from "./upgrade/command.ts"
 export const SUBCOMMANDS = [
   devCommand,
   keysCommand,
+  buildCommand,
   renderCommand,
   applyCommand,
   upgradeCommand,

@@ -2,8 +2,8 @@ import { statSync } from "node:fs"
 import { dirname, isAbsolute } from "node:path"
 import { stripVTControlCharacters } from "node:util"
 import { build, type Plugin } from "rolldown"
+import { ACTORS_OUTPUT_OPTIONS, actorsInputOptions } from "../build/settings.ts"
 import { errorMessageOf } from "../failure.ts"
-import { TYPE_IMPORT_PLUGIN } from "./elision.ts"
 
 /** Bundles an actors module with the project files that it imports, and detects changes to those files. */
 export class SourceBundler {
@@ -29,22 +29,13 @@ export class SourceBundler {
     this.#watch(this.#file)
     try {
       const { output } = await build({
-        input: this.#file,
-        cwd: dirname(this.#file),
-        platform: "node",
-        logLevel: "silent",
-        treeshake: false,
-        transform: {
-          target: `node${process.versions.node}`,
-          decorator: { legacy: true, emitDecoratorMetadata: true },
-        },
-        plugins: [
+        ...actorsInputOptions(this.#file, [
           EXTERNAL_PACKAGES_PLUGIN,
-          TYPE_IMPORT_PLUGIN,
           { name: "stamps", load: (id) => this.#watch(id) },
-        ],
+        ]),
+        treeshake: false,
         write: false,
-        output: { file: target, format: "esm", codeSplitting: false, keepNames: true, sourcemap: "inline" },
+        output: { ...ACTORS_OUTPUT_OPTIONS, file: target, sourcemap: "inline" },
       })
       return output[0].code
     } catch (cause) {

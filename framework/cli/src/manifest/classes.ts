@@ -1,8 +1,7 @@
-import { resolve } from "node:path"
-import { pathToFileURL } from "node:url"
 import { type ActorClass, defineActor } from "@lockstep/actor"
 import type { ReplicationMode } from "@lockstep/replication"
 import { guardProcess } from "lockstep"
+import { importActors } from "../build/release.ts"
 import { Failure, errorMessageOf } from "../failure.ts"
 import { type Manifest, type ManifestReplica, type ManifestServer, zoneOf } from "./manifest.ts"
 
@@ -16,12 +15,14 @@ export interface LoadedClasses {
 /**
  * Imports the manifest's `actors` module. Throws a `Failure` if it cannot be loaded or exports no classes.
  */
-export async function loadClasses({ folder, actors: module, placeOf }: Manifest): Promise<LoadedClasses> {
+export async function loadClasses(manifest: Manifest): Promise<LoadedClasses> {
+  const { actors: module, placeOf } = manifest
   guardProcess() // install the guard before the classes load, as a replica does
   try {
-    const { actors } = (await import(pathToFileURL(resolve(folder, module)).href)) as Partial<LoadedClasses> // `defineActor` checks each
+    const { actors } = (await importActors(manifest)) as Partial<LoadedClasses> // `defineActor` checks each
     if (Array.isArray(actors) && actors.length > 0) return describeClasses(actors)
   } catch (cause) {
+    if (cause instanceof Failure) throw cause
     const message = `${placeOf("actors")}: ${module} cannot be loaded: ${errorMessageOf(cause)}`
     throw new Failure("usage", message, "build your project, then run the same command again")
   }
