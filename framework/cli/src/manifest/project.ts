@@ -2,7 +2,7 @@ import type { ActorClass } from "@lockstep/actor"
 import type { Connection } from "@lockstep/nats"
 import { assignGroups, possibleGroupsOf } from "@lockstep/runtime"
 import { describeClasses, findFaultToleranceGaps, type LoadedClasses, loadClasses } from "./classes.ts"
-import { type Manifest, manifestOfGroup } from "./manifest.ts"
+import { groupNamesOf, type Manifest, manifestOfGroup } from "./manifest.ts"
 import { throwIfManifestErrors } from "./read.ts"
 
 /** A manifest together with its classes, which may belong to several groups. */
@@ -31,7 +31,7 @@ export function projectOf(manifest: Manifest, actors: ReadonlyArray<ActorClass>)
   const names = [...possibleGroupsOf(actors, manifest.group).keys()]
   throwIfManifestErrors(
     Object.keys(manifest.groups)
-      .filter((name) => !names.includes(name))
+      .filter((name) => !names.includes(name) && !name.startsWith(`${manifest.group}-`))
       .map(
         (name) =>
           `${manifest.placeOf("groups", name)}: no class belongs to group ${name}; expected one of ${names.join(", ")}`,
@@ -60,7 +60,17 @@ export async function findProjectGroups(
   { manifest, actors }: Project,
   connection: Connection,
 ): Promise<ReadonlyArray<ProjectGroup>> {
-  return [...(await assignGroups(connection, actors, manifest.group))].map(([name, classes]) => ({
+  const assigned = [...(await assignGroups(connection, actors, manifest.group))]
+  // a numbered group, such as `shop-primary-backup-2`, keeps its name after the group before it loses its classes
+  throwIfManifestErrors(
+    assigned
+      .filter(([name]) => !groupNamesOf(manifest).includes(name))
+      .map(
+        ([name]) =>
+          `${manifest.placeOf("groups")}: group ${name} holds data of the project: add \`${name}: {}\` to groups`,
+      ),
+  )
+  return assigned.map(([name, classes]) => ({
     manifest: manifestOfGroup(manifest, name),
     classes: describeClasses(classes),
   }))
