@@ -22,6 +22,7 @@ export {
   statusRequestSubject,
 } from "./host/replica-report.ts"
 export * from "./admin/truncate.ts"
+export { needsTruncation } from "./admin/truncation-policy.ts"
 export * from "./admin/schema.ts"
 export { NotConverged } from "./client/session.ts"
 export { hasRetryObtainedResult } from "./client/retry.ts"
