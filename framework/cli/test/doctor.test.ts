@@ -1,7 +1,9 @@
 import { describe, expect, it } from "vitest"
-import { checkCertificates } from "../src/doctor/files.ts"
+import { checkCertificates } from "../src/doctor/certificates.ts"
+import { checkLogSpace, checkReplicaVolumes, checkServerStorage } from "../src/doctor/disks.ts"
 import type { DoctorCheckResult, DoctorFinding } from "../src/doctor/finding.ts"
-import { checkClockSkew, checkLogCopies, checkDiskSpace, checkReplicaHealth } from "../src/doctor/group.ts"
+import { checkClockSkew, checkLogCopies } from "../src/doctor/group.ts"
+import { checkBuilds, checkReplicaHealth } from "../src/doctor/replicas.ts"
 import { checkServerVersions } from "../src/doctor/servers.ts"
 import { generateMissingKeys } from "../src/keys/keys.ts"
 import { readManifest } from "../src/manifest/read.ts"
@@ -9,7 +11,7 @@ import type { GroupStatusSnapshot } from "../src/status/survey.ts"
 import { Project } from "./program.ts"
 import { ACTORS, writeManifest } from "./supervisor.ts"
 
-// Checks against a running group are in rendered-group.long.test.ts.
+// Checks against a running group are in doctor.long.test.ts and rendered-group.long.test.ts.
 
 const MIB = 1024 ** 2
 const findingsOf = (...all: ReadonlyArray<Iterable<DoctorFinding>>) =>
@@ -24,11 +26,12 @@ const SERVER = {
   clockAheadMs: 900,
 }
 const SURVEY = {
-  rosters: [{ voters: ["r0", "r1"] }],
-  silent: [],
+  rosters: [{ voters: ["r0", "r1", "surge"], standbys: [] }],
+  silent: ["surge"],
   logs: [
     {
       partition: 0,
+      lastSeq: 9,
       bytes: 60 * MIB,
       bytesMax: 64 * MIB,
       copiesWanted: 1,
@@ -37,9 +40,17 @@ const SURVEY = {
   ],
   replicas: [
     { replica: "r0", clockAheadMs: -3000, partitions: [{ partition: 0, halted: { detail: "a gap" } }] },
-    { replica: "r1", disk: { freeBytes: 258 * MIB }, partitions: [{ partition: 0, onProbation: true }] },
-    { replica: "r2", partitions: [{ partition: 0, caughtUp: true, log: { damaged: [{ server: "n0" }] } }] },
-  ],
+    {
+      replica: "r1",
+      disk: { freeBytes: 258 * MIB, totalBytes: 1024 * MIB },
+      partitions: [{ partition: 0, onProbation: true }],
+    },
+    {
+      replica: "r2",
+      release: "f00d",
+      partitions: [{ partition: 0, caughtUp: true, applied: 7, log: { damaged: [{ server: "n0" }] } }],
+    },
+  ].map((report) => Object.assign(report, { build: "b1", live: true, mode: { usesLog: true } })),
 } as unknown as GroupStatusSnapshot
 
 describe("lockstep doctor", () => {
@@ -73,17 +84,37 @@ describe("lockstep doctor", () => {
     using project = new Project()
     await writeManifest(project)
     const manifest = readManifest(project.path("lockstep.yaml"))
-    expect(findingsOf(checkServerVersions([SERVER]), checkClockSkew([SERVER], SURVEY))).toEqual(
+    expect(findingsOf(checkServerVersions([SERVER]), checkClockSkew([SERVER], SURVEY.replicas))).toEqual(
       containing("2.9.30", "r0 is 3 s behind"),
     )
     expect(findingsOf(checkLogCopies(manifest, SURVEY))).toEqual(
       containing("configured with 1 copies, but the manifest specifies 3", "is missing entries"),
     )
-    expect(findingsOf(checkReplicaHealth(SURVEY))).toEqual(
-      containing("r0 has halted: a gap", "r1 is on probation", "r2 is running but is not a voting member"),
+    expect(findingsOf(checkReplicaHealth(manifest, SURVEY))).toEqual(
+      containing(
+        "r0 has halted: a gap",
+        "r1 is on probation",
+        "r2 is running but is not a voting member",
+        "r2 is behind: it has executed 7 of 9",
+      ),
     )
-    expect(findingsOf(checkDiskSpace(manifest, [SERVER], SURVEY))).toEqual(
-      containing("needs 260 MiB", "60 MiB of 64 MiB"),
+    expect(findingsOf(checkBuilds(manifest, SURVEY))).toEqual(
+      containing("build b1 on r0, r1; build b1 of release f00d on r2", "surge, the temporary voter"),
     )
+  })
+
+  it("compares real volumes with the logs of all groups", async () => {
+    using project = new Project()
+    await writeManifest(project)
+    const manifest = readManifest(project.path("lockstep.yaml"))
+    expect(findingsOf(checkServerStorage(manifest, 1, [SERVER]))).toEqual([])
+    expect(findingsOf(checkServerStorage(manifest, 2, [SERVER]))).toEqual(containing("may grow to 128 MiB"))
+    expect(findingsOf(checkReplicaVolumes(manifest, [SURVEY, SURVEY]), checkLogSpace(SURVEY))).toEqual(
+      containing("needs 264 MiB", "60 MiB of 64 MiB"),
+    )
+    await writeManifest(project, { kubernetes: { image: "bank", storage: "2Gi" } })
+    expect(findingsOf(checkReplicaVolumes(readManifest(project.path("lockstep.yaml")), [SURVEY]))).toEqual([
+      "the volume of replica r1 holds 1.0 GiB, but kubernetes.storage is 2.0 GiB",
+    ])
   })
 })

@@ -1,18 +1,17 @@
-import { X509Certificate } from "node:crypto"
 import { existsSync, globSync, readFileSync, statSync } from "node:fs"
 import { resolve } from "node:path"
-import { errorMessageOf } from "../failure.ts"
-import { caCertificatePath, keyFilePathOf, type Manifest } from "../manifest/manifest.ts"
-import { isCertificateForHost } from "../render/credentials.ts"
+import { SECRET_FILE_PATTERNS } from "../keys/login.ts"
+import type { Manifest } from "../manifest/manifest.ts"
 import { gracePeriodSeconds } from "../render/replica.ts"
 import type { DoctorFinding } from "./finding.ts"
 
-const DAY_MS = 86_400_000
-const EXPIRY_WARNING_DAYS = 30
-
 /** Reports secret keys, including their rendered copies, that other users can access. */
 export function* checkKeyPermissions({ folder, keys }: Manifest, out: string): Generator<DoctorFinding> {
-  for (const file of [...filesIn(resolve(folder, keys), "*.key"), ...filesIn(out, "**/*.key")]) {
+  const secrets = SECRET_FILE_PATTERNS.flatMap((pattern) => [
+    ...filesIn(resolve(folder, keys), pattern),
+    ...filesIn(out, `**/${pattern}`),
+  ])
+  for (const file of secrets) {
     const { mode, uid } = statSync(file)
     // Kubernetes mounts a secret as owned by root and readable by the pod's group
     const isMounted = uid === 0 && (mode & 0o777) === 0o440
@@ -21,45 +20,6 @@ export function* checkKeyPermissions({ folder, keys }: Manifest, out: string): G
         found: `${file} has mode ${(mode & 0o777).toString(8)}, so other users can access it`,
         remedy: "run chmod 600 on the file, and rotate the key if others may have read it",
       }
-  }
-}
-
-export function* checkCertificates(manifest: Manifest, nowMs: number): Generator<DoctorFinding> {
-  const authority = caCertificatePath(manifest)
-  if (authority === undefined) return
-  const renewal = "run `lockstep keys`, run `lockstep render`, and reload the NATS servers (SIGHUP)"
-  const fault = certificateProblemOf(authority, nowMs)
-  if (fault !== undefined)
-    yield {
-      found: `${authority} ${fault}`,
-      remedy: existsSync(authority)
-        ? `issue a new CA certificate and distribute it to all servers, replicas and callers. Or have Lockstep generate one: delete the CA and server certificates, ${renewal}`
-        : "lockstep keys",
-    }
-  for (const { name, host } of manifest.log.servers) {
-    const file = keyFilePathOf(manifest, `server-${name}`, "pem")
-    const own = certificateProblemOf(file, nowMs, host)
-    if (own !== undefined)
-      yield {
-        found: `${file} ${own}`,
-        remedy: existsSync(file)
-          ? `lockstep keys --rotate server-${name}, render again, and reload that server`
-          : "lockstep keys",
-      }
-  }
-}
-
-function certificateProblemOf(file: string, nowMs: number, host?: string): string | undefined {
-  try {
-    const certificate = new X509Certificate(readFileSync(file))
-    const end = certificate.validToDate
-    if (end.getTime() - nowMs < EXPIRY_WARNING_DAYS * DAY_MS)
-      return `${end.getTime() < nowMs ? "expired" : "expires"} on ${end.toISOString().slice(0, 10)}`
-    return host === undefined || isCertificateForHost(certificate, host)
-      ? undefined
-      : `is not valid for host ${host}`
-  } catch (cause) {
-    return `cannot be read: ${errorMessageOf(cause)}`
   }
 }
 

@@ -4,27 +4,43 @@ export interface DoctorFinding {
   readonly remedy: string
 }
 
-/** The result of one `lockstep doctor` check. `unknown` means that the check could not run. */
+/** Something that a check could not examine, and why. It does not make the check fail. */
+export interface DoctorGap {
+  readonly unexamined: string
+}
+
+export type DoctorObservation = DoctorFinding | DoctorGap
+
+/** The result of one `lockstep doctor` check. `unknown` means that the check could not run, or only in part. */
 export interface DoctorCheckResult {
   readonly check: string
   readonly result: "ok" | "failed" | "unknown"
   readonly findings: ReadonlyArray<DoctorFinding>
+  /** What the check could not examine. Absent if it examined everything. */
+  readonly unexamined?: ReadonlyArray<string>
 }
 
-export function toDoctorCheckResult(
-  check: string,
-  found: Iterable<DoctorFinding> | undefined,
-): DoctorCheckResult {
-  if (found === undefined) return { check, result: "unknown", findings: [] }
-  const findings = [...found]
-  return { check, result: findings.length === 0 ? "ok" : "failed", findings }
+export function toDoctorCheckResult(check: string, observed: Iterable<DoctorObservation>): DoctorCheckResult {
+  // the groups of a project share processes, so several may report the same
+  const all = [...new Map(Array.from(observed, (one) => [JSON.stringify(one), one])).values()]
+  const findings = all.filter((one) => "found" in one)
+  const unexamined = all.flatMap((one) => ("unexamined" in one ? [one.unexamined] : []))
+  const result = findings.length > 0 ? "failed" : unexamined.length > 0 ? "unknown" : "ok"
+  return { check, result, findings, ...(unexamined.length > 0 && { unexamined }) }
 }
 
-export function formatDoctorCheckResult({ check, result, findings }: DoctorCheckResult): string {
-  const lines = findings.flatMap(({ found, remedy }) => [found, `  Remedy: ${remedy}`])
+export function formatDoctorCheckResult({ check, result, findings, unexamined }: DoctorCheckResult): string {
+  const lines = [
+    ...findings.flatMap(({ found, remedy }) => [found, `  Remedy: ${remedy}`]),
+    ...(unexamined ?? []).map((reason) => `Not checked: ${reason}`),
+  ]
   // parts of the text come from replicas and servers, so strip terminal control characters
   return [
     `${result.padEnd(8)}${check}`,
     ...lines.map((line) => `        ${line.replaceAll(/\p{Cc}+/gu, " ")}`),
   ].join("\n")
+}
+
+export function formatBytes(bytes: number): string {
+  return bytes < 1024 ** 3 ? `${Math.round(bytes / 1024 ** 2)} MiB` : `${(bytes / 1024 ** 3).toFixed(1)} GiB`
 }

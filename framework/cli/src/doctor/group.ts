@@ -1,4 +1,3 @@
-import type { PartitionReport } from "@lockstep/runtime"
 import type { Manifest } from "../manifest/manifest.ts"
 import type { GroupStatusSnapshot } from "../status/survey.ts"
 import type { DoctorFinding } from "./finding.ts"
@@ -11,8 +10,6 @@ const SKEW_MS_MAX = 1000
  * SIGKILL before this time has passed.
  */
 const MARGIN_MS = 5000
-const FREE_BYTES_MIN = 256 * 1024 ** 2
-const LOG_USED_MAX = 0.75
 
 export function* checkLogCopies(
   { log }: Manifest,
@@ -41,99 +38,13 @@ export function* checkLogCopies(
   }
 }
 
-export function* checkReplicaHealth({
-  replicas,
-  silent,
-  rosters,
-}: GroupStatusSnapshot): Generator<DoctorFinding> {
-  for (const name of silent)
-    yield {
-      found: `replica ${name} does not respond`,
-      remedy:
-        "start the replica and check its output for errors; if the replica is lost for good, replace its entry in the manifest and run lockstep apply",
-    }
-  for (const { replica, partitions } of replicas) {
-    if (rosters.some((roster) => !roster.voters.some((voter) => voter === replica)))
-      yield {
-        found: `replica ${replica} is running but is not a voting member of the group`,
-        remedy:
-          "run lockstep apply to make the replica a voting member; if another replica has taken its place, stop the old replica instead",
-      }
-    for (const report of partitions) {
-      const trouble = partitionFindingOf(replica, report)
-      if (trouble !== undefined)
-        yield { ...trouble, found: `in partition ${report.partition}, replica ${replica} ${trouble.found}` }
-    }
-  }
-}
-
-function partitionFindingOf(
-  replica: string,
-  { halted, onProbation, caughtUp, waits, term }: PartitionReport,
-): DoctorFinding | undefined {
-  const remedy =
-    "do not restart another replica until this one has recovered; to watch the recovery, run lockstep status --watch"
-  if (halted !== undefined)
-    return {
-      found: `has halted: ${halted.detail}`,
-      remedy:
-        "repair the group's replication log, or restore that log from a backup (docs/operating/backup.md); restarting the replica is not enough",
-    }
-  if (onProbation) return { found: "is on probation", remedy }
-  if (!caughtUp) return { found: waits === undefined ? "has not caught up" : `is waiting: ${waits}`, remedy }
-  return term === undefined || term.inSync.some((one) => one === replica)
-    ? undefined
-    : { found: "is not in sync", remedy }
-}
-
-export function* checkDiskSpace(
-  manifest: Manifest,
-  servers: ReadonlyArray<ServerReport>,
-  survey?: GroupStatusSnapshot,
-): Generator<DoctorFinding> {
-  const { log, partitions } = manifest
-  const { logs = [], replicas = [] } = survey ?? {}
-  const remedy = "use a larger disk, or lower log.maxBytes in the manifest"
-  const bound = Math.ceil((partitions * log.copies) / log.servers.length) * log.maxBytes
-  for (const { name, storeBytesMax } of servers)
-    if (storeBytesMax < bound)
-      yield {
-        found: `server ${name} has a storage limit of ${formatBytes(storeBytesMax)}, but the logs on that server may grow to ${formatBytes(bound)}`,
-        remedy,
-      }
-  // servers do not report free disk space, but a replica on the same host has its data folder next to theirs
-  for (const { replica, disk } of replicas) {
-    const host = manifest.replicas.find(({ name }) => name === replica)?.host
-    const beside = new Set(log.servers.filter((one) => one.host === host).map(({ name }) => name))
-    const needed = logs
-      .flatMap((one) =>
-        one.copies.filter(({ server }) => beside.has(server)).map(() => one.bytesMax - one.bytes),
-      )
-      .reduce((sum, bytes) => sum + bytes, FREE_BYTES_MIN)
-    if (disk !== undefined && disk.freeBytes < needed)
-      yield {
-        found: `the disk of replica ${replica} has ${formatBytes(disk.freeBytes)} free, but needs ${formatBytes(needed)} free so that checkpoints and logs can grow`,
-        remedy,
-      }
-  }
-  for (const { partition, bytes, bytesMax } of logs)
-    if (bytes > LOG_USED_MAX * bytesMax)
-      yield {
-        found: `the log of partition ${partition} uses ${formatBytes(bytes)} of ${formatBytes(bytesMax)}; calls will be rejected when it is full`,
-        remedy:
-          'raise log.maxBytes, run `lockstep apply`, and find out why the log is not being truncated (docs/operating/replica.md, "A log that fills up")',
-      }
-}
-
 export function* checkClockSkew(
   servers: ReadonlyArray<ServerReport>,
-  survey?: GroupStatusSnapshot,
+  replicas: GroupStatusSnapshot["replicas"],
 ): Generator<DoctorFinding> {
   const all = [
     ...servers.map(({ name, clockAheadMs }) => [`server ${name}`, clockAheadMs] as const),
-    ...(survey?.replicas ?? []).map(
-      ({ replica, clockAheadMs }) => [`replica ${replica}`, clockAheadMs] as const,
-    ),
+    ...replicas.map(({ replica, clockAheadMs }) => [`replica ${replica}`, clockAheadMs] as const),
   ]
   for (const [who, aheadMs] of all)
     if (Math.abs(aheadMs) > SKEW_MS_MAX)
@@ -144,7 +55,7 @@ export function* checkClockSkew(
 }
 
 export function* checkShutdownTimeouts(
-  { replicas }: GroupStatusSnapshot,
+  replicas: GroupStatusSnapshot["replicas"],
   killMs: number,
 ): Generator<DoctorFinding> {
   for (const { replica, drainMs } of replicas)
@@ -154,8 +65,4 @@ export function* checkShutdownTimeouts(
         remedy:
           "set drainMs only in the manifest (remove any LOCKSTEP_DRAIN_MS that you set by hand), run lockstep render, and restart the replica",
       }
-}
-
-function formatBytes(bytes: number): string {
-  return bytes < 1024 ** 3 ? `${Math.round(bytes / 1024 ** 2)} MiB` : `${(bytes / 1024 ** 3).toFixed(1)} GiB`
 }

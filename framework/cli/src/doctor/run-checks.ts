@@ -1,97 +1,92 @@
-import { openConnection, ServerTooOld, UnknownGroup, UnsafeSetting } from "@lockstep/nats"
-import { Failure, errorMessageOf } from "../failure.ts"
-import { operatorConnectionOptionsOf } from "../keys/operator.ts"
-import { loadClasses, findFaultToleranceGaps } from "../manifest/classes.ts"
+import { managesServers } from "../manifest/existing-cluster.ts"
 import type { Manifest } from "../manifest/manifest.ts"
-import { type GroupStatusSnapshot, collectGroupStatus } from "../status/survey.ts"
-import { checkCertificates, checkKeyPermissions, killTimeoutMsOf } from "./files.ts"
-import { type DoctorCheckResult, toDoctorCheckResult, type DoctorFinding } from "./finding.ts"
+import { findProjectGaps, loadProject, type Project } from "../manifest/project.ts"
+import type { GroupStatusSnapshot } from "../status/survey.ts"
+import { checkCertificates, checkServedCertificates } from "./certificates.ts"
+import { checkLogSpace, checkReplicaVolumes, checkServerStorage } from "./disks.ts"
+import { checkKeyPermissions, killTimeoutMsOf } from "./files.ts"
 import {
-  checkClockSkew,
-  checkLogCopies,
-  checkDiskSpace,
-  checkShutdownTimeouts,
-  checkReplicaHealth,
-} from "./group.ts"
-import {
-  requestServerReports,
-  checkFsync,
-  type ServerReport,
-  checkServersReplied,
-  SERVER_UPGRADE_REMEDY,
-  checkServerVersions,
-} from "./servers.ts"
+  type DoctorCheckResult,
+  type DoctorFinding,
+  type DoctorObservation,
+  toDoctorCheckResult,
+} from "./finding.ts"
+import { checkClockSkew, checkLogCopies, checkShutdownTimeouts } from "./group.ts"
+import { checkAcceptedKeys } from "./keys.ts"
+import { type DeploymentObservations, findingOf, observeDeployment } from "./observe.ts"
+import { checkBuilds, checkReplicaHealth } from "./replicas.ts"
+import { checkFsync, checkServerVersions } from "./servers.ts"
 
 /**
- * Runs all checks of `lockstep doctor`. Read-only. If the group is unreachable, the checks that need it have
- * the result `unknown`.
+ * Runs all checks of `lockstep doctor`, for all groups of the project. Read-only. A check that lacks its facts
+ * has the result `unknown`.
  */
 export async function runDoctorChecks(
   manifest: Manifest,
   out: string,
 ): Promise<ReadonlyArray<DoctorCheckResult>> {
-  const { servers, survey, obstacles } = await queryDeployment(manifest)
-  const hasReplicaReports = survey !== undefined && survey.replicas.length > 0
-  return [
-    toDoctorCheckResult("zones", await checkZones(manifest)),
-    toDoctorCheckResult("key modes", checkKeyPermissions(manifest, out)),
-    toDoctorCheckResult("certificates", checkCertificates(manifest, Date.now())),
-    toDoctorCheckResult("servers", obstacles),
-    toDoctorCheckResult("server versions", servers && checkServerVersions(servers)),
-    toDoctorCheckResult("fsync", servers && checkFsync(servers)),
-    toDoctorCheckResult("copies of the log", survey && checkLogCopies(manifest, survey)),
-    toDoctorCheckResult("replicas", survey && checkReplicaHealth(survey)),
-    toDoctorCheckResult("disks", servers && checkDiskSpace(manifest, servers, survey)),
-    toDoctorCheckResult("clocks", servers && checkClockSkew(servers, survey)),
-    toDoctorCheckResult(
-      "drain time",
-      hasReplicaReports ? checkShutdownTimeouts(survey, killTimeoutMsOf(manifest, out)) : undefined,
-    ),
-  ]
-}
-
-interface Observations {
-  servers?: ReadonlyArray<ServerReport>
-  survey?: GroupStatusSnapshot
-  readonly obstacles: Array<DoctorFinding>
-}
-
-async function queryDeployment(manifest: Manifest): Promise<Observations> {
-  const seen: Observations = { obstacles: [] }
-  try {
-    await using connection = await openConnection({
-      ...operatorConnectionOptionsOf(manifest),
-      name: "lockstep-doctor",
-    })
-    const servers = await requestServerReports(connection, manifest)
-    if (servers.length > 0) seen.servers = servers
-    seen.obstacles.push(...checkServersReplied(manifest, servers))
-    const expected = manifest.replicas.map(({ name }) => name)
-    seen.survey = await collectGroupStatus(connection, { group: manifest.group, expected })
-  } catch (cause) {
-    seen.obstacles.push(findingOf(cause))
+  // load the classes first, because that blocks this process and would make replies look late
+  const { project, gaps } = await checkZones(manifest)
+  const served = await checkServedCertificates(manifest)
+  const seen = await observeDeployment(manifest, project)
+  const { servers, groups } = seen
+  const surveys = groups.flatMap(({ survey }) => survey ?? [])
+  const replicas = surveys.flatMap((survey) => survey.replicas)
+  const partitions = groups.reduce((sum, group) => sum + group.manifest.partitions, 0)
+  const noServers = servers.length > 0 ? [] : [{ unexamined: missingReportsReasonOf(manifest, seen) }]
+  const noReplicas = replicas.length > 0 ? [] : [{ unexamined: "no replica was reached" }]
+  const checks: Record<string, Iterable<DoctorObservation>> = {
+    zones: gaps,
+    "key modes": checkKeyPermissions(manifest, out),
+    certificates: checkCertificates(manifest, Date.now()),
+    servers: seen.obstacles,
+    "server versions": [...noServers, ...checkServerVersions(servers)],
+    fsync: [...noServers, ...checkFsync(manifest, servers)],
+    "copies of the log": checkEachGroup(seen, checkLogCopies),
+    replicas: checkEachGroup(seen, checkReplicaHealth),
+    disks: [
+      ...(managesServers(manifest) ? noServers : [{ unexamined: "the disks of the existing cluster" }]),
+      ...checkServerStorage(manifest, partitions, servers),
+      ...checkReplicaVolumes(manifest, surveys),
+      ...checkEachGroup(seen, (_, survey) => checkLogSpace(survey)),
+    ],
+    clocks: [...noServers, ...checkClockSkew(servers, replicas)],
+    "drain time": [...noReplicas, ...checkShutdownTimeouts(replicas, killTimeoutMsOf(manifest, out))],
+    "served certificates": served,
+    "accepted keys": [...noServers, ...checkAcceptedKeys(manifest, servers)],
+    builds: [...noReplicas, ...checkEachGroup(seen, checkBuilds)],
+    truncation: [...seen.truncation, ...checkEachGroup(seen, () => [])],
   }
-  return seen
+  return Object.entries(checks).map(([check, observed]) => toDoctorCheckResult(check, observed))
 }
 
-async function checkZones(manifest: Manifest): Promise<ReadonlyArray<DoctorFinding>> {
+async function checkZones(
+  manifest: Manifest,
+): Promise<{ readonly project?: Project; readonly gaps: ReadonlyArray<DoctorFinding> }> {
   const remedy = "fix the manifest, run lockstep render, start the services, then run lockstep apply"
   try {
-    return findFaultToleranceGaps(manifest, await loadClasses(manifest)).map((found) => ({ found, remedy }))
+    const project = await loadProject(manifest)
+    return { project, gaps: findProjectGaps(project).map((found) => ({ found, remedy })) }
   } catch (cause) {
-    return [findingOf(cause)]
+    return { gaps: [findingOf(cause, manifest)] }
   }
 }
 
-function findingOf(cause: unknown): DoctorFinding {
-  const found = errorMessageOf(cause)
-  if (cause instanceof Failure) return { found, remedy: cause.next }
-  if (cause instanceof UnknownGroup) return { found, remedy: "lockstep apply" }
-  if (cause instanceof ServerTooOld) return { found, remedy: SERVER_UPGRADE_REMEDY }
-  if (cause instanceof UnsafeSetting) return { found, remedy: `set ${cause.setting} to ${cause.wanted}` }
-  return {
-    found,
-    remedy:
-      "start the servers with the configuration from `lockstep render`, and make sure this machine can reach them",
+function missingReportsReasonOf(manifest: Manifest, { groups }: DeploymentObservations): string {
+  return managesServers(manifest) || groups.length === 0
+    ? "no server was reached"
+    : "the cluster does not report its settings to this user (lockstep.settings)"
+}
+
+/** Runs a check for each group. If there are several, each finding names its group. */
+function* checkEachGroup(
+  { groups }: DeploymentObservations,
+  check: (manifest: Manifest, survey: GroupStatusSnapshot) => Iterable<DoctorFinding>,
+): Generator<DoctorObservation> {
+  if (groups.length === 0) yield { unexamined: "the logs could not be read" }
+  for (const { manifest, survey } of groups) {
+    if (survey === undefined) yield { unexamined: `group ${manifest.group} could not be read` }
+    for (const { found, remedy } of survey ? check(manifest, survey) : [])
+      yield { found: groups.length > 1 ? `group ${manifest.group}: ${found}` : found, remedy }
   }
 }

@@ -1,7 +1,17 @@
 import { type Connection, isSupportedServerVersion, SERVER_VERSION_MIN } from "@lockstep/nats"
-import * as z from "zod"
+import { type ListedKey, parseKeyList } from "../keys/key-list.ts"
+import { acceptedRisksOf, managesServers } from "../manifest/existing-cluster.ts"
 import type { Manifest } from "../manifest/manifest.ts"
-import type { DoctorFinding } from "./finding.ts"
+import { pollServers } from "../status/survey-servers.ts"
+import type { DoctorFinding, DoctorObservation } from "./finding.ts"
+
+/** A server or replica counts as silent after this long. A healthy one on a busy machine may take seconds. */
+export const REPLY_TIMEOUT_MS = 8000
+/** How long to collect replies from an existing cluster, whose servers the manifest does not name. */
+const UNNAMED_SERVERS_WAIT_MS = 2000
+
+export const RELOAD_REMEDY =
+  'run lockstep render, install the files, and reload the servers (docs/operating/security.md, "Reload the servers")'
 
 /** The version and JetStream settings that a NATS server reports. */
 export interface ServerReport {
@@ -9,7 +19,8 @@ export interface ServerReport {
   readonly version: string
   readonly syncsAlways: boolean
   /**
-   * Storage limit for all streams on the server. Defaults to 75% of the disk space that was free at startup.
+   * Storage limit for all streams on the server. The rendered configurations set none, so it is 75% of the
+   * space that the server found on its volume when it started.
    */
   readonly storeBytesMax: number
   /**
@@ -17,41 +28,43 @@ export interface ServerReport {
    * server's clock is behind. The real difference may be larger in magnitude.
    */
   readonly clockAheadMs: number
+  /** The keys in the configuration that the server has loaded. Undefined if it does not list them. */
+  readonly keys?: ReadonlyArray<ListedKey> | undefined
 }
 
-const ServerReplySchema = z.object({
-  server: z.object({ name: z.string(), ver: z.string(), time: z.string().transform(Date.parse) }),
-  data: z.object({ config: z.object({ max_storage: z.number(), sync_always: z.boolean().default(false) }) }),
-})
-
 export async function requestServerReports(
-  { nats }: Connection,
-  { log }: Manifest,
+  connection: Connection,
+  manifest: Manifest,
 ): Promise<ReadonlyArray<ServerReport>> {
-  const reports: Array<ServerReport> = []
-  const [requestedAtMs, silent] = [Date.now(), new Set(log.servers.map(({ name }) => name))]
-  for await (const answer of await nats.requestMany("lockstep.settings", "{}", { maxWait: 2000 })) {
-    const { data: said } = ServerReplySchema.safeParse(answer.json())
-    if (said === undefined) continue
-    const [{ name, ver: version, time }, { config }] = [said.server, said.data]
-    const clockAheadMs = Math.max(0, time - Date.now()) + Math.min(0, time - requestedAtMs)
-    reports.push({
+  const reports = new Map<string, ServerReport>()
+  const [requestedAtMs, isManaged] = [Date.now(), managesServers(manifest)]
+  const { promise, resolve } = Promise.withResolvers<void>()
+  using _ = pollServers(connection, "settings", ({ server, data: { config } }) => {
+    const { name, ver: version, time, cluster, metadata } = server
+    // servers of other clusters also reply, but never hold these logs
+    if (reports.has(name) || (!isManaged && cluster !== connection.nats.info?.cluster)) return
+    reports.set(name, {
       name,
       version,
       syncsAlways: config.sync_always,
       storeBytesMax: config.max_storage,
-      clockAheadMs,
+      clockAheadMs: Math.max(0, time - Date.now()) + Math.min(0, time - requestedAtMs),
+      keys: parseKeyList(metadata),
     })
-    if (silent.delete(name) && silent.size === 0) break
-  }
-  return reports
+    if (isManaged && manifest.log.servers.every((one) => reports.has(one.name))) resolve()
+  })
+  const timer = setTimeout(resolve, isManaged ? REPLY_TIMEOUT_MS : UNNAMED_SERVERS_WAIT_MS)
+  await promise
+  clearTimeout(timer)
+  return [...reports.values()]
 }
 
 export function* checkServersReplied(
-  { log }: Manifest,
+  manifest: Manifest,
   reports: ReadonlyArray<ServerReport>,
 ): Generator<DoctorFinding> {
-  for (const { name, host } of log.servers)
+  // on an existing cluster, a server that matters is missed as a copy of the log
+  for (const { name, host } of managesServers(manifest) ? manifest.log.servers : [])
     if (!reports.some((one) => one.name === name))
       yield {
         found: `server ${name} does not respond`,
@@ -70,12 +83,16 @@ export function* checkServerVersions(servers: ReadonlyArray<ServerReport>): Gene
       }
 }
 
-export function* checkFsync(servers: ReadonlyArray<ServerReport>): Generator<DoctorFinding> {
+export function* checkFsync(
+  manifest: Manifest,
+  servers: ReadonlyArray<ServerReport>,
+): Generator<DoctorObservation> {
+  if (acceptedRisksOf(manifest).includes("sync-interval"))
+    return yield { unexamined: "the manifest accepts the risk sync-interval" }
+  const remedy = managesServers(manifest)
+    ? "restart the server with jetstream { sync_interval: always }, as in the configuration from `lockstep render`"
+    : "ask the cluster's administrator to set jetstream { sync_interval: always }"
   for (const { name, syncsAlways } of servers)
     if (!syncsAlways)
-      yield {
-        found: `server ${name} acknowledges entries before syncing them to disk`,
-        remedy:
-          "restart the server with jetstream { sync_interval: always }, as in the configuration from `lockstep render`",
-      }
+      yield { found: `server ${name} acknowledges entries before syncing them to disk`, remedy }
 }

@@ -1,13 +1,6 @@
 import { randomUUID } from "node:crypto"
-import { GroupName, Partition, type Roster } from "@lockstep/core"
-import {
-  type Connection,
-  type ConnectionOptions,
-  describeGroup,
-  openConnection,
-  readStreamInfo,
-  streamName,
-} from "@lockstep/nats"
+import { GroupName, type Roster } from "@lockstep/core"
+import { type Connection, type ConnectionOptions, describeGroup, openConnection } from "@lockstep/nats"
 import {
   type ReplicaReport,
   statusReportSubject,
@@ -15,12 +8,15 @@ import {
   statusRequestSubject,
 } from "@lockstep/runtime"
 import * as z from "zod"
+import { type LogState, readLogs } from "./survey-logs.ts"
+
+export type { LogState }
 
 export interface GroupStatusQueryOptions extends Omit<ConnectionOptions, "name"> {
   readonly group: string
   /** Replicas to wait for, in addition to those in the rosters. */
   readonly expected?: ReadonlyArray<string>
-  /** How long to wait for the replicas' replies, in milliseconds. Default: 2000. */
+  /** How long to wait for the replicas' replies, and for a trailing copy of a log. Default: 2000 ms. */
   readonly patienceMs?: number
 }
 
@@ -46,24 +42,6 @@ export interface ReplicaReportWithClockSkew extends ReplicaReport {
   readonly clockAheadMs: number
 }
 
-/** The state of a partition's log, as reported by its leader. */
-export interface LogState {
-  readonly partition: number
-  readonly firstSeq: number
-  readonly lastSeq: number
-  readonly bytes: number
-  /** The log's maximum size in bytes, or Infinity if it has no limit. */
-  readonly bytesMax: number
-  readonly copiesWanted: number
-  readonly copies: ReadonlyArray<{
-    readonly server: string
-    readonly isLeader: boolean
-    readonly isCurrent: boolean
-    /** Number of operations by which this copy trails the leader. */
-    readonly lag: number
-  }>
-}
-
 /**
  * Connects, and collects the status of a group's logs and replicas. Rejects with `LogUnavailable`,
  * `ServerTooOld` or `UnknownGroup`.
@@ -76,11 +54,15 @@ export async function survey(options: GroupStatusQueryOptions): Promise<GroupSta
 /** Like {@link survey}, but over an existing connection, for repeated polling. */
 export async function collectGroupStatus(
   connection: Connection,
-  { group, expected = [], patienceMs }: Pick<GroupStatusQueryOptions, "group" | "expected" | "patienceMs">,
+  {
+    group,
+    expected = [],
+    patienceMs = PATIENCE_MS,
+  }: Pick<GroupStatusQueryOptions, "group" | "expected" | "patienceMs">,
 ): Promise<GroupStatusSnapshot> {
   const { rosters, authority } = await describeGroup(connection, GroupName(group))
   // read the logs before the replicas, so that entries appended in between do not count as lag
-  const logs = await Promise.all(rosters.map((_, partition) => readLog(connection, group, partition)))
+  const logs = await readLogs(connection, { group, partitions: rosters.length }, patienceMs)
   const names = [...expected, ...rosters.flatMap(({ voters, standbys }) => [...voters, ...standbys])]
   const signed = authority !== undefined
   return {
@@ -97,7 +79,7 @@ export async function requestReplicaReports(
   connection: Connection,
   group: string,
   names: ReadonlyArray<string>,
-  patienceMs = 2000,
+  patienceMs = PATIENCE_MS,
 ): Promise<Pick<GroupStatusSnapshot, "replicas" | "silent">> {
   const [requestId, requestedAtMs, silent] = [randomUUID(), Date.now(), new Set(names)]
   const reports = new Map<string, ReplicaReportWithClockSkew>()
@@ -125,6 +107,7 @@ export function compareNames(a: string, b: string): number {
   return a.localeCompare(b, "en", { numeric: true })
 }
 
+const PATIENCE_MS = 2000
 /**
  * How long to keep listening after all expected replicas have replied, so that running replicas that were not
  * expected are reported too.
@@ -141,6 +124,7 @@ const ReplicaReportSchema = z.looseObject({
   survey: z.string(),
   replica: z.string(),
   build: z.string(),
+  release: z.string().optional(),
   mode: z.looseObject({ kind: z.string(), quorum: z.int().positive() }),
   clockMs: z.number(),
   drainMs: z.number(),
@@ -168,28 +152,5 @@ function parseReport(bytes: Uint8Array, requestId: string): ReplicaReport | unde
     return answered === requestId ? (report as unknown as ReplicaReport) : undefined // the fields in use are validated
   } catch {
     return undefined
-  }
-}
-
-async function readLog(connection: Connection, group: string, partition: number): Promise<LogState> {
-  const info = await readStreamInfo(connection, streamName(GroupName(group), Partition(partition)))
-  if (info === undefined)
-    throw new Error(`the log of partition ${partition} of group ${group} does not exist`)
-  const { state, config, cluster } = info
-  const leader = cluster?.name === undefined ? connection.nats.info?.server_name : cluster.leader
-  const followers = (cluster?.replicas ?? []).map(({ name, current, offline, lag }) => ({
-    server: name,
-    isLeader: false,
-    isCurrent: current && !offline,
-    lag: lag ?? 0,
-  }))
-  return {
-    partition,
-    firstSeq: state.first_seq,
-    lastSeq: state.last_seq,
-    bytes: state.bytes,
-    bytesMax: config.max_bytes > 0 ? config.max_bytes : Number.POSITIVE_INFINITY,
-    copiesWanted: config.num_replicas,
-    copies: [...(leader ? [{ server: leader, isLeader: true, isCurrent: true, lag: 0 }] : []), ...followers],
   }
 }

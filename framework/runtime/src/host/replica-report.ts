@@ -139,7 +139,7 @@ export function replicaReportOf(host: Reporter, { actors, dataDir, drainMs }: Ho
     replica: host.replica,
     group: host.group.group,
     build: host.build.digest.slice(0, 8),
-    release: host.build.parts.get("release"),
+    release: process.env["LOCKSTEP_RELEASE"],
     shapes: actors.map(defineActor).map(classShapeOf),
     followsRosters: true,
     engine: host.build.parts.get("Node"),

@@ -1,0 +1,109 @@
+import { type Connection, openConnection, ServerTooOld, UnknownGroup, UnsafeSetting } from "@lockstep/nats"
+import { needsTruncation } from "@lockstep/runtime"
+import { describeMissingGroup } from "../apply/missing-group.ts"
+import { errorMessageOf, Failure } from "../failure.ts"
+import { operatorConnectionOptionsOf } from "../keys/operator.ts"
+import { managesServers } from "../manifest/existing-cluster.ts"
+import { groupNamesOf, type Manifest, manifestOfGroup } from "../manifest/manifest.ts"
+import { findProjectGroups, type Project } from "../manifest/project.ts"
+import { readLog } from "../status/survey-logs.ts"
+import type { GroupStatusSnapshot } from "../status/survey.ts"
+import type { DoctorFinding, DoctorObservation } from "./finding.ts"
+import { surveyUntilCaughtUp } from "./replicas.ts"
+import {
+  checkServersReplied,
+  requestServerReports,
+  SERVER_UPGRADE_REMEDY,
+  type ServerReport,
+} from "./servers.ts"
+import { checkTruncation } from "./truncation.ts"
+
+/** What `lockstep doctor` has seen of a running deployment. */
+export interface DeploymentObservations {
+  /** The servers that replied. */
+  readonly servers: ReadonlyArray<ServerReport>
+  /** The project's groups. Empty if the servers are unreachable. */
+  readonly groups: ReadonlyArray<ObservedGroup>
+  /** The reasons why a server or a group could not be examined. */
+  readonly obstacles: ReadonlyArray<DoctorFinding>
+  readonly truncation: ReadonlyArray<DoctorObservation>
+}
+
+export interface ObservedGroup {
+  /** The manifest, narrowed to this group. */
+  readonly manifest: Manifest
+  /** Undefined if the group could not be read. */
+  readonly survey: GroupStatusSnapshot | undefined
+}
+
+/** Queries the servers and all groups. Without `project`, examines the groups that the manifest names. */
+export async function observeDeployment(
+  manifest: Manifest,
+  project: Project | undefined,
+): Promise<DeploymentObservations> {
+  const obstacles: Array<DoctorFinding> = []
+  let [servers, groups]: [DeploymentObservations["servers"], DeploymentObservations["groups"]] = [[], []]
+  try {
+    const options = { ...operatorConnectionOptionsOf(manifest), name: "lockstep-doctor" }
+    await using connection = await openConnection(options)
+    servers = await requestServerReports(connection, manifest)
+    obstacles.push(...checkServersReplied(manifest, servers))
+    const manifests = project
+      ? (await findProjectGroups(project, connection)).map((group) => group.manifest)
+      : groupNamesOf(manifest).map((name) => manifestOfGroup(manifest, name))
+    groups = await surveyGroups(connection, manifests, obstacles)
+    const surveys = groups.flatMap(({ survey }) => survey ?? [])
+    const truncation = await checkTruncation(connection, surveys)
+    groups = await Promise.all(groups.map((group) => withSizesAfterTruncation(connection, group)))
+    return { servers, groups, obstacles, truncation }
+  } catch (cause) {
+    const truncation = [{ unexamined: "the logs could not be read" }]
+    return { servers, groups, obstacles: [...obstacles, findingOf(cause, manifest)], truncation }
+  }
+}
+
+function surveyGroups(
+  connection: Connection,
+  manifests: ReadonlyArray<Manifest>,
+  obstacles: Array<DoctorFinding>,
+): Promise<ReadonlyArray<ObservedGroup>> {
+  return Promise.all(
+    manifests.map(async (manifest) => ({
+      manifest,
+      survey: await surveyUntilCaughtUp(connection, manifest).catch(
+        (cause: unknown) => void obstacles.push(findingOf(cause, manifest)),
+      ),
+    })),
+  )
+}
+
+/** Measures the logs again that were due, because a busy log is largest just before it is truncated. */
+async function withSizesAfterTruncation(
+  connection: Connection,
+  { manifest, survey }: ObservedGroup,
+): Promise<ObservedGroup> {
+  if (survey === undefined) return { manifest, survey }
+  const logs = survey.logs.map(async (log) =>
+    needsTruncation(log)
+      ? { ...log, bytes: (await readLog(connection, survey.group, log.partition)).log.bytes }
+      : log,
+  )
+  return { manifest, survey: { ...survey, logs: await Promise.all(logs) } }
+}
+
+export function findingOf(cause: unknown, manifest: Manifest): DoctorFinding {
+  if (cause instanceof UnknownGroup) {
+    const { message, next } = describeMissingGroup(manifest)
+    return { found: message, remedy: next }
+  }
+  const found = errorMessageOf(cause)
+  if (cause instanceof Failure) return { found, remedy: cause.next }
+  if (cause instanceof ServerTooOld) return { found, remedy: SERVER_UPGRADE_REMEDY }
+  if (cause instanceof UnsafeSetting) return { found, remedy: `set ${cause.setting} to ${cause.wanted}` }
+  return {
+    found,
+    remedy: managesServers(manifest)
+      ? "start the servers with the configuration from `lockstep render`, and make sure this machine can reach them"
+      : "make sure this machine can reach the cluster, and that the operator has what `lockstep permissions` prints",
+  }
+}

@@ -1,0 +1,129 @@
+import { setTimeout as sleep } from "node:timers/promises"
+import type { Connection } from "@lockstep/nats"
+import type { PartitionReport, ReplicaReport } from "@lockstep/runtime"
+import { isSurgeNameFree, SURGE_NAME } from "../keys/permissions.ts"
+import type { Manifest } from "../manifest/manifest.ts"
+import { collectGroupStatus, type GroupStatusSnapshot, requestReplicaReports } from "../status/survey.ts"
+import type { DoctorFinding } from "./finding.ts"
+import { REPLY_TIMEOUT_MS } from "./servers.ts"
+
+/** How long a replica may take to reach the position that the log had when the survey began. */
+const CATCH_UP_TIMEOUT_MS = 10_000
+const POLL_INTERVAL_MS = 200
+
+/**
+ * Surveys a group, and follows each replica that is behind until it has reached a fixed position: the log's
+ * end at the start. In a busy group every replica trails the log's moving end, but only a sick one fails this.
+ */
+export async function surveyUntilCaughtUp(
+  connection: Connection,
+  { group, replicas }: Manifest,
+): Promise<GroupStatusSnapshot> {
+  const expected = replicas.map(({ name }) => name)
+  let survey = await collectGroupStatus(connection, { group, expected, patienceMs: REPLY_TIMEOUT_MS })
+  for (const deadlineMs = performance.now() + CATCH_UP_TIMEOUT_MS; performance.now() < deadlineMs;) {
+    const { logs } = survey
+    const behind = survey.replicas.filter((one) => mayCatchUp(one, logs)).map(({ replica }) => replica)
+    if (behind.length === 0) break
+    await sleep(POLL_INTERVAL_MS)
+    const replies = (await requestReplicaReports(connection, group, behind)).replicas
+    const newer = new Map(
+      replies.filter((one) => behind.includes(one.replica)).map((one) => [one.replica, one]),
+    )
+    survey = { ...survey, replicas: survey.replicas.map((one) => newer.get(one.replica) ?? one) }
+  }
+  return survey
+}
+
+function mayCatchUp(report: ReplicaReport, logs: GroupStatusSnapshot["logs"]): boolean {
+  return report.live && report.partitions.some((one) => lagOf(report, one, logs) !== undefined)
+}
+
+export function* checkReplicaHealth(
+  manifest: Manifest,
+  { replicas, silent, rosters, logs }: GroupStatusSnapshot,
+): Generator<DoctorFinding> {
+  // `checkBuilds` reports the extra voter of an upgrade
+  const isRegular = (name: string): boolean => name !== SURGE_NAME || !isSurgeNameFree(manifest)
+  for (const name of silent.filter(isRegular))
+    yield {
+      found: `replica ${name} does not respond`,
+      remedy:
+        "start the replica and check its output for errors; if the replica is lost for good, replace its entry in the manifest and run lockstep apply",
+    }
+  for (const report of replicas.filter(({ replica }) => isRegular(replica))) {
+    const { replica, partitions, live } = report
+    if (rosters.some((roster) => !roster.voters.some((voter) => voter === replica)))
+      yield {
+        found: `replica ${replica} is running but is not a voting member of the group`,
+        remedy:
+          "run lockstep apply to make the replica a voting member; if another replica has taken its place, stop the old replica instead",
+      }
+    if (!live && partitions.every(({ halted }) => halted === undefined))
+      yield {
+        found: `replica ${replica} has failed`,
+        remedy: "find the cause in its output, then restart it",
+      }
+    for (const partition of partitions) {
+      const trouble = troubleOf(report, partition, logs)
+      if (trouble !== undefined)
+        yield {
+          ...trouble,
+          found: `in partition ${partition.partition}, replica ${replica} ${trouble.found}`,
+        }
+    }
+  }
+}
+
+function troubleOf(
+  report: ReplicaReport,
+  partition: PartitionReport,
+  logs: GroupStatusSnapshot["logs"],
+): DoctorFinding | undefined {
+  if (partition.halted !== undefined)
+    return {
+      found: `has halted: ${partition.halted.detail}`,
+      remedy:
+        "repair the group's replication log, or restore that log from a backup (docs/operating/backup.md); restarting the replica is not enough",
+    }
+  const found = partition.onProbation ? "is on probation" : lagOf(report, partition, logs)
+  const remedy =
+    "do not restart another replica until this one has recovered; to watch the recovery, run lockstep status --watch"
+  return found === undefined ? undefined : { found, remedy }
+}
+
+/** Describes how a replica is behind, or returns undefined if it is not. */
+function lagOf(
+  { replica, mode }: ReplicaReport,
+  { partition, caughtUp, waits, applied, role, term }: PartitionReport,
+  logs: GroupStatusSnapshot["logs"],
+): string | undefined {
+  if (!caughtUp) return waits === undefined ? "has not caught up" : `is waiting: ${waits}`
+  const lastSeq = logs[partition]?.lastSeq ?? 0
+  if (mode.usesLog && applied < lastSeq) return `is behind: it has executed ${applied} of ${lastSeq} entries`
+  return role === "voter" && term?.inSync.some((one) => one === replica) === false
+    ? "is not in sync"
+    : undefined
+}
+
+/** Reports what an unfinished upgrade leaves behind: different code, or the extra voter. */
+export function* checkBuilds(
+  manifest: Manifest,
+  { replicas, rosters }: GroupStatusSnapshot,
+): Generator<DoctorFinding> {
+  const remedy = "if no upgrade is running, run lockstep upgrade with the code that all replicas should run"
+  const versions = Map.groupBy(replicas, ({ build, release }) =>
+    release === undefined ? `build ${build}` : `build ${build} of release ${release}`,
+  )
+  const parts = Array.from(
+    versions,
+    ([version, same]) => `${version} on ${same.map((one) => one.replica).join(", ")}`,
+  )
+  if (parts.length > 1) yield { found: `the replicas run different code: ${parts.join("; ")}`, remedy }
+  const members: ReadonlyArray<string> = rosters.flatMap(({ voters, standbys }) => [...voters, ...standbys])
+  if (isSurgeNameFree(manifest) && members.includes(SURGE_NAME))
+    yield {
+      found: `${SURGE_NAME}, the temporary voter of an upgrade, is still a member of the group`,
+      remedy: "if no upgrade is running, repeat the interrupted lockstep upgrade, which removes it",
+    }
+}

@@ -1,0 +1,101 @@
+import { setTimeout as sleep } from "node:timers/promises"
+import { GroupName, Partition } from "@lockstep/core"
+import { type Connection, readStreamInfo, streamName } from "@lockstep/nats"
+import { findLogCopy, pollServers } from "./survey-servers.ts"
+
+/** The state of a partition's log, as reported by its leader. */
+export interface LogState {
+  readonly partition: number
+  readonly firstSeq: number
+  readonly lastSeq: number
+  readonly bytes: number
+  /** The log's maximum size in bytes, or Infinity if it has no limit. */
+  readonly bytesMax: number
+  readonly copiesWanted: number
+  readonly copies: ReadonlyArray<{
+    readonly server: string
+    readonly isLeader: boolean
+    /** Whether this copy holds all entries up to `lastSeq`. */
+    readonly isCurrent: boolean
+    /** Number of operations by which this copy trails the leader. */
+    readonly lag: number
+  }>
+}
+
+/** One answer of a log's leader. */
+export interface LogReading {
+  readonly log: LogState
+  readonly logId: string
+  /** The servers whose copies are behind, although they are in contact with the leader. */
+  readonly trailing: ReadonlyArray<string>
+}
+
+/** A follower answers its leader's heartbeat every second. */
+const CONTACT_NS_MAX = 3e9
+const POLL_INTERVAL_MS = 50
+
+/**
+ * Reads the state of a group's logs. On a busy log, some copy is usually a few entries behind the leader. A
+ * copy therefore counts as current if, within `patienceMs`, it stores what the leader had at first.
+ */
+export async function readLogs(
+  connection: Connection,
+  { group, partitions }: { readonly group: string; readonly partitions: number },
+  patienceMs: number,
+): Promise<ReadonlyArray<LogState>> {
+  const readings = await Promise.all(
+    Array.from({ length: partitions }, (_, partition) => readLog(connection, group, partition)),
+  )
+  if (readings.every(({ trailing }) => trailing.length === 0)) return readings.map(({ log }) => log)
+  const watched = readings.map((reading) => ({ ...reading, behind: new Set(reading.trailing) }))
+  using _ = pollServers(connection, "streams", (reply) => {
+    for (const { log, logId, behind } of watched)
+      if ((findLogCopy(reply, logId)?.state.last_seq ?? -1) >= log.lastSeq) behind.delete(reply.server.name)
+  })
+  const deadlineMs = performance.now() + patienceMs
+  return await Promise.all(
+    watched.map(async ({ log, trailing, behind }) => {
+      // not every cluster offers the servers' reports, so also ask the leader again
+      while (behind.size > 0 && performance.now() < deadlineMs) {
+        await sleep(POLL_INTERVAL_MS)
+        const { copies } = (await readLog(connection, group, log.partition)).log
+        for (const { server, isCurrent } of copies) if (isCurrent) behind.delete(server)
+      }
+      const arrived = new Set(trailing.filter((server) => !behind.has(server)))
+      const copies = log.copies.map((copy) =>
+        arrived.has(copy.server) ? { ...copy, isCurrent: true } : copy,
+      )
+      return { ...log, copies }
+    }),
+  )
+}
+
+/** Asks a log's leader once. */
+export async function readLog(connection: Connection, group: string, partition: number): Promise<LogReading> {
+  const info = await readStreamInfo(connection, streamName(GroupName(group), Partition(partition)))
+  if (info === undefined)
+    throw new Error(`the log of partition ${partition} of group ${group} does not exist`)
+  const { state, config, cluster } = info
+  const leader = cluster?.name === undefined ? connection.nats.info?.server_name : cluster.leader
+  const peers = cluster?.replicas ?? []
+  const followers = peers.map(({ name, current, offline, lag }) => ({
+    server: name,
+    isLeader: false,
+    isCurrent: current && !offline,
+    lag: lag ?? 0,
+  }))
+  const log = {
+    partition,
+    firstSeq: state.first_seq,
+    lastSeq: state.last_seq,
+    bytes: state.bytes,
+    bytesMax: config.max_bytes > 0 ? config.max_bytes : Number.POSITIVE_INFINITY,
+    copiesWanted: config.num_replicas,
+    copies: [...(leader ? [{ server: leader, isLeader: true, isCurrent: true, lag: 0 }] : []), ...followers],
+  }
+  // `active` is 0 for a follower that the leader has never heard from
+  const trailing = peers.filter(
+    ({ current, offline, active }) => !current && !offline && active > 0 && active < CONTACT_NS_MAX,
+  )
+  return { log, logId: config.metadata?.["log_id"] ?? "", trailing: trailing.map(({ name }) => name) }
+}

@@ -1,0 +1,79 @@
+import type { Connection } from "@lockstep/nats"
+import * as z from "zod"
+
+const StreamSchema = z.object({
+  config: z.object({ metadata: z.record(z.string(), z.string()).optional() }).optional(),
+  state: z.object({ last_seq: z.number() }),
+  consumer_detail: z
+    .array(z.object({ name: z.string(), delivered: z.object({ stream_seq: z.number() }) }))
+    .default([]),
+})
+
+const ServerReplySchema = z.object({
+  server: z.object({
+    name: z.string(),
+    ver: z.string(),
+    cluster: z.string().optional(),
+    time: z.string().transform(Date.parse),
+    metadata: z.record(z.string(), z.string()).optional(),
+  }),
+  data: z.object({
+    disabled: z.literal(false).optional(),
+    config: z.object({ max_storage: z.number(), sync_always: z.boolean().default(false) }),
+    account_details: z.array(z.object({ stream_detail: z.array(StreamSchema).default([]) })).default([]),
+  }),
+})
+
+/** What a NATS server with JetStream reports about itself. */
+export type ServerReply = z.output<typeof ServerReplySchema>
+
+/** The servers' JetStream report, which the rendered configuration makes available to the operator. */
+const SUBJECT = "lockstep.settings"
+const DETAILS = {
+  settings: {},
+  streams: { accounts: true, streams: true, config: true },
+  consumers: { accounts: true, streams: true, config: true, consumer: true },
+}
+const RESEND_INTERVAL_MS = 400
+
+/**
+ * Asks all servers for their reports, again and again until disposed. A single request is not enough: a reply
+ * is lost if its server does not yet know this client's subscription. No reply arrives if the cluster does not
+ * offer the reports to this user.
+ */
+export function pollServers(
+  connection: Connection,
+  details: keyof typeof DETAILS,
+  onReply: (reply: ServerReply) => void,
+): Disposable {
+  const inbox = connection.inbox()
+  const unsubscribe = connection.subscribe(inbox, (_, bytes) => {
+    const reply = parseReply(bytes)
+    if (reply !== undefined) onReply(reply)
+  })
+  const request = Buffer.from(JSON.stringify(DETAILS[details]))
+  const send = (): void => connection.publish(SUBJECT, request, { reply: inbox })
+  const timer = setInterval(send, RESEND_INTERVAL_MS)
+  send()
+  return {
+    [Symbol.dispose](): void {
+      clearInterval(timer)
+      unsubscribe()
+    },
+  }
+}
+
+/** Returns a server's copy of a log. Looks for the log's id, because other accounts may use the same name. */
+export function findLogCopy({ data }: ServerReply, logId: string): z.output<typeof StreamSchema> | undefined {
+  return data.account_details
+    .flatMap((account) => account.stream_detail)
+    .find(({ config }) => config?.metadata?.["log_id"] === logId)
+}
+
+function parseReply(bytes: Uint8Array): ServerReply | undefined {
+  try {
+    return ServerReplySchema.parse(JSON.parse(Buffer.from(bytes).toString()))
+  } catch {
+    return undefined // a "no responders" status, or a server without JetStream
+  }
+}
