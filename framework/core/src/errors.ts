@@ -92,7 +92,8 @@ export class Forbidden extends LockstepError {
 }
 
 /**
- * A capacity limit was reached, the log is not accepting entries, or the client was closed.
+ * A capacity limit or the caller's rate limit was reached, the log is not accepting entries, or the client
+ * was closed.
  *
  * Effect: Nothing was executed.
  *

@@ -34,6 +34,7 @@ const REFUSALS = [
   "NumberReused",
   "Postponed",
   "Forbidden",
+  "Throttled",
 ] as const
 
 export type RefusalReason = (typeof REFUSALS)[number]

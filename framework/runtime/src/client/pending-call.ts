@@ -146,6 +146,7 @@ function refusalErrorOf(
 ): LockstepError {
   switch (reason) {
     case "Postponed": // never reaches the caller: the protocols resend it
+    case "Throttled": // never reaches the caller: the protocols fail the call with Overloaded
     case "UnknownActor":
     case "UnknownMethod":
     case "InvalidArgument":

@@ -1,0 +1,41 @@
+import { Overloaded } from "./errors.ts"
+import type { Outcome, RefusalReason } from "./outcome.ts"
+import type { RateLimitShare } from "./rate-limit.ts"
+import { callerNameOfClientId } from "./signature.ts"
+
+// Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
+
+/**
+ * A client that can read the refusal `Throttled` puts this letter after its caller name: `<caller>--r…`. The
+ * ids of earlier releases have a hexadecimal digit there.
+ */
+export const READS_THROTTLED_MARK = "r"
+
+/**
+ * Returns the refusal of a command that exceeds its caller's rate limit. A client of an earlier release gets
+ * `InvalidArgument`, which also tells it that nothing was executed.
+ */
+export function throttledRefusalFor(
+  client: string,
+  { perSecond, burst, partitions }: RateLimitShare,
+): readonly [reason: RefusalReason, detail: string] {
+  return client[client.lastIndexOf("--") + 2] === READS_THROTTLED_MARK
+    ? ["Throttled", `${perSecond} ${burst} ${partitions}`]
+    : ["InvalidArgument", `the caller has exceeded its rate limit of ${perSecond} calls per second`]
+}
+
+/** Returns the limit that a command has exceeded, or undefined if its outcome is not `Throttled`. */
+export function exceededLimitOf(outcome: Outcome | undefined): RateLimitShare | undefined {
+  if (outcome?._tag !== "Refused" || outcome.reason !== "Throttled") return undefined
+  const [perSecond = 1, burst = 1, partitions = 1] = outcome.detail.split(" ").map(Number)
+  return { perSecond, burst, partitions }
+}
+
+/** Returns the error for a call of `client` that was refused because of its caller's rate limit. */
+export function rateLimitError(client: string, { perSecond, partitions }: RateLimitShare): Overloaded {
+  const split = partitions > 1 ? `, of which each of the ${partitions} partitions allows an equal share` : ""
+  return new Overloaded(
+    `Caller ${JSON.stringify(callerNameOfClientId(client))} has exceeded its rate limit of ${perSecond} calls per second${split}`,
+    "The command was not executed; call less often, or raise the limit under `rateLimits` in the manifest",
+  )
+}
