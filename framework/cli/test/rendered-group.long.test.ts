@@ -60,7 +60,7 @@ describe("a group of rendered units, step by step", () => {
     for (const replica of replicas) await ready(replica)
     await expect
       .poll(doctor, LONG_POLL)
-      .toEqual({ code: 0, stdout: expect.stringMatching(/^(ok .+\n){11}$/), stderr: "" })
+      .toEqual({ code: 0, stdout: expect.stringMatching(/^(ok .+\n){15}$/), stderr: "" })
   })
 
   it("exposes no secret in process arguments, environment or logs", () => {

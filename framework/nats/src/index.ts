@@ -17,6 +17,7 @@ export {
   checkSigningKey,
   logIdentityOf,
   messageSignerForLog,
+  parseLogIdentity,
   signatureVerifierForLog,
 } from "./auth/signed-log.ts"
 export * from "./dev-server/sites.ts"
