@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { GroupName, Partition } from "@lockstep/core"
-import { type Connection, readStreamInfo, streamName } from "@lockstep/nats"
+import { type Connection, parseLogIdentity, readStreamInfo, streamName } from "@lockstep/nats"
 import { findLogCopy, pollServers } from "./survey-servers.ts"
 
 /** The state of a partition's log, as reported by its leader. */
@@ -97,5 +97,5 @@ export async function readLog(connection: Connection, group: string, partition: 
   const trailing = peers.filter(
     ({ current, offline, active }) => !current && !offline && active > 0 && active < CONTACT_NS_MAX,
   )
-  return { log, logId: config.metadata?.["log_id"] ?? "", trailing: trailing.map(({ name }) => name) }
+  return { log, logId: parseLogIdentity(config.metadata).logId, trailing: trailing.map(({ name }) => name) }
 }

@@ -1,4 +1,4 @@
-import type { Connection } from "@lockstep/nats"
+import { type Connection, parseLogIdentity } from "@lockstep/nats"
 import * as z from "zod"
 
 const StreamSchema = z.object({
@@ -67,7 +67,7 @@ export function pollServers(
 export function findLogCopy({ data }: ServerReply, logId: string): z.output<typeof StreamSchema> | undefined {
   return data.account_details
     .flatMap((account) => account.stream_detail)
-    .find(({ config }) => config?.metadata?.["log_id"] === logId)
+    .find(({ config }) => parseLogIdentity(config?.metadata).logId === logId)
 }
 
 function parseReply(bytes: Uint8Array): ServerReply | undefined {
