@@ -20,8 +20,8 @@ const PROGRAM = fileURLToPath(new URL("mutant.ts", import.meta.url))
 
 /** Runs the mutated simulator in a worker thread, on one world after another, until a rule breaks. */
 export async function testMutant(mutant: Mutant, firstSeed: number): Promise<MutantResult> {
-  const { mode = "state-machine", seedsMax } = mutant
-  const trial: MutantJob = { limits: { mode }, firstSeed, seedsMax }
+  const { mode = "state-machine", rateLimited = false, seedsMax } = mutant
+  const trial: MutantJob = { limits: { mode, rateLimited }, firstSeed, seedsMax }
   const worker = new Worker(await programWith(mutant), { eval: true, workerData: trial })
   const [verdict] = (await once(worker, "message")) as [Verdict] // posted by mutant.ts
   await worker.terminate()

@@ -30,6 +30,7 @@ Runs the protocols in simulated worlds, one per seed, and reports the rules that
   --first N            the first seed (default: 0)
   --purpose PURPOSE    only worlds of this kind: survive, exceed or broken-log
   --workload NAME      only worlds with this workload, such as counter
+  --rate-limited       an operator limits a caller's rate (state machine only)
   --history FILE       write the calls as JSON lines (docs/reference/history-format.md)
   --traces FILE        write each world's trace hash; a pure refactoring changes none of them
   --workers N          number of threads (default: one per core)
@@ -47,6 +48,7 @@ const { values: options } = commandLine(USAGE, {
     scenario: { type: "string" },
     purpose: { type: "string" },
     workload: { type: "string" },
+    "rate-limited": { type: "boolean", default: false },
     history: { type: "string" },
     workers: { type: "string", default: String(availableParallelism()) },
     traces: { type: "string" },
@@ -63,6 +65,7 @@ const limits: ScenarioConstraints = {
     purpose: options.purpose as NonNullable<ScenarioConstraints["purpose"]>,
   }),
   ...(options.workload !== undefined && { workload: options.workload }),
+  ...(options["rate-limited"] && { rateLimited: true }),
 }
 
 if (options.scenario !== undefined) replay(JSON.parse(readFileSync(options.scenario, "utf8")) as Scenario)
@@ -146,7 +149,7 @@ function linesOf(traces: ReadonlyArray<Done["traces"][number]>): string {
 }
 
 function failureLine({ seed, rules }: Done["failed"][number]): string {
-  return `seed ${seed} broke: ${rules.join("; ")}\n  replay: npm run simulate -- --mode ${options.mode} --seed ${seed}   (commit ${commit()})`
+  return `seed ${seed} broke: ${rules.join("; ")}\n  replay: npm run simulate -- --mode ${options.mode}${options["rate-limited"] ? " --rate-limited" : ""} --seed ${seed}   (commit ${commit()})`
 }
 
 function commit(): string {

@@ -12,4 +12,6 @@ export interface Mutant {
   readonly seedsMax: number
   /** The mode whose worlds must expose the bug. Default: the state machine. */
   readonly mode?: "primary-backup" | "multi-master" | "leaderless"
+  /** If true, the worlds have rate limits. */
+  readonly rateLimited?: true
 }

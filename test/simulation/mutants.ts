@@ -5,6 +5,7 @@ import { MEMBERSHIP_MUTANTS } from "./membership-mutants.ts"
 import type { Mutant } from "./mutant-list.ts"
 import { MULTI_MASTER_MUTANTS } from "./multi-master-mutants.ts"
 import { PRIMARY_BACKUP_MUTANTS } from "./primary-backup-mutants.ts"
+import { RATE_LIMIT_MUTANTS } from "./rate-limit-mutants.ts"
 import { UPGRADE_MUTANTS } from "./upgrade-mutants.ts"
 
 const CLIENT = "replication/src/modes/state-machine/client.ts"
@@ -28,6 +29,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   ...CHECKPOINT_MUTANTS,
   ...MEMBERSHIP_MUTANTS,
   ...UPGRADE_MUTANTS,
+  ...RATE_LIMIT_MUTANTS,
   ...BUILD_MUTANTS,
   ...PRIMARY_BACKUP_MUTANTS,
   ...MULTI_MASTER_MUTANTS,

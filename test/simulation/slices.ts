@@ -27,6 +27,6 @@ export const SLICES = {
 export function replays({ failed }: Done, { limits }: Job): ReadonlyArray<string> {
   return failed.map(
     ({ seed, rules }) =>
-      `npm run simulate -- --mode ${limits.mode} --seed ${seed}   # broke: ${rules.join("; ")}`,
+      `npm run simulate -- --mode ${limits.mode}${limits.rateLimited === true ? " --rate-limited" : ""} --seed ${seed}   # broke: ${rules.join("; ")}`,
   )
 }

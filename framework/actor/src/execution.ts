@@ -1,3 +1,4 @@
+import type { RateLimitShare } from "@lockstep/core"
 import type { CallerIdentityMode } from "./access.ts"
 import type { ActorDefinition } from "./actor-class.ts"
 import type { CrdtAdapter } from "./crdt-adapter.ts"
@@ -78,6 +79,11 @@ export interface ExecutorOptions {
    * Whether client ids contain authenticated caller names. Default: `"anonymous"`, meaning that they do not.
    */
   readonly callers?: CallerIdentityMode | undefined
+  /**
+   * Called once per call, before any other check. Returns the rate limit of the client's caller if the call
+   * exceeds it. The executor then refuses the call.
+   */
+  readonly throttle?: ((client: string) => RateLimitShare | undefined) | undefined
   readonly observer?: CommandObserver
   readonly stopwatch?: Stopwatch
   /**

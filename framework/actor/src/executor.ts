@@ -4,6 +4,7 @@ import {
   isSuccessOutcome,
   ApproximateLruCache,
   type RefusalReason,
+  throttledRefusalFor,
   Unsupported,
 } from "@lockstep/core"
 import { accessDenialReason, callerNameOf } from "./access.ts"
@@ -138,6 +139,8 @@ export class Executor {
     const refuse = (reason: RefusalReason, detail: string): undefined => {
       outcomes.refused(reason, detail)
     }
+    const exceeded = this.#options.throttle?.(execution.client)
+    if (exceeded !== undefined) return refuse(...throttledRefusalFor(execution.client, exceeded))
     const member = definition?.members.get(command.member)
     if (definition === undefined || actor === undefined || member === undefined)
       return refuse(

@@ -1,6 +1,7 @@
 import { type Build, readBuild, writeBuild } from "./build.ts"
 import { asBuffer, ByteReader, ByteWriter, Malformed, type ByteSlice } from "./bytes.ts"
 import { ClientId, type Digest, Epoch, ReplicaId, SessionId } from "./ids.ts"
+import { type GroupRateLimits, rateLimitsInSchema } from "./rate-limit.ts"
 import { readRoster, type Roster, writeRoster } from "./roster.ts"
 import { readSchema, type Schema, writeSchema } from "./schema.ts"
 import { readDigest } from "./vote.ts"
@@ -15,6 +16,7 @@ export type Envelope =
   | Attestation
   | Reconfiguration
   | SchemaUpgradeEntry
+  | RateLimitsEntry
   | BuildAnnouncementEntry
   | AbandonBuildEntry
   | ModeSpecificEntry
@@ -60,6 +62,16 @@ export interface Reconfiguration {
 export interface SchemaUpgradeEntry {
   readonly _tag: "Upgrade"
   readonly schema: Schema
+}
+
+/**
+ * A log entry in which an operator replaces a state machine's rate limits. It is encoded as a schema entry:
+ * see `schemaWithRateLimits`. It takes effect only if `schema` would, and leaves the group's schema as it is.
+ */
+export interface RateLimitsEntry {
+  readonly _tag: "RateLimits"
+  readonly schema: Schema
+  readonly rateLimits: GroupRateLimits
 }
 
 /**
@@ -408,7 +420,7 @@ function readKind(kind: number, reader: ByteReader, bytes: Buffer): Envelope {
     case Kind.Reconfiguration:
       return { _tag: "Reconfiguration", roster: readRoster(reader) }
     case Kind.Upgrade:
-      return { _tag: "Upgrade", schema: readSchema(reader) }
+      return readSchemaEntry(reader)
     case Kind.Runs:
       return readBuildAnnouncement(reader)
     case Kind.Waiver:
@@ -428,6 +440,12 @@ function readAttestation(reader: ByteReader): Attestation {
   const chain = readDigest(reader)
   const state = readDigest(reader)
   return { _tag: "Attestation", replica, epoch, seq, chain, state, durable: reader.flag() }
+}
+
+function readSchemaEntry(reader: ByteReader): SchemaUpgradeEntry | RateLimitsEntry {
+  const schema = readSchema(reader)
+  const rateLimits = rateLimitsInSchema(schema)
+  return rateLimits === undefined ? { _tag: "Upgrade", schema } : { _tag: "RateLimits", schema, rateLimits }
 }
 
 function readBuildAnnouncement(reader: ByteReader): BuildAnnouncementEntry {

@@ -218,7 +218,7 @@ function rewritten(envelope: Exclude<Envelope, Batch> | PlainBatch): Buffer {
     }
     return writer.take()
   }
-  if (envelope._tag === "Upgrade") {
+  if (envelope._tag === "Upgrade" || envelope._tag === "RateLimits") {
     writer.byte(4)
     writer.varint(envelope.schema.number)
     writer.varint(envelope.schema.versions.size)

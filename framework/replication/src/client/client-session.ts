@@ -1,8 +1,10 @@
 import {
   clientClosedError,
   encodeOpenSessionEntry,
+  exceededLimitOf,
   FifoMap,
   type LockstepError,
+  rateLimitError,
   SessionExpired,
   SessionId,
 } from "@lockstep/core"
@@ -10,6 +12,7 @@ import type { ClientBatch, EncodedClientBatch } from "./client-batch.ts"
 import type { ClientCounts, ClientOptions, ClientOutput, Reads, SubmittedCall } from "../protocol/mode.ts"
 import type { BatchDraft, Outbox, CallRouteFunction } from "./outbox.ts"
 import { Outboxes } from "./outboxes.ts"
+import { ThrottleBackoff } from "./throttle-backoff.ts"
 import { UnknownOutcomeBatches } from "./undecided-batches.ts"
 import { withoutPostponedOutcomes, isSessionExpired, SendWindow } from "./send-window.ts"
 
@@ -59,6 +62,14 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
   readonly #window: SendWindow
   /** Numbers of the in-flight batches that are long-running. */
   readonly #long = new Set<number>()
+  readonly #backoff = new ThrottleBackoff<Call>()
+  /**
+   * The results of batches in which a call was throttled. A retry of another call in such a batch gets its
+   * outcome from here. If the batch were resent, a replica that has lost its record could execute all calls.
+   */
+  readonly #throttledResults = new WeakMap<Sent, BatchResult>()
+  /** The time of the latest submission or tick. */
+  #nowMs = 0
   /**
    * The session id assigned by the replicas. Undefined until a session is open. Reset to undefined when the
    * session expires, or when the replicas can store no more results for it.
@@ -85,7 +96,7 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
   }
 
   get busy(): boolean {
-    return this.inFlight.size > 0 || !this.#outboxes.isEmpty
+    return this.inFlight.size > 0 || !this.#outboxes.isEmpty || this.#backoff.hasRefused
   }
 
   get isOpen(): boolean {
@@ -111,6 +122,8 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
 
   /** Queues a call. If `reads` is given, the call is a query and needs no session. */
   submit(call: Call, nowMs: number, reads?: Reads): void {
+    this.#nowMs = nowMs
+    if (!this.#backoff.admit(call, nowMs)) return
     const error = this.#outboxes.for(reads).add(call, nowMs)
     if (error !== undefined) this.#fail(call, error)
   }
@@ -214,9 +227,28 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
     const isFull = batch.kind === "command" && this.#window.handleReply(outcomes.length, this.#countPrompt)
     if (isFull) this.#dropSession(batch.session) // a new session has capacity for results
     if (outcomes.length < answer.outcomes.length) this.#putBack(batch, outcomes.length)
-    this.emit({ _tag: "Settle", calls: batch.calls, ...answer, outcomes })
+    const calls = outcomes.some(exceededLimitOf) ? this.#failThrottled(batch, answer) : batch.calls
+    this.emit({ _tag: "Settle", calls, ...answer, outcomes })
     // Callers that already got an "undecided" error for this batch may still retry.
     if (batch.calls.includes(undefined)) this.undecided.add(batch)
+  }
+
+  /**
+   * Fails the calls of a batch that exceeded the caller's rate limit, and backs off. Returns the batch's calls
+   * without the failed ones.
+   */
+  #failThrottled(batch: Sent, answer: BatchResult): ReadonlyArray<Call | undefined> {
+    const { calls } = batch
+    this.#throttledResults.set(batch, answer)
+    return calls.map((call, index) => {
+      const limit = exceededLimitOf(answer.outcomes[index])
+      if (limit === undefined || call === undefined) return call
+      const error = (): LockstepError => rateLimitError(this.#options.client, limit)
+      this.emit({ _tag: "Fail", call, error: error(), calls })
+      // The queued calls were accepted without regard to the limit.
+      if (this.#backoff.handleThrottled(limit, this.#nowMs)) this.#failDrafts(this.#outboxes.drop(), error)
+      return undefined
+    })
   }
 
   /**
@@ -286,7 +318,7 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
    * Retries a call that failed earlier with an unknown outcome. `number` is the call's sequence number.
    *
    * Returns the batch that contains the call, which the replication mode must then resend. Returns undefined
-   * if that batch is already in flight. If the client has discarded the batch, fails the call with
+   * if that batch is already in flight or its result is known. If the client has discarded the batch, fails the call with
    * SessionExpired and returns undefined.
    */
   retry(number: number, call: Call, nowMs: number, errorOf: ErrorOf<Sent>): Sent | undefined {
@@ -302,13 +334,18 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
     batch.calls[index] = call
     batch.deadlineMs = nowMs + this.#options.limits.deadlineMs
     if (undecided === undefined) return undefined // already resent for another of its callers
+    const known = this.#throttledResults.get(batch)
+    if (known !== undefined) return void this.settle(batch, known, { isOnlyCopy: false })
     this.inFlight.set(batch.number, batch)
     this.#outboxes.for(batch.reads).hold(batch.calls.length, batch.bytes)
     return batch
   }
 
-  /** Fails the unsent calls whose deadline has passed. */
+  /** Fails the unsent calls whose deadline has passed, and those that exceeded the caller's rate limit. */
   expireWaiting(nowMs: number, error: () => LockstepError): void {
+    this.#nowMs = nowMs
+    for (const [call, limit] of this.#backoff.takeRefused())
+      this.#fail(call, rateLimitError(this.#options.client, limit))
     this.#failDrafts(this.#outboxes.drop(nowMs), error)
   }
 

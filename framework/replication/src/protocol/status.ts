@@ -2,6 +2,7 @@ import {
   type Digest,
   digest,
   initialChainHash,
+  type RateLimit,
   type ReplicaId,
   type Roster,
   type Schema,
@@ -124,6 +125,14 @@ export interface ReplicaStatus extends CommonReplicaStatus, LogStatus, Checkpoin
    * and write quorums.
    */
   readonly quorums?: () => QuorumStatus
+  /** Returns the rate limits that the replica enforces. Undefined if the replica cannot enforce any. */
+  readonly rateLimits?: () => ReadonlyArray<RateLimitStatus>
+}
+
+/** One caller's rate limit, as a replica enforces it. */
+export interface RateLimitStatus extends RateLimit {
+  /** Number of the caller's calls that this replica has refused because of the limit. */
+  readonly throttled: number
 }
 
 /** How far each peer is behind this replica, according to the peers' latest reports. */

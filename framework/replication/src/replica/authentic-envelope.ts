@@ -29,6 +29,7 @@ function writerOf(envelope: Envelope): string | undefined {
       return `replica.${envelope.replica}`
     case "Reconfiguration":
     case "Upgrade":
+    case "RateLimits":
     case "Waiver":
     case "ModeSpecificEntry":
       return undefined

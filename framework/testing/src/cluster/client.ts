@@ -2,6 +2,7 @@ import {
   ClientId,
   type LockstepError,
   type Outcome,
+  READS_THROTTLED_MARK,
   ReplicaId,
   type Roster,
   type ByteSlice,
@@ -66,6 +67,7 @@ export interface ClientModeOverride {
 
 export interface SimulatedClientOptions {
   readonly name: string
+  readonly callerName?: string | undefined
   readonly mode: ReplicationMode
   readonly copy?: ClientModeOverride | undefined
   readonly membership: PartitionMembership
@@ -106,6 +108,10 @@ export class SimulatedClient {
   /** The client id to which replicas address their replies. The id changes each time the client restarts. */
   get id(): ClientId {
     return this.#id
+  }
+
+  get name(): string {
+    return this.#options.name
   }
 
   get protocol(): ClientProtocol<unknown> {
@@ -256,7 +262,9 @@ export class SimulatedClient {
   }
 
   #newId(): ClientId {
-    return ClientId(`${this.#options.name}-${this.#incarnation}`)
+    const { name, callerName } = this.#options
+    const prefix = callerName === undefined ? "" : `${callerName}--${READS_THROTTLED_MARK}`
+    return ClientId(`${prefix}${name}-${this.#incarnation}`)
   }
 
   #newProtocol(): ClientProtocol<PendingCall> {

@@ -99,6 +99,8 @@ export interface ScenarioConstraints {
    * check all results.
    */
   readonly oneBuild?: boolean
+  /** If true, an operator sets and changes a caller's rate limit. Only the state machine supports this. */
+  readonly rateLimited?: boolean
   /**
    * The replication options that the simulated class declares, such as quorum sizes. The scenario uses these
    * options instead of randomly generated ones.

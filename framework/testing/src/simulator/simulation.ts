@@ -161,6 +161,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
     return new SimulatedClient({
       name,
       mode,
+      callerName: this.modeRun.callerNameOf?.(name),
       copy: this.modeRun.classCopyOf?.(name),
       membership: this.#membership,
       limits: { ...DEFAULT_CLIENT_LIMITS, deadlineMs, windowMax },
@@ -205,8 +206,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
   #toClient(from: ReplicaId, to: string, bytes: Uint8Array): void {
     const client = this.clients.find(({ id }) => id === to)
     if (client === undefined) return
-    const name = to.split("-")[0] ?? to
-    this.network.send(from, name, "vote", "datagram", () => {
+    this.network.send(from, client.name, "vote", "datagram", () => {
       if (client.id === to) client.handleReply(from, bytes)
     })
   }

@@ -13,15 +13,20 @@ import {
   type BatchCommand,
   ByteWriter,
   type OpenSessionEntry,
+  type RateLimitsEntry,
   type RefusalReason,
+  type Schema,
+  schemaRejectionReason,
   SessionId,
   type SessionTable,
   SPAN_ID_LENGTH_MAX,
   commandTraceOf,
+  throttledRefusalFor,
   VOTE_TRACE_SPAN_IDS_MAX,
   type VoteTraceSpanIds,
   writeRefusedOutcome,
 } from "@lockstep/core"
+import { CallerRateLimiter } from "../../replica/caller-rate-limiter.ts"
 import type { LogCursor } from "../../replica/log-cursor.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
@@ -31,6 +36,8 @@ import type { LogCursor } from "../../replica/log-cursor.ts"
  * executed only once, even if the log contains it several times.
  */
 export class BatchExecutor {
+  /** Part of the replicated state. The buckets refill by the log's clock. */
+  readonly limiter = new CallerRateLimiter()
   readonly #log: string
   readonly #cursor: LogCursor
   readonly #actors: ActorTable
@@ -85,6 +92,20 @@ export class BatchExecutor {
   }
 
   /**
+   * Applies an entry that replaces the rate limits. Returns false if the entry is ignored. The entry counts
+   * only if a replica of an earlier release would accept it as the successor of `current`, and so stop there.
+   */
+  setRateLimits({ schema, rateLimits }: RateLimitsEntry, source: string, current: Schema): boolean {
+    if (schemaRejectionReason(schema, { source, current }) !== undefined) return false
+    this.limiter.set(rateLimits, this.#nowMs)
+    return true
+  }
+
+  get #nowMs(): number {
+    return Number(this.#cursor.timeNs / 1_000_000n)
+  }
+
+  /**
    * Executes a batch and returns its result. If the session table shows that the batch was executed before,
    * returns the stored result instead. Returns undefined for a duplicate whose result the client has already
    * confirmed receiving. A batch that is replayed after a restart is neither traced nor timed.
@@ -93,12 +114,7 @@ export class BatchExecutor {
     const admission = this.#sessions.admit(batch, this.#cursor.seq)
     switch (admission._tag) {
       case "Fresh": {
-        const answer = this.#apply(
-          batch,
-          semantics,
-          isReplayed ? undefined : this.#observer,
-          isReplayed ? undefined : this.#stopwatch,
-        )
+        const answer = this.#apply(batch, semantics, isReplayed)
         this.#sessions.record(answer)
         return answer
       }
@@ -115,16 +131,14 @@ export class BatchExecutor {
     }
   }
 
-  #apply(
-    batch: Batch,
-    semantics: number,
-    observer: CommandObserver | undefined,
-    stopwatch: Stopwatch | undefined,
-  ): StoredBatchResult {
+  #apply(batch: Batch, semantics: number, isReplayed: boolean): StoredBatchResult {
+    const observer = isReplayed ? undefined : this.#observer
+    const stopwatch = isReplayed ? undefined : this.#stopwatch
+    const budget = this.limiter.budgetOfClient(batch.client)
     const writer = this.#outcomes
     writer.reset()
     const room = this.#sessions.outcomeCapacityBytes(batch)
-    const nowMs = Number(this.#cursor.timeNs / 1_000_000n)
+    const nowMs = this.#nowMs
     const targets = batch.methods.map(({ type, member }) => this.#actors.find(type, member, semantics))
     const { client: caller, session, number } = batch
     // One object is reused for all commands: nothing reads it after a command ends.
@@ -134,6 +148,11 @@ export class BatchExecutor {
     for (let index = 0; index < batch.commands.length; index++) {
       if (writer.length >= room) {
         writeRefusedOutcome(writer, "Postponed", "")
+        continue
+      }
+      if (budget !== undefined && !budget.bucket.take(nowMs)) {
+        if (!isReplayed) budget.throttled++
+        writeRefusedOutcome(writer, ...throttledRefusalFor(caller, budget.bucket.share))
         continue
       }
       const command = batch.commands[index] as BatchCommand // the index is in bounds

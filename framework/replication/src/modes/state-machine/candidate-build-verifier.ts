@@ -4,6 +4,7 @@ import {
   type Batch,
   type Entry,
   type ReplicaId,
+  type Schema,
   SEMANTICS_VERSION,
   SessionTable,
 } from "@lockstep/core"
@@ -182,6 +183,7 @@ class ShadowState {
   readonly #actors: ActorTable
   readonly #sessions = new SessionTable()
   readonly #execution: BatchExecutor
+  #schema: Schema = { number: 0, versions: new Map() }
 
   constructor(options: StateMachineReplicaOptions, past: LogCursor) {
     this.#actors = new ActorTable(options)
@@ -194,8 +196,10 @@ class ShadowState {
   }
 
   restore(checkpoint: Checkpoint): void {
-    const { sessions } = new Checkpointer().restore(checkpoint, (row) => this.#actors.restore(row))
+    const { header, sessions } = new Checkpointer().restore(checkpoint, (row) => this.#actors.restore(row))
     this.#sessions.restore(sessions)
+    this.#schema = header.schema
+    this.#execution.limiter.restore(header.rateLimits)
   }
 
   /**
@@ -205,6 +209,7 @@ class ShadowState {
   execute(entry: Entry): { readonly batch: Batch; readonly answer: StoredBatchResult } | undefined {
     const envelope = decodeAuthenticatedEnvelope(entry)
     if (envelope?._tag === "Opening") this.#execution.open(envelope)
+    if (envelope?._tag === "RateLimits") this.#execution.setRateLimits(envelope, entry.source, this.#schema)
     if (envelope?._tag !== "Batch") return undefined
     const before = this.executed
     const answer = this.#execution.admit(envelope, true, this.semantics)

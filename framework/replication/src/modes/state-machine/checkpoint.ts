@@ -11,6 +11,7 @@ import {
   writeSchema,
 } from "@lockstep/core"
 import type { Checkpoint, CheckpointChanges, CheckpointReader } from "../../protocol/checkpoint.ts"
+import type { RateLimiterSnapshot } from "../../replica/caller-rate-limiter.ts"
 import type { Coding } from "../../storage/erasure-coded.ts"
 import {
   actorRowId,
@@ -25,6 +26,10 @@ import {
   decode,
   encode,
   hexDigest,
+  list,
+  optional,
+  struct,
+  text,
   uint64,
   varint,
   versionedStruct,
@@ -58,6 +63,8 @@ export interface CheckpointHeader {
    * each replica runs. Undefined until the log has named an active build.
    */
   readonly builds?: Uint8Array | undefined
+  /** The callers' rate limits and what remains of them. Undefined if no caller is limited. */
+  readonly rateLimits?: RateLimiterSnapshot | undefined
   /** Root digest of all rows. */
   readonly root: Digest
 }
@@ -204,15 +211,26 @@ const withBuilds = versionedStruct(WireFormatByte.StateMachineCheckpointWithBuil
   builds: copiedBytes,
   root: hexDigest,
 })
+const withRateLimits = versionedStruct(WireFormatByte.StateMachineCheckpointWithRateLimits, "checkpoint", {
+  ...commonFields,
+  builds: optional(copiedBytes),
+  rateLimits: struct({
+    partitions: varint,
+    limits: list(struct({ caller: text, perSecond: varint, burst: varint, credits: varint, atMs: varint })),
+  }),
+  root: hexDigest,
+})
 
 /** Decodes a checkpoint header. Throws Malformed. */
 export function decodeCheckpointHeader(bytes: Uint8Array): CheckpointHeader {
+  if (bytes[0] === WireFormatByte.StateMachineCheckpointWithRateLimits) return decode(withRateLimits, bytes)
   if (bytes[0] === WireFormatByte.StateMachineCheckpointWithBuilds) return decode(withBuilds, bytes)
   return { ...decode(withoutBuilds, bytes), builds: undefined }
 }
 
 /** Encodes a checkpoint header. Replicas attest the digest of these bytes. */
-export function encodeCheckpointHeader({ builds, ...header }: CheckpointHeader): Buffer {
+export function encodeCheckpointHeader({ builds, rateLimits, ...header }: CheckpointHeader): Buffer {
+  if (rateLimits !== undefined) return encode(withRateLimits, { ...header, builds, rateLimits })
   // The first release reads only `withoutBuilds`, and its replicas may be present until a build is active.
   return builds === undefined ? encode(withoutBuilds, header) : encode(withBuilds, { ...header, builds })
 }

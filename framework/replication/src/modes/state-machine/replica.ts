@@ -4,10 +4,10 @@ import {
   type ClientId,
   type Digest,
   decodeVoteRequest,
-  describeBuildDifferences,
   type Entry,
   type Envelope,
   Malformed,
+  type RateLimitsEntry,
   type Roster,
   type Schema,
   SessionTable,
@@ -27,6 +27,7 @@ import { type LogViolation, LogCursor } from "../../replica/log-cursor.ts"
 import { PeerGossip } from "./peer-gossip.ts"
 import type { BuildActivation } from "./active-build-tracker.ts"
 import { StateTransfer } from "./state-transfer.ts"
+import { buildEventOf } from "./build-event.ts"
 import { BuildCutover } from "./build-cutover.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 
@@ -97,6 +98,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       ...this.#build.stated,
       roster: this.#voter.roster,
       builds: this.#cutover.encoded,
+      rateLimits: this.#execution.limiter.snapshot,
     }))
     const kept = restore?.header ?? shardOf
     if (kept === undefined) this.#toPersist = this.#checkpoints.takeInitial()
@@ -123,6 +125,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     }
     if (restore === undefined || beginning === "fetches") return
     const header = this.#checkpoints.restore(restore)
+    this.#execution.limiter.restore(header.rateLimits)
     if (beginning === "stops") this.#stoppedAt = header
     this.#cursor.restore(header)
     this.#voter.restore(header.roster)
@@ -161,6 +164,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       mayLeave: this.#cutover.mayLeave,
       repeated: this.#execution.repeated,
       malformed: this.#malformed,
+      rateLimits: this.#execution.limiter.status,
       stateDigest: () => this.#actors.digest(),
     }
   }
@@ -400,14 +404,7 @@ export class StateMachineReplica implements ReplicaProtocol {
    */
   #handleBuildChange(change: BuildActivation, outputs: Array<ReplicaOutput>): void {
     this.#build.handleBuildChange(change)
-    if (this.#isReplaying) return
-    const { build, since, before } = change
-    const report = {
-      build: build.digest,
-      since,
-      differences: before ? describeBuildDifferences(before, build) : [],
-    }
-    outputs.push({ _tag: "Report", event: { event: "build", ...report } })
+    if (!this.#isReplaying) outputs.push({ _tag: "Report", event: buildEventOf(change) })
   }
 
   #apply(envelope: Envelope | undefined, source: string, outputs: Array<ReplicaOutput>): void {
@@ -418,6 +415,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     if (this.#stoppedAt !== undefined && envelope._tag !== "Attestation") return
     if (envelope._tag === "Upgrade") return this.#upgrade(envelope.schema, source, outputs)
     if (this.#cutover.isFollowing) return
+    if (envelope._tag === "RateLimits") return this.#setRateLimits(envelope, source, outputs)
     if (envelope._tag === "Attestation")
       return this.#cutover.counts(envelope)
         ? this.#handleAttestationResult(this.#checkpoints.handleAttestation(envelope), outputs)
@@ -471,6 +469,12 @@ export class StateMachineReplica implements ReplicaProtocol {
     }
     this.#persist(this.#checkpoints.takeNow(this.#isReplaying), outputs)
     if (effect === "stops") this.#stoppedAt = { seq, chain }
+  }
+
+  #setRateLimits(entry: RateLimitsEntry, source: string, outputs: Array<ReplicaOutput>): void {
+    if (!this.#execution.setRateLimits(entry, source, this.#build.schema)) return void this.#malformed++
+    // An earlier release may attest a checkpoint here, which must not be the only one at this position.
+    if (!this.#cutover.takesOver) this.#persist(this.#checkpoints.takeNow(this.#isReplaying), outputs)
   }
 
   #reconfigure(roster: Roster, source: string, outputs: Array<ReplicaOutput>): void {

@@ -22,6 +22,7 @@ import {
 } from "../../checkers/findings.ts"
 import type { CheckReport } from "../../checkers/check-report.ts"
 import { checkLogOrder } from "../../checkers/order.ts"
+import { LIMITED_CALLER } from "./rate-limits.ts"
 import { ReferenceExecutor } from "./reference.ts"
 import type { StateMachineScenario } from "./scenario.ts"
 import { withBuildNumberInResults, createFakeBuildDescriptor, buildDigestByLogPosition } from "./rollout.ts"
@@ -228,17 +229,20 @@ function findUnexplainedErrors(
   const networkFails =
     waits || isLate || network.loss > 0 || network.straggling > 0 || scenario.deadlineMs < 5000
   const evicts = canSessionLimitsEvictResults(sessionLimits)
-  const isExplained = (error: LockstepError): boolean => {
+  const isExplained = (error: LockstepError, client: string): boolean => {
     if (purpose !== "survive") return true
     if (error instanceof Diverged) return false
+    if (error instanceof Overloaded && client.startsWith(`${LIMITED_CALLER}--`)) return true
     if (error instanceof SessionExpired) return evicts || logFails || networkFails
     if (error instanceof NoQuorum) return logFails || networkFails || evicts
     // clients that evict each other's sessions may never get to send
     if (error instanceof Overloaded && sessionLimits.sessionsMax < scenario.clients) return true
     return (error instanceof OutcomeUnknown || error instanceof Overloaded) && (logFails || networkFails)
   }
-  return records.flatMap(({ id, errors }) =>
-    errors.filter((error) => !isExplained(error)).map((error) => `${id}: ${error.name}: ${error.message}`),
+  return records.flatMap(({ id, client, errors }) =>
+    errors
+      .filter((error) => !isExplained(error, client))
+      .map((error) => `${id}: ${error.name}: ${error.message}`),
   )
 }
 

@@ -8,6 +8,7 @@ import type { MembershipChange, ScenarioPurpose, ScenarioConstraints } from "../
 import { generateSessionLimits } from "../../simulator/session-limits.ts"
 import { WORKLOADS } from "../../workloads/workloads.ts"
 import { BYZANTINE_BEHAVIOURS } from "./liar.ts"
+import { withRateLimits } from "./rate-limits.ts"
 import { maybeAddRollingRestart } from "./rollout.ts"
 import { type LyingReplica, MEMORY_BIT_FLIP_FAULT, type StateMachineScenario } from "./scenario.ts"
 import { maybeAddUpgrade } from "./upgrade.ts"
@@ -75,7 +76,8 @@ export function generateStateMachineScenario(
   const changed = withMembershipChanges(scenario, replicas, (drawn) =>
     withSuccessorLiar(scenario, replicas, drawn),
   )
-  const upgraded = maybeAddUpgrade(changed, replicas, workload)
+  const limited = limits.rateLimited === true ? withRateLimits(changed) : changed
+  const upgraded = maybeAddUpgrade(limited, replicas, workload)
   return limits.oneBuild === true ? upgraded : maybeAddRollingRestart(upgraded, replicas)
 }
 

@@ -10,7 +10,10 @@ import {
   encode,
   type Envelope,
   areClassVersionsEqual,
+  callerNameOfClientId,
+  type RateLimitsEntry,
   schemaRejectionReason,
+  type RateLimitShare,
   type Schema,
   type SessionId,
   type SessionLimits,
@@ -52,6 +55,11 @@ export class ReferenceExecutor {
    * simulated run uses fewer idempotency keys than a real actor retains.
    */
   readonly #answers = new Map<string, { readonly output: CallOutput; readonly atMs: number }>()
+  /**
+   * Each limited caller's limit, and the time at which its calls so far are paid off. `dueAt` is in
+   * milliseconds multiplied by `perSecond`. (The generic cell rate algorithm, where replicas use a bucket.)
+   */
+  #limited = new Map<string, RateLimitShare & { dueAt: number }>()
   readonly #context = new CommandContext()
   #timeNs = 0n
 
@@ -76,6 +84,7 @@ export class ReferenceExecutor {
       if (this.#definitionsAt !== undefined) this.#definitions = this.#definitionsAt(entry.seq)
       if (envelope?._tag === "Opening") this.#open(envelope.client, entry.seq)
       else if (envelope?._tag === "Upgrade") this.#upgrade(envelope.schema, entry.source)
+      else if (envelope?._tag === "RateLimits") this.#setRateLimits(envelope, entry.source)
       else if (envelope?._tag === "Batch" && this.#isNew(envelope)) this.#execute(envelope, entry.seq)
     }
   }
@@ -104,6 +113,29 @@ export class ReferenceExecutor {
       const fields = migrate({ ...actor })
       this.#actors.set(name, Object.assign(new definition.actorClass(), fields))
     }
+  }
+
+  #setRateLimits({ schema, rateLimits: { partitions, limits } }: RateLimitsEntry, source: string): void {
+    if (schemaRejectionReason(schema, { source, current: this.#schema }) !== undefined) return
+    const limited = limits.map(({ caller, perSecond, burst }) => {
+      const before = this.#limited.get(caller)
+      const isSame = before?.perSecond === perSecond && before.burst === burst
+      return [caller, isSame ? before : { perSecond, burst, partitions, dueAt: 0 }] as const
+    })
+    this.#limited = new Map(limited)
+  }
+
+  /** Counts a call against its caller's rate limit. Returns the size of its refusal, or 0 if it may run. */
+  #throttle(client: ClientId): number {
+    const limit = this.#limited.get(callerNameOfClientId(client) ?? "")
+    if (limit === undefined) return 0
+    const { perSecond, burst, partitions } = limit
+    const now = Number(this.#timeNs / 1_000_000n) * perSecond
+    const dueAt = Math.max(limit.dueAt, now) + 1000 * partitions
+    if (dueAt - now > Math.ceil(burst / partitions) * 1000 * partitions)
+      return POSTPONED_BYTES + `${perSecond} ${burst} ${partitions}`.length
+    limit.dueAt = dueAt
+    return 0
   }
 
   #open(client: ClientId, seq: number): void {
@@ -142,6 +174,9 @@ export class ReferenceExecutor {
         answer.bytes += POSTPONED_BYTES
         continue
       }
+      const refusalBytes = this.#throttle(batch.client)
+      answer.bytes += refusalBytes
+      if (refusalBytes > 0) continue
       const method = batch.methods[command.method]
       const definition = method && this.#definitions.get(method.type)
       const member = method && definition?.members.get(method.member)

@@ -17,6 +17,7 @@ import { copyMessageAsColludingReplica } from "./collusion.ts"
 import { ByzantineMessageFalsifier } from "./liar.ts"
 import { DiskLossBudget } from "./disk-loss-budget.ts"
 import { withBuildNumberInResults, createFakeBuildDescriptor, SimulatedRollout } from "./rollout.ts"
+import { SimulatedRateLimits } from "./rate-limits.ts"
 import { MEMORY_BIT_FLIP_FAULT, type StateMachineScenario } from "./scenario.ts"
 import { WorkloadVersions, SimulatedUpgrade } from "./upgrade.ts"
 import { maybeMisconfigureClientFaultModel } from "./misconfigured-client.ts"
@@ -32,6 +33,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
   readonly rollout: SimulatedRollout | undefined
   readonly logSkewMs = 20_000
   readonly #upgrade: SimulatedUpgrade | undefined
+  readonly #rateLimits: SimulatedRateLimits | undefined
   readonly #diskLossBudget: DiskLossBudget
   readonly #random: Random
   readonly #liars: ReadonlyMap<number, ByzantineMessageFalsifier>
@@ -56,6 +58,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
         }),
       ]),
     )
+    this.#rateLimits = scenario.rateLimitChanges && new SimulatedRateLimits(world)
     this.#diskLossBudget = new DiskLossBudget(scenario, replicas)
     const voters = (): ReadonlyArray<ReplicaId> => world.operator.stated.voters
     this.#upgrade =
@@ -111,6 +114,10 @@ export class StateMachineRun implements ModeSpecificRunHooks {
     return maybeMisconfigureClientFaultModel(client, this.world, [...this.builds.definitions[0].values()])
   }
 
+  callerNameOf(client: string): string | undefined {
+    return this.#rateLimits?.callerNameOf(client)
+  }
+
   schedule(): void {
     const { liars, upgrade, rollout } = this.world.scenario
     for (const { lies, damageRate } of liars) {
@@ -123,6 +130,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
     for (const { how } of rollout?.restarts ?? []) this.world.count(`rollout: ${how}`)
     this.#upgrade?.schedule()
     this.rollout?.schedule()
+    this.#rateLimits?.schedule()
   }
 
   inject(fault: Fault, happen: ApplyFault): void {
@@ -150,6 +158,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
 
   heal(): void {
     this.#upgrade?.heal()
+    this.#rateLimits?.heal()
   }
 
   /** Whether a memory bit flip has been injected into this replica. */

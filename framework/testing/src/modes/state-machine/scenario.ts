@@ -1,4 +1,4 @@
-import type { FaultModel } from "@lockstep/core"
+import type { FaultModel, GroupRateLimits } from "@lockstep/core"
 import type { Scenario } from "../../simulator/scenario.ts"
 import type { ByzantineBehaviour } from "./liar.ts"
 
@@ -14,6 +14,15 @@ export interface StateMachineScenario extends Scenario {
   readonly upgrade?: UpgradePlan | undefined
   /** A rolling restart that changes the code during the run. */
   readonly rollout?: RollingRestart | undefined
+  readonly rateLimitChanges?: ReadonlyArray<RateLimitChange> | undefined
+}
+
+/** A log entry that replaces the rate limits. */
+export interface RateLimitChange {
+  readonly atMs: number
+  readonly rateLimits: GroupRateLimits
+  /** If true, a client writes the entry instead of an operator, so replicas must ignore it. */
+  readonly isForged: boolean
 }
 
 /**

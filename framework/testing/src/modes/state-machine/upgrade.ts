@@ -197,7 +197,10 @@ function versionsOf(definitions: ReadonlyMap<string, ActorDefinition>): Schema["
 }
 
 /** Returns the schema in effect after `entries`, and the position of the entry that set it. */
-function latestSchemaIn(entries: ReadonlyArray<Entry>): { readonly schema: Schema; readonly seq: number } {
+export function latestSchemaIn(entries: ReadonlyArray<Entry>): {
+  readonly schema: Schema
+  readonly seq: number
+} {
   let current: Schema = { number: 0, versions: new Map() }
   let at = 0
   for (const { payload, source, seq } of entries) {

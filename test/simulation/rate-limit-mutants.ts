@@ -1,0 +1,41 @@
+import type { Mutant } from "./mutant-list.ts"
+
+const EXECUTOR = "replication/src/modes/state-machine/batch-executor.ts"
+const REPLICA = "replication/src/modes/state-machine/replica.ts"
+
+/** Deliberate bugs in the rate limits of a state machine. */
+export const RATE_LIMIT_MUTANTS: ReadonlyArray<Mutant> = [
+  {
+    name: "throttled-but-executed",
+    bug: "a replica refuses a command that exceeds the rate limit, but also executes it",
+    file: EXECUTOR,
+    find: "        if (!isReplayed) budget.throttled++\n",
+    replace: `        const [sent, end] = [batch.commands[index], writer.length]
+        this.#actors.execute(writer, targets[sent.method], sent, position)
+        writer.truncate(end)
+`,
+    seed: 0,
+    seedsMax: 100,
+    rateLimited: true,
+  },
+  {
+    name: "rate-limits-not-restored",
+    bug: "a replica that starts from a checkpoint forgets the rate limits",
+    file: REPLICA,
+    find: "    this.#execution.limiter.restore(header.rateLimits)\n",
+    replace: "",
+    seed: 0,
+    seedsMax: 200,
+    rateLimited: true,
+  },
+  {
+    name: "anyone-sets-rate-limits",
+    bug: "a replica accepts rate limits that no operator wrote",
+    file: EXECUTOR,
+    find: "schemaRejectionReason(schema, { source, current })",
+    replace: 'schemaRejectionReason(schema, { source: "operator", current })',
+    seed: 0,
+    seedsMax: 200,
+    rateLimited: true,
+  },
+]
