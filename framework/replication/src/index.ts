@@ -67,6 +67,7 @@ export {
 } from "./modes/primary-backup/rules.ts"
 export { type TermState, TermTracker } from "./modes/primary-backup/term-tracker.ts"
 export { decodeRecord, encodeRecord, type JournalRecord } from "./modes/primary-backup/record.ts"
+export { CallerRateLimiter } from "./replica/caller-rate-limiter.ts"
 export { decodeAuthenticatedEnvelope } from "./replica/authentic-envelope.ts"
 export { ActiveBuildTracker } from "./modes/state-machine/active-build-tracker.ts"
 export { stateMachine, type StateMachineMode, type StateMachineOptions } from "./modes/state-machine/mode.ts"

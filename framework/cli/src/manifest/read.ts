@@ -6,6 +6,7 @@ import type * as z from "zod"
 import { Failure, errorMessageOf } from "../failure.ts"
 import { findClusterInconsistencies, managesServers } from "./existing-cluster.ts"
 import type { Manifest } from "./manifest.ts"
+import { findRateLimitErrors } from "./rate-limits.ts"
 import { jsonSchema, ManifestSchema } from "./schema.ts"
 
 const BYTES_MAX = 256 * 1024
@@ -40,7 +41,11 @@ export function readManifest(file: string): Manifest {
       ),
     )
   const manifest = { ...data, folder: dirname(resolve(file)), placeOf }
-  throwIfManifestErrors([...findInconsistencies(manifest), ...findUnknownReplicas(manifest)])
+  throwIfManifestErrors([
+    ...findInconsistencies(manifest),
+    ...findUnknownReplicas(manifest),
+    ...findRateLimitErrors(manifest),
+  ])
   return manifest
 }
 

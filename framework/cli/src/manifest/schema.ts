@@ -1,4 +1,5 @@
 import * as z from "zod"
+import { RateLimitsSchema } from "./rate-limits.ts"
 import { ExistingClusterSchema } from "./existing-cluster-schema.ts"
 
 // The YAML parser returns every scalar as a string, and the schema converts it. So `no` is a valid zone, and
@@ -102,6 +103,7 @@ export const ManifestSchema = z.strictObject({
     .default("/var/lib/lockstep")
     .describe("Data directory. Each server and each replica gets a subfolder."),
   callers: z.array(name).default([]).describe("Names of the client applications. Each gets its own key."),
+  rateLimits: RateLimitsSchema,
   keys: line.default("keys").describe("Folder that holds the keys and certificates."),
   tls: z
     .strictObject({

@@ -139,6 +139,9 @@ const ReplicaReportSchema = z.looseObject({
       role: z.string(),
       waits: z.string().optional(),
       halted: z.looseObject({ reason: z.string(), detail: z.string() }).optional(),
+      rateLimits: z
+        .array(z.object({ caller: z.string(), perSecond: z.int(), burst: z.int(), throttled: z.int() }))
+        .optional(),
       term: z.looseObject({ position: z.number(), inSync: z.array(z.string()) }).optional(),
     }),
   ),

@@ -1,5 +1,12 @@
 import { randomBytes } from "node:crypto"
-import { ClientId, initialRoster, GroupName, type Partition, partitionOf } from "@lockstep/core"
+import {
+  ClientId,
+  initialRoster,
+  GroupName,
+  type Partition,
+  partitionOf,
+  READS_THROTTLED_MARK,
+} from "@lockstep/core"
 import {
   checkSigningKey,
   type Connection,
@@ -150,7 +157,9 @@ class PartitionClients {
       group.authority === undefined
         ? options.callerName
         : connection.key?.issued?.holder.slice("caller-".length)
-    this.#client = `${caller === undefined ? "c" : `${caller}--`}${randomBytes(12).toString("hex")}`
+    const random = randomBytes(12).toString("hex")
+    this.#client =
+      caller === undefined ? `c${random}` : `${caller}--${READS_THROTTLED_MARK}${random.slice(1)}`
     this.#options = options
     this.#initialSession = decodeSession(options.session ?? "", group)
     this.contracts = new ReplicaContractPoller(connection, group, ClientId(`${this.#client}-c`), () => {

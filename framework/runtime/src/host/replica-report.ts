@@ -191,6 +191,8 @@ function partitionReportOf(status: HostStatus, partition: number, log: LogStatus
     repeated: status.repeated,
     malformed: status.malformed,
     quorums: status.quorums?.(),
+    // Absent if the replica cannot enforce rate limits, as in earlier releases.
+    rateLimits: status.rateLimits?.(),
     // Each backup's lag, converted because a Map does not serialise to JSON.
     term: term && { ...term, lag: Object.fromEntries(term.lag) },
     reign: reign && { ...reign, lag: Object.fromEntries(reign.lag) },
