@@ -141,7 +141,8 @@ export class ReplicaHost {
   }
 
   get status(): ReplicaStatus {
-    const { status } = this.#protocol
+    const { limiter } = this.#parts
+    const status = limiter ? { ...this.#protocol.status, rateLimits: limiter.status } : this.#protocol.status
     if (this.#journalError !== undefined) {
       const waits = `journal writes are failing (${this.#journalError}). Free up space or repair the disk; the replica resumes automatically`
       return { ...status, caughtUp: false, waits }

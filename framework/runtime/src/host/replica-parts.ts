@@ -19,6 +19,7 @@ import { ReplicaCheckpoints } from "./checkpoints.ts"
 import type { DiskLossMarker } from "../storage/disk-marker.ts"
 import { hostEventOf, type HostEvent } from "./events.ts"
 import type { HostOptions } from "./host-options.ts"
+import { SharedRateLimiter } from "./shared-rate-limiter.ts"
 import { quorumSizesOf } from "../group/hosting.ts"
 import type { ReplicaJournal } from "../storage/journal.ts"
 import { LogExecutionHistory, describeLostLog } from "../storage/executed-logs.ts"
@@ -70,6 +71,8 @@ export class ReplicaComponents {
   readonly journal: ReplicaJournal | undefined
   /** Runs commands in modes in which one replica executes and the others receive the resulting state. */
   readonly executor: Executor | undefined
+  /** Enforces rate limits for the executor. Undefined unless the group authenticates its callers. */
+  readonly limiter: SharedRateLimiter | undefined
   /** Records which logs this replica has executed. Undefined without a `dataDir`. */
   readonly executedLogs: LogExecutionHistory | undefined
   /**
@@ -120,10 +123,13 @@ export class ReplicaComponents {
           onCut: (cut) => onEvent({ event: "journal-cut", partition, ...cut }),
         },
       )
+    if (mode.traits.executes !== "all" && setup.group.authority !== undefined)
+      this.limiter = new SharedRateLimiter(setup.connection, place)
     if (mode.traits.executes !== "all")
       this.executor = new Executor({
         definitions,
         callers: this.#callers,
+        throttle: this.limiter?.throttle,
         clock: Date.now,
         random: Math.random,
         uuid: randomUUID,
@@ -137,6 +143,7 @@ export class ReplicaComponents {
       const kept = { ...place, dataDir, storage: mode.storage, times }
       this.checkpoints = new ReplicaCheckpoints(setup.connection, kept, listener)
     } catch (cause) {
+      this.limiter?.close()
       void this.journal?.close() // release the lock for a retry in this process
       throw cause
     }
@@ -156,6 +163,7 @@ export class ReplicaComponents {
       const restored = this.checkpoints?.restore((beginning) => this.createProtocol(beginning))
       return { protocol: restored ?? this.createProtocol({}), isRestored: restored !== undefined }
     } catch (cause) {
+      this.limiter?.close()
       this.checkpoints?.close()
       void this.journal?.close()
       throw cause
@@ -200,6 +208,7 @@ export class ReplicaComponents {
   /** Closes the journal and checkpoints. Resolves when all writes are durable. */
   async close(): Promise<void> {
     this.#modeAndObservers.replications.end()
+    this.limiter?.close()
     await this.journal?.close()
     this.checkpoints?.close()
   }

@@ -101,6 +101,8 @@ export const ATTRIBUTES = {
   backup: "lockstep.backup",
   /** The id of another replica of the partition, in modes in which every replica accepts writes. */
   peer: "lockstep.peer",
+  /** The name of a caller that has a rate limit. */
+  caller: "lockstep.caller",
   /** The actor class and field in which a concurrent write overwrote a value, formatted as `class/field`. */
   field: "lockstep.field",
   /** The id of the previous primary. */

@@ -83,6 +83,14 @@ export function allPeersSubject(group: GroupName, partition: Partition): string 
   return `peer.${group}.${partition}.*`
 }
 
+/**
+ * Subject on which `replica` tells its peers how many calls of rate-limited callers it has admitted. It has the
+ * same form as {@link peerSubject}, so the permissions of earlier releases allow it.
+ */
+export function callerUsageSubject(group: GroupName, partition: Partition, replica: string): string {
+  return `peer.${group}.usage-${partition}.${replica}`
+}
+
 /** Subject for messages from one replica to a single peer. */
 export function directPeerSubject(group: GroupName, partition: Partition, from: string, to: string): string {
   return `peer.${group}.${partition}.${from}.${to}`

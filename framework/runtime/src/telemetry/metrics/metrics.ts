@@ -221,6 +221,13 @@ export const METRICS = {
     meaning: "Malformed log entries and messages received by the replica.",
     attributes: REPLICA,
   },
+  throttled: {
+    name: "lockstep.replica.throttled",
+    kind: "counter",
+    unit: "{call}",
+    meaning: "Calls that the replica refused because their caller exceeded its rate limit.",
+    attributes: [...REPLICA, ATTRIBUTES.caller],
+  },
   actors: {
     name: "lockstep.replica.actors",
     kind: "gauge",

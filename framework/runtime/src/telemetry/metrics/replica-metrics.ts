@@ -91,6 +91,8 @@ export class ReplicaMetrics {
       report("events", count, { ...attributes, [ATTRIBUTES.event]: event })
     for (const [reason, count] of Object.entries(this.#rejoins))
       report("rejoins", count, { ...attributes, [ATTRIBUTES.reason]: reason })
+    for (const { caller, throttled } of status.rateLimits?.() ?? [])
+      report("throttled", throttled, { ...attributes, [ATTRIBUTES.caller]: caller })
     if (status.term !== undefined) collectTerm(report, attributes, status.term)
     if (status.spread !== undefined) collectReplicationLag(report, attributes, status.spread())
     if (status.quorums !== undefined) collectQuorums(report, attributes, status.quorums())
