@@ -2,6 +2,7 @@ import { Failure, errorMessageOf } from "../failure.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { Deployment } from "./deployment.ts"
 import { checkNoServerRemoved, planGroupCreation, planLogGrowth, describeStaleCopies } from "./logs.ts"
+import { planRateLimits } from "./rate-limits.ts"
 import { describeUnreadyReplicas } from "./readiness.ts"
 import type { ApplyStep } from "./step.ts"
 import { planVoterChanges } from "./voters.ts"
@@ -59,8 +60,12 @@ async function waitUntilReady(deployment: Deployment): Promise<void> {
 
 async function plan(deployment: Deployment): Promise<ReadonlyArray<ApplyStep>> {
   const first = await planGroupCreation(deployment)
-  if (first !== undefined) return [first]
+  if (first !== undefined) return [first, ...(await planRateLimits(deployment))]
   const survey = await deployment.survey()
   checkNoServerRemoved(deployment, survey)
-  return [...planLogGrowth(deployment, survey), ...(await planVoterChanges(deployment, survey))]
+  return [
+    ...planLogGrowth(deployment, survey),
+    ...(await planRateLimits(deployment, survey)),
+    ...(await planVoterChanges(deployment, survey)),
+  ]
 }

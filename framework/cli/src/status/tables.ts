@@ -2,6 +2,7 @@ import type { PartitionReport } from "@lockstep/runtime"
 import type { GroupOverview } from "./observer.ts"
 import { compareNames, type ReplicaReportWithClockSkew } from "./survey.ts"
 import { notServingReasonOf } from "./health.ts"
+import { rateLimitRowsOf } from "./rate-limit-rows.ts"
 
 /** A table that both the terminal output and the status page display. */
 export interface StatusTable {
@@ -18,7 +19,12 @@ export const UNKNOWN_CELL = "–"
 
 export function statusTablesOf(overview: GroupOverview): ReadonlyArray<StatusTable> {
   const doVote = overview.dissents !== undefined || overview.replicas[0]?.mode.decides === "votes"
-  return [replicaTable(overview), logTable(overview), ...(doVote ? [dissentTable(overview)] : [])]
+  return [
+    replicaTable(overview),
+    logTable(overview),
+    ...rateLimitTables(overview),
+    ...(doVote ? [dissentTable(overview)] : []),
+  ]
 }
 
 /** Returns the summary figures shown above the tables. */
@@ -107,6 +113,15 @@ function logTable({ logs }: GroupOverview): StatusTable {
     rows,
     empty: "The log cannot be read.",
   }
+}
+
+function rateLimitTables({ replicas }: GroupOverview): ReadonlyArray<StatusTable> {
+  const rows = rateLimitRowsOf(replicas).map(({ caller, perSecond, burst, throttled }) => [
+    caller,
+    ...[perSecond, burst, throttled].map(formatCount),
+  ])
+  const columns = ["Caller", "Calls per second", "Burst", "Refused"]
+  return rows.length === 0 ? [] : [{ title: "Rate limits", columns, rows, empty: "" }]
 }
 
 function dissentTable({ dissents, replicas: [first] }: GroupOverview): StatusTable {
