@@ -12,7 +12,7 @@ import {
 
 /**
  * An OTLP/HTTP receiver (protobuf and JSON) on a free port. Stores each item with the service instance that
- * sent it.
+ * sent it. A replica is listed under its name.
  */
 export class Receiver implements AsyncDisposable {
   readonly spans: Array<{ readonly instance: string; readonly span: ReceivedSpan }> = []
@@ -87,7 +87,8 @@ function itemsIn<Signal extends keyof Signals>(
   request: { readonly contentType: string; readonly bytes: Uint8Array },
 ): ReadonlyArray<{ readonly instance: string; readonly item: Signals[Signal] }> {
   return readRequest(signal, request).flatMap(({ resource, items }) => {
-    const instance = String(attributesOf(resource)["service.instance.id"])
+    const attributes = attributesOf(resource)
+    const instance = String(attributes["lockstep.replica"] ?? attributes["service.instance.id"])
     return items.map((item) => ({ instance, item }))
   })
 }

@@ -18,7 +18,7 @@ import { startTelemetry } from "./telemetry.ts"
 const program = Effect.gen(function* () {
   const config = yield* readConfig(process.env)
   yield* Effect.acquireRelease(
-    Effect.tryPromise({ try: () => startTelemetry(process.env, config.replica), catch: asError }),
+    Effect.tryPromise({ try: () => startTelemetry(process.env, config), catch: asError }),
     (telemetry) =>
       Effect.promise(async () => telemetry && waitAtMost(EXPORT_TIMEOUT_MS, telemetry.shutdown())),
   )

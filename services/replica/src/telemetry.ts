@@ -1,3 +1,9 @@
+import { createHash } from "node:crypto"
+import { hostname } from "node:os"
+import type { ReplicaConfig } from "./config.ts"
+
+type ReplicaIdentity = Pick<ReplicaConfig, "servers" | "group" | "replica">
+
 /** Handle for flushing and stopping the telemetry exporters at exit. */
 export interface Telemetry {
   shutdown(): Promise<void>
@@ -10,7 +16,7 @@ export interface Telemetry {
  */
 export async function startTelemetry(
   env: NodeJS.ProcessEnv,
-  replica: string,
+  identity: ReplicaIdentity,
 ): Promise<Telemetry | undefined> {
   const isWanted = [
     env["OTEL_EXPORTER_OTLP_ENDPOINT"],
@@ -21,14 +27,27 @@ export async function startTelemetry(
   ].some((value) => value !== undefined && value !== "" && value !== "none")
   if (!isWanted || env["OTEL_SDK_DISABLED"] === "true") return undefined
   env["OTEL_SERVICE_NAME"] ??= "lockstep-replica"
-  // Identify the instance by replica name, unless the operator has set an id.
-  const stated = env["OTEL_RESOURCE_ATTRIBUTES"] ?? ""
-  if (!stated.includes("service.instance.id="))
-    env["OTEL_RESOURCE_ATTRIBUTES"] = [stated, `service.instance.id=${replica}`].filter(Boolean).join(",")
+  env["OTEL_RESOURCE_ATTRIBUTES"] = resourceAttributesOf(identity, env["OTEL_RESOURCE_ATTRIBUTES"])
   const { NodeSDK } = await loadSdk()
   const sdk = new NodeSDK()
   sdk.start()
   return sdk
+}
+
+/**
+ * Adds the replica's name and instance id to the operator's resource attributes, unless these set them. The id
+ * survives a restart. Its last part separates projects that use the same names on other servers or machines.
+ */
+export function resourceAttributesOf({ servers, group, replica }: ReplicaIdentity, stated = ""): string {
+  const place = createHash("sha256")
+    .update([hostname(), ...servers.toSorted()].join())
+    .digest("hex")
+  const defaults = {
+    "service.instance.id": `${group}/${replica}/${place.slice(0, 8)}`,
+    "lockstep.replica": replica,
+  }
+  const added = Object.entries(defaults).filter(([name]) => !stated.includes(`${name}=`))
+  return [stated, ...added.map((pair) => pair.join("="))].filter(Boolean).join(",")
 }
 
 /** Imports the OpenTelemetry SDK. The SDK is large, so only users who export telemetry install it. */

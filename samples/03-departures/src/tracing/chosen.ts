@@ -39,7 +39,7 @@ export function chooseCalls(
   const treeOf = ({ span, service, resource }: (typeof allSpans)[number]): SpanTree => ({
     span,
     service,
-    replica: service === "lockstep-replica" ? textOf(resource.attributes, "service.instance.id") : "",
+    replica: service === "lockstep-replica" ? textOf(resource.attributes, "lockstep.replica") : "",
     children: (parents.get(span.spanId) ?? []).map(treeOf).toSorted(byStartTime),
   })
   const calls = allSpans
