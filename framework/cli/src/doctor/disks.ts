@@ -23,7 +23,9 @@ export function* checkServerStorage(
     if (storeBytesMax < bound)
       yield {
         found: `server ${name} has a storage limit of ${formatBytes(storeBytesMax)}, but the logs on that server may grow to ${formatBytes(bound)}`,
-        remedy: `${enlargementOf(manifest)}, then restart the server, which measures its volume when it starts`,
+        remedy: manifest.kubernetes
+          ? enlargementOf(manifest)
+          : `${enlargementOf(manifest)}, then restart the server, which measures its disk when it starts`,
       }
 }
 
@@ -75,5 +77,5 @@ export function* checkLogSpace({ logs }: GroupStatusSnapshot): Generator<DoctorF
 function enlargementOf({ kubernetes }: Manifest): string {
   return kubernetes === undefined
     ? "enlarge the disk or free some space"
-    : "enlarge the volume (docs/operating/kubernetes.md)"
+    : "to enlarge the volumes, run lockstep render and sh deploy/kubernetes/lockstep.sh install (docs/operating/kubernetes.md)"
 }

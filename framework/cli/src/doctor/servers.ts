@@ -19,8 +19,8 @@ export interface ServerReport {
   readonly version: string
   readonly syncsAlways: boolean
   /**
-   * Storage limit for all streams on the server. The rendered configurations set none, so it is 75% of the
-   * space that the server found on its volume when it started.
+   * Storage limit for all streams on the server. On Kubernetes it is the volume's capacity. Elsewhere it is 75%
+   * of the space that the server found on its disk when it started.
    */
   readonly storeBytesMax: number
   /**
