@@ -4,8 +4,8 @@ import { connect } from "@nats-io/transport-node"
  * One of the baseline's three replicas, written by hand for speed alone. It consumes the stream, keeps one
  * number per key, and replies to the inbox named in each message. It validates nothing.
  */
-const [, , servers = "", stream = ""] = process.argv
-const nats = await connect({ servers })
+const [, , options = "", stream = ""] = process.argv
+const nats = await connect(JSON.parse(options))
 const counters = new Map<string, number>()
 const inbox = `floor.${process.pid}`
 

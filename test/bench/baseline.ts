@@ -2,9 +2,10 @@ import { type ChildProcess, spawn } from "node:child_process"
 import { once } from "node:events"
 import { jetstreamManager } from "@nats-io/jetstream"
 import { DEFAULT_CLIENT_LIMITS } from "@lockstep/replication"
-import { connect, createInbox, type NatsConnection } from "@nats-io/transport-node"
+import { connect, type ConnectionOptions, createInbox, type NatsConnection } from "@nats-io/transport-node"
 import { killOnParentExit } from "lockstep/develop"
 import type { Contender } from "./contender.ts"
+import type { Login } from "./log-servers.ts"
 
 const PROGRAM = new URL("baseline-replica.ts", import.meta.url).pathname
 /** Lockstep's default batch size. */
@@ -22,15 +23,19 @@ export const BASELINE_STREAM = "FLOOR"
 export async function startBaseline(
   servers: string | ReadonlyArray<string>,
   copies: number,
-): Promise<Contender> {
+  login: Login = {},
+): Promise<Contender & { readonly replicaPids: ReadonlyArray<number> }> {
   const urls = [servers].flat()
-  const nats = await connect({ servers: urls.at(-1) ?? "" })
+  const nats = await connect({ ...login, servers: urls.at(-1) ?? "" })
   const { streams } = await jetstreamManager(nats)
   await streams.add({ name: BASELINE_STREAM, subjects: ["floor.in"], storage: "file", num_replicas: copies })
-  const replicas = await Promise.all([0, 1, 2].map((i) => startReplica(urls[i % urls.length] ?? "")))
+  const replicas = await Promise.all(
+    [0, 1, 2].map((i) => startReplica({ ...login, servers: urls[i % urls.length] ?? "" })),
+  )
   const floor = new BaselineClient(nats)
   return {
     name: "plain code: one publish, three consumers, two replies",
+    replicaPids: replicas.flatMap(({ pid }) => pid ?? []),
     counter: (key) => () => floor.add(key),
     async [Symbol.asyncDispose]() {
       for (const replica of replicas) replica.kill("SIGKILL")
@@ -108,10 +113,14 @@ class BaselineClient {
   }
 }
 
-async function startReplica(servers: string): Promise<ChildProcess> {
-  const child = spawn(process.execPath, [...process.execArgv, PROGRAM, servers, BASELINE_STREAM], {
-    stdio: ["ignore", "pipe", "inherit"],
-  })
+async function startReplica(options: ConnectionOptions): Promise<ChildProcess> {
+  const child = spawn(
+    process.execPath,
+    [...process.execArgv, PROGRAM, JSON.stringify(options), BASELINE_STREAM],
+    {
+      stdio: ["ignore", "pipe", "inherit"],
+    },
+  )
   killOnParentExit(child)
   await once(child.stdout, "data")
   return child

@@ -1,8 +1,11 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { type Server, startCluster } from "@lockstep/nats"
 import { jetstreamManager } from "@nats-io/jetstream"
-import { connect } from "@nats-io/transport-node"
+import { connect, type ConnectionOptions } from "@nats-io/transport-node"
 import { startServer } from "lockstep/develop"
+
+/** What a plain NATS client needs for servers with users and TLS. */
+export type Login = Pick<ConnectionOptions, "user" | "pass" | "tls">
 
 /** How the log is stored. */
 export interface LogSetup {
@@ -33,17 +36,7 @@ export class LogServers implements AsyncDisposable {
 
   /** Makes the first server the stream's leader, so that all contenders are equally far from it. */
   async leadFromFirst(stream: string): Promise<void> {
-    if (this.copies === 1) return
-    const nats = await connect({ servers: this.#servers[0]?.url ?? "" })
-    try {
-      while ((await this.#leaderIndex(stream)) !== 0) {
-        const placement = { preferred: "n0" }
-        await nats.request(`$JS.API.STREAM.LEADER.STEPDOWN.${stream}`, JSON.stringify({ placement }))
-        await sleep(200)
-      }
-    } finally {
-      await nats.close()
-    }
+    if (this.copies > 1) await leadFromFirst({ servers: [...this.urls] }, stream)
   }
 
   /** Returns the stream's current leader. */
@@ -70,6 +63,21 @@ export class LogServers implements AsyncDisposable {
     } finally {
       await nats.close()
     }
+  }
+}
+
+/** Moves a stream's leader to the server `n0`. */
+export async function leadFromFirst(options: ConnectionOptions, stream: string): Promise<void> {
+  const nats = await connect(options)
+  try {
+    const { streams } = await jetstreamManager(nats)
+    while ((await streams.info(stream)).cluster?.leader !== "n0") {
+      const placement = { preferred: "n0" }
+      await nats.request(`$JS.API.STREAM.LEADER.STEPDOWN.${stream}`, JSON.stringify({ placement }))
+      await sleep(200)
+    }
+  } finally {
+    await nats.close()
   }
 }
 

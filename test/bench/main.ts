@@ -8,6 +8,7 @@ import { measureCheckpointCost } from "./checkpoint-cost.ts"
 import { measureCodedCheckpoints } from "./coded-checkpoints.ts"
 import { measureCommands } from "./commands.ts"
 import { measureComparison } from "./comparison.ts"
+import { measureDeployed } from "./deployed.ts"
 import { measureFaults } from "./faults.ts"
 import { measureIdleActors } from "./idle-actors.ts"
 import { measureLogLength } from "./log-length.ts"
@@ -26,6 +27,7 @@ import { bytes, render, type Table } from "./table.ts"
 
 /** One table for each subject, in this order. `merging` also selects `merging/change`. */
 const SUBJECTS: Readonly<Record<string, (scale: Scale) => Promise<Table>>> = {
+  deployed: measureDeployed,
   comparison: measureComparison,
   peers: measurePeers,
   variants: measureVariants,
