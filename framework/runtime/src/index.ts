@@ -1,5 +1,6 @@
 export * from "./admin/abandon-build.ts"
 export { isClassShapeArray, checkClassShapes, classShapeOf } from "./group/class-shape.ts"
+export { derivedKindOf } from "./group/group-names.ts"
 export { assignGroups, possibleGroupsOf } from "./group/assignment.ts"
 export type { ActorOptions, Client } from "./client/client.ts"
 export * from "./client/connect.ts"
