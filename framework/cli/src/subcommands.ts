@@ -1,9 +1,11 @@
 import { applyCommand } from "./apply/command.ts"
+import { backupCommand } from "./backup/command.ts"
 import { buildCommand } from "./build/command.ts"
 import { devCommand } from "./dev/command.ts"
 import { doctorCommand } from "./doctor/command.ts"
 import { keysCommand } from "./keys/command.ts"
 import { renderCommand, truncateCommand } from "./render/command.ts"
+import { restoreCommand } from "./restore/command.ts"
 import { statusCommand } from "./status/command.ts"
 import { upgradeCommand } from "./upgrade/command.ts"
 
@@ -20,5 +22,7 @@ export const SUBCOMMANDS = [
   upgradeCommand,
   statusCommand,
   doctorCommand,
+  backupCommand,
+  restoreCommand,
   truncateCommand,
 ] as const

@@ -24,7 +24,13 @@ export type {
   RecordDeliveryObserver,
   BackupReplicationObserver,
 } from "./protocol/replication-observer.ts"
-export { bucketOfRow } from "./storage/bucket.ts"
+export { bucketOfRow, decodeBucket, encodeBucket } from "./storage/bucket.ts"
+export type { BucketRows, CheckpointSummary, RestoreRules, SeedCheckpoint } from "./protocol/restore.ts"
+export { LogCursor, type LogCursorPosition } from "./replica/log-cursor.ts"
+export { PartAssembler } from "./wire/part-assembler.ts"
+export { CheckpointCertificateScanner } from "./modes/state-machine/checkpoint-certificate-scanner.ts"
+export { encodeCheckpointRequest } from "./modes/state-machine/restore.ts"
+export { CheckpointShards } from "./modes/state-machine/shards.ts"
 export { type Coding, erasureCoded } from "./storage/erasure-coded.ts"
 export type {
   Checkpoint,

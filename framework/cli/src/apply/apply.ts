@@ -1,7 +1,14 @@
+import { checkNames } from "../backup/selection.ts"
 import { Failure, errorMessageOf } from "../failure.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { Deployment } from "./deployment.ts"
-import { checkNoServerRemoved, planGroupCreation, planLogGrowth, describeStaleCopies } from "./logs.ts"
+import {
+  checkNoServerRemoved,
+  finishGroup,
+  planGroupCreation,
+  planLogGrowth,
+  describeStaleCopies,
+} from "./logs.ts"
 import { planRateLimits } from "./rate-limits.ts"
 import { describeUnreadyReplicas } from "./readiness.ts"
 import type { ApplyStep } from "./step.ts"
@@ -17,13 +24,19 @@ export async function applyManifest(options: {
   readonly manifest: string
   readonly timeoutMs: number
   readonly dryRun: boolean
+  readonly startEmpty: ReadonlyArray<string>
 }): Promise<void> {
   const project = await Deployment.readProject(options.manifest)
   await using groups = await Deployment.openAll(project, options.timeoutMs)
+  checkNames(
+    "--start-empty",
+    options.startEmpty,
+    groups.map(({ manifest }) => manifest.group),
+  )
   const qualify = ({ manifest }: Deployment, text: string): string =>
     groups.length === 1 || text.includes(`group ${manifest.group}:`) ? text : `${manifest.group}: ${text}`
   const plans = groups.map(async (group) =>
-    (await plan(group)).map(({ text, run }) => ({ text: qualify(group, text), run })),
+    (await plan(group, options.startEmpty)).map(({ text, run }) => ({ text: qualify(group, text), run })),
   )
   const steps = (await Promise.all(plans)).flat()
   if (options.dryRun) {
@@ -37,6 +50,7 @@ export async function applyManifest(options: {
     print(text)
   }
   await Promise.all(groups.map(waitUntilReady))
+  await Promise.all(groups.map(finishGroup))
   const names = groups.map(({ manifest }) => manifest.group).join(", ")
   printStderr(
     groups.length === 1
@@ -58,8 +72,11 @@ async function waitUntilReady(deployment: Deployment): Promise<void> {
     )
 }
 
-async function plan(deployment: Deployment): Promise<ReadonlyArray<ApplyStep>> {
-  const first = await planGroupCreation(deployment)
+async function plan(
+  deployment: Deployment,
+  startEmpty: ReadonlyArray<string>,
+): Promise<ReadonlyArray<ApplyStep>> {
+  const first = await planGroupCreation(deployment, startEmpty)
   if (first !== undefined) return [first, ...(await planRateLimits(deployment))]
   const survey = await deployment.survey()
   checkNoServerRemoved(deployment, survey)

@@ -1,10 +1,20 @@
-import { Command } from "effect/cli"
+import { Command, Flag } from "effect/cli"
 import { toCommandHandler, manifestFlag } from "../subcommand.ts"
 import { dryRunFlag, timeoutFlag } from "./flags.ts"
 
 export const applyCommand = Command.make(
   "apply",
-  { manifest: manifestFlag, timeout: timeoutFlag, dryRun: dryRunFlag },
+  {
+    manifest: manifestFlag,
+    timeout: timeoutFlag,
+    dryRun: dryRunFlag,
+    startEmpty: Flag.String("start-empty").pipe(
+      Flag.withDescription(
+        "Create this group empty although it has existed and its log is lost (repeatable)",
+      ),
+      Flag.atLeast(0),
+    ),
+  },
   toCommandHandler(async ({ timeout, ...flags }) => {
     const { applyManifest } = await import("./apply.ts")
     await applyManifest({ ...flags, timeoutMs: 1000 * timeout })

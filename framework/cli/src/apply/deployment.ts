@@ -126,7 +126,7 @@ export class Deployment implements AsyncDisposable {
   }
 }
 
-async function retryWhileUnavailable<Result>(
+export async function retryWhileUnavailable<Result>(
   timeoutMs: number,
   attempt: () => Promise<Result>,
 ): Promise<Result> {

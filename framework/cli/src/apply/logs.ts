@@ -1,30 +1,39 @@
-import { GroupName } from "@lockstep/core"
-import { describeGroup, GroupMismatch, UnknownGroup, UnsafeSetting } from "@lockstep/nats"
-import { createGroup, type CreateGroupOptions } from "@lockstep/runtime"
+import { GroupName, ReplicaId } from "@lockstep/core"
+import {
+  type Connection,
+  createGroup,
+  describeGroup,
+  GroupMismatch,
+  type LogOrigin,
+  UnknownGroup,
+  UnsafeSetting,
+} from "@lockstep/nats"
+import { CHECKPOINT_EVERY_BATCHES, purposeOf, releaseSeeds } from "@lockstep/runtime"
 import { Failure } from "../failure.ts"
-import { operatorConnectionOptionsOf } from "../keys/operator.ts"
+import { acceptedRisksOf } from "../manifest/existing-cluster.ts"
 import type { Manifest } from "../manifest/manifest.ts"
-import { requestReplicaReports, type GroupStatusSnapshot } from "../status/survey.ts"
+import type { ProjectGroup } from "../manifest/project.ts"
+import { inspectSurvivors, retireSurvivors } from "../restore/survivors.ts"
+import type { GroupStatusSnapshot } from "../status/survey.ts"
 import type { Deployment } from "./deployment.ts"
+import { findEvidenceOfGroup } from "./lost-log.ts"
+import { LOST_LOG_ADVICE, recordGroup } from "./missing-group.ts"
 import type { ApplyStep } from "./step.ts"
 
 const ENTRY_BYTES_MAX = 1024 * 1024
-/**
- * Options for `createGroup` that allow a log with only one copy, which production mode normally rejects.
- * Allowing a single copy is safe here: manifest validation has already failed if any actor class needs more
- * copies than the manifest specifies.
- */
-const SAFETY_OPTIONS = { environment: "production", accept: ["single-copy-log"] } as const
 
-/** Returns the step that creates the group, or undefined if the group and all its logs exist. */
-export async function planGroupCreation({
-  connection,
-  manifest,
-  names,
-}: Deployment): Promise<ApplyStep | undefined> {
+/**
+ * Returns the step that creates the group, or undefined if the group and all its logs exist. Throws a `Failure`
+ * if the group has existed, unless `startEmpty` names it.
+ */
+export async function planGroupCreation(
+  deployment: Deployment,
+  startEmpty: ReadonlyArray<string>,
+): Promise<ApplyStep | undefined> {
+  const { connection, manifest, names, timeoutMs } = deployment
   const { group, partitions, log } = manifest
   try {
-    await describeGroup(connection, GroupName(group), SAFETY_OPTIONS)
+    await describeGroup(connection, GroupName(group), safetyOf(manifest))
     return undefined
   } catch (cause) {
     if (cause instanceof UnsafeSetting)
@@ -32,17 +41,35 @@ export async function planGroupCreation({
     // a log can be missing because an earlier run was interrupted
     if (!(cause instanceof UnknownGroup || cause instanceof GroupMismatch)) throw cause
   }
-  const [survivor] = (await requestReplicaReports(connection, group, names, 500)).replicas
-  if (survivor !== undefined)
+  const text = `create group ${group}: partitions ${partitions}, copies ${log.copies}, voters ${names.join(", ")}`
+  if (startEmpty.includes(group)) {
+    const run = async (): Promise<void> => {
+      await retireSurvivors(
+        connection,
+        manifest,
+        await inspectSurvivors(connection, manifest, 1000),
+        timeoutMs,
+      )
+      const origins = Array.from({ length: partitions }, () => ({ source: "nothing" }))
+      await createLogs(connection, deployment, { signed: true, origins })
+    }
+    return { text: `${text}, without its earlier data`, run }
+  }
+  const evidence = await findEvidenceOfGroup(deployment)
+  if (evidence !== undefined)
     throw new Failure(
       "refused",
-      `a log of group ${group} is missing from the NATS servers. Replica ${survivor.replica} is still running, so the log was probably lost, and an empty log will not be created in its place. Nothing was changed.`,
-      "restore the log from a backup (docs/operating/backup.md)",
+      `a log of group ${group} is missing from the NATS servers. ${evidence}, so an empty log will not be created in its place. Nothing was changed.`,
+      `${LOST_LOG_ADVICE}. To give up the group's data, add --start-empty ${group}`,
     )
-  return {
-    text: `create group ${group}: partitions ${partitions}, copies ${log.copies}, voters ${names.join(", ")}`,
-    run: () => ensureLogs(manifest, { replicas: names, signed: true }),
-  }
+  return { text, run: () => createLogs(connection, deployment, { signed: true }) }
+}
+
+/** Records that a group exists, and removes what a restore has left on the servers. */
+export async function finishGroup({ connection, manifest }: Deployment): Promise<void> {
+  const group = GroupName(manifest.group)
+  recordGroup(manifest, (await describeGroup(connection, group)).logIds)
+  await releaseSeeds(connection, group)
 }
 
 /**
@@ -72,7 +99,7 @@ export function checkNoServerRemoved(
  * changes the number of partitions.
  */
 export function planLogGrowth(
-  { connection, manifest }: Deployment,
+  { connection, manifest, classes }: Deployment,
   { logs }: GroupStatusSnapshot,
 ): ReadonlyArray<ApplyStep> {
   const { group, partitions, log, placeOf } = manifest
@@ -95,7 +122,7 @@ export function planLogGrowth(
   })
   const run = async (): Promise<void> => {
     const { replicas, authority } = await describeGroup(connection, GroupName(group))
-    await ensureLogs(manifest, { replicas, signed: authority !== undefined })
+    await createLogs(connection, { manifest, classes }, { replicas, signed: authority !== undefined })
   }
   return growths.length === 0 ? [] : [{ text: `grow the log: ${growths.join(", ")}`, run }]
 }
@@ -111,22 +138,46 @@ export function describeStaleCopies({ logs }: GroupStatusSnapshot): ReadonlyArra
 }
 
 /**
- * Creates the group's logs, or raises the copy count and size limit of existing logs to the manifest's
- * values. `origin` holds the group settings that were fixed at creation: the replicas, and whether clients
- * sign their requests.
+ * Creates the group's missing logs, and raises the copy count and size limit of the others to the manifest's
+ * values. `fixed` holds the settings that cannot change after creation.
  */
-async function ensureLogs(
-  manifest: Manifest,
-  origin: Pick<CreateGroupOptions, "replicas" | "signed">,
+export async function createLogs(
+  connection: Connection,
+  { manifest, classes }: ProjectGroup,
+  fixed: {
+    readonly signed: boolean
+    /** Default: the manifest's replicas. */
+    readonly replicas?: ReadonlyArray<ReplicaId>
+    readonly origins?: ReadonlyArray<LogOrigin>
+    readonly checkpointEveryBatches?: number | undefined
+  },
 ): Promise<void> {
-  const { group, partitions, log } = manifest
-  const { differences } = await createGroup({
-    ...operatorConnectionOptionsOf(manifest),
-    ...SAFETY_OPTIONS,
-    group,
+  const { group, partitions, replicas } = manifest
+  const log = { copies: manifest.log.copies, maxBytes: manifest.log.maxBytes, maxEntryBytes: ENTRY_BYTES_MAX }
+  const authority = fixed.signed ? connection.key?.issued?.authority : undefined
+  if (fixed.signed && authority === undefined)
+    throw new TypeError("a signed group needs the operator's key from lockstep keys")
+  const differences: Array<string> = []
+  const { logIds } = await createGroup(connection, {
+    ...safetyOf(manifest),
+    group: GroupName(group),
+    replicas: fixed.replicas ?? replicas.map(({ name }) => ReplicaId(name)),
     partitions,
-    ...origin,
-    log: { copies: log.copies, maxBytes: log.maxBytes, maxEntryBytes: ENTRY_BYTES_MAX },
+    checkpointEveryBatches: fixed.checkpointEveryBatches ?? CHECKPOINT_EVERY_BATCHES,
+    log,
+    authority,
+    createdFor: purposeOf(classes.actors),
+    origins: fixed.origins,
+    adjustment: { how: "grow", wanted: log, onDifference: (detail) => void differences.push(detail) },
   })
-  if (differences !== undefined) throw new Error(differences.join("; "))
+  recordGroup(manifest, logIds)
+  if (differences.length > 0) throw new Error(differences.join("; "))
+}
+
+/**
+ * A log may have one copy until `apply` grows it. Validation has already rejected a manifest with fewer copies
+ * than a class needs.
+ */
+function safetyOf(manifest: Manifest): NonNullable<Parameters<typeof describeGroup>[2]> {
+  return { environment: "production", accept: ["single-copy-log", ...acceptedRisksOf(manifest)] }
 }

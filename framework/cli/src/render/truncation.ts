@@ -1,28 +1,51 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import { truncateLogsIfHalfFull } from "@lockstep/runtime"
+import { GroupName } from "@lockstep/core"
+import { type Connection, openConnection, UnknownGroup } from "@lockstep/nats"
+import { releaseSeeds, truncateLogsIfHalfFull } from "@lockstep/runtime"
 import { errorMessageOf } from "../failure.ts"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
-import { loadClasses } from "../manifest/classes.ts"
 import type { Manifest } from "../manifest/manifest.ts"
+import { findProjectGroups, loadProject, type Project, type ProjectGroup } from "../manifest/project.ts"
 import { print, printStderr } from "../subcommand.ts"
 
 const INTERVAL_MS = 5000
 
 /**
- * Truncates the logs periodically until `signal` aborts. This loop runs in a separate process that connects
- * with the operator's key. Replicas do not truncate logs themselves, because the required purge permission
- * would let a faulty replica destroy a log.
+ * Truncates the logs of all the project's groups periodically until `signal` aborts. This loop runs in a
+ * separate process that connects with the operator's key. Replicas do not truncate logs themselves, because the
+ * required purge permission would let a faulty replica destroy a log.
  */
 export async function runTruncationLoop(manifest: Manifest, signal: AbortSignal): Promise<void> {
-  const operator = operatorConnectionOptionsOf(manifest)
-  const { mode } = await loadClasses(manifest)
+  operatorConnectionOptionsOf(manifest) // a missing key ends the process
+  const project = await loadProject(manifest)
   while (!signal.aborted) {
-    try {
-      const logs = await truncateLogsIfHalfFull({ ...operator, group: manifest.group, mode })
-      if (logs.length > 0) print(JSON.stringify(logs))
-    } catch (cause) {
-      printStderr(`Log truncation failed, retrying: ${errorMessageOf(cause)}`)
-    }
+    await truncateProject(project).catch((cause: unknown) =>
+      printStderr(`Log truncation failed, retrying: ${errorMessageOf(cause)}`),
+    )
     await sleep(INTERVAL_MS, undefined, { signal }).catch(() => undefined)
   }
+}
+
+/** Connects anew, so that a rotated key is read from its file. One group's failure does not stop the others. */
+async function truncateProject(project: Project): Promise<void> {
+  await using connection = await openConnection({
+    ...operatorConnectionOptionsOf(project.manifest),
+    name: "lockstep-truncate",
+  })
+  for (const group of await findProjectGroups(project, connection))
+    await truncateGroup(connection, group).catch((cause: unknown) => {
+      const reason = cause instanceof UnknownGroup ? "the group is not on the servers" : errorMessageOf(cause)
+      printStderr(`Log truncation failed, retrying: group ${group.manifest.group}: ${reason}`)
+    })
+}
+
+async function truncateGroup(connection: Connection, { manifest, classes }: ProjectGroup): Promise<void> {
+  const { group } = manifest
+  const logs = await truncateLogsIfHalfFull({
+    ...operatorConnectionOptionsOf(manifest),
+    group,
+    mode: classes.mode,
+  })
+  if (logs.length > 0) print(JSON.stringify(logs.map((log) => ({ ...log, group }))))
+  await releaseSeeds(connection, GroupName(group))
 }

@@ -16,6 +16,7 @@ import {
 } from "./settings.ts"
 import { START_MARKERS_ENABLED_METADATA_KEY } from "./first-start.ts"
 import { INITIAL_REPLICAS_METADATA_KEY, initialReplicasOf, rosterFromMetadata } from "./roster.ts"
+import { type LogOrigin, originMetadataOf } from "./seed.ts"
 import { logIdentityMetadata, parseLogIdentity } from "../auth/signed-log.ts"
 import { addStream, callJetStreamWithRetries, readStreamInfo } from "../log/stream.ts"
 import { streamName } from "../log/subjects.ts"
@@ -144,6 +145,8 @@ export async function createGroup(
     readonly adjustment?: LogSettingsReconcileOptions
     /** Recorded in a new group. An existing group keeps its record. */
     readonly createdFor?: GroupPurpose | undefined
+    /** For each partition, how its new log replaces a lost one. */
+    readonly origins?: ReadonlyArray<LogOrigin> | undefined
   },
 ): Promise<GroupDescriptor> {
   const { group, replicas, partitions, log, adjustment } = options
@@ -160,11 +163,12 @@ export async function createGroup(
       [META.checkpoints]: String(options.checkpointEveryBatches),
       [META.checkpointBytes]: String(checkpointEveryBytes(log)),
       ...purposeMetadataOf(options.createdFor),
+      ...originMetadataOf(options.origins?.[index]),
     })
   // Reject unsafe settings even if JetStream is currently unavailable.
   checkLogConfig(configOf(0) as Parameters<typeof checkLogConfig>[0], options) // has every field that is checked
   for (let index = 0; index < partitions; index++) {
-    const config = configOf(index)
+    const config = { ...configOf(index), first_seq: options.origins?.[index]?.firstSeq ?? 0 }
     const found = await readStreamInfo(connection, config.name)
     if (found === undefined) await addStream(connection, config)
     else if (adjustment !== undefined) {

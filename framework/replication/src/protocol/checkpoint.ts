@@ -115,6 +115,11 @@ export interface StagedCheckpoint {
 
 export type CheckpointInput =
   /**
+   * Take a checkpoint of the current state, for a backup. `"log-lost"` means that the replica will never
+   * continue on its log: the checkpoint then also includes what no peer has confirmed.
+   */
+  | { readonly _tag: "Checkpoint"; readonly reason: "backup" | "log-lost" }
+  /**
    * Reports that the checkpoint from a `Persist` output is on disk. `fetched` is the position of the oldest
    * checkpoint that a peer has recently downloaded from this replica.
    */

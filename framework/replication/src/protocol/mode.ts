@@ -23,6 +23,7 @@ import type { JournalInput, JournalOutput } from "./journal.ts"
 import type { ClientLimits } from "./limits.ts"
 import type { LogInput, LogOutput } from "./log.ts"
 import type { ReplicaContracts } from "./replica-contracts.ts"
+import type { RestoreRules } from "./restore.ts"
 import type { ProbationState, ReplicaStatus } from "./status.ts"
 import type { QuorumStatus } from "./quorum.ts"
 import type { BackupReplicationObserver } from "./replication-observer.ts"
@@ -81,6 +82,8 @@ export interface ReplicationMode extends Mode {
    * actor on a subset of the voters.
    */
   readonly moves?: RebalanceRules
+  /** @internal How the mode is backed up and restored. A mode without these rules has no backups. */
+  readonly restore?: RestoreRules
   /**
    * Creates a reader that scans the log for checkpoints whose digest a quorum of replicas agrees on. `from`
    * is the position at which the scan starts, and `roster` is the group's membership.

@@ -22,6 +22,7 @@ import { ROOT_CONTEXT } from "@opentelemetry/api"
 import type { ReplicaContractPoller } from "./contract-watch.ts"
 import { replicationModeMismatchError } from "../group/hosting.ts"
 import { notifyListener } from "../group/listener.ts"
+import { RestoreDetector } from "./restore-detector.ts"
 import { rememberFailedCall } from "./retry.ts"
 import {
   clientRequestSubject,
@@ -70,6 +71,7 @@ export class PartitionClient {
   readonly #noQuorums: NoQuorumLogger
   /** Records metrics for this client's calls. Undefined if metrics are disabled. */
   readonly #metrics: ClientMetrics | undefined
+  readonly #restores: RestoreDetector
   readonly #stops: Array<() => void>
   /** Calls made in the current event loop turn, not yet submitted. */
   #queuedCalls: Array<PendingCall> = []
@@ -114,6 +116,7 @@ export class PartitionClient {
       margin: () => this.#protocol.margin?.(performance.now()),
     })
     this.#connection = partitionClient.connection
+    this.#restores = new RestoreDetector(partitionClient.connection, partitionClient.options)
     this.#mode = partitionClient.mode
     if (!this.#mode.uses.includes("log")) this.#connection.preferGivenServer()
     this.#contracts = partitionClient.contracts
@@ -173,6 +176,8 @@ export class PartitionClient {
   /** Sends one call. Calls made in the same event loop turn share one message and one start time. */
   invoke(...request: CallRequest): Promise<unknown> {
     return new Promise((resolve, reject) => {
+      const restored = this.#restores.error
+      if (restored !== undefined) return reject(restored)
       const place = this.#queuedCalls.length
       if (place === 0) {
         const isTraced = registeredTracer() !== undefined
@@ -260,6 +265,7 @@ export class PartitionClient {
 
   #fail(failed: ClientOutput<PendingCall> & { readonly _tag: "Fail" }): void {
     const { call: waiting, error } = failed
+    if (!this.#isClosed) this.#restores.check()
     this.#noQuorums.failed(error, this.#calls.failed(failed, this.#nowMs))
     if (this.#metrics !== undefined && waiting.sinceMs !== undefined)
       this.#metrics.failed(waiting.callee, error, this.#nowMs - waiting.sinceMs)

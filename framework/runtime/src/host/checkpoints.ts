@@ -66,6 +66,11 @@ export class ReplicaCheckpoints {
     return this.#persister?.bytes
   }
 
+  /** The checkpoints on disk, oldest first. Undefined without a `dataDir`. */
+  get headers(): CheckpointPersister["headers"] | undefined {
+    return this.#persister?.headers
+  }
+
   /**
    * Returns the storage-related options that every new instance of the replica protocol needs, whether or not
    * that instance starts from a checkpoint.

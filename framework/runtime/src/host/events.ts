@@ -189,6 +189,11 @@ export type HostEvent =
    * that the digest omits some code, for example because an import cannot be resolved. Emitted at start.
    */
   | { readonly event: "build-warning"; readonly detail: string }
+  /**
+   * The replica has stopped, because an operator is restoring the group or has replaced its log. The replica's
+   * files are kept. Host the replica again to join the restored group.
+   */
+  | { readonly event: "retired"; readonly detail: string }
   /** An unexpected error stopped the partition: a bug in Lockstep, or a wrong setting. */
   | { readonly event: "failed"; readonly partition: number; readonly error: string }
 

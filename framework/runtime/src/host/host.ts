@@ -15,6 +15,8 @@ import {
 import { DEFAULT_CLIENT_LIMITS, contractOf } from "@lockstep/replication"
 import { serveReplicaContract } from "../client/contract-watch.ts"
 import { CHECKPOINT_EVERY_BATCHES, parseReplicaIds } from "../admin/create.ts"
+import { RunningState } from "../backup/running-state.ts"
+import { installSeeds, type SeedResult } from "../backup/seed-install.ts"
 import { DiskLossMarker } from "../storage/disk-marker.ts"
 import type { HostEvent } from "./events.ts"
 import { type HostStatus, hostStatusOf } from "./deprecated-names.ts"
@@ -136,9 +138,11 @@ export async function hostWithClockOffsets(options: HostOptions, ahead?: ClockOf
   const connection = await openReplicaConnection(options, replica, onEvent)
   let watch: LogStatusPoller | undefined
   let rosters: RosterPoller | undefined
+  let backups: RunningState | undefined
   const drain: Host["drain"] = async ({
     deadlineMs = options.drainMs ?? DEFAULT_CLIENT_LIMITS.deadlineMs,
   } = {}) => {
+    backups?.close()
     watch?.close()
     rosters?.close()
     await Promise.all(hosted.map(({ replicaHost }) => replicaHost.close(deadlineMs)))
@@ -164,11 +168,15 @@ export async function hostWithClockOffsets(options: HostOptions, ahead?: ClockOf
     const hasJournal = options.actors.some((one) =>
       validatedReplicationModeOf(one, group).uses.includes("journal"),
     )
-    const disks = hasJournal && !needsLog(options) ? await openDiskMarkers(all) : []
+    const seeds = await installSeeds(all)
+    const disks = hasJournal && !needsLog(options) ? await openDiskMarkers(all, seeds) : []
     serveReplicaContract(connection, { group: group.group, replica }, contract)
     for (let index = 0; index < group.partitions; index++)
       hosted.push(
-        hostPartition({ ...all, partition: Partition(index), disk: disks[index] }, () => watch?.logs[index]),
+        hostPartition(
+          { ...all, partition: Partition(index), disk: disks[index], seed: seeds[index]?.checkpoint },
+          () => watch?.logs[index],
+        ),
       )
     shapes.commit(hosted.map(({ replicaHost }) => replicaHost.status))
     for (const detail of classWarningsOf(options.actors, group)) onEvent({ event: "mode-warning", detail })
@@ -177,6 +185,11 @@ export async function hostWithClockOffsets(options: HostOptions, ahead?: ClockOf
       notifyListener(hosted[event.partition]?.onEvent, event),
     )
     const running = hostOf({ ...all, watch, replicaHosts: hosted.map((one) => one.replicaHost), drain })
+    backups = new RunningState(
+      all,
+      hosted.map((one) => one.replicaHost),
+      (detail) => void drain().then(() => notifyListener(options.onEvent, { event: "retired", detail })),
+    )
     serveStatusRequests(connection, running)
     return running
   } catch (cause) {
@@ -190,14 +203,15 @@ export async function hostWithClockOffsets(options: HostOptions, ahead?: ClockOf
  * several markers detect a new loss, they all give the loss the same id. An operator who replaced the disk
  * therefore needs to pass only one id in `acceptDataLoss`.
  */
-function openDiskMarkers({
-  connection,
-  group: descriptor,
-  replica,
-  options: { actors, dataDir, acceptDataLoss: acceptedLosses = [] },
-}: Pick<ReplicaSetup, "connection" | "group" | "replica" | "options">): Promise<
-  ReadonlyArray<DiskLossMarker>
-> {
+function openDiskMarkers(
+  {
+    connection,
+    group: descriptor,
+    replica,
+    options: { actors, dataDir, acceptDataLoss: acceptedLosses = [] },
+  }: Pick<ReplicaSetup, "connection" | "group" | "replica" | "options">,
+  seeds: ReadonlyArray<SeedResult>,
+): Promise<ReadonlyArray<DiskLossMarker>> {
   const { group, logIds, replicas: founders } = descriptor
   // A new replica must copy its peers' state, unless the mode's rebalancing delivers its actors.
   const mustCopy =
@@ -206,14 +220,18 @@ function openDiskMarkers({
   const disk = {
     group,
     replica,
-    mustCopy,
     dataDir,
     acceptedLosses,
     lossId: `d${randomBytes(5).toString("hex")}`,
   }
   return Promise.all(
     logIds.map((logId, index) =>
-      DiskLossMarker.open(connection, { ...disk, logId, partition: Partition(index) }),
+      DiskLossMarker.open(connection, {
+        ...disk,
+        logId,
+        partition: Partition(index),
+        mustCopy: mustCopy || seeds[index]?.isMissed === true,
+      }),
     ),
   )
 }

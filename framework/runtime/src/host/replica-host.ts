@@ -8,6 +8,7 @@ import type {
   ReplicaStatus,
   ReplicationMode,
 } from "@lockstep/replication"
+import type { ReplicaCheckpoints } from "./checkpoints.ts"
 import { announceShutdownToPeers } from "./departure.ts"
 import type { DiskLossMarker } from "../storage/disk-marker.ts"
 import { hostEventOf, type HostEvent } from "./events.ts"
@@ -164,6 +165,16 @@ export class ReplicaHost {
   /** Size of the checkpoint files in bytes. Undefined if the replica persists no checkpoints. */
   get keptBytes(): number | undefined {
     return this.#parts.checkpoints?.bytes
+  }
+
+  /** The checkpoints on disk, oldest first. Undefined if the replica persists none. */
+  get checkpoints(): ReplicaCheckpoints["headers"] {
+    return this.#parts.checkpoints?.headers
+  }
+
+  /** Asks the protocol to take a checkpoint of its current state. */
+  checkpoint(reason: "backup" | "log-lost"): void {
+    this.#step({ _tag: "Checkpoint", reason })
   }
 
   get live(): boolean {

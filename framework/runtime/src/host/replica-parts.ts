@@ -9,6 +9,7 @@ import {
 } from "@lockstep/core"
 import type { Connection, Environment, GroupDescriptor } from "@lockstep/nats"
 import {
+  type Checkpoint,
   OrphanedReplica,
   type ReplicaInput,
   type AnyReplicaOptions,
@@ -51,6 +52,8 @@ export interface ReplicaSetup {
    * local journal and do not read the shared log.
    */
   readonly disk: DiskLossMarker | undefined
+  /** The restored state to start from, if the replica cannot read it from its disk. */
+  readonly seed?: Checkpoint | undefined
   /** Timing metrics. Undefined if metrics are disabled. */
   readonly times: ReplicaTimings | undefined
 }
@@ -160,8 +163,9 @@ export class ReplicaComponents {
    */
   createFirstProtocol(): { readonly protocol: ReplicaProtocol; readonly isRestored: boolean } {
     try {
-      const restored = this.checkpoints?.restore((beginning) => this.createProtocol(beginning))
-      return { protocol: restored ?? this.createProtocol({}), isRestored: restored !== undefined }
+      const seeded = this.#setup.seed && { restore: this.#setup.seed }
+      const restored = this.checkpoints?.restore((beginning) => this.createProtocol(seeded ?? beginning))
+      return { protocol: restored ?? this.createProtocol(seeded ?? {}), isRestored: restored !== undefined }
     } catch (cause) {
       this.limiter?.close()
       this.checkpoints?.close()

@@ -22,7 +22,7 @@ import {
 } from "@lockstep/replication"
 import type { HostEvent } from "../host/events.ts"
 import { scheduleNextSlice, TimeSlicer } from "../host/time-slicer.ts"
-import { CheckpointStore } from "./store.ts"
+import { CheckpointStore, type HeaderRow } from "./store.ts"
 import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
 import { ProbationMarker } from "./probation-marker.ts"
 
@@ -205,6 +205,11 @@ export class CheckpointPersister {
       this.#store.recreate()
       return undefined
     }
+  }
+
+  /** The checkpoints on disk, oldest first. */
+  get headers(): ReadonlyArray<HeaderRow> {
+    return this.#store.headers()
   }
 
   /** Size of the checkpoint files in bytes. */

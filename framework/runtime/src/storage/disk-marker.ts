@@ -46,9 +46,9 @@ export class DiskLossMarker {
   #hasJournal = false
 
   private constructor(disk: Disk) {
-    const { group, partition, replica, logId, dataDir } = disk
+    const { dataDir } = disk
     this.#disk = disk
-    this.#prefix = `${group}-${partition}-${replica}.disk.${logId}.`
+    this.#prefix = prefixOf(disk)
     const files = dataDir !== undefined && existsSync(dataDir) ? readdirSync(dataDir) : []
     // If there are several markers, as after copying over an existing directory, `lost` sorts last and wins.
     const marker = files.toSorted().findLast((file) => file.startsWith(this.#prefix))
@@ -143,4 +143,18 @@ export class DiskLossMarker {
     }
     this.#state = state
   }
+}
+
+/** Whether the replica has started on this log with this data directory before. */
+export function hasDiskMarker(dataDir: string, of: ReplicaLocation & { readonly logId: string }): boolean {
+  return existsSync(dataDir) && readdirSync(dataDir).some((file) => file.startsWith(prefixOf(of)))
+}
+
+function prefixOf({
+  group,
+  partition,
+  replica,
+  logId,
+}: ReplicaLocation & { readonly logId: string }): string {
+  return `${group}-${partition}-${replica}.disk.${logId}.`
 }

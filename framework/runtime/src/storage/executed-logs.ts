@@ -88,6 +88,11 @@ export class LogExecutionHistory {
     if (this.#current === undefined) this.recordPosition(replicaHost.status)
   }
 
+  /** Records that the current log replaces the earlier ones, because an operator has restored the group. */
+  adopt(): void {
+    if (this.#current === undefined) this.#write({ seq: 0 })
+  }
+
   /**
    * Records the last log position that the replica executed, and the log's cumulative hash at that position.
    * Called when the replica shuts down or halts. After a restart, the replica checks that the log is
@@ -179,5 +184,5 @@ export function describeLostLog(
     checkpoint === undefined || checkpoint === 0
       ? `this replica executed ${seq} entries of the log that it used before, and saved no checkpoint of the resulting state`
       : `this replica holds a checkpoint at entry ${checkpoint} of the log that it used before`
-  return `the NATS servers hold a different log for ${log.group}/${log.partition} than the one that this replica used before (log id ${logId}), and ${has}. Execution is paused to protect the replica's data. If \`servers\` (LOCKSTEP_SERVERS) points to the wrong NATS servers, correct that setting. If the servers have lost the previous log, restore the log from a backup (docs/operating/backup.md). To continue without the previous log, start all replicas with forgetLogs: ["${logId}"] (LOCKSTEP_FORGET_LOGS=${logId}). Each replica then renames its old data files and starts from the log that the servers hold now`
+  return `the NATS servers hold a different log for ${log.group}/${log.partition} than the one that this replica used before (log id ${logId}), and ${has}. Execution is paused to protect the replica's data. If \`servers\` (LOCKSTEP_SERVERS) points to the wrong NATS servers, correct that setting. If the servers have lost the previous log, remove the empty log and run lockstep restore (docs/operating/backup.md). To continue without the previous log, start all replicas with forgetLogs: ["${logId}"] (LOCKSTEP_FORGET_LOGS=${logId}). Each replica then renames its old data files and starts from the log that the servers hold now`
 }

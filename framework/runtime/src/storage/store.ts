@@ -119,6 +119,12 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
     this.#changed.clear()
   }
 
+  /** Returns the position, log id and header of each stored checkpoint, oldest first. */
+  headers(): ReadonlyArray<HeaderRow> {
+    const rows = this.#database.prepare("SELECT seq, log, header FROM checkpoint ORDER BY seq").all()
+    return rows as unknown as Array<HeaderRow> // matches the SQL schema
+  }
+
   /** Iterates over the rows of the newest checkpoint. */
   *rows(): Generator<readonly [string, Uint8Array]> {
     // The versions of a row are adjacent, newest first.
@@ -413,7 +419,7 @@ type BucketedRow = readonly [bucket: number, id: string, bytes: Uint8Array | und
  */
 const ROWS_PER_STEP = 128
 
-interface HeaderRow {
+export interface HeaderRow {
   readonly seq: number
   readonly log: string
   readonly header: Uint8Array

@@ -25,7 +25,7 @@ const MESSAGE_BYTES_MAX = 16 * 1024 * 1024
 export class CheckpointTransfers {
   readonly #connection: Connection
   readonly #of: { readonly group: GroupName; readonly partition: Partition; readonly replica: ReplicaId }
-  readonly #persister: CheckpointPersister | undefined
+  readonly #persister: Pick<CheckpointPersister, "read"> | undefined
   readonly #onAnswer: (from: ReplicaId, answer: TransferReply) => void
   readonly #fragmenter = new Fragmenter(MESSAGE_BYTES_MAX)
   readonly #stop: () => void
@@ -33,7 +33,7 @@ export class CheckpointTransfers {
   constructor(
     connection: Connection,
     of: { readonly group: GroupName; readonly partition: Partition; readonly replica: ReplicaId },
-    persister: CheckpointPersister | undefined,
+    persister: Pick<CheckpointPersister, "read"> | undefined,
     onAnswer: (from: ReplicaId, answer: TransferReply) => void,
   ) {
     this.#connection = connection

@@ -3,6 +3,7 @@ import type { ClientOptions, Reads, ReplicationMode, SubmittedCall } from "../..
 import { LeaderlessClient } from "./client.ts"
 import { rebalancingRulesOf } from "./rebalancing.ts"
 import { LeaderlessReplica } from "./replica.ts"
+import { leaderlessRestoreOf } from "./restore.ts"
 import {
   checkQuorumSize,
   describeQuorums,
@@ -53,6 +54,7 @@ export function leaderless<const Options extends LeaderlessOptions>(
     storage: "copies",
     state: conflicts.kind === "crdt" ? crdtFieldsAdapter : lastWriteWinsFieldsAdapter,
     tickMs: 50,
+    restore: leaderlessRestoreOf(rules),
     checkReadQuorum: (size, reads) => {
       checkQuorumSize("r", size, n)
       if (reads === "linearizable" && size < r)

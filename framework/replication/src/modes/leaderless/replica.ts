@@ -131,6 +131,8 @@ export class LeaderlessReplica implements ReplicaProtocol {
         return
       case "Continue":
         return store.proceed()
+      case "Checkpoint":
+        return store.requestCheckpoint()
       case "Persisted":
         return store.handlePersisted(input.seq)
       case "Roster":

@@ -201,6 +201,11 @@ export class ReplicaStore {
     this.#readyCheckpoint = undefined
   }
 
+  /** Makes a checkpoint due, unless the last one on disk covers the whole journal. */
+  requestCheckpoint(): void {
+    if (this.#position > this.checkpointed) this.#rows.wantsCheckpoint = true
+  }
+
   proceed(): void {
     this.#rows.proceed(this.#position)
   }

@@ -2,6 +2,7 @@ import { crdtFieldsAdapter, lastWriteWinsFieldsAdapter } from "../../crdt/state.
 import type { ClientOptions, ReplicationMode, SubmittedCall } from "../../protocol/mode.ts"
 import { MultiMasterClient } from "./client.ts"
 import { MultiMasterReplica } from "./replica.ts"
+import { MULTI_MASTER_RESTORE } from "./restore.ts"
 import type { Conflicts } from "../../crdt/conflicts.ts"
 
 /** Options for {@link multiMaster}. */
@@ -47,6 +48,7 @@ export function multiMaster({ conflicts, replicas = 2 }: MultiMasterOptions): Mu
     storage: "copies",
     state: conflicts.kind === "crdt" ? crdtFieldsAdapter : lastWriteWinsFieldsAdapter,
     tickMs: 50,
+    restore: MULTI_MASTER_RESTORE,
     certificates: () => ({ read: () => undefined, durable: undefined }),
     replica: (init) => new MultiMasterReplica(init, conflicts),
     client: <Call extends SubmittedCall>(init: ClientOptions) => new MultiMasterClient<Call>(init),

@@ -202,6 +202,8 @@ export class MultiMasterReplica implements ReplicaProtocol {
         return this.#executor.executed(input.executed)
       case "Continue":
         return this.#store.continueCheckpoint()
+      case "Checkpoint":
+        return this.#store.requestCheckpoint()
       case "Persisted":
         return this.#state.emit(...this.#store.persisted(input.seq))
       case "Answer":

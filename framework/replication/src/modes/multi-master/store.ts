@@ -269,6 +269,11 @@ export class ReplicaStore {
     return complete
   }
 
+  /** Makes a checkpoint due, unless the last one on disk covers the whole journal. */
+  requestCheckpoint(): void {
+    if (this.#position > this.checkpointed) this.#rows.wantsCheckpoint = true
+  }
+
   needsContinue(): boolean {
     return this.#rows.needsContinue()
   }

@@ -7,6 +7,7 @@ import type {
 import { PrimaryBackupClient } from "./client.ts"
 import { PrimaryBackupReplica } from "./replica.ts"
 import { LogTruncationTracker } from "./log-truncation-tracker.ts"
+import { primaryBackupRestoreOf } from "./restore.ts"
 import { type PrimaryBackupOptions, primaryBackupRulesOf } from "./rules.ts"
 
 /**
@@ -43,6 +44,7 @@ export function primaryBackup(options: PrimaryBackupOptions): PrimaryBackupMode 
     uses: ["log", "journal", "checkpoints"],
     storage: "copies",
     tickMs: 50,
+    restore: primaryBackupRestoreOf(rules),
     certificates: ({ roster }): DurableCheckpointFinder => new LogTruncationTracker(rules, roster),
     replica: (init) => new PrimaryBackupReplica(init, rules),
     client: <Call extends SubmittedCall>(init: ClientOptions) => new PrimaryBackupClient<Call>(init),

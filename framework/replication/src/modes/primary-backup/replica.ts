@@ -172,6 +172,10 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
         return this.#handleFetchReply(input)
       case "Continue":
         return this.#store.continueCheckpoint()
+      case "Checkpoint":
+        if (input.reason === "log-lost") for (const _ of this.#store.commit(this.#store.history.last));
+        this.#store.wantsCheckpoint = true
+        return
       case "Persisted":
         return this.#state.emit(...this.#store.persisted(input.seq, input.fetched))
       case "Journaled":

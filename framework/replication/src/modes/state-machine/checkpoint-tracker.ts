@@ -20,6 +20,7 @@ import {
 } from "../../protocol/checkpoint.ts"
 import type { Coding } from "../../storage/erasure-coded.ts"
 import { Checkpointer, type CheckpointHeader } from "./checkpoint.ts"
+import { isCheckpointRequest } from "./restore.ts"
 import type { Voter } from "./voter.ts"
 import { type CheckpointQuorum, CheckpointAttestationTally } from "./attestation-tally.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
@@ -228,6 +229,7 @@ export class CheckpointTracker {
   ): ReadonlyArray<CheckpointChanges> {
     const { checkpointEveryBatches, checkpointEveryBytes = Number.POSITIVE_INFINITY } = this.#options
     if (checkpointEveryBatches === undefined || seq === this.#markedAt) return NONE
+    if (isCheckpointRequest(envelope, source)) return this.takeAtMark(isReplayed)
     if (envelope?._tag === "Attestation" && ++this.#attestations <= ATTESTATIONS_FREE) return NONE
     const bytes = payload.length + source.length + ENTRY_OVERHEAD_BYTES
     const [batches, commands] = envelope?._tag === "Batch" ? [1, envelope.commands.length] : [0, 0]
@@ -279,8 +281,8 @@ export class CheckpointTracker {
   }
 
   /**
-   * Begins a checkpoint at the current log entry, because the group is about to switch to another build (code
-   * version). Replicas withhold results from callers until f+1 replicas have persisted this checkpoint.
+   * Begins a checkpoint at the current log entry, because a backup or a switch to another build (code version)
+   * waits for it. During a switch, replicas withhold results until f+1 of them have persisted it.
    */
   takeAtMark(isReplayed: boolean): ReadonlyArray<CheckpointChanges> {
     return this.#mark(isReplayed, this.#options.checkpointRows ?? CHECKPOINT_ROWS_PER_STEP, true)

@@ -4,6 +4,7 @@ import type { ReplicationMode, SubmittedCall } from "../../protocol/mode.ts"
 import { CheckpointCertificateScanner } from "./checkpoint-certificate-scanner.ts"
 import { StateMachineClient } from "./client.ts"
 import { StateMachineReplica } from "./replica.ts"
+import { STATE_MACHINE_RESTORE } from "./restore.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 
 /** Options of `stateMachine()`: the faults to tolerate, and how to store checkpoints. */
@@ -65,6 +66,7 @@ export function stateMachine(options: StateMachineOptions): StateMachineMode {
     traits: TRAITS,
     execution: "everywhere",
     tickMs: 500,
+    restore: STATE_MACHINE_RESTORE,
     certificates: (log) => new CheckpointCertificateScanner({ ...log, quorum: holding }),
     replica: ({ caution, ...init }: StateMachineReplicaOptions) =>
       new StateMachineReplica(init, {

@@ -26,6 +26,7 @@ import { type VotePayloadMode, Voter } from "./voter.ts"
 import { type LogViolation, LogCursor } from "../../replica/log-cursor.ts"
 import { PeerGossip } from "./peer-gossip.ts"
 import type { BuildActivation } from "./active-build-tracker.ts"
+import { isCheckpointRequest } from "./restore.ts"
 import { StateTransfer } from "./state-transfer.ts"
 import { buildEventOf } from "./build-event.ts"
 import { BuildCutover } from "./build-cutover.ts"
@@ -227,6 +228,10 @@ export class StateMachineReplica implements ReplicaProtocol {
       case "Persisted":
         this.#attest(this.#checkpoints.persisted(input.seq), outputs)
         break
+      case "Checkpoint": // for a backup, a log entry requests the checkpoint instead
+        if (input.reason === "log-lost" && this.#isBuildConfirmed && this.#stoppedAt === undefined)
+          this.#persist(this.#checkpoints.takeNow(true), outputs)
+        break
       case "Leave":
         this.#cutover.leave()
         break
@@ -274,10 +279,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     this.#cursor.attached(log, this.#nowMs)
   }
 
-  /**
-   * Starts a state transfer, because the log cannot be replayed from this replica's position. Halts if
-   * checkpoints are disabled.
-   */
+  /** Starts a state transfer, because the log no longer reaches back. Halts if checkpoints are disabled. */
   #catchUpFromPeers(log: LogConnectedInput, outputs: Array<ReplicaOutput>): void {
     const { checkpointEveryBatches } = this.#options
     const firstSeq = Math.max(log.firstSeq, this.#fetchFrom ?? 0)
@@ -331,20 +333,14 @@ export class StateMachineReplica implements ReplicaProtocol {
     outputs.push({ _tag: "Reattach" })
   }
 
-  /**
-   * Handles a gap or inconsistency in the delivered log entries. If `why` is `"reattach"`, reconnects to the
-   * log. Otherwise passes the problem to `#handleViolation()`.
-   */
+  /** Handles a gap or inconsistency in the delivered log entries. */
   #handleDiscontinuity(why: "reattach" | LogViolation, outputs: Array<ReplicaOutput>): false {
     if (why === "reattach") outputs.push({ _tag: "Reattach" })
     else this.#handleViolation(outputs, why)
     return false
   }
 
-  /**
-   * Executes the entry if it is the next one in the log. Returns false if the caller must stop processing the
-   * remaining delivered entries.
-   */
+  /** Executes the entry if it is the log's next one. Returns false if no further entry may be passed. */
   #follow(entry: Entry, outputs: Array<ReplicaOutput>): boolean {
     const continuation = this.#cursor.follow(entry)
     if (continuation === "again") return true
@@ -408,6 +404,7 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   #apply(envelope: Envelope | undefined, source: string, outputs: Array<ReplicaOutput>): void {
+    if (isCheckpointRequest(envelope, source)) return // handled by the checkpoint tracker
     if (envelope === undefined || envelope._tag === "ModeSpecificEntry") return void this.#malformed++
     if (envelope._tag === "Reconfiguration") return this.#reconfigure(envelope.roster, source, outputs)
     // A replica whose build is inactive skips commands, but still tracks rosters and attestations.
@@ -545,9 +542,8 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   /**
-   * Handles an inconsistent log from the current NATS server. The first time, the replica reconnects to
-   * another server. If that server's log is inconsistent too, the replica halts, with one exception. If the
-   * problem is a gap that a peer's checkpoint may cover, the replica tries to fetch that checkpoint instead.
+   * Handles an inconsistent log by reconnecting to another NATS server. If that server's log is inconsistent
+   * too, the replica halts, unless the problem is a gap that it can cover with a peer's checkpoint.
    */
   #handleViolation(outputs: Array<ReplicaOutput>, { reason, detail, goesOnAt }: LogViolation): void {
     const mayBeWhole = this.#cursor.suspect()

@@ -214,6 +214,7 @@ export const INITIAL_HOST_EVENT_COUNTS: Readonly<Record<HostEvent["event"], numb
   "group-differs": 0,
   "mode-warning": 0,
   "build-warning": 0,
+  retired: 0,
   failed: 0,
 }
 

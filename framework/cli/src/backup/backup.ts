@@ -1,0 +1,68 @@
+import { statSync } from "node:fs"
+import { UnknownGroup } from "@lockstep/nats"
+import { SnapshotFailed } from "@lockstep/runtime"
+import { Deployment } from "../apply/deployment.ts"
+import { describeMissingGroup } from "../apply/missing-group.ts"
+import { Failure } from "../failure.ts"
+import { print } from "../subcommand.ts"
+import { type ArchiveRecord, looksLikeArchive, verifyArchive, writeArchive } from "./archive.ts"
+import { readLiveGroup } from "./live-group.ts"
+import { formatSize, withProgress } from "./progress.ts"
+import { checkNames, selectNames } from "./selection.ts"
+
+/** Runs `lockstep backup`. */
+export async function backUp(options: {
+  readonly manifest: string
+  readonly file: string
+  readonly groups: ReadonlyArray<string>
+  readonly without: ReadonlyArray<string>
+  readonly timeoutMs: number
+}): Promise<void> {
+  const { file, without } = options
+  await checkReplaceable(file)
+  const project = await Deployment.readProject(options.manifest)
+  checkNames(
+    "--without",
+    without,
+    project.manifest.replicas.map(({ name }) => name),
+  )
+  await using all = await Deployment.openAll(project, options.timeoutMs)
+  const names = selectNames(
+    "--group",
+    options.groups,
+    all.map(({ manifest }) => manifest.group),
+  )
+  const selected = all.filter(({ manifest }) => names.includes(manifest.group))
+  await writeArchive(file, withProgress("Copied", recordsOf(selected, without)))
+  const { bytes, digest } = await verifyArchive(file)
+  print(`${file}: ${names.join(", ")}; ${formatSize(bytes)}; digest ${digest}`)
+}
+
+/** Only an earlier backup or an empty file is replaced, so that a slip of the hand destroys nothing else. */
+async function checkReplaceable(file: string): Promise<void> {
+  const found = statSync(file, { throwIfNoEntry: false })
+  if (found === undefined || (found.isFile() && (found.size === 0 || (await looksLikeArchive(file))))) return
+  throw new Failure(
+    "refused",
+    `${file} exists and is not a Lockstep backup. Nothing was written.`,
+    "name a new file",
+  )
+}
+
+async function* recordsOf(
+  groups: ReadonlyArray<Deployment>,
+  without: ReadonlyArray<string>,
+): AsyncGenerator<ArchiveRecord> {
+  for (const deployment of groups)
+    try {
+      yield* readLiveGroup(deployment, without)
+    } catch (cause) {
+      if (cause instanceof UnknownGroup) {
+        const { message, next } = describeMissingGroup(deployment.manifest)
+        throw new Failure("refused", `${message} Nothing was written.`, next)
+      }
+      if (!(cause instanceof SnapshotFailed)) throw cause
+      const message = `group ${deployment.manifest.group} cannot be backed up: ${cause.message}. Nothing was written.`
+      throw new Failure("failed", message, "check lockstep status, then run the same command again")
+    }
+}

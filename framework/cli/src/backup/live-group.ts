@@ -1,0 +1,178 @@
+import { setTimeout as sleep } from "node:timers/promises"
+import { GroupName, Partition, type Roster } from "@lockstep/core"
+import { describeGroup, type GroupDescriptor, readRosterFromStreamMetadata } from "@lockstep/nats"
+import {
+  certifyCheckpoint,
+  downloadSnapshot,
+  type HeldCheckpoint,
+  type Offer,
+  type PartitionAccess,
+  requestOffers,
+  SnapshotFailed,
+} from "@lockstep/runtime"
+import type { Deployment } from "../apply/deployment.ts"
+import { Failure } from "../failure.ts"
+import { requestReplicaReports } from "../status/survey.ts"
+import { printStderr } from "../subcommand.ts"
+import type { ArchiveRecord } from "./archive.ts"
+import { commonDescriptionOf, withoutFlagsOf } from "./selection.ts"
+
+/** How long a healthy but busy replica may take to answer. */
+const ANSWER_TIMEOUT_MS = 4000
+/** How long a backup waits for a failover, a restart or a handoff to end. */
+const SETTLE_TIMEOUT_MS = 15_000
+
+/**
+ * Yields a running group's records. They include every write that was acknowledged before the call, unless only
+ * replicas in `without` hold it.
+ */
+export async function* readLiveGroup(
+  deployment: Deployment,
+  without: ReadonlyArray<string>,
+): AsyncGenerator<ArchiveRecord> {
+  const { connection, classes, manifest } = deployment
+  const time = new Date().toISOString()
+  const descriptor = await describeGroup(connection, GroupName(manifest.group))
+  const { group, partitions, authority, checkpointEveryBatches } = descriptor
+  const live = new LiveGroup(deployment, descriptor, without)
+  const described = await live.inspect()
+  yield { _tag: "Group", group, time, ...described, partitions, authority, checkpointEveryBatches }
+  for (const [index, roster] of descriptor.rosters.entries()) {
+    const access = { connection, log: { group, partition: Partition(index) }, mode: classes.mode }
+    yield* downloadSnapshot(access, await live.checkpoint(access, roster))
+  }
+}
+
+class LiveGroup {
+  readonly #deployment: Deployment
+  readonly #group: string
+  readonly #members: ReadonlyArray<string>
+  readonly #without: ReadonlyArray<string>
+  /** The replicas that answered the last inspection. */
+  #offers: ReadonlyMap<string, Offer> = new Map()
+
+  constructor(deployment: Deployment, { group, rosters }: GroupDescriptor, without: ReadonlyArray<string>) {
+    const members = rosters.flatMap(({ voters, standbys, previous = [] }) => [
+      ...voters,
+      ...standbys,
+      ...previous,
+    ])
+    this.#deployment = deployment
+    this.#group = group
+    this.#members = [...new Set(members)].filter((name) => !without.includes(name))
+    this.#without = without
+  }
+
+  /** Finds the running replicas, and returns what they host. Throws a `Failure` if they cannot be backed up. */
+  async inspect(): Promise<Pick<Offer, "mode" | "shapes">> {
+    const { connection, classes } = this.#deployment
+    await this.#findRunning()
+    const silent = this.#members.filter((name) => !this.#offers.has(name))
+    const reports =
+      silent.length === 0 ? [] : (await requestReplicaReports(connection, this.#group, silent, 1000)).replicas
+    const others = reports.map(({ replica }) => replica).filter((name) => silent.includes(name))
+    if (others.length > 0) await this.#findRunning() // they may have started just now
+    const old = others.filter((name) => !this.#offers.has(name))
+    if (old.length > 0)
+      throw new Failure(
+        "refused",
+        `${old.join(", ")} of group ${this.#group} must be upgraded: that release of Lockstep makes no backups. Nothing was written.`,
+        "lockstep upgrade",
+      )
+    const described = commonDescriptionOf(this.#offers.values())
+    if (described === undefined) throw new SnapshotFailed("no replica responds")
+    if (described.mode !== classes.mode.kind)
+      throw new SnapshotFailed(
+        `its replicas run the mode ${described.mode}, but the classes here use ${classes.mode.kind}`,
+      )
+    return described
+  }
+
+  /** Returns checkpoints that together hold every acknowledged write of the partition. */
+  async checkpoint(access: PartitionAccess, roster: Roster): Promise<ReadonlyArray<HeldCheckpoint>> {
+    const { decides } = access.mode.traits
+    if (decides === "votes") {
+      const held = await certifyCheckpoint(access, this.#deployment.timeoutMs)
+      return held.filter(({ replica }) => this.#offers.has(replica))
+    }
+    const deadlineMs = performance.now() + Math.min(SETTLE_TIMEOUT_MS, this.#deployment.timeoutMs)
+    for (; ; await this.#findRunning()) {
+      const found = await (decides === "primary" ? this.#fromPrimary(access) : this.#fromAll(access, roster))
+      if (!(found instanceof Error)) return found
+      if (performance.now() >= deadlineMs) throw found
+      await sleep(200)
+    }
+  }
+
+  async #findRunning(): Promise<void> {
+    const asked = { group: this.#group, replicas: this.#members, timeoutMs: ANSWER_TIMEOUT_MS }
+    const offers = await requestOffers(this.#deployment.connection, { _tag: "Inspect" }, asked)
+    this.#offers = new Map([...offers].filter(([, { isRunning }]) => isRunning))
+  }
+
+  #requestCheckpoints(
+    { connection, log }: PartitionAccess,
+    enough = Infinity,
+  ): Promise<ReadonlyMap<string, Offer>> {
+    return requestOffers(
+      connection,
+      { _tag: "Checkpoint", partition: log.partition },
+      {
+        group: this.#group,
+        replicas: [...this.#offers.keys()],
+        timeoutMs: this.#deployment.timeoutMs,
+        isEnough: (offers) => completeOf(offers).size >= enough,
+      },
+    )
+  }
+
+  async #fromPrimary(access: PartitionAccess): Promise<ReadonlyArray<HeldCheckpoint> | Error> {
+    const offers = completeOf(await this.#requestCheckpoints(access, 1))
+    if (offers.size === 0)
+      return new SnapshotFailed(`partition ${access.log.partition} has no primary with a data directory`)
+    return heldOf(offers).slice(0, 1)
+  }
+
+  async #fromAll(
+    access: PartitionAccess,
+    { voters, epoch }: Roster,
+  ): Promise<ReadonlyArray<HeldCheckpoint> | Error> {
+    // An actor that moves between two replicas could be in neither's checkpoint.
+    const moving = [...this.#offers].filter(([, { foreign = 0 }]) => foreign > 0).map(([name]) => name)
+    if (moving.length > 0 && this.#without.length === 0)
+      return new Failure(
+        "refused",
+        `${moving.join(", ")} of group ${this.#group} must still pass actors to their owners. Nothing was written.`,
+        "start the replicas that are down, or leave them out with --without",
+      )
+    const answers = await this.#requestCheckpoints(access)
+    const offers = completeOf(answers)
+    const missing = voters.filter((name) => !offers.has(name))
+    const unexcused = missing.filter((name) => !this.#without.includes(name))
+    // Each acknowledged write is on at least `holders` replicas.
+    if (missing.length >= access.mode.holders) {
+      const risk = `Writes that only ${missing.join(", ")} acknowledged`
+      const why = unexcused.map((name) => `${name} ${answers.get(name)?.obstacle ?? "does not respond"}`)
+      if (unexcused.length > 0 || offers.size === 0)
+        return new Failure(
+          "refused",
+          `in group ${this.#group}, ${why.join(" and ") || "no replica is left"}. ${risk} would be missing from the backup. Nothing was written.`,
+          `bring the replicas back, or accept that with ${withoutFlagsOf(missing)}`,
+        )
+      printStderr(`Warning: ${risk} are missing from ${this.#group}/${access.log.partition}.`)
+    }
+    if ((await readRosterFromStreamMetadata(access.connection, access.log)).epoch !== epoch)
+      throw new SnapshotFailed("its membership changed during the backup")
+    return heldOf(offers)
+  }
+}
+
+function completeOf(offers: ReadonlyMap<string, Offer>): ReadonlyMap<string, Offer> {
+  return new Map([...offers].filter(([, { obstacle, isRunning }]) => isRunning && obstacle === undefined))
+}
+
+function heldOf(offers: ReadonlyMap<string, Offer>): ReadonlyArray<HeldCheckpoint> {
+  return [...offers].flatMap(([replica, { checkpoints = [] }]) =>
+    checkpoints.slice(-1).map((one) => ({ replica, ...one })),
+  )
+}

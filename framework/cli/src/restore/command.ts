@@ -1,0 +1,48 @@
+import { Option } from "effect"
+import { Argument, Command, Flag } from "effect/cli"
+import { dryRunFlag, timeoutFlag } from "../apply/flags.ts"
+import { manifestFlag, toCommandHandler } from "../subcommand.ts"
+
+function switchFlag(name: string, description: string): Flag.Flag<boolean> {
+  return Flag.Boolean(name).pipe(Flag.withDescription(description), Flag.withDefault(false))
+}
+
+export const restoreCommand = Command.make(
+  "restore",
+  {
+    file: Argument.String("file").pipe(
+      Argument.withDescription("Path of an archive that lockstep backup has written"),
+      Argument.optional,
+    ),
+    manifest: manifestFlag,
+    groups: Flag.String("group").pipe(
+      Flag.withDescription("Restore only this group (repeatable; default: all groups)"),
+      Flag.atLeast(0),
+    ),
+    otherKeys: switchFlag("other-keys", "Restore an archive of a deployment that had another authority key"),
+    fromReplicas: switchFlag(
+      "from-replicas",
+      "Rebuild lost logs from the replicas' disks instead of an archive",
+    ),
+    acceptLoss: switchFlag(
+      "accept-loss",
+      "With --from-replicas: go ahead although acknowledged calls may be lost",
+    ),
+    without: Flag.String("without").pipe(
+      Flag.withDescription(
+        "With --from-replicas: do not wait for this replica, and do not use its data (repeatable)",
+      ),
+      Flag.atLeast(0),
+    ),
+    timeout: timeoutFlag,
+    dryRun: dryRunFlag,
+  },
+  toCommandHandler(async ({ file, timeout, ...flags }) => {
+    const { restore } = await import("./restore.ts")
+    await restore({ ...flags, file: Option.getOrUndefined(file), timeoutMs: 1000 * timeout })
+  }),
+).pipe(
+  Command.withDescription(
+    "Recreate groups that the servers have lost, from an archive or from the replicas' disks.",
+  ),
+)

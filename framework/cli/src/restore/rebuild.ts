@@ -1,0 +1,167 @@
+import { GroupName, Partition } from "@lockstep/core"
+import {
+  type Connection,
+  originFromMetadata,
+  readSeedStart,
+  readStreamInfo,
+  streamName,
+} from "@lockstep/nats"
+import { downloadSnapshot, requestOffers } from "@lockstep/runtime"
+import { isGroupRecorded } from "../apply/missing-group.ts"
+import type { ArchiveRecord } from "../backup/archive.ts"
+import { commonDescriptionOf, selectNames, withoutFlagsOf } from "../backup/selection.ts"
+import { Failure } from "../failure.ts"
+import { groupNamesOf, type Manifest, manifestOfGroup } from "../manifest/manifest.ts"
+import type { Project } from "../manifest/project.ts"
+import { print } from "../subcommand.ts"
+import { chooseRemains, type Remains } from "./remains.ts"
+import { inspectSurvivors, retireSurvivors, runningOf } from "./survivors.ts"
+import { RestoreTarget } from "./target.ts"
+
+interface RebuildOptions {
+  readonly groups: ReadonlyArray<string>
+  readonly without: ReadonlyArray<string>
+  readonly acceptLoss: boolean
+  readonly dryRun: boolean
+  readonly timeoutMs: number
+}
+
+interface RebuiltGroup {
+  readonly target: RestoreTarget
+  readonly partitions: ReadonlyArray<Remains>
+}
+
+const SOURCE = "replicas"
+/** Long enough for a replica that a supervisor is restarting. */
+const ANSWER_TIMEOUT_MS = 6000
+
+/**
+ * Plans `lockstep restore --from-replicas`, and prints what each partition keeps and loses. Throws a `Failure`
+ * if something may be lost and the operator has not accepted that.
+ */
+export async function planRebuild(
+  connection: Connection,
+  project: Project,
+  options: RebuildOptions,
+): Promise<{
+  readonly targets: ReadonlyArray<RestoreTarget>
+  readonly records: () => AsyncIterable<ArchiveRecord>
+}> {
+  const names = selectNames("--group", options.groups, groupNamesOf(project.manifest))
+  const groups = (
+    await Promise.all(names.map((name) => planGroup(connection, project, name, options)))
+  ).flat()
+  if (groups.length === 0)
+    throw new Failure(
+      "refused",
+      "no replica holds data of a group that the servers lack. Nothing was changed.",
+      "if a log is lost, start the replicas on their disks, then run the same command again",
+    )
+  for (const { target, partitions } of groups)
+    for (const [index, { summary }] of partitions.entries()) print(`${target.name}/${index}: ${summary}`)
+  const mayLose = groups.some(({ partitions }) => partitions.some((remains) => remains.mayLose))
+  if (mayLose && !options.acceptLoss && !options.dryRun)
+    throw new Failure(
+      "refused",
+      "a rebuild may lose acknowledged calls, as listed above. No group was created.",
+      "to go ahead, run the same command with --accept-loss",
+    )
+  async function* records(): AsyncGenerator<ArchiveRecord> {
+    for (const { target, partitions } of groups) {
+      yield target.saved
+      for (const [index, { held }] of partitions.entries()) {
+        const log = { group: target.name, partition: Partition(index) }
+        yield* downloadSnapshot({ connection, log, mode: target.group.classes.mode }, held)
+      }
+    }
+  }
+  return { targets: groups.map(({ target }) => target), records }
+}
+
+/** Returns nothing for a group that is not lost, or that has never existed. */
+async function planGroup(
+  connection: Connection,
+  project: Project,
+  name: string,
+  options: RebuildOptions,
+): Promise<ReadonlyArray<RebuiltGroup>> {
+  const all = manifestOfGroup(project.manifest, name)
+  const manifest = { ...all, replicas: all.replicas.filter((one) => !options.without.includes(one.name)) }
+  const state = await stateOf(connection, manifest)
+  if (state === "intact") return []
+  const survivors = await inspectSurvivors(connection, manifest, ANSWER_TIMEOUT_MS)
+  const described = commonDescriptionOf([...survivors.values()].filter(({ partitions }) => partitions > 0))
+  if (described === undefined) {
+    if (!isGroupRecorded(manifest) && options.groups.length === 0) return []
+    const message = `no replica that responds holds data of group ${name}. Nothing was changed.`
+    throw new Failure(
+      "refused",
+      message,
+      "start the replicas on their disks, or select other groups with --group",
+    )
+  }
+  const authority = connection.key?.issued?.authority
+  const time = "the replicas' last state"
+  const saved = {
+    _tag: "Group",
+    group: name,
+    time,
+    authority,
+    checkpointEveryBatches: undefined,
+    ...described,
+  } as const
+  const target = await RestoreTarget.check(connection, project, { saved, source: SOURCE })
+  const every = (summary: string): ReadonlyArray<RebuiltGroup> => [
+    {
+      target,
+      partitions: Array.from({ length: saved.partitions }, () => ({ held: [], summary, mayLose: false })),
+    },
+  ]
+  if (state === "rebuilt") return every("has been rebuilt already.")
+  const running = runningOf(survivors)
+  if (options.dryRun && running.length > 0)
+    return every(
+      `still runs on ${running.join(", ")}. A rebuild first stops it there, and then says what is lost.`,
+    )
+  checkNoneSilent(manifest, survivors)
+  await retireSurvivors(connection, manifest, survivors, options.timeoutMs)
+  const partitions: Array<Remains> = []
+  for (let partition = 0; partition < saved.partitions; partition++) {
+    const asked = { group: name, replicas: [...survivors.keys()], timeoutMs: options.timeoutMs }
+    const offers = await requestOffers(connection, { _tag: "Checkpoint", partition }, asked)
+    checkNoneSilent(manifest, offers)
+    const access = {
+      connection,
+      log: { group: target.name, partition: Partition(partition) },
+      mode: target.group.classes.mode,
+    }
+    partitions.push(await chooseRemains(access, { offers, voters: all.replicas.map((one) => one.name) }))
+  }
+  return [{ target, partitions }]
+}
+
+/** `"rebuilt"` means that all logs exist, but the rebuild that created them may have been interrupted. */
+async function stateOf(
+  connection: Connection,
+  { group, partitions }: Manifest,
+): Promise<"intact" | "lost" | "rebuilt"> {
+  const name = GroupName(group)
+  const logs = await Promise.all(
+    Array.from({ length: partitions }, (_, index) =>
+      readStreamInfo(connection, streamName(name, Partition(index))),
+    ),
+  )
+  if (logs.includes(undefined)) return "lost"
+  const isOurs = originFromMetadata(logs[0]?.config.metadata)?.source === SOURCE
+  return isOurs && (await readSeedStart(connection, name)) !== undefined ? "rebuilt" : "intact"
+}
+
+function checkNoneSilent({ group, replicas }: Manifest, offers: ReadonlyMap<string, unknown>): void {
+  const silent = replicas.map(({ name }) => name).filter((name) => !offers.has(name))
+  if (silent.length === 0) return
+  throw new Failure(
+    "refused",
+    `${silent.join(", ")} of group ${group} did not respond, and may hold the newest data. No group was created.`,
+    `start the replicas with this release of Lockstep, or go on with ${withoutFlagsOf(silent)}`,
+  )
+}

@@ -1,0 +1,170 @@
+import { type Connection, listGroups, openConnection } from "@lockstep/nats"
+import { SnapshotFailed } from "@lockstep/runtime"
+import { Deployment, retryWhileUnavailable } from "../apply/deployment.ts"
+import { type ArchiveRecord, type ArchiveSummary, readArchive, verifyArchive } from "../backup/archive.ts"
+import { formatSize, Progress, withProgress } from "../backup/progress.ts"
+import { checkNames, selectNames } from "../backup/selection.ts"
+import { errorMessageOf, Failure } from "../failure.ts"
+import { operatorConnectionOptionsOf } from "../keys/operator.ts"
+import type { Project } from "../manifest/project.ts"
+import { print, printStderr } from "../subcommand.ts"
+import { planRebuild } from "./rebuild.ts"
+import { inspectSurvivors, retireSurvivors } from "./survivors.ts"
+import { RestoreTarget } from "./target.ts"
+
+export interface RestoreOptions {
+  readonly manifest: string
+  readonly file: string | undefined
+  readonly groups: ReadonlyArray<string>
+  readonly otherKeys: boolean
+  readonly fromReplicas: boolean
+  readonly acceptLoss: boolean
+  readonly without: ReadonlyArray<string>
+  readonly timeoutMs: number
+  readonly dryRun: boolean
+}
+
+/** The groups to create, and their state. */
+interface RestorePlan {
+  readonly targets: ReadonlyArray<RestoreTarget>
+  /** Must throw at its end if it has yielded damaged data. */
+  readonly records: () => AsyncIterable<ArchiveRecord>
+}
+
+const CONNECT_TIMEOUT_MS = 10_000
+
+/** Runs `lockstep restore`. All checks run before the first change. */
+export async function restore(options: RestoreOptions): Promise<void> {
+  checkFlags(options)
+  const { file, timeoutMs } = options
+  const project = await Deployment.readProject(options.manifest)
+  checkNames(
+    "--without",
+    options.without,
+    project.manifest.replicas.map(({ name }) => name),
+  )
+  const archive = file === undefined ? undefined : { file, ...(await verify(file)) }
+  const operator = { ...operatorConnectionOptionsOf(project.manifest), name: "lockstep-restore" }
+  // The servers may have been started just now.
+  await using connection = await retryWhileUnavailable(Math.min(timeoutMs, CONNECT_TIMEOUT_MS), () =>
+    openConnection(operator),
+  )
+  await retryWhileUnavailable(timeoutMs, () => listGroups(connection))
+  const plan = await (archive === undefined
+    ? planRebuild(connection, project, options)
+    : planFromArchive(connection, project, { ...options, archive }))
+  if (options.dryRun) {
+    for (const { name, saved } of plan.targets) print(`restore group ${name} as of ${saved.time}`)
+    return printStderr("Dry run: nothing was changed.")
+  }
+  try {
+    await carryOut(connection, plan, timeoutMs)
+  } catch (cause) {
+    const advice =
+      cause instanceof SnapshotFailed ? "check the replicas" : "check the servers and their free space"
+    const message = `the restore is not finished: ${errorMessageOf(cause).replace(" Nothing was changed.", "")}`
+    throw new Failure("unfinished", message, `${advice}, then run the same command again`)
+  }
+  printStderr("Start the replicas if they are stopped, then run lockstep apply. Callers must connect again.")
+}
+
+function checkFlags({ file, fromReplicas, acceptLoss, without }: RestoreOptions): void {
+  const next = "run lockstep restore FILE, or lockstep restore --from-replicas"
+  if (fromReplicas === (file !== undefined))
+    throw new Failure("usage", "a restore needs either an archive or --from-replicas.", next)
+  if (!fromReplicas && (acceptLoss || without.length > 0))
+    throw new Failure("usage", "--accept-loss and --without apply only to --from-replicas.", next)
+}
+
+async function verify(file: string): Promise<ArchiveSummary> {
+  const progress = new Progress(`Verified ${file}`)
+  const summary = await verifyArchive(file, (bytes) => progress.add(bytes))
+  const groups = summary.groups.map(({ group }) => group).join(", ")
+  printStderr(`${file} is intact: ${groups}; ${formatSize(summary.bytes)}; digest ${summary.digest}`)
+  return summary
+}
+
+async function planFromArchive(
+  connection: Connection,
+  project: Project,
+  options: RestoreOptions & { readonly archive: ArchiveSummary & { readonly file: string } },
+): Promise<RestorePlan> {
+  const { file, digest: source, groups } = options.archive
+  const names = selectNames(
+    "--group",
+    options.groups,
+    groups.map(({ group }) => group),
+  )
+  const targets: Array<RestoreTarget> = []
+  for (const saved of groups.filter(({ group }) => names.includes(group))) {
+    const isForeign = saved.authority !== undefined && saved.authority !== connection.key?.issued?.authority
+    if (isForeign && !options.otherKeys)
+      throw new Failure(
+        "refused",
+        `${file} comes from a deployment with other keys. Nothing was changed.`,
+        "check that this is the right archive. If you have replaced the keys, or want a copy here, add --other-keys",
+      )
+    targets.push(await RestoreTarget.check(connection, project, { saved, source }))
+  }
+  const open = targets.filter(({ isInUse }) => !isInUse)
+  if (open.length === 0)
+    throw new Failure(
+      "refused",
+      `${names.join(", ")} already exists on the servers, restored from this archive earlier. Nothing was changed.`,
+      'to go back once more, first delete the group (docs/operating/backup.md, "Delete a group")',
+    )
+  async function* records(): AsyncGenerator<ArchiveRecord> {
+    if ((yield* readArchive(file)).digest !== source)
+      throw new Error(`${file} was replaced during the restore`)
+  }
+  return { targets: open, records }
+}
+
+/** Stores all seeds before it creates a log, so that no replica starts from a source that turns out damaged. */
+async function carryOut(
+  connection: Connection,
+  { targets, records }: RestorePlan,
+  timeoutMs: number,
+): Promise<void> {
+  for (const target of targets) await target.prepare()
+  let [target, writer]: [RestoreTarget | undefined, ReturnType<RestoreTarget["seedWriterOf"]>] = [
+    undefined,
+    undefined,
+  ]
+  for await (const record of withProgress("Stored", onlyOf(targets, records()))) {
+    if (record._tag !== "Bucket") await writer?.end()
+    if (record._tag === "Group")
+      [target, writer] = [targets.find(({ name }) => name === record.group), undefined]
+    else {
+      if (record._tag === "Partition") writer = target?.seedWriterOf(record.partition)
+      await writer?.add(record)
+    }
+  }
+  await writer?.end()
+  await Promise.all(
+    targets.map(async ({ group: { manifest }, isNew }) => {
+      if (isNew)
+        await retireSurvivors(
+          connection,
+          manifest,
+          await inspectSurvivors(connection, manifest, 1000),
+          timeoutMs,
+        )
+    }),
+  )
+  for (const one of targets) {
+    await one.create()
+    print(`restore group ${one.name} as of ${one.saved.time}`)
+  }
+}
+
+async function* onlyOf(
+  targets: ReadonlyArray<RestoreTarget>,
+  records: AsyncIterable<ArchiveRecord>,
+): AsyncGenerator<ArchiveRecord> {
+  let isWanted = false
+  for await (const record of records) {
+    if (record._tag === "Group") isWanted = targets.some(({ name }) => name === record.group)
+    if (isWanted) yield record
+  }
+}

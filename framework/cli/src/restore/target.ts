@@ -1,0 +1,177 @@
+import { defineActor, WrongBuild } from "@lockstep/actor"
+import { GroupName, OPERATOR_SOURCE, Partition } from "@lockstep/core"
+import {
+  append,
+  type Connection,
+  createSeedStream,
+  type LogOrigin,
+  originFromMetadata,
+  purgeSeeds,
+  readSeedStart,
+  readStreamInfo,
+  streamName,
+} from "@lockstep/nats"
+import { encodeCheckpointRequest } from "@lockstep/replication"
+import { checkClassShapes, possibleGroupsOf, SeedWriter } from "@lockstep/runtime"
+import { createLogs } from "../apply/logs.ts"
+import type { ArchivedGroup } from "../backup/archive.ts"
+import { Failure } from "../failure.ts"
+import { describeClasses, findFaultToleranceGaps } from "../manifest/classes.ts"
+import { manifestOfGroup } from "../manifest/manifest.ts"
+import type { Project, ProjectGroup } from "../manifest/project.ts"
+import { throwIfManifestErrors } from "../manifest/read.ts"
+
+/** One group that a restore creates. An interrupted restore may have left some of its logs. */
+export class RestoreTarget {
+  readonly saved: ArchivedGroup
+  readonly group: ProjectGroup
+  readonly #connection: Connection
+  readonly #source: string
+  /** The origin of each partition that has its log or its seed. */
+  readonly #origins: Array<LogOrigin | undefined>
+  /** True if an earlier restore from the same source has finished, and the replicas have taken it up. */
+  readonly isInUse: boolean
+  /** True if a log of the group has yet to be created. */
+  readonly isNew: boolean
+
+  /**
+   * Checks that the project can host the saved group, and that the servers hold no other data of that group.
+   * Changes nothing. Throws a `Failure`.
+   */
+  static async check(
+    connection: Connection,
+    project: Project,
+    from: { readonly saved: ArchivedGroup; readonly source: string },
+  ): Promise<RestoreTarget> {
+    const { saved, source } = from
+    const [group, name] = [matchProject(project, saved), GroupName(saved.group)]
+    const logs = await Promise.all(
+      Array.from({ length: saved.partitions }, (_, index) =>
+        readStreamInfo(connection, streamName(name, Partition(index))),
+      ),
+    )
+    const origins = logs.map((log) => originFromMetadata(log?.config.metadata))
+    const isReleased =
+      origins.some((origin) => origin?.seed) && (await readSeedStart(connection, name)) === undefined
+    const isOurs = logs.every((log, index) => log === undefined || origins[index]?.source === source)
+    if (!isOurs || (isReleased && logs.includes(undefined)))
+      throw refusal(
+        logs.includes(undefined)
+          ? `the servers still hold some of the logs of group ${name}.`
+          : `group ${name} already exists on the servers.`,
+        'restore onto servers without this group (docs/operating/backup.md, "Delete a group"), or select other groups with --group',
+      )
+    return new RestoreTarget(connection, { saved, source, group, origins, isInUse: isReleased })
+  }
+
+  private constructor(
+    connection: Connection,
+    parts: Pick<RestoreTarget, "saved" | "group" | "isInUse"> & {
+      readonly source: string
+      readonly origins: Array<LogOrigin | undefined>
+    },
+  ) {
+    this.#connection = connection
+    this.saved = parts.saved
+    this.group = parts.group
+    this.isInUse = parts.isInUse
+    this.isNew = parts.origins.includes(undefined)
+    this.#source = parts.source
+    this.#origins = parts.origins
+  }
+
+  get name(): GroupName {
+    return GroupName(this.saved.group)
+  }
+
+  /** Creates the seed stream, and removes the seeds of an earlier attempt unless a log refers to them. */
+  async prepare(): Promise<void> {
+    await createSeedStream(this.#connection, this.name, this.group.manifest.log.copies)
+    if (this.#origins.every((origin) => origin === undefined)) await purgeSeeds(this.#connection, this.name)
+  }
+
+  /** Returns a writer for the partition's seed, or undefined if the partition has its log already. */
+  seedWriterOf(partition: number): (Pick<SeedWriter, "add"> & { end(): Promise<void> }) | undefined {
+    if (this.#origins[partition] !== undefined) return undefined
+    const writer = new SeedWriter(this.#connection, this.name, this.group.classes.mode)
+    return {
+      add: (record) => writer.add(record),
+      end: async () => void (this.#origins[partition] = { source: this.#source, ...(await writer.end()) }),
+    }
+  }
+
+  /** Creates the logs. From then on, replicas install the seeds. */
+  async create(): Promise<void> {
+    const { authority, checkpointEveryBatches } = this.saved
+    const origins = this.#origins.map((origin, index) => {
+      if (origin === undefined) throw new Error(`partition ${index} of group ${this.name} has no saved state`)
+      return origin
+    })
+    const signed = authority !== undefined
+    await createLogs(this.#connection, this.group, { origins, signed, checkpointEveryBatches })
+    // Replicas start after a log's first entry. A state machine certifies its state at the second.
+    const entries = this.group.classes.mode.traits.decides === "votes" ? 2 : 1
+    for (const [index, { firstSeq }] of origins.entries())
+      for (let left = firstSeq === undefined ? 0 : entries; left > 0; left--) await this.#appendRequest(index)
+  }
+
+  async #appendRequest(partition: number): Promise<void> {
+    const log = { group: this.name, partition: Partition(partition), writer: OPERATOR_SOURCE } as const
+    for (let left = APPEND_ATTEMPTS_MAX; ; left--) {
+      const result = await append(this.#connection, log, encodeCheckpointRequest())
+      if (result._tag === "Appended") return
+      if (left === 1) throw new Error(result.detail)
+      await new Promise((resolve) => setTimeout(resolve, 200))
+    }
+  }
+}
+
+const APPEND_ATTEMPTS_MAX = 10
+
+/** Finds the saved group's settings and classes in the project. Throws a `Failure` if they do not fit. */
+function matchProject(project: Project, { group, mode, shapes, partitions }: ArchivedGroup): ProjectGroup {
+  const possible = possibleGroupsOf(project.actors, project.manifest.group)
+  const candidates = possible.get(group)
+  if (candidates === undefined)
+    throw refusal(
+      `the saved group ${group} is not a group of this project.`,
+      "use the manifest and the classes of the project that the group belongs to, or select other groups with --group",
+    )
+  const actors = shapes.map(({ type }) => {
+    const found = candidates.find(
+      (one) => defineActor(one).type === type && defineActor(one).mode.kind === mode,
+    )
+    if (found !== undefined) return found
+    throw refusal(
+      `group ${group} was saved with the ${mode} class ${type}, which this project does not have in that group.`,
+      "restore with the code that the group ran, and upgrade afterwards",
+    )
+  })
+  checkReadable(group, actors, shapes)
+  const matched = { manifest: manifestOfGroup(project.manifest, group), classes: describeClasses(actors) }
+  if (matched.manifest.partitions !== partitions)
+    throw refusal(
+      `${matched.manifest.placeOf("partitions")}: group ${group} was saved with ${partitions} partitions, but the manifest gives it ${matched.manifest.partitions}.`,
+      `set partitions: ${partitions} in the manifest`,
+    )
+  throwIfManifestErrors(findFaultToleranceGaps(matched.manifest, matched.classes))
+  return matched
+}
+
+function checkReadable(group: string, actors: Project["actors"], shapes: ArchivedGroup["shapes"]): void {
+  const definitions = actors.map(defineActor)
+  const next = "restore with the code that the group ran, and upgrade afterwards"
+  const older = definitions.find(({ version }, index) => version < (shapes[index]?.version ?? 0))
+  if (older !== undefined)
+    throw refusal(`group ${group} was saved with a later version of class ${older.type}.`, next)
+  try {
+    checkClassShapes(definitions, shapes)
+  } catch (cause) {
+    if (!(cause instanceof WrongBuild)) throw cause
+    throw refusal(`this project's classes would misread the actors of group ${group}: ${cause.message}`, next)
+  }
+}
+
+function refusal(message: string, next: string): Failure {
+  return new Failure("refused", `${message} Nothing was changed.`, next)
+}

@@ -1,0 +1,153 @@
+import { randomUUID } from "node:crypto"
+import { type GroupName, Malformed } from "@lockstep/core"
+import type { StreamConfig } from "@nats-io/jetstream"
+import { headers } from "@nats-io/transport-node"
+import { type Connection, LogUnavailable } from "../connection/connection.ts"
+import { LogConsumerPool } from "../log/consumer.ts"
+import { parseDelivery } from "../log/delivery.ts"
+import { addStream, callJetStreamWithRetries, readStreamInfo } from "../log/stream.ts"
+
+// A restored group's first state, its seed, reaches the replicas through a separate stream. Only the operator
+// may write to that stream, and the logs' metadata holds the seed's digest.
+
+/** How a log began that replaces a lost one. Stored in the log's metadata. */
+export interface LogOrigin {
+  /** Identifies the source: the digest of an archive, `"replicas"` or `"nothing"`. */
+  readonly source: string
+  /** Undefined if the log began with no state. */
+  readonly seed?: SeedLocation
+  /** The position of the log's first entry, if it is not 1. */
+  readonly firstSeq?: number
+}
+
+/** The messages of the seed stream that hold one partition's seed, and the SHA-256 of their bytes. */
+export interface SeedLocation {
+  readonly first: number
+  readonly last: number
+  readonly digest: string
+}
+
+const ORIGIN_KEY = "lockstep.origin"
+const SEED_TIMEOUT_MS = 10_000
+const MESSAGE_BYTES_MAX = 512 * 1024
+const HEADERS_BYTES_MAX = 256
+
+export function seedStreamName(group: GroupName): string {
+  return `SEED_${group}`
+}
+
+/** Has the form of a checkpoint transfer from the operator, which every release's permissions allow. */
+function seedSubject(group: GroupName): string {
+  return `transfer.${group}.seed.gate.gate`
+}
+
+export function originMetadataOf(origin: LogOrigin | undefined): Readonly<Record<string, string>> {
+  return origin === undefined ? {} : { [ORIGIN_KEY]: JSON.stringify(origin) }
+}
+
+/** Returns undefined for a log that replaces none. Throws Malformed. */
+export function originFromMetadata(metadata: Readonly<Record<string, string>> = {}): LogOrigin | undefined {
+  const text = metadata[ORIGIN_KEY]
+  try {
+    return text === undefined ? undefined : (JSON.parse(text) as LogOrigin) // written by `originMetadataOf`
+  } catch {
+    throw new Malformed(`the stream metadata ${ORIGIN_KEY} is invalid`)
+  }
+}
+
+/** Creates the group's seed stream unless it exists. Rejects with LogUnavailable. */
+export function createSeedStream(connection: Connection, group: GroupName, copies: number): Promise<void> {
+  const config = { subjects: [seedSubject(group)], storage: "file", num_replicas: copies, deny_delete: true }
+  return addStream(connection, { ...(config as Partial<StreamConfig>), name: seedStreamName(group) }) // the string matches the library's enum
+}
+
+/** Returns the position of the first stored seed message, or undefined if none is stored. */
+export async function readSeedStart(connection: Connection, group: GroupName): Promise<number | undefined> {
+  const info = await readStreamInfo(connection, seedStreamName(group))
+  return info === undefined || info.state.messages === 0 ? undefined : info.state.first_seq
+}
+
+/** Removes the group's seeds. The empty stream remains. Rejects with LogUnavailable. */
+export function purgeSeeds(connection: Connection, group: GroupName): Promise<void> {
+  const stream = seedStreamName(group)
+  return callJetStreamWithRetries(connection, `could not empty stream ${stream}`, async (streams) => {
+    await streams.purge(stream)
+  })
+}
+
+/** Stores bytes in the seed stream, and returns the position of each message. Rejects with LogUnavailable. */
+export async function appendToSeed(
+  connection: Connection,
+  group: GroupName,
+  bytes: Uint8Array,
+): Promise<ReadonlyArray<number>> {
+  const size = Math.min(MESSAGE_BYTES_MAX, connection.payloadBytesMax - HEADERS_BYTES_MAX)
+  const positions: Array<number> = []
+  for (let at = 0; at < bytes.length; at += size) {
+    const options = { headers: headers(), timeout: SEED_TIMEOUT_MS / 2 }
+    options.headers.set("Nats-Msg-Id", randomUUID()) // a retry stores nothing twice
+    const store = async (): Promise<number> => {
+      const reply = await connection.nats.request(seedSubject(group), bytes.subarray(at, at + size), options)
+      const { seq, error } = reply.json<{ seq: number; error?: { description?: string } }>()
+      if (error !== undefined) throw new Error(error.description)
+      return seq
+    }
+    const failure = `could not write to stream ${seedStreamName(group)}`
+    positions.push(await callJetStreamWithRetries(connection, failure, store))
+  }
+  return positions
+}
+
+/**
+ * Yields the messages of one seed in order, as fast as the caller takes them. The caller checks the digest.
+ * Rejects with LogUnavailable after ten seconds without progress.
+ */
+export async function* readSeed(
+  connection: Connection,
+  group: GroupName,
+  { first, last }: SeedLocation,
+): AsyncGenerator<Uint8Array> {
+  const stream = seedStreamName(group)
+  for (let [next, deadlineMs] = [first, performance.now() + SEED_TIMEOUT_MS]; next <= last;) {
+    if (performance.now() > deadlineMs)
+      throw new LogUnavailable(
+        connection.nats.getServer(),
+        `could not read message ${next} of stream ${stream}, which holds the restored state`,
+        "Check the NATS server logs.",
+      )
+    for await (const bytes of readUntilInterrupted(connection, stream, next)) {
+      yield bytes
+      deadlineMs = performance.now() + SEED_TIMEOUT_MS
+      if (++next > last) return
+    }
+  }
+}
+
+/** Yields consecutive messages through one consumer. Ends at a gap, or when nothing arrives any more. */
+async function* readUntilInterrupted(
+  connection: Connection,
+  stream: string,
+  from: number,
+): AsyncGenerator<Uint8Array> {
+  const consumers = new LogConsumerPool(connection, stream, [])
+  const failure = `could not read stream ${stream}`
+  const consumer = await callJetStreamWithRetries(connection, failure, () => consumers.take(from))
+  const subscription = connection.nats.subscribe(consumer.inbox)
+  const silence = setTimeout(() => subscription.unsubscribe(), SEED_TIMEOUT_MS / 4)
+  let next = from
+  try {
+    for await (const message of subscription) {
+      const entry = parseDelivery(message)?.entry
+      if (entry === undefined) {
+        message.respond() // flow control
+        continue
+      }
+      if (entry.seq !== next++) return
+      yield entry.payload
+      silence.refresh()
+    }
+  } finally {
+    clearTimeout(silence)
+    consumers.delete(consumer)
+  }
+}

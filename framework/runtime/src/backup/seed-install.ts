@@ -1,0 +1,213 @@
+import { createHash } from "node:crypto"
+import { join } from "node:path"
+import {
+  bucketDigest,
+  type Digest,
+  type Entry,
+  initialRoster,
+  invariant,
+  Malformed,
+  Partition,
+  rootDigestOf,
+  STATE_TREE_BUCKET_COUNT,
+} from "@lockstep/core"
+import {
+  type LogOrigin,
+  LogUnavailable,
+  openLogTail,
+  originFromMetadata,
+  parseLogIdentity,
+  readSeed,
+  readSeedStart,
+  readStreamInfo,
+  type SeedLocation,
+  streamName,
+} from "@lockstep/nats"
+import {
+  type Checkpoint,
+  decodeBucket,
+  InMemoryStaging,
+  LogCursor,
+  type LogCursorPosition,
+  type ReplicationMode,
+  type SeedCheckpoint,
+  type StagedBucket,
+  type StagedCheckpoint,
+} from "@lockstep/replication"
+import { validatedReplicationModeOf } from "../group/hosting.ts"
+import type { ReplicaSetup } from "../host/replica-parts.ts"
+import { hasDiskMarker } from "../storage/disk-marker.ts"
+import { LogExecutionHistory } from "../storage/executed-logs.ts"
+import { hasJournal } from "../storage/journal.ts"
+import { ProbationMarker } from "../storage/probation-marker.ts"
+import { CheckpointStore } from "../storage/store.ts"
+import { decodeFrames } from "./frames.ts"
+import { restoreRulesOf, type SnapshotRecord } from "./snapshot.ts"
+
+type StartingPartition = Pick<
+  ReplicaSetup,
+  "connection" | "group" | "replica" | "definitions" | "options"
+> & {
+  readonly partition: Partition
+}
+
+/** What a partition must know about its seed when it starts. */
+export interface SeedResult {
+  /** The seed, if the replica cannot start from its disk: it has none, or stores only shards. */
+  readonly checkpoint?: Checkpoint
+  /** True if the replica needed the seed, but it is gone. The replica must copy its peers' state. */
+  readonly isMissed?: boolean
+}
+
+const FIRST_ENTRY_TIMEOUT_MS = 30_000
+
+/** Runs {@link installSeed} for each partition of a starting replica. */
+export function installSeeds(
+  replica: Omit<StartingPartition, "partition">,
+): Promise<ReadonlyArray<SeedResult>> {
+  return Promise.all(
+    replica.group.logIds.map((_, index) => installSeed({ ...replica, partition: Partition(index) })),
+  )
+}
+
+/**
+ * Prepares one partition of a replica for a log that an operator has restored. Sets aside the files of the
+ * earlier log, and installs the seed unless the replica already has state of the new log. Does nothing for any
+ * other log. Rejects with LogUnavailable, or with Malformed if the seed is not the one that the log names.
+ */
+async function installSeed(starting: StartingPartition): Promise<SeedResult> {
+  const { connection, group, partition, replica, options } = starting
+  const [actorClass] = options.actors
+  invariant(actorClass !== undefined, "a host must have at least one actor class")
+  const mode = validatedReplicationModeOf(actorClass, group)
+  const place = { group: group.group, partition, replica, logId: group.logIds[partition] ?? "" }
+  const { dataDir } = options
+  // These replicas start while JetStream is unavailable.
+  const isKnown = dataDir !== undefined && (hasDiskMarker(dataDir, place) || hasJournal(dataDir, place))
+  if (isKnown) return {}
+  const info = await readStreamInfo(connection, streamName(group.group, partition))
+  const origin = originFromMetadata(info?.config.metadata)
+  if (origin === undefined || parseLogIdentity(info?.config.metadata).logId !== place.logId) return {}
+  if (dataDir === undefined) return seedInMemory(starting, mode, origin)
+  const history = new LogExecutionHistory(dataDir, place)
+  const store = new CheckpointStore(dataDir, place, mode.storage === "shards" ? "large" : "small")
+  try {
+    if (history.findLostLog([]) !== undefined)
+      new ProbationMarker(join(dataDir, `${group.group}-${partition}-${replica}.trial`)).end()
+    if (mode.uses.includes("log")) history.adopt()
+    if (mode.storage === "shards") return await seedInMemory(starting, mode, origin)
+    if (hasCheckpoint(store)) return {}
+    const seed = await download(starting, mode, origin, (bucket) => store.stage(bucket))
+    if (seed !== undefined) store.install(seed)
+    return { isMissed: seed === undefined && origin.seed !== undefined }
+  } finally {
+    store.close()
+  }
+}
+
+function hasCheckpoint(store: CheckpointStore): boolean {
+  try {
+    return store.load() !== undefined && (store.headers().at(-1)?.seq ?? 0) > 0
+  } catch {
+    return true // `CheckpointPersister` reports and replaces a damaged file
+  }
+}
+
+async function seedInMemory(
+  starting: StartingPartition,
+  mode: ReplicationMode,
+  origin: LogOrigin,
+): Promise<SeedResult> {
+  const stage = new InMemoryStaging()
+  const seed = await download(starting, mode, origin, (bucket) => stage.add(bucket))
+  if (seed === undefined) return { isMissed: origin.seed !== undefined }
+  // An iterator releases the rows once they have been read.
+  return { checkpoint: { header: seed.header, rows: [...stage.take(seed)].values() } }
+}
+
+/** Passes the replica's buckets to `stage`. Returns undefined if the group has outgrown its seed. */
+async function download(
+  starting: StartingPartition,
+  mode: ReplicationMode,
+  { seed: location, firstSeq }: LogOrigin,
+  stage: (bucket: StagedBucket) => void,
+): Promise<StagedCheckpoint | undefined> {
+  const { connection, group, replica, definitions } = starting
+  if (location === undefined) return undefined
+  if (((await readSeedStart(connection, group.group)) ?? Infinity) > location.first) return undefined
+  const log = firstSeq === undefined ? undefined : await readFirstEntry(starting, firstSeq)
+  if (log === "truncated") return undefined
+  const target = { replica, definitions, roster: initialRoster(group.replicas), log }
+  const buckets = new Map<number, Digest>()
+  let seed: SeedCheckpoint | undefined
+  for await (const record of recordsOf(starting, location)) {
+    if (record._tag === "Partition") seed = restoreRulesOf(mode).seed(record.header, target)
+    else {
+      const all = decodeBucket(record.bytes, record.index)
+      const rows = new Map([...all].filter(([id]) => seed?.keeps?.(id) ?? true))
+      if (rows.size === 0) continue
+      const digest = bucketDigest(rows)
+      buckets.set(record.index, digest)
+      stage({ digest, rows })
+    }
+  }
+  invariant(seed !== undefined, "a seed must begin with its header")
+  const empty = bucketDigest(new Map())
+  const root = rootDigestOf(
+    Array.from({ length: STATE_TREE_BUCKET_COUNT }, (_, index) => buckets.get(index) ?? empty),
+  )
+  return { seq: seed.position, header: seed.seal(root), buckets }
+}
+
+/** Yields a seed's records, and then checks the digest. */
+async function* recordsOf(
+  { connection, group }: StartingPartition,
+  location: SeedLocation,
+): AsyncGenerator<SnapshotRecord> {
+  const hash = createHash("sha256")
+  for await (const { value, bytes } of decodeFrames(readSeed(connection, group.group, location))) {
+    hash.update(bytes)
+    yield value as SnapshotRecord // nothing is installed before the digest has been checked
+  }
+  if (hash.digest("hex") !== location.digest)
+    throw new Malformed(
+      `the restored state of group ${group.group} does not match the digest in its log's metadata`,
+    )
+}
+
+/** Returns the cursor at the log's first entry. Every replica reads the same entry, and none executes it. */
+async function readFirstEntry(
+  { connection, group, partition }: StartingPartition,
+  seq: number,
+): Promise<LogCursorPosition | "truncated"> {
+  const { promise, resolve, reject } = Promise.withResolvers<Entry | undefined>()
+  const giveUp = (): void =>
+    reject(
+      new LogUnavailable(
+        connection.nats.getServer(),
+        `the restored log of ${group.group}/${partition} has no entry yet`,
+        "If lockstep restore was interrupted, run it again.",
+      ),
+    )
+  const timer = setTimeout(giveUp, FIRST_ENTRY_TIMEOUT_MS)
+  const tail = openLogTail(
+    connection,
+    { group: group.group, partition, from: () => seq },
+    {
+      onLogInfo: ({ firstSeq }) => void (firstSeq > seq && resolve(undefined)),
+      onUnavailable: () => undefined, // the tail retries
+      onEntries: ([entry]) => resolve(entry),
+    },
+  )
+  try {
+    const entry = await promise
+    if (entry?.seq !== seq) return "truncated"
+    const cursor = new LogCursor({ logId: group.logIds[partition] ?? "" })
+    cursor.restore({ ...cursor.position, seq: seq - 1 })
+    cursor.follow(entry)
+    return cursor.position
+  } finally {
+    clearTimeout(timer)
+    tail.close()
+  }
+}

@@ -1,0 +1,175 @@
+import { existsSync, readdirSync } from "node:fs"
+import { defineActors } from "@lockstep/actor"
+import {
+  bucketDigest,
+  GroupName,
+  initialRoster,
+  invariant,
+  Partition,
+  ReplicaId,
+  STATE_TREE_BUCKET_COUNT,
+} from "@lockstep/core"
+import type { Connection } from "@lockstep/nats"
+import {
+  bucketOfRow,
+  type CheckpointChanges,
+  type CheckpointTransferSource,
+  type ReplicaInput,
+  type ReplicationMode,
+  transferRepliesTo,
+} from "@lockstep/replication"
+import { classShapeOf } from "../group/class-shape.ts"
+import type { HostOptions } from "../host/host-options.ts"
+import { LogExecutionHistory } from "../storage/executed-logs.ts"
+import { readJournal } from "../storage/journal-reader.ts"
+import { CheckpointStore } from "../storage/store.ts"
+import type { ReplicaLocation } from "../telemetry/replica-location.ts"
+import { CheckpointTransfers } from "../transport/transfers.ts"
+import { type Offer, offeredCheckpointOf, type OfferRequest, serveOffers } from "./offers.ts"
+
+type WaitingReplica = Pick<HostOptions, "actors" | "group" | "replica" | "dataDir">
+
+/**
+ * Tells operators which data a replica holds while its group does not exist, and serves that data for a
+ * rebuild. Changes no checkpoint and no journal, because the log may yet come back.
+ */
+export function serveStoredState(connection: Connection, options: WaitingReplica): Disposable {
+  const [group, replica] = [GroupName(options.group ?? "main"), ReplicaId(options.replica)]
+  const definitions = [...defineActors(options.actors).values()]
+  const opened = new Map<number, StoredPartition>()
+  const answer = (request: OfferRequest): Offer => {
+    const partitions = countPartitions(options.dataDir, { group, replica })
+    const mode = definitions[0]?.mode.kind ?? ""
+    const offer = { isRunning: false, partitions, mode, shapes: definitions.map(classShapeOf) }
+    if (request._tag !== "Checkpoint") return offer
+    const { partition } = request
+    if (partition < 0 || partition >= partitions) return { ...offer, obstacle: "has no data" }
+    try {
+      const place = { group, replica, partition: Partition(partition) }
+      if (!opened.has(partition)) opened.set(partition, new StoredPartition(connection, place, options))
+      return { ...offer, ...opened.get(partition)?.offer }
+    } catch (cause) {
+      return { ...offer, obstacle: `cannot read its data (${String(cause)})` }
+    }
+  }
+  const unsubscribe = serveOffers(connection, { group, replica }, answer)
+  return {
+    [Symbol.dispose]() {
+      unsubscribe()
+      for (const partition of opened.values()) partition.close()
+    },
+  }
+}
+
+function countPartitions(
+  dataDir: string | undefined,
+  { group, replica }: Omit<ReplicaLocation, "partition">,
+): number {
+  const names = dataDir !== undefined && existsSync(dataDir) ? readdirSync(dataDir) : []
+  const indexes = names.flatMap((name) => {
+    const index = Number.parseInt(name.slice(group.length + 1), 10)
+    return name.startsWith(`${group}-${index}-${replica}.`) ? index : []
+  })
+  return Math.max(-1, ...indexes) + 1
+}
+
+/** One partition's files, served to operators as checkpoints. */
+class StoredPartition {
+  readonly offer: Pick<Offer, "logId" | "checkpoints" | "executed" | "obstacle">
+  readonly #store: CheckpointStore
+  readonly #transfers: CheckpointTransfers
+
+  constructor(connection: Connection, place: ReplicaLocation, { actors, dataDir = "" }: WaitingReplica) {
+    const definitions = defineActors(actors)
+    const mode = [...definitions.values()][0]?.mode as ReplicationMode // a host rejects any other mode
+    const store = new CheckpointStore(
+      dataDir,
+      { ...place, logId: "" },
+      mode.storage === "shards" ? "large" : "small",
+    )
+    this.#store = store
+    try {
+      const kept = store.headers()
+      const journal = readJournal(dataDir, { ...place, logId: kept.at(-1)?.log })
+      const logId = kept.at(-1)?.log ?? journal.logId ?? ""
+      const restore = kept.slice(-1).map(({ header }) => ({ restore: { header, rows: store.rows() } }))[0]
+      const options = {
+        ...place,
+        logId,
+        definitions,
+        determinism: "guarded",
+        shelf: store,
+        ...restore,
+      } as const
+      const changes = mode.uses.includes("journal")
+        ? checkpointOf(
+            mode.replica({ ...options, roster: initialRoster([place.replica]), journal: journal.records }),
+          )
+        : undefined
+      const source = changes === undefined ? store : withChanges(store, changes)
+      const obstacle = doubtAbout(dataDir, { ...place, logId })
+      this.offer = {
+        logId,
+        checkpoints: (changes === undefined ? kept : [changes]).map(offeredCheckpointOf),
+        executed: new LogExecutionHistory(dataDir, { ...place, logId }).protocolOptions().before?.seq ?? 0,
+        ...(obstacle !== undefined && { obstacle }),
+      }
+      const reader = {
+        read: (_: string, request: Parameters<typeof transferRepliesTo>[1]) =>
+          transferRepliesTo(source, request),
+      }
+      this.#transfers = new CheckpointTransfers(connection, place, reader, () => undefined)
+    } catch (cause) {
+      store.close()
+      throw cause
+    }
+  }
+
+  close(): void {
+    this.#transfers.close()
+    this.#store.close()
+  }
+}
+
+/** Returns the checkpoint of everything in the protocol's journal, or undefined if the stored one covers it. */
+function checkpointOf(protocol: ReturnType<ReplicationMode["replica"]>): CheckpointChanges | undefined {
+  for (let input: ReplicaInput = { _tag: "Checkpoint", reason: "log-lost" }; ; input = { _tag: "Continue" }) {
+    const outputs = protocol.step(input)
+    for (const output of outputs) {
+      invariant(output._tag !== "Rejoin" && output._tag !== "Halt", "the stored state is damaged")
+      if (output._tag === "Persist") return output.changes
+    }
+    if (!outputs.some(({ _tag }) => _tag === "Continue")) return undefined
+  }
+}
+
+/** Presents `changes` as a checkpoint on top of the store's newest one. */
+function withChanges(store: CheckpointStore, changes: CheckpointChanges): CheckpointTransferSource {
+  const base = store.headers().at(-1)?.seq ?? 0
+  const before = store.manifest(base)?.buckets
+  const empty = bucketDigest(new Map())
+  const buckets = Array.from(
+    { length: STATE_TREE_BUCKET_COUNT },
+    (_, index) => changes.buckets.get(index) ?? before?.[index] ?? empty,
+  )
+  const changed = Map.groupBy(changes.rows, ([id]) => bucketOfRow(id))
+  return {
+    manifest: (seq) => (seq === changes.seq ? { header: changes.header, buckets } : undefined),
+    bucket(_, index) {
+      const rows = new Map(store.bucket(base, index))
+      for (const [id, bytes] of changed.get(index) ?? [])
+        if (bytes === undefined) rows.delete(id)
+        else rows.set(id, bytes)
+      return rows
+    },
+  }
+}
+
+/** Returns what the marker files say against the partition's data. */
+function doubtAbout(dataDir: string, of: ReplicaLocation & { readonly logId: string }): string | undefined {
+  if (of.logId === "") return undefined
+  const lost = `${of.group}-${of.partition}-${of.replica}.disk.${of.logId}.lost`
+  return readdirSync(dataDir).some((name) => name.startsWith(lost))
+    ? "was recovering from a lost disk"
+    : undefined
+}
