@@ -65,7 +65,7 @@ describe("lockstep render", () => {
 
   it("writes secrets only to key files of mode 0600, and gives each host only its own keys", () => {
     const files = found("deploy/**/*").filter((file) => statSync(project.path(file)).isFile())
-    const secret = files.filter((file) => /SU[A-Z2-7]{56}|PRIVATE KEY/.test(read(file)))
+    const secret = files.filter((file) => /SU[A-Z2-7]{56}|PRIVATE KEY-----\n/.test(read(file)))
     expect(secret).toEqual(found("deploy/**/*.key"))
     expect(new Set(secret.map((file) => statSync(project.path(file)).mode & 0o777))).toEqual(new Set([0o600]))
     expect(found(`deploy/${hostOf(1)}/*.key`).map((file) => file.split("/")[2])).toEqual([
@@ -76,18 +76,14 @@ describe("lockstep render", () => {
 
   it("escapes special characters in paths and names", () => {
     expect(readUnit(project.path(`deploy/${hostOf(0)}/lockstep-bank-replica-r0.service`))).toMatchObject({
-      cwd: `/opt/${ODD}`,
+      cwd: expect.stringContaining(`/opt/${ODD}/deploy/releases/`),
       env: { LOCKSTEP_DATA_DIR: `/srv/${ODD}/bank/replica-r0` },
     })
     expect(read("deploy/_operator/lockstep-bank-truncation.service")).toContain(
       String.raw`--manifest "/opt/a \"b\" %%h $$HOME`,
     )
-    expect(container().env).toContainEqual({
-      name: "LOCKSTEP_MODULE",
-      value: `/app/a "b" %h $$HOME $$(POD_INDEX) ; it's: ü.js`,
-    })
     expect(documents("kubernetes/kustomization.yaml")[0].namespace).toBe("no")
-    expect(readManifest(project.path("deploy/kubernetes/lockstep.yaml")).actors).toBe(`/app/${ODD}.js`)
+    expect(readManifest(project.path("deploy/kubernetes/lockstep.yaml")).actors).toBe("/app/actors.js")
   })
 
   it.each([
@@ -134,7 +130,7 @@ describe("rendered files", () => {
     skip(compose.isMissing, "docker-compose is not installed")
     expect(compose.run(project.path("deploy/compose"), "config")).toEqual({
       code: 0,
-      stdout: expect.stringContaining("$$HOME"),
+      stdout: expect.stringMatching(/image: lockstep-bank:[\da-f]{16}\n/),
       stderr: "",
     })
   })

@@ -1,11 +1,10 @@
 import { type ChildProcess, spawn } from "node:child_process"
 import { once } from "node:events"
-import { existsSync, globSync, readFileSync } from "node:fs"
-import { join } from "node:path"
+import { globSync, readFileSync } from "node:fs"
+import { dirname, join } from "node:path"
 import { killOnParentExit, findServerBinary, findFreePorts } from "@lockstep/nats"
 import { stringify } from "yaml"
-import { CLI_ENTRY_POINT_PATH, REPLICA_ENTRY_POINT_PATH } from "../src/render/replica.ts"
-import { PROGRAM, type Project } from "./program.ts"
+import type { Project } from "./program.ts"
 
 /** Source of `actors.js`: a class that needs three replicas. */
 export const ACTORS = `import { Command, Replicated, stateMachine } from "lockstep"
@@ -57,6 +56,8 @@ export class Supervisor implements AsyncDisposable {
   readonly output: Record<string, string> = {}
   readonly #out: string
   readonly #running = new Map<string, ChildProcess>()
+  /** The release that `activate` has chosen for a unit, by the unit's name. */
+  readonly #activated = new Map<string, string>()
 
   /** `out` is the output folder of `lockstep render systemd`. */
   constructor(out: string) {
@@ -72,8 +73,16 @@ export class Supervisor implements AsyncDisposable {
     for (const name of names.length > 0 ? names : [...units.keys()].filter((one) => one !== "truncation")) {
       const file = units.get(name)
       if (file === undefined) throw new Error(`no unit of ${name} is in ${this.#out}`)
-      if (!this.#running.has(name)) this.#spawn(name, readUnit(file))
+      if (!this.#running.has(name)) this.#spawn(name, readUnit(file, this.#activated.get(name)))
     }
+  }
+
+  /** Restarts a replica with a release that was built in the project. Its unit keeps that release from then on. */
+  async activate(replica: string, release: string): Promise<void> {
+    const name = `replica-${replica}`
+    this.#activated.set(name, join(dirname(this.#out), ".lockstep/releases", release))
+    if (this.#running.has(name)) await this.stop(name)
+    this.start(name)
   }
 
   /** Stops a unit without restarting it. Returns the exit code. */
@@ -111,7 +120,7 @@ export class Supervisor implements AsyncDisposable {
 
   #spawn(name: string, unit: ReturnType<typeof readUnit>): void {
     const { command, cwd, env, restartMs } = unit
-    const [program = "", ...args] = command.map((word) => onThisMachine(word, cwd))
+    const [program = "", ...args] = command.map(onThisMachine)
     const child = spawn(program, args, { cwd, env, stdio: ["ignore", "pipe", "pipe"] })
     killOnParentExit(child)
     this.#running.set(name, child)
@@ -124,8 +133,11 @@ export class Supervisor implements AsyncDisposable {
   }
 }
 
-export function readUnit(file: string) {
-  const lines = readFileSync(file, "utf8").replaceAll("%%", "%").split("\n")
+/** Parses a rendered unit. `releaseFolder` replaces the release that it names. */
+export function readUnit(file: string, releaseFolder?: string) {
+  const text = readFileSync(file, "utf8").replaceAll("%%", "%")
+  const [, rendered = ""] = /^WorkingDirectory=(.*)$/m.exec(text) ?? []
+  const lines = (releaseFolder === undefined ? text : text.replaceAll(rendered, releaseFolder)).split("\n")
   const values = (key: string) =>
     lines.filter((line) => line.startsWith(`${key}=`)).map((line) => line.slice(key.length + 1))
   const words = (key: string) =>
@@ -144,10 +156,7 @@ export function readUnit(file: string) {
 }
 
 /** Maps a program that a deployed host would have installed to its local equivalent. */
-function onThisMachine(word: string, cwd: string): string {
+function onThisMachine(word: string): string {
   if (word === "node") return process.execPath
-  if (word === "nats-server") return findServerBinary()
-  if (word === CLI_ENTRY_POINT_PATH && !existsSync(join(cwd, word))) return PROGRAM
-  const isOfClone = word === REPLICA_ENTRY_POINT_PATH && !existsSync(join(cwd, word))
-  return isOfClone ? join(import.meta.dirname, "../../../services/replica/dist/main.js") : word
+  return word === "nats-server" ? findServerBinary() : word
 }

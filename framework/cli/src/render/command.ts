@@ -1,6 +1,7 @@
-import { resolve } from "node:path"
+import { resolve, sep } from "node:path"
 import { Option } from "effect"
 import { Argument, Command, Flag } from "effect/cli"
+import { Failure } from "../failure.ts"
 import { toCommandHandler, shutdownSignal, manifestFlag, print, printStderr } from "../subcommand.ts"
 
 const TARGETS = {
@@ -22,32 +23,67 @@ export const renderCommand = Command.make(
     ),
     root: Flag.String("root").pipe(
       Flag.withDescription(
-        "systemd only: the project folder (which holds the manifest) on the target hosts (default: the same path as on this machine)",
+        "systemd only: the folder on the hosts in which the files are installed (default: the manifest's folder, as on this machine)",
+      ),
+      Flag.optional,
+    ),
+    truncationHost: Flag.String("truncation-host").pipe(
+      Flag.withDescription(
+        "systemd only: the host that gets the truncation service and the operator's key (default: the first replica's host)",
       ),
       Flag.optional,
     ),
   },
-  toCommandHandler(async ({ target, manifest: file, out, root }) => {
+  toCommandHandler(async ({ target, manifest: manifestFile, out, root, truncationHost }) => {
     const { readManifest, throwIfManifestErrors } = await import("../manifest/read.ts")
-    const { loadClasses, findFaultToleranceGaps } = await import("../manifest/classes.ts")
+    const { findProjectGaps, loadProject } = await import("../manifest/project.ts")
+    const { buildRelease } = await import("../build/release.ts")
     const { writeRenderedFiles } = await import("./files.ts")
-    const manifest = readManifest(file)
-    throwIfManifestErrors(findFaultToleranceGaps(manifest, await loadClasses(manifest)))
-    const places = { out: resolve(out), root: resolve(Option.getOrElse(root, () => manifest.folder)) }
-    const { files, next } = (await TARGETS[target]()).render(manifest, places)
-    for (const written of writeRenderedFiles(files, { out, target })) print(written)
-    printStderr(next)
+    for (const path of [out, ...Option.toArray(root)]) checkExpanded(path)
+    const project = await loadProject(readManifest(manifestFile))
+    throwIfManifestErrors(findProjectGaps(project))
+    const { manifest } = project
+    const result = (await TARGETS[target]()).render(manifest, {
+      out: resolve(out),
+      root: resolve(Option.getOrElse(root, () => manifest.folder)),
+      release: await buildRelease(manifest),
+      truncationHost: Option.getOrUndefined(truncationHost),
+    })
+    const written = writeRenderedFiles(result, { out, target, manifestFile, group: manifest.group })
+    const inRelease = `${resolve(out, target, "release")}${sep}`
+    for (const path of written) if (!resolve(path).startsWith(inRelease)) print(path)
+    printStderr(result.next)
   }),
-).pipe(Command.withDescription("Generate ready-to-start deployment files from the manifest."))
+).pipe(
+  Command.withDescription("Build a release, and generate ready-to-start deployment files from the manifest."),
+)
+
+/** Throws a `Failure` for a `~` that the shell has not expanded, as in `--root=~/bank`. */
+function checkExpanded(path: string): void {
+  if (path.startsWith("~"))
+    throw new Failure(
+      "usage",
+      `${path} starts with ~, which only a shell expands. Nothing was changed.`,
+      "write the full path",
+    )
+}
 
 /** Hidden subcommand that the rendered services run. Not meant to be run by hand. */
 export const truncateCommand = Command.make(
   "truncate",
-  { manifest: manifestFlag },
-  toCommandHandler(async ({ manifest }) => {
+  {
+    manifest: manifestFlag,
+    actors: Flag.String("actors").pipe(
+      Flag.withDescription("Path of the actors module (default: the manifest's)"),
+      Flag.optional,
+    ),
+  },
+  toCommandHandler(async ({ manifest: file, actors }) => {
     const { readManifest } = await import("../manifest/read.ts")
     const { runTruncationLoop } = await import("./truncation.ts")
-    await runTruncationLoop(readManifest(manifest), shutdownSignal())
+    const manifest = readManifest(file)
+    const module = Option.match(actors, { onNone: () => manifest.actors, onSome: (path) => resolve(path) })
+    await runTruncationLoop({ ...manifest, actors: module }, shutdownSignal())
   }),
 ).pipe(
   Command.withDescription(

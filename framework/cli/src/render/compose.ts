@@ -1,13 +1,15 @@
 import { isIP } from "node:net"
-import { join, relative } from "node:path"
+import { join } from "node:path"
 import { SERVER_VERSION_MIN } from "@lockstep/nats"
 import { serverConfig } from "../keys/server-config.ts"
+import { managesServers } from "../manifest/existing-cluster.ts"
 import { isLoopback, type Manifest, type ManifestReplica, type ManifestServer } from "../manifest/manifest.ts"
 import { throwIfManifestErrors } from "../manifest/read.ts"
+import { rolloutScript } from "./compose-rollout.ts"
 import {
   caCertificateFiles,
   serverCertificateFiles,
-  renderKeyFileCopy,
+  loginFiles,
   operatorFiles,
   tlsPaths,
 } from "./credentials.ts"
@@ -21,10 +23,10 @@ import {
 } from "./files.ts"
 import {
   containerEnvironment,
-  containerImageBuildFiles,
+  imageFiles,
   CONTAINER_PATHS,
   CLI_COMMAND,
-  containerModulePath,
+  CONTAINER_MODULE_PATH,
   REPLICA_READINESS_COMMAND,
   CONTAINER_USER_ID,
 } from "./image.ts"
@@ -50,18 +52,17 @@ const CONFINED = {
  * Renders a Docker Compose project that runs the whole group on one machine. The manifest's server host names
  * become network aliases. Each service gets its own folder.
  */
-export function render(manifest: Manifest, { out }: RenderPaths): RenderResult {
+export function render(manifest: Manifest, { out, release }: RenderPaths): RenderResult {
+  const servers = managesServers(manifest) ? manifest.log.servers : []
   throwIfManifestErrors([...findManifestErrors(manifest)])
-  const folder = join(out, "compose")
-  const build = {
-    context: relative(folder, manifest.folder),
-    dockerfile: relative(manifest.folder, join(folder, "Containerfile")),
-  }
+  const project = `lockstep-${manifest.group.toLowerCase()}`
+  // The tag names the release, so building new code cannot change what a container runs.
+  const image = `${project.replaceAll(/[_-]+/g, "-").replace(/-$/, "")}:${release.id}`
   const members = [
-    ...manifest.log.servers.map((server) => serverService(manifest, server)),
-    ...manifest.replicas.map((replica) => replicaService(manifest, replica, build)),
+    ...servers.map((server) => serverService(manifest, server)),
+    ...manifest.replicas.map((replica) => replicaService(manifest, replica, image)),
   ]
-  const all = [...members, operatorService(manifest, build)]
+  const all = [...members, operatorService(manifest, image)]
   const names = members.map(({ name }) => name)
   const compose = yamlFile("compose.yaml", {
     services: {
@@ -73,9 +74,9 @@ export function render(manifest: Manifest, { out }: RenderPaths): RenderResult {
   })
   const files = placeFilesInFolder("compose", [
     { ...compose, text: compose.text.replaceAll("$", "$$$$") }, // escape `$`, which Compose would interpolate
-    { path: ".env", text: `COMPOSE_PROJECT_NAME=lockstep-${manifest.group.toLowerCase()}\n` },
-    rolloutScript(names),
-    ...containerImageBuildFiles(manifest, out),
+    { path: ".env", text: `COMPOSE_PROJECT_NAME=${project}\n` },
+    rolloutScript(names, image),
+    ...imageFiles(release),
     ...all.flatMap(({ name, files: own }) =>
       [...own, ...caCertificateFiles(manifest)].map(({ path, text }) => ({
         path: join(name, path),
@@ -85,15 +86,21 @@ export function render(manifest: Manifest, { out }: RenderPaths): RenderResult {
     ),
   ])
   const next = `Callers must join the Docker network lockstep-${manifest.group}.
-Next, in ${folder}: docker compose up -d && docker compose run --rm operator apply
-Later, for a rolling restart: sh rollout.sh`
+Next, in ${join(out, "compose")}: docker compose build && docker compose up -d && docker compose run --rm operator apply
+If the group is running already: sh rollout.sh`
   return { files, next }
 }
 
-function* findManifestErrors({ log: { servers }, placeOf }: Manifest): Generator<string> {
-  for (const [i, { name, host }] of servers.entries())
-    if (isLoopback(host) || isIP(host) !== 0 || servers.findIndex((one) => one.host === host) < i)
-      yield `${placeOf("log", "servers", i, "host")}: with Compose, server ${name} needs a unique host name, such as nats-${i}, and a certificate for that name`
+function* findManifestErrors(manifest: Manifest): Generator<string> {
+  const { log, placeOf } = manifest
+  for (const [i, { name, host }] of log.servers.entries()) {
+    const place = placeOf("log", "servers", i, "host")
+    if (!managesServers(manifest)) {
+      if (isLoopback(host))
+        yield `${place}: a container cannot reach server ${name} at ${host}: use the machine's name or address`
+    } else if (isLoopback(host) || isIP(host) !== 0 || log.servers.findIndex((one) => one.host === host) < i)
+      yield `${place}: with Compose, server ${name} needs a unique host name, such as nats-${i}, and a certificate for that name`
+  }
 }
 
 interface Service {
@@ -128,10 +135,10 @@ function serverService(manifest: Manifest, server: ManifestServer): Service {
   }
 }
 
-function replicaService(manifest: Manifest, replica: ManifestReplica, build: object): Service {
+function replicaService(manifest: Manifest, replica: ManifestReplica, image: string): Service {
   const name = `replica-${replica.name.toLowerCase()}`
   const settings = {
-    build,
+    image,
     environment: containerEnvironment(manifest, replica.name),
     stop_grace_period: `${gracePeriodSeconds(manifest)}s`,
     ...supervisionSettings(name, REPLICA_READINESS_COMMAND),
@@ -139,7 +146,10 @@ function replicaService(manifest: Manifest, replica: ManifestReplica, build: obj
   return {
     name,
     settings,
-    files: [{ ...renderKeyFileCopy(manifest, `replica-${replica.name}`), path: "replica.key" }],
+    files: loginFiles(manifest, `replica-${replica.name}`).map(({ path, text }) => ({
+      path: path.replace(`-${replica.name}`, ""),
+      text,
+    })),
   }
 }
 
@@ -147,9 +157,10 @@ function replicaService(manifest: Manifest, replica: ManifestReplica, build: obj
  * Returns the Compose service that periodically truncates the logs. Operators also run other `lockstep`
  * subcommands in this service, because the NATS servers' host names resolve only inside the Compose network.
  */
-function operatorService(manifest: Manifest, build: object): Service {
+function operatorService(manifest: Manifest, image: string): Service {
   const settings = {
-    build,
+    image,
+    build: { context: ".", dockerfile: "Containerfile" },
     restart: "unless-stopped",
     entrypoint: CLI_COMMAND,
     command: ["truncate"],
@@ -157,7 +168,7 @@ function operatorService(manifest: Manifest, build: object): Service {
     volumes: [`./operator:${CONTAINER_PATHS.keys}:ro`],
     ...CONFINED,
   }
-  return { name: "operator", settings, files: operatorFiles(manifest, containerModulePath(manifest)) }
+  return { name: "operator", settings, files: operatorFiles(manifest, CONTAINER_MODULE_PATH) }
 }
 
 /**
@@ -185,25 +196,4 @@ function chownVolumesService(names: ReadonlyArray<string>): object {
     network_mode: "none",
     volumes: names.map((name) => `${name}:/volumes/${name}`),
   }
-}
-
-function rolloutScript(names: ReadonlyArray<string>): RenderedFile {
-  const text = `${GENERATED_NOTICE}
-# \`docker compose up\` restarts all changed services at once. This script restarts one at a time, while all are healthy.
-set -eu
-cd "$(dirname "$0")"
-services="${names.join(" ")}"
-docker compose build
-docker compose up -d --no-recreate
-# a new replica becomes healthy only after the servers have loaded its key
-for server in ${names.filter((name) => name.startsWith("server-")).join(" ")}; do
-  docker compose exec -T "$server" kill -HUP 1
-done
-for service in $services; do
-  docker compose up -d --wait --no-deps --no-recreate $services
-  docker compose up -d --wait --no-deps --force-recreate "$service"
-done
-docker compose up -d --no-deps --force-recreate operator
-`
-  return { path: "rollout.sh", text }
 }

@@ -1,9 +1,12 @@
 import { X509Certificate } from "node:crypto"
-import { readFileSync } from "node:fs"
+import { existsSync, readFileSync } from "node:fs"
 import { isIP } from "node:net"
 import { basename } from "node:path"
 import { Failure, errorMessageOf } from "../failure.ts"
+import { loginFilesOf } from "../keys/login.ts"
+import { checkLoginFiles } from "../keys/operator.ts"
 import { natsPermissionsOf } from "../keys/permissions.ts"
+import { managesServers } from "../manifest/existing-cluster.ts"
 import {
   caCertificatePath,
   type KeyHolder,
@@ -29,6 +32,12 @@ export function renderKeyFileCopy(
   kind: "key" | "pub" | "pem" = "key",
 ): RenderedFile {
   return copy(keyFilePathOf(manifest, holder, kind))
+}
+
+/** Returns copies of a holder's key, and of the other files with which it logs in. */
+export function loginFiles(manifest: Manifest, holder: KeyHolder): ReadonlyArray<RenderedFile> {
+  checkLoginFiles(manifest, holder)
+  return loginFilesOf(manifest, holder).map(copy)
 }
 
 /** Returns copies of a server's certificate and private key, or an empty list without TLS. */
@@ -77,15 +86,28 @@ function copy(file: string): RenderedFile {
 }
 
 /**
- * Returns the files needed to run `lockstep` as the operator: the manifest, the operator's secret key, and
- * all public keys and server certificates.
+ * Returns the files needed to run every `lockstep` command as the operator: the manifest, the operator's login,
+ * the login of an upgrade's temporary replica, and all public keys and server certificates.
  */
 export function operatorFiles(manifest: Manifest, actors: string): ReadonlyArray<RenderedFile> {
-  const { folder: _folder, placeOf: _placeOf, tls, ...settings } = manifest
-  const certified = tls === undefined ? [] : manifest.log.servers
+  const hasSurge = loginFilesOf(manifest, "replica-surge").every((file) => existsSync(file))
+  return [...commandFiles(manifest, actors), ...(hasSurge ? loginFiles(manifest, "replica-surge") : [])]
+}
+
+/**
+ * Returns the files of the truncation service. It needs no settings of groups, and may run an older release
+ * whose classes do not know every group.
+ */
+export function truncationFiles(manifest: Manifest, actors: string): ReadonlyArray<RenderedFile> {
+  return commandFiles({ ...manifest, groups: {} }, actors)
+}
+
+function commandFiles(manifest: Manifest, actors: string): ReadonlyArray<RenderedFile> {
+  const { folder: _folder, placeOf: _placeOf, guests: _guests, tls, ...settings } = manifest
+  const certified = tls === undefined || !managesServers(manifest) ? [] : manifest.log.servers
   return [
     yamlFile("lockstep.yaml", { ...settings, actors, keys: ".", tls: tls && { ca: CA_FILE_NAME } }),
-    renderKeyFileCopy(manifest, "operator"),
+    ...loginFiles(manifest, "operator"),
     ...[...natsPermissionsOf(manifest).keys()].map((holder) => renderKeyFileCopy(manifest, holder, "pub")),
     ...certified.map(({ name }) => renderKeyFileCopy(manifest, `server-${name}`, "pem")),
   ]

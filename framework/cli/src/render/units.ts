@@ -1,0 +1,173 @@
+import { basename, join, resolve } from "node:path"
+import { RELEASE_PATHS } from "../build/release.ts"
+import { isSecretFile } from "../keys/login.ts"
+import { serverConfig } from "../keys/server-config.ts"
+import type { Manifest, ManifestReplica, ManifestServer } from "../manifest/manifest.ts"
+import {
+  CA_FILE_NAME,
+  caCertificateFiles,
+  loginFiles,
+  serverCertificateFiles,
+  tlsPaths,
+  truncationFiles,
+} from "./credentials.ts"
+import { GENERATED_NOTICE, type RenderedFile } from "./files.ts"
+import { gracePeriodSeconds, replicaEnvironment } from "./replica.ts"
+
+/** One system user per role, so that a replica can access neither the log's files nor another role's key. */
+export const USERS = { server: "lockstep-server", replica: "lockstep-replica", operator: "lockstep-operator" }
+
+/** A systemd service, with the files that it reads. */
+export interface Unit {
+  /** The unit's name within its project, such as `replica-r0`. */
+  readonly name: string
+  readonly user: string
+  /** The name of the folder that holds the files. */
+  readonly folder: string
+  /** The path of the unit's data folder on its host. */
+  readonly data?: string | undefined
+  /** The unit file, then its configuration and keys. */
+  readonly files: ReadonlyArray<RenderedFile>
+}
+
+/** Absolute paths on the hosts, and the release that the units run. */
+export interface HostPaths {
+  readonly root: string
+  /** The folder that holds each host's own folder, and `releases`. */
+  readonly out: string
+  readonly releaseId: string
+}
+
+/** The folder for the operator's files. No host has this name, because host names have no underscore. */
+const OPERATOR_FOLDER = "_operator"
+
+export function serverUnit(manifest: Manifest, server: ManifestServer, { root, out }: HostPaths): Unit {
+  const [name, folder] = [`server-${server.name}`, join(out, server.host)]
+  const data = resolve(root, manifest.data, manifest.group, name)
+  const config = {
+    path: `${name}.conf`,
+    text: serverConfig(manifest, server, { store: data, ...tlsPaths(server, folder) }),
+  }
+  const files = [config, ...serverCertificateFiles(manifest, server)]
+  return unit(manifest, { name, user: USERS.server, folder, data, files }, [
+    `ExecStart=${command("nats-server", "-c", join(folder, config.path))}`,
+    "ExecReload=/bin/kill -HUP $MAINPID",
+    "TimeoutStopSec=60",
+    "LimitNOFILE=65536",
+  ])
+}
+
+export function replicaUnit(manifest: Manifest, replica: ManifestReplica, paths: HostPaths): Unit {
+  const [name, folder] = [`replica-${replica.name}` as const, join(paths.out, replica.host)]
+  const data = resolve(paths.root, manifest.data, manifest.group, name)
+  const environment = {
+    ...replicaEnvironment(manifest, {
+      name: replica.name,
+      module: releaseModuleOf(paths),
+      data,
+      key: join(folder, `${name}.key`),
+      ca: join(folder, CA_FILE_NAME),
+    }),
+    LOCKSTEP_HEALTH_PORT: String(replica.healthPort ?? 0),
+  }
+  return unit(manifest, { name, user: USERS.replica, folder, data, files: loginFiles(manifest, name) }, [
+    ...releaseLines(paths),
+    ...Object.entries(environment).map((pair) => `Environment=${quoteWord(pair.join("="))}`),
+    `ExecStart=${command("node", RELEASE_PATHS.replicaProgram)}`,
+    `TimeoutStopSec=${gracePeriodSeconds(manifest)}`,
+  ])
+}
+
+export function truncationUnit(manifest: Manifest, paths: HostPaths): Unit {
+  const [folder, module] = [join(paths.out, OPERATOR_FOLDER), releaseModuleOf(paths)]
+  const files = truncationFiles(manifest, module)
+  return unit(manifest, { name: "truncation", user: USERS.operator, folder, files }, [
+    ...releaseLines(paths),
+    // The copy of the manifest names the newest release, which may be only staged.
+    `ExecStart=${command("node", RELEASE_PATHS.cliProgram, "truncate", "--manifest", join(folder, "lockstep.yaml"), "--actors", module)}`,
+  ])
+}
+
+/** The lines that tie a unit to a release. The hosts' scripts read the comment, and replace the id everywhere. */
+function releaseLines({ out, releaseId }: HostPaths): ReadonlyArray<string> {
+  return [
+    `# Release: ${releaseId}`,
+    `WorkingDirectory=${join(out, "releases", releaseId).replaceAll("%", "%%")}`,
+  ]
+}
+
+function releaseModuleOf({ out, releaseId }: HostPaths): string {
+  return join(out, "releases", releaseId, RELEASE_PATHS.actorsModule)
+}
+
+/**
+ * Renders a systemd unit whose `files` are in the absolute `folder`. systemd restarts the unit's process after
+ * every exit, without a rate limit. Units can therefore be started in any order, even before the group exists.
+ * A replica that halts on a fatal error does not exit, so systemd does not restart that replica.
+ */
+function unit(
+  manifest: Manifest,
+  { name, user, folder, data, files }: Unit,
+  lines: ReadonlyArray<string>,
+): Unit {
+  const secrets = files.filter(({ path }) => isSecretFile(path)).map(({ path }) => join(folder, path))
+  // The `+` prefix runs a command as root. A reload hands over keys that were replaced by hand.
+  const ownSecrets =
+    secrets.length === 0
+      ? []
+      : ["ExecStartPre", "ExecReload"].map((when) => `${when}=+${command("chown", "-h", user, ...secrets)}`)
+  const ownData =
+    data === undefined
+      ? []
+      : [
+          `ExecStartPre=+${command("install", "-d", "-m", "0700", "-o", user, data)}`,
+          `ReadWritePaths=${quoteWord(`-${data}`)}`,
+        ]
+  const text = `${GENERATED_NOTICE}
+[Unit]
+Description=Lockstep group ${manifest.group}, ${name}
+Wants=network-online.target
+After=network-online.target
+RequiresMountsFor=${[...(data === undefined ? [] : [data]), folder].map(quoteWord).join(" ")}
+StartLimitIntervalSec=0
+
+[Service]
+Type=exec
+User=${user}
+${[...ownData, ...ownSecrets, ...lines].join("\n")}
+Restart=always
+RestartSec=2
+UMask=0077
+NoNewPrivileges=yes
+CapabilityBoundingSet=
+PrivateDevices=yes
+ProtectSystem=strict
+ReadWritePaths=/tmp
+
+[Install]
+WantedBy=multi-user.target
+`
+  const own = { path: `lockstep-${manifest.group}-${name}.service`, text }
+  return {
+    name,
+    user,
+    folder: basename(folder),
+    data,
+    files: [own, ...files, ...caCertificateFiles(manifest)],
+  }
+}
+
+/**
+ * Builds a command line for a systemd `Exec…=` setting. Escapes `$`, which systemd would otherwise expand as
+ * a variable in these settings.
+ */
+function command(...words: ReadonlyArray<string>): string {
+  return ["/usr/bin/env", ...words].map((text) => quoteWord(text.replaceAll("$", "$$$$"))).join(" ")
+}
+
+/** Quotes a word according to systemd.syntax(7), and escapes `%` specifiers. */
+function quoteWord(text: string): string {
+  return /^[\w/.,:=-]+$/.test(text)
+    ? text
+    : `"${text.replaceAll(/["\\]/g, String.raw`\$&`).replaceAll("%", "%%")}"`
+}
