@@ -3,7 +3,7 @@ import { backupCommand } from "./backup/command.ts"
 import { buildCommand } from "./build/command.ts"
 import { devCommand } from "./dev/command.ts"
 import { doctorCommand } from "./doctor/command.ts"
-import { keysCommand } from "./keys/command.ts"
+import { keysCommand, permissionsCommand } from "./keys/command.ts"
 import { renderCommand, truncateCommand } from "./render/command.ts"
 import { restoreCommand } from "./restore/command.ts"
 import { statusCommand } from "./status/command.ts"
@@ -16,6 +16,7 @@ import { upgradeCommand } from "./upgrade/command.ts"
 export const SUBCOMMANDS = [
   devCommand,
   keysCommand,
+  permissionsCommand,
   buildCommand,
   renderCommand,
   applyCommand,

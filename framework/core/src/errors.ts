@@ -69,11 +69,12 @@ export class InvalidArgument extends LockstepError {
 }
 
 /**
- * The caller is not in the method's `allow` list, or the group cannot identify its callers.
+ * The caller is not in the method's `allow` list, the group cannot identify its callers, or the NATS servers
+ * no longer accept the caller's login.
  *
  * Effect: Nothing was executed.
  *
- * Remedy: Connect with the key of a caller that the method allows.
+ * Remedy: Connect with the current key of a caller that the method allows.
  */
 export class Forbidden extends LockstepError {
   readonly _tag = "Forbidden"
@@ -84,8 +85,8 @@ export class Forbidden extends LockstepError {
   /** Why the caller was refused. */
   readonly detail: string
 
-  constructor(target: string, detail: string) {
-    super(`${target}: ${detail}. The command was not executed; connect as a caller that the method allows.`)
+  constructor(target: string, detail: string, advice = "; connect as a caller that the method allows") {
+    super(`${target}: ${detail}. The command was not executed${advice}.`)
     this.target = target
     this.detail = detail
   }

@@ -173,19 +173,29 @@ export class Lockstep extends Context.Service<Lockstep, EffectClient>()("lockste
 /**
  * Reads connection options from the same variables as the replica program. `LOCKSTEP_SERVERS` (comma
  * separated) is required. Optional: `LOCKSTEP_GROUP`, `LOCKSTEP_USER`, `LOCKSTEP_PASSWORD`,
- * `LOCKSTEP_KEY_FILE`, `LOCKSTEP_TLS_CA_FILE`, `LOCKSTEP_TLS_CERT_FILE` and `LOCKSTEP_TLS_KEY_FILE`.
+ * `LOCKSTEP_PASSWORD_FILE`, `LOCKSTEP_CREDS_FILE`, `LOCKSTEP_KEY_FILE`, `LOCKSTEP_JETSTREAM_DOMAIN`,
+ * `LOCKSTEP_TLS`, `LOCKSTEP_TLS_CA_FILE`, `LOCKSTEP_TLS_CERT_FILE` and `LOCKSTEP_TLS_KEY_FILE`.
  */
 export const fromEnvironment: Config.Config<runtime.ConnectOptions> = Config.all({
   servers: Config.Array(Schema.Trim.check(Schema.isNonEmpty()), "LOCKSTEP_SERVERS"),
   group: Config.option(Config.String("LOCKSTEP_GROUP")),
   user: Config.option(Config.String("LOCKSTEP_USER")),
   password: Config.option(Config.String("LOCKSTEP_PASSWORD")),
+  passwordFile: Config.option(Config.String("LOCKSTEP_PASSWORD_FILE")),
+  credsFile: Config.option(Config.String("LOCKSTEP_CREDS_FILE")),
   keyFile: Config.option(Config.String("LOCKSTEP_KEY_FILE")),
+  jetStreamDomain: Config.option(Config.String("LOCKSTEP_JETSTREAM_DOMAIN")),
   tls: Config.all({
+    mode: Config.option(Config.Literals(["on", "handshake-first"], "LOCKSTEP_TLS")),
     caFile: Config.option(Config.String("LOCKSTEP_TLS_CA_FILE")),
     certFile: Config.option(Config.String("LOCKSTEP_TLS_CERT_FILE")),
     keyFile: Config.option(Config.String("LOCKSTEP_TLS_KEY_FILE")),
-  }).pipe(Config.map(Record.getSomes)),
+  }).pipe(
+    Config.map(({ mode, ...files }) => ({
+      ...Record.getSomes(files),
+      ...(mode._tag === "Some" && { handshakeFirst: mode.value === "handshake-first" }),
+    })),
+  ),
 }).pipe(
   Config.map(({ servers, tls, ...others }) =>
     Object.assign({ servers }, Record.getSomes(others), Object.keys(tls).length > 0 ? { tls } : {}),
