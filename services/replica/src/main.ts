@@ -2,13 +2,13 @@
 import { existsSync } from "node:fs"
 import { resolve } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
-import { pathToFileURL } from "node:url"
 import { Cause, Effect, Exit, Fiber } from "effect"
 import { type ActorClass, guardProcess, host, type HostOptions } from "lockstep"
 import { readConfig, type ReplicaConfig } from "./config.ts"
 import { serveHealth } from "./health.ts"
 import { JsonLog } from "./json-log.ts"
 import { EventThrottle } from "./event-throttle.ts"
+import { importActorsModule } from "./release.ts"
 import { startTelemetry } from "./telemetry.ts"
 
 /**
@@ -98,7 +98,7 @@ async function loadActors(module: string): Promise<ReadonlyArray<ActorClass>> {
 
 async function load(file: string): Promise<{ readonly actors?: unknown }> {
   try {
-    return (await import(pathToFileURL(file).href)) as { readonly actors?: unknown } // a module is an object
+    return (await importActorsModule(file)) as { readonly actors?: unknown } // a module is an object
   } catch (cause) {
     throw new Error(`Cannot load module ${file} (LOCKSTEP_MODULE): ${reasonOf(cause)}`, {
       cause,

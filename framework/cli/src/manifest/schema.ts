@@ -1,3 +1,4 @@
+import { homedir } from "node:os"
 import * as z from "zod"
 import { RateLimitsSchema } from "./rate-limits.ts"
 import { ExistingClusterSchema } from "./existing-cluster-schema.ts"
@@ -22,6 +23,10 @@ const namespace = z
   .string()
   .regex(/^[a-z\d]([a-z\d-]{0,61}[a-z\d])?$/, "must contain only lowercase letters, digits and -")
 const line = z.string().regex(/^[^\p{Cc}]+$/u, "must be one line of text")
+/** A path on this machine, where `~/` is the user's home. */
+const localPath = line
+  .overwrite((text) => text.replace(/^~(?=\/|$)/, () => homedir()))
+  .refine((text) => !text.startsWith("~"), "must not name another user's home with ~: write the full path")
 const zone = line.toLowerCase().describe("Failure domain, such as a rack or a building. Default: the host.")
 
 function wholeNumber(min: number, max: number): z.ZodType<number> {
@@ -84,7 +89,7 @@ export const ManifestSchema = z.strictObject({
     })
     .default({})
     .describe("Settings of individual groups, by name. A group needs no entry unless its settings differ."),
-  actors: line.describe("Path of the module that exports `actors`, relative to the manifest's folder."),
+  actors: localPath.describe("Path of the module that exports `actors`, relative to the manifest's folder."),
   partitions: wholeNumber(1, 256).default(1),
   log: z.strictObject({
     copies: z.preprocess(parseNumber, z.literal([1, 3, 5], "must be 1, 3 or 5")).default(3),
@@ -100,19 +105,25 @@ export const ManifestSchema = z.strictObject({
     .min(1, "must list at least one replica")
     .max(64, "must list at most 64 replicas"),
   data: line
+    .refine(
+      (text) => !text.startsWith("~"),
+      "must not start with ~, because the hosts' services have no home: write the full path",
+    )
     .default("/var/lib/lockstep")
     .describe("Data directory. Each server and each replica gets a subfolder."),
   callers: z.array(name).default([]).describe("Names of the client applications. Each gets its own key."),
   rateLimits: RateLimitsSchema,
-  keys: line.default("keys").describe("Folder that holds the keys and certificates."),
+  keys: localPath.default("keys").describe("Folder that holds the keys and certificates."),
   tls: z
     .strictObject({
-      ca: line.describe("Path of the CA certificate. `lockstep keys` generates one if it does not exist."),
+      ca: localPath.describe(
+        "Path of the CA certificate. `lockstep keys` generates one if it does not exist.",
+      ),
     })
     .optional(),
   existingCluster: ExistingClusterSchema.optional(),
   guests: z
-    .array(line)
+    .array(localPath)
     .default([])
     .describe("Other projects that use these servers: paths of their `lockstep permissions --format json`."),
   telemetry: z

@@ -3,13 +3,6 @@ import { acceptedRisksOf } from "../manifest/existing-cluster.ts"
 import { type Manifest, type ManifestServer, natsServerUrlOf, zoneOf } from "../manifest/manifest.ts"
 
 /**
- * Path of the replica's entry point, relative to the project folder. Run it without `npx`, so that it
- * receives signals.
- */
-export const REPLICA_ENTRY_POINT_PATH = "node_modules/lockstep/dist/main.js"
-export const CLI_ENTRY_POINT_PATH = "node_modules/lockstep/dist/cli.js"
-
-/**
  * Extra shutdown time that a replica may need after its running calls have finished. The replica uses this
  * time to hand over its role to another replica and to export telemetry.
  */
