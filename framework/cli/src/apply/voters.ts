@@ -1,6 +1,7 @@
 import { changeMembership } from "@lockstep/runtime"
 import { Failure } from "../failure.ts"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
+import { isSurgeNameFree, SURGE_NAME } from "../keys/permissions.ts"
 import type { GroupStatusSnapshot } from "../status/survey.ts"
 import type { Deployment } from "./deployment.ts"
 import {
@@ -21,6 +22,12 @@ export async function planVoterChanges(
 ): Promise<ReadonlyArray<ApplyStep>> {
   const { manifest, names, classes, timeoutMs: deadlineMs } = deployment
   const { rosters } = survey
+  if (survey.replicas.some(({ replica }) => isSurgeVoter(replica, deployment)))
+    throw new Failure(
+      "refused",
+      `lockstep upgrade is running: its temporary voter, ${SURGE_NAME}, responds. Nothing was changed.`,
+      "wait for the upgrade to end, then run lockstep apply again",
+    )
   const run = async (): Promise<void> => {
     await changeMembership({
       ...operatorConnectionOptionsOf(manifest),
@@ -48,12 +55,17 @@ export async function planVoterChanges(
   return [{ text: `change the voters: ${changes.join(", ")}`, run }]
 }
 
+/** Whether `name` is the temporary voter of an upgrade. An older manifest may give that name to a replica. */
+export function isSurgeVoter(name: string, { manifest }: Deployment): boolean {
+  return name === SURGE_NAME && isSurgeNameFree(manifest)
+}
+
 /**
  * Whether a change to the group's set of replicas is still in progress. This is true if a replica has read a
  * newer membership list (roster) than the list that is published to callers. It is also true while actors are
  * still moving to the replicas that now own them.
  */
-function isMembershipChanging({ replicas, rosters }: GroupStatusSnapshot): boolean {
+export function isMembershipChanging({ replicas, rosters }: GroupStatusSnapshot): boolean {
   return replicas
     .flatMap(({ partitions }) => partitions)
     .some(({ partition, epoch, role, quorums }) => {
@@ -84,6 +96,6 @@ function refusal(why: string): Failure {
   return new Failure(
     "refused",
     `${why}. Nothing was changed: the group keeps its current voters.`,
-    "check the output of the replica named above. Start that replica with the configuration from lockstep render and the same code as the other replicas, then run lockstep apply again",
+    "check the output of the replica named above. Start that replica with the configuration from lockstep render and the same code as the other replicas, then run lockstep apply again. If it runs new code that the whole group should get, run lockstep upgrade instead, which also changes the voters",
   )
 }

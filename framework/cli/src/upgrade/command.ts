@@ -9,13 +9,25 @@ export const upgradeCommand = Command.make(
     manifest: manifestFlag,
     restart: Flag.String("restart").pipe(
       Flag.withDescription(
-        "Shell command that restarts one replica; {host}, {group} and {replica} are substituted (default: prompt for each restart and wait)",
+        "Shell command that restarts one replica; {host}, {group}, {replica} and {release} are substituted (default: prompt for each restart and wait)",
       ),
       Flag.optional,
     ),
+    release: Flag.String("release").pipe(
+      Flag.withDescription(
+        "Id of an earlier release in .lockstep/releases to roll back to (default: build one from the manifest's actors)",
+      ),
+      Flag.optional,
+    ),
+    surge: Flag.Boolean("surge").pipe(
+      Flag.withDescription(
+        "Run a temporary extra voter on this machine, so that no call waits for a replica to start (default: on; turn off with --no-surge)",
+      ),
+      Flag.withDefault(true),
+    ),
     old: Flag.String("old").pipe(
       Flag.withDescription(
-        "Path of a copy of the actors module that the replicas run now. With this option, the old and new code are also compared on the calls made since the last checkpoint",
+        "Path of a copy of the actors module that the replicas run now. The old and new code are then also compared on the calls made since the last checkpoint (default: the running release, if it is in .lockstep/releases)",
       ),
       Flag.optional,
     ),
@@ -32,19 +44,20 @@ export const upgradeCommand = Command.make(
     ),
     minCalls: wholeNumberFlag(
       "min-calls",
-      "Refuse the upgrade unless the old and new code's results were compared for at least this many calls",
+      "Refuse the upgrade unless the old and new code's results were compared for at least this many calls, in all groups together",
       1,
     ),
     timeout: timeoutFlag,
     dryRun: dryRunFlag,
   },
-  toCommandHandler(async ({ old, restart, watch, timeout, ...flags }) => {
-    const { upgradeGroup } = await import("./upgrade.ts")
+  toCommandHandler(async ({ old, release, restart, watch, timeout, ...flags }) => {
+    const { upgradeProject } = await import("./upgrade.ts")
     const times = { watchMs: 1000 * watch, timeoutMs: 1000 * timeout }
-    await upgradeGroup({
+    await upgradeProject({
       ...flags,
       ...times,
       old: Option.getOrUndefined(old),
+      release: Option.getOrUndefined(release),
       restart: Option.getOrUndefined(restart),
     })
   }),

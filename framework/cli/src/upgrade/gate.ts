@@ -1,28 +1,33 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { inspect } from "node:util"
-import { defineActor, WrongBuild } from "@lockstep/actor"
+import { type ActorClass, defineActor, WrongBuild } from "@lockstep/actor"
 import { GroupName, type Outcome, Partition } from "@lockstep/core"
 import { describeGroup } from "@lockstep/nats"
 import type { OutcomeDifference, BuildVerifierStatus } from "@lockstep/replication"
 import { type CandidateBuild, PreUpgradeCheckRunner } from "@lockstep/runtime"
 import type { Deployment } from "../apply/deployment.ts"
+import { activeBuildIdsOf, findReplicaReport } from "../apply/readiness.ts"
 import { Failure, errorMessageOf } from "../failure.ts"
-import type { LoadedClasses } from "../manifest/classes.ts"
 import { print, printStderr } from "../subcommand.ts"
+import { type GroupUpgrade, permanentVotersOf, refusal } from "./plan.ts"
+import { loadRunningBuild } from "./running-build.ts"
 
-export interface BuildComparisonOptions {
+export interface GateOptions {
   /**
    * The methods whose results are allowed to differ between the running build and the new build, each written
    * as `Type.method`.
    */
   readonly accept: ReadonlyArray<string>
-  /**
-   * The build (version of the actor code) that the voting replicas currently run, loaded from the module
-   * passed with `--old`. Undefined if `--old` was not given.
-   */
-  readonly stated?: CandidateBuild | undefined
+  /** Path of the actors module that the replicas run now. */
+  readonly old: string | undefined
   readonly watchMs: number
+  /** The number of calls that must be compared, in all groups together. */
   readonly minCalls: number
+}
+
+interface BuildComparisonOptions extends GateOptions {
+  /** The code that the voters run now, if this machine has it. */
+  readonly stated: CandidateBuild | undefined
 }
 
 const POLL_INTERVAL_MS = 50
@@ -32,8 +37,8 @@ const POLL_INTERVAL_MS = 50
  * new build may have removed it.
  */
 export function checkAcceptFlagValues(
-  accept: BuildComparisonOptions["accept"],
-  { actors }: LoadedClasses,
+  accept: GateOptions["accept"],
+  actors: ReadonlyArray<ActorClass>,
 ): void {
   const types = actors.map((actorClass) => defineActor(actorClass).type)
   const unknown = accept.find((method) => !types.some((type) => method.startsWith(`${type}.`)))
@@ -46,32 +51,65 @@ export function checkAcceptFlagValues(
 }
 
 /**
- * Tests the new build before an upgrade: runs it in this process against the live log, and compares its
- * results with those of the running replicas. Throws a `Failure` if the results differ or if too few calls
- * were compared.
+ * Tests the new build before an upgrade, in all groups at once: runs it in this process against the live log,
+ * and compares its results with those of the running replicas. Throws a `Failure` if the results differ or if
+ * too few calls were compared.
  */
-export async function compareNewBuildWithRunning(
-  deployment: Deployment,
-  candidate: CandidateBuild,
+export async function runGate(groups: ReadonlyArray<GroupUpgrade>, options: GateOptions): Promise<void> {
+  const gated: Array<readonly [GroupUpgrade, CandidateBuild | undefined]> = []
+  for (const group of groups) {
+    const { mode } = group.deployment.classes
+    const executing = activeBuildIdsOf(group.before)
+    if (mode.traits.decides !== "votes")
+      printStderr(
+        `${group.label}Skipping the comparison of the old and new code's results: in mode ${mode.kind}, replicas do not publish results (votes) to compare against.`,
+      )
+    else if (executing.size !== 1 || !executing.has(group.build))
+      gated.push([group, await loadRunningBuild(group, options.old)])
+  }
+  const comparisons = gated.map(([group, stated]) => compareBuilds(group, { ...options, stated }))
+  await Promise.allSettled(comparisons) // no comparison may outlive the connection
+  const compared = sum(await Promise.all(comparisons))
+  // each restart takes a checkpoint, so on a resumed upgrade an idle group has no calls left to compare
+  if (gated.length === 0 || groups.some(hasBegun) || compared >= options.minCalls) return
+  const past = gated.some(([, stated]) => stated === undefined)
+    ? "add past calls with --old <currently deployed module>, or "
+    : ""
+  throw refusal(
+    `only ${compared} calls could be compared, but --min-calls is ${options.minCalls}`,
+    `get more calls to compare: ${past}wait longer for live calls with --watch <seconds>. To upgrade without a minimum, pass --min-calls 0`,
+  )
+}
+
+/** Whether a voter already runs a build that its group does not run everywhere. */
+function hasBegun(group: GroupUpgrade): boolean {
+  const builds = permanentVotersOf(group).flatMap(
+    (name) => findReplicaReport(name, group.before)?.build ?? [],
+  )
+  return builds.includes(group.build) && builds.some((build) => build !== group.build)
+}
+
+/** Compares the builds in one group, and returns the number of compared calls. */
+async function compareBuilds(
+  { deployment, candidate, label }: GroupUpgrade,
   options: BuildComparisonOptions,
-): Promise<void> {
+): Promise<number> {
   const statuses = await runComparison(deployment, candidate, options).catch((cause: unknown) => {
     throw cause instanceof WrongBuild
       ? new Failure(
           "refused",
-          `replicas would refuse to start with this build: ${cause.message}`,
+          `${label}replicas would refuse to start with this build: ${cause.message}`,
           "fix the code, then run the same command again",
         )
-      : new Failure(
-          "refused",
-          `could not compare the new build with the running one: ${errorMessageOf(cause)}. Nothing was changed.`,
+      : refusal(
+          `${label}could not compare the new build with the running one: ${errorMessageOf(cause)}`,
           "check lockstep status, then run the same command again",
         )
   })
   const findings = statuses.flatMap(({ methods }) => [...methods])
   const compared = sum(findings.map(([, found]) => found.compared))
   print(
-    `new build: ${sum(statuses.map(({ executed }) => executed))} calls executed, ${compared} compared with the old build's results`,
+    `${label}new build: ${sum(statuses.map(({ executed }) => executed))} calls executed, ${compared} compared with the old build's results`,
   )
   for (const [method, all] of Map.groupBy(findings, ([name]) => name)) {
     const [calls, differing] = [
@@ -83,13 +121,8 @@ export async function compareNewBuildWithRunning(
     )
   }
   const difference = firstDifference(statuses, options)
-  if (difference !== undefined) throw differenceFailure(difference)
-  if (compared < options.minCalls)
-    throw new Failure(
-      "refused",
-      `only ${compared} calls could be compared, but --min-calls is ${options.minCalls}. Nothing was changed.`,
-      "get more calls to compare: add past calls with --old <currently deployed module>, or wait longer for live calls with --watch <seconds>. To upgrade without a minimum, pass --min-calls 0",
-    )
+  if (difference !== undefined) throw differenceFailure(difference, label)
+  return compared
 }
 
 async function runComparison(
@@ -176,12 +209,12 @@ function firstDifference(
     .toSorted((a, b) => a.first.seq - b.first.seq)[0]
 }
 
-function differenceFailure({
-  partition,
-  first: { seq, type, key, member, voted, own },
-}: PartitionDifference): Failure {
+function differenceFailure(
+  { partition, first: { seq, type, key, member, voted, own } }: PartitionDifference,
+  label: string,
+): Failure {
   const lines = [
-    "the new build returned a different result than the running replicas. Nothing was changed.",
+    `${label}the new build returned a different result than the running replicas. Nothing was changed.`,
     `entry   ${seq} of partition ${partition}`,
     `actor   ${type} ${JSON.stringify(key)}`,
     `method  ${member}`,

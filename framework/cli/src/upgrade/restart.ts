@@ -1,9 +1,16 @@
 import { spawn } from "node:child_process"
 import { once } from "node:events"
-import type { Deployment } from "../apply/deployment.ts"
 import { Failure } from "../failure.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import { printStderr } from "../subcommand.ts"
+
+interface RestartOptions {
+  /** The `--restart` command. Without one, the operator restarts each replica. */
+  readonly template: string | undefined
+  /** The id of the release to activate, if the target is a release. */
+  readonly release: string | undefined
+  readonly timeoutMs: number
+}
 
 /**
  * Throws a `Failure` unless `--restart` expands to a different command for each replica. A shared command
@@ -16,39 +23,54 @@ export function checkRestartTemplate(template: string | undefined, manifest: Man
     throw new Failure(
       "usage",
       "--restart must expand to a different command for each replica. Nothing was changed.",
-      "use placeholders, as in --restart 'ssh {host} systemctl restart lockstep-{group}-replica-{replica}'",
+      `use placeholders, as in ${EXAMPLE}`,
     )
 }
 
-/**
- * Runs the `--restart` command for one replica. Without a command, prompts the operator to restart it.
- * Returns an error message if the command fails.
- */
-export async function restartReplica(
-  { manifest, timeoutMs }: Deployment,
-  name: string,
-  template: string | undefined,
-): Promise<string | undefined> {
-  if (template === undefined) {
-    printStderr(
-      fillTemplate(
-        "Restart {replica} on {host} with the new build now. Do not restart any other replica.",
-        manifest,
-        name,
-      ),
-    )
-    return undefined
+const EXAMPLE = "--restart 'ssh {host} lockstep-{group}-activate {replica} {release}'"
+
+/** Restarts a project's replica processes with the new code. */
+export class Restarter {
+  readonly #manifest: Manifest
+  readonly #options: RestartOptions
+
+  constructor(manifest: Manifest, options: RestartOptions) {
+    this.#manifest = manifest
+    this.#options = options
   }
-  const command = fillTemplate(template, manifest, name)
-  printStderr(`Restarting ${name}.`) // do not print the command: it may contain a secret
-  const child = spawn(command, {
-    shell: true,
-    stdio: ["ignore", process.stderr, process.stderr],
-    timeout: timeoutMs,
-  })
-  await once(child, "exit")
-  if (child.exitCode === 0) return undefined
-  return `the restart command for ${name} ${child.killed ? "took longer than --timeout" : `exited with ${child.exitCode ?? child.signalCode}`}`
+
+  /** A sentence for a failed upgrade, if the command may have restarted a replica with its old release. */
+  get advice(): string {
+    const { template, release } = this.#options
+    return release !== undefined && template?.includes("{release}") === false
+      ? `On systemd, a plain restart keeps the replica's release: use ${EXAMPLE}. `
+      : ""
+  }
+
+  /** Runs the command for one replica, or asks the operator to restart it. Rejects if the command fails. */
+  async restart(name: string, signal: AbortSignal): Promise<void> {
+    const { template, release, timeoutMs } = this.#options
+    if (template === undefined) {
+      const code = release === undefined ? "the new build" : `release ${release}`
+      const prompt = `Restart {replica} on {host} with ${code} now. Do not restart any other replica.`
+      return printStderr(fillTemplate(prompt, this.#manifest, name))
+    }
+    const command = fillTemplate(template, this.#manifest, name).replaceAll("{release}", release ?? "")
+    printStderr(`Restarting ${name}.`) // do not print the command: it may contain a secret
+    const child = spawn(command, {
+      shell: true,
+      stdio: ["ignore", process.stderr, process.stderr],
+      timeout: timeoutMs,
+    })
+    // An interruption leaves the command running, because half a restart would leave the replica down.
+    await once(child, "exit", { signal }).catch((cause: unknown) => {
+      throw signal.aborted ? new Error("the command was interrupted") : cause
+    })
+    if (child.exitCode === 0) return
+    throw new Error(
+      `the restart command for ${name} ${child.killed ? "took longer than --timeout" : `exited with ${child.exitCode ?? child.signalCode}`}`,
+    )
+  }
 }
 
 /**

@@ -1,89 +1,141 @@
-import type { Deployment } from "../apply/deployment.ts"
-import { activeBuildIdsOf, findReplicaReport, describeUnreadyReplicas } from "../apply/readiness.ts"
-import { Failure } from "../failure.ts"
-import type { GroupStatusSnapshot } from "../status/survey.ts"
+import { activeBuildIdsOf, describeUnreadyReplicas, findReplicaReport } from "../apply/readiness.ts"
+import { errorMessageOf, Failure } from "../failure.ts"
 import { print } from "../subcommand.ts"
-import { restartReplica } from "./restart.ts"
+import type { GroupWatch, SurveyedGroup } from "./group-watch.ts"
+import { type GroupUpgrade, runsTarget } from "./plan.ts"
+import type { Restarter } from "./restart.ts"
+import { checkNoOtherUpgrade, SurgeVoter } from "./surge.ts"
+import type { UpgradeTarget } from "./target.ts"
+import { hasLeftovers, replaceVoters, setVoters } from "./voters.ts"
 
-/** Restarts the outdated replicas one at a time, each only while all other replicas are ready. */
-export async function runRollingRestart(
-  deployment: Deployment,
-  { build, template }: { readonly build: string; readonly template: string | undefined },
-): Promise<void> {
-  const restarted: Array<string> = []
-  for (;;) {
-    const { name, obstacles } = await waitForNextReplica(deployment, build, restarted)
-    if (obstacles !== undefined && restarted.length === 0)
-      throw new Failure("refused", `${obstacles}. No replica was restarted.`, "lockstep status")
-    if (obstacles !== undefined) throw await unfinishedFailure(deployment, obstacles)
-    if (restarted.length > 0) print(`restart ${restarted.at(-1)}`)
-    if (name === undefined) return
-    restarted.push(name)
-    const fault = await restartReplica(deployment, name, template)
-    if (fault !== undefined) throw await unfinishedFailure(deployment, fault)
-  }
+interface RolloutOptions {
+  readonly target: UpgradeTarget
+  readonly groups: ReadonlyArray<GroupUpgrade>
+  /** The groups that get the surge voter. */
+  readonly surged: ReadonlyArray<GroupUpgrade>
+  readonly watch: GroupWatch
+  readonly restarter: Restarter
 }
 
-/** Returns the replicas that do not run `build`, in restart order: unready replicas first, primaries last. */
-export function outdatedReplicas(
-  names: ReadonlyArray<string>,
-  build: string,
-  survey: GroupStatusSnapshot,
-): ReadonlyArray<string> {
-  const rank = (name: string): number => {
-    if (describeUnreadyReplicas([name], survey).length > 0) return -1
-    return (
-      findReplicaReport(name, survey)?.partitions.filter(({ term }) => term?.isPrimary === true).length ?? 0
+/** Restarts each outdated replica process once, and only while all other replicas of all groups are ready. */
+export class Rollout {
+  readonly #options: RolloutOptions
+  readonly #surge: SurgeVoter
+  readonly #restarted: Array<string> = []
+
+  constructor(options: RolloutOptions) {
+    this.#options = options
+    this.#surge = new SurgeVoter(options.target, options.watch)
+  }
+
+  async run(): Promise<void> {
+    const { watch } = this.#options
+    await checkNoOtherUpgrade(watch)
+    const obstacles = await watch.waitFor((all) => this.#obstaclesIn(all))
+    if (obstacles !== undefined)
+      throw new Failure("refused", `${obstacles}. No replica was restarted.`, "lockstep status")
+    const failure = await this.#change().then(() => undefined, errorMessageOf)
+    // only an interruption or a lost connection ends this wait early
+    if (failure !== undefined) await this.#surge.outlast(failure).catch(() => undefined)
+    const leftovers = await this.#surge.leave()
+    if (failure !== undefined) throw await this.#unfinished([failure, ...leftovers].join("; "))
+    if (leftovers.length > 0)
+      throw new Failure(
+        "unfinished",
+        `all replicas run the new code, but ${leftovers.join("; ")}`,
+        "check lockstep status, then run the same command again",
+      )
+  }
+
+  async #change(): Promise<void> {
+    const { groups, surged, watch, restarter } = this.#options
+    for (const group of groups) await replaceVoters(group, watch)
+    await this.#surge.join(surged)
+    for (const group of groups)
+      if (hasLeftovers(group) && !this.#surge.votesIn(group)) await setVoters(group, group.deployment.names)
+    for (;;) {
+      let name: string | undefined
+      const obstacles = await watch.waitFor((all) => {
+        name = this.#nextOf(all)
+        return this.#obstaclesIn(all)
+      })
+      if (obstacles !== undefined) throw new Error(obstacles)
+      if (this.#restarted.length > 0) print(`restart ${this.#restarted.at(-1)}`)
+      await this.#surge.leaveIfFailed()
+      if (name === undefined) return
+      this.#restarted.push(name)
+      await restarter.restart(name, watch.signal)
+    }
+  }
+
+  #nextOf(all: ReadonlyArray<SurveyedGroup>): string | undefined {
+    return outdatedReplicas(all).find((name) => !this.#restarted.includes(name))
+  }
+
+  /** Returns the reasons why the next replica must not restart yet, or why the rollout is not complete. */
+  #obstaclesIn(all: ReadonlyArray<SurveyedGroup>): ReadonlyArray<string> {
+    const next = this.#nextOf(all)
+    return all.flatMap(({ group, survey }) => {
+      const unchanged = survey.replicas
+        .filter((one) => this.#restarted.includes(one.replica) && !runsTarget(one, group))
+        .map(({ replica, build, release }) =>
+          build === group.build
+            ? `${replica} runs ${release === undefined ? "no release" : `release ${release}`} instead of release ${group.release}`
+            : `${replica} runs build ${build} instead of ${group.build}`,
+        )
+      const others = group.deployment.names.filter((name) => name !== next)
+      return [
+        ...[...unchanged, ...describeUnreadyReplicas(others, survey)].map((text) => group.label + text),
+        ...this.#surge.describeUnready({ group, survey }),
+      ]
+    })
+  }
+
+  async #unfinished(why: string): Promise<Failure> {
+    const { watch, groups, restarter } = this.#options
+    const states = await watch.survey().then(
+      (all) => all.flatMap(describeAvailability),
+      () => [],
+    )
+    const previous = groups
+      .flatMap(({ before, release }) => before.replicas.filter((one) => one.release !== release))
+      .find(({ release }) => release !== undefined)?.release
+    const rollback =
+      previous === undefined
+        ? "restore the old code and then run lockstep upgrade"
+        : `run it with --release ${previous}`
+    return new Failure(
+      "unfinished",
+      [`${why}. No more replicas will be restarted.`, ...states].join(" "),
+      `check the output of the replica named above. ${restarter.advice}To continue the upgrade, run lockstep upgrade again. To roll back, ${rollback}`,
     )
   }
-  return names
-    .filter((name) => findReplicaReport(name, survey)?.build !== build)
-    .toSorted((a, b) => rank(a) - rank(b))
 }
 
-/**
- * Picks the next replica to restart, and waits until all other replicas are ready. In the result, `name` is
- * the chosen replica, or undefined if no replica is left to restart. If the wait times out, `obstacles`
- * describes the conditions that were still unmet.
- */
-async function waitForNextReplica(
-  deployment: Deployment,
-  build: string,
-  restarted: ReadonlyArray<string>,
-): Promise<Readonly<Record<"name" | "obstacles", string | undefined>>> {
-  const { names } = deployment
-  let name: string | undefined
-  const obstacles = await deployment.waitFor((survey) => {
-    name = outdatedReplicas(names, build, survey).find((one) => !restarted.includes(one))
-    const others = names.filter((one) => one !== name)
-    const unchanged = survey.replicas.filter((one) => restarted.includes(one.replica) && one.build !== build)
-    return [
-      ...unchanged.map((one) => `${one.replica} runs build ${one.build} instead of ${build}`),
-      ...describeUnreadyReplicas(others, survey),
-    ]
-  })
-  return { name, obstacles }
-}
-
-async function unfinishedFailure(deployment: Deployment, why: string): Promise<Failure> {
-  const state = await deployment.survey().then(
-    (survey) => describeAvailability(deployment, survey),
-    () => "",
+/** Returns the replicas that do not run the target, in restart order: unready replicas first, primaries last. */
+export function outdatedReplicas(all: ReadonlyArray<SurveyedGroup>): ReadonlyArray<string> {
+  const rank = (name: string): number => {
+    const own = all.filter(({ group }) => group.deployment.names.includes(name))
+    if (own.some(({ survey }) => describeUnreadyReplicas([name], survey).length > 0)) return -1
+    const partitions = own.flatMap(({ survey }) => findReplicaReport(name, survey)?.partitions ?? [])
+    return partitions.filter(({ term }) => term?.isPrimary === true).length
+  }
+  const outdated = all.flatMap(({ group, survey }) =>
+    group.deployment.names.filter((name) => !runsTarget(findReplicaReport(name, survey), group)),
   )
-  return new Failure(
-    "unfinished",
-    `${why}. No more replicas will be restarted. ${state}`,
-    "check the output of the replica named above. To continue the upgrade, run lockstep upgrade again. To roll back, restore the old code and then run lockstep upgrade",
-  )
+  return [...new Set(outdated)].toSorted((a, b) => rank(a) - rank(b))
 }
 
-function describeAvailability({ names, classes: { mode } }: Deployment, survey: GroupStatusSnapshot): string {
-  if (mode.traits.decides !== "votes") return ""
+function describeAvailability({ group, survey }: SurveyedGroup): ReadonlyArray<string> {
+  const { names, classes } = group.deployment
+  if (classes.mode.traits.decides !== "votes") return []
   const { length } = names.filter(
     (name) => findReplicaReport(name, survey)?.partitions.every(({ build }) => build?.executes) === true,
   )
   const builds = [...activeBuildIdsOf(survey)].join(" and ")
-  return length >= mode.quorum
-    ? `Build ${builds} is serving calls.`
-    : "The group cannot serve calls: too few replicas run the same code version to form a quorum."
+  return [
+    length >= classes.mode.quorum
+      ? `${group.label}Build ${builds} is serving calls.`
+      : `${group.label}The group cannot serve calls: too few replicas run the same code version to form a quorum.`,
+  ]
 }

@@ -1,11 +1,10 @@
 import { resolve } from "node:path"
 import { defineActor, WrongBuild } from "@lockstep/actor"
 import { isClassShapeArray, checkClassShapes, classShapeOf } from "@lockstep/runtime"
-import type { Deployment } from "../apply/deployment.ts"
 import { Failure } from "../failure.ts"
 import { loadClasses } from "../manifest/classes.ts"
-import type { GroupStatusSnapshot } from "../status/survey.ts"
 import { printStderr } from "../subcommand.ts"
+import type { GroupUpgrade } from "./plan.ts"
 
 /**
  * Throws a `Failure` if the new actor classes would misread the state of existing actors. Compares the new
@@ -14,8 +13,7 @@ import { printStderr } from "../subcommand.ts"
  * `old`. If `old` is also undefined, prints a notice and skips the check.
  */
 export async function checkClassChanges(
-  { manifest, classes }: Deployment,
-  survey: GroupStatusSnapshot,
+  { deployment: { manifest, classes }, before: survey, label }: GroupUpgrade,
   old: string | undefined,
 ): Promise<void> {
   const running = survey.replicas.map(({ shapes }) => shapes).filter(isClassShapeArray)
@@ -33,7 +31,7 @@ export async function checkClassChanges(
     if (!(cause instanceof WrongBuild)) throw cause
     throw new Failure(
       "refused",
-      `this build is incompatible with the group's existing actors: ${cause.message}`,
+      `${label}this build is incompatible with the group's existing actors: ${cause.message}`,
       "fix the code, then run the same command again",
     )
   }

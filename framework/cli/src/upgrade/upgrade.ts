@@ -1,110 +1,84 @@
-import { resolve } from "node:path"
-import { type CandidateBuild, candidateBuildOf } from "@lockstep/runtime"
-import { Deployment } from "../apply/deployment.ts"
-import { hasExactlyTheseVoters, activeBuildIdsOf } from "../apply/readiness.ts"
-import { Failure } from "../failure.ts"
-import { loadClasses } from "../manifest/classes.ts"
-import type { GroupStatusSnapshot } from "../status/survey.ts"
-import { print, printStderr } from "../subcommand.ts"
-import { checkAcceptFlagValues, type BuildComparisonOptions, compareNewBuildWithRunning } from "./gate.ts"
-import { checkRestartTemplate } from "./restart.ts"
-import { outdatedReplicas, runRollingRestart } from "./rollout.ts"
+import { readManifest } from "../manifest/read.ts"
+import { print, printStderr, shutdownSignal } from "../subcommand.ts"
+import { checkAcceptFlagValues, type GateOptions, runGate } from "./gate.ts"
+import { GroupWatch } from "./group-watch.ts"
+import { checkRollable, type GroupUpgrade, planUpgrade } from "./plan.ts"
+import { checkRestartTemplate, Restarter } from "./restart.ts"
+import { outdatedReplicas, Rollout } from "./rollout.ts"
 import { checkClassChanges } from "./shapes.ts"
+import { chooseSurgeGroups } from "./surge.ts"
+import { openTarget } from "./target.ts"
+import { describeVoterChange } from "./voters.ts"
 
-interface UpgradeOptions extends BuildComparisonOptions {
+interface UpgradeOptions extends GateOptions {
   readonly manifest: string
-  readonly old: string | undefined
+  readonly release: string | undefined
   readonly restart: string | undefined
+  readonly surge: boolean
   readonly timeoutMs: number
   readonly dryRun: boolean
 }
 
 /**
- * Runs `lockstep upgrade`: moves all replicas to the build in the manifest. No state is kept between runs, so
- * the same command also resumes or rolls back a partial upgrade.
+ * Runs `lockstep upgrade`: moves all replicas of a project to the code in the manifest, or to a given release.
+ * No state is kept between runs, so the same command also resumes or rolls back a partial upgrade.
  */
-export async function upgradeGroup(options: UpgradeOptions): Promise<void> {
+export async function upgradeProject(options: UpgradeOptions): Promise<void> {
   process.env["TZ"] = "UTC" // replicas always run in UTC
-  const { manifest, classes } = await Deployment.read(options.manifest)
-  checkAcceptFlagValues(options.accept, classes)
-  checkRestartTemplate(options.restart, manifest)
-  const candidate = await candidateBuildOf(classes.actors, process.env["LOCKSTEP_BUILD"] || undefined)
-  const build = candidate.build.digest.slice(0, 8)
-  await using deployment = await Deployment.open({ manifest, classes }, options.timeoutMs)
-  const { names } = deployment
-  const survey = await deployment.survey()
-  checkRollable(deployment, survey)
-  await checkClassChanges(deployment, survey, options.old)
-  const executing = activeBuildIdsOf(survey)
-  const engine = survey.replicas.find((one) => one.engine !== candidate.build.parts.get("Node"))?.engine
+  const { restart: template, timeoutMs } = options
+  const manifest = readManifest(options.manifest)
+  checkRestartTemplate(template, manifest)
+  const target = await openTarget(manifest, options)
+  await using _ = target.groups
+  checkAcceptFlagValues(options.accept, target.project.actors)
+  const { groups, added } = await planUpgrade(target)
+  for (const group of groups) {
+    checkRollable(group)
+    await checkClassChanges(group, options.old)
+  }
+  warnOfOtherEngine(groups)
+  await runGate(groups, options)
+  const surged = options.surge ? chooseSurgeGroups(groups, target) : []
+  const release = target.release?.id
+  if (options.dryRun) printPlan(groups)
+  else {
+    const watch = new GroupWatch(groups, timeoutMs, interruptionSignal())
+    const restarter = new Restarter(manifest, { template, release, timeoutMs })
+    await new Rollout({ target, groups, surged, watch, restarter }).run()
+    for (const { deployment, build } of groups) print(`${deployment.manifest.group} runs build ${build}`)
+    if (release !== undefined) printStderr(`All replicas run release ${release}.`)
+  }
+  for (const name of added) printStderr(`Group ${name} is new. Run lockstep apply after the upgrade.`)
+}
+
+/**
+ * Returns a signal that aborts on SIGINT, SIGTERM and SIGHUP, and when the reader of the output is gone. None
+ * of these then ends the process, which must still remove its surge voter.
+ */
+function interruptionSignal(): AbortSignal {
+  const disconnected = new AbortController()
+  process.once("SIGHUP", () => disconnected.abort())
+  for (const stream of [process.stdout, process.stderr])
+    stream.removeAllListeners("error").on("error", () => disconnected.abort())
+  return AbortSignal.any([shutdownSignal(), disconnected.signal])
+}
+
+function warnOfOtherEngine(groups: ReadonlyArray<GroupUpgrade>): void {
+  const { engine } =
+    groups
+      .flatMap(({ before, candidate }) =>
+        before.replicas.filter((one) => one.engine !== candidate.build.parts.get("Node")),
+      )
+      .at(0) ?? {}
   if (engine !== undefined)
     printStderr(
       `The replicas run Node ${engine}, but this command runs Node ${process.versions.node}. The upgrade expects every restarted replica to use the same Node version as this command, so restart the replicas with Node ${process.versions.node}.`,
     )
-  if (classes.mode.traits.decides !== "votes")
-    printStderr(
-      `Skipping the comparison of the old and new code's results: in mode ${classes.mode.kind}, replicas do not publish results (votes) to compare against.`,
-    )
-  else if (executing.size !== 1 || !executing.has(build)) {
-    // each restart takes a checkpoint, so on a resumed upgrade an idle group has no calls left to compare
-    const hasBegun = outdatedReplicas(names, build, survey).length < names.length
-    const stated =
-      options.old === undefined ? undefined : await loadRunningBuild(deployment, options.old, executing)
-    await compareNewBuildWithRunning(deployment, candidate, {
-      ...options,
-      stated,
-      ...(hasBegun && { minCalls: 0 }),
-    })
-  }
-  if (options.dryRun) {
-    for (const name of outdatedReplicas(names, build, survey)) print(`restart ${name}`)
-    return printStderr("Dry run: nothing was changed.")
-  }
-  await runRollingRestart(deployment, { build, template: options.restart })
-  print(`${manifest.group} runs build ${build}`)
 }
 
-function checkRollable({ names, classes: { mode } }: Deployment, survey: GroupStatusSnapshot): void {
-  if (!hasExactlyTheseVoters(names, survey))
-    throw refusal(
-      "the replicas listed in the manifest are not the group's current voting members",
-      "lockstep apply",
-    )
-  if (
-    survey.replicas.length > 0 &&
-    !survey.replicas.some((one) => one.mode.kind === mode.kind && one.mode.quorum === mode.quorum)
-  )
-    throw refusal(
-      "the new code declares a different replication mode or quorum size than the running group uses",
-      "keep the current mode and quorum, or create a new group",
-    )
-  if (mode.storage === "shards")
-    throw refusal(
-      "a group with erasure-coded checkpoints does not support rolling upgrades",
-      "upgrade the group with the upgradeSchema() function instead (docs/guides/new-version.md)",
-    )
-}
-
-/**
- * Loads the actors module given by `--old`. Throws unless the module is exactly the build (code version) that
- * the replicas run. The upgrade check uses this module in place of the running replicas: the check compares
- * the new build's results with this module's results.
- */
-async function loadRunningBuild(
-  { manifest }: Deployment,
-  module: string,
-  executing: ReadonlySet<string>,
-): Promise<CandidateBuild> {
-  const { actors } = await loadClasses({ ...manifest, actors: resolve(module), placeOf: () => "--old" })
-  const old = await candidateBuildOf(actors)
-  const build = old.build.digest.slice(0, 8)
-  if (executing.has(build)) return old
-  throw refusal(
-    `the module passed with --old is not the code that the replicas run: with this Node version its build id is ${build}, but the replicas report ${[...executing].join(" and ") || "none"}`,
-    "pass --old a copy of the actors module that the replicas run now, or omit --old",
-  )
-}
-
-function refusal(why: string, next: string): Failure {
-  return new Failure("refused", `${why}. Nothing was changed.`, next)
+function printPlan(groups: ReadonlyArray<GroupUpgrade>): void {
+  for (const change of groups.flatMap((group) => describeVoterChange(group) ?? [])) print(change)
+  const surveyed = groups.map((group) => ({ group, survey: group.before }))
+  for (const name of outdatedReplicas(surveyed)) print(`restart ${name}`)
+  printStderr("Dry run: nothing was changed.")
 }

@@ -1,0 +1,115 @@
+import { UnknownGroup } from "@lockstep/nats"
+import { type CandidateBuild, candidateBuildOf, type ReplicaReport } from "@lockstep/runtime"
+import type { Deployment } from "../apply/deployment.ts"
+import { findReplicaReport, hasExactlyTheseVoters } from "../apply/readiness.ts"
+import { isSurgeVoter } from "../apply/voters.ts"
+import { Failure } from "../failure.ts"
+import type { GroupStatusSnapshot } from "../status/survey.ts"
+import type { UpgradeTarget } from "./target.ts"
+
+/** One existing group of an upgrade. */
+export interface GroupUpgrade {
+  readonly deployment: Deployment
+  readonly candidate: CandidateBuild
+  /** The id of the build that the group's replicas must report. */
+  readonly build: string
+  /** The id of the release that they must report, if the target is a release. */
+  readonly release: string | undefined
+  /** The group's state before the upgrade changed anything. */
+  readonly before: GroupStatusSnapshot
+  /** Starts a message about this group. Empty if the project has only one. */
+  readonly label: string
+}
+
+export interface UpgradePlan {
+  readonly groups: ReadonlyArray<GroupUpgrade>
+  /** The groups that only the new code has. They have nothing to check, and no restart waits for them. */
+  readonly added: ReadonlyArray<string>
+}
+
+/** Surveys the project's groups. Changes nothing. */
+export async function planUpgrade({ groups, release }: UpgradeTarget): Promise<UpgradePlan> {
+  const surveyed = await Promise.all(
+    groups.map(async (deployment): Promise<ReadonlyArray<GroupUpgrade>> => {
+      const before = await deployment.survey().catch((cause: unknown) => {
+        if (!(cause instanceof UnknownGroup)) throw cause
+      })
+      if (before === undefined) return []
+      const name = process.env["LOCKSTEP_BUILD"] || undefined
+      const candidate = await candidateBuildOf(deployment.classes.actors, name)
+      const label = groups.length === 1 ? "" : `${deployment.manifest.group}: `
+      const build = candidate.build.digest.slice(0, 8)
+      return [{ deployment, candidate, build, release: release?.id, before, label }]
+    }),
+  )
+  const existing = surveyed.flat()
+  if (existing.length === 0) throw refusal("the servers have no group of this project", "lockstep doctor")
+  const running = new Set(existing.flatMap(({ before }) => before.replicas.map(({ replica }) => replica)))
+  // `lockstep apply` may have created a group before the replicas got the code for it
+  const isAdded = (group: GroupUpgrade): boolean =>
+    group.before.replicas.every((report) => runsTarget(report, group)) &&
+    group.before.silent.some((name) => running.has(name))
+  const rolled = existing.filter((group) => !isAdded(group))
+  const added = groups.filter((one) => !rolled.some(({ deployment }) => deployment === one))
+  return { groups: rolled, added: added.map(({ manifest }) => manifest.group) }
+}
+
+export function runsTarget(report: ReplicaReport | undefined, { build, release }: GroupUpgrade): boolean {
+  return report?.build === build && (release === undefined || report.release === release)
+}
+
+/** Returns the voters of any partition, without the surge voter. */
+export function permanentVotersOf({ deployment, before }: GroupUpgrade): ReadonlyArray<string> {
+  const voters = new Set<string>(before.rosters.flatMap((roster) => roster.voters))
+  return [...voters].filter((name) => !isSurgeVoter(name, deployment))
+}
+
+/** Returns the manifest's replicas that are not voters yet. */
+export function newcomersOf({ deployment, before }: GroupUpgrade): ReadonlyArray<string> {
+  const isVoter = (name: string): boolean =>
+    before.rosters.every(({ voters }) => voters.some((voter) => voter === name))
+  return deployment.names.filter((name) => !isVoter(name))
+}
+
+/** Throws a `Failure` if a rolling restart cannot take the group to the new code. */
+export function checkRollable(group: GroupUpgrade): void {
+  const { deployment, before, label } = group
+  const { mode } = deployment.classes
+  checkVoters(group)
+  if (
+    before.replicas.length > 0 &&
+    !before.replicas.some((one) => one.mode.kind === mode.kind && one.mode.quorum === mode.quorum)
+  )
+    throw refusal(
+      `${label}the new code declares a different replication mode or quorum size than the running group uses`,
+      "keep the current mode and quorum, or create a new group",
+    )
+  if (mode.storage === "shards")
+    throw refusal(
+      `${label}a group with erasure-coded checkpoints does not support rolling upgrades`,
+      "upgrade the group with the upgradeSchema() function instead (docs/guides/new-version.md)",
+    )
+}
+
+/** An upgrade changes the voters only to add replicas of the new build, which `lockstep apply` refuses. */
+function checkVoters(group: GroupUpgrade): void {
+  const { deployment, before, build, label } = group
+  const rosters = before.rosters.map((roster) => ({
+    ...roster,
+    voters: roster.voters.filter((name) => !isSurgeVoter(name, deployment)),
+  }))
+  if (hasExactlyTheseVoters(deployment.names, { rosters })) return
+  const newcomers = newcomersOf(group)
+  const others = newcomers.filter((name) => findReplicaReport(name, before)?.build !== build)
+  const hasNewBuild = deployment.names.some((name) => findReplicaReport(name, before)?.build === build)
+  if (others.length === 0 && hasNewBuild) return
+  const alternative = `. If ${others.join(" and ")} cannot run the group's current build, start ${others.length === 1 ? "it" : "them"} with the new build and run only lockstep upgrade`
+  throw refusal(
+    `${label}the replicas listed in the manifest are not the group's current voting members`,
+    `run lockstep apply, then lockstep upgrade${others.length > 0 ? alternative : ""}`,
+  )
+}
+
+export function refusal(why: string, next: string): Failure {
+  return new Failure("refused", `${why}. Nothing was changed.`, next)
+}

@@ -1,0 +1,44 @@
+import { resolve } from "node:path"
+import { type ActorClass, defineActor } from "@lockstep/actor"
+import { type CandidateBuild, candidateBuildOf, isClassShapeArray } from "@lockstep/runtime"
+import { activeBuildIdsOf } from "../apply/readiness.ts"
+import { findRelease } from "../build/release.ts"
+import { loadClasses } from "../manifest/classes.ts"
+import { type GroupUpgrade, refusal } from "./plan.ts"
+
+/**
+ * Loads the code that the group executes, so that the gate can recompute past results. The code is the module
+ * `old`, or else the running release. Returns undefined if this machine has neither.
+ */
+export async function loadRunningBuild(
+  group: GroupUpgrade,
+  old: string | undefined,
+): Promise<CandidateBuild | undefined> {
+  const { deployment, before, label } = group
+  const executing = activeBuildIdsOf(before)
+  if (old !== undefined) {
+    const given = await loadBuild(group, resolve(old))
+    const build = given.build.digest.slice(0, 8)
+    if (executing.has(build)) return given
+    throw refusal(
+      `${label}the module passed with --old is not the code that the replicas run: with this Node version its build id is ${build}, but the replicas report ${[...executing].join(" and ") || "none"}`,
+      "pass --old a copy of the actors module that the replicas run now, or omit --old",
+    )
+  }
+  const [release] = before.replicas
+    .filter(({ build }) => executing.has(build))
+    .flatMap((report) => findRelease(deployment.manifest, report.release ?? "") ?? [])
+  const found = release && (await loadBuild(group, release.actorsModule))
+  // under another Node version, the release is another build
+  return found !== undefined && executing.has(found.build.digest.slice(0, 8)) ? found : undefined
+}
+
+async function loadBuild({ deployment, before }: GroupUpgrade, module: string): Promise<CandidateBuild> {
+  const { actors } = await loadClasses({ ...deployment.manifest, actors: module, placeOf: () => "--old" })
+  const executing = activeBuildIdsOf(before)
+  const { shapes } = before.replicas.find(({ build }) => executing.has(build)) ?? {}
+  // a replica that reports no classes hosts only one group
+  const isHosted = (actorClass: ActorClass): boolean =>
+    !isClassShapeArray(shapes) || shapes.some(({ type }) => type === defineActor(actorClass).type)
+  return candidateBuildOf(actors.filter(isHosted))
+}

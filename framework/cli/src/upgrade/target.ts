@@ -1,0 +1,90 @@
+import { createRequire } from "node:module"
+import { existsSync } from "node:fs"
+import { dirname, join, resolve } from "node:path"
+import { isBundle } from "@lockstep/replica-service/release"
+import { Deployment, type Deployments } from "../apply/deployment.ts"
+import { buildRelease, findRelease, ownRelease, type Release } from "../build/release.ts"
+import { Failure } from "../failure.ts"
+import type { Manifest } from "../manifest/manifest.ts"
+import { findProjectGaps, loadProject, type Project } from "../manifest/project.ts"
+import { throwIfManifestErrors } from "../manifest/read.ts"
+import { requestReplicaReports } from "../status/survey.ts"
+
+/** The code that an upgrade moves the replicas to, and the project's groups according to that code. */
+export interface UpgradeTarget {
+  readonly project: Project
+  readonly groups: Deployments
+  /** Undefined if the replicas load the project's own module, as the units of earlier releases do. */
+  readonly release: Release | undefined
+  readonly actorsModule: string
+  readonly replicaProgram: string
+}
+
+interface TargetOptions {
+  readonly release: string | undefined
+  readonly restart: string | undefined
+  readonly timeoutMs: number
+}
+
+/** Time to wait for the replicas to say whether they run from a release. */
+const REPORT_TIMEOUT_MS = 4000
+
+/**
+ * Builds or finds the release to upgrade to, and connects. The target is the unbundled module only if nothing
+ * points to releases: no option, no module that needs the bundler, and no running replica.
+ */
+export async function openTarget(manifest: Manifest, options: TargetOptions): Promise<UpgradeTarget> {
+  const { timeoutMs } = options
+  const named = options.release === undefined ? ownRelease() : requireRelease(manifest, options.release)
+  if (named !== undefined) return open(manifest, named, timeoutMs)
+  const module = resolve(manifest.folder, manifest.actors)
+  const mayBeUnbundled = /\.[mc]?js$/.test(module) && !isBundle(module)
+  if (mayBeUnbundled && options.restart?.includes("{release}") !== true) {
+    const target = await open(manifest, undefined, timeoutMs)
+    if (!(await runsReleases(target.groups))) return target
+    await target.groups[Symbol.asyncDispose]()
+  }
+  return open(manifest, await buildRelease(manifest), timeoutMs)
+}
+
+function requireRelease(manifest: Manifest, id: string): Release {
+  const release = findRelease(manifest, id)
+  if (release !== undefined) return release
+  throw new Failure(
+    "usage",
+    `--release ${id} is not in ${join(manifest.folder, ".lockstep/releases")}. Nothing was changed.`,
+    "pass the name of a folder there, or check out that release's code and run lockstep upgrade without --release",
+  )
+}
+
+async function open(
+  manifest: Manifest,
+  release: Release | undefined,
+  timeoutMs: number,
+): Promise<UpgradeTarget> {
+  const project = await loadProject({ ...manifest, actors: release?.actorsModule ?? manifest.actors })
+  throwIfManifestErrors(findProjectGaps(project))
+  return {
+    project,
+    release,
+    actorsModule: resolve(manifest.folder, project.manifest.actors),
+    replicaProgram: release?.replicaProgram ?? installedReplicaProgram(),
+    groups: await Deployment.openAll(project, timeoutMs),
+  }
+}
+
+async function runsReleases(groups: Deployments): Promise<boolean> {
+  const surveys = await Promise.all(
+    groups.map(({ connection, manifest, names }) =>
+      requestReplicaReports(connection, manifest.group, names, REPORT_TIMEOUT_MS),
+    ),
+  )
+  return surveys.some(({ replicas }) => replicas.some(({ release }) => release !== undefined))
+}
+
+/** Returns the replica program of the installed package, or else that of Lockstep's own repository. */
+function installedReplicaProgram(): string {
+  const folder = dirname(createRequire(import.meta.url).resolve("lockstep/package.json"))
+  const installed = join(folder, "dist/main.js")
+  return existsSync(installed) ? installed : join(folder, "../../services/replica/dist/main.js")
+}
