@@ -28,6 +28,11 @@ export interface Roster {
  * entries. NATS permissions allow only operators to publish to that subject.
  */
 export const OPERATOR_SOURCE = "operator"
+/**
+ * The name of the temporary extra voter that runs the new build during an upgrade. Its disk disappears with
+ * the operator's process.
+ */
+export const SURGE_REPLICA = ReplicaId("surge")
 /** Maximum number of replicas in a roster. */
 export const ROSTER_REPLICAS_MAX = 64
 

@@ -86,6 +86,11 @@ export class SimulatedOperator {
     for (const roster of random.shuffle(wanted)) if (roster !== undefined) this.#propose(roster, change)
   }
 
+  /** Proposes a roster with exactly these voters, whatever their health. */
+  proposeVoters(voters: ReadonlyArray<ReplicaId>, copiedAfterMs: number): void {
+    this.#propose({ epoch: Epoch(this.#readLog().epoch + 1), voters, standbys: [] }, { copiedAfterMs })
+  }
+
   /** The current roster according to the log. */
   get stated(): Roster {
     return this.#readLog()
@@ -115,7 +120,7 @@ export class SimulatedOperator {
     this.copySince = this.#since
   }
 
-  #propose(roster: Roster, { copiedAfterMs }: MembershipChange): void {
+  #propose(roster: Roster, { copiedAfterMs }: Pick<MembershipChange, "copiedAfterMs">): void {
     const { network, log, schedule } = this.#options
     const entry = encodeReconfiguration(roster)
     this.proposed.push(roster)

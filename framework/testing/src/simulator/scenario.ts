@@ -59,6 +59,8 @@ export interface Scenario {
   readonly spares: number
   /** Time at which the spare replicas start. */
   readonly sparesFromMs: number
+  /** The name of the first spare replica. Default: the next of `r0`, `r1` and so on. */
+  readonly spareName?: string
   readonly changes: ReadonlyArray<MembershipChange>
   /**
    * Speed of the clock that commands read (`context.now`), as a multiple of simulated time. For example, 1000

@@ -60,7 +60,9 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
     this.network = new SimulatedNetwork(this.schedule, random.fork("network"), scenario.network)
     this.log = new SimulatedLog(this.schedule, random.fork("log"), this.network, scenario.timeRate)
     const mode = (this.mode = simulated.replication(scenario))
-    const names = Array.from({ length: mode.replicas + scenario.spares }, (_, i) => ReplicaId(`r${i}`))
+    const names = Array.from({ length: mode.replicas + scenario.spares }, (_, i) =>
+      ReplicaId((i === mode.replicas ? scenario.spareName : undefined) ?? `r${i}`),
+    )
     this.genesis = initialRoster(names.slice(0, mode.replicas))
     const modeRun = (this.modeRun = simulated.createRun(this, random))
     this.operator = new SimulatedOperator({

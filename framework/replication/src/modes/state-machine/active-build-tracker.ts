@@ -392,7 +392,8 @@ export class ActiveBuildTracker {
   }
 
   #newCertificates(): CheckpointAttestationTally {
-    return new CheckpointAttestationTally({ votes: this.#votes, holders: this.#votes }, this.#roster.voters)
+    const quorum = { votes: this.#votes, holders: this.#votes, countsSurge: true }
+    return new CheckpointAttestationTally(quorum, this.#roster.voters)
   }
 
   /** Serializes the whole state for a checkpoint header. Undefined until a build is active. */

@@ -6,6 +6,7 @@ import {
   type Epoch,
   readDigest,
   ReplicaId,
+  SURGE_REPLICA,
 } from "@lockstep/core"
 
 /**
@@ -34,6 +35,11 @@ export interface CheckpointQuorum {
    * replica stores a full copy. With erasure coding, it is f plus the number of data shards.
    */
   readonly holders: number
+  /**
+   * Whether the copy on the disk of an upgrade's temporary voter counts towards `holders`. Default: it does
+   * not, so the log is never truncated on the strength of that disk.
+   */
+  readonly countsSurge?: boolean
 }
 
 /**
@@ -106,10 +112,7 @@ export class CheckpointAttestationTally {
     const alike = this.#alike(attestation)
     const checkpoint = { seq, chain: attestation.chain, state: attestation.state }
     if (alike.length >= this.#quorum.votes && seq > (this.#stable?.seq ?? 0)) this.#stable = checkpoint
-    if (
-      alike.filter(({ durable }) => durable).length >= this.#quorum.holders &&
-      seq > (this.#durable?.seq ?? 0)
-    )
+    if (alike.filter(this.#isKept).length >= this.#quorum.holders && seq > (this.#durable?.seq ?? 0))
       this.#durable = checkpoint
     this.#forget(replica)
   }
@@ -156,6 +159,12 @@ export class CheckpointAttestationTally {
       }
       this.#attestations.set(seq, byReplica)
     }
+  }
+
+  readonly #isKept = ({ replica, durable }: Attestation): boolean => {
+    // In a smaller roster, no voter is an extra one: earlier releases did not reserve the name.
+    const isTemporary = replica === SURGE_REPLICA && this.#voters.length >= 2 * this.#quorum.holders
+    return durable && (!isTemporary || this.#quorum.countsSurge === true)
   }
 
   #alike(attestation: Attestation): ReadonlyArray<Attestation> {

@@ -15,7 +15,7 @@ import {
   SEMANTICS_VERSION,
   semanticsVersionOf,
 } from "@lockstep/core"
-import type { BuildStatus } from "../../protocol/status.ts"
+import type { BuildStatus, ReplicaRole } from "../../protocol/status.ts"
 import type { CheckpointHeader } from "./checkpoint.ts"
 import type { StableCheckpoint } from "./attestation-tally.ts"
 import {
@@ -36,6 +36,13 @@ const ANNOUNCE_RETRY_TICKS = 2
 interface HeldResult {
   readonly client: ClientId
   readonly answer: StoredBatchResult
+}
+
+/** A certified checkpoint that a replica must fetch. */
+export interface DueCheckpoint {
+  readonly certified: StableCheckpoint
+  /** The position at which the replica's build became active, if the previous build took the checkpoint. */
+  readonly takesOverAt: number | undefined
 }
 
 /**
@@ -62,6 +69,8 @@ export class BuildCutover {
    */
   #takesOverAt: number | undefined
   #isFollowing = false
+  /** Whether this replica started from a checkpoint that records an active build. */
+  #isRestored = false
   #isLeaving = false
   #held: Array<HeldResult> = []
   #lastAnnounced = ""
@@ -101,10 +110,10 @@ export class BuildCutover {
    * Whether a rolling restart may proceed to the next replica. Always true if this replica executes the log.
    * A replica that only reads the log must meet two conditions. First, the log contains the replica's
    * announcement of its build (code version). Second, persisted checkpoints include every result that callers
-   * may have received.
+   * may have received. A replica outside the roster cannot announce its build, and nobody waits for it.
    */
-  get isReady(): boolean {
-    if (!this.#isFollowing) return true
+  isReadyAs(role: ReplicaRole): boolean {
+    if (!this.#isFollowing || role === "unlisted") return true
     const isAnnounced = this.#stated.announcementOf(this.#replica)?.build.digest === this.#own?.digest
     return isAnnounced && this.#stated.uncertified === undefined
   }
@@ -144,6 +153,7 @@ export class BuildCutover {
   restore({ builds, roster, seq }: CheckpointHeader): void {
     if (builds === undefined) return
     this.#stated.restore(builds, roster)
+    this.#isRestored = true
     this.#isFollowing = this.#takesOverAt === undefined && !this.#isOwnBuildActive
     const { statement } = this.#stated
     if (this.#own !== undefined && statement !== undefined && !this.#isOwnBuildActive)
@@ -222,15 +232,20 @@ export class BuildCutover {
   }
 
   /**
-   * The checkpoint that this replica must fetch before it can start executing. Defined only if the group has
-   * activated this replica's build (code version) and the replica is not executing yet.
+   * The checkpoint that this replica, which is not executing, must fetch now. Once the group has activated the
+   * replica's build, this is the checkpoint to execute from. Before that, a new replica that is not yet a voter
+   * fetches one checkpoint ahead, so that callers wait only for the rows that change until the switch.
    */
-  get due(): { readonly certified: StableCheckpoint; readonly takesOverAt: number | undefined } | undefined {
+  dueAs(role: ReplicaRole): DueCheckpoint | undefined {
     const { certified, statement } = this.#stated
-    if (!this.#isFollowing || !this.#isOwnBuildActive || certified === undefined || statement === undefined)
-      return undefined
-    // A checkpoint at or after the activation was already taken by this build.
-    return { certified, takesOverAt: certified.seq < statement.at ? statement.at : undefined }
+    if (!this.#isFollowing || certified === undefined || statement === undefined) return undefined
+    // A checkpoint at or after the activation was already taken by the active build.
+    const takesOverAt = certified.seq < statement.at ? statement.at : undefined
+    if (this.#isOwnBuildActive) return { certified, takesOverAt }
+    const isNew = role !== "voter" && this.#participates && !this.#isRestored
+    const maySucceed =
+      this.#own !== undefined && canTakeOverStateFromBuild(this.#own.classes, statement.build.classes)
+    return isNew && maySucceed && takesOverAt === undefined ? { certified, takesOverAt } : undefined
   }
 
   /**

@@ -22,6 +22,12 @@ import { RosterRefreshBackoff } from "../../client/roster-refresh-backoff.ts"
 import { DecidedVoteAuditor } from "./vote-audit.ts"
 
 /**
+ * How long the client keeps rereading the roster after a vote named a later one. The operator publishes a
+ * roster shortly after the replicas have adopted it.
+ */
+const LATER_ROSTER_WAIT_MS = 1000
+
+/**
  * Client protocol of the state machine mode, for one partition. The client appends commands to the log, and
  * each replica replies with its result (a vote). The client accepts a result only after f+1 distinct replicas
  * have sent equal votes. Any other message can at worst delay a call.
@@ -47,6 +53,9 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
   #quorum: VoteQuorum
   #epoch: number
   readonly #rosterRefresh = new RosterRefreshBackoff()
+  /** Separate from `#rosterRefresh`, so that earlier slow calls do not delay a membership change. */
+  readonly #laterRosterRefresh = new RosterRefreshBackoff()
+  #expectsRosterUntilMs = Number.NEGATIVE_INFINITY
   readonly #inbox: VoteInbox
   readonly #session: ClientSession<Call, PendingBatch<Call>>
   readonly #audit = new DecidedVoteAuditor()
@@ -195,7 +204,10 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
 
   #handleVote(from: string, bytes: Uint8Array, nowMs: number): void {
     const received = this.#inbox.read(from, bytes)
-    if (received === "later") this.#refresh(nowMs)
+    if (received === "later") {
+      this.#expectsRosterUntilMs = nowMs + LATER_ROSTER_WAIT_MS
+      this.#refresh(nowMs, this.#laterRosterRefresh)
+    }
     if (received === undefined || received === "later") {
       this.#counts.strangers++
       return
@@ -222,8 +234,8 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
     }
   }
 
-  #refresh(nowMs: number): void {
-    if (this.#rosterRefresh.tryRefresh(nowMs)) this.#session.emit({ _tag: "Refresh" })
+  #refresh(nowMs: number, backoff = this.#rosterRefresh): void {
+    if (backoff.tryRefresh(nowMs)) this.#session.emit({ _tag: "Refresh" })
   }
 
   /**
@@ -236,6 +248,8 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
     this.#epoch = roster.epoch
     this.#inbox.adopt(roster)
     this.#rosterRefresh.reset()
+    this.#laterRosterRefresh.reset()
+    this.#expectsRosterUntilMs = Number.NEGATIVE_INFINITY
     this.#audit.adopt()
     this.#recount(this.#quorumOf(roster.voters), nowMs)
     this.#tick(nowMs)
@@ -284,6 +298,7 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
   }
 
   #tick(nowMs: number, heardMs = nowMs): void {
+    if (nowMs < this.#expectsRosterUntilMs) this.#refresh(nowMs, this.#laterRosterRefresh)
     for (const pending of this.#session.inFlight.values()) {
       if (nowMs >= pending.deadlineMs) this.#expire(pending, nowMs)
       else if (heardMs >= pending.requestAtMs || heardMs >= pending.appendAtMs)

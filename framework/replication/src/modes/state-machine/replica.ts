@@ -29,7 +29,7 @@ import type { BuildActivation } from "./active-build-tracker.ts"
 import { isCheckpointRequest } from "./restore.ts"
 import { StateTransfer } from "./state-transfer.ts"
 import { buildEventOf } from "./build-event.ts"
-import { BuildCutover } from "./build-cutover.ts"
+import { BuildCutover, type DueCheckpoint } from "./build-cutover.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 
 /**
@@ -145,7 +145,7 @@ export class StateMachineReplica implements ReplicaProtocol {
         this.#transfer === undefined &&
         this.#build.waitReason === undefined &&
         // A replica on probation announces no build, and no peer waits for it.
-        (this.#cutover.isReady || this.#voter.probation === "open") &&
+        (this.#cutover.isReadyAs(this.#voter.role) || this.#voter.probation === "open") &&
         this.#replayUntil !== undefined &&
         this.#cursor.seq >= this.#replayUntil,
       halted: this.#halted,
@@ -200,7 +200,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     const mayAnnounce = this.#voter.role !== "unlisted" && this.#voter.probation !== "open"
     const announcement = mayAnnounce ? this.#cutover.announcement(this.#cursor.seq) : undefined
     if (announcement !== undefined) outputs.push({ _tag: "Attest", bytes: announcement })
-    const { due, waiver } = this.#cutover
+    const [due, waiver] = [this.#cutover.dueAs(this.#voter.role), this.#cutover.waiver]
     if (waiver !== undefined) outputs.push({ _tag: "Waive", bytes: waiver })
     if (due === undefined) return
     this.#fetchFrom = due.certified.seq + 1
@@ -299,7 +299,7 @@ export class StateMachineReplica implements ReplicaProtocol {
    * Creates a state transfer that searches the log for a checkpoint, starting at position `from`. Pass `due`
    * to fetch one specific checkpoint instead, when this replica's build takes over from another build.
    */
-  #newTransfer(from: number, due?: BuildCutover["due"]): StateTransfer {
+  #newTransfer(from: number, due?: DueCheckpoint): StateTransfer {
     const { replica, staged = [] } = this.#options
     const [roster, holding, build] = [this.#voter.latest, this.#holding, this.#build]
     return new StateTransfer({ from, replica, roster, holding, build, staged, due })
@@ -324,10 +324,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     outputs.push({ _tag: "Install", checkpoint, ...(takesOverAt !== undefined && { takesOverAt }) })
   }
 
-  /**
-   * Abandons a state transfer because no peer offers the required checkpoint. Resumes reading the log, which
-   * may name a later checkpoint to fetch instead.
-   */
+  /** Abandons a transfer that no peer serves, and reads on: the log may name a later checkpoint to fetch. */
   #resumeFollowing(outputs: Array<ReplicaOutput>): void {
     this.#transfer = this.#fetchFrom = this.#replayUntil = undefined
     outputs.push({ _tag: "Reattach" })
@@ -480,6 +477,8 @@ export class StateMachineReplica implements ReplicaProtocol {
     this.#cutover.reconfigured(roster, this.#cursor.seq, this.#cursor.timeNs)
     this.#checkpoints.reconfigured()
     this.#peers.reconfigured()
+    // Withheld results may be waiting for attestations that the old roster made.
+    if (this.#cutover.isStated && !this.#isReplaying) this.#attest(this.#checkpoints.last(), outputs)
     // Voters' shard indexes may have changed, and an idle group would take no other checkpoint.
     if (this.#holding.coding !== undefined && this.#stoppedAt === undefined)
       this.#persist(this.#checkpoints.takeNow(this.#isReplaying), outputs)

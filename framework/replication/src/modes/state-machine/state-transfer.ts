@@ -21,7 +21,7 @@ import { PeerDownloadProgress } from "./transfer-peer.ts"
 import { CheckpointShards } from "./shards.ts"
 import { cannotCatchUpMessage } from "../../replica/left-behind.ts"
 import type { StableCheckpoint } from "./attestation-tally.ts"
-import type { BuildCutover } from "./build-cutover.ts"
+import type { DueCheckpoint } from "./build-cutover.ts"
 
 /**
  * The replica abandons a checkpoint download after this many ticks in which no bucket (hash partition of the
@@ -70,8 +70,10 @@ export class StateTransfer {
   #peer = 0
   #source: Download | undefined
   #stalledTicks = 0
+  /** Whether a peer has replied that it does not have the checkpoint. */
+  #isMissed = false
   /** The specific checkpoint to fetch, if this replica's build is taking over from another build. */
-  readonly #due: BuildCutover["due"]
+  readonly #due: DueCheckpoint | undefined
   /**
    * Digests of the buckets that have already been downloaded and verified. They are reused if the transfer
    * switches to another checkpoint with the same buckets.
@@ -87,7 +89,7 @@ export class StateTransfer {
     /** Digests of the buckets that an earlier transfer attempt has already downloaded and verified. */
     readonly staged: Iterable<Digest>
     /** The specific checkpoint to fetch, if this replica's build is taking over from another build. */
-    readonly due?: BuildCutover["due"]
+    readonly due?: DueCheckpoint | undefined
   }) {
     const { from, roster, holding } = options
     this.#replica = options.replica
@@ -112,11 +114,14 @@ export class StateTransfer {
   }
 
   /**
-   * Whether the replica should abandon this transfer because it has taken too long. Applies only to a
-   * transfer of the specific checkpoint from which a newly activated build (code version) must start.
+   * Whether the replica should abandon the transfer of a specific checkpoint, because no peer has offered it
+   * for too long, or because the peers have replaced it with a later one.
    */
   get isOutdated(): boolean {
-    return this.#due !== undefined && this.#stalledTicks >= STALLED_TICKS
+    if (this.#due === undefined) return false
+    const { seq } = this.#due.certified
+    const isReplaced = this.#isMissed && this.#certificates.all.some((later) => later.seq > seq)
+    return this.#stalledTicks >= STALLED_TICKS || (isReplaced && this.#source === undefined)
   }
 
   /** A message for operators if the transfer has stalled; undefined otherwise. */
@@ -164,6 +169,7 @@ export class StateTransfer {
     answer: TransferReply,
   ): { readonly staged?: StagedBucket; readonly asks: ReadonlyArray<TransferRequestOutput> } {
     if (answer._tag === "Manifest") return { asks: this.#takeManifest(from, answer) }
+    this.#isMissed ||= answer._tag === "Gone"
     const source = this.#source
     const holder = source?.holders.get(from)
     if (source === undefined || holder === undefined || source.seq !== answer.seq) return NOTHING
@@ -278,7 +284,11 @@ export class StateTransfer {
     const to = peers[this.#peer % peers.length]
     const certificate = wanted[Math.floor(this.#peer / peers.length) % wanted.length]
     if (to === undefined || certificate === undefined) return []
-    return [{ _tag: "Request", to, request: { _tag: "Manifest", seq: certificate.seq } }]
+    // Callers may be waiting for a prescribed checkpoint, so the first attempt asks all peers. Later attempts
+    // ask one at a time, or a faulty peer that always replies first could block the transfer.
+    const asked = this.#due !== undefined && this.#peer === 1 ? peers : [to]
+    const request = { _tag: "Manifest", seq: certificate.seq } as const
+    return asked.map((peer) => ({ _tag: "Request", to: peer, request }))
   }
 
   #requestPieces(source: Download, peer: ReplicaId): ReadonlyArray<TransferRequestOutput> {

@@ -32,6 +32,19 @@ describe("an attestation tally", () => {
     expect(tally.durable?.seq).toBe(10)
   })
 
+  it("lets an upgrade's temporary voter vouch for a checkpoint, but does not rely on its disk", () => {
+    const surge = ReplicaId("surge")
+    const durableAmong = (voters: ReadonlyArray<ReplicaId>, countsSurge = false) => {
+      const tally = new CheckpointAttestationTally({ votes: 2, holders: 2, countsSurge }, voters)
+      for (const replica of [r0, surge]) tally.add(attestation(replica, "right"))
+      expect(tally.stable?.seq).toBe(10)
+      return tally.durable?.seq
+    }
+    expect(durableAmong([r0, r1, r2, surge])).toBeUndefined()
+    expect(durableAmong([r0, r1, r2, surge], true)).toBe(10)
+    expect(durableAmong([r0, r1, surge])).toBe(10) // an ordinary replica that has this name
+  })
+
   it("counts only a voter's first attestation for a position", () => {
     const tally = new CheckpointAttestationTally({ votes: 2, holders: 2 }, [r0, r1, r2])
     for (const state of ["wrong", "right"]) tally.add(attestation(r2, state))

@@ -189,7 +189,7 @@ function finalStates(run: StateMachineRun) {
  * call completes would find no bugs.
  */
 function checkProgress(run: StateMachineRun): ReadonlyArray<string> {
-  const { events, changes, upgrade, durationMs } = run.world.scenario
+  const { events, changes, upgrade, rollout, durationMs } = run.world.scenario
   const answered = run.world.records.filter(
     ({ returnedAtMs }) => returnedAtMs !== undefined && returnedAtMs < run.world.healedAtMs,
   ).length
@@ -199,6 +199,12 @@ function checkProgress(run: StateMachineRun): ReadonlyArray<string> {
     // an upgrade blocks calls from its log entry until enough replicas run the next build
     .concat(upgrade === undefined ? [] : [{ atMs: upgrade.atMs, durationMs }])
     .concat(changes.map(({ atMs, copiedAfterMs }) => ({ atMs, durationMs: copiedAfterMs })))
+    // a surge voter changes the roster twice
+    .concat(
+      rollout?.surge === undefined
+        ? []
+        : [{ atMs: rollout.fromMs, durationMs: 2 * rollout.surge.copiedAfterMs }],
+    )
     .reduce((sum, fault) => sum + Math.min(4 * fault.durationMs, durationMs - fault.atMs), 0)
   // if every correct replica is needed for a quorum, one delayed message can block a call for seconds
   const { liars, faults, network } = run.world.scenario

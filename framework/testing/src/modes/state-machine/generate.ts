@@ -11,6 +11,7 @@ import { BYZANTINE_BEHAVIOURS } from "./liar.ts"
 import { withRateLimits } from "./rate-limits.ts"
 import { maybeAddRollingRestart } from "./rollout.ts"
 import { type LyingReplica, MEMORY_BIT_FLIP_FAULT, type StateMachineScenario } from "./scenario.ts"
+import { maybeAddSurgeVoter } from "./surge.ts"
 import { maybeAddUpgrade } from "./upgrade.ts"
 
 /** Time allowed for a replica to recover fully after its fault has ended. */
@@ -78,7 +79,7 @@ export function generateStateMachineScenario(
   )
   const limited = limits.rateLimited === true ? withRateLimits(changed) : changed
   const upgraded = maybeAddUpgrade(limited, replicas, workload)
-  return limits.oneBuild === true ? upgraded : maybeAddRollingRestart(upgraded, replicas)
+  return limits.oneBuild === true ? upgraded : maybeAddSurgeVoter(maybeAddRollingRestart(upgraded, replicas))
 }
 
 function generateLiars(

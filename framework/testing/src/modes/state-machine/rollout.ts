@@ -1,5 +1,12 @@
 import type { ActorDefinition } from "@lockstep/actor"
-import { type Build, digest, type Entry, type Roster } from "@lockstep/core"
+import {
+  type Build,
+  digest,
+  type Entry,
+  type Roster,
+  rosterRejectionReason,
+  SURGE_REPLICA,
+} from "@lockstep/core"
 import { decodeAuthenticatedEnvelope, ActiveBuildTracker } from "@lockstep/replication"
 import { stopGracefully } from "../../cluster/graceful-stop.ts"
 import { isReplicaFault } from "../../simulator/membership.ts"
@@ -11,6 +18,7 @@ import {
   type RollingRestart,
   type StateMachineScenario,
 } from "./scenario.ts"
+import type { SimulatedSurgeVoter } from "./surge.ts"
 import type { EventSchedule } from "../../simulator/schedule.ts"
 
 /** Interval at which the supervisor checks whether a restarted replica is ready. */
@@ -74,6 +82,7 @@ export class SimulatedRollout {
   readonly #replicas: () => ReadonlyArray<SimulatedReplica>
   /** Whether the run is over, so that no more replicas are restarted. */
   readonly #isOver: () => boolean
+  readonly #surge: SimulatedSurgeVoter | undefined
   readonly #builds = new Map<number, number>()
   /** Number of completed restarts. */
   done = 0
@@ -82,8 +91,10 @@ export class SimulatedRollout {
     readonly schedule: EventSchedule
     readonly rolling: RollingRestart
     readonly replicas: () => ReadonlyArray<SimulatedReplica>
+    readonly surge: SimulatedSurgeVoter | undefined
     readonly isOver: () => boolean
   }) {
+    this.#surge = options.surge
     this.#schedule = options.schedule
     this.#rolling = options.rolling
     this.#replicas = options.replicas
@@ -95,7 +106,8 @@ export class SimulatedRollout {
    * start. The initial build is 0.
    */
   buildOf(index: number): number {
-    return this.#builds.get(index) ?? 0
+    const isSurge = this.#surge !== undefined && index === this.#surge.index
+    return isSurge ? this.#surge.build : (this.#builds.get(index) ?? 0)
   }
 
   schedule(): void {
@@ -107,14 +119,21 @@ export class SimulatedRollout {
    * group's current build (code version), because the code must not change before that entry exists.
    */
   #begin(): void {
-    if (this.#replicas().every(({ protocol }) => protocol?.status.build !== undefined)) return this.#next()
+    const voters = this.#replicas().filter(({ replica }) => replica !== SURGE_REPLICA)
+    if (voters.every(({ protocol }) => protocol?.status.build !== undefined)) return this.#next()
     this.#schedule.after(POLL_INTERVAL_MS, "a supervisor waits", () => this.#begin())
   }
 
   #next(): void {
     const restart = this.#isOver() ? undefined : this.#rolling.restarts[this.done]
-    const replica = restart && this.#replicas()[restart.replica]
-    if (restart === undefined || replica === undefined) return
+    if (restart === undefined) this.#surge?.remove(() => undefined)
+    else if (this.#surge === undefined) this.#restart(restart)
+    else this.#surge.prepare(this.done, restart.build, () => this.#restart(restart))
+  }
+
+  #restart(restart: PlannedRestart): void {
+    const replica = this.#replicas()[restart.replica]
+    if (replica === undefined) return
     const start = (): void => {
       // set this first, so that any restart of the replica uses the new build
       this.#builds.set(restart.replica, restart.build)
@@ -194,11 +213,17 @@ export function buildDigestByLogPosition(
 ): (seq: number) => string | undefined {
   const stated = new ActiveBuildTracker(of.votes, of.roster)
   const terms: Array<{ readonly since: number; readonly digest: string }> = []
-  let timeNs = 0n
+  let [timeNs, roster] = [0n, of.roster]
   for (const entry of entries) {
     timeNs = entry.timeNs > timeNs ? entry.timeNs : timeNs + 1n
-    const news = stated.read(entry.seq, timeNs, decodeAuthenticatedEnvelope(entry), entry.source)
+    const envelope = decodeAuthenticatedEnvelope(entry)
+    const news = stated.read(entry.seq, timeNs, envelope, entry.source)
     if (news !== undefined) terms.push({ since: news.since, digest: news.build.digest })
+    if (envelope?._tag !== "Reconfiguration") continue
+    const context = { source: entry.source, current: roster, quorum: of.votes }
+    if (rosterRejectionReason(envelope.roster, context) !== undefined) continue
+    roster = envelope.roster
+    stated.reconfigured(roster, entry.seq, timeNs)
   }
   return (seq) => terms.findLast(({ since }) => since < seq)?.digest
 }

@@ -1,5 +1,5 @@
 import type { ActorDefinition } from "@lockstep/actor"
-import { digest, invariant, type ReplicaId } from "@lockstep/core"
+import { digest, invariant, type ReplicaId, SURGE_REPLICA } from "@lockstep/core"
 import { transferRepliesTo, type ReplicaOutput, type ReplicaStatus } from "@lockstep/replication"
 import { AgreementChecker } from "../../checkers/agreement.ts"
 import type { ClientModeOverride } from "../../cluster/client.ts"
@@ -19,6 +19,7 @@ import { DiskLossBudget } from "./disk-loss-budget.ts"
 import { withBuildNumberInResults, createFakeBuildDescriptor, SimulatedRollout } from "./rollout.ts"
 import { SimulatedRateLimits } from "./rate-limits.ts"
 import { MEMORY_BIT_FLIP_FAULT, type StateMachineScenario } from "./scenario.ts"
+import { SimulatedSurgeVoter } from "./surge.ts"
 import { WorkloadVersions, SimulatedUpgrade } from "./upgrade.ts"
 import { maybeMisconfigureClientFaultModel } from "./misconfigured-client.ts"
 
@@ -63,8 +64,9 @@ export class StateMachineRun implements ModeSpecificRunHooks {
     const voters = (): ReadonlyArray<ReplicaId> => world.operator.stated.voters
     this.#upgrade =
       upgrading && new SimulatedUpgrade({ schedule, network, log, mode, upgrading, builds, replicas, voters })
+    const surge = rolling?.surge && new SimulatedSurgeVoter(world, rolling.surge)
     this.rollout =
-      rolling && new SimulatedRollout({ schedule, rolling, replicas, isOver: () => world.isOver })
+      rolling && new SimulatedRollout({ schedule, rolling, replicas, surge, isOver: () => world.isOver })
   }
 
   generateClockRate(random: Random): number {
@@ -128,6 +130,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
     if (upgrade?.tooEarly !== undefined)
       this.world.count("upgrade: a replica started the new build too early")
     for (const { how } of rollout?.restarts ?? []) this.world.count(`rollout: ${how}`)
+    if (rollout?.surge !== undefined) this.world.count("rollout: surge voter")
     this.#upgrade?.schedule()
     this.rollout?.schedule()
     this.#rateLimits?.schedule()
@@ -251,8 +254,16 @@ export class StateMachineRun implements ModeSpecificRunHooks {
     return this.#upgrade?.isUpgraded(index) === true && number < 2
   }
 
+  /**
+   * Whether this is the surge voter. It replays the start of the log with the new build, and discards the
+   * result when it reads which build was active.
+   */
+  #isSurge(index: number): boolean {
+    return this.world.replicas[index]?.replica === SURGE_REPLICA
+  }
+
   #compareCheckpoint(index: number, { seq, state }: { readonly seq: number; readonly state: string }): void {
-    if (this.world.scenario.purpose !== "survive") return
+    if (this.world.scenario.purpose !== "survive" || this.#isSurge(index)) return
     if (this.isLiar(index) || this.hasFlipped(index))
       return this.agreement.recordSuspectCheckpoint(index, seq, state)
     if (!this.#hasUpgradedEarly(index)) this.agreement.checkpoint(seq, state)
@@ -267,6 +278,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
     if (purpose === "broken-log" || status.waits !== undefined || this.#hasUpgradedEarly(index)) return
     if (this.isLiar(index) || this.hasFlipped(index)) return
     this.agreement.log(status)
+    if (this.#isSurge(index) && status.build === undefined) return
     // the state is invalid if the replica does not run the build that is in effect
     if (status.build?.executes !== false) this.agreement.state(status)
   }

@@ -93,4 +93,18 @@ export interface PlannedRestart {
 export interface RollingRestart {
   readonly fromMs: number
   readonly restarts: ReadonlyArray<PlannedRestart>
+  readonly surge?: SurgePlan | undefined
+}
+
+/** The temporary extra voter of a rolling restart, which runs the build that the replicas restart with. */
+export interface SurgePlan {
+  /** Time from a roster change in the log until clients can read the new roster. */
+  readonly copiedAfterMs: number
+  /**
+   * The voter and its disk vanish this long after the restart with this index has begun. The operator then
+   * repeats the upgrade with a new voter, or removes the voter from the roster and continues without one.
+   */
+  readonly loss:
+    | { readonly restart: number; readonly afterMs: number; readonly recovery: "repeat" | "remove" }
+    | undefined
 }
