@@ -30,7 +30,8 @@ describe("a server configured from a manifest", { timeout: 60_000 }, () => {
       [{ key: key.slice(0, -5) }, "credential in the key file is corrupt"],
       [{ keyFile: key.slice(0, 58) }, "not the file's contents"],
       [{ key, tls: { caFile: keyFile } }, "not in PEM format"],
-      [{ key, user: "shop" }, "Set only one of them"],
+      [{ key: stranger, user: "shop" }, "Set only one of them"],
+      [{ key, keyFile }, "Set only one of them"],
     ] as const) {
       const said = await attempt({ ...nobody, ...options })
       expect(said).toContain(expected)

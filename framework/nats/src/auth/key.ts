@@ -28,7 +28,7 @@ export function generateKeyFileText(issued?: { readonly by: NatsKey; readonly ho
 
 /** Parses the contents of a key file. Throws a TypeError if they are invalid; the error never quotes them. */
 export function parseKey(text: string): NatsKey {
-  const key = keyFromSeed(SEED.exec(text)?.[0] ?? "")
+  const key = keyFromSeed(seedOf(text))
   if (!/\b(authority|credential)\s/.test(text)) return key
   const [, authority, encoded = ""] = /authority\s+([\w-]{43})\s+credential\s+([\w-]+)/.exec(text) ?? []
   const credential = Buffer.from(encoded, "base64url")
@@ -46,9 +46,14 @@ export function inboxPrefixOf(holder: string): string {
   return `_INBOX.${holder}`
 }
 
-function keyFromSeed(seed: string): NatsKey {
+/** @internal Returns the nkey seed in the contents of a key file, or no bytes if there is none. */
+export function seedOf(text: string): Buffer {
+  return Buffer.from(SEED.exec(text)?.[0] ?? "")
+}
+
+function keyFromSeed(seed: Buffer): NatsKey {
   try {
-    const pair = nkeys.fromSeed(Buffer.from(seed))
+    const pair = nkeys.fromSeed(seed)
     const raw = (pair as unknown as { getRawSeed(): Uint8Array }).getRawSeed() // the implementing class has this method
     // Sign with node:crypto, which is 50 times faster than the nkeys library.
     const secret = createPrivateKey({ format: "der", type: "pkcs8", key: Buffer.concat([PKCS8_PREFIX, raw]) })

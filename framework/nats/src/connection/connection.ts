@@ -1,5 +1,4 @@
 import {
-  AuthorizationError,
   createInbox,
   hasWsProtocol,
   type NatsConnection,
@@ -9,7 +8,8 @@ import {
 import { parseServerAddresses } from "./addresses.ts"
 import type { NatsKey } from "../auth/key.ts"
 import { type ReconnectingConnection, openReconnectingConnection } from "./reconnecting-connection.ts"
-import { toNatsLoginOptions, type LoginOptions } from "../auth/login.ts"
+import { isMisconfiguration, remedyFor } from "./rejection.ts"
+import { Login, type LoginOptions } from "../auth/login.ts"
 import { isSupportedServerVersion, SERVER_VERSION_MIN } from "../dev-server/server-version.mjs"
 
 /**
@@ -26,7 +26,8 @@ export interface ConnectionOptions extends LoginOptions {
 
 /**
  * Callback that reports a missing NATS permission or a failed publish. To avoid repeated reports, it is
- * called only once for subjects that share their first three tokens.
+ * called only once for subjects that share their first three tokens. It also reports a login that fails at a
+ * reconnect, with the subject `CONNECT`.
  */
 export type ForbiddenOperationListener = (detail: string, subject: string) => void
 
@@ -37,8 +38,10 @@ export type ForbiddenOperationListener = (detail: string, subject: string) => vo
 export interface Connection extends AsyncDisposable {
   /** @internal The underlying connection of the NATS client library. */
   readonly nats: NatsConnection
-  /** The key used to log in, if any. */
+  /** The key that signs messages, if any. */
   readonly key: NatsKey | undefined
+  /** The JetStream domain that stores the logs, if the options name one. */
+  readonly jetStreamDomain: string | undefined
   /** The prefix of JetStream API subjects, without a final dot: `$JS.API`, or `$JS.<domain>.API`. */
   readonly jetStreamApi: string
   /** The name of the current server, or of the last one while disconnected. */
@@ -66,6 +69,8 @@ export interface Connection extends AsyncDisposable {
   /** Subscribes to a subject. Returns a function that unsubscribes. */
   subscribe(subject: string, onMessage: (subject: string, bytes: Uint8Array) => void): () => void
   onReconnect(handler: () => void): () => void
+  /** Calls `handler` when the server announces that another server has joined or left its cluster. */
+  onClusterChange(handler: () => void): () => void
   /**
    * Reconnects to a different server, if one is known. Use it when the current server is reachable but
    * requests make no progress, for example because it is partitioned from its peers. In-flight messages are
@@ -97,6 +102,8 @@ export interface Connection extends AsyncDisposable {
    * certificate. Undefined if they do not reject it. The connection keeps trying to reconnect in either case.
    */
   readonly refusal: string | undefined
+  /** True while the cause of `refusal` is that the servers reject the credentials, such as a retired key. */
+  readonly isRejected: boolean
   flush(): Promise<void>
   /**
    * Flushes buffered messages and disconnects. Takes at most two seconds, even if the server is unreachable.
@@ -123,18 +130,30 @@ export class LogUnavailable extends Error {
   readonly servers: string
   /** The underlying failure. */
   readonly detail: string
+  /** True if waiting cannot help, because an address, the login, a permission or a setting is wrong. */
+  readonly isRefused: boolean
 
   constructor(
     servers: string | ReadonlyArray<string>,
     detail: string,
     remedy = "Check that a NATS server is running at that address.",
     effect = "Nothing was sent.",
+    { isRefused = false } = {},
   ) {
     const list = typeof servers === "string" ? servers : servers.join(", ")
     super(`Cannot use NATS at ${list || "an empty address list"} (${detail}). ${effect} ${remedy}`)
     this.servers = list
     this.detail = detail
+    this.isRefused = isRefused
   }
+}
+
+function refusedError(
+  servers: string | ReadonlyArray<string>,
+  detail: string,
+  remedy?: string,
+): LogUnavailable {
+  return new LogUnavailable(servers, detail, remedy, undefined, { isRefused: true })
 }
 
 /**
@@ -167,24 +186,28 @@ export class ServerTooOld extends Error {
  */
 export async function openConnection(
   options: ConnectionOptions & { readonly prefersFirstServer?: boolean },
-  onForbidden: ForbiddenOperationListener = () => undefined,
+  onForbidden: ForbiddenOperationListener = warnOfLoginProblem,
   needs: "log" | "messages" = "log",
 ): Promise<Connection> {
-  const { servers, name, prefersFirstServer = false } = options
+  const { servers, name, jetStreamDomain, prefersFirstServer = false } = options
   const addresses = [...parseServerAddresses(servers)]
-  if (addresses.length === 0) throw new LogUnavailable(servers, "no server address was configured")
-  if (hasWsProtocol({ servers: addresses }))
-    throw new LogUnavailable(servers, "WebSocket URLs are not supported")
-  const { key, login: who } = toNatsLoginOptions(options)
-  const login = { ...who, servers: addresses, name, prefersFirstServer }
+  if (addresses.length === 0) throw refusedError(servers, "no server address was configured")
+  if (hasWsProtocol({ servers: addresses })) throw refusedError(servers, "WebSocket URLs are not supported")
+  if (jetStreamDomain !== undefined && !/^[^\s.*>]+$/.test(jetStreamDomain))
+    throw new TypeError(
+      `jetStreamDomain must be a name without spaces, dots or wildcards, not ${JSON.stringify(jetStreamDomain)}. Nothing was sent.`,
+    )
+  const choice = { login: new Login(options), servers: addresses, name, prefersFirstServer }
   let opened: { readonly nats: NatsConnection; readonly line: ReconnectingConnection }
   try {
-    opened = await openReconnectingConnection(login)
+    opened = await openReconnectingConnection(choice)
   } catch (cause) {
     throw new LogUnavailable(
       servers,
       cause instanceof Error ? cause.message : String(cause),
-      remedyFor(cause),
+      remedyFor(cause, choice.login),
+      undefined,
+      { isRefused: isMisconfiguration(cause) },
     )
   }
   const { nats } = opened
@@ -192,42 +215,49 @@ export async function openConnection(
   try {
     if (version === undefined || !isSupportedServerVersion(version))
       throw new ServerTooOld(version ?? "(unknown version)")
-    if (needs === "log") await checkJetStream({ nats })
+    if (needs === "log") await checkJetStream({ nats, jetStreamDomain })
   } catch (cause) {
     await nats.close()
     throw cause
   }
-  return connectionOf(opened, { login, key }, onForbidden)
+  return connectionOf(opened, { choice, jetStreamDomain }, onForbidden)
+}
+
+const LOGIN_SUBJECT = "CONNECT"
+
+/** A process without a listener, such as a caller, still has to learn that its key is unusable. */
+function warnOfLoginProblem(detail: string, subject: string): void {
+  if (subject === LOGIN_SUBJECT) process.emitWarning(detail, "LockstepWarning")
 }
 
 /**
  * Rejects with {@link LogUnavailable} if neither the connected server nor its cluster has JetStream enabled.
  */
-export async function checkJetStream({ nats }: Pick<Connection, "nats">): Promise<void> {
-  if (await hasJetStream(nats)) return
+export async function checkJetStream({
+  nats,
+  jetStreamDomain,
+}: Pick<Connection, "nats" | "jetStreamDomain">): Promise<void> {
+  if (await hasJetStream(nats, jetStreamDomain)) return
+  if (jetStreamDomain !== undefined) {
+    const remedy = "Check the domain's name, and that the server is linked to that domain."
+    throw refusedError(nats.getServer(), `no server of JetStream domain ${jetStreamDomain} responds`, remedy)
+  }
   const remedy = "Start nats-server with the -js flag."
-  throw new LogUnavailable(nats.getServer(), "JetStream is not enabled on the server", remedy)
+  throw refusedError(nats.getServer(), "JetStream is not enabled on the server", remedy)
 }
 
-function remedyFor(cause: unknown): string | undefined {
-  if (cause instanceof AuthorizationError)
-    return "Check `user` and `password`, or use a `keyFile` that the servers know. Servers accept a new key only after a configuration reload."
-  // The TCP reset can arrive before the TLS alert about the certificate.
-  if (cause instanceof Error && /ECONNRESET|EPIPE/.test(cause.message))
-    return "Check that a NATS server is running at that address. If the server requires a client certificate, set `tls.certFile`."
-  return cause instanceof Error && /certificate/i.test(cause.message)
-    ? "Renew the server's certificate, or trust its CA with `tls.caFile` or NODE_EXTRA_CA_CERTS. If the server requires a client certificate, set `tls.certFile`."
-    : undefined
+function jetStreamApiOf(domain: string | undefined): string {
+  return domain === undefined ? "$JS.API" : `$JS.${domain}.API`
 }
 
 /**
  * Whether JetStream is available through this connection, either on the connected server or elsewhere in its
  * cluster.
  */
-async function hasJetStream(nats: NatsConnection): Promise<boolean> {
-  if (nats.info?.jetstream === true) return true
+async function hasJetStream(nats: NatsConnection, domain: string | undefined): Promise<boolean> {
+  if (nats.info?.jetstream === true && domain === undefined) return true
   try {
-    await nats.request("$JS.API.STREAM.NAMES", "", { timeout: REQUEST_TIMEOUT_MS })
+    await nats.request(`${jetStreamApiOf(domain)}.STREAM.NAMES`, "", { timeout: REQUEST_TIMEOUT_MS })
     return true
   } catch (cause) {
     // A timeout is inconclusive: the cluster may be electing a leader.
@@ -238,32 +268,33 @@ async function hasJetStream(nats: NatsConnection): Promise<boolean> {
 const REQUEST_TIMEOUT_MS = 2000
 const CLOSE_TIMEOUT_MS = 2000
 
-interface Credentials {
-  readonly login: Parameters<typeof openReconnectingConnection>[0]
-  readonly key: NatsKey | undefined
+interface Destination {
+  readonly choice: Parameters<typeof openReconnectingConnection>[0]
+  readonly jetStreamDomain: string | undefined
 }
 
 function connectionOf(
   { nats, line }: { readonly nats: NatsConnection; readonly line: ReconnectingConnection },
-  { login, key }: Credentials,
+  destination: Destination,
   onForbidden: ForbiddenOperationListener,
 ): Connection {
-  const onReconnect = new Set<() => void>()
+  const { choice, jetStreamDomain } = destination
   let closing: Promise<void> | undefined
   const close = (): Promise<void> => (closing ??= disconnect(nats))
-  void watchStatus(nats, onReconnect, onForbidden)
   const publish = publisherOn(nats, onForbidden)
   // The client library forgets the limit while it reconnects.
   let limit = nats.info?.max_payload ?? Number.POSITIVE_INFINITY
   const payloadBytesMax = (): number => (limit = nats.info?.max_payload ?? limit)
   return {
     nats,
-    key,
-    jetStreamApi: "$JS.API",
+    ...watchStatus(nats, line, onForbidden),
+    key: choice.login.key,
+    jetStreamDomain,
+    jetStreamApi: jetStreamApiOf(jetStreamDomain),
     get server() {
       return nats.info?.server_name
     },
-    inbox: () => createInbox(login.inboxPrefix),
+    inbox: () => createInbox(choice.login.natsOptions.inboxPrefix),
     get payloadBytesMax() {
       return payloadBytesMax()
     },
@@ -277,18 +308,14 @@ function connectionOf(
       return line.unackedBytes >= CONGESTION_BYTES
     },
     subscribe: (subject, onMessage) => subscribe(nats, subject, onMessage),
-    onReconnect(handler) {
-      onReconnect.add(handler)
-      return () => void onReconnect.delete(handler)
-    },
     switchServer() {
       if (!nats.isClosed() && !nats.isDraining()) line.switchServer()
     },
     preferGivenServer() {
-      if (login.servers.length === 1) line.preferFirstServer()
+      if (choice.servers.length === 1) line.preferFirstServer()
     },
     openToOtherServer: async () =>
-      connectionOf(await openReconnectingConnection(login, line), { login, key }, () => undefined),
+      connectionOf(await openReconnectingConnection(choice, line), destination, () => undefined),
     get isLagging() {
       return line.isLagging
     },
@@ -298,6 +325,9 @@ function connectionOf(
     closed: nats.closed().then(() => undefined),
     get refusal() {
       return line.refusal
+    },
+    get isRejected() {
+      return line.isRejected
     },
     flush: () => nats.flush(),
     [Symbol.asyncDispose]: close,
@@ -373,20 +403,35 @@ function runIsolated(handle: () => void): void {
   }
 }
 
-async function watchStatus(
+function watchStatus(
   nats: NatsConnection,
-  onReconnect: ReadonlySet<() => void>,
+  line: ReconnectingConnection,
   onForbidden: ForbiddenOperationListener,
-): Promise<void> {
-  const reported = new Set<string>()
-  for await (const status of nats.status()) {
-    if (status.type === "reconnect") for (const handler of onReconnect) handler()
-    if (status.type !== "error" || !(status.error instanceof PermissionViolationError)) continue
-    const { operation, subject } = status.error
-    const kind = `${operation} ${subjectPrefixOf(subject)}`
-    if (reported.has(kind)) continue
-    reported.add(kind)
-    const what = operation === "publish" ? "publish to" : "subscribe to"
-    runIsolated(() => onForbidden(`this NATS user has no permission to ${what} ${subject}`, subject))
+): Pick<Connection, "onReconnect" | "onClusterChange"> {
+  const handlers = { reconnect: new Set<() => void>(), update: new Set<() => void>() }
+  const [operations, loginProblems] = [new Set<string>(), new Set<string>()]
+  const isNew = (reported: Set<string>, kind: string): boolean => reported.size < reported.add(kind).size
+  line.onLoginProblem = (detail) => {
+    if (isNew(loginProblems, detail)) runIsolated(() => onForbidden(detail, LOGIN_SUBJECT))
   }
+  handlers.reconnect.add(() => loginProblems.clear())
+  void (async () => {
+    for await (const status of nats.status()) {
+      if (status.type === "ldm") void line.leaveLameDuck()
+      if (status.type === "reconnect" || status.type === "update")
+        for (const handler of handlers[status.type]) handler()
+      if (status.type !== "error" || !(status.error instanceof PermissionViolationError)) continue
+      const { operation, subject } = status.error
+      const what = operation === "publish" ? "publish to" : "subscribe to"
+      const withoutDomain = subject.replace(/^\$JS\.[^.]+\.API\./, "$JS.API.")
+      const detail = `this NATS user has no permission to ${what} ${subject}`
+      if (isNew(operations, `${operation} ${subjectPrefixOf(withoutDomain)}`))
+        runIsolated(() => onForbidden(detail, withoutDomain))
+    }
+  })()
+  const adderOf = (set: Set<() => void>) => (handler: () => void) => {
+    set.add(handler)
+    return () => void set.delete(handler)
+  }
+  return { onReconnect: adderOf(handlers.reconnect), onClusterChange: adderOf(handlers.update) }
 }

@@ -1,16 +1,16 @@
-import { connect, type Socket } from "node:net"
-import { ConnectionError, type Server, type ServerInfo, TimeoutError } from "@nats-io/transport-node"
+import {
+  type ConnectionOptions,
+  deferred,
+  type Server,
+  type ServerInfo,
+  TimeoutError,
+} from "@nats-io/transport-node"
+import { SocketTransport } from "./socket-transport.ts"
 
-/** An open socket to a NATS server that has sent its initial INFO line. Login has not happened yet. */
+/** A connection to a NATS server that has sent its initial INFO line. Login has not happened yet. */
 export interface Handshake {
-  readonly address: Server
-  readonly socket: Socket
+  readonly wire: SocketTransport
   readonly info: ServerInfo
-  /**
-   * The bytes read from the socket so far, starting with the server's INFO line. The socket is paused, so no
-   * later bytes are lost.
-   */
-  readonly bytes: Uint8Array
 }
 
 export interface HandshakeResult {
@@ -18,6 +18,12 @@ export interface HandshakeResult {
   readonly handshake: Handshake | undefined
   /** The error of each failed attempt, by address. */
   readonly failures: ReadonlyMap<string, unknown>
+}
+
+/** The options of the connection that dials, and the signal that closes it. */
+export interface Dialing {
+  readonly options: ConnectionOptions
+  readonly signal: AbortSignal
 }
 
 /** Timeout for each step of connecting to a server: DNS lookup, INFO line and login. */
@@ -30,12 +36,12 @@ const HEAD_START_MS = 250
 
 /**
  * Dials the addresses with staggered starts, and returns the first acceptable server that sends its INFO
- * line. Closes all other sockets.
+ * line. A server in lame-duck mode is never acceptable. Closes all other sockets.
  */
 export function dialFirstRespondingServer(
   addresses: ReadonlyArray<Server>,
   isAcceptable: (info: ServerInfo) => boolean,
-  signal: AbortSignal,
+  { options, signal }: Dialing,
 ): Promise<HandshakeResult> {
   return new Promise((resolve) => {
     const failures = new Map<string, unknown>()
@@ -55,13 +61,14 @@ export function dialFirstRespondingServer(
       if (address === undefined) return open === 0 ? end(undefined) : undefined
       open++
       timer = setTimeout(tryNext, HEAD_START_MS)
-      void openHandshake(address, over.signal).then((answer) => {
+      void openHandshake(address, { options, signal: over.signal }).then((answer) => {
         open--
-        const handshake = "socket" in answer ? answer : undefined
-        if (over.signal.aborted) return handshake?.socket.destroy()
-        if (handshake !== undefined && isAcceptable(handshake.info)) return end(handshake)
+        const handshake = "wire" in answer ? answer : undefined
+        if (over.signal.aborted) return handshake?.wire.discard()
+        if (handshake !== undefined && handshake.info.ldm !== true && isAcceptable(handshake.info))
+          return end(handshake)
         if ("cause" in answer) failures.set(address.listen, answer.cause)
-        handshake?.socket.destroy()
+        handshake?.wire.discard()
         return tryNext()
       })
     }
@@ -71,51 +78,23 @@ export function dialFirstRespondingServer(
   })
 }
 
-function openHandshake(
+async function openHandshake(
   address: Server,
-  signal: AbortSignal,
+  { options, signal }: Dialing,
 ): Promise<Handshake | { readonly cause: unknown }> {
-  return new Promise((resolve) => {
-    const socket = connect({ host: address.hostname, port: address.port, noDelay: true })
-    let bytes = Buffer.alloc(0)
-    const removeListeners = (): void => {
-      cancelTimeout()
-      signal.removeEventListener("abort", giveUp)
-      socket.removeAllListeners()
-    }
-    const fail = (cause: unknown): void => {
-      removeListeners()
-      socket.on("error", () => undefined)
-      socket.destroy()
-      resolve({ cause })
-    }
-    const giveUp = (): void => fail(new TimeoutError())
-    const cancelTimeout = setStallTolerantTimeout(HANDSHAKE_TIMEOUT_MS, giveUp)
-    signal.addEventListener("abort", giveUp)
-    socket.on("error", (cause: NodeJS.ErrnoException) =>
-      fail(cause.code === "ECONNREFUSED" ? new ConnectionError("connection refused", { cause }) : cause),
-    )
-    socket.on("close", () => fail(new ConnectionError("the server closed the connection")))
-    socket.on("data", (chunk: Buffer) => {
-      bytes = Buffer.concat([bytes, chunk])
-      const end = bytes.indexOf("\r\n")
-      if (end === -1 && bytes.length < INFO_BYTES_MAX) return
-      const info = parseInfoLine(bytes.subarray(0, Math.max(0, end)).toString())
-      if (info === undefined) return fail(new ConnectionError("the address is not a NATS server"))
-      removeListeners()
-      socket.pause()
-      resolve({ address, socket, info, bytes })
-    })
-  })
-}
-
-const INFO_BYTES_MAX = 64 * 1024
-
-function parseInfoLine(line: string): ServerInfo | undefined {
+  const wire = new SocketTransport(address)
+  const givenUp = deferred<never>()
+  const giveUp = (): void => givenUp.reject(new TimeoutError())
+  const cancelTimeout = setStallTolerantTimeout(HANDSHAKE_TIMEOUT_MS, giveUp)
+  signal.addEventListener("abort", giveUp)
   try {
-    return line.startsWith("INFO ") ? (JSON.parse(line.slice(5)) as ServerInfo) : undefined // INFO comes from the server
-  } catch {
-    return undefined
+    return { wire, info: await Promise.race([wire.greet(options), givenUp]) }
+  } catch (cause) {
+    wire.discard()
+    return { cause }
+  } finally {
+    cancelTimeout()
+    signal.removeEventListener("abort", giveUp)
   }
 }
 

@@ -1,6 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import {
-  AuthorizationError,
   ClosedConnectionError,
   ConnectionError,
   type ConnectionOptions,
@@ -15,15 +14,12 @@ import {
   TimeoutError,
 } from "@nats-io/transport-node"
 import { nodeResolveHost } from "@nats-io/transport-node/lib/node_transport.js"
+import type { Login } from "../auth/login.ts"
 import { type ServerAddress, ServerAddressList } from "./addresses.ts"
-import {
-  setStallTolerantTimeout,
-  HANDSHAKE_TIMEOUT_MS,
-  dialFirstRespondingServer,
-  type Handshake,
-} from "./handshake.ts"
+import { setStallTolerantTimeout, HANDSHAKE_TIMEOUT_MS, dialFirstRespondingServer } from "./handshake.ts"
 import { LIVENESS_CHECK_MS, FailureDetector } from "./failure-detector.ts"
-import { SocketTransport } from "./socket-transport.ts"
+import { describeRefusal, isLateLogin, isLoginRejection, isTlsFailure } from "./rejection.ts"
+import type { SocketTransport } from "./socket-transport.ts"
 
 /** A PING is sent after this many published bytes. Its PONG confirms that the server received them. */
 const PING_EVERY_BYTES = 128 * 1024
@@ -55,6 +51,8 @@ const PROBE_MS_MAX = 60_000
 interface ServerChoice {
   readonly servers: Array<string>
   readonly prefersFirstServer?: boolean
+  readonly name: string
+  readonly login: Login
 }
 
 /**
@@ -100,7 +98,12 @@ export class ReconnectingConnection extends ProtocolHandler {
   readonly #excludedServerId: string | undefined
   /** The id of the server that `switchServer()` left. It is used again only as a last resort. */
   #abandonedServerId: string | undefined
+  readonly #login: Login
   #refusal: string | undefined
+  #isRejected = false
+  #isLeaving = false
+  /** Called at a reconnect if the credentials' files cannot be used, or the servers reject them. */
+  onLoginProblem: (detail: string) => void = () => undefined
 
   /** If `other` is given, this connection avoids the server that `other` is connected to. */
   constructor(
@@ -109,6 +112,7 @@ export class ReconnectingConnection extends ProtocolHandler {
     other: ReconnectingConnection | undefined,
   ) {
     super(options, publisher)
+    this.#login = options.login
     this.#addresses = other?.addresses.copy() ?? new ServerAddressList(options.servers)
     this.servers = this.#addresses
     this.#excludedServerId = other?.info?.server_id
@@ -126,6 +130,11 @@ export class ReconnectingConnection extends ProtocolHandler {
    */
   get refusal(): string | undefined {
     return this.#refusal
+  }
+
+  /** Whether the servers have rejected both the current files and the credentials that last worked. */
+  get isRejected(): boolean {
+    return this.#isRejected
   }
 
   /** Published bytes that the server has not yet confirmed with a PONG. */
@@ -156,6 +165,18 @@ export class ReconnectingConnection extends ProtocolHandler {
     if (!this.connected || this.addresses.dialOrder.length < 2) return
     this.#abandonedServerId = this.info?.server_id
     void this.reconnect()
+  }
+
+  /** Leaves a server in lame-duck mode, as soon as another server responds. */
+  async leaveLameDuck(): Promise<void> {
+    if (this.#isLeaving) return
+    this.#isLeaving = true
+    const [id, { signal }] = [this.info?.server_id, this.#shutdown]
+    const isThere = (): boolean => this.connected && this.info?.server_id === id && !signal.aborted
+    while (isThere() && (await this.#probe(await this.#resolveEndpoints(), id)) === undefined)
+      await sleep(PROBE_MS, undefined, { ref: false })
+    this.#isLeaving = false
+    if (isThere()) this.switchServer()
   }
 
   /** From now on, uses other servers only while the first configured one is unavailable. */
@@ -219,8 +240,11 @@ export class ReconnectingConnection extends ProtocolHandler {
       if (failure === undefined) return
       const isRefusal = failure.kind === "refused"
       if (!this.connectedOnce && (failure.kind !== "late" || rounds === BUSY_ROUNDS_MAX)) throw failure.cause
-      this.#refusal = isRefusal ? describeRefusal(failure.cause) : undefined
       refusals = isRefusal ? refusals + 1 : 0
+      this.#refusal = isRefusal ? describeRefusal(failure.cause, this.#login) : undefined
+      this.#isRejected = isLoginRejection(failure.cause) && refusals > 1
+      if (isLoginRejection(failure.cause)) this.#login.markRejected()
+      if (this.#isRejected || isTlsFailure(failure.cause)) this.onLoginProblem(this.#refusal ?? "")
       this.resetOutbound()
       const roundMs = Math.min(RETRY_MS * 2 ** refusals, REFUSED_RETRY_MS_MAX)
       await sleep(roundMs * (1 + Math.random() / 2), undefined, { signal: this.#shutdown.signal })
@@ -237,19 +261,19 @@ export class ReconnectingConnection extends ProtocolHandler {
       const { handshake, failures } = await dialFirstRespondingServer(
         found.flatMap(({ server }) => (tried.has(server.listen) ? [] : [server])),
         ({ server_id: id }) => !excludedIds.has(id),
-        this.#shutdown.signal,
+        { options: this.options, signal: this.#shutdown.signal },
       )
       for (const [listen, cause] of failures) {
         tried.add(listen)
-        if (failure.kind === "away") failure = { cause, kind: "away" }
+        if (failure.kind === "away") failure = { cause, kind: isTlsFailure(cause) ? "refused" : "away" }
       }
       if (this.#shutdown.signal.aborted) return failure
       if (handshake !== undefined) {
-        const { address, info } = handshake
+        const [{ address }, { info }] = [handshake.wire, handshake]
         const known = found.find(({ server }) => server === address)?.address
         if (known !== undefined) this.#setCurrentAddress(known)
         try {
-          await this.#logIn(handshake)
+          await this.#logIn(handshake.wire)
           return undefined
         } catch (cause) {
           const kind = failureKindOf(cause)
@@ -285,14 +309,23 @@ export class ReconnectingConnection extends ProtocolHandler {
    * responds and the connection currently uses a different server. Returns true if a reconnect was started.
    */
   async #returnTo(address: ServerAddress): Promise<boolean> {
-    const servers = (await resolveAddress(address)).map(({ server }) => server)
-    const { handshake } = await dialFirstRespondingServer(servers, () => true, this.#shutdown.signal)
-    handshake?.socket.destroy()
-    if (handshake === undefined || !this.connected) return false
-    const isElsewhere = handshake.info.server_id !== this.info?.server_id
+    const id = await this.#probe(await resolveAddress(address))
+    if (id === undefined || !this.connected) return false
+    const isElsewhere = id !== this.info?.server_id
     if (isElsewhere) void this.reconnect()
     else this.#setCurrentAddress(address) // same server, reached through an advertised address
     return isElsewhere
+  }
+
+  /** Returns the id of the first server that responds and is not `excludedId`, without logging in. */
+  async #probe(endpoints: ReadonlyArray<Endpoint>, excludedId?: string): Promise<string | undefined> {
+    const { handshake } = await dialFirstRespondingServer(
+      endpoints.map(({ server }) => server),
+      ({ server_id: id }) => id !== excludedId,
+      { options: this.options, signal: this.#shutdown.signal },
+    )
+    handshake?.wire.discard()
+    return handshake?.info.server_id
   }
 
   async #resolveEndpoints(): Promise<ReadonlyArray<Endpoint>> {
@@ -304,11 +337,10 @@ export class ReconnectingConnection extends ProtocolHandler {
     this.server = address
   }
 
-  async #logIn(handshake: Handshake): Promise<void> {
+  async #logIn(wire: SocketTransport): Promise<void> {
     this.#activeTransport?.discard()
     Object.assign(this, { info: undefined, lastError: undefined })
     this.resetOutbound()
-    const wire = new SocketTransport(handshake)
     this.#activeTransport = wire
     this.transport = wire
     // Account for the PING that the library sends with CONNECT.
@@ -322,7 +354,7 @@ export class ReconnectingConnection extends ProtocolHandler {
       answer.reject(new TimeoutError()),
     )
     try {
-      await Promise.race([wire.connect(handshake.address, this.options), answer])
+      await Promise.race([wire.open(), answer])
       void this.#read(wire)
       await answer
     } catch (cause) {
@@ -340,6 +372,13 @@ export class ReconnectingConnection extends ProtocolHandler {
     this.connectedOnce = true
     this.#abandonedServerId = undefined
     this.#refusal = undefined
+    this.#isRejected = false
+    this.#login.markAccepted()
+    const { fileProblem } = this.#login
+    if (fileProblem !== undefined)
+      this.onLoginProblem(
+        `${fileProblem} This process logged in with the previous contents, which still work.`,
+      )
     this.sendSubscriptions()
     this.#ping() // also flushes messages published while disconnected
     this.#failureDetector.reset(wire.readBytes)
@@ -396,14 +435,7 @@ async function resolveAddress(address: ServerAddress): Promise<ReadonlyArray<End
 
 function failureKindOf(cause: unknown): DialFailure["kind"] {
   if (cause instanceof TimeoutError) return "away"
-  return cause instanceof AuthorizationError && /timeout/i.test(cause.message) ? "late" : "refused"
-}
-
-function describeRefusal(cause: unknown): string {
-  const detail = cause instanceof Error ? cause.message : String(cause)
-  return cause instanceof AuthorizationError
-    ? `the NATS servers rejected this user's credentials: ${detail}`
-    : `cannot connect to the NATS servers: ${detail}`
+  return isLateLogin(cause) ? "late" : "refused"
 }
 
 /**
@@ -411,12 +443,14 @@ function describeRefusal(cause: unknown): string {
  * informative error: a rejected login if there was one, otherwise the last failure.
  */
 export async function openReconnectingConnection(
-  options: ConnectionOptions & ServerChoice,
+  choice: ServerChoice,
   other?: ReconnectingConnection,
 ): Promise<{ readonly nats: NatsConnection; readonly line: ReconnectingConnection }> {
-  const nats = Reflect.construct(NatsConnectionImpl, [options]) as NatsConnectionImpl // the constructor is private, and connect() would dial by itself
-  const { servers, prefersFirstServer = false } = options
-  const line = new ReconnectingConnection({ ...nats.options, servers, prefersFirstServer }, nats, other)
+  const { servers, name, login } = choice
+  const nats = Reflect.construct(NatsConnectionImpl, [
+    { ...login.natsOptions, servers, name },
+  ]) as NatsConnectionImpl // the constructor is private, and connect() would dial by itself
+  const line = new ReconnectingConnection({ ...nats.options, ...choice }, nats, other)
   nats.protocol = line
   try {
     await line.dialLoop()

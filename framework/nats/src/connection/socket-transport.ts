@@ -1,18 +1,30 @@
-import type { Socket } from "node:net"
-import type { ConnectionOptions, Server, ServerInfo } from "@nats-io/transport-node"
+import { once } from "node:events"
+import { connect, type Socket } from "node:net"
+import {
+  ConnectionError,
+  type ConnectionOptions,
+  deferred,
+  type Server,
+  type ServerInfo,
+} from "@nats-io/transport-node"
 import { NodeTransport } from "@nats-io/transport-node/lib/node_transport.js"
-import type { Handshake } from "./handshake.ts"
 
 /**
- * A NATS client transport over a socket whose INFO line has already been read. Disconnects immediately,
- * whereas the library's transport waits for pending writes, forever if the peer has stopped reading.
+ * The client library's transport, with three changes. It pauses after the server's INFO line, so that the
+ * caller can choose among servers. It can be discarded while it dials. And it disconnects immediately, whereas
+ * the library waits for pending writes, forever if the peer has stopped reading.
  */
 export class SocketTransport extends NodeTransport {
-  readonly #handshake: Handshake
+  readonly address: Server
+  readonly #tcp: Socket
+  readonly #greeted = deferred<ServerInfo>()
+  readonly #chosen = deferred<void>()
+  #opened: Promise<void> | undefined
 
-  constructor(handshake: Handshake) {
+  constructor(address: Server) {
     super()
-    this.#handshake = handshake
+    this.address = address
+    this.#tcp = connect({ host: address.hostname, port: address.port, noDelay: true }).on("error", ignore)
   }
 
   /** Total bytes received from the server, including those of incomplete messages. */
@@ -20,22 +32,38 @@ export class SocketTransport extends NodeTransport {
     return this.socket?.bytesRead ?? 0
   }
 
-  /**
-   * Sets the TLS host explicitly. For an IP address, the library would verify the certificate against
-   * "localhost".
-   */
-  override connect(server: Server, options: ConnectionOptions): Promise<void> {
-    const tls = options.tls && { ...options.tls, host: server.hostname }
-    return super.connect(server, { ...options, ...(tls && { tls }) })
+  /** Resolves with the server's INFO line. With `tls.handshakeFirst`, the TLS handshake precedes that line. */
+  async greet(options: ConnectionOptions): Promise<ServerInfo> {
+    await once(this.#tcp, "connect").catch((cause: NodeJS.ErrnoException) => {
+      throw cause.code === "ECONNREFUSED" ? new ConnectionError("connection refused", { cause }) : cause
+    })
+    this.socket = this.#tcp
+    // For an IP address, the library would verify the certificate against "localhost".
+    const tls = options.tls && { ...options.tls, host: this.address.hostname }
+    this.#opened = this.connect(this.address, { ...options, ...(tls && { tls }) })
+    await Promise.race([this.#opened, this.#greeted])
+    return this.#greeted
+  }
+
+  /** Continues after {@link greet}, and resolves once the transport is ready for the login. */
+  async open(): Promise<void> {
+    this.#chosen.resolve()
+    await this.#opened
   }
 
   override dial(): Promise<Socket> {
-    return Promise.resolve(this.#handshake.socket)
+    return Promise.resolve(this.#tcp)
   }
 
-  override peekInfo(): Promise<ServerInfo> {
-    this.yields.push(this.#handshake.bytes)
-    return Promise.resolve(this.#handshake.info)
+  override async peekInfo(): Promise<ServerInfo> {
+    const info = await super.peekInfo().catch((cause: NodeJS.ErrnoException | undefined) => {
+      if (cause === undefined) throw new ConnectionError("the server closed the connection")
+      throw cause.code === undefined ? new ConnectionError("the address is not a NATS server") : cause
+    })
+    this.socket.on("error", ignore).pause()
+    this.#greeted.resolve(info)
+    await this.#chosen
+    return info
   }
 
   override setupHandlers(): void {
@@ -50,6 +78,9 @@ export class SocketTransport extends NodeTransport {
   /** Destroys the socket, even if login has not completed. */
   override discard(): void {
     super.discard()
-    this.#handshake.socket.destroy()
+    this.socket?.on("error", ignore)
+    this.#tcp.destroy()
   }
 }
+
+function ignore(): void {}

@@ -85,10 +85,13 @@ export class UnsafeSetting extends Error {
     readonly accept?: AcceptedRisk
   }) {
     const found = JSON.stringify(unsafe.found) ?? "not set"
+    const inManifest = unsafe.accept?.endsWith("sync-interval")
+      ? " In a manifest, that is existingCluster.accept."
+      : ""
     const accept =
       unsafe.accept === undefined
         ? ""
-        : ` To run despite this risk, add ${JSON.stringify(unsafe.accept)} to the \`accept\` option.`
+        : ` To run despite this risk, add ${JSON.stringify(unsafe.accept)} to the \`accept\` option.${inManifest}`
     super(
       `Unsafe setting on ${unsafe.where}: ${unsafe.setting} is ${found} but must be ${unsafe.wanted}, because ${unsafe.why}.${accept}`,
     )
@@ -191,7 +194,8 @@ export async function readFsyncSettings(
 ): Promise<ReadonlyArray<ServerFsyncSetting> | undefined> {
   const settings: Array<ServerFsyncSetting> = []
   try {
-    const answers = await connection.nats.requestMany("lockstep.settings", JSON.stringify({ config: true }), {
+    const request = JSON.stringify({ config: true, domain: connection.jetStreamDomain })
+    const answers = await connection.nats.requestMany("lockstep.settings", request, {
       strategy: "stall",
       maxWait: 1000,
       stall: 200,
@@ -260,7 +264,7 @@ export function checkFsyncSettings(
     where: silent === undefined ? "the NATS servers" : `server ${silent.server}`,
     found:
       silent === undefined
-        ? "unknown (this NATS user cannot read server settings; to grant access, copy the account import from infra/nats/production.conf)"
+        ? "unknown (this NATS user cannot read server settings; to grant access, copy the account import from infra/nats/production.conf or from `lockstep permissions`)"
         : "unknown (the NATS server's status reply did not include this setting)",
     accept: "unverified-sync-interval",
   })

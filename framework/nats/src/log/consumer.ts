@@ -125,7 +125,9 @@ export class LogConsumerPool {
 
   delete({ name }: LogConsumer): void {
     if (!this.#connection.nats.isClosed())
-      this.#connection.nats.publish(`$JS.API.CONSUMER.DELETE.${this.#stream}.${name}`)
+      this.#connection.nats.publish(
+        `${this.#connection.jetStreamApi}.CONSUMER.DELETE.${this.#stream}.${name}`,
+      )
   }
 
   close(): void {
@@ -173,7 +175,7 @@ export class LogConsumerPool {
         inactive_threshold: inactiveMs * 1e6,
       },
     }
-    const subject = `$JS.API.CONSUMER.CREATE.${this.#stream}.${name}`
+    const subject = `${this.#connection.jetStreamApi}.CONSUMER.CREATE.${this.#stream}.${name}`
     const reply = await this.#connection.nats
       .request(subject, JSON.stringify(request), { timeout: CREATE_MS_MAX })
       .catch((cause: unknown) => {

@@ -1,4 +1,5 @@
 import { type GroupName, Partition } from "@lockstep/core"
+import { parseLogIdentity } from "../auth/signed-log.ts"
 import type { Connection } from "../connection/connection.ts"
 import { readStreamInfo } from "./stream.ts"
 import { streamName } from "./subjects.ts"
@@ -40,7 +41,8 @@ export async function readServerLogCopyStates(
     if (info === undefined) return []
     const leader = info.cluster?.leader ?? replies[0]?.server ?? "the only server"
     const others = replies.flatMap(({ server, streams }) => {
-      const stream = streams.find((each) => each.name === name)
+      // Another account may have a stream of the same name.
+      const stream = streams.find((each) => each.name === name && logIdOf(each) === logIdOf(info))
       return stream === undefined || server === leader ? [] : [copyOf(server, stream, "follows")]
     })
     return [copyOf(leader, info, "leads"), ...others]
@@ -53,7 +55,7 @@ export async function readServerLogCopyStates(
 /** The fields of a server's stream description that this module reads. */
 interface StreamDetail {
   readonly name?: string
-  readonly config?: { readonly max_bytes?: number }
+  readonly config?: { readonly max_bytes?: number; readonly metadata?: Readonly<Record<string, string>> }
   readonly cluster?: { readonly leader?: string }
   readonly state: {
     readonly messages: number
@@ -74,7 +76,12 @@ interface JszReply {
 async function requestStreamDetails(
   connection: Connection,
 ): Promise<ReadonlyArray<{ readonly server: string; readonly streams: ReadonlyArray<StreamDetail> }>> {
-  const request = JSON.stringify({ accounts: true, streams: true, config: true })
+  const request = JSON.stringify({
+    accounts: true,
+    streams: true,
+    config: true,
+    domain: connection.jetStreamDomain,
+  })
   const found = []
   try {
     const options = { strategy: "stall", maxWait: 1000, stall: 200 } as const
@@ -87,6 +94,10 @@ async function requestStreamDetails(
     // Permission denied or no responders: return the replies received so far.
   }
   return found
+}
+
+function logIdOf({ config }: StreamDetail): string {
+  return parseLogIdentity(config?.metadata).logId
 }
 
 function copyOf(

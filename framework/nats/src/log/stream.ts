@@ -151,6 +151,7 @@ export async function callJetStreamWithRetries<Result>(
             ? "The NATS cluster must have at least as many servers as the log has copies (log.copies)."
             : "Check the NATS server logs.",
           final ? "The request was refused." : "The request may have taken effect.",
+          { isRefused: final },
         )
     }
     await new Promise((resolve) => setTimeout(resolve, ATTEMPT_WAIT_MS))
@@ -177,5 +178,9 @@ const NAME_IN_USE = 10058
 const TRANSIENT_CODES = new Set([10004, 10005, 10008, 10009, 10023, 10047, NO_CLUSTER])
 
 export function jetStreamManagerOf(connection: Connection): Promise<JetStreamManager> {
-  return jetstreamManager(connection.nats, { checkAPI: false, timeout: 2000 })
+  return jetstreamManager(connection.nats, {
+    apiPrefix: connection.jetStreamApi,
+    checkAPI: false,
+    timeout: 2000,
+  })
 }

@@ -102,7 +102,7 @@ class PushTail implements LogTail {
   readonly #from: () => number
   readonly #handlers: LogTailHandlers
   readonly #failoverTimer: FailoverTimer
-  readonly #stopWatching: () => void
+  readonly #stops: ReadonlyArray<() => void>
   readonly #watchdog: NodeJS.Timeout
   readonly #consumers: LogConsumerPool
   /**
@@ -163,7 +163,10 @@ class PushTail implements LogTail {
     this.#handlers = handlers
     this.#consumers = new LogConsumerPool(connection, this.#stream, log.suspects ?? [])
     this.#failoverTimer = failoverTimerFor(connection, this.#stream)
-    this.#stopWatching = connection.onReconnect(() => this.reattach())
+    this.#stops = [
+      connection.onReconnect(() => this.reattach()),
+      connection.onClusterChange(() => void this.#checkHost()),
+    ]
     this.#watchdog = setInterval(() => this.#watch(performance.now()), WATCH_MS)
     this.reattach()
   }
@@ -198,7 +201,7 @@ class PushTail implements LogTail {
     this.#closed = true
     this.#attempt++
     clearInterval(this.#watchdog)
-    this.#stopWatching()
+    for (const stop of this.#stops) stop()
     const sinceMs = this.#readingSinceMs
     this.#detach()
     this.#readingSinceMs = sinceMs
@@ -267,6 +270,21 @@ class PushTail implements LogTail {
     } finally {
       this.#isCheckingEnd = false
     }
+  }
+
+  /**
+   * Replaces the consumer if the cluster lists its server as offline. A server in lame-duck mode stops its
+   * consumers without a word, and their silence would be noticed only much later.
+   */
+  async #checkHost(): Promise<void> {
+    const [attempt, host] = [this.#attempt, this.#consumer?.host]
+    if (host === undefined) return
+    const state = await readStreamState(this.#connection, this.#stream).catch(() => undefined)
+    if (state === undefined || !state.isLed || attempt !== this.#attempt) return
+    this.#consumers.setHosts(state.hosts)
+    if (state.hosts.includes(host)) return
+    this.#silentHost = host
+    this.reattach()
   }
 
   async #attach(attempt: number): Promise<void> {

@@ -171,7 +171,8 @@ export type HostEvent =
   | { readonly event: "actor-threw"; readonly target: string; readonly seq: number; readonly error: string }
   /**
    * NATS rejected a publish or subscription. Either this replica uses another replica's NATS user, a
-   * permission is missing, or a message exceeds `max_payload`.
+   * permission is missing, or a message exceeds `max_payload`. Also reports a reconnect at which the servers
+   * reject the login, or at which a key file cannot be read or used.
    */
   | { readonly event: "forbidden"; readonly detail: string }
   /**

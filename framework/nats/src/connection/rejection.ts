@@ -1,0 +1,68 @@
+import {
+  AuthorizationError,
+  InvalidArgumentError,
+  ProtocolError,
+  TimeoutError,
+  UserAuthenticationExpiredError,
+} from "@nats-io/transport-node"
+import type { Login } from "../auth/login.ts"
+
+/** Whether a server rejected the credentials. A login that merely came too late does not count. */
+export function isLoginRejection(cause: unknown): boolean {
+  return (
+    cause instanceof UserAuthenticationExpiredError ||
+    (cause instanceof AuthorizationError && !isLateLogin(cause))
+  )
+}
+
+/** Whether the server timed out waiting for the login. Only its message tells this from a rejection. */
+export function isLateLogin(cause: unknown): boolean {
+  return cause instanceof AuthorizationError && /timeout/i.test(cause.message)
+}
+
+/** Whether the TLS handshake failed, judging by the error codes of Node and OpenSSL. */
+export function isTlsFailure(cause: unknown): boolean {
+  return /^ERR_(SSL|TLS)_|CERT|SIGNATURE/.test(codeOf(cause))
+}
+
+/** Whether a failed connection attempt would fail again until someone changes a setting or a file. */
+export function isMisconfiguration(cause: unknown): boolean {
+  return (
+    isLoginRejection(cause) ||
+    isTlsFailure(cause) ||
+    cause instanceof InvalidArgumentError || // the server offers no TLS
+    cause instanceof ProtocolError ||
+    ["ERR_INVALID_URL", "ERR_SOCKET_BAD_PORT"].includes(codeOf(cause))
+  )
+}
+
+/** Describes why reachable servers cannot be used. */
+export function describeRefusal(cause: unknown, login: Login): string {
+  const detail = cause instanceof Error ? cause.message : String(cause)
+  return isLoginRejection(cause)
+    ? `the NATS servers rejected this user's credentials: ${detail}. ${login.whyRejected}`
+    : `cannot connect to the NATS servers: ${detail}`
+}
+
+/** Returns what to do about a failed first connection, or undefined if the cause suggests nothing. */
+export function remedyFor(cause: unknown, login: Login): string | undefined {
+  if (isLoginRejection(cause)) return login.whyRejected
+  const isTlsFirst = login.natsOptions.tls?.handshakeFirst === true
+  if (cause instanceof TimeoutError && !isTlsFirst)
+    return "Check that a NATS server is running at that address. If the server uses handshake_first, set `tls.handshakeFirst`."
+  if (isTlsFirst && /WRONG_VERSION|PACKET_LENGTH/.test(codeOf(cause)))
+    return "The server does not use handshake_first, so do not set `tls.handshakeFirst`."
+  const message = cause instanceof Error ? cause.message : ""
+  if (/control line/i.test(message))
+    return "The user's JWT is longer than the servers allow. Raise their max_control_line."
+  // The TCP reset can arrive before the TLS alert about the certificate.
+  if (/ECONNRESET|EPIPE/.test(message))
+    return "Check that a NATS server is running at that address. If the server requires a client certificate, set `tls.certFile`."
+  return /certificate/i.test(message)
+    ? "Renew the server's certificate, or trust its CA with `tls.caFile` or NODE_EXTRA_CA_CERTS. If the server requires a client certificate, set `tls.certFile`."
+    : undefined
+}
+
+function codeOf(cause: unknown): string {
+  return cause instanceof Error && "code" in cause ? String(cause.code) : ""
+}
