@@ -19,3 +19,18 @@ export const keysCommand = Command.make(
   { manifest: manifestFlag, rotate, retire },
   toCommandHandler(async (flags) => (await import("./keys.ts")).runKeysCommand(flags)),
 ).pipe(Command.withDescription("Generate any missing keys and certificates for the manifest."))
+
+const format = Flag.Literals("format", ["text", "conf", "json"]).pipe(
+  Flag.withDescription("text (default), conf for a nats-server's accounts block, or json"),
+  Flag.withDefault("text"),
+)
+const systemAccount = Flag.String("system-account").pipe(
+  Flag.withDescription("Name of the cluster's system account, for --format conf (default: SYS)"),
+  Flag.withDefault("SYS"),
+)
+
+export const permissionsCommand = Command.make(
+  "permissions",
+  { manifest: manifestFlag, format, systemAccount },
+  toCommandHandler(async (flags) => (await import("./print-permissions.ts")).runPermissionsCommand(flags)),
+).pipe(Command.withDescription("Print the users and permissions that an existing NATS cluster must grant."))

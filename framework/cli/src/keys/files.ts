@@ -11,6 +11,7 @@ import {
 import { dirname, resolve } from "node:path"
 import { Failure, errorMessageOf } from "../failure.ts"
 import type { Manifest } from "../manifest/manifest.ts"
+import { SECRET_FILE_PATTERNS } from "./login.ts"
 
 /** A key or certificate file to write. Files that end in `.key` are secret. */
 export interface KeyFile {
@@ -47,13 +48,19 @@ export function writeKeyFiles(manifest: Manifest, files: ReadonlyArray<KeyFile>)
   const [folder, ignore] = [pathInKeysFolder(manifest, "."), pathInKeysFolder(manifest, ".gitignore")]
   mkdirSync(folder, { recursive: true, mode: 0o700 })
   const ignored = readKeyFile(ignore, String) ?? ""
-  if (!/^\*\.key\*$/m.test(ignored)) writeFileSync(ignore, `${ignored}\n*.key*\n`.trimStart())
+  // the final * also covers the drafts below
+  const missing = SECRET_FILE_PATTERNS.map((pattern) => `${pattern}*`).filter(
+    (line) => !ignored.split(/\r?\n/).includes(line),
+  )
+  if (missing.length > 0) writeFileSync(ignore, `${ignored}\n${missing.join("\n")}\n`.trimStart())
   for (const { path, text } of files) {
     const draft = `${path}.${process.pid}`
     mkdirSync(dirname(path), { recursive: true })
     writeFileSync(draft, text, { mode: path.endsWith(".key") ? 0o600 : 0o644, flush: true })
     renameSync(draft, path)
   }
-  for (const path of globSync("*.key", { cwd: folder }).map((name) => pathInKeysFolder(manifest, name)))
+  for (const path of globSync([...SECRET_FILE_PATTERNS], { cwd: folder }).map((name) =>
+    pathInKeysFolder(manifest, name),
+  ))
     if ((statSync(path).mode & 0o077) !== 0) chmodSync(path, 0o600)
 }

@@ -1,3 +1,4 @@
+import { existsSync } from "node:fs"
 import { relative } from "node:path"
 import { Failure } from "../failure.ts"
 import { managesServers } from "../manifest/existing-cluster.ts"
@@ -6,8 +7,15 @@ import { readManifest } from "../manifest/read.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { planCertificates } from "./certificates.ts"
 import { writeKeyFiles } from "./files.ts"
+import { loginFilesOf } from "./login.ts"
 import { canIssueKeys, planNkeyFiles } from "./nkeys.ts"
-import { hasSurgeKey, isSurgeNameFree, listedHoldersOf, SURGE_HOLDER } from "./permissions.ts"
+import {
+  hasSurgeKey,
+  isSurgeNameFree,
+  listedHoldersOf,
+  natsPermissionsOf,
+  SURGE_HOLDER,
+} from "./permissions.ts"
 
 /** Values of `--rotate` and `--retire`, as the user typed them. */
 interface KeyChanges {
@@ -17,17 +25,35 @@ interface KeyChanges {
 
 /** Runs `lockstep keys` and prints the paths of the files written. */
 export async function runKeysCommand({
-  manifest,
+  manifest: file,
   ...changes
 }: KeyChanges & { readonly manifest: string }): Promise<void> {
-  const written = await generateMissingKeys(readManifest(manifest), changes)
-  for (const file of written) print(relative(".", file))
-  if (written.length === 0) return printStderr("All keys already exist. Nothing was changed.")
-  printStderr("Next: run lockstep render, and reload any running servers (SIGHUP).")
-  if (changes.rotate !== undefined && !changes.retire && written.some((file) => file.endsWith(".pub")))
-    printStderr(
-      `Then distribute the new key. Once the new key is in use, revoke the old key with: lockstep keys --retire ${changes.rotate}`,
-    )
+  const manifest = readManifest(file)
+  const written = await generateMissingKeys(manifest, changes)
+  for (const path of written) print(relative(".", path))
+  if (written.length === 0) printStderr("All keys already exist. Nothing was changed.")
+  else for (const line of nextStepsOf(manifest, changes, written)) printStderr(line)
+  const needed = [...natsPermissionsOf(manifest).keys()].flatMap((holder) =>
+    loginFilesOf(manifest, holder).slice(1),
+  )
+  const missing = needed.filter((path) => !existsSync(path)).map((path) => relative(".", path))
+  if (missing.length > 0)
+    printStderr(`Get these files from the cluster's administrator: ${missing.join(", ")}`)
+}
+
+function* nextStepsOf(
+  manifest: Manifest,
+  { rotate, retire }: KeyChanges,
+  written: ReadonlyArray<string>,
+): Generator<string> {
+  const login = manifest.existingCluster?.login
+  if (login !== undefined && login !== "key" && (rotate ?? retire) !== undefined)
+    return yield `These keys only sign messages. To lock a holder out, the cluster's administrator must replace its login (${login}).`
+  yield login === undefined
+    ? "Next: run lockstep render, and install its files, which reloads any running servers (SIGHUP)."
+    : "Next: give the output of lockstep permissions to the cluster's administrator, then run lockstep render."
+  if (rotate !== undefined && !retire && written.some((file) => file.endsWith(".pub")))
+    yield `Then distribute the new key. Once its holder has the new key, revoke the old key with: lockstep keys --retire ${rotate}`
 }
 
 /**

@@ -8,8 +8,11 @@ import {
   manifestOfGroup,
 } from "../manifest/manifest.ts"
 import { throwIfManifestErrors } from "../manifest/read.ts"
+import { type Account, accountConfigOf, SETTINGS, SETTINGS_EXPORT } from "./account.ts"
 import { missingKeyFailure } from "./files.ts"
+import { readGuestAccounts } from "./guests.ts"
 import { keyListMetadataOf } from "./key-list.ts"
+import { userNameOf } from "./login.ts"
 import { publicKeysOf } from "./nkeys.ts"
 
 /** The NATS subjects that a user may use. All others are denied. */
@@ -27,36 +30,55 @@ export const SURGE_HOLDER = `replica-${SURGE_NAME}` as const
  * tests the new build before restarting them.
  */
 const GATE_NAME = "gate"
-const SETTINGS = { asked: "lockstep.settings", served: "$SYS.REQ.SERVER.PING.JSZ" }
+const SYSTEM_ACCOUNT = "SYS"
 const API = "$JS.API."
 /** Not limited to the project's logs, so that a process can find out that a group does not exist. */
 const DESCRIBE = [`${API}STREAM.INFO.*`, `${API}STREAM.NAMES`]
 
 /**
  * Returns the accounts section of a NATS server's configuration, which contains only public keys. Throws a
- * `Failure` if a public key is missing.
+ * `Failure` if a public key is missing or a guest's file is unusable.
  */
 export function natsAccountsOf(manifest: Manifest): {
   readonly accounts: Readonly<Record<string, object>>
   readonly system_account: string
   readonly server_metadata: Readonly<Record<string, string>>
 } {
-  const users = [...natsPermissionsOf(manifest)].flatMap(([holder, { publish, subscribe }]) => {
+  const own = accountOf(manifest)
+  const guests = readGuestAccounts(manifest, {
+    accounts: [SYSTEM_ACCOUNT, own.account],
+    nkeys: own.users.flatMap(({ nkeys }) => nkeys),
+  })
+  const accounts = [own, ...guests].map((one) => [one.account, accountConfigOf(one, SYSTEM_ACCOUNT)])
+  const holders = [...natsPermissionsOf(manifest).keys()]
+  return {
+    accounts: { [SYSTEM_ACCOUNT]: { exports: [SETTINGS_EXPORT] }, ...Object.fromEntries(accounts) },
+    system_account: SYSTEM_ACCOUNT,
+    server_metadata: keyListMetadataOf(holders.map((holder) => [holder, publicKeysOf(manifest, holder)])),
+  }
+}
+
+/** Returns the project's NATS account. Throws a `Failure` if a public key is missing. */
+export function accountOf(manifest: Manifest): Account {
+  const { group, existingCluster } = manifest
+  const login = existingCluster?.login ?? "key"
+  const users = [...natsPermissionsOf(manifest)].map(([holder, { publish, subscribe }]) => {
     const nkeys = publicKeysOf(manifest, holder)
     if (nkeys.length === 0) throw missingKeyFailure(keyFilePathOf(manifest, holder, "pub"))
-    const permissions = { publish: { allow: publish }, subscribe: { allow: subscribe } }
-    return nkeys.map((nkey) => ({ nkey, permissions }))
+    return {
+      holder,
+      user: userNameOf(manifest, holder),
+      nkeys: login === "key" ? nkeys : [],
+      publish,
+      subscribe,
+    }
   })
-  const imports = [{ service: { account: "SYS", subject: SETTINGS.served }, to: SETTINGS.asked }]
   return {
-    accounts: {
-      SYS: { exports: [{ service: SETTINGS.served, response_type: "stream" }] },
-      LOCKSTEP: { jetstream: "enabled", imports, users },
-    },
-    system_account: "SYS",
-    server_metadata: keyListMetadataOf(
-      [...natsPermissionsOf(manifest).keys()].map((holder) => [holder, publicKeysOf(manifest, holder)]),
-    ),
+    format: 1,
+    account: existingCluster === undefined ? "LOCKSTEP" : (existingCluster.account ?? `LOCKSTEP_${group}`),
+    login,
+    importsSettings: existingCluster?.accept.includes("unverified-sync-interval") !== true,
+    users,
   }
 }
 
@@ -120,9 +142,15 @@ function withDomain({ existingCluster }: Manifest, subjects: ReadonlyArray<strin
   )
 }
 
-/** Returns the group's stream names. A wildcard cannot match a part of a name, so each is listed. */
+/**
+ * Returns the names of the group's logs, and of the stream that a restore creates. A wildcard cannot match a
+ * part of a name, so each is listed.
+ */
 function streamsOf({ group, partitions }: Manifest): ReadonlyArray<string> {
-  return Array.from({ length: partitions }, (_, index) => streamName(GroupName(group), Partition(index)))
+  const logs = Array.from({ length: partitions }, (_, index) =>
+    streamName(GroupName(group), Partition(index)),
+  )
+  return [...logs, `SEED_${group}`]
 }
 
 /** Returns the subjects for reading the group's logs and the servers' settings. */

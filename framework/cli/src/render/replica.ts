@@ -1,6 +1,13 @@
 import { loginEnvironmentOf, loginOf } from "../keys/login.ts"
 import { acceptedRisksOf } from "../manifest/existing-cluster.ts"
-import { type Manifest, type ManifestServer, natsServerUrlOf, zoneOf } from "../manifest/manifest.ts"
+import {
+  groupNamesOf,
+  type Manifest,
+  manifestOfGroup,
+  type ManifestServer,
+  natsServerUrlOf,
+  zoneOf,
+} from "../manifest/manifest.ts"
 
 /**
  * Extra shutdown time that a replica may need after its running calls have finished. The replica uses this
@@ -26,6 +33,7 @@ export function replicaEnvironment(
     NODE_ENV: "production",
     LOCKSTEP_SERVERS: nearestFirst(manifest, own.name).map(natsServerUrlOf).join(","),
     LOCKSTEP_GROUP: group,
+    ...groupsVariableOf(manifest, own.name),
     LOCKSTEP_REPLICA: own.name,
     LOCKSTEP_MODULE: own.module,
     LOCKSTEP_DATA_DIR: own.data,
@@ -35,6 +43,14 @@ export function replicaEnvironment(
     ...(accepted.length > 0 && { LOCKSTEP_ACCEPT: accepted.join(",") }),
     ...(telemetry !== undefined && { OTEL_EXPORTER_OTLP_ENDPOINT: telemetry }),
   }
+}
+
+/** Lists the replica's groups, unless it belongs to all. So does any name that the manifest does not list. */
+function groupsVariableOf(manifest: Manifest, name: string): Record<string, string> {
+  const isListed = ({ replicas }: Manifest): boolean => replicas.some((one) => one.name === name)
+  const all = groupNamesOf(manifest)
+  const own = all.filter((group) => isListed(manifestOfGroup(manifest, group)))
+  return isListed(manifest) && own.length < all.length ? { LOCKSTEP_GROUPS: own.join(",") } : {}
 }
 
 /**
