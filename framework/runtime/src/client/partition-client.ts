@@ -23,6 +23,7 @@ import type { ReplicaContractPoller } from "./contract-watch.ts"
 import { replicationModeMismatchError } from "../group/hosting.ts"
 import { notifyListener } from "../group/listener.ts"
 import { RestoreDetector } from "./restore-detector.ts"
+import { addRefusalToMessage, loginRejectedError } from "./refusal.ts"
 import { rememberFailedCall } from "./retry.ts"
 import {
   clientRequestSubject,
@@ -175,6 +176,7 @@ export class PartitionClient {
 
   /** Sends one call. Calls made in the same event loop turn share one message and one start time. */
   invoke(...request: CallRequest): Promise<unknown> {
+    if (this.#connection.isRejected) return Promise.reject(loginRejectedError(request[0], this.#connection))
     return new Promise((resolve, reject) => {
       const restored = this.#restores.error
       if (restored !== undefined) return reject(restored)
@@ -269,6 +271,7 @@ export class PartitionClient {
     this.#noQuorums.failed(error, this.#calls.failed(failed, this.#nowMs))
     if (this.#metrics !== undefined && waiting.sinceMs !== undefined)
       this.#metrics.failed(waiting.callee, error, this.#nowMs - waiting.sinceMs)
+    addRefusalToMessage(error, this.#connection)
     rememberFailedCall(error, this, waiting.request)
     const [{ group }, kind] = [this.#options, this.#otherKind]
     waiting.reject(
