@@ -6,6 +6,7 @@ import { Cause, Effect, Exit, Fiber } from "effect"
 import { type ActorClass, guardProcess, host, type HostOptions } from "lockstep"
 import { readConfig, type ReplicaConfig } from "./config.ts"
 import { serveHealth } from "./health.ts"
+import { loginOptionsOf } from "./login.ts"
 import { JsonLog } from "./json-log.ts"
 import { EventThrottle } from "./event-throttle.ts"
 import { importActorsModule } from "./release.ts"
@@ -66,22 +67,8 @@ function hostOptions(config: ReplicaConfig, actors: ReadonlyArray<ActorClass>): 
     ...(config.drainMs === undefined ? {} : { drainMs: config.drainMs }),
     ...(config.build === undefined ? {} : { build: config.build }),
     ...(config.traceKeys === undefined ? {} : { traceKeys: config.traceKeys }),
-    ...credentialsOf(config),
+    ...loginOptionsOf(config),
     ...(replicas === undefined ? {} : { create: { replicas, partitions, log, ...checkpoints } }),
-  }
-}
-
-function credentialsOf(config: ReplicaConfig): Pick<HostOptions, "user" | "password" | "keyFile" | "tls"> {
-  const { user, password = "", keyFile, tlsCaFile, tlsCertFile, tlsKeyFile } = config
-  const tls = {
-    ...(tlsCaFile !== undefined && { caFile: tlsCaFile }),
-    ...(tlsCertFile !== undefined && { certFile: tlsCertFile }),
-    ...(tlsKeyFile !== undefined && { keyFile: tlsKeyFile }),
-  }
-  return {
-    ...(user !== undefined && { user, password }),
-    ...(keyFile !== undefined && { keyFile }),
-    ...(Object.keys(tls).length > 0 && { tls }),
   }
 }
 
