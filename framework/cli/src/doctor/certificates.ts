@@ -112,6 +112,8 @@ async function readServedCertificate(
     const certificate = secure.getPeerX509Certificate()
     if (certificate === undefined) throw new Error("the handshake had none")
     return { certificate, rejection: secure.authorized ? undefined : String(secure.authorizationError) }
+  } catch (cause) {
+    throw signal.aborted ? new Error(`no reply within ${REPLY_TIMEOUT_MS / 1000} s`, { cause }) : cause
   } finally {
     socket.destroy()
   }

@@ -7,10 +7,11 @@ import type { DoctorFinding } from "./finding.ts"
 
 /** Reports secret keys, including their rendered copies, that other users can access. */
 export function* checkKeyPermissions({ folder, keys }: Manifest, out: string): Generator<DoctorFinding> {
-  const secrets = SECRET_FILE_PATTERNS.flatMap((pattern) => [
-    ...filesIn(resolve(folder, keys), pattern),
-    ...filesIn(out, `**/${pattern}`),
-  ])
+  const secrets = [
+    ...SECRET_FILE_PATTERNS.flatMap((pattern) => filesIn(resolve(folder, keys), pattern)),
+    ...SECRET_FILE_PATTERNS.flatMap((pattern) => filesIn(out, `**/${pattern}`)),
+    ...filesIn(out, "*.tar.gz"), // a host's archive contains its keys
+  ]
   for (const file of secrets) {
     const { mode, uid } = statSync(file)
     // Kubernetes mounts a secret as owned by root and readable by the pod's group

@@ -20,19 +20,19 @@ export async function surveyUntilCaughtUp(
   { group, replicas }: Manifest,
 ): Promise<GroupStatusSnapshot> {
   const expected = replicas.map(({ name }) => name)
-  let survey = await collectGroupStatus(connection, { group, expected, patienceMs: REPLY_TIMEOUT_MS })
-  for (const deadlineMs = performance.now() + CATCH_UP_TIMEOUT_MS; performance.now() < deadlineMs;) {
-    const { logs } = survey
-    const behind = survey.replicas.filter((one) => mayCatchUp(one, logs)).map(({ replica }) => replica)
+  const survey = await collectGroupStatus(connection, { group, expected, patienceMs: REPLY_TIMEOUT_MS })
+  const reports = new Map(survey.replicas.map((report) => [report.replica, report]))
+  const deadlineMs = performance.now() + CATCH_UP_TIMEOUT_MS
+  while (performance.now() < deadlineMs) {
+    const behind = [...reports.values()]
+      .filter((one) => mayCatchUp(one, survey.logs))
+      .map((one) => one.replica)
     if (behind.length === 0) break
     await sleep(POLL_INTERVAL_MS)
-    const replies = (await requestReplicaReports(connection, group, behind)).replicas
-    const newer = new Map(
-      replies.filter((one) => behind.includes(one.replica)).map((one) => [one.replica, one]),
-    )
-    survey = { ...survey, replicas: survey.replicas.map((one) => newer.get(one.replica) ?? one) }
+    for (const report of (await requestReplicaReports(connection, group, behind)).replicas)
+      if (behind.includes(report.replica)) reports.set(report.replica, report)
   }
-  return survey
+  return { ...survey, replicas: [...reports.values()] }
 }
 
 function mayCatchUp(report: ReplicaReport, logs: GroupStatusSnapshot["logs"]): boolean {

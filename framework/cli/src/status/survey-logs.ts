@@ -47,27 +47,34 @@ export async function readLogs(
     Array.from({ length: partitions }, (_, partition) => readLog(connection, group, partition)),
   )
   if (readings.every(({ trailing }) => trailing.length === 0)) return readings.map(({ log }) => log)
-  const watched = readings.map((reading) => ({ ...reading, behind: new Set(reading.trailing) }))
+  const watched = readings.map(({ log, logId, trailing }) => ({
+    log,
+    logId,
+    trailing,
+    behind: new Set(trailing),
+  }))
   using _ = pollServers(connection, "streams", (reply) => {
     for (const { log, logId, behind } of watched)
       if ((findLogCopy(reply, logId)?.state.last_seq ?? -1) >= log.lastSeq) behind.delete(reply.server.name)
   })
   const deadlineMs = performance.now() + patienceMs
-  return await Promise.all(
-    watched.map(async ({ log, trailing, behind }) => {
-      // not every cluster offers the servers' reports, so also ask the leader again
-      while (behind.size > 0 && performance.now() < deadlineMs) {
-        await sleep(POLL_INTERVAL_MS)
-        const { copies } = (await readLog(connection, group, log.partition)).log
-        for (const { server, isCurrent } of copies) if (isCurrent) behind.delete(server)
-      }
-      const arrived = new Set(trailing.filter((server) => !behind.has(server)))
-      const copies = log.copies.map((copy) =>
-        arrived.has(copy.server) ? { ...copy, isCurrent: true } : copy,
-      )
-      return { ...log, copies }
-    }),
-  )
+  const follow = async ({ log, trailing, behind }: (typeof watched)[number]): Promise<LogState> => {
+    // not every cluster offers the servers' reports, so also ask the leader again
+    while (behind.size > 0 && performance.now() < deadlineMs) {
+      await sleep(POLL_INTERVAL_MS)
+      const { copies } = (await readLog(connection, group, log.partition)).log
+      for (const { server, isCurrent } of copies) if (isCurrent) behind.delete(server)
+    }
+    const arrived = new Set(trailing.filter((server) => !behind.has(server)))
+    const copies = log.copies.map(({ server, isLeader, isCurrent, lag }) => ({
+      server,
+      isLeader,
+      isCurrent: isCurrent || arrived.has(server),
+      lag,
+    }))
+    return { ...log, copies }
+  }
+  return await Promise.all(watched.map(follow))
 }
 
 /** Asks a log's leader once. */
