@@ -35,9 +35,9 @@ async function provision({ metadata, spec, status }: Claim): Promise<void> {
 function targetOf(url = "") {
   const { pathname, searchParams } = new URL(url, "https://kubelet")
   const [, , namespace, name = "", container = ""] = pathname.split("/")
-  const runner = runners
-    .values()
-    .find(({ pod: { metadata } }) => metadata.name === name && metadata.namespace === namespace)
+  const runner = [...runners.values()].find(
+    ({ pod: { metadata } }) => metadata.name === name && metadata.namespace === namespace,
+  )
   return { name, container, runner, query: searchParams }
 }
 
