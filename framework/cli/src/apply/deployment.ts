@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { type Connection, LogUnavailable, openConnection } from "@lockstep/nats"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
-import { type LoadedClasses, loadClasses, findFaultToleranceGaps } from "../manifest/classes.ts"
+import { type LoadedClasses, findFaultToleranceGaps } from "../manifest/classes.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import { findProjectGaps, findProjectGroups, loadProject, type Project } from "../manifest/project.ts"
 import { readManifest, throwIfManifestErrors } from "../manifest/read.ts"
@@ -16,13 +16,11 @@ const REPLICA_TIMEOUT_MS = 4000
 /** Time allowed for servers that were just started to begin accepting connections. */
 const CONNECT_TIMEOUT_MS = 10_000
 
-type DesiredState = Pick<Deployment, "manifest" | "classes">
-
 /** The groups of a project. They share one connection, which disposal closes. */
 export type Deployments = ReadonlyArray<Deployment> & AsyncDisposable
 
 /** One group's manifest and classes, plus the operator's connection to its servers. */
-export class Deployment implements AsyncDisposable {
+export class Deployment {
   readonly manifest: Manifest
   readonly classes: LoadedClasses
   readonly connection: Connection
@@ -56,24 +54,6 @@ export class Deployment implements AsyncDisposable {
       await connection.close()
       throw cause
     }
-  }
-
-  static async read(file: string): Promise<DesiredState> {
-    const manifest = readManifest(file)
-    const classes = await loadClasses(manifest)
-    throwIfManifestErrors(findFaultToleranceGaps(manifest, classes))
-    return { manifest, classes }
-  }
-
-  static async open({ manifest, classes }: DesiredState, timeoutMs: number): Promise<Deployment> {
-    const forbidden = new Set<string>()
-    const connection = await retryWhileUnavailable(Math.min(timeoutMs, CONNECT_TIMEOUT_MS), () =>
-      openConnection(
-        { ...operatorConnectionOptionsOf(manifest), name: "lockstep-operator" },
-        (_, subject) => void forbidden.add(subject),
-      ),
-    )
-    return new Deployment({ manifest, classes, connection, forbidden, timeoutMs })
   }
 
   private constructor(
@@ -119,10 +99,6 @@ export class Deployment implements AsyncDisposable {
       printStderr(`Waiting: ${obstacles.join("; ")}`)
       hasPrinted = true
     }
-  }
-
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.connection.close()
   }
 }
 

@@ -1,6 +1,7 @@
 import { once } from "node:events"
 import { setTimeout as sleep } from "node:timers/promises"
 import { UnknownGroup } from "@lockstep/nats"
+import { describeMissingGroup } from "../apply/missing-group.ts"
 import { Failure } from "../failure.ts"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import { readManifest } from "../manifest/read.ts"
@@ -40,13 +41,10 @@ export async function showStatus(options: StatusOptions): Promise<void> {
     })),
   )
   let overviews = await observer.look().catch((cause: unknown) => {
-    throw cause instanceof UnknownGroup
-      ? new Failure(
-          "failed",
-          `group ${cause.group} does not exist on the NATS servers listed in the manifest.`,
-          "lockstep apply",
-        )
-      : cause
+    const missing = groups.find(({ group }) => cause instanceof UnknownGroup && group === cause.group)
+    if (missing === undefined) throw cause
+    const { message, next } = describeMissingGroup(missing)
+    throw new Failure("failed", message, next)
   })
   if (page) return await showPage(observer, pagePort)
   const signal = watch ? shutdownSignal() : undefined
