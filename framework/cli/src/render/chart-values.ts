@@ -1,6 +1,7 @@
 import { SERVER_VERSION_MIN } from "@lockstep/nats"
+import { derivedKindOf } from "@lockstep/runtime"
 import { natsAccountsOf } from "../keys/permissions.ts"
-import { type Manifest, natsServerUrlOf } from "../manifest/manifest.ts"
+import { type Manifest, manifestOfGroup, natsServerUrlOf } from "../manifest/manifest.ts"
 import { CA_FILE_NAME } from "./credentials.ts"
 import {
   HARDENED_CONTAINER_SPEC,
@@ -42,6 +43,7 @@ export function natsChartValues(manifest: Manifest): object {
         SELF: `"${own}"`,
         SELF_CERT: `"${CERTIFICATES_DIR}/server-${own}.pem"`,
         SELF_KEY: `"${CERTIFICATES_DIR}/server-${own}.key"`,
+        SELF_ROUTE: `"${ownRouteOf(manifest)}"`,
       },
       merge: {
         ...HARDENED_CONTAINER_SPEC,
@@ -66,6 +68,17 @@ export function natsChartValues(manifest: Manifest): object {
   }
 }
 
+/** Returns the size of a server's volume, which holds the logs of all groups of a loaded project. */
+export function serverVolumeSizeOf(manifest: Manifest): string {
+  const partitionsOf = (name: string): number => manifestOfGroup(manifest, name).partitions
+  const names = Object.keys(manifest.groups).length > 0 ? Object.keys(manifest.groups) : [manifest.group]
+  // One mode's classes use the default group instead of their derived one, so one of these never exists.
+  const derived = names.filter((name) => derivedKindOf(name, manifest.group, []) !== undefined)
+  const unused = derived.length === 0 ? 0 : Math.min(...[manifest.group, ...derived].map(partitionsOf))
+  const logs = names.reduce((sum, name) => sum + partitionsOf(name), 0) - unused
+  return toKubernetesQuantity(1.25 * logs * manifest.log.maxBytes + SPARE_BYTES)
+}
+
 const CERTIFICATES_DIR = "/etc/nats-certs"
 /** Disk space for the server's Raft state, in addition to the logs. */
 const SPARE_BYTES = 1024 ** 3
@@ -81,8 +94,20 @@ function reloaderArguments({ log }: Manifest): ReadonlyArray<string> {
   return ["-pid", "/var/run/nats/nats.pid", ...watched.flatMap((file) => ["-config", file])]
 }
 
+/**
+ * Returns the address that a server tells its peers, as a template that Kubernetes expands for each pod.
+ * Without it, the peers would keep dialling the pod's IP address, which no certificate names.
+ */
+function ownRouteOf({
+  log: {
+    servers: [first],
+  },
+}: Manifest): string {
+  return `${first?.host.replace("-0.", "-$(POD_INDEX).")}:${first?.routePort}`
+}
+
 function config(manifest: Manifest): object {
-  const { servers, maxBytes } = manifest.log
+  const { servers } = manifest.log
   const certificate = { cert_file: "<< $SELF_CERT >>", key_file: "<< $SELF_KEY >>", timeout: 5 }
   return {
     nats: { port: servers[0]?.port, tls: { enabled: true, merge: certificate } },
@@ -92,13 +117,33 @@ function config(manifest: Manifest): object {
       port: servers[0]?.routePort,
       tls: { enabled: true, merge: { ...certificate, verify_cert_and_check_known_urls: true } },
       // use the host names in the certificates
-      merge: { routes: servers.map(({ host, routePort }) => natsServerUrlOf({ host, port: routePort })) },
+      merge: {
+        routes: servers.map(({ host, routePort }) => natsServerUrlOf({ host, port: routePort })),
+        advertise: "<< $SELF_ROUTE >>",
+      },
     },
     jetstream: {
       enabled: true,
-      fileStore: { pvc: { size: toKubernetesQuantity(1.25 * manifest.partitions * maxBytes + SPARE_BYTES) } },
+      fileStore: fileStore(manifest),
       merge: { sync_interval: "always" },
     },
     merge: { server_name: "<< $SELF >>", write_timeout: "retry", ...natsAccountsOf(manifest) },
+  }
+}
+
+/**
+ * Returns the chart's storage settings. They are templates, which Helm evaluates against the cluster. The
+ * claims' template keeps the size that it has, because Kubernetes refuses to change it. The servers' storage
+ * limit follows the real size of a volume, so that no log can be enlarged beyond it.
+ */
+function fileStore(manifest: Manifest): object {
+  const [set, namespace] = [resourceNameOf(manifest, "nats"), namespaceOf(manifest)]
+  const wanted = `"${serverVolumeSizeOf(manifest)}"`
+  const templates = `lookup "apps/v1" "StatefulSet" "${namespace}" "${set}" | dig "spec" "volumeClaimTemplates" list`
+  const claim = `lookup "v1" "PersistentVolumeClaim" "${namespace}" "${set}-js-${set}-0"`
+  const size = `{{ with ${templates} }}{{ (first .).spec.resources.requests.storage | quote }}{{ else }}${wanted}{{ end }}`
+  return {
+    pvc: { size: { $tplYaml: size } },
+    maxSize: { $tplYaml: `{{ ${claim} | dig "status" "capacity" "storage" ${wanted} | quote }}` },
   }
 }

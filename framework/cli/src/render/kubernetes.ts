@@ -1,24 +1,38 @@
-import { join } from "node:path"
+import { createHash } from "node:crypto"
+import { basename, join } from "node:path"
+import { loginFilesOf } from "../keys/login.ts"
+import { managesServers } from "../manifest/existing-cluster.ts"
 import { type Manifest, natsServerUrlOf } from "../manifest/manifest.ts"
 import { natsChartValues } from "./chart-values.ts"
 import {
   CA_FILE_NAME,
   caCertificateFiles,
   serverCertificateFiles,
-  renderKeyFileCopy,
+  loginFiles,
   operatorFiles,
 } from "./credentials.ts"
-import { placeFilesInFolder, type RenderPaths, type RenderResult, yamlFile } from "./files.ts"
+import {
+  placeFilesInFolder,
+  type RenderedFile,
+  type RenderPaths,
+  type RenderResult,
+  yamlFile,
+} from "./files.ts"
 import {
   containerEnvironment,
   HEALTH_PORT,
-  containerImageBuildFiles,
+  imageFiles,
   CONTAINER_PATHS,
   CLI_COMMAND,
-  containerModulePath,
+  CONTAINER_MODULE_PATH,
   REPLICA_READINESS_COMMAND,
 } from "./image.ts"
+import { kubernetesScript, SCRIPT_NAME } from "./kubernetes-script.ts"
 import {
+  type PodImage,
+  podImageOf,
+  RELEASE_LABEL,
+  type Role,
   validateManifestForKubernetes,
   HARDENED_CONTAINER_SPEC,
   HARDENED_POD_SPEC,
@@ -34,53 +48,84 @@ import {
 } from "./pods.ts"
 import { gracePeriodSeconds } from "./replica.ts"
 
-/** Renders Kubernetes objects, secret files for kustomize, and values for the NATS Helm chart. */
-export function render(written: Manifest, { out }: RenderPaths): RenderResult {
+/** Renders Kubernetes objects, secret files for kustomize, values for the NATS Helm chart, and a script. */
+export function render(written: Manifest, { out, release }: RenderPaths): RenderResult {
   const manifest = validateManifestForKubernetes(written)
-  const [folder, namespace] = [join(out, "kubernetes"), namespaceOf(manifest)]
-  const secrets = {
-    [resourceNameOf(manifest, "nats")]: manifest.log.servers.flatMap((server) =>
-      serverCertificateFiles(manifest, server),
-    ),
-    [resourceNameOf(manifest, "replica")]: manifest.replicas.map(({ name }) =>
-      renderKeyFileCopy(manifest, `replica-${name}`),
-    ),
-    [resourceNameOf(manifest, "operator")]: operatorFiles(manifest, containerModulePath(manifest)),
-  }
+  const [namespace, image] = [namespaceOf(manifest), podImageOf(manifest, release.id)]
+  const secrets = secretsOf(manifest)
+  const objects = [
+    ...(namespace === "default"
+      ? []
+      : [{ apiVersion: "v1", kind: "Namespace", metadata: { name: namespace } }]),
+    ...replicaObjects(manifest, image),
+    operatorDeployment(manifest, image),
+    ...(managesServers(manifest) ? [serverPolicy(manifest)] : []),
+  ]
   const files = placeFilesInFolder("kubernetes", [
     yamlFile("kustomization.yaml", {
       apiVersion: "kustomize.config.k8s.io/v1beta1",
       kind: "Kustomization",
       namespace,
       resources: ["group.yaml"],
-      secretGenerator: Object.entries(secrets).map(([name, own]) => ({
-        name,
-        files: [CA_FILE_NAME, ...own.map(({ path }) => path)],
-        // the hash suffix renames a changed secret, which restarts its pods one at a time; servers reload
-        // instead
-        options: { disableNameSuffixHash: name === resourceNameOf(manifest, "nats") },
+      secretGenerator: secrets.map(({ role, files: own }) => ({
+        name: resourceNameOf(manifest, role),
+        files: own.map(({ path }) => path),
+        // A hash suffix renames a changed secret, which replaces the operator's pod. The servers reload
+        // instead, and a new replica must find its key under the name that the running pods use.
+        options: { disableNameSuffixHash: role !== "operator", labels: kubernetesLabelsOf(manifest, role) },
       })),
     }),
-    yamlFile("group.yaml", ...replicaObjects(manifest), operatorDeployment(manifest), serverPolicy(manifest)),
-    yamlFile("nats-values.yaml", natsChartValues(manifest)),
-    ...containerImageBuildFiles(manifest, out),
-    ...caCertificateFiles(manifest),
-    ...Object.values(secrets).flat(),
+    yamlFile("group.yaml", ...objects),
+    ...(managesServers(manifest) ? [yamlFile("nats-values.yaml", natsChartValues(manifest))] : []),
+    kubernetesScript(manifest, image),
+    { path: "image", text: `${image.tagged}\n` },
+    ...imageFiles(release),
+    ...secrets.flatMap(({ files: own }) => own),
   ])
-  const next = `Build and push ${manifest.kubernetes.image} from the manifest's folder, with ${join(folder, "Containerfile")}.
-Callers' pods need the label ${callerLabel(manifest)}=true.
-Next, in ${folder}:
-  kubectl apply -k .
-  helm upgrade --install -n ${namespace} ${resourceNameOf(manifest, "nats")} nats/nats -f nats-values.yaml
-  kubectl exec -n ${namespace} deploy/${resourceNameOf(manifest, "operator")} -- ${CLI_COMMAND.join(" ")} apply`
-  return { files, next }
+  const next = `Next, in ${join(out, "kubernetes")}:
+  docker build -f Containerfile -t ${image.tagged} .
+  docker push ${image.tagged}
+  sh ${SCRIPT_NAME} install
+Then \`sh ${SCRIPT_NAME} apply\` creates or changes the groups, and \`sh ${SCRIPT_NAME} upgrade\` rolls out new code.`
+  const label = `Callers' pods need the label ${callerLabel(manifest)}=true.\n`
+  return { files, next: managesServers(manifest) ? label + next : next }
+}
+
+/** Returns the files of each Kubernetes Secret. */
+function secretsOf(manifest: Manifest): ReadonlyArray<{ role: Role; files: ReadonlyArray<RenderedFile> }> {
+  const ca = caCertificateFiles(manifest)
+  const servers = (): ReadonlyArray<RenderedFile> =>
+    manifest.log.servers.flatMap((server) => serverCertificateFiles(manifest, server))
+  return [
+    ...(managesServers(manifest) ? [{ role: "nats" as const, files: [...ca, ...servers()] }] : []),
+    { role: "replica", files: replicaSecretFiles(manifest) },
+    { role: "operator", files: [...ca, ...operatorFiles(manifest, CONTAINER_MODULE_PATH)] },
+  ]
+}
+
+function replicaSecretFiles(manifest: Manifest): ReadonlyArray<RenderedFile> {
+  const logins = manifest.replicas.flatMap(({ name }) => loginFiles(manifest, `replica-${name}`))
+  return [...caCertificateFiles(manifest), ...logins, ...groupListFiles(manifest)]
 }
 
 /**
- * Returns the Kubernetes objects that run the replicas. All replicas are in one StatefulSet, so that a
- * rollout restarts them one at a time. Kubernetes would update separate StatefulSets concurrently.
+ * Returns a configuration file for each replica with its groups, or nothing if all replicas host all groups.
+ * The pods share one template, so an environment variable cannot hold these lists.
  */
-function replicaObjects(manifest: KubernetesReadyManifest): ReadonlyArray<object> {
+function groupListFiles(manifest: Manifest): ReadonlyArray<RenderedFile> {
+  const lists = manifest.replicas.map(({ name }) => ({
+    name,
+    groups: containerEnvironment(manifest, name)["LOCKSTEP_GROUPS"]?.split(","),
+  }))
+  if (lists.every(({ groups }) => groups === undefined)) return []
+  return lists.map(({ name, groups }) => ({ path: `replica-${name}.json`, text: JSON.stringify({ groups }) }))
+}
+
+/**
+ * Returns the Kubernetes objects that run the replicas. Each pod hosts all groups of its replica. All
+ * replicas are in one StatefulSet, because Kubernetes would update separate ones concurrently.
+ */
+function replicaObjects(manifest: KubernetesReadyManifest, image: PodImage): ReadonlyArray<object> {
   const [name, labels] = [resourceNameOf(manifest, "replica"), kubernetesLabelsOf(manifest, "replica")]
   const [metadata, selector] = [{ name, labels }, { matchLabels: labels }]
   const storage = toKubernetesQuantity(manifest.kubernetes.storage)
@@ -89,10 +134,19 @@ function replicaObjects(manifest: KubernetesReadyManifest): ReadonlyArray<object
     replicas: manifest.replicas.length,
     ordinals: { start: statefulSetNumberingOf(manifest.replicas).start },
     podManagementPolicy: "Parallel", // after a cold start, the first pod may need the others to become ready
-    updateStrategy: { type: "RollingUpdate" },
+    // Hold back a new template until the gate has passed. Pods that are deleted or added meanwhile start
+    // from the running template.
+    updateStrategy: { type: "RollingUpdate", rollingUpdate: { partition: manifest.replicas.length } },
     minReadySeconds: 10,
     selector,
-    template: { metadata: { labels }, spec: replicaPod(manifest) },
+    template: {
+      metadata: {
+        labels: { ...labels, [RELEASE_LABEL]: image.release },
+        // a running container never sees a changed key, so new keys must count as a new template
+        annotations: { "lockstep/keys": digestOf(replicaSecretFiles(manifest)) },
+      },
+      spec: replicaPod(manifest, image),
+    },
     volumeClaimTemplates: [
       {
         metadata: { name: "data" },
@@ -108,35 +162,42 @@ function replicaObjects(manifest: KubernetesReadyManifest): ReadonlyArray<object
   ]
 }
 
+function digestOf(files: ReadonlyArray<RenderedFile>): string {
+  return createHash("sha256").update(JSON.stringify(files)).digest("hex").slice(0, 16)
+}
+
 /**
  * Returns the comma-separated NATS server URLs for the replicas' pod template. If every replica index has a
  * server with the same index, the list starts with that server, so that each replica prefers a different one.
  */
 function serversOfPod(manifest: KubernetesReadyManifest): string {
   const [urls, set] = [manifest.log.servers.map(natsServerUrlOf), resourceNameOf(manifest, "nats")]
-  const hasOwn = statefulSetNumberingOf(manifest.replicas).start + manifest.replicas.length <= urls.length
+  const hasOwn =
+    managesServers(manifest) &&
+    statefulSetNumberingOf(manifest.replicas).start + manifest.replicas.length <= urls.length
   const own = urls.slice(0, Number(hasOwn)).map((url) => url.replace(`${set}-0.`, `${set}-$(POD_INDEX).`))
   return [...own, ...urls].join(",")
 }
 
-function replicaPod(manifest: KubernetesReadyManifest): object {
+function replicaPod(manifest: KubernetesReadyManifest, image: PodImage): object {
   const { own } = statefulSetNumberingOf(manifest.replicas)
   const settings = Object.entries({
     ...containerEnvironment(manifest, own),
     LOCKSTEP_SERVERS: serversOfPod(manifest),
     LOCKSTEP_HEALTH_HOST: "0.0.0.0",
+    ...(groupListFiles(manifest).length > 0 && { LOCKSTEP_CONFIG: `${CONTAINER_PATHS.keys}/replica.json` }),
   })
   // Do not probe /live: it fails for a halted replica, which must wait for an operator instead of restarting.
-  // The port also stays open during a long replay.
+  // The port is also open while the replica replays the log, or waits for its groups to be created.
   const listens = { tcpSocket: { port: HEALTH_PORT } }
   const container = {
     name: "replica",
-    image: manifest.kubernetes.image,
+    image: image.reference,
     env: [
       { name: "POD_INDEX", ...POD_INDEX_ENV_SOURCE },
       ...settings.map(([name, value]) => ({
         name,
-        value: ["LOCKSTEP_REPLICA", "LOCKSTEP_SERVERS"].includes(name)
+        value: ["LOCKSTEP_REPLICA", "LOCKSTEP_SERVERS", "LOCKSTEP_USER"].includes(name)
           ? value
           : value.replaceAll("$", "$$$$"),
       })),
@@ -148,9 +209,7 @@ function replicaPod(manifest: KubernetesReadyManifest): object {
     volumeMounts: [
       { name: "data", mountPath: CONTAINER_PATHS.data },
       { name: "tmp", mountPath: "/tmp" },
-      // mount only the pod's own key: with the other keys it could vote as other replicas
-      { name: "keys", mountPath: `${CONTAINER_PATHS.keys}/replica.key`, subPathExpr: `replica-${own}.key` },
-      { name: "keys", mountPath: `${CONTAINER_PATHS.keys}/${CA_FILE_NAME}`, subPath: CA_FILE_NAME },
+      ...keyMounts(manifest, own),
     ],
     ...HARDENED_CONTAINER_SPEC,
   }
@@ -161,6 +220,18 @@ function replicaPod(manifest: KubernetesReadyManifest): object {
     containers: [container],
     volumes: volumes(resourceNameOf(manifest, "replica")),
   }
+}
+
+/** Mounts only the pod's own files. With the other replicas' keys, it could vote as other replicas. */
+function keyMounts(manifest: Manifest, own: string): ReadonlyArray<object> {
+  const lists = groupListFiles(manifest).length > 0 ? [`replica-${own}.json`] : []
+  const logins = [...loginFilesOf(manifest, `replica-${own}`), ...lists].map((path) => ({
+    name: "keys",
+    mountPath: `${CONTAINER_PATHS.keys}/${basename(path).replace(`-${own}`, "")}`,
+    subPathExpr: basename(path),
+  }))
+  const ca = { name: "keys", mountPath: `${CONTAINER_PATHS.keys}/${CA_FILE_NAME}`, subPath: CA_FILE_NAME }
+  return manifest.tls === undefined ? logins : [...logins, ca]
 }
 
 function serverPolicy(manifest: Manifest): object {
@@ -177,14 +248,15 @@ function serverPolicy(manifest: Manifest): object {
 }
 
 /**
- * Returns the Kubernetes Deployment that periodically truncates the logs. Operators also run other `lockstep`
- * subcommands in its pod, because the NATS servers' host names resolve only inside the cluster.
+ * Returns the Kubernetes Deployment that periodically truncates the logs. The script runs other `lockstep`
+ * subcommands in its pod, because the NATS servers' host names resolve only inside the cluster. The pod gets a
+ * new image at once, so that it can run the gate.
  */
-function operatorDeployment(manifest: KubernetesReadyManifest): object {
+function operatorDeployment(manifest: KubernetesReadyManifest, image: PodImage): object {
   const [name, labels] = [resourceNameOf(manifest, "operator"), kubernetesLabelsOf(manifest, "operator")]
   const container = {
     name: "lockstep",
-    image: manifest.kubernetes.image,
+    image: image.reference,
     command: CLI_COMMAND,
     args: ["truncate"],
     workingDir: CONTAINER_PATHS.keys,

@@ -1,3 +1,4 @@
+import { managesServers } from "../manifest/existing-cluster.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import { throwIfManifestErrors } from "../manifest/read.ts"
 import { CONTAINER_USER_ID } from "./image.ts"
@@ -5,8 +6,33 @@ import { CONTAINER_USER_ID } from "./image.ts"
 /** A manifest whose servers and replicas can each run as a StatefulSet. */
 export type KubernetesReadyManifest = Manifest & { readonly kubernetes: NonNullable<Manifest["kubernetes"]> }
 
-type Role = "nats" | "replica" | "operator"
+export type Role = "nats" | "replica" | "operator"
 type Members = ReadonlyArray<{ readonly name: string; readonly zone?: string | undefined }>
+
+/** An image's name, with an optional tag and an optional digest. The tag leaves room for a release id. */
+const IMAGE = /^((?:[\w.-]+(?::\d+)?\/)?[a-z\d][a-z\d._/-]*)(?::(\w[\w.-]{0,89}))?(@sha\d+:[a-f\d]+)?$/
+
+/** The label of a replica's pod that holds the id of its release. */
+export const RELEASE_LABEL = "lockstep/release"
+
+/** The image of one release. */
+export interface PodImage {
+  /** The name and tag under which the image must be pushed. */
+  readonly tagged: string
+  /** What the pods name: `tagged`, and the manifest's digest if it has one. */
+  readonly reference: string
+  readonly release: string
+}
+
+/**
+ * Adds the release's id and the base image's Node version to the image's tag, so that pushing another build
+ * cannot change what a pod runs.
+ */
+export function podImageOf({ kubernetes }: KubernetesReadyManifest, release: string): PodImage {
+  const [, name, tag, digest = ""] = IMAGE.exec(kubernetes.image) ?? []
+  const tagged = `${name}:${tag === undefined ? "" : `${tag}-`}${release}-node${process.versions.node}`
+  return { tagged, reference: tagged + digest, release }
+}
 
 /** Validates a manifest for Kubernetes. Throws a `Failure` that lists the required changes. */
 export function validateManifestForKubernetes(manifest: Manifest): KubernetesReadyManifest {
@@ -15,13 +41,20 @@ export function validateManifestForKubernetes(manifest: Manifest): KubernetesRea
 }
 
 function* findManifestErrors(manifest: Manifest): Generator<string> {
-  const { group, kubernetes, log, replicas, placeOf } = manifest
+  const { group, kubernetes, replicas, placeOf } = manifest
   if (kubernetes === undefined)
     yield `${placeOf()}: the kubernetes section is missing: add kubernetes: { image: your/image }`
+  else if (!IMAGE.test(kubernetes.image))
+    yield `${placeOf("kubernetes", "image")}: kubernetes.image must be the name of an image, such as registry.example/shop/bank`
   if (!/^[a-z][a-z\d-]*$/.test(group))
     yield `${placeOf("group")}: on Kubernetes the group name must start with a letter and contain only lowercase letters, digits and -`
   if (!isNumbered(replicas))
     yield `${placeOf("replicas")}: on Kubernetes, replica names must be numbered consecutively, such as r0, r1, r2`
+  if (managesServers(manifest)) yield* findServerErrors(manifest)
+}
+
+function* findServerErrors(manifest: Manifest): Generator<string> {
+  const { log, placeOf } = manifest
   if (!isNumbered(log.servers) || statefulSetNumberingOf(log.servers).start !== 0)
     yield `${placeOf("log", "servers")}: on Kubernetes, server names must be numbered consecutively from 0, such as n0, n1, n2`
   if (new Set(log.servers.map(({ port, routePort }) => `${port} ${routePort}`)).size > 1)

@@ -1,0 +1,142 @@
+import { spawnSync } from "node:child_process"
+import { onTestFinished, describe, expect, it } from "vitest"
+import { parseAllDocuments } from "yaml"
+import { generateMissingKeys } from "../src/keys/keys.ts"
+import { readManifest } from "../src/manifest/read.ts"
+import { serverVolumeSizeOf } from "../src/render/chart-values.ts"
+import { render } from "../src/render/kubernetes.ts"
+import { Project } from "./program.ts"
+import { writeManifest } from "./supervisor.ts"
+
+// test/hosts/kubernetes.hosts.test.ts runs these files under the real controllers.
+
+const ID = "0123456789abcdef"
+const TAG = `${ID}-node${process.versions.node}`
+const numbered = (prefix: string, numbers: ReadonlyArray<number>) =>
+  numbers.map((i) => ({ name: `${prefix}${i}`, host: `bank-nats-${i}.bank-nats-headless.shop.svc` }))
+const SETTINGS = {
+  log: { servers: numbered("n", [0, 1, 2]) },
+  replicas: numbered("r", [0, 1, 2]),
+  kubernetes: { image: "registry.example/bank", namespace: "shop" },
+}
+
+function newProject(): Project {
+  const project = new Project({ "release/actors.js": "" })
+  onTestFinished(() => project[Symbol.dispose]())
+  return project
+}
+
+async function renderWith(changes: object = {}, project = newProject()) {
+  await writeManifest(project, { ...SETTINGS, ...changes })
+  const manifest = readManifest(project.path("lockstep.yaml"))
+  await generateMissingKeys(manifest)
+  const release = {
+    id: ID,
+    folder: project.path("release"),
+    actorsModule: "",
+    replicaProgram: "",
+    cliProgram: "",
+  }
+  const { files } = render(manifest, { out: project.path("deploy"), root: "", release })
+  const text = (name: string) => files.find(({ path }) => path === `kubernetes/${name}`)?.text
+  const documents = (name: string) => parseAllDocuments(text(name) ?? "").map((one) => one.toJS())
+  const object = (kind: string) => documents("group.yaml").find((one) => one.kind === kind)
+  const { spec: set } = object("StatefulSet")
+  return { project, manifest, text, documents, object, set, container: set.template.spec.containers[0] }
+}
+
+describe("the Kubernetes objects", () => {
+  it("include the namespace, and hold every pod back from a new template", async () => {
+    const { object, set } = await renderWith({ replicas: numbered("r", [1, 2, 3, 4]) })
+    expect(object("Namespace").metadata.name).toBe("shop")
+    expect(set).toMatchObject({ ordinals: { start: 1 }, updateStrategy: { rollingUpdate: { partition: 4 } } })
+  })
+
+  it.each([
+    ["bank", `bank:${TAG}`, ""],
+    ["registry.example:5000/shop/bank", `registry.example:5000/shop/bank:${TAG}`, ""],
+    ["registry.example:5000/bank:v1.2", `registry.example:5000/bank:v1.2-${TAG}`, ""],
+    ["shop/bank@sha256:ab12", `shop/bank:${TAG}`, "@sha256:ab12"],
+  ])("tie the image %s to the release", async (image, tagged, digest) => {
+    const { text, container, object } = await renderWith({ kubernetes: { image, namespace: "shop" } })
+    expect(text("image")).toBe(`${tagged}\n`)
+    expect(container.image).toBe(tagged + digest)
+    expect(object("Deployment").spec.template.spec.containers[0].image).toBe(tagged + digest)
+  })
+
+  it.each(["your image", "bank'; touch x; '", "https://registry.example/bank"])(
+    "are refused for the image %s",
+    async (image) => {
+      await expect(renderWith({ kubernetes: { image, namespace: "shop" } })).rejects.toThrow(
+        "kubernetes.image must be the name of an image",
+      )
+    },
+  )
+
+  it("keep the name of the replicas' secret when a key changes, but change the pods' template", async () => {
+    const before = await renderWith()
+    await generateMissingKeys(before.manifest, { rotate: "r1" })
+    const after = await renderWith({}, before.project)
+    expect(after.set.template).not.toEqual(before.set.template)
+    expect(after.documents("kustomization.yaml")[0].secretGenerator).toContainEqual(
+      expect.objectContaining({
+        name: "bank-replica",
+        options: expect.objectContaining({ disableNameSuffixHash: true }),
+      }),
+    )
+  })
+
+  it("tell each pod its own groups", async () => {
+    const { text, container } = await renderWith({ groups: { cards: { replicas: ["r0", "r1"] } } })
+    expect([text("replica-r0.json"), text("replica-r2.json")]).toEqual(["{}", '{"groups":["bank"]}'])
+    expect(container.env).toContainEqual({ name: "LOCKSTEP_CONFIG", value: "/etc/lockstep/replica.json" })
+    expect(container.volumeMounts).toContainEqual({
+      name: "keys",
+      mountPath: "/etc/lockstep/replica.json",
+      subPathExpr: "replica-r$(POD_INDEX).json",
+    })
+  })
+
+  it("have nothing for the servers of an existing cluster, and give each pod only its own login", async () => {
+    const project = newProject()
+    for (const holder of ["operator", "replica-r0", "replica-r1", "replica-r2"])
+      project.write(`keys/${holder}.password`, `secret of ${holder}`)
+    const log = { servers: [{ name: "company", host: "nats.example" }] }
+    const changes = { existingCluster: { login: "password" }, log, tls: undefined }
+    const { text, container } = await renderWith(changes, project)
+    expect([text("nats-values.yaml"), text("ca.pem")]).toEqual([undefined, undefined])
+    expect(text("group.yaml")).not.toContain("bank-nats")
+    expect(container.volumeMounts.filter(({ name }: { name: string }) => name === "keys")).toMatchObject([
+      { mountPath: "/etc/lockstep/replica.key", subPathExpr: "replica-r$(POD_INDEX).key" },
+      { mountPath: "/etc/lockstep/replica.password", subPathExpr: "replica-r$(POD_INDEX).password" },
+    ])
+    expect(container.env).toContainEqual({ name: "LOCKSTEP_USER", value: "bank-replica-r$(POD_INDEX)" })
+  })
+})
+
+describe("a server's volume", () => {
+  it.each([
+    [{ bank: {}, "bank-state-machine": {} }, 1],
+    [{ bank: {}, "bank-state-machine": {}, "bank-primary-backup": { partitions: 3 } }, 4],
+    [{ cards: {}, loans: { partitions: 2 } }, 3],
+  ])("has room for the logs that the possible groups %j need", async (groups, logs) => {
+    const project = newProject()
+    await writeManifest(project, { groups, log: { ...SETTINGS.log, maxBytes: "4GiB" } })
+    expect(serverVolumeSizeOf(readManifest(project.path("lockstep.yaml")))).toBe(`${(5 * logs + 1) * 1024}Mi`)
+  })
+})
+
+describe("the script", () => {
+  it.each([
+    [["replace", "r7"], "No replica or server is named r7"],
+    [["replace", "r0 r1"], "No replica or server is named r0 r1"],
+    [["replace"], "replace takes one name"],
+    [["backup", "--group", "bank"], "The archive's path must come first"],
+    [["restore", "no such file"], "no such file is not a file"],
+  ])("refuses %j before it uses the cluster", async (args, message) => {
+    const { text } = await renderWith()
+    const script = ["-c", text("lockstep.sh") ?? "", "lockstep.sh", ...args]
+    const { status, stderr } = spawnSync("/bin/sh", script, { encoding: "utf8", env: { PATH: "/nowhere" } })
+    expect({ status, stderr }).toEqual({ status: 2, stderr: expect.stringContaining(message) })
+  })
+})
