@@ -38,6 +38,8 @@ export class Deployed implements AsyncDisposable {
   readonly supervisor: Supervisor
   /** The replicas that upgrades have restarted, in order. */
   readonly restarts: Array<string> = []
+  /** Runs before a requested restart. */
+  beforeRestart = async (_replica: string): Promise<void> => {}
 
   constructor(actors = counter()) {
     this.project = new Project({ "actors.js": actors, "old/actors.js": actors })
@@ -64,7 +66,7 @@ export class Deployed implements AsyncDisposable {
     this.project.write("actors.js", actors)
     const running = this.project.start(
       "upgrade",
-      ...(args.includes("--watch") ? [] : ["--watch", "0", "--old", "old/actors.js"]),
+      ...(args.includes("--watch") ? [] : ["--watch", "0"]),
       ...args,
     )
     running.child.stderr.on("data", (text: string) => void this.obey(text))
@@ -73,11 +75,11 @@ export class Deployed implements AsyncDisposable {
 
   /** Restarts a replica if `output` requests it. */
   async obey(output: string): Promise<void> {
-    const [, name] = /(?:Restart |restart lockstep-bank-replica-)(r\d)/.exec(output) ?? []
-    if (name === undefined) return
+    const [, name, release] = /(?:Restart|activate) (r\d) .*?\b([\da-f]{16})\b/.exec(output) ?? []
+    if (name === undefined || release === undefined) return
     this.restarts.push(name)
-    await this.supervisor.stop(`replica-${name}`)
-    this.supervisor.start(`replica-${name}`)
+    await this.beforeRestart(name)
+    await this.supervisor.activate(name, release)
   }
 
   survey() {
