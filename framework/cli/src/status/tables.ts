@@ -118,7 +118,9 @@ function logTable({ logs }: GroupOverview): StatusTable {
 function rateLimitTables({ replicas }: GroupOverview): ReadonlyArray<StatusTable> {
   const rows = rateLimitRowsOf(replicas).map(({ caller, perSecond, burst, throttled }) => [
     caller,
-    ...[perSecond, burst, throttled].map(formatCount),
+    formatCount(perSecond),
+    formatCount(burst),
+    formatCount(throttled),
   ])
   const columns = ["Caller", "Calls per second", "Burst", "Refused"]
   return rows.length === 0 ? [] : [{ title: "Rate limits", columns, rows, empty: "" }]
