@@ -3,7 +3,24 @@ import type { HaltReport, OverwrittenValue, ReplicaEvent, ReplicaRole } from "@l
 import { type PrimaryReplicaEvent, type TermStartedEvent, withDeprecatedNames } from "./deprecated-names.ts"
 
 /** An operational event from a running replica, delivered to the `onEvent` option of `host()`. */
-export type HostEvent =
+export type HostEvent = GroupEvent & {
+  /** The group that the event concerns. Absent if the replica hosts only its default group. */
+  readonly group?: string
+}
+
+type GroupEvent =
+  /**
+   * The replica cannot join a group yet, and keeps trying. `detail` gives the reason. Repeated every 30
+   * seconds, and when the kind of reason changes.
+   */
+  | { readonly event: "group-waits"; readonly group: string; readonly detail: string }
+  /** The replica has joined a group that it waited for. */
+  | { readonly event: "group-joined"; readonly group: string }
+  /**
+   * The replica has given up a group that it waited for in the background, because of an error that waiting
+   * cannot cure. The replica is no longer `live`.
+   */
+  | { readonly event: "group-failed"; readonly group: string; readonly error: string }
   /** The replica connected to the log, which holds the entries from `firstSeq` to `lastSeq`. */
   | {
       readonly event: "attached"

@@ -31,7 +31,7 @@ interface WatchedReplica {
 export class ReplicaMetrics {
   readonly #attributes: MetricAttributes
   // Start every counter at 0, or a rate query would miss the first increment.
-  readonly #events: Record<HostEvent["event"], number> = { ...INITIAL_HOST_EVENT_COUNTS }
+  readonly #events: Record<string, number> = { ...INITIAL_HOST_EVENT_COUNTS }
   readonly #rejoins: Record<HaltReport["reason"], number> = { ...INITIAL_REJOIN_COUNTS_BY_REASON }
   /**
    * Records the replica's duration histograms. Undefined if no OpenTelemetry meter provider is registered.
@@ -47,7 +47,7 @@ export class ReplicaMetrics {
   /** Returns an event listener that counts each event and then forwards it to `listener`. */
   countingListener(listener: ((event: HostEvent) => void) | undefined): (event: HostEvent) => void {
     return (event) => {
-      this.#events[event.event]++
+      this.#events[event.event] = (this.#events[event.event] ?? 0) + 1
       if (event.event === "rejoining") this.#rejoins[event.reason]++
       listener?.(event)
     }
@@ -177,9 +177,11 @@ export const REPLICA_ROLES: ReadonlyArray<ReplicaRole> = ["voter", "standby", "u
 
 /**
  * Initial values (all 0) of the counters for the events that a replica reports. The type causes a compile
- * error if a new event is not listed here.
+ * error if a new event is not listed here. A group that is not running has no partition to count its events.
  */
-export const INITIAL_HOST_EVENT_COUNTS: Readonly<Record<HostEvent["event"], number>> = {
+export const INITIAL_HOST_EVENT_COUNTS: Readonly<
+  Record<Exclude<HostEvent["event"], "group-waits" | "group-joined" | "group-failed">, number>
+> = {
   attached: 0,
   "caught-up": 0,
   "log-away": 0,
