@@ -1,4 +1,7 @@
+import { ReplicaProcess } from "lockstep/replica"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
+import { readManifest } from "../src/manifest/read.ts"
+import { replicaEnvironment } from "../src/render/replica.ts"
 import { counter, Deployed, Load } from "./deployed.ts"
 import { writeManifest } from "./supervisor.ts"
 
@@ -8,6 +11,7 @@ describe("a state-machine group", { timeout: 180_000 }, () => {
   const group = new Deployed()
   const { project, supervisor } = group
   const BONUS = counter({ add: "return (this.value += amount + 1)" })
+  const NEW = counter({ add: "return (this.value += 1 * amount)" })
   let manifest: Awaited<ReturnType<typeof writeManifest>>
   beforeAll(async () => {
     manifest = await group.render()
@@ -65,11 +69,12 @@ describe("a state-machine group", { timeout: 180_000 }, () => {
   })
 
   it("stops an upgrade if the restart command fails", async () => {
-    const { ended } = group.upgrade(counter({ before: "// new" }), "--restart", "exit 7 # {replica}")
+    const { ended } = group.upgrade(NEW, "--restart", "exit 7 # {replica}", "--no-surge")
     expect(await ended).toMatchObject({
       code: 4,
       stderr: expect.stringContaining("restart command for r0 exited with 7"),
     })
+    expect((await group.survey()).rosters).toMatchObject([{ epoch: 1 }]) // no temporary voter joined
   })
 
   it("loses at most one replica to a build that never becomes ready, and rolls back", async () => {
@@ -78,7 +83,7 @@ describe("a state-machine group", { timeout: 180_000 }, () => {
     const broken = counter({ before: "if (process.env.LOCKSTEP_REPLICA) throw new Error('not here')" })
     expect(await group.upgrade(broken, "--timeout", "6").ended).toMatchObject({
       code: 4,
-      stderr: expect.stringContaining(`Build ${old} is serving calls`),
+      stderr: expect.stringMatching(`without the temporary voter.*not here[^]*Build ${old} is serving calls`),
     })
     expect(await caller.add("ada")).toBe(2)
     expect(await group.upgrade(counter()).ended).toMatchObject({
@@ -86,6 +91,68 @@ describe("a state-machine group", { timeout: 180_000 }, () => {
       stdout: expect.stringContaining(`bank runs build ${old}`),
     })
     expect(new Set(group.restarts)).toEqual(new Set(["r0"]))
+  })
+
+  it("admits a replacement that runs new code through upgrade, which apply names", async () => {
+    await using caller = await group.caller()
+    await supervisor.stop("replica-r2", "SIGKILL")
+    project.write("actors.js", NEW)
+    const replicas = manifest.replicas.map((one) => (one.name === "r2" ? { ...one, name: "r3" } : one))
+    await group.render({ ...manifest, log: { ...manifest.log, maxBytes: "128MiB" }, replicas })
+    supervisor.reload()
+    expect(await group.upgrade(NEW).ended).toMatchObject(refused("run lockstep apply, then lockstep upgrade"))
+    supervisor.start("replica-r3")
+    expect(await project.run("apply")).toMatchObject(refused(/r3 runs build[^]*run lockstep upgrade instead/))
+    await using load = new Load(caller.add)
+    expect(await group.upgrade(NEW, "--watch", "1").ended).toMatchObject({
+      code: 0,
+      stdout: expect.stringContaining("change the voters: add r3, remove r2\nrestart r0\nrestart r1\n"),
+    })
+    expect((await group.survey()).rosters).toMatchObject([{ voters: ["r0", "r1", "r3"] }])
+    expect(load.failures).toEqual([])
+  })
+
+  it("upgrades replicas that load the project's own module, with plain restarts", async () => {
+    await using caller = await group.caller()
+    await using load = new Load((key) => caller.add(`plain-${key}`))
+    await using replicas = new AsyncDisposableStack()
+    const own = readManifest(project.path("lockstep.yaml"))
+    const processes = new Map<string, ReplicaProcess>()
+    for (const { name } of own.replicas) {
+      const [module, key] = [project.path("actors.js"), project.path(`keys/replica-${name}.key`)]
+      const paths = {
+        module,
+        key,
+        ca: project.path("ca.pem"),
+        data: project.path(`data/bank/replica-${name}`),
+      }
+      const env = replicaEnvironment(own, { name, ...paths })
+      const replica = new ReplicaProcess(
+        { servers: env["LOCKSTEP_SERVERS"] ?? "", replica: name, module },
+        env,
+      )
+      processes.set(name, replicas.use(replica))
+      await supervisor.stop(`replica-${name}`)
+      await replica.start()
+    }
+    const restart = async (replica: ReplicaProcess | undefined): Promise<void> => {
+      await replica?.stop()
+      await load.round()
+      await replica?.spawn()
+    }
+    const flags = ["--watch", "1", "--old", "running.js", "--restart", "echo plain restart {replica}"]
+    project.write("running.js", NEW)
+    using upgrade = group.upgrade(counter(), ...flags)
+    upgrade.child.stderr.on("data", (text: string) => {
+      void (
+        text.includes("plain restart") && restart(processes.get(/plain restart (r\d)/.exec(text)?.[1] ?? ""))
+      )
+    })
+    expect(await upgrade.ended).toMatchObject({
+      code: 0,
+      stdout: expect.stringContaining("restart r3\nbank runs"),
+    })
+    expect(load.failures).toEqual([])
   })
 })
 

@@ -58,6 +58,13 @@ export function runsTarget(report: ReplicaReport | undefined, { build, release }
   return report?.build === build && (release === undefined || report.release === release)
 }
 
+/** Returns the id of a release other than the target that a replica ran before the upgrade. */
+export function previousReleaseOf(groups: ReadonlyArray<GroupUpgrade>): string | undefined {
+  return groups
+    .flatMap(({ before, release }) => before.replicas.filter((one) => one.release !== release))
+    .find(({ release }) => release !== undefined)?.release
+}
+
 /** Returns the voters of any partition, without the surge voter. */
 export function permanentVotersOf({ deployment, before }: GroupUpgrade): ReadonlyArray<string> {
   const voters = new Set<string>(before.rosters.flatMap((roster) => roster.voters))

@@ -2,7 +2,7 @@ import { activeBuildIdsOf, describeUnreadyReplicas, findReplicaReport } from "..
 import { errorMessageOf, Failure } from "../failure.ts"
 import { print } from "../subcommand.ts"
 import type { GroupWatch, SurveyedGroup } from "./group-watch.ts"
-import { type GroupUpgrade, runsTarget } from "./plan.ts"
+import { type GroupUpgrade, previousReleaseOf, runsTarget } from "./plan.ts"
 import type { Restarter } from "./restart.ts"
 import { checkNoOtherUpgrade, SurgeVoter } from "./surge.ts"
 import type { UpgradeTarget } from "./target.ts"
@@ -97,9 +97,7 @@ export class Rollout {
       (all) => all.flatMap(describeAvailability),
       () => [],
     )
-    const previous = groups
-      .flatMap(({ before, release }) => before.replicas.filter((one) => one.release !== release))
-      .find(({ release }) => release !== undefined)?.release
+    const previous = previousReleaseOf(groups)
     const rollback =
       previous === undefined
         ? "restore the old code and then run lockstep upgrade"

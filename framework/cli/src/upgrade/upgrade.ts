@@ -2,7 +2,7 @@ import { readManifest } from "../manifest/read.ts"
 import { print, printStderr, shutdownSignal } from "../subcommand.ts"
 import { checkAcceptFlagValues, type GateOptions, runGate } from "./gate.ts"
 import { GroupWatch } from "./group-watch.ts"
-import { checkRollable, type GroupUpgrade, planUpgrade } from "./plan.ts"
+import { checkRollable, type GroupUpgrade, planUpgrade, previousReleaseOf } from "./plan.ts"
 import { checkRestartTemplate, Restarter } from "./restart.ts"
 import { outdatedReplicas, Rollout } from "./rollout.ts"
 import { checkClassChanges } from "./shapes.ts"
@@ -46,7 +46,9 @@ export async function upgradeProject(options: UpgradeOptions): Promise<void> {
     const restarter = new Restarter(manifest, { template, release, timeoutMs })
     await new Rollout({ target, groups, surged, watch, restarter }).run()
     for (const { deployment, build } of groups) print(`${deployment.manifest.group} runs build ${build}`)
-    if (release !== undefined) printStderr(`All replicas run release ${release}.`)
+    const previous = previousReleaseOf(groups)
+    const before = previous === undefined ? "" : ` The previous release was ${previous}.`
+    if (release !== undefined) printStderr(`All replicas run release ${release}.${before}`)
   }
   for (const name of added) printStderr(`Group ${name} is new. Run lockstep apply after the upgrade.`)
 }
