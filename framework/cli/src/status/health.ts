@@ -1,3 +1,4 @@
+import { SURGE_REPLICA } from "@lockstep/core"
 import type { PartitionReport } from "@lockstep/runtime"
 import type { Dissent } from "./dissents.ts"
 import type { LogState, GroupStatusSnapshot, ReplicaReportWithClockSkew } from "./survey.ts"
@@ -17,6 +18,7 @@ export interface HealthAssessment {
 
 /** How long the group is reported as diverged after replicas returned different results for a call. */
 const DISSENT_WINDOW_MS = 60_000
+const SURGE_ADVICE = ": if an interrupted upgrade left this temporary voter, repeat lockstep upgrade"
 const DIVERGENCES: ReadonlySet<string> = new Set(["state-diverged", "log-forked", "log-rewritten"])
 /**
  * The group is reported as degraded once a log has reached this fraction of its maximum size. Automatic
@@ -33,7 +35,9 @@ export function assessHealth(
   const all: Array<HealthProblem> = [
     ...known,
     ...survey.rosters.flatMap((_, partition) => [...partitionProblems(survey, partition)]),
-    ...survey.silent.map((name) => degraded(`${name} does not respond`)),
+    ...survey.silent.map((name) =>
+      degraded(`${name} does not respond${name === SURGE_REPLICA ? SURGE_ADVICE : ""}`),
+    ),
     ...survey.replicas.flatMap((replica) => [...replicaProblems(replica)]),
     ...survey.logs.flatMap((log) => [...logProblems(log)]),
   ]
