@@ -33,7 +33,7 @@ process.on("message", (request) => {
   void Promise.resolve(replies[request]()).then((reply) => process.send?.(reply))
 })
 process.on("disconnect", () => process.exit())
-process.send?.("connected")
+process.send?.(acknowledged)
 
 async function ask(query) {
   const results = accounts.map(async ({ actorClass, key, name }) => [

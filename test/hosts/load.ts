@@ -8,6 +8,8 @@ export type Balances = Readonly<Record<string, number>>
 
 /** A process that deposits one cent after another into two accounts of each class, and checks every result. */
 export class Load implements Disposable {
+  /** The balances before the first deposit. */
+  initial: Balances = {}
   readonly #caller: ChildProcess
 
   /** `prefix` is a command that runs its arguments where the servers can be reached. */
@@ -19,7 +21,7 @@ export class Load implements Disposable {
     const options = { servers, group: "bank", keyFile: "keys/caller-shop.key", tls: { caFile: "ca.pem" } }
     const [program, ...args] = [...prefix, process.execPath, "caller/caller.mjs", JSON.stringify(options)]
     const load = new Load(spawn(program, args, { cwd: bank.folder, stdio: ["ignore", 1, 2, "ipc"] }))
-    await load.#reply()
+    load.initial = await load.#reply()
     return load
   }
 
