@@ -143,7 +143,7 @@ function fileStore(manifest: Manifest): object {
   const claim = `lookup "v1" "PersistentVolumeClaim" "${namespace}" "${set}-js-${set}-0"`
   const size = `{{ with ${templates} }}{{ (first .).spec.resources.requests.storage | quote }}{{ else }}${wanted}{{ end }}`
   return {
-    pvc: { size: { $tplYaml: size } },
+    pvc: { merge: { spec: { resources: { requests: { storage: { $tplYaml: size } } } } } },
     maxSize: { $tplYaml: `{{ ${claim} | dig "status" "capacity" "storage" ${wanted} | quote }}` },
   }
 }
