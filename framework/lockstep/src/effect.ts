@@ -77,7 +77,7 @@ type EffectMethod<Args extends ReadonlyArray<unknown>, Result> = (
   ...args: Args
 ) => Effect.Effect<Result, CallError>
 
-/** A connection to one replica group, whose calls are Effects. */
+/** A connection to the replica groups of a project, whose calls are Effects. */
 export interface EffectClient {
   /**
    * Returns the client for one actor. If the key is invalid, every call fails with InvalidArgument. Throws if
@@ -107,7 +107,7 @@ export interface EffectClient {
 }
 
 /**
- * Effect service that provides a connection to one replica group.
+ * Effect service that provides a connection to the replica groups of a project.
  *
  * @example
  * ```ts
@@ -148,7 +148,7 @@ export class Lockstep extends Context.Service<Lockstep, EffectClient>()("lockste
    * `({ method, attempt }) => method === "deposit" && attempt < 3`, `deposit` gets its result on the third
    * attempt.
    *
-   * Dies with DefinitionError if the classes cannot be hosted in one group.
+   * The classes may have any modes. Dies with DefinitionError if `host()` would reject them.
    */
   static readonly layerTest = (
     actors: ReadonlyArray<ActorClass>,

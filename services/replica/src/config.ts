@@ -24,6 +24,7 @@ export const readConfig = Effect.fnUntraced(function* (env: Environment) {
   return yield* Effect.all({
     servers: read("SERVERS", commaSeparated("SERVERS")),
     group: read("GROUP", Config.String("GROUP").pipe(Config.withDefault("main"))),
+    groups: optional("GROUPS", commaSeparated("GROUPS")),
     replica: read("REPLICA", Config.String("REPLICA")),
     module: read("MODULE", Config.String("MODULE")),
     healthHost: read("HEALTH_HOST", Config.String("HEALTH_HOST").pipe(Config.withDefault("127.0.0.1"))),
@@ -84,6 +85,8 @@ const RISKS: Readonly<Record<Acceptance, true>> = {
 const SETTINGS = {
   SERVERS: "a comma-separated list of NATS servers, such as nats://127.0.0.1:4222",
   GROUP: "the name of the replica group (default: main)",
+  GROUPS:
+    "a comma-separated list of the groups that this replica belongs to (default: all groups of its classes)",
   REPLICA: "the name of this replica in its group",
   MODULE: "the path of a JavaScript module that exports `actors`, an array of decorated classes",
   HEALTH_HOST: "the address for the health server to listen on (default: 127.0.0.1)",

@@ -89,7 +89,7 @@ function kindOf(event: HostEvent): string | undefined {
     case "journal-failed":
     case "checkpoint-failed":
     case "truncation-failed":
-      return `${event.event} ${event.partition}`
+      return `${event.event} ${event.group ?? ""} ${event.partition}`
     case "forbidden":
       return event.event
     default:

@@ -3,16 +3,21 @@ import { type AddressInfo, isIPv6 } from "node:net"
 import { Effect, type Scope } from "effect"
 import type { Host } from "lockstep"
 
+/** What the health endpoints read. */
+export interface HealthSource extends Pick<Host, "live" | "caughtUp" | "logs"> {
+  report(): object
+}
+
 /**
  * Serves the health endpoints over HTTP until the enclosing Effect scope closes, and returns the server's
  * URL.
  *
- * - `/live`: 200 while the replica runs, 503 after the replica has halted.
- * - `/ready`: 200 once the replica has caught up, unless the log of any partition is full.
+ * - `/live`: 200 while the replica runs or waits for its groups, 503 after the replica has halted.
+ * - `/ready`: 200 once the replica has caught up in all its groups, unless the log of any partition is full.
  * - `/status`: each partition's log positions, counters, log hash and primary (if any).
  */
 export function serveHealth(
-  replica: Host,
+  replica: HealthSource,
   { host, port }: { readonly host: string; readonly port: number },
 ): Effect.Effect<string, Error, Scope.Scope> {
   const server = createServer((request, response) => {

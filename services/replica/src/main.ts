@@ -3,11 +3,12 @@ import { existsSync } from "node:fs"
 import { resolve } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { Cause, Effect, Exit, Fiber } from "effect"
-import { type ActorClass, guardProcess, host, type HostOptions } from "lockstep"
+import { type ActorClass, guardProcess, host, type HostEvent, type HostOptions } from "lockstep"
 import { readConfig, type ReplicaConfig } from "./config.ts"
 import { serveHealth } from "./health.ts"
 import { loginOptionsOf } from "./login.ts"
 import { JsonLog } from "./json-log.ts"
+import { ReplicaState } from "./state.ts"
 import { EventThrottle } from "./event-throttle.ts"
 import { importActorsModule } from "./release.ts"
 import { startTelemetry } from "./telemetry.ts"
@@ -25,21 +26,40 @@ const program = Effect.gen(function* () {
   )
   guardProcess() // before loading the classes, so that globals they capture are guarded too
   const actors = yield* Effect.tryPromise({ try: () => loadActors(config.module), catch: asError })
+  const state = new ReplicaState(config)
+  const health = yield* serveHealth(state, { host: config.healthHost, port: config.healthPort })
+  const failure = Promise.withResolvers<Error>()
+  const onEvent = (event: HostEvent): void => {
+    state.handle(event)
+    if (event.event === "group-failed") failure.resolve(new Error(event.error))
+    else if (event.event === "group-waits") log.write({ ...event, health })
+    else throttle.handle(event)
+  }
   const replica = yield* Effect.acquireRelease(
-    Effect.tryPromise({ try: () => host(hostOptions(config, actors)), catch: asError }),
+    Effect.tryPromise({
+      try: (signal) => host({ ...hostOptions(config, actors), onEvent, wait: { signal } }),
+      catch: asError,
+    }),
     (running) =>
       Effect.promise(() => running.drain(config.drainMs === undefined ? {} : { deadlineMs: config.drainMs })),
     { interruptible: true }, // startup may wait long for the log, and interrupting it loses nothing
   )
-  const health = yield* serveHealth(replica, { host: config.healthHost, port: config.healthPort })
+  state.started(replica)
+  // Finalizers run in reverse order, so /ready fails before the drain begins.
+  yield* Effect.addFinalizer(() => Effect.sync(() => state.stopping()))
+  const groups = replica.groups.map(({ group }) => group.group)
   log.write({
     event: "started",
     health,
     group: replica.group.group,
+    ...(groups.length > 1 && { groups }),
     build: replica.build.digest.slice(0, 8),
     pid: process.pid,
   })
-  return yield* Effect.never
+  return yield* Effect.flatMap(
+    Effect.promise(() => failure.promise),
+    Effect.fail,
+  )
 })
 
 function hostOptions(config: ReplicaConfig, actors: ReadonlyArray<ActorClass>): HostOptions {
@@ -55,7 +75,7 @@ function hostOptions(config: ReplicaConfig, actors: ReadonlyArray<ActorClass>): 
     standby,
     actors,
     accept,
-    onEvent: (event) => throttle.handle(event),
+    ...(config.groups === undefined ? {} : { groups: config.groups }),
     ...(dataDir === undefined ? {} : { dataDir }),
     ...(config.forgetLogs === undefined ? {} : { forgetLogs: config.forgetLogs }),
     ...(config.acceptDataLoss === undefined ? {} : { acceptDataLoss: config.acceptDataLoss }),

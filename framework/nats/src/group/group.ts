@@ -70,6 +70,11 @@ export interface GroupPurpose {
   readonly settings: string
   /** The names of the classes. Later builds may add and remove classes. */
   readonly classes: ReadonlyArray<string>
+  /**
+   * Present if a class names the group itself: the default group of that class's project, or `"*"` if the
+   * creator did not say. That default group need not exist.
+   */
+  readonly namedUnder?: string
 }
 
 /**
@@ -118,6 +123,9 @@ export class GroupMismatch extends Error {
     )
   }
 }
+
+/** The log of one partition is missing. It may still be created. */
+export class IncompleteGroup extends GroupMismatch {}
 
 /**
  * Creates the group's logs unless they exist. Several replicas may call this concurrently. Rejects with
@@ -282,7 +290,9 @@ export function purposeFromMetadata(
   const [mode, settings = "", classes = ""] = [META.mode, META.settings, META.classes].map(
     (key) => metadata[key],
   )
-  return mode === undefined ? undefined : { mode, settings, classes: classes.split(",").filter(Boolean) }
+  if (mode === undefined) return undefined
+  const namedUnder = metadata[META.namedUnder]
+  return { mode, settings, classes: classes.split(",").filter(Boolean), ...(namedUnder && { namedUnder }) }
 }
 
 /** Whether replicas have marked their first start in this stream since it was created. */
@@ -292,8 +302,13 @@ export function recordsReplicaStarts(metadata: Readonly<Record<string, string>> 
 
 function purposeMetadataOf(purpose: GroupPurpose | undefined): Readonly<Record<string, string>> {
   if (purpose === undefined) return {}
-  const { mode, settings, classes } = purpose
-  return { [META.mode]: mode, [META.settings]: settings, [META.classes]: classes.join(",") }
+  const { mode, settings, classes, namedUnder } = purpose
+  return {
+    [META.mode]: mode,
+    [META.settings]: settings,
+    [META.classes]: classes.join(","),
+    ...(namedUnder && { [META.namedUnder]: namedUnder }),
+  }
 }
 
 /** Returns the lower of the stream's `max_msg_size` and the server's `max_payload`. */
@@ -313,6 +328,7 @@ const META = {
   mode: "lockstep.mode",
   settings: "lockstep.mode_settings",
   classes: "lockstep.classes",
+  namedUnder: "lockstep.named_under",
 }
 
 /**
@@ -366,7 +382,7 @@ async function awaitLog(
     if (info !== undefined) return info
     await new Promise((resolve) => setTimeout(resolve, 100))
   }
-  throw new GroupMismatch(
+  throw new IncompleteGroup(
     group,
     "a missing log stream for partition",
     String(partition),

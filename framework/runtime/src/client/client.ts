@@ -1,5 +1,19 @@
-import { type ActorClass, type ActorClient, createClientMethods, defineActor } from "@lockstep/actor"
-import { clientClosedError, type Diverged, type NoQuorum, type OutcomeUnknown } from "@lockstep/core"
+import { AsyncResource } from "node:async_hooks"
+import {
+  type ActorClass,
+  type ActorClient,
+  type ActorDefinition,
+  createClientMethods,
+  defineActor,
+} from "@lockstep/actor"
+import {
+  bytesOf,
+  clientClosedError,
+  type Diverged,
+  type NoQuorum,
+  type OutcomeUnknown,
+  sliceOf,
+} from "@lockstep/core"
 import type { GroupDescriptor } from "@lockstep/nats"
 import {
   DEFAULT_CLIENT_LIMITS,
@@ -15,7 +29,7 @@ import {
   checkGroupSupportsReadConsistency,
   checkReadQuorum,
   checkReadConsistency,
-  checkCompatibleModes,
+  replicationModeOf,
   defaultReadConsistencyOf,
   validatedReplicationModeOf,
   replicationModeMismatchError,
@@ -45,16 +59,19 @@ export interface ActorOptions<Allowed extends Reads = Reads, Quorum extends numb
   readonly idempotencyKey?: string
 }
 
-/** A connection to one replica group. */
+/** A connection to the replica groups of a project. */
 export interface Client extends AsyncDisposable {
-  /** The group's configuration. */
+  /** The default group's configuration. If that group is missing or down, the configuration of another. */
   readonly group: GroupDescriptor
   /**
    * Returns a typed proxy for one actor. Sends no message: the actor is created on first use.
    *
-   * Throws InvalidArgument for an invalid key or idempotency key, DefinitionError if this group cannot host
-   * the class, TypeError if its mode does not support `reads` or `r`, and RangeError if `r` is out of range.
+   * Throws InvalidArgument for an invalid key or idempotency key, DefinitionError if the class's group cannot
+   * host it, TypeError if its mode does not support `reads` or `r`, and RangeError if `r` is out of range.
    * If the class declares `static readonly mode`, unsupported options are compile errors.
+   *
+   * If the client has yet to open the class's group, the first call does so. That call then rejects with the
+   * errors that depend on the group, with UnknownGroup, or with Overloaded if the group cannot be looked up.
    */
   actor<Instance extends object, ClassMode = unknown>(
     actorClass: ActorClass<Instance> & { readonly mode?: ClassMode },
@@ -84,7 +101,7 @@ export interface Client extends AsyncDisposable {
   // with any return type still satisfies `Client`.
   retry<Result = unknown>(error: NoQuorum | OutcomeUnknown | Diverged): Promise<NoInfer<Result>>
   /**
-   * A token that represents everything this client has written and read, suitable for a header or cookie.
+   * A token that represents everything this client has written and read in all groups, suitable for a header or cookie.
    * Another client created with `connect({ session })` sees state that is at least as recent, on any replica.
    * The token changes with each reply, so read it after the last call. The token is empty in modes that never
    * return stale results. It is also empty in `leaderless` mode, in which the read and write quorums
@@ -94,8 +111,8 @@ export interface Client extends AsyncDisposable {
   /**
    * Resolves when all replicas have everything this client has written and read so far. Resolves immediately
    * in modes that never return stale results. Rejects with NotConverged after `deadlineMs` (default: 10,000),
-   * for example while a site is cut off. Rejects with TypeError for `leaderless` classes, whose clients
-   * cannot observe convergence.
+   * for example while a site is cut off. Rejects with TypeError if the client has used a `leaderless` class,
+   * because it cannot observe that class's convergence.
    */
   converged(options?: { readonly deadlineMs?: number }): Promise<void>
   /** Counters for this client's calls and the replicas' votes since it connected. */
@@ -104,56 +121,58 @@ export interface Client extends AsyncDisposable {
   close(): Promise<void>
 }
 
-/** The transport behind a {@link Client}: a NATS connection or an in-memory group. */
-interface ClientBackend {
+/** The transport to one group. */
+export interface GroupBackend {
   readonly group: GroupDescriptor
   /** Returns the function that sends calls to one actor. */
-  readonly callTo: (
-    target: { readonly type: string; readonly key: string },
-    mode: ReplicationMode,
-  ) => (...request: CallRequest) => Promise<unknown>
+  callTo(target: { readonly type: string; readonly key: string }, mode: ReplicationMode): SendRequest
   /**
    * Returns the replication mode that the group's replicas report, or undefined if too few have reported it.
    * `own` is the mode of the caller's class, which determines how many reports are needed.
    */
-  readonly agreedMode?: (own: ReplicationMode) => AgreedReplicationMode
-  readonly counts: () => ClientCounts
-  readonly session: () => string
-  readonly converged: (deadlineMs: number) => Promise<void>
-  readonly close: () => Promise<void>
+  agreedMode(own: ReplicationMode): AgreedReplicationMode
 }
 
-/**
- * Builds the public {@link Client} on top of a backend. `first` is a class that the group is known to host;
- * other classes must have a compatible mode.
- */
-export function createClient(caller: ClientBackend, first?: ActorClass): Client {
-  const { group, callTo, counts, close } = caller
-  let latest = first
+type SendRequest = (...request: CallRequest) => Promise<unknown>
+
+/** What is behind a {@link Client}: a NATS connection, or actors in memory. */
+export interface ClientBackend {
+  readonly group: GroupDescriptor
+  /** Returns the class's group, if it is known without asking. */
+  groupOf(definition: ActorDefinition): GroupBackend | undefined
+  /** Returns the group that the class probably belongs to, for early checks. */
+  likelyGroupOf(definition: ActorDefinition): GroupBackend | undefined
+  /** Looks up the class's group, and then calls `send`. Calls for one class keep their order. */
+  withGroupOf(definition: ActorDefinition, send: (group: GroupBackend) => Promise<unknown>): Promise<unknown>
+  readonly counts: ClientCounts
+  readonly session: string
+  converged(deadlineMs: number): Promise<void>
+  close(): Promise<void>
+}
+
+/** Builds the public {@link Client} on top of a backend. */
+export function createClient(backend: ClientBackend): Client {
+  /** A class that this client has used, and whose mode cannot observe convergence. */
+  let unobservable: ActorClass | undefined
   let isClosed = false
   const end = (): Promise<void> => {
     isClosed = true
-    return close()
+    return backend.close()
   }
   return {
-    group,
+    get group() {
+      return backend.group
+    },
     actor<Instance extends object>(
       actorClass: ActorClass<Instance>,
       key: string,
       { reads, r, idempotencyKey }: ActorOptions = {},
     ): ActorClient<Instance> {
       const definition = defineActor(actorClass)
-      const mode = validatedReplicationModeOf(actorClass, group)
-      if (first !== undefined) checkCompatibleModes(actorClass, first)
-      const agreed = caller.agreedMode?.(mode)
-      if (agreed !== undefined && agreed.kind !== mode.kind)
-        throw replicationModeMismatchError(definition, { group: group.group, kind: agreed.kind })
-      latest = actorClass
-      if (reads !== undefined) checkReadConsistency(reads, actorClass, mode)
-      if (reads !== undefined && agreed !== undefined)
-        checkGroupSupportsReadConsistency(reads, actorClass, agreed.reads)
+      const mode = replicationModeOf(actorClass)
+      const call = senderOf(backend, { definition, mode, key, reads })
+      if (mode.lacks?.converged !== undefined) unobservable = actorClass
       if (r !== undefined) checkReadQuorum(r, reads, actorClass, mode)
-      const call = callTo({ type: definition.type, key }, mode)
       // Only modes that execute on a single replica route queries differently from commands.
       const queryReads =
         mode.traits.executes === "all" ? undefined : (reads ?? defaultReadConsistencyOf(mode))
@@ -173,16 +192,66 @@ export function createClient(caller: ClientBackend, first?: ActorClass): Client 
       return retry(error)
     },
     get session() {
-      return caller.session()
+      return backend.session
     },
     async converged({ deadlineMs = DEFAULT_CLIENT_LIMITS.deadlineMs } = {}) {
-      if (latest !== undefined) checkModeCanAwaitConvergence(latest, group)
-      return caller.converged(deadlineMs)
+      if (unobservable !== undefined) checkModeCanAwaitConvergence(unobservable)
+      return backend.converged(deadlineMs)
     },
     get counts() {
-      return counts()
+      return backend.counts
     },
     close: end,
     [Symbol.asyncDispose]: end,
   }
+}
+
+/** One actor, with the read consistency that its caller asks for. */
+interface CalledActor {
+  readonly definition: ActorDefinition
+  readonly mode: ReplicationMode
+  readonly key: string
+  readonly reads: Reads | undefined
+}
+
+/**
+ * Returns the function that sends calls to an actor. Throws if the actor's group cannot serve the calls. If
+ * the group must be looked up first, the calls reject instead.
+ */
+function senderOf(backend: ClientBackend, actor: CalledActor): SendRequest {
+  const { definition, mode, key, reads } = actor
+  const known = backend.groupOf(definition)
+  const likely = known ?? backend.likelyGroupOf(definition)
+  if (likely !== undefined) checkGroupCanServe(likely, actor)
+  else if (reads !== undefined) checkReadConsistency(reads, definition.actorClass, mode)
+  const target = { type: definition.type, key }
+  if (known !== undefined) return known.callTo(target, mode)
+  const bind = (group: GroupBackend): SendRequest => {
+    checkGroupCanServe(group, actor)
+    return group.callTo(target, mode)
+  }
+  let bound: SendRequest | undefined
+  return (...request) => {
+    const found = bound === undefined ? backend.groupOf(definition) : undefined
+    if (found !== undefined) bound = bind(found)
+    if (bound !== undefined) return bound(...request)
+    const [callee, args, ...options] = request
+    const copy = sliceOf(Buffer.from(bytesOf(args))) // the encoder's buffer is not meant to be kept
+    // The call keeps its caller's trace context.
+    return backend.withGroupOf(
+      definition,
+      AsyncResource.bind((group: GroupBackend) => bind(group)(callee, copy, ...options)),
+    )
+  }
+}
+
+function checkGroupCanServe(backend: GroupBackend, { definition, mode, reads }: CalledActor): void {
+  const [{ actorClass }, { group }] = [definition, backend]
+  validatedReplicationModeOf(actorClass, group)
+  const agreed = backend.agreedMode(mode)
+  const kind = agreed?.kind ?? group.createdFor?.mode ?? mode.kind
+  if (kind !== mode.kind) throw replicationModeMismatchError(definition, { group: group.group, kind })
+  if (reads === undefined) return
+  checkReadConsistency(reads, actorClass, mode)
+  if (agreed !== undefined) checkGroupSupportsReadConsistency(reads, actorClass, agreed.reads)
 }

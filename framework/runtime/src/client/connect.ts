@@ -1,39 +1,18 @@
-import { randomBytes } from "node:crypto"
-import {
-  ClientId,
-  initialRoster,
-  GroupName,
-  type Partition,
-  partitionOf,
-  READS_THROTTLED_MARK,
-} from "@lockstep/core"
-import {
-  checkSigningKey,
-  type Connection,
-  type ConnectionOptions,
-  type GroupDescriptor,
-  logIdentityOf,
-  openConnection,
-  messageSignerForLog,
-} from "@lockstep/nats"
-import {
-  DEFAULT_CLIENT_LIMITS,
-  type ClientCounts,
-  type ClientLimits,
-  type Dissent,
-  type ReplicationMode,
-} from "@lockstep/replication"
+import { GroupName } from "@lockstep/core"
+import { type ConnectionOptions, openConnection } from "@lockstep/nats"
+import { DEFAULT_CLIENT_LIMITS, type ClientLimits, type Dissent } from "@lockstep/replication"
 import { type Client, createClient } from "./client.ts"
-import { ReplicaContractPoller } from "./contract-watch.ts"
-import { sumClientCounts } from "./counts.ts"
-import { findGroup } from "../group/find-group.ts"
-import { PartitionClient } from "./partition-client.ts"
-import { decodeSession, encodeSession, NotConverged, type SessionToken } from "./session.ts"
+import { GroupClient } from "./group-client.ts"
+import { GroupRouter } from "./group-router.ts"
+import { InheritedSession } from "./session.ts"
 import { checkBaggageNames } from "../telemetry/traces/baggage.ts"
 
 /** Options for {@link connect}. */
 export interface ConnectOptions extends Omit<ConnectionOptions, "name"> {
-  /** The replica group to call. Default: `"main"`. */
+  /**
+   * The default group, for classes that name none. The client also finds the groups that are named after it,
+   * such as `main-multi-master`. Default: `"main"`.
+   */
   readonly group?: string
   /** Connection name shown in NATS server monitoring. */
   readonly name?: string
@@ -66,10 +45,12 @@ export interface ConnectOptions extends Omit<ConnectionOptions, "name"> {
 }
 
 /**
- * Connects to a replica group and returns a client for calling its actors.
+ * Connects to NATS and returns a client for calling actors of any modes. The client opens the default group
+ * now, and every other group on first use.
  *
  * Rejects with LogUnavailable, ServerTooOld, UnknownGroup or UnsafeSetting, and with TypeError for an invalid
- * baggage name, session token or caller key. No call has been sent in any of these cases.
+ * baggage name, session token or caller key. No call has been sent in any of these cases. The default
+ * group need not exist if all classes name their own.
  *
  * @example
  * ```ts
@@ -89,43 +70,23 @@ export async function connect(options: ConnectOptions): Promise<Client> {
   const { name = "lockstep-client", limits, baggage = [] } = options
   checkBaggageNames(baggage)
   checkCallerName(options.callerName)
-  const groupName = GroupName(options.group ?? "main")
+  const defaultGroup = GroupName(options.group ?? "main")
+  const settings = {
+    ...options,
+    limits: resolveLimits(limits),
+    inherited: new InheritedSession(options.session ?? ""),
+  }
   const connection = await openConnection({ ...options, name }, undefined, "messages")
+  const router = new GroupRouter(connection, {
+    ...settings,
+    defaultGroup,
+    clientOf: (group) => new GroupClient(connection, group, settings),
+  })
   try {
-    const group = await findGroup(connection, groupName)
-    checkSigningKey(connection.key, group, "caller")
-    const bounds = resolveLimits(limits)
-    const batchBytesMax = Math.min(bounds.batchBytesMax, group.entryBytesMax - ENTRY_OVERHEAD_BYTES)
-    const fitToServer = (): void => {
-      bounds.batchBytesMax = Math.min(batchBytesMax, connection.payloadBytesMax - ENTRY_OVERHEAD_BYTES)
-    }
-    fitToServer()
-    connection.onReconnect(fitToServer)
-    const callers = new PartitionClients(connection, group, { ...options, limits: bounds })
-    await callers.contracts.start()
-    return createClient({
-      group,
-      agreedMode: (own) => {
-        const agreed = callers.contracts.agreedMode(own)
-        // Refresh here, because a caller that is rejected makes no calls, and only calls trigger a refresh.
-        if (agreed?.kind !== own.kind) callers.contracts.refresh(performance.now())
-        return agreed
-      },
-      callTo: (target, mode) => {
-        let caller: PartitionClient | undefined
-        return (...request) =>
-          (caller ??= callers.of(mode, partitionOf(target, group.partitions))).invoke(...request)
-      },
-      counts: () => callers.counts,
-      session: () => callers.session,
-      converged: (deadlineMs) => callers.converged(deadlineMs),
-      close: () => {
-        callers.close()
-        return connection.close()
-      },
-    })
+    await router.start({ isNameGiven: options.group !== undefined })
+    return createClient(router)
   } catch (cause) {
-    await connection.close()
+    await router.close()
     throw cause
   }
 }
@@ -135,95 +96,6 @@ function checkCallerName(name: string | undefined): void {
     throw new TypeError(
       `callerName must be 1 to 32 letters, digits, "_" or "-"; got ${JSON.stringify(name)}.`,
     )
-}
-
-type ResolvedConnectOptions = ConnectOptions & { readonly limits: ClientLimits }
-
-/** Holds one {@link PartitionClient} per partition and mode, each created on first use. */
-class PartitionClients {
-  readonly contracts: ReplicaContractPoller
-  readonly #connection: Connection
-  readonly #group: GroupDescriptor
-  readonly #options: ResolvedConnectOptions
-  readonly #client: string
-  readonly #all = new Map<string, PartitionClient>()
-  /** The session token that was passed to `connect()`. */
-  readonly #initialSession: SessionToken
-
-  constructor(connection: Connection, group: GroupDescriptor, options: ResolvedConnectOptions) {
-    this.#connection = connection
-    this.#group = group
-    const caller =
-      group.authority === undefined
-        ? options.callerName
-        : connection.key?.issued?.holder.slice("caller-".length)
-    const random = randomBytes(12).toString("hex")
-    this.#client =
-      caller === undefined ? `c${random}` : `${caller}--${READS_THROTTLED_MARK}${random.slice(1)}`
-    this.#options = options
-    this.#initialSession = decodeSession(options.session ?? "", group)
-    this.contracts = new ReplicaContractPoller(connection, group, ClientId(`${this.#client}-c`), () => {
-      for (const partitionClient of this.#all.values()) partitionClient.checkMode()
-    })
-  }
-
-  /**
-   * The current session token, which has one part per partition. For a partition that this client has not
-   * called, the part is copied from the token that was passed to `connect()`.
-   */
-  get session(): string {
-    const token = new Map(this.#initialSession)
-    for (const { partition, session } of this.#all.values())
-      if (session !== undefined) token.set(partition, session)
-    return encodeSession(token, this.#group)
-  }
-
-  async converged(deadlineMs: number): Promise<void> {
-    const behind = await Promise.all([...this.#all.values()].map((one) => one.converged(deadlineMs)))
-    const missing = new Set(behind.flat())
-    if (missing.size > 0) throw new NotConverged([...missing].toSorted())
-  }
-
-  get counts(): ClientCounts {
-    return sumClientCounts([...this.#all.values()].map(({ counts }) => counts))
-  }
-
-  of(mode: ReplicationMode, partition: Partition): PartitionClient {
-    const id = `${partition}/${mode.clientKey}`
-    const known = this.#all.get(id)
-    if (known !== undefined) return known
-    const { group, rosters, replicas, logIds } = this.#group
-    const session = this.#initialSession.get(partition)
-    const { onDissent = () => undefined, baggage = [], traceKeys = false, limits } = this.#options
-    const created = new PartitionClient({
-      mode,
-      connection: this.#connection,
-      contracts: this.contracts,
-      signer: messageSignerForLog(this.#connection.key, logIdentityOf(this.#group, partition)),
-      onDissent,
-      baggage,
-      traceKeys,
-      options: {
-        group,
-        partition,
-        roster: rosters[partition] ?? initialRoster(replicas),
-        logId: logIds[partition] ?? "",
-        // The underscore signals to replicas that this client understands outcome format 2. See
-        // `readsFormat2`.
-        client: ClientId(`${this.#client}_${this.#all.size}`),
-        limits,
-        contracts: this.contracts.stated,
-        ...(session && { session }),
-      },
-    })
-    this.#all.set(id, created)
-    return created
-  }
-
-  close(): void {
-    this.contracts.close()
-    for (const partitionClient of this.#all.values()) partitionClient.close()
-  }
 }
 
 /**
@@ -239,9 +111,3 @@ function resolveLimits(limits: Partial<ClientLimits> = {}) {
   }
   return { ...DEFAULT_CLIENT_LIMITS, ...Object.fromEntries(given) }
 }
-
-/**
- * Upper bound on the bytes that count towards a JetStream entry's size besides its payload: the subject, one
- * header and a signature.
- */
-const ENTRY_OVERHEAD_BYTES = 512

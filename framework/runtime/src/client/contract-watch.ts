@@ -2,6 +2,7 @@ import { ClientId, type GroupName, type Partition, type ReplicaId, type Roster }
 import { type RequestSender, type Connection, type GroupDescriptor, openRequestSender } from "@lockstep/nats"
 import {
   type HostedClassesContract,
+  decodeContract,
   encodeContract,
   type ModeContract,
   type ReplicationMode,
@@ -54,6 +55,10 @@ export class ReplicaContractPoller {
    * group's membership changes, or a replica reports which classes it hosts.
    */
   readonly #agreed = new Map<string, AgreedReplicationMode>()
+  /** The names of the classes in each replica's latest contract. */
+  readonly #classes = new Map<ReplicaId, ReadonlyArray<string>>()
+  /** The replicas that are known to have no subscriber for contracts. */
+  readonly #absent = new Set<ReplicaId>()
   #requestedMs = 0
   #isSettled = false
 
@@ -65,7 +70,10 @@ export class ReplicaContractPoller {
     this.#onChange = onChange
     this.#asker = openRequestSender(connection, (token) => {
       const replica = this.#requestedReplicas[token]
-      if (replica !== undefined) this.stated.markAbsent(replica)
+      if (replica !== undefined) {
+        this.stated.markAbsent(replica)
+        this.#absent.add(replica)
+      }
       this.#changed()
     })
     this.#stops = [
@@ -75,6 +83,7 @@ export class ReplicaContractPoller {
         if (replica === undefined) return
         this.received(replica)
         this.stated.state(replica, bytes)
+        this.#classes.set(replica, decodeContract(bytes)?.classes.map(({ name }) => name) ?? [])
         this.#changed()
       }),
       connection.onReconnect(() => this.#requestAll()),
@@ -101,6 +110,12 @@ export class ReplicaContractPoller {
     if (!this.#agreed.has(own.clientKey))
       this.#agreed.set(own.clientKey, this.stated.agreedMode(own, this.#voters))
     return this.#agreed.get(own.clientKey)
+  }
+
+  /** Whether a majority of the voters list the class, not counting voters that are known to be down. */
+  lists(type: string): boolean {
+    const present = this.#voters.filter((voter) => this.#classes.has(voter) || !this.#absent.has(voter))
+    return 2 * present.filter((voter) => this.#classes.get(voter)?.includes(type)).length > present.length
   }
 
   /**

@@ -28,26 +28,75 @@ export function encodeSession(token: SessionToken, { logIds }: Pick<GroupDescrip
  * Parses a session token, or throws TypeError if it is invalid. A token from an earlier group of the same
  * name decodes as empty, because that group's state is gone.
  */
-export function decodeSession(text: string, { logIds }: Pick<GroupDescriptor, "logIds">): SessionToken {
-  const token = new Map<Partition, Uint8Array>()
-  if (text === "") return token
-  try {
-    const reader = new ByteReader(Buffer.from(text, "base64url"))
-    if (reader.byte() !== VERSION) throw new Malformed("unsupported session token version")
-    const isOfThisGroup = reader.string() === groupTagOf(logIds)
-    for (let count = reader.count(); count > 0; count--)
-      token.set(Partition(reader.varint()), Buffer.from(reader.bytes()))
-    reader.end()
-    return isOfThisGroup ? token : new Map()
-  } catch (cause) {
-    if (!(cause instanceof Malformed)) throw cause
-    throw new TypeError(
-      `Invalid session token ${JSON.stringify(text.slice(0, 100))}. Pass \`client.session\` unchanged.`,
-      {
-        cause,
-      },
-    )
+export function decodeSession(text: string, group: Pick<GroupDescriptor, "logIds">): SessionToken {
+  return new InheritedSession(text).take(group)
+}
+
+/** The session token that was passed to `connect()`. Each group takes its part when the client opens it. */
+export class InheritedSession {
+  /** The parts that no group has taken, by the tag of their group. */
+  readonly #parts: Map<string, SessionToken>
+
+  /** Throws TypeError if the token is invalid. */
+  constructor(text: string) {
+    try {
+      this.#parts = new Map(splitSession(text).map(readGroupPart))
+    } catch (cause) {
+      if (!(cause instanceof Malformed)) throw cause
+      throw new TypeError(
+        `Invalid session token ${JSON.stringify(text.slice(0, 100))}. Pass \`client.session\` unchanged.`,
+        { cause },
+      )
+    }
   }
+
+  take({ logIds }: Pick<GroupDescriptor, "logIds">): SessionToken {
+    const tag = groupTagOf(logIds)
+    const part = this.#parts.get(tag) ?? new Map()
+    this.#parts.delete(tag)
+    return part
+  }
+
+  /** The tokens of the groups that this client has not opened, which the next client may need. */
+  get rest(): ReadonlyArray<string> {
+    return [...this.#parts]
+      .slice(0, INHERITED_GROUPS_MAX)
+      .map(([tag, token]) => encodeSession(token, { logIds: [tag] }))
+  }
+}
+
+/** A part whose group was deleted is never taken. The limit keeps such parts from piling up. */
+const INHERITED_GROUPS_MAX = 64
+
+/** Combines the tokens of several groups. A single token stays as it is, so that earlier releases read it. */
+export function joinSessions(tokens: ReadonlyArray<string>): string {
+  const parts = tokens.filter((token) => token !== "")
+  if (parts.length <= 1) return parts[0] ?? ""
+  const writer = new ByteWriter(256)
+  writer.byte(SEVERAL_GROUPS_VERSION)
+  writer.varint(parts.length)
+  for (const part of parts) writer.bytes(Buffer.from(part, "base64url"))
+  return writer.take().toString("base64url")
+}
+
+function splitSession(text: string): ReadonlyArray<Uint8Array> {
+  if (text === "") return []
+  const bytes = Buffer.from(text, "base64url")
+  const reader = new ByteReader(bytes)
+  if (reader.byte() !== SEVERAL_GROUPS_VERSION) return [bytes]
+  const parts = Array.from({ length: reader.count() }, () => reader.bytes())
+  reader.end()
+  return parts
+}
+
+function readGroupPart(bytes: Uint8Array): readonly [tag: string, token: SessionToken] {
+  const reader = new ByteReader(bytes)
+  if (reader.byte() !== VERSION) throw new Malformed("unsupported session token version")
+  const [tag, token] = [reader.string(), new Map<Partition, Uint8Array>()]
+  for (let count = reader.count(); count > 0; count--)
+    token.set(Partition(reader.varint()), Buffer.from(reader.bytes()))
+  reader.end()
+  return [tag, token]
 }
 
 /** Returns a tag that distinguishes a group from a recreated group of the same name. */
@@ -56,6 +105,7 @@ function groupTagOf([logId = ""]: ReadonlyArray<string>): string {
 }
 
 const VERSION = 1
+const SEVERAL_GROUPS_VERSION = 2
 
 /**
  * `client.converged()` timed out: some replicas did not confirm that they have everything this session has

@@ -6,9 +6,11 @@ import { ClockOffsets } from "./clock-offsets.ts"
 
 /** Options for {@link develop} and {@link developSites}. */
 export interface DevelopOptions {
+  /** The default group, for classes that name none. Default: `"main"`. */
+  readonly group?: string
   /** Number of replicas. Default: as many as the classes' modes require, or 3 for `developSites`. */
   readonly replicas?: number
-  /** Number of partitions. Not available for `developSites`. Default: 1. */
+  /** Number of partitions in each group. Not available for `developSites`. Default: 1. */
   readonly partitions?: number
   /**
    * Receives the events of all replicas. The default listener writes two kinds of event to stderr: warnings
@@ -19,15 +21,15 @@ export interface DevelopOptions {
 }
 
 /**
- * A complete replica group running in this process, for experiments and tests. Its data is discarded when it
- * closes.
+ * The replicas of some classes, running in this process for experiments and tests. Their data is discarded
+ * when they close.
  */
 export interface Development extends AsyncDisposable {
   /** Server URL to pass to `connect()`. */
   readonly servers: string
   /** The nats-server, for tests that kill or restart it. */
   readonly server: Server
-  /** The running replicas of the group. */
+  /** The running replicas. Each hosts all groups. */
   readonly hosts: ReadonlyArray<Host>
   /**
    * Permanently moves `context.now` forward by `ms` milliseconds for subsequent commands, so tests can check
@@ -39,8 +41,8 @@ export interface Development extends AsyncDisposable {
 }
 
 /**
- * Starts a local replica group named `"main"` that hosts `actors`, for development and tests. Launches a
- * nats-server with temporary storage, and runs the replicas in this process.
+ * Starts local replicas that host `actors`, for development and tests. The classes may have any modes and
+ * groups. Launches a nats-server with temporary storage, and runs the replicas in this process.
  *
  * @example
  * ```ts
@@ -75,12 +77,23 @@ export async function develop(
   const names = Array.from({ length: count }, (_, i) => `r${i}`)
   const server = await startServer()
   const hosts: Array<Host> = []
-  const ahead = new ClockOffsets()
+  const offsets = new Map<string, ClockOffsets>()
+  const offsetsOf = (group: string): ClockOffsets => {
+    const known = offsets.get(group) ?? new ClockOffsets()
+    offsets.set(group, known)
+    return known
+  }
   const advance = (ms: number): void => {
     if (!(ms >= 0))
       throw new TypeError(`advance() requires a non-negative number of milliseconds; got ${ms}.`)
-    for (const [partition] of hosts[0]?.status.entries() ?? [])
-      ahead.advance(partition, Math.max(...hosts.map(({ status }) => status[partition]?.applied ?? 0)), ms)
+    for (const [group, members] of Map.groupBy(
+      hosts.flatMap(({ groups }) => groups),
+      (one) => one.group.group,
+    ))
+      for (const [partition] of members[0]?.status.entries() ?? []) {
+        const applied = Math.max(...members.map(({ status }) => status[partition]?.applied ?? 0))
+        offsetsOf(group).advance(partition, applied, ms)
+      }
   }
   let closing: Promise<void> | undefined
   const close = (): Promise<void> => (closing ??= closeAll(hosts, server))
@@ -91,13 +104,14 @@ export async function develop(
           {
             servers: server.url,
             actors,
+            group: options.group ?? "main",
             replica,
             environment: "development",
             accept: ["unverified-callers"],
             create: { replicas: names, partitions: options.partitions ?? 1 },
             onEvent: (event) => (options.onEvent ?? stderrReporterFor(actors))({ ...event, replica }),
           },
-          ahead,
+          offsetsOf,
         ),
       )
   } catch (cause) {
@@ -142,7 +156,11 @@ export interface DevelopedSites extends AsyncDisposable {
  */
 export async function developSites(
   actors: ReadonlyArray<ActorClass>,
-  { replicas: count = 3, onEvent = stderrReporterFor(actors) }: Omit<DevelopOptions, "partitions"> = {},
+  {
+    group = "main",
+    replicas: count = 3,
+    onEvent = stderrReporterFor(actors),
+  }: Omit<DevelopOptions, "partitions"> = {},
 ): Promise<DevelopedSites> {
   const stack = new AsyncDisposableStack()
   const close = (): Promise<void> => stack.disposeAsync()
@@ -155,6 +173,7 @@ export async function developSites(
         const onReplicaEvent = (event: HostEvent): void => onEvent({ ...event, replica })
         const options = {
           servers,
+          group,
           actors,
           replica,
           environment: "development",
@@ -185,11 +204,17 @@ export async function developSites(
  * every replica emits is printed only for the first replica.
  */
 function stderrReporterFor(actors: ReadonlyArray<ActorClass>): NonNullable<DevelopOptions["onEvent"]> {
-  const doAllExecute = actors.some((actor) => defineActor(actor).mode.traits.executes === "all")
+  const doAllExecute = (target: string): boolean =>
+    actors
+      .map(defineActor)
+      .some(
+        ({ type, mode }) =>
+          mode.traits.executes === "all" && target.slice(0, target.lastIndexOf("/")) === type,
+      )
   return (event) => {
     const isFirst = event.replica === "r0"
     if (event.event === "mode-warning" && isFirst) process.stderr.write(`${event.detail}\n`)
-    if (event.event === "actor-threw" && (isFirst || !doAllExecute))
+    if (event.event === "actor-threw" && (isFirst || !doAllExecute(event.target)))
       process.stderr.write(`${event.target} threw at entry ${event.seq}: ${event.error}\n`)
   }
 }

@@ -24,8 +24,9 @@ import {
 import type { GroupDescriptor } from "@lockstep/nats"
 import type { ClientCounts, ReplicationMode } from "@lockstep/replication"
 import { ROOT_CONTEXT } from "@opentelemetry/api"
-import { type Client, createClient } from "../client/client.ts"
-import { checkCompatibleModes, validatedReplicationModeOf } from "../group/hosting.ts"
+import { type Client, type ClientBackend, createClient, type GroupBackend } from "../client/client.ts"
+import { splitClasses } from "../group/class-split.ts"
+import { replicationModeOf } from "../group/hosting.ts"
 import { rememberFailedCall } from "../client/retry.ts"
 import { SingleCrdtWriter } from "./single-crdt-writer.ts"
 import { PendingCall } from "../client/pending-call.ts"
@@ -76,7 +77,7 @@ export interface InMemoryOptions {
 
 /**
  * Creates a client that runs actors in this process, without a server or replicas, for testing code that
- * calls actors. Arguments, results and state are serialised as in production. State machine commands run
+ * calls actors. The classes may have any modes. Arguments, results and state are serialised as in production. State machine commands run
  * twice to detect nondeterminism, as in development. There are no delays or failures, except actor errors and
  * those injected through `options`. Throws DefinitionError.
  */
@@ -88,10 +89,8 @@ export function createInMemoryClient(
   const client = options.callerName === undefined ? CALLER : `${options.callerName}--${CALLER}`
   const definitions = defineActors(actors)
   const group = groupOf(definitions)
-  for (const actorClass of actors) {
-    validatedReplicationModeOf(actorClass, group)
-    checkCompatibleModes(actorClass, actors[0] ?? actorClass)
-  }
+  for (const actorClass of actors) replicationModeOf(actorClass)
+  splitClasses(actors, group.group, new Map()) // rejects what a host rejects
   const stateMachineRunner = new StateMachineRunner(definitions)
   const singleReplicaRunner = new SingleReplicaRunner(definitions, clock)
   let number = 0
@@ -129,7 +128,28 @@ export function createInMemoryClient(
   }
   const callTo = (_: unknown, mode: ReplicationMode) => (callee: ActorCallTarget, args: ByteSlice) =>
     invoke(callee, args, mode)
-  return createClient({ group, callTo, ...NO_REPLICATION }, actors[0])
+  return createClient(backendOf({ group, callTo }, definitions))
+}
+
+/** One fictitious group serves all classes, whatever their modes. It has no replicas and no connection. */
+function backendOf(
+  hosted: Pick<GroupBackend, "group" | "callTo">,
+  definitions: ReadonlyMap<string, ActorDefinition>,
+): ClientBackend {
+  const backendFor = ({ type }: ActorDefinition): GroupBackend => {
+    const mode = definitions.get(type)?.mode
+    return { ...hosted, agreedMode: () => mode && { kind: mode.kind, reads: mode.traits.reads } }
+  }
+  return {
+    group: hosted.group,
+    groupOf: backendFor,
+    likelyGroupOf: backendFor,
+    withGroupOf: (definition, send) => send(backendFor(definition)),
+    counts: ZERO_COUNTS,
+    session: "",
+    converged: () => Promise.resolve(),
+    close: () => Promise.resolve(),
+  }
 }
 
 /** Runs `stateMachine` calls with the same executor as a replica. */
@@ -231,14 +251,6 @@ const ZERO_COUNTS: ClientCounts = {
   asked: 0,
   waiting: 0,
   unsent: 0,
-}
-
-/** No-op backend methods: an in-memory group has no replicas and no connection. */
-const NO_REPLICATION = {
-  counts: () => ZERO_COUNTS,
-  session: () => "",
-  converged: () => Promise.resolve(),
-  close: () => Promise.resolve(),
 }
 
 function unknownTargetOutcome(

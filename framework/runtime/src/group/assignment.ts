@@ -68,28 +68,47 @@ export async function assignReplicaGroups(
     known.set(group, mergeFacts(recorded.get(group) ?? stored, stored))
   const hasChoice =
     compatibleSetsOf(actors).length > 1 || [...known.keys()].some((name) => name !== defaultGroup)
-  return splitClasses(actors, defaultGroup, hasChoice ? await investigate(connection, actors, known) : known)
+  // Server permissions may forbid a replica to ask, so it asks only about a group whose mode matters and is unknown.
+  const unknown = new Map([...known].filter(([, { kind }]) => hasChoice && kind === undefined))
+  const unlocated = actors.filter((actorClass) => !isLocated(actorClass, known))
+  return splitClasses(
+    actors,
+    defaultGroup,
+    new Map([...known, ...(await investigate(connection, unlocated, unknown))]),
+  )
 }
 
 /**
  * Returns the groups of those classes that name a group or that the replica has hosted before. Needs no
- * server. A class that the replica has not hosted joins one with the same settings, or else is left out.
+ * server. `isCertain` is true if that covers every class. Any other class joins a class with the same
+ * settings, or else is left out.
  */
-export function assignStoredGroups(own: ReplicaClasses): GroupAssignment {
+export function assignStoredGroups(own: ReplicaClasses): {
+  readonly groups: GroupAssignment
+  readonly isCertain: boolean
+} {
   const known = readStoredFamily(own, () => undefined)
-  const groups = splitClasses(own.actors, own.defaultGroup, known)
-  return new Map([...groups].filter(([group, classes]) => known.has(group) || !classes.some(namesNoGroup)))
+  const groups = [...splitClasses(own.actors, own.defaultGroup, known)]
+  return {
+    groups: new Map(groups.filter(([group, classes]) => known.has(group) || !classes.some(namesNoGroup))),
+    isCertain: own.actors.every((actorClass) => isLocated(actorClass, known)),
+  }
 }
 
 /**
  * Returns the folder for a replica's files of one group. The default group uses `dataDir` itself. No other
- * entry there can be named `groups`, because all other names contain a dot or a hyphen.
+ * entry there can be named `groups`, because all other names contain a dot or a hyphen. A group keeps its
+ * folder when another group becomes the default.
  */
 export function groupFolderOf(
   dataDir: string,
-  names: { readonly group: string; readonly defaultGroup: string },
+  { group, defaultGroup }: { readonly group: string; readonly defaultGroup: string },
 ): string {
-  return names.group === names.defaultGroup ? dataDir : join(dataDir, GROUPS_FOLDER, names.group)
+  const own = join(dataDir, GROUPS_FOLDER, group)
+  if (existsSync(own)) return own
+  if (group === defaultGroup) return dataDir
+  const files = existsSync(dataDir) ? readdirSync(dataDir) : []
+  return files.some((file) => file.startsWith(`${group}-0-`)) ? dataDir : own
 }
 
 const GROUPS_FOLDER = "groups"
@@ -98,17 +117,27 @@ const GROUPS_FOLDER = "groups"
  * Returns what a new group records about its classes, or undefined if there are none. Throws DefinitionError
  * if the classes cannot share a group.
  */
-export function purposeOf(actors: ReadonlyArray<ActorClass>): GroupPurpose | undefined {
+export function purposeOf(actors: ReadonlyArray<ActorClass>, defaultGroup = "*"): GroupPurpose | undefined {
   const [first] = actors
   if (first === undefined) return undefined
   for (const actorClass of actors) checkCompatibleModes(actorClass, first)
   const { mode } = defineActor(first)
   const classes = actors.map((actorClass) => defineActor(actorClass).type).toSorted()
-  return { mode: mode.kind, settings: sharedSettingsOf(mode), classes }
+  return {
+    mode: mode.kind,
+    settings: sharedSettingsOf(mode),
+    classes,
+    ...(!actors.every(namesNoGroup) && { namedUnder: defaultGroup }),
+  }
 }
 
 function namesNoGroup(actorClass: ActorClass): boolean {
   return defineActor(actorClass).group === undefined
+}
+
+function isLocated(actorClass: ActorClass, known: ReadonlyMap<string, GroupFacts>): boolean {
+  const { type, group } = defineActor(actorClass)
+  return group !== undefined || [...known.values()].some(({ classes }) => classes.includes(type))
 }
 
 /** Reads the records of the default group and of the groups derived from it, as far as they exist. */
@@ -160,9 +189,7 @@ async function investigate(
   actors: ReadonlyArray<ActorClass>,
   known: ReadonlyMap<string, GroupFacts>,
 ): Promise<ReadonlyMap<string, GroupFacts>> {
-  const located = new Set([...known.values()].flatMap(({ classes }) => classes))
-  if (actors.filter(namesNoGroup).every((actorClass) => located.has(defineActor(actorClass).type)))
-    return known
+  if (actors.every((actorClass) => isLocated(actorClass, known))) return known
   const complete = async ([group, facts]: readonly [string, GroupFacts]): Promise<[string, GroupFacts]> => {
     const reported = mergeFacts(facts, await readReportedFacts(connection, group))
     const isOpen = reported.kind === undefined && reported.log === undefined && reported.classes.length === 0

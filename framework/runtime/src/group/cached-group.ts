@@ -77,8 +77,13 @@ function rosterOf({ epoch, voters, standbys, previous }: Roster): Roster {
   }
 }
 
-function purposeOf({ mode, settings, classes }: GroupPurpose): GroupPurpose {
-  return { mode: String(mode), settings: String(settings), classes: classes.map(String) }
+function purposeOf({ mode, settings, classes, namedUnder }: GroupPurpose): GroupPurpose {
+  return {
+    mode: String(mode),
+    settings: String(settings),
+    classes: classes.map(String),
+    ...(typeof namedUnder === "string" && { namedUnder }),
+  }
 }
 
 function positiveCount(value: number): number {

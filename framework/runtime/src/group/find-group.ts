@@ -1,6 +1,6 @@
 import { randomBytes } from "node:crypto"
 import { setTimeout as sleep } from "node:timers/promises"
-import { ClientId, type GroupName, type ReplicaId } from "@lockstep/core"
+import { ClientId, GroupName, type ReplicaId } from "@lockstep/core"
 import {
   checkJetStream,
   type Connection,
@@ -20,19 +20,24 @@ import { groupLookupSubject, voteSubject, allVotesSubject } from "../transport/s
  * configuration.
  */
 const REPLICA_TIMEOUT_MS = 1000
-const CALLER_TIMEOUT_MS = 250
+export const CALLER_TIMEOUT_MS = 250
 /** Interval between lookup requests to the replicas. */
 const RESEND_MS = 250
 
 /**
  * Looks up a group for a client: from the log's metadata or, if the log is slow or unavailable, from any
- * reachable replica. Rejects with the errors of `describeGroup`.
+ * reachable replica. Rejects with the errors of `describeGroup`. If the replicas are asked, `onOtherGroup`
+ * receives the names of the groups that they announce beside this one.
  */
-export async function findGroup(connection: Connection, group: GroupName): Promise<GroupDescriptor> {
+export async function findGroup(
+  connection: Connection,
+  group: GroupName,
+  onOtherGroup: (name: GroupName) => void = () => undefined,
+): Promise<GroupDescriptor> {
   const stated = checkJetStream(connection).then(() => describeGroup(connection, group))
   const found = await unlessLogUnavailable(stated, CALLER_TIMEOUT_MS)
   if (found !== undefined) return found
-  using lookup = new GroupLookup(connection, group)
+  using lookup = new GroupLookup(connection, group, onOtherGroup)
   const fromReplica = await Promise.race([lookup.answer, sleep(REPLICA_TIMEOUT_MS)])
   return fromReplica ?? (await Promise.race([lookup.answer, stated]))
 }
@@ -53,14 +58,14 @@ export async function findGroupWithCacheFallback(
 }
 
 /**
- * Waits for `stated`, a read of the group's configuration from the log. Resolves with undefined if the log is
+ * Waits for `stated`, a read of the streams' metadata. Resolves with undefined if the log is
  * unavailable or the read takes longer than `ms`. Rejects on any other error, such as an unknown group,
  * because a cached copy must not hide such an error.
  */
-function unlessLogUnavailable(
-  stated: Promise<GroupDescriptor>,
+export function unlessLogUnavailable<Result>(
+  stated: Promise<Result>,
   ms: number,
-): Promise<GroupDescriptor | undefined> {
+): Promise<Result | undefined> {
   const soon = stated.catch((cause: unknown) => {
     if (!(cause instanceof LogUnavailable)) throw cause
     return undefined
@@ -76,11 +81,13 @@ class GroupLookup implements Disposable {
   readonly answer: Promise<GroupDescriptor>
   readonly #stops: ReadonlyArray<() => void>
 
-  constructor(connection: Connection, group: GroupName) {
+  constructor(connection: Connection, group: GroupName, onOtherGroup: (name: GroupName) => void) {
     const client = ClientId(`c${randomBytes(12).toString("hex")}`)
     const { promise, resolve } = Promise.withResolvers<GroupDescriptor>()
     this.answer = promise
     const unsubscribe = connection.subscribe(allVotesSubject(group, client), (_, bytes) => {
+      const other = ANNOUNCEMENT.exec(Buffer.from(bytes).toString())?.[1]
+      if (other !== undefined) return onOtherGroup(GroupName(other))
       try {
         resolve(decodeGroupDescriptor(bytes))
       } catch {
@@ -104,13 +111,35 @@ export function serveGroupDescriptor(
   known: { readonly group: GroupDescriptor },
   replica: ReplicaId,
 ): void {
-  const { group } = known.group
+  answerLookups(connection, { group: known.group.group, replica }, () => encodeGroupDescriptor(known.group))
+}
+
+/**
+ * Tells clients that look up the default group about another group of the same replica. While the log is
+ * unavailable, they cannot list the groups, and the default group may be down. Earlier releases ignore the
+ * reply, because it is no descriptor.
+ */
+export function announceGroup(
+  connection: Connection,
+  {
+    group,
+    defaultGroup,
+    replica,
+  }: { readonly group: GroupName; readonly defaultGroup: GroupName; readonly replica: ReplicaId },
+): void {
+  answerLookups(connection, { group: defaultGroup, replica }, () => `other group ${group}`)
+}
+
+const ANNOUNCEMENT = /^other group ([\w-]{1,64})$/
+
+function answerLookups(
+  connection: Connection,
+  { group, replica }: { readonly group: GroupName; readonly replica: ReplicaId },
+  reply: () => string,
+): void {
   connection.subscribe(groupLookupSubject(group), (_, bytes) => {
     const client = Buffer.from(bytes).toString()
     if (!/^c[0-9a-f]{24}$/.test(client)) return // untrusted input
-    connection.publish(
-      voteSubject(group, replica, ClientId(client)),
-      Buffer.from(encodeGroupDescriptor(known.group)),
-    )
+    connection.publish(voteSubject(group, replica, ClientId(client)), Buffer.from(reply()))
   })
 }

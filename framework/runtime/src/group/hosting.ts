@@ -14,13 +14,7 @@ import type { QuorumSizes, Reads, ReplicationMode } from "@lockstep/replication"
  * replicas than the group has.
  */
 export function validatedReplicationModeOf(actorClass: ActorClass, group: GroupDescriptor): ReplicationMode {
-  const { mode } = defineActor(actorClass)
-  if (!isReplicationMode(mode))
-    throw new DefinitionError({
-      actorClass: actorClass.name,
-      problem: `this version of Lockstep does not support the mode ${JSON.stringify(mode.kind)}`,
-      remedy: "Create the mode with stateMachine(), primaryBackup(), multiMaster() or leaderless()",
-    })
+  const mode = replicationModeOf(actorClass)
   if (mode.replicas > sizeOf(group))
     throw new DefinitionError({
       actorClass: actorClass.name,
@@ -28,6 +22,17 @@ export function validatedReplicationModeOf(actorClass: ActorClass, group: GroupD
       remedy: "Add replicas to the group, or configure the class's replication mode to tolerate fewer faults",
     })
   return mode
+}
+
+/** Returns the class's replication mode. Throws DefinitionError if the mode is unsupported. */
+export function replicationModeOf(actorClass: ActorClass): ReplicationMode {
+  const { mode } = defineActor(actorClass)
+  if (isReplicationMode(mode)) return mode
+  throw new DefinitionError({
+    actorClass: actorClass.name,
+    problem: `this version of Lockstep does not support the mode ${JSON.stringify(mode.kind)}`,
+    remedy: "Create the mode with stateMachine(), primaryBackup(), multiMaster() or leaderless()",
+  })
 }
 
 /** Whether the class's mode uses the log. If not, its replicas keep working while the log is unavailable. */
@@ -148,8 +153,8 @@ export function checkReadQuorum(
 }
 
 /** Throws TypeError if the class's mode does not support `client.converged()`. */
-export function checkModeCanAwaitConvergence(actorClass: ActorClass, group: GroupDescriptor): void {
-  const { kind, lacks } = validatedReplicationModeOf(actorClass, group)
+export function checkModeCanAwaitConvergence(actorClass: ActorClass): void {
+  const { kind, lacks } = replicationModeOf(actorClass)
   if (lacks?.converged !== undefined)
     throw new TypeError(
       `converged() is not supported for ${actorClass.name}, which uses ${kind} mode. ${lacks.converged}`,

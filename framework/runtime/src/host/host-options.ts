@@ -4,12 +4,23 @@ import type { HostEvent } from "./events.ts"
 
 /** Options for `host()`, which runs one replica. */
 export interface HostOptions extends Omit<ConnectionOptions, "name"> {
-  /** The actor classes that the group hosts. Pass the same classes to every replica. */
+  /** The actor classes, of any modes. Pass the same classes to every replica. */
   readonly actors: ReadonlyArray<ActorClass>
   /** Name of this replica. Must be known to the group, unless `standby` is set. */
   readonly replica: string
-  /** Name of the replica group. Default: `"main"`. */
+  /**
+   * The default group, for classes that name none. If they have several modes, one mode gets this group, and
+   * the others get groups that are named after it, such as `main-multi-master`. Default: `"main"`.
+   */
   readonly group?: string
+  /** The groups that this replica belongs to. It ignores the classes of other groups. Default: all groups. */
+  readonly groups?: ReadonlyArray<string>
+  /**
+   * Makes `host()` wait until it can join a group, instead of rejecting, while the servers are unreachable,
+   * the log has no leader or the group does not exist. `group-waits` events give the reason. Aborting `signal`
+   * ends the wait after the current attempt. The replica also rejoins a group after a `retired` event. Default: do not wait.
+   */
+  readonly wait?: { readonly signal?: AbortSignal }
   /**
    * Lets the replica start under a name that the group does not know yet. The replica then follows the log
    * without voting until an operator adds it with `changeMembership()`. The option only disables the check of
@@ -17,7 +28,7 @@ export interface HostOptions extends Omit<ConnectionOptions, "name"> {
    */
   readonly standby?: boolean
   /**
-   * Creates the group with these settings if it does not exist: see {@link createGroup}. `log` defaults to
+   * Creates each group with these settings if it does not exist: see {@link createGroup}. `log` defaults to
    * one copy of up to 1 GiB, with entries of up to 1 MiB. Without `create`, the group must already exist.
    */
   readonly create?: {
@@ -34,13 +45,13 @@ export interface HostOptions extends Omit<ConnectionOptions, "name"> {
   /**
    * Directory for this replica's checkpoints and, if its mode has one, its journal. Give each replica its
    * own. A restarted replica resumes from its last checkpoint there. Without `dataDir`, it replays the log
-   * from the start or copies its peers' state.
+   * from the start or copies its peers' state. Groups other than the default group use `groups/<name>` in it.
    */
   readonly dataDir?: string
   /**
    * Approximate memory limit for actors, in bytes per partition. Least recently used actors are evicted, and
    * loaded from disk when a command needs them. Default: an eighth of the heap or container limit, divided
-   * among the partitions, and at most 256 MiB. Without `dataDir`, all actors stay in memory.
+   * among the groups and partitions, and at most 256 MiB. Without `dataDir`, all actors stay in memory.
    */
   readonly actorBytesMax?: number
   /**

@@ -1,6 +1,6 @@
 import { randomBytes } from "node:crypto"
 import { defineActor, defineActors } from "@lockstep/actor"
-import { type Build, GroupName, Partition, ReplicaId } from "@lockstep/core"
+import { GroupName, Partition, ReplicaId } from "@lockstep/core"
 import {
   checkSigningKey,
   type Connection,
@@ -19,15 +19,15 @@ import { RunningState } from "../backup/running-state.ts"
 import { installSeeds, type SeedResult } from "../backup/seed-install.ts"
 import { DiskLossMarker } from "../storage/disk-marker.ts"
 import type { HostEvent } from "./events.ts"
-import { type HostStatus, hostStatusOf } from "./deprecated-names.ts"
+import { hostStatusOf } from "./deprecated-names.ts"
 import type { HostOptions } from "./host-options.ts"
-import { findGroupWithCacheFallback, serveGroupDescriptor } from "../group/find-group.ts"
-import {
-  checkCompatibleModes,
-  validatedReplicationModeOf,
-  usesLog,
-  classWarningsOf,
-} from "../group/hosting.ts"
+import type { GroupHostOptions } from "./group-plan.ts"
+import { HostedGroups } from "./hosted-groups.ts"
+import type { GroupHost, Host } from "./running-host.ts"
+import { purposeOf } from "../group/assignment.ts"
+import { changedModeError } from "../group/class-split.ts"
+import { announceGroup, findGroupWithCacheFallback, serveGroupDescriptor } from "../group/find-group.ts"
+import { validatedReplicationModeOf, usesLog, classWarningsOf } from "../group/hosting.ts"
 import { GroupDescriptorCache } from "../group/cached-group.ts"
 import { notifyListener } from "../group/listener.ts"
 import { type LogStatus, LogStatusPoller } from "./log-watch.ts"
@@ -35,7 +35,7 @@ import { defaultActorBytesMax } from "./memory-limits.ts"
 import { RosterPoller } from "./roster-watch.ts"
 import { ReplicaHost } from "./replica-host.ts"
 import type { ReplicaSetup } from "./replica-parts.ts"
-import { serveStatusRequests, type ReplicaReport, replicaReportOf } from "./replica-report.ts"
+import { serveStatusRequests, replicaReportOf } from "./replica-report.ts"
 import { ClassShapeHistory } from "../group/shape-history.ts"
 import { checkTruncationMargin } from "../admin/truncate.ts"
 import type { ClockOffsets } from "../dev/clock-offsets.ts"
@@ -45,41 +45,7 @@ import { ReplayTracer } from "../telemetry/traces/replay-tracer.ts"
 import { HostEventLogger } from "../telemetry/logs/records.ts"
 import { ReplicaMetrics } from "../telemetry/metrics/replica-metrics.ts"
 
-/** One replica of a group, running in this process. */
-export interface Host extends AsyncDisposable {
-  /** The group's configuration. */
-  readonly group: GroupDescriptor
-  /** This replica's name. */
-  readonly replica: ReplicaId
-  /** The build that this replica runs: the code of its classes and the JavaScript engine. */
-  readonly build: Build
-  /** The replica's status, indexed by partition. */
-  readonly status: ReadonlyArray<HostStatus>
-  /**
-   * Size and health of each partition's log, as reported by the NATS servers. Empty until the first poll, a
-   * few seconds after start.
-   */
-  readonly logs: ReadonlyArray<LogStatus>
-  /**
-   * True unless this replica has stopped running one of its partitions, after a `halted` or `failed` event.
-   */
-  readonly live: boolean
-  /** True once the replica has executed all entries that were in the log when it started. */
-  readonly caughtUp: boolean
-  /** Returns the replica's status report for operators. The report is JSON-serialisable. */
-  report(): ReplicaReport
-  /**
-   * Asks this replica to hand the primary role to `to`, for one partition or for all. Does nothing if this
-   * replica is not the primary. Returns immediately: watch `status` or the events for the result.
-   */
-  handOver(request: { readonly to: string; readonly partition?: number }): void
-  /**
-   * Shuts down gracefully: stops following the log, sends pending replies and disconnects. A primary first
-   * finishes its running commands and hands over. Asynchronous commands that take longer than `deadlineMs`
-   * milliseconds are cut off. Default: 10,000, the same as a call's default timeout.
-   */
-  drain(options?: { readonly deadlineMs?: number }): Promise<void>
-}
+export type { Host, HostReport, WaitingGroup } from "./running-host.ts"
 
 const PURGE = "$JS.API.STREAM.PURGE."
 /** NATS subject for querying the servers' settings. */
@@ -96,7 +62,8 @@ export const DEVELOPMENT_LOG_SETTINGS: LogSettings = {
 }
 
 /**
- * Runs one replica of a group in this process, for all partitions, until `drain()` is called.
+ * Runs one replica in this process, for all groups of its classes and all their partitions, until `drain()`
+ * is called. If it can join some of its groups, it serves those, and waits for the others in the background.
  *
  * Rejects with DefinitionError, LogUnavailable, ServerTooOld, UnknownGroup, GroupMismatch or UnsafeSetting.
  * Rejects with WrongBuild if its checkpoint contains classes or versions that are not in `actors`, and with
@@ -122,16 +89,27 @@ export function host(options: HostOptions): Promise<Host> {
 }
 
 /**
- * Like {@link host}, but shifts the log's timestamps by `ahead`. `develop()` uses this to implement
+ * Like {@link host}, but shifts the log's timestamps by each group's offsets. `develop()` uses this to implement
  * `advance()`.
  */
-export async function hostWithClockOffsets(options: HostOptions, ahead?: ClockOffsets): Promise<Host> {
+export async function hostWithClockOffsets(
+  options: HostOptions,
+  offsetsOf?: (group: string) => ClockOffsets,
+): Promise<Host> {
   allowTelemetryInCommands()
+  defineActors(options.actors)
+  checkNames(options, ReplicaId(options.replica))
+  if (options.truncateMarginEntries !== undefined) checkTruncationMargin(options.truncateMarginEntries)
+  return HostedGroups.start(options, {
+    host: (one) => hostGroup(one, offsetsOf?.(one.group)),
+    create: (connection, one) => createOrDescribeGroup(connection, one, () => undefined),
+  })
+}
+
+/** Runs the replica's part in one group, over a connection of its own. */
+async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promise<GroupHost> {
   const definitions = defineActors(options.actors)
   const replica = ReplicaId(options.replica)
-  checkNames(options, replica)
-  if (options.truncateMarginEntries !== undefined) checkTruncationMargin(options.truncateMarginEntries)
-  for (const actorClass of options.actors) checkCompatibleModes(actorClass, options.actors[0] ?? actorClass)
   const hosted: Array<HostedPartition> = []
   // Events that concern the whole replica are counted under the first partition, once it exists.
   const onEvent = (event: HostEvent): void => notifyListener(hosted[0]?.onEvent ?? options.onEvent, event)
@@ -154,7 +132,7 @@ export async function hostWithClockOffsets(options: HostOptions, ahead?: ClockOf
       onEvent({ event: "group-differs", detail }),
     )
     checkSigningKey(connection.key, group, `replica-${replica}`)
-    if (options.standby !== true) checkReplicaIsListed(group, replica)
+    checkMayHost(group, options)
     const contract = contractOf(
       options.actors.map((one) => [defineActor(one), validatedReplicationModeOf(one, group)]),
     )
@@ -241,7 +219,7 @@ function openDiskMarkers(
  * in replication modes whose replicas do not read the log.
  */
 function watchRosters(
-  { connection, group, replica, options }: Pick<ReplicaSetup, "connection" | "group" | "replica" | "options">,
+  { connection, group, replica, options }: Pick<GroupSetup, "connection" | "group" | "replica" | "options">,
   hosted: ReadonlyArray<HostedPartition>,
 ): RosterPoller {
   const watch = new RosterPoller(connection, group, {
@@ -249,6 +227,9 @@ function watchRosters(
     onRoster: (partition, roster) => hosted[partition]?.replicaHost.follow(roster),
   })
   serveGroupDescriptor(connection, watch, replica)
+  const { defaultGroup, groups = [defaultGroup] } = options
+  if (group.group !== defaultGroup && groups.includes(defaultGroup))
+    announceGroup(connection, { group: group.group, defaultGroup: GroupName(defaultGroup), replica })
   return watch
 }
 
@@ -264,7 +245,7 @@ function hostOf({
   readonly options: HostOptions
   readonly watch: LogStatusPoller
   readonly replicaHosts: ReadonlyArray<ReplicaHost>
-}): Host {
+}): GroupHost {
   return {
     group,
     replica,
@@ -329,10 +310,9 @@ interface HostedPartition {
   readonly onEvent: (event: HostEvent) => void
 }
 
-function hostPartition(
-  started: Omit<ReplicaSetup, "times">,
-  log: () => LogStatus | undefined,
-): HostedPartition {
+type GroupSetup = Omit<ReplicaSetup, "times"> & { readonly options: GroupHostOptions }
+
+function hostPartition(started: GroupSetup, log: () => LogStatus | undefined): HostedPartition {
   const { group, partition, replica, options } = started
   const place = { group: group.group, partition, replica }
   const metrics = new ReplicaMetrics(place)
@@ -341,7 +321,7 @@ function hostPartition(
     for (const one of eventSinks) one.event(event)
     options.onEvent?.(event)
   })
-  const actorBytesMax = options.actorBytesMax ?? defaultActorBytesMax(group.partitions)
+  const actorBytesMax = options.actorBytesMax ?? defaultActorBytesMax(group.partitions * options.groupCount)
   const { times } = metrics
   const replicaHost = new ReplicaHost({ ...started, options: { ...options, actorBytesMax, onEvent }, times })
   metrics.begin(replicaHost, log)
@@ -364,6 +344,14 @@ function checkNames({ actors, create, standby }: HostOptions, replica: ReplicaId
     )
 }
 
+/** Throws DefinitionError if the group runs another kind of mode, or GroupMismatch if the replica is unknown. */
+function checkMayHost(group: GroupDescriptor, { actors, replica, standby }: HostOptions): void {
+  const kind = group.createdFor?.mode
+  const misfit = actors.find((actorClass) => kind !== undefined && defineActor(actorClass).mode.kind !== kind)
+  if (misfit !== undefined) throw changedModeError(misfit, group.group, kind)
+  if (standby !== true) checkReplicaIsListed(group, ReplicaId(replica))
+}
+
 /**
  * Throws GroupMismatch if `replica` is neither one of the group's initial replicas nor a current member. Such
  * a name is probably a typo.
@@ -384,7 +372,7 @@ function checkReplicaIsListed({ group, replicas, rosters }: GroupDescriptor, rep
  */
 function joinGroup(
   connection: Connection,
-  options: HostOptions,
+  options: GroupHostOptions,
   onDifference: (detail: string) => void,
 ): Promise<GroupDescriptor> {
   const stated = createOrDescribeGroup(connection, options, onDifference)
@@ -404,10 +392,10 @@ function cachedGroupOf(options: HostOptions): GroupDescriptorCache | undefined {
 
 function createOrDescribeGroup(
   connection: Connection,
-  options: HostOptions,
+  options: GroupHostOptions,
   onDifference: (detail: string) => void,
 ): Promise<GroupDescriptor> {
-  const group = GroupName(options.group ?? "main")
+  const group = GroupName(options.group)
   const safety = { environment: options.environment ?? currentEnvironment(), accept: options.accept ?? [] }
   if (options.create === undefined) return describeGroup(connection, group, safety)
   const { checkpointEveryBatches } = options.create
@@ -418,6 +406,7 @@ function createOrDescribeGroup(
     checkpointEveryBatches: checkpointEveryBatches ?? CHECKPOINT_EVERY_BATCHES,
     log: { ...DEVELOPMENT_LOG_SETTINGS, ...options.create.log },
     ...safety,
+    createdFor: purposeOf(options.actors, options.defaultGroup),
     adjustment: { how: "leave", wanted: { ...options.create.log, checkpointEveryBatches }, onDifference },
   })
 }

@@ -1,0 +1,151 @@
+import { randomBytes } from "node:crypto"
+import {
+  ClientId,
+  initialRoster,
+  type Partition,
+  partitionOf,
+  READS_THROTTLED_MARK,
+  type ReplicaId,
+} from "@lockstep/core"
+import {
+  checkSigningKey,
+  type Connection,
+  type GroupDescriptor,
+  logIdentityOf,
+  messageSignerForLog,
+} from "@lockstep/nats"
+import type { ClientCounts, ClientLimits, Dissent, ReplicationMode } from "@lockstep/replication"
+import type { GroupBackend } from "./client.ts"
+import { type AgreedReplicationMode, ReplicaContractPoller } from "./contract-watch.ts"
+import { sumClientCounts } from "./counts.ts"
+import { PartitionClient } from "./partition-client.ts"
+import { encodeSession, type InheritedSession, type SessionToken } from "./session.ts"
+
+/** The options of `connect()` that apply to each group. */
+interface GroupClientOptions {
+  readonly callerName?: string
+  readonly limits: ClientLimits
+  readonly inherited: InheritedSession
+  readonly onDissent?: (dissent: Dissent) => void
+  readonly baggage?: ReadonlyArray<string>
+  readonly traceKeys?: boolean
+}
+
+/** Calls one group. Holds one {@link PartitionClient} per partition and mode, each created on first use. */
+export class GroupClient implements GroupBackend {
+  readonly group: GroupDescriptor
+  readonly contracts: ReplicaContractPoller
+  readonly #connection: Connection
+  readonly #options: GroupClientOptions
+  readonly #client: string
+  readonly #all = new Map<string, PartitionClient>()
+  /** This group's part of the session token that was passed to `connect()`. */
+  readonly #initialSession: SessionToken
+
+  constructor(connection: Connection, group: GroupDescriptor, options: GroupClientOptions) {
+    checkSigningKey(connection.key, group, "caller")
+    this.#connection = connection
+    this.group = group
+    const caller =
+      group.authority === undefined
+        ? options.callerName
+        : connection.key?.issued?.holder.slice("caller-".length)
+    const random = randomBytes(12).toString("hex")
+    this.#client =
+      caller === undefined ? `c${random}` : `${caller}--${READS_THROTTLED_MARK}${random.slice(1)}`
+    const limits = { ...options.limits }
+    const batchBytesMax = Math.min(limits.batchBytesMax, group.entryBytesMax - ENTRY_OVERHEAD_BYTES)
+    const fitToServer = (): void => {
+      limits.batchBytesMax = Math.min(batchBytesMax, connection.payloadBytesMax - ENTRY_OVERHEAD_BYTES)
+    }
+    fitToServer()
+    connection.onReconnect(fitToServer)
+    this.#options = { ...options, limits }
+    this.#initialSession = options.inherited.take(group)
+    this.contracts = new ReplicaContractPoller(connection, group, ClientId(`${this.#client}-c`), () => {
+      for (const partitionClient of this.#all.values()) partitionClient.checkMode()
+    })
+  }
+
+  agreedMode(own: ReplicationMode): AgreedReplicationMode {
+    const agreed = this.contracts.agreedMode(own)
+    // Refresh here, because a caller that is rejected makes no calls, and only calls trigger a refresh.
+    if (agreed?.kind !== own.kind) this.contracts.refresh(performance.now())
+    return agreed
+  }
+
+  callTo(...[target, mode]: Parameters<GroupBackend["callTo"]>): ReturnType<GroupBackend["callTo"]> {
+    let caller: PartitionClient | undefined
+    return (...request) =>
+      (caller ??= this.#of(mode, partitionOf(target, this.group.partitions))).invoke(...request)
+  }
+
+  /** Whether the group was created for the class, or most of its running replicas say that they host it. */
+  hosts(type: string): boolean {
+    return this.group.createdFor?.classes.includes(type) === true || this.contracts.lists(type)
+  }
+
+  /**
+   * The current session token, which has one part per partition. For a partition that this client has not
+   * called, the part is copied from the token that was passed to `connect()`.
+   */
+  get session(): string {
+    const token = new Map(this.#initialSession)
+    for (const { partition, session } of this.#all.values())
+      if (session !== undefined) token.set(partition, session)
+    return encodeSession(token, this.group)
+  }
+
+  /** Returns the replicas that did not confirm before the deadline. */
+  async converged(deadlineMs: number): Promise<ReadonlyArray<ReplicaId>> {
+    const behind = await Promise.all([...this.#all.values()].map((one) => one.converged(deadlineMs)))
+    return behind.flat()
+  }
+
+  get counts(): ClientCounts {
+    return sumClientCounts([...this.#all.values()].map(({ counts }) => counts))
+  }
+
+  #of(mode: ReplicationMode, partition: Partition): PartitionClient {
+    const id = `${partition}/${mode.clientKey}`
+    const known = this.#all.get(id)
+    if (known !== undefined) return known
+    const { group, rosters, replicas, logIds } = this.group
+    const session = this.#initialSession.get(partition)
+    const { onDissent = () => undefined, baggage = [], traceKeys = false, limits } = this.#options
+    const created = new PartitionClient({
+      mode,
+      connection: this.#connection,
+      contracts: this.contracts,
+      signer: messageSignerForLog(this.#connection.key, logIdentityOf(this.group, partition)),
+      onDissent,
+      baggage,
+      traceKeys,
+      options: {
+        group,
+        partition,
+        roster: rosters[partition] ?? initialRoster(replicas),
+        logId: logIds[partition] ?? "",
+        // The underscore signals to replicas that this client understands outcome format 2. See
+        // `readsFormat2`.
+        client: ClientId(`${this.#client}_${this.#all.size}`),
+        limits,
+        contracts: this.contracts.stated,
+        ...(session && { session }),
+      },
+    })
+    this.#all.set(id, created)
+    return created
+  }
+
+  close(): void {
+    this.contracts.close()
+    for (const partitionClient of this.#all.values()) partitionClient.close()
+  }
+}
+
+/**
+ * Upper bound on the bytes that count towards a JetStream entry's size besides its payload: the subject, one
+ * header and a signature.
+ */
+const ENTRY_OVERHEAD_BYTES = 512

@@ -1,0 +1,117 @@
+import { DefinitionError } from "@lockstep/actor"
+import { GroupName } from "@lockstep/core"
+import { type Connection, type GroupDescriptor, LogUnavailable, openConnection } from "@lockstep/nats"
+import {
+  assignReplicaGroups,
+  assignStoredGroups,
+  groupFolderOf,
+  purposeOf,
+  type ReplicaClasses,
+} from "../group/assignment.ts"
+import type { GroupAssignment } from "../group/class-split.ts"
+import { unlessLogUnavailable } from "../group/find-group.ts"
+import { usesLog } from "../group/hosting.ts"
+import type { HostOptions } from "./host-options.ts"
+
+/** The options for one of a replica's groups: `actors` and `dataDir` are that group's own. */
+export interface GroupHostOptions extends HostOptions {
+  readonly group: string
+  readonly defaultGroup: string
+  /** The number of groups that share the process's memory. */
+  readonly groupCount: number
+}
+
+/** The groups that a replica hosts. */
+export interface GroupPlan {
+  readonly groups: ReadonlyArray<GroupHostOptions>
+  /** Present if the groups of some classes are unknown, because the servers could not be asked. */
+  readonly incomplete?: LogUnavailable
+}
+
+/** Creates a group, or describes it if it exists. */
+export type CreateGroup = (connection: Connection, options: GroupHostOptions) => Promise<GroupDescriptor>
+
+/** How long a replica waits for the log before it starts the groups that can do without. */
+const LOG_TIMEOUT_MS = 1000
+
+/**
+ * Divides a replica's classes into groups. A replica that has hosted all its classes before finds their
+ * groups in its own files, and asks no server. Rejects with DefinitionError, LogUnavailable or TypeError.
+ */
+export async function planGroups(options: HostOptions, create: CreateGroup): Promise<GroupPlan> {
+  const { actors, replica, dataDir, servers } = options
+  const own = { actors, replica, dataDir, defaultGroup: GroupName(options.group ?? "main") }
+  const stored = tryAssignStoredGroups(own)
+  if (stored?.isCertain === true) return completePlanOf(options, stored.groups)
+  const offline = groupOptionsOf(options, stored?.groups ?? new Map())
+  const canRunOffline = offline.some((one) => !one.actors.some(usesLog))
+  const name = `lockstep-replica-${replica}`
+  const connection = await openConnection({ ...options, name }, undefined, canRunOffline ? "messages" : "log")
+  try {
+    const assign = (): Promise<GroupAssignment> => assignReplicaGroups(connection, own)
+    let assigned = await (canRunOffline ? unlessLogUnavailable(assign(), LOG_TIMEOUT_MS) : assign())
+    if (assigned === undefined) {
+      const isComplete = [...(stored?.groups.values() ?? [])].flat().length === new Set(actors).size
+      const incomplete = new LogUnavailable(
+        servers,
+        "could not look up the groups of new classes",
+        "Check the NATS server logs.",
+      )
+      return { groups: offline, ...(!isComplete && { incomplete }) }
+    }
+    // Replicas that list their classes in different orders may race for a name. The loser divides again.
+    for (
+      let left = assigned.size;
+      left > 0 && !(await createInOrder(connection, groupOptionsOf(options, assigned), create));
+      left--
+    )
+      assigned = await assign()
+    return completePlanOf(options, assigned)
+  } finally {
+    await connection.close()
+  }
+}
+
+/** Returns undefined if the files alone are ambiguous or contradict the classes. The servers may know more. */
+function tryAssignStoredGroups(own: ReplicaClasses): ReturnType<typeof assignStoredGroups> | undefined {
+  try {
+    return assignStoredGroups(own)
+  } catch (cause) {
+    if (cause instanceof DefinitionError) return undefined
+    throw cause
+  }
+}
+
+function completePlanOf(options: HostOptions, assigned: GroupAssignment): GroupPlan {
+  const groups = groupOptionsOf(options, assigned)
+  if (groups.length > 0) return { groups }
+  throw new TypeError(
+    `Replica ${options.replica} has nothing to host: \`groups\` (LOCKSTEP_GROUPS) lists ${options.groups?.join(", ") || "no group"}, but its classes belong to ${[...assigned.keys()].join(", ")}.`,
+  )
+}
+
+function groupOptionsOf(options: HostOptions, assigned: GroupAssignment): ReadonlyArray<GroupHostOptions> {
+  const { dataDir, group: defaultGroup = "main" } = options
+  const groups = [...assigned].filter(([group]) => options.groups?.includes(group) ?? true)
+  return groups.map(([group, actors]) =>
+    Object.assign(
+      { ...options, group, actors, defaultGroup, groupCount: groups.length },
+      dataDir === undefined ? {} : { dataDir: groupFolderOf(dataDir, { group, defaultGroup }) },
+    ),
+  )
+}
+
+/** Creates several groups one by one. Returns false as soon as one turns out to exist for other classes. */
+async function createInOrder(
+  connection: Connection,
+  groups: ReadonlyArray<GroupHostOptions>,
+  create: CreateGroup,
+): Promise<boolean> {
+  for (const options of groups) {
+    if (options.create === undefined || groups.length === 1) break
+    const [wanted, { createdFor }] = [purposeOf(options.actors), await create(connection, options)]
+    if (createdFor === undefined || createdFor.settings === wanted?.settings) continue
+    if (!createdFor.classes.some((type) => wanted?.classes.includes(type))) return false
+  }
+  return true
+}
