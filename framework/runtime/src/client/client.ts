@@ -227,7 +227,7 @@ function senderOf(backend: ClientBackend, actor: CalledActor): SendRequest {
   const target = { type: definition.type, key }
   if (known !== undefined) return known.callTo(target, mode)
   const bind = (group: GroupBackend): SendRequest => {
-    checkGroupCanServe(group, actor)
+    checkGroupCanServe(group, actor, group.group.createdFor?.mode)
     return group.callTo(target, mode)
   }
   let bound: SendRequest | undefined
@@ -245,11 +245,16 @@ function senderOf(backend: ClientBackend, actor: CalledActor): SendRequest {
   }
 }
 
-function checkGroupCanServe(backend: GroupBackend, { definition, mode, reads }: CalledActor): void {
+/** `recordedKind` counts as the group's kind of mode while its replicas have not reported one. */
+function checkGroupCanServe(
+  backend: GroupBackend,
+  { definition, mode, reads }: CalledActor,
+  recordedKind?: string,
+): void {
   const [{ actorClass }, { group }] = [definition, backend]
   validatedReplicationModeOf(actorClass, group)
   const agreed = backend.agreedMode(mode)
-  const kind = agreed?.kind ?? group.createdFor?.mode ?? mode.kind
+  const kind = agreed?.kind ?? recordedKind ?? mode.kind
   if (kind !== mode.kind) throw replicationModeMismatchError(definition, { group: group.group, kind })
   if (reads === undefined) return
   checkReadConsistency(reads, actorClass, mode)
