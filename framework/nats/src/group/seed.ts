@@ -27,6 +27,9 @@ export interface SeedLocation {
   readonly digest: string
 }
 
+/** Begins the id of every log that has an origin. */
+export const REPLACING_LOG_PREFIX = "restored-"
+
 const ORIGIN_KEY = "lockstep.origin"
 const SEED_TIMEOUT_MS = 10_000
 const MESSAGE_BYTES_MAX = 512 * 1024

@@ -1,0 +1,110 @@
+import { randomBytes } from "node:crypto"
+import { digest, GroupName, initialRoster, Partition, ReplicaId, StateTree } from "@lockstep/core"
+import { type Connection, createSeedStream, openConnection, readSeed } from "@lockstep/nats"
+import {
+  bucketOfRow,
+  decodeBucket,
+  encodeCheckpointHeader,
+  type TransferRequest,
+  transferRepliesTo,
+} from "@lockstep/replication"
+import { stateMachine } from "lockstep"
+import { type Server, startServer } from "lockstep/develop"
+import { afterAll, beforeAll, expect, it } from "vitest"
+import {
+  decodeFrames,
+  downloadSnapshot,
+  encodeFrame,
+  SeedWriter,
+  type SnapshotRecord,
+} from "../src/backup/index.ts"
+import { CheckpointTransfers } from "../src/transport/transfers.ts"
+
+const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
+const log = { group: GroupName("main"), partition: Partition(0) }
+/** The large row needs several replies of a replica, and several flow control windows of the seed stream. */
+const ROWS = new Map<string, Uint8Array>([
+  ...Array.from({ length: 50 }, (_, index) => [`actor\0Account\0${index}`, randomBytes(20)] as const),
+  ["actor\0Account\0large", randomBytes(5 * 1024 ** 2)],
+])
+
+let server: Server
+let connection: Connection
+beforeAll(async () => {
+  server = await startServer()
+  connection = await openConnection({ servers: server.url, name: "test" })
+}, 60_000)
+afterAll(async () => {
+  await connection.close()
+  await server.stop()
+})
+
+function manifestOf(rows: ReadonlyMap<string, Uint8Array>) {
+  const tree = new StateTree()
+  for (const [id, bytes] of rows) tree.set(id, bytes)
+  const [chain, roster] = [digest("chain"), initialRoster([ReplicaId("r0")])]
+  const position = { seq: 9, chain, chainBefore: chain, timeNs: 1n, roster, since: 0 }
+  const header = encodeCheckpointHeader({
+    ...position,
+    schema: { number: 0, versions: new Map() },
+    root: tree.root(),
+  })
+  return { header, buckets: tree.bucketDigests() }
+}
+
+const MANIFEST = manifestOf(ROWS)
+const FORGED = new Map([...ROWS, ["actor\0Account\u00007", Buffer.from("a million")]])
+
+/** Downloads the true checkpoint from replicas that serve the given manifests and rows. */
+async function download(replicas: ReadonlyArray<{ manifest: typeof MANIFEST; rows: typeof ROWS }>) {
+  const servers = replicas.map(({ manifest, rows }, index) => {
+    const buckets = Map.groupBy(rows, ([id]) => bucketOfRow(id))
+    const store = { manifest: () => manifest, bucket: (_: number, at: number) => new Map(buckets.get(at)) }
+    const read = (_: string, request: TransferRequest) => transferRepliesTo(store, request)
+    return new CheckpointTransfers(
+      connection,
+      { ...log, replica: ReplicaId(`r${index}`) },
+      { read },
+      () => undefined,
+    )
+  })
+  const held = replicas.map((_, index) => ({ replica: `r${index}`, seq: 9, state: digest(MANIFEST.header) }))
+  try {
+    return await Array.fromAsync(downloadSnapshot({ connection, log, mode }, held))
+  } finally {
+    for (const one of servers) one.close()
+  }
+}
+
+function rootOf(records: ReadonlyArray<SnapshotRecord>): string {
+  const rows = records.flatMap((one) =>
+    one._tag === "Bucket" ? [...decodeBucket(one.bytes, one.index)] : [],
+  )
+  return digest(manifestOf(new Map(rows)).header)
+}
+
+it("a backup passes over replicas that send forged rows or forged digests", async () => {
+  const records = await download([
+    { manifest: MANIFEST, rows: FORGED },
+    { manifest: { ...manifestOf(FORGED), header: MANIFEST.header }, rows: FORGED },
+    { manifest: MANIFEST, rows: ROWS },
+  ])
+  expect(rootOf(records)).toBe(digest(MANIFEST.header))
+})
+
+it("a backup fails if no replica has the certified rows", async () => {
+  await expect(download([{ manifest: MANIFEST, rows: FORGED }])).rejects.toThrow("no intact copy")
+})
+
+it("a seed of many messages arrives as it was written, and its log begins after the checkpoint", async () => {
+  const records = await download([{ manifest: MANIFEST, rows: ROWS }])
+  await createSeedStream(connection, log.group, 1)
+  const writer = new SeedWriter(connection, log.group, mode)
+  for (const record of records) await writer.add(record)
+  const { seed, firstSeq } = await writer.end()
+  const frames = await Array.fromAsync(
+    decodeFrames(readSeed(connection, log.group, seed ?? expect.unreachable())),
+  )
+  expect(frames.map(({ bytes }) => digest(bytes))).toEqual(records.map((one) => digest(encodeFrame(one))))
+  expect(firstSeq).toBe(10)
+})
