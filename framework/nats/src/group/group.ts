@@ -16,7 +16,7 @@ import {
 } from "./settings.ts"
 import { START_MARKERS_ENABLED_METADATA_KEY } from "./first-start.ts"
 import { INITIAL_REPLICAS_METADATA_KEY, initialReplicasOf, rosterFromMetadata } from "./roster.ts"
-import { type LogOrigin, originMetadataOf } from "./seed.ts"
+import { type LogOrigin, originMetadataOf, REPLACING_LOG_PREFIX } from "./seed.ts"
 import { logIdentityMetadata, parseLogIdentity } from "../auth/signed-log.ts"
 import { addStream, callJetStreamWithRetries, readStreamInfo } from "../log/stream.ts"
 import { streamName } from "../log/subjects.ts"
@@ -82,8 +82,8 @@ export interface GroupPurpose {
  *
  * Effect: Nothing was sent.
  *
- * Remedy: Check the name, or create the group with `createGroup()`. If the group existed before, its logs
- * have been lost: read docs/operating/backup.md before recreating it.
+ * Remedy: Check the name. If the group has existed, its logs are missing: do not create it again, and read
+ * docs/operating/backup.md. Create a new group with `lockstep apply` or `createGroup()`.
  */
 export class UnknownGroup extends Error {
   readonly _tag = "UnknownGroup"
@@ -94,7 +94,7 @@ export class UnknownGroup extends Error {
   constructor(group: GroupName, known: ReadonlyArray<string>) {
     const there = known.length === 0 ? "no groups exist yet" : `existing groups: ${known.join(", ")}`
     super(
-      `Group ${JSON.stringify(group)} does not exist on these NATS servers (${there}). Check the name. To create the group, call createGroup(), or start its replicas with the \`create\` option (LOCKSTEP_CREATE_REPLICAS). If the group existed before, its logs have been lost: read docs/operating/backup.md before you recreate the group.`,
+      `Group ${JSON.stringify(group)} does not exist on these NATS servers (${there}). Check the name. If the group has existed, its logs are missing: do not create it again, and read docs/operating/backup.md. Only a new group needs createGroup(), or replicas with the \`create\` option (LOCKSTEP_CREATE_REPLICAS).`,
     )
     this.group = group
   }
@@ -161,9 +161,13 @@ export async function createGroup(
   checkCounts(options)
   checkLogSizes(log)
   let { authority } = options
+  const idPrefix = options.origins === undefined ? "" : REPLACING_LOG_PREFIX
   const configOf = (index: number) =>
     logStreamConfig(group, Partition(index), log, {
-      ...logIdentityMetadata({ logId: randomUUID(), ...(authority !== undefined && { authority }) }),
+      ...logIdentityMetadata({
+        logId: idPrefix + randomUUID(),
+        ...(authority !== undefined && { authority }),
+      }),
       [INITIAL_REPLICAS_METADATA_KEY]: replicas.join(","),
       [START_MARKERS_ENABLED_METADATA_KEY]: "1",
       [META.semantics]: String(SEMANTICS_VERSION),
@@ -387,7 +391,7 @@ async function awaitLog(
     "a missing log stream for partition",
     String(partition),
     "a log stream for every partition",
-    "if createGroup() was interrupted, call createGroup() again. If the stream was deleted, that partition's acknowledged writes are lost",
+    "if createGroup() was interrupted, call createGroup() again. If the stream was lost, do not create it again, and read docs/operating/backup.md",
   )
 }
 

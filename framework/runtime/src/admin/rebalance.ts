@@ -3,6 +3,7 @@ import type { Partition, ReplicaId, Roster } from "@lockstep/core"
 import type { Connection, LogRef } from "@lockstep/nats"
 import type { RebalanceReport, RebalanceRules } from "@lockstep/replication"
 import { PEER_REPORT_TIMEOUT_MS } from "../transport/reports.ts"
+import { isPeerSubjectOf } from "../transport/peer-channel.ts"
 import { senderOfPeerSubject, allPeersSubject } from "../transport/subjects.ts"
 
 /**
@@ -81,8 +82,8 @@ export class RebalanceMonitor {
   constructor(connection: Connection, { group, partition }: LogRef, moves: RebalanceRules) {
     this.#partition = partition
     this.#moves = moves
-    connection.subscribe(allPeersSubject(group, partition), (subject, bytes) => {
-      const report = moves.reportIn(bytes)
+    connection.subscribe(allPeersSubject(group, "*"), (subject, bytes) => {
+      const report = isPeerSubjectOf(subject, partition) ? moves.reportIn(bytes) : undefined
       if (report !== undefined)
         this.#reports.set(senderOfPeerSubject(subject), { report, atMs: this.#listenedMs })
     })

@@ -97,7 +97,7 @@ export class ReplicaHost {
         },
       )
     if (this.#parts.isOrphaned) this.#log?.stopReading()
-    this.#peers = new PeerChannel(connection, place, mode.traits, (from, bytes) =>
+    this.#peers = new PeerChannel(connection, place, { ...mode, logId: identity.logId }, (from, bytes) =>
       this.#step({ _tag: "Peer", from, bytes }),
     )
     this.#stops = this.#listen(mode, observer, signatureVerifierForLog(identity))

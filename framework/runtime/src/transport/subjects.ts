@@ -69,7 +69,7 @@ export function groupLookupSubject(group: GroupName): string {
  */
 export function peerSubject(
   group: GroupName,
-  partition: Partition,
+  partition: Partition | string,
   replica: ReplicaId,
   to?: ReplicaId,
 ): string {
@@ -79,7 +79,7 @@ export function peerSubject(
 }
 
 /** Wildcard subject for the broadcasts of all replicas of a partition. */
-export function allPeersSubject(group: GroupName, partition: Partition): string {
+export function allPeersSubject(group: GroupName, partition: Partition | string): string {
   return `peer.${group}.${partition}.*`
 }
 
@@ -92,7 +92,12 @@ export function callerUsageSubject(group: GroupName, partition: Partition, repli
 }
 
 /** Subject for messages from one replica to a single peer. */
-export function directPeerSubject(group: GroupName, partition: Partition, from: string, to: string): string {
+export function directPeerSubject(
+  group: GroupName,
+  partition: Partition | string,
+  from: string,
+  to: string,
+): string {
   return `peer.${group}.${partition}.${from}.${to}`
 }
 
