@@ -14,7 +14,7 @@ export const RATE_LIMIT_MUTANTS: ReadonlyArray<Mutant> = [
         this.#actors.execute(writer, targets[sent.method], sent, position)
         writer.truncate(end)
 `,
-    seed: 0,
+    seed: 2,
     seedsMax: 100,
     rateLimited: true,
   },
@@ -24,7 +24,7 @@ export const RATE_LIMIT_MUTANTS: ReadonlyArray<Mutant> = [
     file: REPLICA,
     find: "    this.#execution.limiter.restore(header.rateLimits)\n",
     replace: "",
-    seed: 0,
+    seed: 2,
     seedsMax: 200,
     rateLimited: true,
   },
@@ -34,7 +34,7 @@ export const RATE_LIMIT_MUTANTS: ReadonlyArray<Mutant> = [
     file: EXECUTOR,
     find: "schemaRejectionReason(schema, { source, current })",
     replace: 'schemaRejectionReason(schema, { source: "operator", current })',
-    seed: 0,
+    seed: 2,
     seedsMax: 200,
     rateLimited: true,
   },

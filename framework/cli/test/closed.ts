@@ -28,8 +28,14 @@ export function manifestText(ports: ReadonlyArray<number>, host = "127.0.0.1"): 
 }
 
 /** Starts servers with the keys, permissions and TLS settings generated from a manifest. */
-export async function startClosed({ count = 1, host = "127.0.0.1", edit = (config: string) => config } = {}) {
-  const project = new Project({ "lockstep.yaml": manifestText(await findFreePorts(2 * count), host) })
+export async function startClosed({
+  count = 1,
+  partitions = 1,
+  host = "127.0.0.1",
+  edit = (config: string) => config,
+} = {}) {
+  const text = manifestText(await findFreePorts(2 * count), host)
+  const project = new Project({ "lockstep.yaml": JSON.stringify({ ...JSON.parse(text), partitions }) })
   const manifest = readManifest(project.path("lockstep.yaml"))
   await generateMissingKeys(manifest)
   const render = (): void => {

@@ -34,7 +34,7 @@ export async function planRateLimits(
   if (isCurrent) return []
   const text =
     limits.length === 0 ? "remove the rate limits" : `set the rate limits: ${describeRateLimits(limits)}`
-  return [{ text, run: () => changeRateLimits(deployment, limits) }]
+  return [{ text, isLast: true, run: () => changeRateLimits(deployment, limits) }]
 }
 
 function checkCanEnforce({ manifest, names }: Deployment, survey: GroupStatusSnapshot): void {
@@ -80,16 +80,18 @@ async function hasLimits(
 
 /** Needs only a quorum of the replicas, so that a limit can also be set while one is down. */
 async function changeRateLimits(deployment: Deployment, limits: ReadonlyArray<RateLimit>): Promise<void> {
-  const waitFor = async (obstaclesIn: Parameters<Deployment["waitFor"]>[0]): Promise<void> => {
-    const obstacles = await deployment.waitFor(obstaclesIn)
-    if (obstacles !== undefined) throw new Error(obstacles)
+  /** Returns the first survey that shows no obstacles. */
+  const waitFor = async (obstaclesIn: Parameters<Deployment["waitFor"]>[0]): Promise<GroupStatusSnapshot> => {
+    let latest: GroupStatusSnapshot | undefined
+    const obstacles = await deployment.waitFor((survey) => obstaclesIn((latest = survey)))
+    if (obstacles !== undefined || latest === undefined) throw new Error(obstacles)
+    return latest
   }
-  let latest = await deployment.survey()
-  await waitFor((survey) => [
-    ...describeMissingQuorums((latest = survey)),
+  const ready = await waitFor((survey) => [
+    ...describeMissingQuorums(survey),
     ...(limits.length > 0 ? describeOutdatedReplicas(deployment.names, survey) : []),
   ])
-  await publishRateLimits(deployment.connection, latest, limits)
+  await publishRateLimits(deployment.connection, ready, limits)
   await waitFor((survey) => [...describeMissingQuorums(survey), ...describeOtherLimits(survey, limits)])
 }
 

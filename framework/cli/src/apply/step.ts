@@ -2,5 +2,7 @@
 export interface ApplyStep {
   /** Description in the imperative, such as "grow the log". */
   readonly text: string
+  /** If true, the step runs after the other steps of all groups. Replicas start only once their groups exist. */
+  readonly isLast?: boolean
   readonly run: () => Promise<void>
 }

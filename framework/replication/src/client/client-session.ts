@@ -335,7 +335,10 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
     batch.deadlineMs = nowMs + this.#options.limits.deadlineMs
     if (undecided === undefined) return undefined // already resent for another of its callers
     const known = this.#throttledResults.get(batch)
-    if (known !== undefined) return void this.settle(batch, known, { isOnlyCopy: false })
+    if (known !== undefined) {
+      this.settle(batch, known, { isOnlyCopy: false })
+      return undefined
+    }
     this.inFlight.set(batch.number, batch)
     this.#outboxes.for(batch.reads).hold(batch.calls.length, batch.bytes)
     return batch

@@ -47,7 +47,7 @@ export class CallerRateLimiter {
   /** Undefined if no caller is limited. */
   get snapshot(): RateLimiterSnapshot | undefined {
     if (this.#budgets.size === 0) return undefined
-    const limits = [...this.#budgets.values()].map((budget) => ({
+    const limits = Array.from(this.#budgets.values(), (budget) => ({
       ...limitOf(budget),
       ...budget.bucket.level,
     }))
@@ -59,7 +59,7 @@ export class CallerRateLimiter {
   }
 
   readonly status = (): ReadonlyArray<RateLimitStatus> =>
-    [...this.#budgets.values()].map((budget) => ({ ...limitOf(budget), throttled: budget.throttled }))
+    Array.from(this.#budgets.values(), (budget) => ({ ...limitOf(budget), throttled: budget.throttled }))
 
   #replace<Limit extends RateLimit>(
     partitions: number,

@@ -132,3 +132,44 @@ describe("a client session", () => {
     expect(session.takeOutputs()).toMatchObject([{ _tag: "Fail", call: last.calls[0] }])
   })
 })
+
+describe("a session whose caller exceeds its rate limit", () => {
+  const THROTTLED: Outcome = { _tag: "Refused", reason: "Throttled", detail: "10 10 1" }
+  const failuresOf = (session: ClientSession<SubmittedCall, Sent>) =>
+    session.takeOutputs().flatMap((output) => (output._tag === "Fail" ? [output.error] : []))
+
+  it("fails the refused call and the queued ones, and settles the others", () => {
+    const session = opened()
+    const [first, second] = [call(), call()]
+    const batch = send(session, first, second)
+    session.submit(call(), 0)
+    session.settle(batch, { outcomes: [DONE, THROTTLED] }, ONCE)
+    const overloaded = { _tag: "Fail", error: expect.any(Overloaded) }
+    expect(session.takeOutputs()).toMatchObject([overloaded, overloaded, { calls: [first, undefined] }])
+    expect(session.busy).toBe(false)
+  })
+
+  it("sends twice the limit for two seconds, and fails the surplus only at the next tick", () => {
+    const session = opened()
+    session.settle(send(session, call()), { outcomes: [THROTTLED] }, ONCE)
+    session.takeOutputs()
+    for (let i = 0; i < 5; i++) session.submit(call(), 100)
+    expect([next(session).calls.length, failuresOf(session).length]).toEqual([2, 0])
+    session.expireWaiting(120, unknown)
+    expect(failuresOf(session)).toEqual(Array.from({ length: 3 }, () => expect.any(Overloaded)))
+    for (let i = 0; i < 50; i++) session.submit(call(), 2000)
+    expect(next(session).calls).toHaveLength(50)
+  })
+
+  it("never resends a batch with a refused call, even if another of its calls is retried", () => {
+    const session = opened()
+    const batch = send(session, call(), call())
+    session.giveUp(batch, unknown)
+    expect(session.retry(batch.number + 1, call(), 0, unknown)).toBe(batch)
+    session.settle(batch, { outcomes: [DONE, THROTTLED] }, ONCE)
+    session.takeOutputs()
+    const again = call()
+    expect(session.retry(batch.number, again, 0, unknown)).toBeUndefined()
+    expect(session.takeOutputs()).toMatchObject([{ calls: [again, undefined], outcomes: [DONE, THROTTLED] }])
+  })
+})

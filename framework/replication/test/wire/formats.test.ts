@@ -88,6 +88,14 @@ describe("state machine", () => {
       { ...header, builds: data },
       `44ac02${CHAINS}000000000000000102010272300102723103010141040502da7a${ROOT}`,
     ],
+    [
+      {
+        ...header,
+        builds: undefined,
+        rateLimits: { partitions: 2, limits: [{ caller: "b", perSecond: 3, burst: 4, credits: 5, atMs: 6 }] },
+      },
+      `45ac02${CHAINS}0000000000000001020102723001027231030101410405000201016203040506${ROOT}`,
+    ],
   ])
 })
 

@@ -96,8 +96,8 @@ export class ReplicaComponents {
   ) {
     this.#setup = setup
     this.#modeAndObservers = modeAndObservers
-    const { mode, observer } = modeAndObservers
-    const { partition, definitions, options, times } = setup
+    const { mode } = modeAndObservers
+    const { partition, options, times } = setup
     const { onInput, onEvent } = listener
     const uses = new Set(mode.uses)
     const place = this.#place
@@ -126,21 +126,10 @@ export class ReplicaComponents {
           onCut: (cut) => onEvent({ event: "journal-cut", partition, ...cut }),
         },
       )
-    if (mode.traits.executes !== "all" && setup.group.authority !== undefined)
-      this.limiter = new SharedRateLimiter(setup.connection, place)
-    if (mode.traits.executes !== "all")
-      this.executor = new Executor({
-        definitions,
-        callers: this.#callers,
-        throttle: this.limiter?.throttle,
-        clock: Date.now,
-        random: Math.random,
-        uuid: randomUUID,
-        onUncaught: (uncaught) => onEvent(hostEventOf({ event: "actor-threw", ...uncaught }, partition)),
-        observer,
-        ...(times && { stopwatch: times }),
-        ...(mode.state && { state: mode.state }),
-      })
+    if (mode.traits.executes !== "all") {
+      if (setup.group.authority !== undefined) this.limiter = new SharedRateLimiter(setup.connection, place)
+      this.executor = this.#createExecutor(onEvent)
+    }
     if (!uses.has("checkpoints")) return
     try {
       const kept = { ...place, dataDir, storage: mode.storage, times }
@@ -215,6 +204,23 @@ export class ReplicaComponents {
     this.limiter?.close()
     await this.journal?.close()
     this.checkpoints?.close()
+  }
+
+  #createExecutor(onEvent: (event: HostEvent) => void): Executor {
+    const { partition, definitions, times } = this.#setup
+    const { mode, observer } = this.#modeAndObservers
+    return new Executor({
+      definitions,
+      callers: this.#callers,
+      throttle: this.limiter?.throttle,
+      clock: Date.now,
+      random: Math.random,
+      uuid: randomUUID,
+      onUncaught: (uncaught) => onEvent(hostEventOf({ event: "actor-threw", ...uncaught }, partition)),
+      observer,
+      ...(times && { stopwatch: times }),
+      ...(mode.state && { state: mode.state }),
+    })
   }
 
   get #callers(): CallerIdentityMode {

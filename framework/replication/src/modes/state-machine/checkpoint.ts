@@ -3,6 +3,7 @@ import {
   type Digest,
   digest,
   Malformed,
+  rateLimitsInSchema,
   readSchema,
   type Roster,
   type Schema,
@@ -138,6 +139,11 @@ export class Checkpointer {
     readonly sessions: ReadonlyMap<SessionId, Uint8Array>
   } {
     const header = decodeCheckpointHeader(checkpoint.header)
+    // Such a checkpoint lacks the limits, and a schema with pseudo-classes fits no build.
+    if (rateLimitsInSchema(header.schema) !== undefined)
+      throw new Malformed(
+        "the checkpoint is from an earlier release, which stopped at a change of rate limits",
+      )
     const sessions = new Map<SessionId, Uint8Array>()
     let refusal: unknown
     for (const [id, bytes] of checkpoint.rows) {

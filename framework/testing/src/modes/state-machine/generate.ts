@@ -8,7 +8,7 @@ import type { MembershipChange, ScenarioPurpose, ScenarioConstraints } from "../
 import { generateSessionLimits } from "../../simulator/session-limits.ts"
 import { WORKLOADS } from "../../workloads/workloads.ts"
 import { BYZANTINE_BEHAVIOURS } from "./liar.ts"
-import { withRateLimits } from "./rate-limits.ts"
+import { maybeAddRateLimits } from "./rate-limits.ts"
 import { maybeAddRollingRestart } from "./rollout.ts"
 import { type LyingReplica, MEMORY_BIT_FLIP_FAULT, type StateMachineScenario } from "./scenario.ts"
 import { maybeAddSurgeVoter } from "./surge.ts"
@@ -77,8 +77,7 @@ export function generateStateMachineScenario(
   const changed = withMembershipChanges(scenario, replicas, (drawn) =>
     withSuccessorLiar(scenario, replicas, drawn),
   )
-  const limited = limits.rateLimited === true ? withRateLimits(changed) : changed
-  const upgraded = maybeAddUpgrade(limited, replicas, workload)
+  const upgraded = maybeAddUpgrade(maybeAddRateLimits(changed, limits), replicas, workload)
   return limits.oneBuild === true ? upgraded : maybeAddSurgeVoter(maybeAddRollingRestart(upgraded, replicas))
 }
 

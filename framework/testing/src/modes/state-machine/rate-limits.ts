@@ -6,6 +6,7 @@ import {
   schemaWithRateLimits,
 } from "@lockstep/core"
 import { Random } from "../../simulator/random.ts"
+import type { ScenarioConstraints } from "../../simulator/scenario.ts"
 import type { World } from "../../simulator/world.ts"
 import type { RateLimitChange, StateMachineScenario } from "./scenario.ts"
 import { latestSchemaIn } from "./upgrade.ts"
@@ -14,8 +15,12 @@ import { latestSchemaIn } from "./upgrade.ts"
 export const LIMITED_CALLER = "flood"
 const RETRY_MS = 500
 
-/** Adds a few changes of a rate limit. The limit is near the rate at which the scenario's clients call. */
-export function withRateLimits(scenario: StateMachineScenario): StateMachineScenario {
+/** Adds a few changes of a rate limit, if asked to. The limit is below the rate at which the clients call. */
+export function maybeAddRateLimits(
+  scenario: StateMachineScenario,
+  { rateLimited }: ScenarioConstraints,
+): StateMachineScenario {
+  if (rateLimited !== true) return scenario
   const random = new Random(`rate limits ${scenario.seed}`)
   const partitions = random.pick([1, 1, 3])
   const rate = (1000 * scenario.operations * partitions) / scenario.durationMs

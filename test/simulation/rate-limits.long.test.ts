@@ -1,0 +1,11 @@
+import { expect, it } from "vitest"
+import { replays } from "./slices.ts"
+import { runJob } from "./worker.ts"
+
+it("breaks no rule in simulated state machines whose rate limits change", () => {
+  const slice = { from: 0, count: 120, limits: { mode: "state-machine", rateLimited: true } }
+  const done = runJob(slice)
+  expect(replays(done, slice)).toEqual([])
+  expect(done.totals.faults["rate limits: changed"]).toBeGreaterThan(200)
+  expect(done.totals.faults["rate limits: forged"]).toBeGreaterThan(30)
+}, 900_000)
