@@ -86,11 +86,11 @@ export class Deployed implements AsyncDisposable {
     return survey({ ...this.#operator, group: "bank" })
   }
 
-  async caller() {
+  async caller(name = "shop") {
     const module: { actors: [ActorClass & (new () => Counter)] } = await import(
       pathToFileURL(this.project.path("old/actors.js")).href
     )
-    const keyFile = this.project.path("keys/caller-shop.key")
+    const keyFile = this.project.path(`keys/caller-${name}.key`)
     const client = await connect({
       ...this.#operator,
       keyFile,

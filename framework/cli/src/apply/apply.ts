@@ -36,9 +36,13 @@ export async function applyManifest(options: {
   const qualify = ({ manifest }: Deployment, text: string): string =>
     groups.length === 1 || text.includes(`group ${manifest.group}:`) ? text : `${manifest.group}: ${text}`
   const plans = groups.map(async (group) =>
-    (await plan(group, options.startEmpty)).map(({ text, run }) => ({ text: qualify(group, text), run })),
+    (await plan(group, options.startEmpty)).map(({ text, run, isLast = false }) => ({
+      text: qualify(group, text),
+      run,
+      isLast,
+    })),
   )
-  const steps = (await Promise.all(plans)).flat()
+  const steps = (await Promise.all(plans)).flat().toSorted((a, b) => Number(a.isLast) - Number(b.isLast))
   if (options.dryRun) {
     for (const { text } of steps) print(text)
     return printStderr(steps.length === 0 ? "There is nothing to change." : "Dry run: nothing was changed.")
