@@ -62,9 +62,8 @@ async function deployProjectFolder(): Promise<void> {
 }
 
 beforeAll(async () => {
-  ;[bank] = await Promise.all([Bank.install(folder), lab.start()])
+  bank = await Bank.install(folder)
   writeManifest()
-  await desk("npx lockstep keys")
 })
 
 afterAll(async () => {
@@ -75,7 +74,8 @@ afterAll(async () => {
 
 describe("the install script, step by step", () => {
   it("refuses a folder that the units' users cannot reach", async () => {
-    await desk("npx lockstep render systemd --root /root/bank")
+    await lab.start()
+    await desk("npx lockstep keys && npx lockstep render systemd --root /root/bank")
     expect(await installOn(a)).toEqual(
       refusal("cannot reach /root/bank/deploy/a.example, because /root has mode 700"),
     )
