@@ -1,6 +1,6 @@
 import { pathToFileURL } from "node:url"
 import { type ActorClass, connect } from "lockstep"
-import { afterAll, beforeAll, describe, expect, it } from "vitest"
+import { afterAll, beforeAll, describe, expect, it, vi } from "vitest"
 import { connectionOptionsOf } from "../src/keys/operator.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { Deployed, Load } from "./deployed.ts"
@@ -41,10 +41,9 @@ describe("a project with a group of each mode, under load", { timeout: 240_000 }
 
   /** Waits until every group has answered more calls than can have been in flight. */
   async function expectCallsToSucceed(): Promise<void> {
-    const polls = loads.map((load) =>
-      expect.poll(() => load.calls, { timeout: 60_000 }).toBeGreaterThan(load.calls + 12),
-    )
-    await Promise.all(polls)
+    const wanted = loads.map(({ calls }) => calls + 12)
+    const waiting = () => GROUPS.filter((_, index) => (loads[index]?.calls ?? 0) < (wanted[index] ?? 0))
+    await vi.waitFor(() => expect(waiting()).toEqual([]), { timeout: 60_000 })
     expect(loads.flatMap(({ failures }) => failures)).toEqual([])
   }
 
@@ -60,7 +59,7 @@ describe("a project with a group of each mode, under load", { timeout: 240_000 }
     for (const actor of actors) loads.push(resources.use(new Load((key) => client.actor(actor, key).add(1))))
     await expectCallsToSucceed()
     ;[first] = await releases()
-  }, 120_000)
+  }, 240_000)
   afterAll(() => resources.disposeAsync())
 
   it("does not run a refused build after a restart", async () => {

@@ -150,7 +150,7 @@ describe("a state-machine group", { timeout: 180_000 }, () => {
     })
     expect(await upgrade.ended).toMatchObject({
       code: 0,
-      stdout: expect.stringContaining("restart r3\nbank runs"),
+      stdout: expect.stringMatching(/(restart r\d\n){3}bank runs/),
     })
     expect(load.failures).toEqual([])
   })

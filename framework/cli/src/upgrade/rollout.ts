@@ -4,7 +4,7 @@ import { print } from "../subcommand.ts"
 import type { GroupWatch, SurveyedGroup } from "./group-watch.ts"
 import { type GroupUpgrade, previousReleaseOf, runsTarget } from "./plan.ts"
 import type { Restarter } from "./restart.ts"
-import { checkNoOtherUpgrade, SurgeVoter } from "./surge.ts"
+import { describeOtherUpgrade, SurgeVoter } from "./surge.ts"
 import type { UpgradeTarget } from "./target.ts"
 import { hasLeftovers, replaceVoters, setVoters } from "./voters.ts"
 
@@ -30,8 +30,7 @@ export class Rollout {
 
   async run(): Promise<void> {
     const { watch } = this.#options
-    await checkNoOtherUpgrade(watch)
-    const obstacles = await watch.waitFor((all) => this.#obstaclesIn(all))
+    const obstacles = await watch.waitFor((all) => [...describeOtherUpgrade(all), ...this.#obstaclesIn(all)])
     if (obstacles !== undefined)
       throw new Failure("refused", `${obstacles}. No replica was restarted.`, "lockstep status")
     const failure = await this.#change().then(() => undefined, errorMessageOf)

@@ -8,7 +8,7 @@ import { isSurgeNameFree, SURGE_HOLDER, SURGE_NAME } from "../keys/permissions.t
 import type { GroupStatusSnapshot } from "../status/survey.ts"
 import { printStderr } from "../subcommand.ts"
 import type { GroupWatch, SurveyedGroup } from "./group-watch.ts"
-import { type GroupUpgrade, refusal } from "./plan.ts"
+import type { GroupUpgrade } from "./plan.ts"
 import { SurgeProcess } from "./surge-process.ts"
 import type { UpgradeTarget } from "./target.ts"
 import { describeNonVoters, setVoters } from "./voters.ts"
@@ -144,16 +144,12 @@ export function chooseSurgeGroups(
   return []
 }
 
-/** Waits until no other upgrade's voter runs. Throws a `Failure` if one keeps running. */
-export async function checkNoOtherUpgrade(watch: GroupWatch): Promise<void> {
-  const obstacles = await watch.waitFor((all) =>
-    all.some(({ group, survey }) =>
-      survey.replicas.some(({ replica }) => isSurgeVoter(replica, group.deployment)),
-    )
-      ? [`another lockstep upgrade is running: its temporary voter, ${SURGE_NAME}, responds`]
-      : [],
+/** Returns a message if the surge voter of another upgrade runs. */
+export function describeOtherUpgrade(all: ReadonlyArray<SurveyedGroup>): ReadonlyArray<string> {
+  const responds = all.some(({ group, survey }) =>
+    survey.replicas.some(({ replica }) => isSurgeVoter(replica, group.deployment)),
   )
-  if (obstacles !== undefined) throw refusal(obstacles, "wait for that upgrade to end, or stop it")
+  return responds ? [`another lockstep upgrade is running: its temporary voter, ${SURGE_NAME}, responds`] : []
 }
 
 /** Whether, at some step of a rolling restart, neither build would have a quorum. */

@@ -26,9 +26,6 @@ interface TargetOptions {
   readonly timeoutMs: number
 }
 
-/** Time to wait for the replicas to say whether they run from a release. */
-const REPORT_TIMEOUT_MS = 4000
-
 /**
  * Builds or finds the release to upgrade to, and connects. The target is the unbundled module only if nothing
  * points to releases: no option, no module that needs the bundler, and no running replica.
@@ -75,9 +72,7 @@ async function open(
 
 async function runsReleases(groups: Deployments): Promise<boolean> {
   const surveys = await Promise.all(
-    groups.map(({ connection, manifest, names }) =>
-      requestReplicaReports(connection, manifest.group, names, REPORT_TIMEOUT_MS),
-    ),
+    groups.map(({ connection, manifest, names }) => requestReplicaReports(connection, manifest.group, names)),
   )
   return surveys.some(({ replicas }) => replicas.some(({ release }) => release !== undefined))
 }
