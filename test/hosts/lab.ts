@@ -43,12 +43,18 @@ export class Lab implements AsyncDisposable {
 
   /** Creates the network and the hosts' disks, and boots the hosts. They have Node and nats-server. */
   async start(): Promise<void> {
-    const hostsFile = this.#createNetwork()
-    const publicKey = this.#configureSsh()
+    this.#createNetwork()
+    this.#configureSsh()
+    await this.replaceDisks()
+  }
+
+  /** Crashes all hosts, and boots them with fresh systems. */
+  async replaceDisks(): Promise<void> {
+    await Promise.all(this.hosts.map((host) => host.destroy()))
     for (const host of this.hosts) {
       host.createDisk()
-      host.write("/etc/hosts", hostsFile)
-      host.write("/root/.ssh/authorized_keys", publicKey)
+      host.write("/etc/hosts", fs.readFileSync(join(this.#folder, "hosts"), "utf8"))
+      host.write("/root/.ssh/authorized_keys", fs.readFileSync(join(this.#folder, "id.pub"), "utf8"))
     }
     await Promise.all(this.hosts.map((host) => host.boot()))
   }
@@ -83,8 +89,8 @@ export class Lab implements AsyncDisposable {
     fs.rmSync(this.#folder, { recursive: true })
   }
 
-  /** Connects the hosts to a bridge in the desk's namespace. Returns the text of /etc/hosts. */
-  #createNetwork(): string {
+  /** Connects the hosts to a bridge in the desk's namespace. */
+  #createNetwork(): void {
     const ip = (namespace: string, words: string) => command("ip", "-n", namespace, ...words.split(" "))
     const configure = (namespace: string, device: string, address: string) => {
       for (const words of [`addr add ${address}/24 dev ${device}`, `link set ${device} up`, "link set lo up"])
@@ -100,13 +106,11 @@ export class Lab implements AsyncDisposable {
       configure(id, "eth0", `${SUBNET}.${i + 1}`)
       return `${SUBNET}.${i + 1} ${name}\n`
     })
-    const text = `127.0.0.1 localhost\n${lines.join("")}`
-    fs.writeFileSync(join(this.#folder, "hosts"), text)
-    return text
+    fs.writeFileSync(join(this.#folder, "hosts"), `127.0.0.1 localhost\n${lines.join("")}`)
   }
 
-  /** Makes `ssh` and `scp` at the desk log in as root with a new key. Returns the public key. */
-  #configureSsh(): string {
+  /** Makes `ssh` and `scp` at the desk log in as root with a new key. */
+  #configureSsh(): void {
     const [key, config, bin] = [
       join(this.#folder, "id"),
       join(this.#folder, "ssh"),
@@ -125,7 +129,6 @@ export class Lab implements AsyncDisposable {
       fs.writeFileSync(join(bin, name), `#!/bin/sh\nexec /usr/bin/${name} -F "${config}" "$@"\n`, {
         mode: 0o755,
       })
-    return fs.readFileSync(`${key}.pub`, "utf8")
   }
 }
 

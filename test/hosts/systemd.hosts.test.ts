@@ -1,0 +1,170 @@
+import { mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest"
+import { Bank } from "./bank.ts"
+import { blocksOf } from "./guide.ts"
+import { type Host, Lab } from "./lab.ts"
+import { Load } from "./load.ts"
+
+const HOSTS = ["a.example", "b.example", "c.example"]
+const SERVERS = HOSTS.map((host) => `nats://${host}:4222`)
+const DATA = "/var/lib/lockstep"
+/** A setting for all of a host's Lockstep units. */
+const SLOW_START = "/etc/systemd/system/lockstep-.service.d/slow-start.conf"
+
+const folder = mkdtempSync(join(tmpdir(), "lockstep-bank-"))
+const lab = new Lab(HOSTS)
+let bank: Bank
+let load: Load
+
+beforeAll(async () => {
+  await lab.start()
+  bank = await Bank.install(folder)
+})
+
+afterAll(async () => {
+  load?.[Symbol.dispose]()
+  await lab[Symbol.asyncDispose]()
+  rmSync(folder, { recursive: true })
+})
+
+describe("a project of two groups under systemd, operated by the guides", () => {
+  let failedStep: string | undefined
+  beforeEach(({ task, onTestFailed, skip }) => {
+    skip(failedStep !== undefined, `each step builds on the last, and "${failedStep}" failed`)
+    onTestFailed(() => void (failedStep = task.name))
+  })
+
+  it("installs, and a second installation restarts no server or replica", async () => {
+    bank.write("lockstep.yaml", blocksOf("deploy", "Write the manifest", "yaml").join("\n"))
+    const output = await follow("deploy", "Install")
+    expect(output).toContain("Groups bank, bank-primary-backup match the manifest and are ready.")
+    load = await Load.start(bank, SERVERS, lab.atDesk)
+    const before = lab.hosts.map(mainProcessesOf)
+    await follow("deploy", "Install")
+    expect(lab.hosts.map(mainProcessesOf)).toEqual(before)
+    expect(await follow("deploy", "Check the deployment")).toContain("bank-primary-backup: healthy")
+    expect((await load.period()).failures).toEqual([])
+  })
+
+  it("serves through a reboot of each host, and recovers from a crash of all", async ({ annotate }) => {
+    for (const host of lab.hosts) {
+      await host.powerOff()
+      await load.progress()
+      await host.boot()
+      await waitUntilHealthy()
+    }
+    const { longestMs, failures } = await load.period()
+    await annotate(`longest call during the reboots: ${longestMs} ms`)
+    expect(failures).toEqual([])
+    await Promise.all(lab.hosts.map((host) => host.crash()))
+    await Promise.all(lab.hosts.map((host) => host.boot()))
+    await waitUntilHealthy()
+    await load.period()
+  })
+
+  it("waits for data disks that are mounted late", async () => {
+    await Promise.all(lab.hosts.map((host) => host.powerOff()))
+    for (const host of lab.hosts) moveDataToLateDisk(host)
+    await Promise.all(lab.hosts.map((host) => host.boot()))
+    await waitUntilHealthy()
+    await load.period()
+    // The host's mounts are invisible from here, so this is the folder beneath the disk.
+    for (const host of lab.hosts) expect(readdirSync(host.path(DATA))).toEqual([])
+  })
+
+  it("rotates keys without failing a call", async () => {
+    //ROTATE
+  })
+
+  it("never runs a build that the gate has refused, even after reboots", async () => {
+    bank.writeCode({ note: "refused", factor: 2 })
+    const { code, output } = await lab.try(bank.folder, blocksOf("upgrade", "Upgrade to new code").join("\n"))
+    expect({ code, output }).toEqual({ code: 3, output: expect.stringContaining("Account") })
+    await Promise.all(lab.hosts.map((host) => host.powerOff()))
+    await Promise.all(lab.hosts.map((host) => host.boot()))
+    await waitUntilHealthy()
+    await load.period()
+    expect(await load.notes()).toEqual(["first"])
+  })
+
+  it("upgrades and rolls back without waiting for a process to start", async ({ annotate }) => {
+    for (const host of lab.hosts) host.write(SLOW_START, "[Service]\nExecStartPre=/bin/sleep 15\n")
+    bank.writeCode({ note: "second" })
+    await load.period()
+    const output = await follow("upgrade", "Upgrade to new code")
+    const { longestMs, failures } = await load.period()
+    await annotate(`longest call during the upgrade: ${longestMs} ms`)
+    expect({ failures, notes: await load.notes() }).toEqual({ failures: [], notes: ["second"] })
+    expect(longestMs).toBeLessThan(1000)
+
+    for (const host of lab.hosts) rmSync(host.path(SLOW_START))
+    const [, previous] = /The previous release was (\w+)/.exec(output) ?? []
+    await lab.run(bank.folder, [`PREVIOUS=${previous}`, ...blocksOf("upgrade", "Roll back")].join("\n"))
+    expect((await load.period()).failures).toEqual([])
+    expect(await load.notes()).toEqual(["first"])
+    await waitUntilHealthy()
+  })
+
+  it("makes a backup under load, loses every disk, and restores the backup", async () => {
+    const before = await load.acknowledged()
+    await follow("backup", "Make a backup")
+    await load.progress()
+    const after = await load.stop()
+    await replaceHosts()
+    const refused = await lab.try(bank.folder, "npx lockstep apply")
+    expect(refused).toEqual({ code: 3, output: expect.stringContaining("lockstep restore") })
+    await follow("backup", "Restore after the loss of every disk")
+    load = await Load.start(bank, SERVERS, lab.atDesk)
+    for (const [account, cents] of Object.entries(load.initial)) {
+      expect(cents, account).toBeGreaterThanOrEqual(before[account] ?? Number.NaN)
+      expect(cents, account).toBeLessThan(after[account] ?? Number.NaN)
+    }
+    await load.progress()
+    await waitUntilHealthy()
+  })
+
+  it("restores exactly the balances of a backup that no call overlapped", async () => {
+    const balances = await load.stop()
+    await follow("backup", "Make a backup")
+    await replaceHosts()
+    await follow("backup", "Restore after the loss of every disk")
+    load = await Load.start(bank, SERVERS, lab.atDesk)
+    expect(load.initial).toEqual(balances)
+    await load.progress()
+    await load.stop()
+  })
+})
+
+/** Runs the shell blocks of one section of a guide at the desk, and returns their output. */
+function follow(page: string, heading: string): Promise<string> {
+  return lab.run(bank.folder, blocksOf(page, heading).join("\n"))
+}
+
+async function waitUntilHealthy(): Promise<void> {
+  await expect
+    .poll(() => lab.try(bank.folder, "npx lockstep doctor"), { timeout: 120_000, interval: 1000 })
+    .toMatchObject({ code: 0 })
+}
+
+/** Replaces every host with an empty one, and installs the archives by the guide. */
+async function replaceHosts(): Promise<void> {
+  await lab.replaceDisks()
+  await lab.run(bank.folder, blocksOf("deploy", "Install").slice(0, -1).join("\n"))
+}
+
+function mainProcessesOf(host: Host): string {
+  return host.run("systemctl show --property MainPID,NRestarts 'lockstep-*-server-*' 'lockstep-*-replica-*'")
+}
+
+/** Moves a stopped host's data to a disk that appears 8 s after boot. Booting does not wait for it. */
+function moveDataToLateDisk(host: Host): void {
+  renameSync(host.path(DATA), host.path("/srv/disk"))
+  mkdirSync(host.path(DATA))
+  host.write("/etc/fstab", `/srv/disk ${DATA} none bind,nofail,x-systemd.requires=slow-disk.service 0 0\n`)
+  host.write(
+    "/etc/systemd/system/slow-disk.service",
+    "[Unit]\nDefaultDependencies=no\n[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/sleep 8\n",
+  )
+}
