@@ -5,11 +5,12 @@ import * as fs from "node:fs"
 import { tmpdir } from "node:os"
 import { dirname, join } from "node:path"
 import { findServerBinary } from "@lockstep/nats"
-import { expect } from "vitest"
+import { vi } from "vitest"
 import { root } from "../source.ts"
 
 /** A minimal Debian system, which `infra/scripts/get-hosts.mjs` installs. */
 const BASE = join(root, ".cache/hosts/base")
+const BOOT_WAIT = { timeout: 120_000, interval: 300 }
 const SUBNET = "10.77.0"
 /** The cgroup hierarchies that systemd uses: two with cgroup v1, otherwise one. */
 const CGROUP_ROOTS = fs.existsSync("/sys/fs/cgroup/systemd")
@@ -182,9 +183,7 @@ export class Host {
     const nspawn = `systemd-nspawn ${options} --timezone=off -M ${this.id} --network-namespace-path=/run/netns/${this.id}`
     const script = [...enter, `exec ${nspawn} -D "$0"`].join(" && ")
     this.#container = spawn("sh", ["-c", script, this.path("/")], { stdio: ["ignore", "ignore", "inherit"] })
-    await expect
-      .poll(() => this.run("systemctl is-active ssh"), { timeout: 60_000, interval: 300 })
-      .toBe("active")
+    await vi.waitFor(() => this.run("systemctl is-active ssh"), BOOT_WAIT)
   }
 
   /** Runs a shell script on the host as root, without the network. Returns its output, or throws. */
@@ -224,7 +223,7 @@ export class Host {
     const container = this.#container
     if (container?.exitCode === null) {
       const exited = once(container, "exit")
-      command("bash", "-c", `kill -${signal} ${this.#initPid()}`)
+      command("bash", "-c", `kill -${signal} ${await vi.waitFor(() => this.#initPid(), BOOT_WAIT)}`)
       await exited
     }
     this.#container = undefined

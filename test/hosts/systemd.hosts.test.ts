@@ -75,7 +75,15 @@ describe("a project of two groups under systemd, operated by the guides", () => 
   })
 
   it("rotates keys without failing a call", async () => {
-    //ROTATE
+    for (const heading of ["Issue the new key", "Retire the old key"]) {
+      // The guide rotates r0's key. Rotate the keys of the other replicas and of the truncation service too.
+      const script = blocksOf("security", heading).join("\n")
+      for (const holder of ["r0", "r1", "r2", "operator"]) {
+        await lab.run(bank.folder, script.replace(" r0\n", ` ${holder}\n`))
+        await load.progress()
+      }
+    }
+    expect((await load.period()).failures).toEqual([])
   })
 
   it("never runs a build that the gate has refused, even after reboots", async () => {
