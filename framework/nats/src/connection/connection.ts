@@ -66,8 +66,14 @@ export interface Connection extends AsyncDisposable {
    * megabytes.
    */
   readonly isCongested: boolean
-  /** Subscribes to a subject. Returns a function that unsubscribes. */
-  subscribe(subject: string, onMessage: (subject: string, bytes: Uint8Array) => void): () => void
+  /**
+   * Subscribes to a subject. Returns a function that unsubscribes. Its `drain` unsubscribes too, but still
+   * delivers the messages that the server has already sent. It stays pending while the server is unreachable.
+   */
+  subscribe(
+    subject: string,
+    onMessage: (subject: string, bytes: Uint8Array) => void,
+  ): (() => void) & { readonly drain: () => Promise<void> }
   onReconnect(handler: () => void): () => void
   /** Calls `handler` when the server announces that another server has joined or left its cluster. */
   onClusterChange(handler: () => void): () => void
@@ -361,7 +367,7 @@ function subscribe(
   nats: NatsConnection,
   subject: string,
   onMessage: Parameters<Connection["subscribe"]>[1],
-): () => void {
+): ReturnType<Connection["subscribe"]> {
   // Anyone who may read a log can have its entries delivered to any subject, bypassing publish permissions.
   // Such entries keep their original subject, so filter on it.
   const [start = ""] = subject.split(/[*>]/)
@@ -371,9 +377,11 @@ function subscribe(
         runIsolated(() => onMessage(message.subject, message.data))
     },
   })
-  return () => {
+  const unsubscribe = (): void => {
     if (!nats.isClosed()) subscription.unsubscribe()
   }
+  // `drain` rejects only if the subscription has already ended
+  return Object.assign(unsubscribe, { drain: () => subscription.drain().catch(() => undefined) })
 }
 
 async function disconnect(nats: NatsConnection): Promise<void> {

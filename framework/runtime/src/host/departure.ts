@@ -3,6 +3,8 @@ import { ShutdownHandoverTimer, type ReplicaStatus } from "@lockstep/replication
 
 /** Interval at which a replica that is shutting down gracefully checks whether it can stop. */
 const POLL_MS = 5
+/** Longest wait for the server to confirm that it sends no more requests. */
+const LAST_REQUESTS_WAIT_MS = 250
 
 /**
  * Repeatedly announces to the peers that this replica is shutting down. Resolves when the peers have taken
@@ -23,4 +25,15 @@ export async function announceShutdownToPeers(replicaHost: {
     replicaHost.leave()
     await sleep(POLL_MS)
   }
+}
+
+/**
+ * Waits until the replica has received the last requests that its server sent, so that it can redirect them. A
+ * caller could not tell whether a dropped request was executed, and might wait until the replica is back.
+ */
+export async function finishRequests(drained: Promise<void> | undefined): Promise<void> {
+  const timeout = Promise.withResolvers<void>()
+  const timer = setTimeout(timeout.resolve, LAST_REQUESTS_WAIT_MS)
+  await Promise.race([drained, timeout.promise])
+  clearTimeout(timer)
 }

@@ -9,7 +9,7 @@ import type {
   ReplicationMode,
 } from "@lockstep/replication"
 import type { ReplicaCheckpoints } from "./checkpoints.ts"
-import { announceShutdownToPeers } from "./departure.ts"
+import { announceShutdownToPeers, finishRequests } from "./departure.ts"
 import type { DiskLossMarker } from "../storage/disk-marker.ts"
 import { hostEventOf, type HostEvent } from "./events.ts"
 import { ReplicaLogClient } from "./replica-log-client.ts"
@@ -49,6 +49,7 @@ export class ReplicaHost {
   readonly #disk: DiskLossMarker | undefined
   /** The error that is currently blocking journal writes, if any. */
   #journalError: string | undefined
+  #drainRequests: (() => Promise<void>) | undefined
   #isStepping = false
   #caughtUp = false
   #failed = false
@@ -119,21 +120,23 @@ export class ReplicaHost {
       this.#parts.executedLogs?.recordFirstUse(this)
     }, tickMs)
     const requestSubject = clientRequestSubject(place.group, place.partition, place.replica)
+    const requests = connection.subscribe(requestSubject, (_, bytes) => {
+      // In a state machine, a request only asks for a vote to be resent. Drop it under congestion: the
+      // client retries.
+      if (traits.executes !== "all" || !connection.isCongested)
+        this.#step({
+          _tag: "Message",
+          bytes: verifier?.verifyRequest(place.replica, bytes) ?? bytes,
+          server: connection.server,
+        })
+    })
+    this.#drainRequests = requests.drain
     return [
       () => this.#log?.stopReading(),
       () => clearInterval(timer),
       () => this.#parts.checkpoints?.stopTransfers(),
       () => this.#peers.close(),
-      connection.subscribe(requestSubject, (_, bytes) => {
-        // In a state machine, a request only asks for a vote to be resent. Drop it under congestion: the
-        // client retries.
-        if (traits.executes !== "all" || !connection.isCongested)
-          this.#step({
-            _tag: "Message",
-            bytes: verifier?.verifyRequest(place.replica, bytes) ?? bytes,
-            server: connection.server,
-          })
-      }),
+      requests,
       ...(traits.decides === "votes"
         ? [subscribeToRetroactiveTraceRequests(connection, place, observer)]
         : []),
@@ -212,6 +215,7 @@ export class ReplicaHost {
       status: () => (this.#failed || this.#log?.isAway === true ? {} : this.status),
       leave: () => this.#step({ _tag: "Leave" }),
     })
+    await finishRequests(this.#drainRequests?.())
     for (const stop of this.#stops) stop()
     this.#parts.executedLogs?.recordPosition(this.status)
     await this.#parts.close()
