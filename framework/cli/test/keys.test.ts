@@ -89,6 +89,14 @@ describe("lockstep keys", { timeout: 60_000 }, () => {
     expect(filesOf(project)).toEqual(files)
   })
 
+  it("refuses a file that holds another holder's key", async () => {
+    using project = await withKeys()
+    project.write("keys/replica-r0.key", readFileSync(project.path("keys/replica-r1.key")))
+    await expect(generateMissingKeys(manifestOf(project))).rejects.toThrow(
+      "replica-r0.key cannot be used: it holds the key of replica-r1",
+    )
+  })
+
   it.each([operatorConnectionOptionsOf, natsAccountsOf])(
     "is suggested by %o if the keys are missing",
     (needs) => {

@@ -18,7 +18,8 @@ export function* planNkeyFiles(
   for (const holder of holders) {
     const path = keyFilePathOf(manifest, holder, "key")
     const known = publicKeysOf(manifest, holder)
-    let current = holder === rotate ? undefined : (readKeyFile(path, parseKey)?.nkey ?? known[0])
+    let current =
+      holder === rotate ? undefined : (readKeyFile(path, (text) => nkeyOf(holder, text)) ?? known[0])
     if (current === undefined) {
       authority ??= yield* planAuthority(manifest, holders)
       const text = generateKeyFileText({ by: authority, holder })
@@ -29,6 +30,14 @@ export function* planNkeyFiles(
     if (wanted !== known.join("\n"))
       yield { path: keyFilePathOf(manifest, holder, "pub"), text: `${wanted}\n` }
   }
+}
+
+/** Returns a key file's public key. Another holder's key must not get this holder's permissions. */
+function nkeyOf(holder: KeyHolder, text: string): string {
+  const { nkey, issued } = parseKey(text)
+  if (issued !== undefined && issued.holder !== holder)
+    throw new TypeError(`it holds the key of ${issued.holder}`)
+  return nkey
 }
 
 /**
