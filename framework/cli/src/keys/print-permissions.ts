@@ -42,7 +42,8 @@ function configFragmentOf(account: Account, systemAccount: string): string {
     )
   const config = JSON.stringify(accountConfigOf(account, systemAccount), undefined, 2)
   return [
-    "# Include this in the accounts block of every server, and reload the servers.",
+    "# Include this in the accounts block of every server, and reload the servers twice:",
+    "# nats-server activates the imports of a new account only at the second reload.",
     ...(account.importsSettings
       ? ["# The system account must have this export:", `#   ${JSON.stringify(SETTINGS_EXPORT)}`]
       : []),

@@ -355,12 +355,12 @@ function publisherOn(nats: NatsConnection, onForbidden: ForbiddenOperationListen
   }
 }
 
-/**
- * Returns the first three dot-separated tokens of a NATS subject. The later tokens are dropped because they
- * vary by client or inbox.
- */
+/** Returns the leading tokens of a NATS subject. The later tokens vary by client or inbox. */
 function subjectPrefixOf(subject: string): string {
-  return subject.split(".").slice(0, 3).join(".")
+  return subject
+    .split(".")
+    .slice(0, subject.startsWith("_INBOX.") ? 2 : 3)
+    .join(".")
 }
 
 function subscribe(

@@ -57,6 +57,8 @@ export interface LogTail {
 
 /** A JetStream consumer that sends no entry or heartbeat for this long is considered dead. */
 export const CONSUMER_SILENCE_MS_MAX = 1250
+/** After this long without an entry or heartbeat, the reader checks that its consumer's server is online. */
+const HEARTBEAT_OVERDUE_MS = CONSUMER_HEARTBEAT_MS + 100
 /** After this long without an entry, the stream leader is asked whether the log has grown. */
 const IDLE_MS_MAX = 2500
 /** Interval between checks for a silent or idle consumer. */
@@ -220,9 +222,11 @@ class PushTail implements LogTail {
     const { host } = this.#consumer
     if (nowMs - (this.#readingSinceMs ?? nowMs) > SPARE_AFTER_MS)
       void this.#consumers.ensureSpare(host, Math.max(1, this.#from()))
-    if (nowMs - this.#lastMessageAtMs > CONSUMER_SILENCE_MS_MAX) void this.#handleSilence(this.#attempt)
-    else if (nowMs - this.#currentAtMs > IDLE_MS_MAX && !this.#isCheckingEnd)
-      void this.#checkLogEnd(this.#attempt)
+    if (nowMs - this.#lastMessageAtMs > CONSUMER_SILENCE_MS_MAX)
+      return void this.#handleSilence(this.#attempt)
+    if (nowMs - this.#lastMessageAtMs > HEARTBEAT_OVERDUE_MS && !this.#connection.isLagging)
+      void this.#checkHost() // servers with `no_advertise` do not announce that one of them has left
+    if (nowMs - this.#currentAtMs > IDLE_MS_MAX && !this.#isCheckingEnd) void this.#checkLogEnd(this.#attempt)
   }
 
   /**
