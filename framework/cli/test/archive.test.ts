@@ -27,12 +27,18 @@ async function* streamOf(
   if (failure !== undefined) throw failure
 }
 
+async function collect<Item>(items: AsyncIterable<Item>): Promise<ReadonlyArray<Item>> {
+  const all: Array<Item> = []
+  for await (const item of items) all.push(item)
+  return all
+}
+
 describe("an archive", () => {
   it("has the pinned bytes of format 1, and only its owner can read it", async () => {
     using project = new Project()
     const file = project.path("a")
     await writeArchive(file, streamOf(RECORDS))
-    expect(await Array.fromAsync(readArchive(file))).toEqual(RECORDS)
+    expect(await collect(readArchive(file))).toEqual(RECORDS)
     expect((await verifyArchive(file)).digest).toBe(
       "193d3af4165e9ffa4a858c264bf1aa8030fc4ff5e53e2b121faf335e4314646f",
     )
@@ -43,7 +49,7 @@ describe("an archive", () => {
     using project = new Project()
     const bytes = new Uint8Array(700_000).map((_, index) => index % 251)
     await writeArchive(project.path("a"), streamOf([1, 2].map((index) => ({ _tag: "Bucket", index, bytes }))))
-    const records = await Array.fromAsync(readArchive(project.path("a")))
+    const records = await collect(readArchive(project.path("a")))
     expect(records.map((one) => one._tag === "Bucket" && Buffer.compare(one.bytes, bytes))).toEqual([0, 0])
   })
 

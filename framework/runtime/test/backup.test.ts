@@ -70,10 +70,16 @@ async function download(replicas: ReadonlyArray<{ manifest: typeof MANIFEST; row
   })
   const held = replicas.map((_, index) => ({ replica: `r${index}`, seq: 9, state: digest(MANIFEST.header) }))
   try {
-    return await Array.fromAsync(downloadSnapshot({ connection, log, mode }, held))
+    return await collect(downloadSnapshot({ connection, log, mode }, held))
   } finally {
     for (const one of servers) one.close()
   }
+}
+
+async function collect<Item>(items: AsyncIterable<Item>): Promise<ReadonlyArray<Item>> {
+  const all: Array<Item> = []
+  for await (const item of items) all.push(item)
+  return all
 }
 
 function rootOf(records: ReadonlyArray<SnapshotRecord>): string {
@@ -102,9 +108,7 @@ it("a seed of many messages arrives as it was written, and its log begins after 
   const writer = new SeedWriter(connection, log.group, mode)
   for (const record of records) await writer.add(record)
   const { seed, firstSeq } = await writer.end()
-  const frames = await Array.fromAsync(
-    decodeFrames(readSeed(connection, log.group, seed ?? expect.unreachable())),
-  )
+  const frames = await collect(decodeFrames(readSeed(connection, log.group, seed ?? expect.unreachable())))
   expect(frames.map(({ bytes }) => digest(bytes))).toEqual(records.map((one) => digest(encodeFrame(one))))
   expect(firstSeq).toBe(10)
 })

@@ -6,7 +6,7 @@ import {
   readStreamInfo,
   streamName,
 } from "@lockstep/nats"
-import { downloadSnapshot, requestOffers } from "@lockstep/runtime"
+import { downloadSnapshot, type Offer, requestOffers } from "@lockstep/runtime"
 import { isGroupRecorded } from "../apply/missing-group.ts"
 import type { ArchiveRecord } from "../backup/archive.ts"
 import { commonDescriptionOf, selectNames, withoutFlagsOf } from "../backup/selection.ts"
@@ -126,18 +126,30 @@ async function planGroup(
   checkNoneSilent(manifest, survivors)
   await retireSurvivors(connection, manifest, survivors, options.timeoutMs)
   const partitions: Array<Remains> = []
-  for (let partition = 0; partition < saved.partitions; partition++) {
-    const asked = { group: name, replicas: [...survivors.keys()], timeoutMs: options.timeoutMs }
-    const offers = await requestOffers(connection, { _tag: "Checkpoint", partition }, asked)
-    checkNoneSilent(manifest, offers)
-    const access = {
-      connection,
-      log: { group: target.name, partition: Partition(partition) },
-      mode: target.group.classes.mode,
-    }
-    partitions.push(await chooseRemains(access, { offers, voters: all.replicas.map((one) => one.name) }))
+  for (let index = 0; index < saved.partitions; index++) {
+    const offers = await requestFinalOffers(connection, manifest, { partition: index, ...options })
+    const log = { group: target.name, partition: Partition(index) }
+    const voters = all.replicas.map((one) => one.name)
+    partitions.push(
+      await chooseRemains({ connection, log, mode: target.group.classes.mode }, { offers, voters }),
+    )
   }
   return [{ target, partitions }]
+}
+
+/** Returns what each replica has of a partition on its disk, once none of them can accept another write. */
+async function requestFinalOffers(
+  connection: Connection,
+  manifest: Manifest,
+  { partition, timeoutMs }: { readonly partition: number; readonly timeoutMs: number },
+): Promise<ReadonlyMap<string, Offer>> {
+  const asked = { group: manifest.group, replicas: manifest.replicas.map(({ name }) => name), timeoutMs }
+  for (;;) {
+    const offers = await requestOffers(connection, { _tag: "Checkpoint", partition }, asked)
+    checkNoneSilent(manifest, offers)
+    if (runningOf(offers).length === 0) return offers
+    await retireSurvivors(connection, manifest, offers, timeoutMs)
+  }
 }
 
 /** `"rebuilt"` means that all logs exist, but the rebuild that created them may have been interrupted. */

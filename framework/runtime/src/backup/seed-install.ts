@@ -20,6 +20,7 @@ import {
   readSeed,
   readSeedStart,
   readStreamInfo,
+  REPLACING_LOG_PREFIX,
   type SeedLocation,
   streamName,
 } from "@lockstep/nats"
@@ -82,12 +83,17 @@ async function installSeed(starting: StartingPartition): Promise<SeedResult> {
   const mode = validatedReplicationModeOf(actorClass, group)
   const place = { group: group.group, partition, replica, logId: group.logIds[partition] ?? "" }
   const { dataDir } = options
+  if (!place.logId.startsWith(REPLACING_LOG_PREFIX)) return {}
   // These replicas start while JetStream is unavailable.
   const isKnown = dataDir !== undefined && (hasDiskMarker(dataDir, place) || hasJournal(dataDir, place))
   if (isKnown) return {}
   const info = await readStreamInfo(connection, streamName(group.group, partition))
   const origin = originFromMetadata(info?.config.metadata)
-  if (origin === undefined || parseLogIdentity(info?.config.metadata).logId !== place.logId) return {}
+  if (origin === undefined || parseLogIdentity(info?.config.metadata).logId !== place.logId)
+    throw new LogUnavailable(
+      connection.nats.getServer(),
+      `the log of ${group.group}/${partition} has just been removed`,
+    )
   if (dataDir === undefined) return seedInMemory(starting, mode, origin)
   const history = new LogExecutionHistory(dataDir, place)
   const store = new CheckpointStore(dataDir, place, mode.storage === "shards" ? "large" : "small")

@@ -17,6 +17,8 @@ import {
   type ReplicaInput,
   type ReplicationMode,
   transferRepliesTo,
+  type TransferReply,
+  type TransferRequest,
 } from "@lockstep/replication"
 import { classShapeOf } from "../group/class-shape.ts"
 import type { HostOptions } from "../host/host-options.ts"
@@ -76,58 +78,71 @@ function countPartitions(
 /** One partition's files, served to operators as checkpoints. */
 class StoredPartition {
   readonly offer: Pick<Offer, "logId" | "checkpoints" | "executed" | "obstacle">
-  readonly #store: CheckpointStore
   readonly #transfers: CheckpointTransfers
 
   constructor(connection: Connection, place: ReplicaLocation, { actors, dataDir = "" }: WaitingReplica) {
     const definitions = defineActors(actors)
     const mode = [...definitions.values()][0]?.mode as ReplicationMode // a host rejects any other mode
-    const store = new CheckpointStore(
-      dataDir,
-      { ...place, logId: "" },
-      mode.storage === "shards" ? "large" : "small",
-    )
-    this.#store = store
-    try {
-      const kept = store.headers()
-      const journal = readJournal(dataDir, { ...place, logId: kept.at(-1)?.log })
-      const logId = kept.at(-1)?.log ?? journal.logId ?? ""
-      const restore = kept.slice(-1).map(({ header }) => ({ restore: { header, rows: store.rows() } }))[0]
+    const folder = { dataDir, place, mode }
+    const { logId, kept, changes } = withStore(folder, (store) => {
+      const headers = store.headers()
+      const newest = headers.at(-1)
+      const journal = readJournal(dataDir, { ...place, logId: newest?.log })
       const options = {
         ...place,
-        logId,
+        logId: journal.logId ?? "",
         definitions,
-        determinism: "guarded",
         shelf: store,
-        ...restore,
-      } as const
-      const changes = mode.uses.includes("journal")
-        ? checkpointOf(
-            mode.replica({ ...options, roster: initialRoster([place.replica]), journal: journal.records }),
-          )
+        journal: journal.records,
+      }
+      const restore = newest && { restore: { header: newest.header, rows: store.rows() } }
+      const roster = initialRoster([place.replica])
+      const replayed = mode.uses.includes("journal")
+        ? checkpointOf(mode.replica({ ...options, ...restore, roster, determinism: "guarded" }))
         : undefined
-      const source = changes === undefined ? store : withChanges(store, changes)
-      const obstacle = doubtAbout(dataDir, { ...place, logId })
-      this.offer = {
-        logId,
-        checkpoints: (changes === undefined ? kept : [changes]).map(offeredCheckpointOf),
-        executed: new LogExecutionHistory(dataDir, { ...place, logId }).protocolOptions().before?.seq ?? 0,
-        ...(obstacle !== undefined && { obstacle }),
-      }
-      const reader = {
-        read: (_: string, request: Parameters<typeof transferRepliesTo>[1]) =>
-          transferRepliesTo(source, request),
-      }
-      this.#transfers = new CheckpointTransfers(connection, place, reader, () => undefined)
-    } catch (cause) {
-      store.close()
-      throw cause
+      return { logId: options.logId, kept: headers, changes: replayed }
+    })
+    const obstacle = doubtAbout(dataDir, { ...place, logId })
+    this.offer = {
+      logId,
+      checkpoints: (changes === undefined ? kept : [changes]).map(offeredCheckpointOf),
+      executed: new LogExecutionHistory(dataDir, { ...place, logId }).protocolOptions().before?.seq ?? 0,
+      ...(obstacle !== undefined && { obstacle }),
     }
+    const overlay = changes && withChanges(changes, kept.at(-1)?.seq ?? 0)
+    function* read(_: string, request: TransferRequest): Generator<TransferReply> {
+      try {
+        yield* withStore(folder, (store) => [...transferRepliesTo(overlay?.(store) ?? store, request)])
+      } catch {
+        yield { _tag: "Gone", seq: request.seq } // the operator's command names this replica
+      }
+    }
+    this.#transfers = new CheckpointTransfers(connection, place, { read }, () => undefined)
   }
 
   close(): void {
     this.#transfers.close()
-    this.#store.close()
+  }
+}
+
+/** Opens the checkpoints only for `work`, because the replica renames the file when it joins a restored log. */
+function withStore<Result>(
+  {
+    dataDir,
+    place,
+    mode,
+  }: { readonly dataDir: string; readonly place: ReplicaLocation; readonly mode: ReplicationMode },
+  work: (store: CheckpointStore) => Result,
+): Result {
+  const store = new CheckpointStore(
+    dataDir,
+    { ...place, logId: "" },
+    mode.storage === "shards" ? "large" : "small",
+  )
+  try {
+    return work(store)
+  } finally {
+    store.close()
   }
 }
 
@@ -143,18 +158,23 @@ function checkpointOf(protocol: ReturnType<ReplicationMode["replica"]>): Checkpo
   }
 }
 
-/** Presents `changes` as a checkpoint on top of the store's newest one. */
-function withChanges(store: CheckpointStore, changes: CheckpointChanges): CheckpointTransferSource {
-  const base = store.headers().at(-1)?.seq ?? 0
-  const before = store.manifest(base)?.buckets
-  const empty = bucketDigest(new Map())
-  const buckets = Array.from(
-    { length: STATE_TREE_BUCKET_COUNT },
-    (_, index) => changes.buckets.get(index) ?? before?.[index] ?? empty,
-  )
+/** Presents `changes` as a checkpoint on top of the stored one at position `base`. */
+function withChanges(
+  changes: CheckpointChanges,
+  base: number,
+): (store: CheckpointStore) => CheckpointTransferSource {
   const changed = Map.groupBy(changes.rows, ([id]) => bucketOfRow(id))
-  return {
-    manifest: (seq) => (seq === changes.seq ? { header: changes.header, buckets } : undefined),
+  const empty = bucketDigest(new Map())
+  return (store) => ({
+    manifest(seq) {
+      if (seq !== changes.seq) return undefined
+      const before = store.manifest(base)?.buckets
+      const buckets = Array.from(
+        { length: STATE_TREE_BUCKET_COUNT },
+        (_, index) => changes.buckets.get(index) ?? before?.[index] ?? empty,
+      )
+      return { header: changes.header, buckets }
+    },
     bucket(_, index) {
       const rows = new Map(store.bucket(base, index))
       for (const [id, bytes] of changed.get(index) ?? [])
@@ -162,7 +182,7 @@ function withChanges(store: CheckpointStore, changes: CheckpointChanges): Checkp
         else rows.set(id, bytes)
       return rows
     },
-  }
+  })
 }
 
 /** Returns what the marker files say against the partition's data. */
