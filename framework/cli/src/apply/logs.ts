@@ -166,7 +166,7 @@ export async function createLogs(
     checkpointEveryBatches: fixed.checkpointEveryBatches ?? CHECKPOINT_EVERY_BATCHES,
     log,
     authority,
-    createdFor: purposeOf(classes.actors),
+    createdFor: purposeOf(classes.actors, manifest.defaultGroup ?? group),
     origins: fixed.origins,
     adjustment: { how: "grow", wanted: log, onDifference: (detail) => void differences.push(detail) },
   })

@@ -8,6 +8,8 @@ import type { ManifestSchema } from "./schema.ts"
  */
 export type Manifest = z.output<typeof ManifestSchema> & {
   readonly folder: string
+  /** The project's default group, in a manifest that is narrowed to one group. */
+  readonly defaultGroup?: string
   /** Returns `file:line:column` of the value at `path`, or of its nearest ancestor that exists. */
   readonly placeOf: (...path: ReadonlyArray<PropertyKey>) => string
 }
@@ -29,6 +31,7 @@ export function manifestOfGroup(manifest: Manifest, name: string): Manifest {
   return {
     ...manifest,
     group: name,
+    defaultGroup: manifest.defaultGroup ?? manifest.group,
     groups: {},
     partitions: own?.partitions ?? manifest.partitions,
     replicas: manifest.replicas.filter((replica) => own?.replicas?.includes(replica.name) ?? true),
