@@ -54,6 +54,33 @@ it("keeps the old code running after broken edits, and reports the line at which
   expect(await dev.counter.add()).toBe(count + 100)
 })
 
+it("runs classes of three modes, and adds a group in a reload", async () => {
+  const files = counterFiles()
+  const withClasses = (modes: Readonly<Record<string, string>>): string =>
+    files["actors.ts"].replace(
+      "export const actors = [Counter]",
+      `${Object.entries(modes)
+        .map(
+          ([name, mode]) =>
+            `@Replicated({ name: "${name}", version: 1, mode: ${mode} }) export class ${name} { @Command() ping() {} }`,
+        )
+        .join("\n")}
+      export const actors = [${Object.keys(modes).join()}, Counter]`,
+    )
+  const Cart = "multiMaster({ conflicts: lastWriteWins() })"
+  using project = new Project({ ...files, "actors.ts": withClasses({ Cart }) })
+  await using dev = await startDev(project)
+  expect(dev.output.stdout).toContain("group    main: multi-master on 3 replicas, for Cart\n")
+  expect(await dev.counter.add()).toBe(1)
+  project.write("actors.ts", withClasses({ Payment: WITH_PRIMARY, Cart }))
+  await expect
+    .poll(() => dev.output.stdout, LONG_POLL)
+    .toContain("main-primary-backup: primary-backup on 3 replicas, for Payment")
+  expect(await dev.counter.add()).toBe(2)
+  const page = await fetch(`${dev.page}status.json?group=main-primary-backup`)
+  expect(await page.json()).toMatchObject({ group: "main-primary-backup" })
+})
+
 it("leaves no process behind when killed, and keeps state and addresses until --fresh", async () => {
   using project = new Project(counterFiles())
   await using first = await startDev(project)

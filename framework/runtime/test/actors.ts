@@ -137,28 +137,6 @@ export class Primary {
   }
 }
 
-/** The primary replies after all backups have acknowledged. */
-@Replicated({ name: "test/Synchronous", version: 1, mode: primaryBackup({ replication: "synchronous" }) })
-export class Synchronous {
-  @Query()
-  width(): number {
-    return 3
-  }
-}
-
-/** Like Primary, with half the lease. */
-@Replicated({
-  name: "test/Hasty",
-  version: 1,
-  mode: primaryBackup({ replication: "asynchronous", timing: { leaseMs: 500 } }),
-})
-export class Hasty {
-  @Query()
-  width(): number {
-    return 3
-  }
-}
-
 let tickets = 0
 
 /** Nondeterministic: depends on process state. */

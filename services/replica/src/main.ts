@@ -47,12 +47,18 @@ const program = Effect.gen(function* () {
   state.started(replica)
   // Finalizers run in reverse order, so /ready fails before the drain begins.
   yield* Effect.addFinalizer(() => Effect.sync(() => state.stopping()))
-  const groups = replica.groups.map(({ group }) => group.group)
+  const groups = replica.groups
+    .map((one) => one.report())
+    .map(({ group, mode, shapes = [] }) => ({
+      group,
+      mode: mode.kind,
+      classes: shapes.map(({ type }) => type),
+    }))
   log.write({
     event: "started",
     health,
     group: replica.group.group,
-    ...(groups.length > 1 && { groups }),
+    groups,
     build: replica.build.digest.slice(0, 8),
     pid: process.pid,
   })

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { pathToFileURL } from "node:url"
-import { connect } from "lockstep"
+import { connect, createGroup } from "lockstep"
 import { type Server, startServer } from "lockstep/develop"
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest"
 import { beside, get, type Program, run } from "./program.ts"
@@ -41,7 +41,7 @@ function start(group: string, settings: Readonly<Record<string, string>> = {}): 
 describe("the replica program", () => {
   it("drains on SIGINT and exits with 0", async () => {
     await using replica = start("drained")
-    await replica.saw("started")
+    await Promise.all([replica.saw("started"), replica.saw("caught-up")])
     replica.kill("SIGINT")
     expect(await replica.ended).toBe(0)
     const said = [{ event: "draining", signal: "SIGINT" }, { event: "drained" }]
@@ -61,7 +61,7 @@ describe("the replica program", () => {
 
   it("drains if the IPC channel to its parent closes", async () => {
     await using replica = start("orphaned")
-    await replica.saw("started")
+    await Promise.all([replica.saw("started"), replica.saw("caught-up")])
     replica.disconnect()
     expect(await replica.ended).toBe(0)
     expect(replica.lines.slice(-2)).toMatchObject([{ event: "draining" }, { event: "drained" }])
@@ -104,14 +104,39 @@ describe("the replica program", () => {
   })
 })
 
+describe("the replica program waits", () => {
+  it("for its server and then its group, says why, and joins", async () => {
+    await using late = await startServer()
+    await late.kill()
+    await using replica = run({ SERVERS: late.url, REPLICA: "r0", MODULE: beside("actors.mjs") })
+    const health = String((await replica.saw("group-waits"))["health"])
+    const waitsFor = (reason: RegExp) => ({
+      status: 503,
+      body: { waiting: [{ group: "main", reason: expect.stringMatching(reason) }] },
+    })
+    expect(await get(`${health}/live`)).toMatchObject({ status: 200 })
+    expect(await get(`${health}/ready`)).toMatchObject(waitsFor(/^LogUnavailable/))
+    await late.restart()
+    await expect
+      .poll(() => get(`${health}/ready`), { timeout: 30_000 })
+      .toMatchObject(waitsFor(/^UnknownGroup/))
+    const log = { copies: 1, maxBytes: 1024 ** 3, maxEntryBytes: 1024 ** 2 } as const
+    await createGroup({ servers: late.url, replicas: ["r0"], log, environment: "development" })
+    await expect.poll(() => get(`${health}/ready`), { timeout: 30_000 }).toMatchObject({ status: 200 })
+    expect(replica.lines.filter(({ event }) => event === "group-waits")).toHaveLength(2)
+  })
+
+  it("until SIGTERM, and then exits with 0", async () => {
+    await using replica = start("absent", { CREATE_REPLICAS: "" })
+    expect(await replica.saw("group-waits")).toMatchObject({ group: "absent" })
+    replica.kill("SIGTERM")
+    expect(await replica.ended).toBe(0)
+  })
+})
+
 describe("the replica program exits with 1 and logs one line with the reason", () => {
-  const nobody = "nats://127.0.0.1:1"
   it.each<readonly [why: string, settings: () => Record<string, string>, error: RegExp]>([
-    [
-      "no server runs",
-      () => ({ SERVERS: nobody }),
-      /^LogUnavailable: .* at nats:\/\/127\.0\.0\.1:1 \(connection/,
-    ],
+    ["the address is not supported", () => ({ SERVERS: "ws://127.0.0.1:1" }), /^LogUnavailable: .*WebSocket/],
     [
       "a risk is unknown",
       () => ({ ACCEPT: "all" }),
@@ -141,11 +166,6 @@ describe("the replica program exits with 1 and logs one line with the reason", (
       "the module imports a missing package",
       () => ({ MODULE: module("d.mjs", "import 'no-one'") }),
       /Cannot load module .*: .*'no-one'/,
-    ],
-    [
-      "there is no group",
-      () => ({ CREATE_REPLICAS: "" }),
-      /^UnknownGroup: Group "refused" does not exist on these/,
     ],
     [
       "the replica is not in the group",

@@ -16,4 +16,4 @@ export const devCommand = Command.make(
     pagePort: portFlag("page-port", "Port of the status page (default: the previous port, or a free one)"),
   },
   toCommandHandler(async (options) => (await import("./dev.ts")).runDev(options)),
-).pipe(Command.withDescription("Run a group on this machine, and reload it when the code changes."))
+).pipe(Command.withDescription("Run your classes on this machine, and reload them when the code changes."))

@@ -6,12 +6,13 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { type Server, startServer } from "@lockstep/nats"
 import { Failure, errorMessageOf } from "../failure.ts"
 import { serveStatusPage } from "../page/server.ts"
-import { observeGroup, type GroupOverview } from "../status/observer.ts"
+import type { GroupOverview } from "../status/observer.ts"
 import { shutdownSignal, print, printStderr } from "../subcommand.ts"
 import { DevStateFolder } from "./folder.ts"
+import { DevGroupsObserver } from "./groups-observer.ts"
 import type { GroupRequirements } from "./probe.ts"
 import { LAST_WORKING_BUNDLE_FILE, CANDIDATE_BUNDLE_FILE, Reloader } from "./reloader.ts"
-import { DevReplicas } from "./replicas.ts"
+import { type DevGroup, DevReplicas } from "./replicas.ts"
 
 interface DevOptions {
   readonly file: string
@@ -58,9 +59,9 @@ async function serve(options: DevOptions, signal: AbortSignal): Promise<never> {
   const pagePort = await choosePort(folder, "page-port", options.pagePort)
   if (options.fresh) folder.clear(["port", "page-port", CANDIDATE_BUNDLE_FILE])
   await using server = await startServer({ storeDir: folder.path("log"), port, config: "server_name: dev" })
-  await using observer = await observeGroup({ servers: server.url, group: "main", patienceMs: 1000 })
+  await using observer = new DevGroupsObserver(server.url)
   using page = await serveStatusPage(
-    { look: async () => withProblem(await observer.look(), reloader) },
+    { look: async () => (await observer.look()).map((one) => withProblem(one, reloader)) },
     pagePort,
   )
   await using replicas = new DevReplicas(server.url, folder, needs.replicas, signal)
@@ -71,12 +72,17 @@ async function serve(options: DevOptions, signal: AbortSignal): Promise<never> {
       `fix the error, or delete the saved state: lockstep dev ${file} --fresh`,
     )
   })
-  await observer.look() // the first poll subscribes to votes
-  print(formatBanner({ servers: server.url, page: page.url, folder, needs }))
+  await observer.follow(namesOf(replicas.groups))
+  print(formatBanner({ servers: server.url, page: page.url, folder, needs, groups: formatGroups(replicas) }))
   printStderr(`Ready in ${process.uptime().toFixed(1)} s. Watching ${file}; press Ctrl-C to stop.`)
   for (let waitedMs = WATCH_INTERVAL_MS; ; waitedMs += WATCH_INTERVAL_MS) {
     await sleep(WATCH_INTERVAL_MS, undefined, { signal })
+    const before = replicas.groups
     await reloader.reload(replicas)
+    if (replicas.groups !== before && namesOf(replicas.groups).join() !== namesOf(before).join()) {
+      await observer.follow(namesOf(replicas.groups))
+      print(formatGroups(replicas))
+    }
     if (waitedMs % RESTART_INTERVAL_MS !== 0) continue
     await restartIfExited(server)
     await replicas.restartExited(LAST_WORKING_BUNDLE_FILE)
@@ -121,12 +127,28 @@ async function tryPort(port: number): Promise<number> {
   return address.port
 }
 
+function namesOf(groups: ReadonlyArray<DevGroup>): ReadonlyArray<string> {
+  return groups.map(({ group }) => group)
+}
+
+/** Returns one line for each group. With several groups, each line also lists the classes. */
+function formatGroups({ groups, names }: DevReplicas): string {
+  return groups
+    .map(
+      ({ group, mode, classes }) =>
+        `group    ${group}: ${mode} on ${names.length} replicas${groups.length > 1 ? `, for ${classes.join(", ")}` : ""}`,
+    )
+    .join("\n")
+}
+
 function formatBanner({
+  groups,
   servers,
   page,
   folder,
   needs,
 }: {
+  readonly groups: string
   readonly servers: string
   readonly page: string
   readonly folder: DevStateFolder
@@ -134,7 +156,7 @@ function formatBanner({
 }): string {
   const module = `./${relative(".", folder.path(LAST_WORKING_BUNDLE_FILE)).replaceAll(sep, "/")}`
   return [
-    `group    main: ${needs.mode} on ${needs.replicas} replicas`,
+    groups,
     `servers  ${servers}`,
     `page     ${page}`,
     `state    ${relative(".", folder.root)}`,

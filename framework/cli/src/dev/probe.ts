@@ -4,9 +4,14 @@ import { pathToFileURL } from "node:url"
 import { parentPort, Worker, workerData } from "node:worker_threads"
 import { type ActorClass, defineActor } from "@lockstep/actor"
 
-/** The mode and number of replicas that a module's actor classes require. */
+/** The modes and number of replicas that a module's actor classes require. */
 export interface GroupRequirements {
-  readonly mode: string
+  /** The name, the kind of mode and the declared group of each class. */
+  readonly classes: ReadonlyArray<{
+    readonly type: string
+    readonly mode: string
+    readonly group?: string | undefined
+  }>
   readonly replicas: number
   /** Export names of the actor classes. */
   readonly exported: ReadonlyArray<string>
@@ -55,7 +60,7 @@ async function loadRequirements(module: string): Promise<GroupRequirements> {
       "the module does not export an `actors` array of classes. Add: export const actors = [YourClass]",
     )
   return {
-    mode: modes[0].kind,
+    classes: actors.map(defineActor).map(({ type, mode, group }) => ({ type, mode: mode.kind, group })),
     replicas: Math.max(3, ...modes.map(({ replicas }) => replicas)),
     exported: Object.keys(all).filter(
       (name) => name !== "default" && actors.some((one) => one === all[name]),

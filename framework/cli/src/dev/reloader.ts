@@ -3,6 +3,7 @@ import { printStderr } from "../subcommand.ts"
 import type { DevStateFolder } from "./folder.ts"
 import type { GroupRequirements } from "./probe.ts"
 import type { DevReplicas } from "./replicas.ts"
+import { checkSavedState, recordSavedState } from "./saved-state.ts"
 import { SourceBundler } from "./sources.ts"
 
 /**
@@ -11,8 +12,6 @@ import { SourceBundler } from "./sources.ts"
  */
 export const LAST_WORKING_BUNDLE_FILE = "actors.mjs"
 export const CANDIDATE_BUNDLE_FILE = "candidate.mjs"
-/** File that records the mode and number of replicas that the saved state belongs to. */
-const SHAPE_FILE = "shape"
 
 /**
  * Recompiles the actors module when it changes and restarts the replicas with it. Keeps the old code running
@@ -46,7 +45,7 @@ export class Reloader {
 
   /** Starts the replicas with the code that `prepare()` compiled. */
   async start(replicas: DevReplicas, needs: GroupRequirements): Promise<void> {
-    this.#checkShape(needs)
+    checkSavedState(this.#folder, needs)
     const before = this.#folder.read(LAST_WORKING_BUNDLE_FILE)
     // run the old code first so that it takes a checkpoint; otherwise the new code would re-execute completed
     // calls
@@ -58,7 +57,7 @@ export class Reloader {
         )
       })
     await replicas.run(CANDIDATE_BUNDLE_FILE)
-    this.#folder.write(SHAPE_FILE, shapeOf(needs))
+    recordSavedState(this.#folder, needs)
     this.#folder.write(LAST_WORKING_BUNDLE_FILE, this.#code)
   }
 
@@ -82,7 +81,8 @@ export class Reloader {
   async #replace(replicas: DevReplicas): Promise<void> {
     if (this.#code === this.#refused?.code) throw this.#refused.cause
     const startMs = performance.now()
-    this.#checkShape(await this.#probe())
+    const needs = await this.#probe()
+    checkSavedState(this.#folder, needs)
     await replicas.stop()
     printStderr("Reloading: the next call will run the new code.")
     try {
@@ -95,6 +95,7 @@ export class Reloader {
       })
       throw cause
     }
+    recordSavedState(this.#folder, needs)
     this.#folder.write(LAST_WORKING_BUNDLE_FILE, this.#code)
     this.#refused = undefined
     printStderr(`Reloaded in ${((performance.now() - startMs) / 1000).toFixed(1)} s.`)
@@ -109,16 +110,4 @@ export class Reloader {
     const { loadGroupRequirementsInWorker } = await import("./probe.ts")
     return loadGroupRequirementsInWorker(this.#folder.path(CANDIDATE_BUNDLE_FILE), this.#signal)
   }
-
-  #checkShape(needs: GroupRequirements): void {
-    const kept = this.#folder.read(SHAPE_FILE) ?? shapeOf(needs)
-    if (kept !== shapeOf(needs))
-      throw new Error(
-        `the saved state was created with ${kept}, but the classes now need ${shapeOf(needs)}. Restart with --fresh to delete the state.`,
-      )
-  }
-}
-
-function shapeOf({ mode, replicas }: GroupRequirements): string {
-  return `${mode} on ${replicas} replicas`
 }

@@ -11,9 +11,19 @@ const STOP_MS_MAX = 10_000
  */
 const SHUTDOWN_MS_MAX = 1000
 
+/** A group, as the replica program describes it in its `started` line. */
+export interface DevGroup {
+  readonly group: string
+  readonly mode: string
+  readonly classes: ReadonlyArray<string>
+}
+
 /** Starts and stops the replica processes of `lockstep dev`. */
 export class DevReplicas implements AsyncDisposable {
   readonly names: ReadonlyArray<string>
+  /** The groups of the code that last started successfully. */
+  groups: ReadonlyArray<DevGroup> = []
+  #announced: ReadonlyArray<DevGroup> = []
   readonly #servers: string
   readonly #folder: DevStateFolder
   readonly #signal: AbortSignal
@@ -36,6 +46,7 @@ export class DevReplicas implements AsyncDisposable {
     await this.stop()
     this.#signal.throwIfAborted()
     await Promise.all(this.names.map((name) => this.#start(name, module)))
+    this.groups = this.#announced
   }
 
   /** Restarts replicas that have exited or were killed. */
@@ -78,6 +89,7 @@ export class DevReplicas implements AsyncDisposable {
       NODE_OPTIONS: `${process.env["NODE_OPTIONS"] ?? ""} --enable-source-maps`,
     }
     const made = new ReplicaProcess(settings, env, (line) => {
+      if (line.event === "started") this.#announced = line["groups"] as ReadonlyArray<DevGroup> // our own format
       if (line.event === "halted") onHalt?.(new Error(String(line["detail"])))
       // a startup failure is reported by the code that awaits the start
       if (line.event !== "failed" || onHalt === undefined || made.health !== undefined)
@@ -88,10 +100,10 @@ export class DevReplicas implements AsyncDisposable {
     return made
   }
 
-  #handleLogLine(replica: string, { event, error, detail, target, seq }: LogLine): void {
+  #handleLogLine(replica: string, { event, error, detail, target, seq, group }: LogLine): void {
     if (error === undefined && !PRINTED_EVENTS.has(event)) return
     const what = event === "actor-threw" ? `${String(target)} threw at entry ${String(seq)}` : event
-    const text = [what, error ?? detail].filter((part) => typeof part === "string").join(": ")
+    const text = [group, what, error ?? detail].filter((part) => typeof part === "string").join(": ")
     if (this.#printed.includes(text)) return
     this.#printed = [...this.#printed.slice(-LINES_MAX), text]
     printStderr(`${replica}: ${text}`)

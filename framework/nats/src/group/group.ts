@@ -124,7 +124,13 @@ export class GroupMismatch extends Error {
   }
 }
 
-/** The log of one partition is missing. It may still be created. */
+/**
+ * The log of one partition is missing.
+ *
+ * Effect: Nothing was changed.
+ *
+ * Remedy: Wait until the group's creation has finished, or repeat it.
+ */
 export class IncompleteGroup extends GroupMismatch {}
 
 /**

@@ -35,6 +35,8 @@ interface QueuedCall {
 
 /** How long `connect()` still waits for the default group after a replica has announced another group. */
 const DEFAULT_GROUP_GRACE_MS = 250
+/** How long a list of groups is trusted to be complete. */
+const LIST_FRESH_MS = 1000
 
 /**
  * Finds the group of each class that a client calls, and opens it on first use. All groups share one
@@ -47,9 +49,12 @@ export class GroupRouter implements ClientBackend {
   readonly #opening = new Map<string, Promise<GroupClient>>()
   /** The classes whose groups are certain. */
   readonly #routes = new WeakMap<ActorDefinition, GroupClient>()
+  /** The classes that go to the default group for as long as its replicas do not say what they host. */
+  readonly #presumed = new WeakSet<ActorDefinition>()
   readonly #queues = new Map<ActorDefinition, Array<QueuedCall>>()
   /** All groups on the servers, as last listed. Undefined if the log has never answered. */
   #listed: ReadonlyArray<string> | undefined
+  #listedMs = Number.NEGATIVE_INFINITY
   /** The groups that replicas have announced while the log was unavailable. */
   readonly #announced = new Set<string>()
   /** Stands in for the default group in `client.group`. */
@@ -87,7 +92,7 @@ export class GroupRouter implements ClientBackend {
   groupOf(definition: ActorDefinition): GroupClient | undefined {
     const known = this.#routes.get(definition)
     if (known !== undefined || this.#queues.has(definition)) return known
-    const { group, type, actorClass } = definition
+    const { group, type } = definition
     const certain =
       group === undefined
         ? this.#openFamily(definition).find((one) => one.hosts(type))
@@ -96,14 +101,15 @@ export class GroupRouter implements ClientBackend {
       this.#routes.set(definition, certain)
       return certain
     }
-    // The replicas of the only group are down, or too old to list their classes.
-    const likely = this.likelyGroupOf(definition)
-    const isSilent = likely?.contracts.agreedMode(replicationModeOf(actorClass)) === undefined
-    return isSilent && likely !== undefined && fitOf(likely, definition) !== "kind" ? likely : undefined
+    // The replicas of the only group may be down, or too old to list their classes.
+    const only = this.#silentDefaultGroup(definition)
+    if (only === undefined) return undefined
+    if (performance.now() < this.#listedMs + LIST_FRESH_MS) this.#presumed.add(definition)
+    return this.#presumed.has(definition) ? only : undefined
   }
 
   likelyGroupOf(definition: ActorDefinition): GroupClient | undefined {
-    if (definition.group !== undefined || this.#listed === undefined) return undefined
+    if (definition.group !== undefined) return undefined
     const only = this.#open.get(this.#options.defaultGroup)
     if (only === undefined || this.#familyNames(definition).length > 1) return undefined
     return fitOf(only, definition) === "none" ? undefined : only
@@ -197,11 +203,15 @@ export class GroupRouter implements ClientBackend {
       )
     const tryKnown = (): Promise<unknown> => Promise.all(this.#familyNames(definition).map(tryGroup))
     const listing = this.#list()
+    const isListed = await isSoon(listing)
+    // Replicas of earlier releases list no classes, and must stay reachable while the log is unavailable.
+    if (this.#silentDefaultGroup(definition) !== undefined) {
+      this.#presumed.add(definition)
+      return failures
+    }
     // Without a list, also try the name that the class's group would most likely have.
     const guess = derivedGroupName(this.#options.defaultGroup, definition.mode.kind)
-    const attempts = (await isSoon(listing))
-      ? [tryKnown()]
-      : [tryKnown(), tryGroup(guess), listing.then(tryKnown)]
+    const attempts = isListed ? [tryKnown()] : [tryKnown(), tryGroup(guess), listing.then(tryKnown)]
     // A group that is down must not delay the calls to another.
     await Promise.race([home.promise, Promise.all(attempts)])
     return failures
@@ -212,11 +222,19 @@ export class GroupRouter implements ClientBackend {
     try {
       await checkJetStream(this.#connection)
       this.#listed = await listGroups(this.#connection)
+      this.#listedMs = performance.now()
       return true
     } catch (cause) {
       if (cause instanceof LogUnavailable) return false
       throw cause
     }
+  }
+
+  /** Returns the default group if it is the only one known, may suit the class, and has reported no mode. */
+  #silentDefaultGroup(definition: ActorDefinition): GroupClient | undefined {
+    const only = this.likelyGroupOf(definition)
+    const isSilent = only?.contracts.agreedMode(replicationModeOf(definition.actorClass)) === undefined
+    return only !== undefined && isSilent && fitOf(only, definition) !== "kind" ? only : undefined
   }
 
   /** Returns the default group, and the known groups that are derived from it. */

@@ -108,7 +108,6 @@ export async function hostWithClockOffsets(
 
 /** Runs the replica's part in one group, over a connection of its own. */
 async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promise<GroupHost> {
-  const definitions = defineActors(options.actors)
   const replica = ReplicaId(options.replica)
   const hosted: Array<HostedPartition> = []
   // Events that concern the whole replica are counted under the first partition, once it exists.
@@ -136,12 +135,7 @@ async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promi
     const contract = contractOf(
       options.actors.map((one) => [defineActor(one), validatedReplicationModeOf(one, group)]),
     )
-    const environment = options.environment ?? currentEnvironment()
-    const determinism = options.determinism ?? (environment === "production" ? "guarded" : "checked")
-    const { describeBuild } = await import("../build/build.ts") // slow to load, and clients never need it
-    const onWarning = (detail: string): void => onEvent({ event: "build-warning", detail })
-    const build = describeBuild(definitions, { determinism, name: options.build, onWarning })
-    const all = { connection, group, replica, definitions, options, determinism, build, environment, ahead }
+    const all = { connection, group, replica, options, ahead, ...(await loadCode(options, onEvent)) }
     const shapes = await ClassShapeHistory.check(all)
     const hasJournal = options.actors.some((one) =>
       validatedReplicationModeOf(one, group).uses.includes("journal"),
@@ -174,6 +168,20 @@ async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promi
     await drain()
     throw cause
   }
+}
+
+/** Describes the code that a group's classes run, and how it is checked. */
+async function loadCode(
+  options: HostOptions,
+  onEvent: (event: HostEvent) => void,
+): Promise<Pick<ReplicaSetup, "definitions" | "environment" | "determinism" | "build">> {
+  const definitions = defineActors(options.actors)
+  const environment = options.environment ?? currentEnvironment()
+  const determinism = options.determinism ?? (environment === "production" ? "guarded" : "checked")
+  const { describeBuild } = await import("../build/build.ts") // slow to load, and clients never need it
+  const onWarning = (detail: string): void => onEvent({ event: "build-warning", detail })
+  const build = describeBuild(definitions, { determinism, name: options.build, onWarning })
+  return { definitions, environment, determinism, build }
 }
 
 /**

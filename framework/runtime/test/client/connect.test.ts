@@ -9,25 +9,15 @@ import {
   LogUnavailable,
   Overloaded,
   type Reads,
+  primaryBackup,
   UnknownGroup,
 } from "lockstep"
 import { type Development, develop } from "lockstep/develop"
 import { openConnection } from "@lockstep/nats"
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest"
-import {
-  actors,
-  Book,
-  Counter,
-  Ghost,
-  NewerCounter,
-  Primary,
-  Purse,
-  Quick,
-  Hasty,
-  Synchronous,
-  Wide,
-} from "../actors.ts"
+import { actors, Book, Counter, Ghost, NewerCounter, Primary, Purse, Quick, Wide } from "../actors.ts"
 import { caughtUp, equal } from "../../../../test/groups/hosts.ts"
+import { ASYNCHRONOUS, SYNCHRONOUS, tally, VOTING } from "../group/tally.ts"
 import { rejection } from "../rejection.ts"
 
 vi.setConfig({ testTimeout: 60_000, hookTimeout: 60_000 })
@@ -246,38 +236,33 @@ describe("reads", () => {
 })
 
 describe("classes of two modes", () => {
-  it("cannot share a group if the modes are of different kinds", async () => {
+  it("are not called in a group of another kind", async () => {
     await using caller = await client()
     caller.actor(Counter, "c")
     caller.actor(Quick, "q") // same kind of mode
-    expect(() => caller.actor(Primary, "p")).toThrow(DefinitionError)
-    expect(() => caller.actor(Primary, "p")).toThrow(
+    const error = await rejection(caller.actor(Primary, "p").width())
+    expect(error).toBeInstanceOf(DefinitionError)
+    expect(error.message).toMatch(
       /Primary: this class uses the replication mode primary-backup, but group main hosts only state-machine classes/,
     )
   })
 
-  it("cannot share a group if their primary-backup settings differ", async () => {
-    const options = { servers: group.servers, replica: "r0" }
-    await expect(host({ ...options, actors: [Primary, Synchronous] })).rejects.toThrow(
-      /^Synchronous: this class uses the replication mode primary-backup with .*replication synchronous.*, but class Primary in the same group uses .*replication asynchronous/,
-    )
-    await expect(host({ ...options, actors: [Primary, Hasty] })).rejects.toThrow(
-      /^Hasty: .*leaseMs 500.*, but class Primary in the same group uses .*leaseMs 1000/,
-    )
-  })
-
-  it("are rejected by a host before it creates the group", async () => {
-    const options = {
-      servers: group.servers,
-      group: "mixed",
-      replica: "r0",
-      create: { replicas: ["r0", "r1", "r2"] },
-    }
-    const error = await rejection(host({ ...options, actors: [Counter, Quick, Primary] }))
+  it.each([
+    [
+      SYNCHRONOUS,
+      /^Other: .* primary-backup with .*replication synchronous.*, but class First in the same group uses .*replication asynchronous/,
+    ],
+    [
+      primaryBackup({ replication: "asynchronous", timing: { leaseMs: 500 } }),
+      /^Other: .*leaseMs 500.*, but class First in the same group uses .*leaseMs 1000/,
+    ],
+    [VOTING, /^Other: this class uses the replication mode state-machine, but class First in the same group/],
+  ])("are rejected before their group is created if they name the same group: %#", async (mode, message) => {
+    const mixed = [tally("First", ASYNCHRONOUS, "mixed"), tally("Other", mode, "mixed")]
+    const create = { replicas: ["r0", "r1", "r2"] }
+    const error = await rejection(host({ servers: group.servers, replica: "r0", create, actors: mixed }))
     expect(error).toBeInstanceOf(DefinitionError)
-    expect(error.message).toMatch(
-      /^Primary: this class uses the replication mode primary-backup, but class Counter in the same group/,
-    )
+    expect(error.message).toMatch(message)
     await expect(client({ group: "mixed" })).rejects.toBeInstanceOf(UnknownGroup)
   })
 })

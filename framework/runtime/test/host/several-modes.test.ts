@@ -3,7 +3,6 @@ import { type Server, startServer } from "lockstep/develop"
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest"
 import { Counter, Quick } from "../actors.ts"
 import { caughtUp } from "../../../../test/groups/hosts.ts"
-import { rejection } from "../rejection.ts"
 
 const replicas = ["r0", "r1", "r2"]
 let server: Server
@@ -47,7 +46,7 @@ describe("a group whose classes have several modes", () => {
     },
   )
 
-  it("rejects classes with different checkpoint storage", async () => {
+  it("gives classes with different checkpoint storage their own groups", async () => {
     const checkpoints = { data: 2, parity: 1 }
     @Replicated({
       name: "test/Sharded",
@@ -60,12 +59,12 @@ describe("a group whose classes have several modes", () => {
         return 0
       }
     }
-    const mixed = host({
+    await using mixed = await host({
       servers: server.url,
       replica: "r0",
       actors: [Counter, Sharded],
       create: { replicas },
     })
-    expect((await rejection(mixed)).message).toMatch(/Sharded.*checkpoints.*Counter/)
+    expect(mixed.groups.map(({ group }) => group.group)).toEqual(["main", "main-state-machine"])
   })
 })

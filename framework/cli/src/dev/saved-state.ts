@@ -1,0 +1,43 @@
+import type { DevStateFolder } from "./folder.ts"
+import type { GroupRequirements } from "./probe.ts"
+
+/** File that records the modes and number of replicas, such as `state-machine on 3 replicas`. */
+const SHAPE_FILE = "shape"
+/** File that records every class that has run. Earlier releases, which ran one mode, did not write it. */
+const CLASSES_FILE = "classes.json"
+
+/** Throws if the classes cannot use the saved state. A class of another mode may be added or removed. */
+export function checkSavedState(folder: DevStateFolder, needs: GroupRequirements): void {
+  const kept = folder.read(SHAPE_FILE)
+  if (kept === undefined) return
+  const before = readClasses(folder)
+  const hasLostMode = before.length === 0 && !needs.classes.some(({ mode }) => kept.startsWith(`${mode} on `))
+  if (hasLostMode || !kept.endsWith(` on ${needs.replicas} replicas`))
+    throw new Error(
+      `the saved state was created with ${kept}, but the classes now need ${shapeOf(needs)}. ${REMEDY}`,
+    )
+  for (const { type, mode, group } of needs.classes) {
+    const earlier = before.find((one) => one.type === type && one.group === group)
+    if (earlier !== undefined && earlier.mode !== mode)
+      throw new Error(
+        `the saved state of ${type} was created with ${earlier.mode}, but the class now uses ${mode}. ${REMEDY}`,
+      )
+  }
+}
+
+const REMEDY = "Restart with --fresh to delete the state."
+
+/** Records that the replicas have started with these classes. */
+export function recordSavedState(folder: DevStateFolder, needs: GroupRequirements): void {
+  const all = [...readClasses(folder), ...needs.classes].map((one) => JSON.stringify(one))
+  folder.write(CLASSES_FILE, `[${[...new Set(all)].join(",")}]`)
+  folder.write(SHAPE_FILE, shapeOf(needs))
+}
+
+function readClasses(folder: DevStateFolder): GroupRequirements["classes"] {
+  return JSON.parse(folder.read(CLASSES_FILE) ?? "[]")
+}
+
+function shapeOf({ classes, replicas }: GroupRequirements): string {
+  return `${[...new Set(classes.map(({ mode }) => mode))].join(", ")} on ${replicas} replicas`
+}
