@@ -10,6 +10,8 @@ import { root } from "../source.ts"
 
 /** A minimal Debian system, which `infra/scripts/get-hosts.mjs` installs. */
 const BASE = join(root, ".cache/hosts/base")
+/** Every command at the desk with its output, and the containers' own messages. */
+const TRANSCRIPT = join(root, ".cache/hosts/transcript.txt")
 const BOOT_WAIT = { timeout: 120_000, interval: 300 }
 const SUBNET = "10.77.0"
 /** The cgroup hierarchies that systemd uses: two with cgroup v1, otherwise one. */
@@ -72,7 +74,7 @@ export class Lab implements AsyncDisposable {
     let output = ""
     for (const stream of [child.stdout, child.stderr]) stream.on("data", (text) => (output += text))
     await once(child, "close")
-    fs.appendFileSync(join(root, ".cache/hosts/transcript.txt"), `$ ${script}\n${output}\n`)
+    fs.appendFileSync(TRANSCRIPT, `$ ${script}\n${output}\n`)
     return { code: child.exitCode, output }
   }
 
@@ -182,7 +184,9 @@ export class Host {
     const options = "-q -b --register=no --keep-unit --console=passive --link-journal=no --resolv-conf=off"
     const nspawn = `systemd-nspawn ${options} --timezone=off -M ${this.id} --network-namespace-path=/run/netns/${this.id}`
     const script = [...enter, `exec ${nspawn} -D "$0"`].join(" && ")
-    this.#container = spawn("sh", ["-c", script, this.path("/")], { stdio: ["ignore", "ignore", "inherit"] })
+    const log = fs.openSync(TRANSCRIPT, "a")
+    this.#container = spawn("sh", ["-c", script, this.path("/")], { stdio: ["ignore", "ignore", log] })
+    fs.closeSync(log)
     await vi.waitFor(() => this.run("systemctl is-active ssh"), BOOT_WAIT)
   }
 
@@ -227,6 +231,7 @@ export class Host {
       await exited
     }
     this.#container = undefined
+    fs.rmSync(`/run/systemd/nspawn/propagate/${this.id}`, { recursive: true, force: true })
     for (const cgroup of CGROUP_ROOTS.map((tree) => join(tree, this.id)).filter((path) =>
       fs.existsSync(path),
     ))
