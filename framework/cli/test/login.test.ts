@@ -1,4 +1,4 @@
-import { spawnSync } from "node:child_process"
+import { spawn } from "node:child_process"
 import { readFileSync } from "node:fs"
 import { join } from "node:path"
 import { inspect } from "node:util"
@@ -61,10 +61,15 @@ describe("a server configured from a manifest", { timeout: 60_000 }, () => {
       LOCKSTEP_TLS_CERT_FILE: tls.certFile,
       LOCKSTEP_TLS_KEY_FILE: tls.keyFile,
     }
-    const log = spawnSync(process.execPath, [join(service, "dist/main.js")], {
-      env,
-      ...LONG_TIMEOUT,
-    }).output.join("")
+    const replica = spawn(process.execPath, [join(service, "dist/main.js")], { env })
+    let log = ""
+    for (const stream of [replica.stdout, replica.stderr])
+      stream.on("data", (chunk) => (log += String(chunk)))
+    try {
+      await expect.poll(() => log, LONG_TIMEOUT).toMatch(/"group-waits"|"failed"/)
+    } finally {
+      replica.kill()
+    }
     expect(log).toContain("UnknownGroup") // proves that the login succeeded
     expect(log).not.toMatch(/SU[A-Z2-7]{56}|PRIVATE KEY/)
   })
