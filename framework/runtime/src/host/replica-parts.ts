@@ -20,7 +20,7 @@ import { ReplicaCheckpoints } from "./checkpoints.ts"
 import type { DiskLossMarker } from "../storage/disk-marker.ts"
 import { hostEventOf, type HostEvent } from "./events.ts"
 import type { HostOptions } from "./host-options.ts"
-import { SharedRateLimiter } from "./shared-rate-limiter.ts"
+import { ExecutorRateLimiter } from "./executor-rate-limiter.ts"
 import { quorumSizesOf } from "../group/hosting.ts"
 import type { ReplicaJournal } from "../storage/journal.ts"
 import { LogExecutionHistory, describeLostLog } from "../storage/executed-logs.ts"
@@ -75,7 +75,7 @@ export class ReplicaComponents {
   /** Runs commands in modes in which one replica executes and the others receive the resulting state. */
   readonly executor: Executor | undefined
   /** Enforces rate limits for the executor. Undefined unless the group authenticates its callers. */
-  readonly limiter: SharedRateLimiter | undefined
+  readonly limiter: ExecutorRateLimiter | undefined
   /** Records which logs this replica has executed. Undefined without a `dataDir`. */
   readonly executedLogs: LogExecutionHistory | undefined
   /**
@@ -127,7 +127,7 @@ export class ReplicaComponents {
         },
       )
     if (mode.traits.executes !== "all") {
-      if (setup.group.authority !== undefined) this.limiter = new SharedRateLimiter(setup.connection, place)
+      if (setup.group.authority !== undefined) this.limiter = new ExecutorRateLimiter(setup.connection, place)
       this.executor = this.#createExecutor(onEvent)
     }
     if (!uses.has("checkpoints")) return

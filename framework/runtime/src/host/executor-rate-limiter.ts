@@ -13,7 +13,7 @@ const USAGE_REPORT_MS = 50
  * limits come from the stream's metadata. Each replica reports the calls that it admits, and charges those of
  * its peers to its own buckets. A caller therefore gains nothing by calling several replicas.
  */
-export class SharedRateLimiter {
+export class ExecutorRateLimiter {
   readonly #limiter = new CallerRateLimiter()
   readonly status = this.#limiter.status
   readonly #connection: Connection
