@@ -118,6 +118,9 @@ describe("rendering again", () => {
       expect(project.read(`deploy/h0/lockstep-bank-${name}.service`)).toContain(
         `RequiresMountsFor=/opt/bank/data/bank/${name} `,
       )
+    expect(project.read("deploy/h0/lockstep-bank-replica-r0.service")).toMatch(
+      /^After=.* lockstep-bank-server-n0\.service/m,
+    )
     expect(project.read(`deploy/releases/${ID}/actors.js`)).toBe("classes")
   })
 

@@ -2,6 +2,7 @@ import { basename, join, resolve } from "node:path"
 import { RELEASE_PATHS } from "../build/release.ts"
 import { isSecretFile } from "../keys/login.ts"
 import { serverConfig } from "../keys/server-config.ts"
+import { managesServers } from "../manifest/existing-cluster.ts"
 import type { Manifest, ManifestReplica, ManifestServer } from "../manifest/manifest.ts"
 import {
   CA_FILE_NAME,
@@ -123,11 +124,15 @@ function unit(
           `ExecStartPre=+${command("install", "-d", "-m", "0700", "-o", user, data)}`,
           `ReadWritePaths=${quoteWord(`-${data}`)}`,
         ]
+  // systemd stops units in reverse order, so a replica still has its host's server while it hands over its role.
+  // It ignores the units that a host does not have.
+  const servers = user === USERS.server || !managesServers(manifest) ? [] : manifest.log.servers
+  const after = servers.map((server) => ` lockstep-${manifest.group}-server-${server.name}.service`).join("")
   const text = `${GENERATED_NOTICE}
 [Unit]
 Description=Lockstep group ${manifest.group}, ${name}
 Wants=network-online.target
-After=network-online.target
+After=network-online.target${after}
 RequiresMountsFor=${[...(data === undefined ? [] : [data]), folder].map(quoteWord).join(" ")}
 StartLimitIntervalSec=0
 
