@@ -1,6 +1,6 @@
 import { execFileSync } from "node:child_process"
 import { existsSync, globSync, readFileSync, statSync } from "node:fs"
-import { join } from "node:path"
+import { extname, join } from "node:path"
 import { pathToFileURL } from "node:url"
 import { findFreePorts, openConnection, startServer } from "@lockstep/nats"
 import { connect } from "lockstep"
@@ -106,12 +106,12 @@ describe("an existing cluster that grants exactly the printed permissions", { ti
       (file) => !file.includes("release"),
     )
     expect(rendered.filter((file) => /server|nats/.test(file))).toEqual([])
-    for (const file of rendered.filter((one) => statSync(project.path(one)).isFile()))
-      if (readFileSync(project.path(file), "utf8").includes("NATS USER JWT"))
-        expect([file, statSync(project.path(file)).mode & 0o077]).toEqual([
-          expect.stringMatching(/\.creds$/),
-          0,
-        ])
+    const withJwt = rendered
+      .map((file) => project.path(file))
+      .filter((path) => statSync(path).isFile() && readFileSync(path, "utf8").includes("NATS USER JWT"))
+    expect(new Set(withJwt.map((path) => `${extname(path)} ${statSync(path).mode & 0o077}`))).toEqual(
+      new Set([".creds 0"]),
+    )
 
     supervisor.start()
     await deployed.succeed("apply")
@@ -125,9 +125,11 @@ describe("an existing cluster that grants exactly the printed permissions", { ti
     await deployed.succeed("doctor")
     await deployed.succeed("backup", "bank.backup")
     expect(existsSync(project.path("bank.backup"))).toBe(true)
+    expect(await addToBoth()).toEqual([2, 2]) // the gate needs a call after the backup's checkpoint
     const upgrade = deployed.upgrade(TWO_MODES.replace("value += n", "value = this.value + n"))
-    expect(await upgrade.ended).toMatchObject({ code: 0 })
-    expect([await addToBoth(), new Set(deployed.restarts)]).toEqual([[2, 2], new Set(REPLICAS)])
+    const { code, stdout, stderr } = await upgrade.ended
+    expect([code, stdout + stderr]).toEqual([0, expect.stringContaining("surge")])
+    expect([await addToBoth(), new Set(deployed.restarts)]).toEqual([[3, 3], new Set(REPLICAS)])
     expect(Object.values(supervisor.output).join("")).not.toContain('"forbidden"')
   })
 
@@ -220,7 +222,7 @@ describe("an existing cluster that grants exactly the printed permissions", { ti
     expect(await attempt(creds.slice(0, 100))).toContain("user.creds is not a NATS .creds file")
     expect(await attempt(administrator.issue(everything, 2))).toContain("user.creds expired at 1970")
     expect(await attempt(new JwtOperator().issue(everything))).toContain("belongs to another cluster")
-    const many = Array.from({ length: 500 }, (_, i) => `subject.${i}`)
+    const many = Array.from({ length: 500 }, (_item, i) => `subject.${i}`)
     expect(await attempt(administrator.issue({ ...everything, publish: many }))).toContain("max_control_line")
     expect(await attempt(creds, { tls: {} })).toContain("set `tls.handshakeFirst`")
     expect(await attempt(creds, { servers: plain.url })).toContain("does not use handshake_first")

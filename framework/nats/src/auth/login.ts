@@ -167,10 +167,12 @@ function readCredentials(options: LoginOptions): Credentials {
       `Check \`user\` and ${passwordFile === undefined ? "`password`" : `the password in ${passwordFile}`}.`
     return { key, authenticator: usernamePasswordAuthenticator(user, pass), whyRejected }
   }
-  if (text === undefined || key === undefined) {
-    const whyRejected = (): string => "Set `keyFile`, `credsFile`, or `user` and `password`."
-    return { key, authenticator: undefined, whyRejected }
-  }
+  if (text === undefined || key === undefined)
+    return {
+      key,
+      authenticator: undefined,
+      whyRejected: () => "Set `keyFile`, `credsFile`, or `user` and `password`.",
+    }
   if (JWT.test(text)) return { key, ...parseCreds(source, text) }
   const whyRejected = (): string =>
     `The servers do not know the key in ${source} (${key.nkey}): it was retired, or it is new and they have not reloaded their configuration. Use the current key file, or reload the servers.`

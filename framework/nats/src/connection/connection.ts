@@ -418,9 +418,8 @@ function watchStatus(
 ): Pick<Connection, "onReconnect" | "onClusterChange"> {
   const handlers = { reconnect: new Set<() => void>(), update: new Set<() => void>() }
   const [operations, loginProblems] = [new Set<string>(), new Set<string>()]
-  const isNew = (reported: Set<string>, kind: string): boolean => reported.size < reported.add(kind).size
   line.onLoginProblem = (detail) => {
-    if (isNew(loginProblems, detail)) runIsolated(() => onForbidden(detail, LOGIN_SUBJECT))
+    if (addIfNew(loginProblems, detail)) runIsolated(() => onForbidden(detail, LOGIN_SUBJECT))
   }
   handlers.reconnect.add(() => loginProblems.clear())
   void (async () => {
@@ -433,13 +432,22 @@ function watchStatus(
       const what = operation === "publish" ? "publish to" : "subscribe to"
       const withoutDomain = subject.replace(/^\$JS\.[^.]+\.API\./, "$JS.API.")
       const detail = `this NATS user has no permission to ${what} ${subject}`
-      if (isNew(operations, `${operation} ${subjectPrefixOf(withoutDomain)}`))
+      if (addIfNew(operations, `${operation} ${subjectPrefixOf(withoutDomain)}`))
         runIsolated(() => onForbidden(detail, withoutDomain))
     }
   })()
-  const adderOf = (set: Set<() => void>) => (handler: () => void) => {
-    set.add(handler)
-    return () => void set.delete(handler)
+  return {
+    onReconnect: (handler) => register(handlers.reconnect, handler),
+    onClusterChange: (handler) => register(handlers.update, handler),
   }
-  return { onReconnect: adderOf(handlers.reconnect), onClusterChange: adderOf(handlers.update) }
+}
+
+/** Adds `kind` to the set, and returns whether it was missing. */
+function addIfNew(reported: Set<string>, kind: string): boolean {
+  return reported.size < reported.add(kind).size
+}
+
+function register(handlers: Set<() => void>, handler: () => void): () => void {
+  handlers.add(handler)
+  return () => void handlers.delete(handler)
 }
