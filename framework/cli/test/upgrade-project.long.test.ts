@@ -44,7 +44,10 @@ describe("a project with a group of each mode, under load", { timeout: 240_000 }
     const wanted = loads.map(({ calls }) => calls + 12)
     const waiting = () => GROUPS.filter((_, index) => (loads[index]?.calls ?? 0) < (wanted[index] ?? 0))
     await vi.waitFor(() => expect(waiting()).toEqual([]), { timeout: 60_000 })
-    expect(loads.flatMap(({ failures }) => failures)).toEqual([])
+    const failed = loads.flatMap(({ failures }, index) =>
+      failures.map((one) => `${GROUPS[index]}: ${String(one)}`),
+    )
+    expect.soft(failed).toEqual([]) // soft, so that a replica that is held back still restarts
   }
 
   beforeAll(async () => {
@@ -60,7 +63,7 @@ describe("a project with a group of each mode, under load", { timeout: 240_000 }
     await expectCallsToSucceed()
     ;[first] = await releases()
   }, 240_000)
-  afterAll(() => resources.disposeAsync())
+  afterAll(() => resources.disposeAsync(), 180_000)
 
   it("does not run a refused build after a restart", async () => {
     expect(await deployed.upgrade(source({ amount: "2 * amount" }), "--watch", "1").ended).toMatchObject({
