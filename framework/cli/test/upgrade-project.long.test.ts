@@ -89,7 +89,8 @@ describe("a project with a group of each mode, under load", { timeout: 240_000 }
     project.write("actors.js", next)
     await deployed.succeed("render", "systemd")
     supervisor.reload()
-    const { code, stdout, stderr } = await deployed.upgrade(next).ended
+    using upgrade = deployed.upgrade(next)
+    const { code, stdout, stderr } = await upgrade.ended
     expect({ code, stderr }).toEqual({ code: 0, stderr: expect.stringContaining("Group later is new") })
     expect(stdout.match(/^\w+(?= runs build)/gm)).toEqual(GROUPS)
     expect(deployed.restarts.toSorted()).toEqual(["r0", "r1", "r2"])

@@ -116,6 +116,7 @@ describe("a state-machine group", { timeout: 180_000 }, () => {
     await using caller = await group.caller()
     await using load = new Load((key) => caller.add(`plain-${key}`))
     await using replicas = new AsyncDisposableStack()
+    project.write("actors.js", NEW)
     const own = readManifest(project.path("lockstep.yaml"))
     const processes = new Map<string, ReplicaProcess>()
     for (const { name } of own.replicas) {

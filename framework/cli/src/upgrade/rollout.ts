@@ -34,7 +34,7 @@ export class Rollout {
     if (obstacles !== undefined)
       throw new Failure("refused", `${obstacles}. No replica was restarted.`, "lockstep status")
     const failure = await this.#change().then(() => undefined, errorMessageOf)
-    // only an interruption or a lost connection ends this wait early
+    // an interruption ends this wait early
     if (failure !== undefined) await this.#surge.outlast(failure).catch(() => undefined)
     const leftovers = await this.#surge.leave()
     if (failure !== undefined) throw await this.#unfinished([failure, ...leftovers].join("; "))
