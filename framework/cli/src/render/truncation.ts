@@ -6,9 +6,11 @@ import { errorMessageOf } from "../failure.ts"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import { findProjectGroups, loadProject, type Project, type ProjectGroup } from "../manifest/project.ts"
+import { requestReplicaReports } from "../status/survey.ts"
 import { print, printStderr } from "../subcommand.ts"
 
 const INTERVAL_MS = 5000
+const ANSWER_TIMEOUT_MS = 500
 
 /**
  * Truncates the logs of all the project's groups periodically until `signal` aborts. This loop runs in a
@@ -41,6 +43,12 @@ async function truncateProject(project: Project): Promise<void> {
 
 async function truncateGroup(connection: Connection, { manifest, classes }: ProjectGroup): Promise<void> {
   const { group } = manifest
+  // This process may run a build that the group has refused. A minority of replicas cannot stop truncation.
+  const names = manifest.replicas.map(({ name }) => name)
+  const { replicas } = await requestReplicaReports(connection, group, names, ANSWER_TIMEOUT_MS)
+  const stricter = replicas.filter(({ mode }) => mode.quorum > classes.mode.quorum)
+  if (2 * stricter.length > replicas.length)
+    throw new Error("the replicas' classes need a larger quorum than the classes of this process")
   const logs = await truncateLogsIfHalfFull({
     ...operatorConnectionOptionsOf(manifest),
     group,

@@ -62,13 +62,14 @@ export interface SeedResult {
 
 const FIRST_ENTRY_TIMEOUT_MS = 30_000
 
-/** Runs {@link installSeed} for each partition of a starting replica. */
-export function installSeeds(
+/** Runs {@link installSeed} for one partition after another, so that none is left running after a failure. */
+export async function installSeeds(
   replica: Omit<StartingPartition, "partition">,
 ): Promise<ReadonlyArray<SeedResult>> {
-  return Promise.all(
-    replica.group.logIds.map((_, index) => installSeed({ ...replica, partition: Partition(index) })),
-  )
+  const results: Array<SeedResult> = []
+  for (const index of replica.group.logIds.keys())
+    results.push(await installSeed({ ...replica, partition: Partition(index) }))
+  return results
 }
 
 /**
