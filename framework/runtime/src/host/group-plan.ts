@@ -19,6 +19,8 @@ export interface GroupHostOptions extends HostOptions {
   readonly defaultGroup: string
   /** The number of groups that share the process's memory. */
   readonly groupCount: number
+  /** True if the replica has seen its log gone, and so must not start from its cached descriptor. */
+  readonly isCacheStale?: boolean
 }
 
 /** The groups that a replica hosts. */

@@ -378,14 +378,15 @@ function checkReplicaIsListed({ group, replicas, rosters }: GroupDescriptor, rep
  * Creates or looks up the group. If the log is unavailable and the mode can run without it, returns the
  * cached descriptor.
  */
-function joinGroup(
+async function joinGroup(
   connection: Connection,
   options: GroupHostOptions,
   onDifference: (detail: string) => void,
 ): Promise<GroupDescriptor> {
   const stated = createOrDescribeGroup(connection, options, onDifference)
   const known = cachedGroupOf(options)
-  return known === undefined ? stated : findGroupWithCacheFallback(known, stated)
+  if (options.isCacheStale === true) known?.write(await stated)
+  return await (known === undefined ? stated : findGroupWithCacheFallback(known, stated))
 }
 
 /**

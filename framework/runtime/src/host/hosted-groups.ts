@@ -99,7 +99,7 @@ export class HostedGroups {
 
   /** Tries once to join every group that the replica does not host. Rejects if waiting cannot help. */
   async #attempt(): Promise<void> {
-    const [before, waits] = [[...this.#waits.keys()], new Map<string, Wait>()]
+    const [before, waits] = [new Map(this.#waits), new Map<string, Wait>()]
     const plan = await planGroups(this.#options, this.#operations.create).catch((cause: unknown) => {
       if (!mayPass(cause)) throw cause
       return { groups: [], incomplete: cause }
@@ -124,7 +124,8 @@ export class HostedGroups {
       for (const group of unknown.length > 0 ? unknown : [this.#defaultGroup])
         waits.set(group, { error: plan.incomplete, isNew: this.#waits.get(group)?.isNew ?? false })
     }
-    for (const group of before) this.#waits.delete(group)
+    // A group that has retired during this attempt has a new entry, which must stay.
+    for (const [group, wait] of before) if (this.#waits.get(group) === wait) this.#waits.delete(group)
     for (const [group, wait] of waits) this.#waits.set(group, wait)
   }
 
@@ -134,6 +135,7 @@ export class HostedGroups {
     const isOnlyGroup = groupCount === 1 && group === this.#defaultGroup
     const running = await this.#operations.host({
       ...options,
+      isCacheStale: this.#retired.has(group) || this.#stored.serves(group),
       onEvent: (event) => {
         if (event.event === "retired" && options.wait !== undefined) this.#retire(group, event.detail)
         onEvent?.(isOnlyGroup ? event : { ...event, group })

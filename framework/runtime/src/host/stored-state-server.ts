@@ -20,6 +20,10 @@ export class StoredStateServer {
     }
   }
 
+  serves(group: string): boolean {
+    return this.#served.has(group)
+  }
+
   async stop(group: string): Promise<void> {
     const served = this.#served.get(group)
     this.#served.delete(group)
