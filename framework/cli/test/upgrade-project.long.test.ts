@@ -60,12 +60,12 @@ describe("a project with a group of each mode, under load", { timeout: 240_000 }
     const login = connectionOptionsOf(readManifest(project.path("lockstep.yaml")), "caller-shop")
     const client = resources.use(await connect({ ...login, group: "bank", limits: { deadlineMs: 120_000 } }))
     for (const actor of actors) loads.push(resources.use(new Load((key) => client.actor(actor, key).add(1))))
-    await expectCallsToSucceed()
-    ;[first] = await releases()
+    first = [...(await releases())][0]
   }, 240_000)
   afterAll(() => resources.disposeAsync(), 180_000)
 
   it("does not run a refused build after a restart", async () => {
+    await expectCallsToSucceed()
     expect(await deployed.upgrade(source({ amount: "2 * amount" }), "--watch", "1").ended).toMatchObject({
       code: 3,
       stderr: expect.stringContaining("bank: the new build returned a different result"),
