@@ -173,6 +173,6 @@ function completeOf(offers: ReadonlyMap<string, Offer>): ReadonlyMap<string, Off
 
 function heldOf(offers: ReadonlyMap<string, Offer>): ReadonlyArray<HeldCheckpoint> {
   return [...offers].flatMap(([replica, { checkpoints = [] }]) =>
-    checkpoints.slice(-1).map((one) => ({ replica, ...one })),
+    checkpoints.slice(-1).map(({ seq, state }) => ({ replica, seq, state })),
   )
 }

@@ -54,6 +54,11 @@ async function truncateGroup(connection: Connection, { manifest, classes }: Proj
     group,
     mode: classes.mode,
   })
-  if (logs.length > 0) print(JSON.stringify(logs.map((log) => ({ ...log, group }))))
+  if (logs.length > 0)
+    print(
+      JSON.stringify(
+        logs.map(({ partition, firstSeq, lastSeq }) => ({ partition, firstSeq, lastSeq, group })),
+      ),
+    )
   await releaseSeeds(connection, GroupName(group))
 }

@@ -58,7 +58,8 @@ export class CheckpointSource implements Disposable {
   async manifest(rules: RestoreRules): Promise<CheckpointManifest | undefined> {
     const { seq, state } = this.#checkpoint
     let found: CheckpointManifest | undefined
-    for (let left = ATTEMPTS_MAX; left > 0 && found === undefined && !this.#isGone; left--)
+    const isOver = (): boolean => found !== undefined || this.#isGone
+    for (let left = ATTEMPTS_MAX; left > 0 && !isOver(); left--)
       await this.#exchange({ _tag: "Manifest", seq }, (reply) => {
         if (reply._tag !== "Manifest" || digest(reply.header) !== state) return false
         if (isManifestValid(reply, rules)) found = reply

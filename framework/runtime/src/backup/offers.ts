@@ -100,7 +100,8 @@ export async function requestOffers(
     if (answered === id && replicas.includes(from) && isOffer(offer)) offers.set(from, offer)
   })
   const deadlineMs = performance.now() + of.timeoutMs
-  while (offers.size < replicas.length && isEnough?.(offers) !== true && performance.now() < deadlineMs) {
+  const isComplete = (): boolean => offers.size === replicas.length || isEnough?.(offers) === true
+  while (!isComplete() && performance.now() < deadlineMs) {
     for (const replica of replicas.filter((name) => !offers.has(name)))
       connection.publish(
         offerSubject(group, replica, OPERATOR_PEER),
