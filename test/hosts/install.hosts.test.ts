@@ -75,9 +75,10 @@ afterAll(async () => {
 describe("the install script, step by step", () => {
   it("refuses a folder that the units' users cannot reach", async () => {
     await lab.start()
-    await desk("npx lockstep keys && npx lockstep render systemd --root /root/bank")
+    const home = "/root"
+    await desk(`npx lockstep keys && npx lockstep render systemd --root ${home}/bank`)
     expect(await installOn(a)).toEqual(
-      refusal("cannot reach /root/bank/deploy/a.example, because /root has mode 700"),
+      refusal(`cannot reach ${home}/bank/deploy/a.example, because ${home} has mode 700`),
     )
   })
 

@@ -57,7 +57,7 @@ export class Lab implements AsyncDisposable {
     for (const host of this.hosts) {
       host.createDisk()
       host.write("/etc/hosts", fs.readFileSync(join(this.#folder, "hosts"), "utf8"))
-      host.write("/root/.ssh/authorized_keys", fs.readFileSync(join(this.#folder, "id.pub"), "utf8"))
+      host.write(join("/root", ".ssh/authorized_keys"), fs.readFileSync(join(this.#folder, "id.pub"), "utf8"))
     }
     await Promise.all(this.hosts.map((host) => host.boot()))
   }
@@ -65,7 +65,7 @@ export class Lab implements AsyncDisposable {
   /** Runs a shell script at the desk, and stops at the first command that fails. */
   async try(cwd: string, script: string): Promise<ShellResult> {
     const PATH = [join(this.#folder, "bin"), dirname(process.execPath), process.env["PATH"]].join(":")
-    const [program = "", ...args] = [...this.atDesk, "bash", "-e", "-c", script]
+    const [program, ...args] = [...this.atDesk, "bash", "-e", "-c", script]
     const child = spawn(program, args, {
       cwd,
       env: { PATH, HOME: this.#folder },

@@ -126,8 +126,8 @@ describe("a project of two groups under systemd, operated by the guides", () => 
     await follow("backup", "Restore after the loss of every disk")
     load = await Load.start(bank, SERVERS, lab.atDesk)
     for (const [account, cents] of Object.entries(load.initial)) {
-      expect(cents, account).toBeGreaterThanOrEqual(before[account] ?? Number.NaN)
-      expect(cents, account).toBeLessThan(after[account] ?? Number.NaN)
+      expect(cents).toBeGreaterThanOrEqual(before[account] ?? Number.NaN)
+      expect(cents).toBeLessThan(after[account] ?? Number.NaN)
     }
     await load.progress()
     await waitUntilHealthy()

@@ -16,7 +16,6 @@ import {
 import {
   type RenderedFile,
   placeFilesInFolder,
-  GENERATED_NOTICE,
   type RenderPaths,
   type RenderResult,
   yamlFile,

@@ -61,8 +61,11 @@ export class SurgeProcess {
 
 /** Returns this process's variables without Lockstep's settings, except the name of the build. */
 function inheritedEnvironment(): NodeJS.ProcessEnv {
-  const isInherited = (name: string): boolean => name === "LOCKSTEP_BUILD" || !name.startsWith("LOCKSTEP_")
-  return Object.fromEntries(Object.entries(process.env).filter(([name]) => isInherited(name)))
+  return Object.fromEntries(
+    Object.entries(process.env).filter(
+      ([name]) => name === "LOCKSTEP_BUILD" || !name.startsWith("LOCKSTEP_"),
+    ),
+  )
 }
 
 function environmentOf(

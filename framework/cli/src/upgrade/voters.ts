@@ -29,10 +29,9 @@ export async function replaceVoters(group: GroupUpgrade, watch: GroupWatch): Pro
     const obstacles = await watch.waitFor((all) =>
       all
         .filter((one) => one.group === group)
-        .flatMap(({ survey }) => [
-          ...describeUnreadyReplicas(newcomers, survey),
-          ...describeNonVoters(newcomers, survey),
-        ]),
+        .flatMap(({ survey }) =>
+          describeUnreadyReplicas(newcomers, survey).concat(describeNonVoters(newcomers, survey)),
+        ),
     )
     if (obstacles !== undefined) throw new Error(obstacles)
   }

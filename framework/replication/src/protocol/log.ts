@@ -1,4 +1,4 @@
-import type { Entry, Roster } from "@lockstep/core"
+import type { Digest, Entry, Roster } from "@lockstep/core"
 import type { HaltReport } from "./halt.ts"
 
 // Inputs and outputs for the ordered log, which a replica reads and appends attestations to.
@@ -51,3 +51,15 @@ export type LogOutput =
    * and f+1 other replicas have now reported the same state digest as this replica.
    */
   | { readonly _tag: "Trusted" }
+
+/** The state of a `LogCursor`: enough to resume reading from that position. */
+export interface LogCursorPosition {
+  readonly seq: number
+  readonly chain: Digest
+  readonly chainBefore: Digest
+  /**
+   * The deterministic clock that all replicas share, in nanoseconds, at this position. Derived from the log's
+   * timestamps.
+   */
+  readonly timeNs: bigint
+}

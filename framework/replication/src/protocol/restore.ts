@@ -1,6 +1,6 @@
-import type { Digest } from "@lockstep/core"
-import type { LogCursorPosition } from "../replica/log-cursor.ts"
-import type { ReplicaOptions } from "./mode.ts"
+import type { ActorDefinition } from "@lockstep/actor"
+import type { Digest, ReplicaId, Roster } from "@lockstep/core"
+import type { LogCursorPosition } from "./log.ts"
 
 /** The rows of one bucket (hash partition) of a checkpoint, by id. */
 export type BucketRows = ReadonlyMap<string, Uint8Array>
@@ -36,7 +36,10 @@ export interface CheckpointMerge {
 }
 
 /** The replica that starts from a backup. */
-export interface SeedTarget extends Pick<ReplicaOptions, "replica" | "roster" | "definitions"> {
+export interface SeedTarget {
+  readonly replica: ReplicaId
+  readonly roster: Roster
+  readonly definitions: ReadonlyMap<string, ActorDefinition>
   /**
    * The cursor at the new log's first entry, which is never executed. Its position is higher than the
    * backup's. Undefined in modes that read no log.

@@ -1,6 +1,6 @@
 import { type Digest, type Entry, extendHashChain, initialChainHash } from "@lockstep/core"
 import type { HaltReport } from "../protocol/halt.ts"
-import type { LogConnectedInput } from "../protocol/log.ts"
+import type { LogConnectedInput, LogCursorPosition } from "../protocol/log.ts"
 import type { ReplicaOptions } from "../protocol/mode.ts"
 import { LogTailLossDetector } from "./log-tail-check.ts"
 
@@ -27,18 +27,6 @@ export interface LogViolation {
    * from a peer.
    */
   readonly goesOnAt?: number
-}
-
-/** The state of a `LogCursor`: enough to resume reading from that position. */
-export interface LogCursorPosition {
-  readonly seq: number
-  readonly chain: Digest
-  readonly chainBefore: Digest
-  /**
-   * The deterministic clock that all replicas share, in nanoseconds, at this position. Derived from the log's
-   * timestamps.
-   */
-  readonly timeNs: bigint
 }
 
 /**

@@ -150,18 +150,17 @@ async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promi
           () => watch?.logs[index],
         ),
       )
-    shapes.commit(hosted.map(({ replicaHost }) => replicaHost.status))
+    const replicaHosts = hosted.map(({ replicaHost }) => replicaHost)
+    shapes.commit(replicaHosts.map(({ status }) => status))
     for (const detail of classWarningsOf(options.actors, group)) onEvent({ event: "mode-warning", detail })
     if (!needsLog(options)) rosters = watchRosters(all, hosted)
     watch = new LogStatusPoller(connection, group, (event) =>
       notifyListener(hosted[event.partition]?.onEvent, event),
     )
-    const running = hostOf({ ...all, watch, replicaHosts: hosted.map((one) => one.replicaHost), drain })
-    backups = new RunningState(
-      all,
-      hosted.map((one) => one.replicaHost),
-      (detail) => void drain().then(() => notifyListener(options.onEvent, { event: "retired", detail })),
-    )
+    const running = hostOf({ ...all, watch, replicaHosts, drain })
+    backups = new RunningState(all, replicaHosts, (detail) => {
+      void drain().then(() => notifyListener(options.onEvent, { event: "retired", detail }))
+    })
     serveStatusRequests(connection, running)
     return running
   } catch (cause) {

@@ -1,5 +1,5 @@
 import { ByteReader, ByteWriter, type Digest } from "@lockstep/core"
-import type { LogCursorPosition } from "../../replica/log-cursor.ts"
+import type { LogCursorPosition } from "../../protocol/log.ts"
 import { encode, hexDigest, struct, uint64, varint, versionedStruct } from "../../wire/codec.ts"
 import { WireFormatByte } from "../../wire/formats.ts"
 import { type TermPositionRange, termPositionRangesCodec } from "./message.ts"

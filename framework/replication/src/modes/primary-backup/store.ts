@@ -12,7 +12,7 @@ import {
 import { type Checkpoint, type CheckpointChanges, ENTRY_OVERHEAD_BYTES } from "../../protocol/checkpoint.ts"
 import { type CheckpointedPositions, CheckpointedRows } from "../../storage/checkpointed-rows.ts"
 import type { ReplicaOptions, ReplicaOutput } from "../../protocol/mode.ts"
-import type { LogCursorPosition } from "../../replica/log-cursor.ts"
+import type { LogCursorPosition } from "../../protocol/log.ts"
 import { sessionRowId } from "../../storage/row.ts"
 import { RecordHistory, type EncodedRecord } from "./record-history.ts"
 import { decodeRecord, type JournalRecord } from "./record.ts"
