@@ -186,7 +186,8 @@ describe("a signed project with a group of each mode", { timeout: 600_000 }, () 
   })
 
   it("is rebuilt from the replicas that still run when the servers lose their disks", async () => {
-    await using earlier = await caller(1000)
+    await using earlier = await caller(3000)
+    await earlier.read() // a client connects to a group at its first call
     await loseDisks(SERVERS)
     bank.supervisor.start(...SERVERS)
     const refused = await bank.project.run("restore", "--from-replicas")
