@@ -26,6 +26,8 @@ export class Cluster implements AsyncDisposable {
   readonly #folder = fs.mkdtempSync(join(tmpdir(), "lockstep-cluster-"))
   readonly #layout = layoutOf(this.#folder)
   readonly #daemons: Array<ChildProcess> = []
+  /** Aborts when a daemon exits, so that no command waits for it in vain. */
+  readonly #broken = new AbortController()
   readonly #env = {
     PATH: [this.#path("bin"), PROGRAMS, dirname(process.execPath), process.env["PATH"]].join(":"),
     HOME: this.#folder,
@@ -67,6 +69,7 @@ export class Cluster implements AsyncDisposable {
     const child = spawn("ip", ["netns", "exec", this.#id, "bash", "-e", "-c", script], {
       cwd,
       env: this.#env,
+      signal: this.#broken.signal,
       stdio: ["ignore", "pipe", "pipe"],
     })
     let output = ""
@@ -159,7 +162,9 @@ exec "${PROGRAMS}/helm" "$@"`
   #startDaemon(name: string, ...command: ReadonlyArray<string>): void {
     const log = fs.openSync(this.#layout.log(name), "a")
     const args = [`--net=/run/netns/${this.#id}`, "setpriv", "--pdeathsig", "KILL", ...command]
-    this.#daemons.push(spawn("nsenter", args, { env: this.#env, stdio: ["ignore", log, log] }))
+    const daemon = spawn("nsenter", args, { env: this.#env, stdio: ["ignore", log, log] })
+    daemon.once("exit", () => this.#broken.abort(new Error(`${name} has exited. See the logs in ${LOGS}.`)))
+    this.#daemons.push(daemon)
     fs.closeSync(log)
   }
 

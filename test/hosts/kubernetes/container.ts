@@ -127,14 +127,22 @@ export class Container {
   }
 
   #killAll(): void {
-    for (const { pid } of this.#processes) if (pid !== undefined) process.kill(-pid, "SIGKILL")
+    for (const { pid } of this.#processes) if (pid !== undefined) signalIfRunning(-pid, "SIGKILL")
   }
 }
 
 /** Signals the command that bwrap runs, because bwrap does not pass signals on. */
 function signalCommand({ pid }: ChildProcessWithoutNullStreams, signal: NodeJS.Signals): void {
   const child = Number.parseInt(readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8"))
-  if (child > 0) process.kill(child, signal)
+  if (child > 0) signalIfRunning(child, signal)
+}
+
+function signalIfRunning(pid: number, signal: NodeJS.Signals): void {
+  try {
+    process.kill(pid, signal)
+  } catch (cause) {
+    if ((cause as NodeJS.ErrnoException).code !== "ESRCH") throw cause
+  }
 }
 
 function pause(ms: number, signal: AbortSignal): Promise<void> {
