@@ -42,7 +42,8 @@ describe("the installed package", () => {
       ].map(([, name = ""]) => name),
     )
     const declared = Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies })
-    const found = new Set(imports.filter((name) => name !== "node"))
+    // `lockstep build` holds the text of a program that imports the package itself.
+    const found = new Set(imports.filter((name) => name !== "node" && name !== "lockstep"))
     expect([...found].toSorted()).toEqual(declared.toSorted())
   })
 

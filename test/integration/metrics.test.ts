@@ -11,11 +11,19 @@ const names = async (meters: Meters) => new Set((await meters.collect()).map(({ 
 const all = Object.values(METRICS)
 const { voteDuration, appendDuration, margin, peerLag, peerMissing, peerRepaired, peerRetained } = METRICS
 const ofQuorums = all.filter(({ name }) => name.startsWith("lockstep.quorum."))
-/** Metrics that do not apply to primary-backup, which has no votes and no concurrent writers. */
+/** Metrics that do not apply to primary-backup, which has no votes and no concurrent writers, or that need a rate limit. */
 const ofOthers: ReadonlySet<string> = new Set(
-  [voteDuration, appendDuration, margin, peerLag, peerMissing, peerRepaired, peerRetained, ...ofQuorums].map(
-    ({ name }) => name,
-  ),
+  [
+    voteDuration,
+    appendDuration,
+    margin,
+    peerLag,
+    peerMissing,
+    peerRepaired,
+    peerRetained,
+    METRICS.throttled,
+    ...ofQuorums,
+  ].map(({ name }) => name),
 )
 
 describe("state machine metrics", () => {

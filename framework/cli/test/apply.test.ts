@@ -1,4 +1,7 @@
+import { openConnection } from "@lockstep/nats"
 import { expect, it } from "vitest"
+import { findEvidenceOfGroup } from "../src/apply/lost-log.ts"
+import { REPLICAS, startClosed } from "./closed.ts"
 import { Project } from "./program.ts"
 import { ACTORS, writeManifest } from "./supervisor.ts"
 
@@ -11,4 +14,15 @@ it.each([
   using project = new Project({ "actors.js": ACTORS })
   await writeManifest(project, changes)
   expect(await project.run(...args)).toEqual({ code: 2, stdout: "", stderr: expect.stringContaining(why) })
+})
+
+it("does not take silent replicas for a new group where no record of groups can be kept", async () => {
+  await using servers = await startClosed()
+  await using connection = await openConnection(servers.as("operator"))
+  const deployment = { connection, manifest: servers.manifest, names: REPLICAS, timeoutMs: 200 }
+  const withoutRecord = { ...deployment, manifest: { ...servers.manifest, keys: "unwritable" } }
+  await Promise.all([
+    expect(findEvidenceOfGroup(deployment)).resolves.toBeUndefined(),
+    expect(findEvidenceOfGroup(withoutRecord)).rejects.toThrow("No answer came from r0, r1, r2"),
+  ])
 })

@@ -1,6 +1,6 @@
 import { cpSync, rmSync } from "node:fs"
 import { openConnection, readFsyncSettings } from "@lockstep/nats"
-import { describe, expect, it } from "vitest"
+import { describe, expect, it, vi } from "vitest"
 import { generateMissingKeys } from "../src/keys/keys.ts"
 import { connectionOptionsOf } from "../src/keys/operator.ts"
 import { natsAccountsOf, natsPermissionsOf } from "../src/keys/permissions.ts"
@@ -31,11 +31,9 @@ describe("two projects on one cluster", { timeout: 60_000 }, () => {
     owner.manifest.guests.push("guest.json")
     await owner.reload({})
     const operator = { ...connectionOptionsOf(guest, "operator"), name: "guest" }
-    await expect
-      .poll(async () => (await openConnection(operator)).close(), { timeout: 10_000 })
-      .toBeUndefined()
+    // A reload rejects the clients that are logging in at that moment, so connect before the next one.
+    await using listener = await vi.waitFor(() => openConnection(operator), { timeout: 10_000 })
     await owner.reload({}) // nats-server activates a new account's imports only at the next reload
-    await using listener = await openConnection(operator)
     await expect.poll(() => readFsyncSettings(listener), { timeout: 10_000 }).toBeDefined()
     await using theirs = await hostCounter(guest)
     const heard: Array<string> = []

@@ -1,4 +1,4 @@
-import { readFileSync, renameSync, writeFileSync } from "node:fs"
+import { accessSync, constants, readFileSync, renameSync, writeFileSync } from "node:fs"
 import { join, resolve } from "node:path"
 import type { Manifest } from "../manifest/manifest.ts"
 
@@ -28,9 +28,19 @@ export function isGroupRecorded(manifest: Manifest): boolean {
   return readRecord(manifest).has(manifest.group)
 }
 
+/** Whether this machine can keep the record. In a container, the keys are on a read-only volume. */
+export function canRecordGroups({ folder, keys }: Manifest): boolean {
+  try {
+    accessSync(resolve(folder, keys), constants.W_OK)
+    return true
+  } catch {
+    return false
+  }
+}
+
 /**
- * Records beside the keys that the manifest's group exists. The record is extra evidence, so a folder that
- * cannot be written is no error.
+ * Records beside the keys that the manifest's group exists. A folder that cannot be written is no error:
+ * `apply` then asks every replica instead.
  */
 export function recordGroup(manifest: Manifest, logIds: ReadonlyArray<string>): void {
   const record = readRecord(manifest)
@@ -41,7 +51,7 @@ export function recordGroup(manifest: Manifest, logIds: ReadonlyArray<string>): 
     writeFileSync(`${file}.new`, `${JSON.stringify(Object.fromEntries(record), undefined, 2)}\n`)
     renameSync(`${file}.new`, file)
   } catch {
-    // In a container, the keys are on a read-only volume.
+    // see `canRecordGroups`
   }
 }
 

@@ -9,6 +9,7 @@ import type { Manifest } from "../manifest/manifest.ts"
 import { findProjectGaps, loadProject, type Project } from "../manifest/project.ts"
 import { throwIfManifestErrors } from "../manifest/read.ts"
 import { requestReplicaReports } from "../status/survey.ts"
+import { checkAcceptFlagValues } from "./gate.ts"
 
 /** The code that an upgrade moves the replicas to, and the project's groups according to that code. */
 export interface UpgradeTarget {
@@ -21,6 +22,7 @@ export interface UpgradeTarget {
 }
 
 interface TargetOptions {
+  readonly accept: ReadonlyArray<string>
   readonly release: string | undefined
   readonly restart: string | undefined
   readonly timeoutMs: number
@@ -31,17 +33,16 @@ interface TargetOptions {
  * points to releases: no option, no module that needs the bundler, and no running replica.
  */
 export async function openTarget(manifest: Manifest, options: TargetOptions): Promise<UpgradeTarget> {
-  const { timeoutMs } = options
   const named = options.release === undefined ? ownRelease() : requireRelease(manifest, options.release)
-  if (named !== undefined) return open(manifest, named, timeoutMs)
+  if (named !== undefined) return open(manifest, named, options)
   const module = resolve(manifest.folder, manifest.actors)
   const mayBeUnbundled = /\.[mc]?js$/.test(module) && !isBundle(module)
   if (mayBeUnbundled && options.restart?.includes("{release}") !== true) {
-    const target = await open(manifest, undefined, timeoutMs)
+    const target = await open(manifest, undefined, options)
     if (!(await runsReleases(target.groups))) return target
     await target.groups[Symbol.asyncDispose]()
   }
-  return open(manifest, await buildRelease(manifest), timeoutMs)
+  return open(manifest, await buildRelease(manifest), options)
 }
 
 function requireRelease(manifest: Manifest, id: string): Release {
@@ -57,10 +58,11 @@ function requireRelease(manifest: Manifest, id: string): Release {
 async function open(
   manifest: Manifest,
   release: Release | undefined,
-  timeoutMs: number,
+  { accept, timeoutMs }: TargetOptions,
 ): Promise<UpgradeTarget> {
   const project = await loadProject({ ...manifest, actors: release?.actorsModule ?? manifest.actors })
   throwIfManifestErrors(findProjectGaps(project))
+  checkAcceptFlagValues(accept, project.actors)
   return {
     project,
     release,

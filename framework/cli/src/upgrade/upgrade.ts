@@ -1,6 +1,6 @@
 import { readManifest } from "../manifest/read.ts"
 import { print, printStderr, shutdownSignal } from "../subcommand.ts"
-import { checkAcceptFlagValues, type GateOptions, runGate } from "./gate.ts"
+import { type GateOptions, runGate } from "./gate.ts"
 import { GroupWatch } from "./group-watch.ts"
 import { checkRollable, type GroupUpgrade, planUpgrade, previousReleaseOf } from "./plan.ts"
 import { checkRestartTemplate, Restarter } from "./restart.ts"
@@ -30,7 +30,6 @@ export async function upgradeProject(options: UpgradeOptions): Promise<void> {
   checkRestartTemplate(template, manifest)
   const target = await openTarget(manifest, options)
   await using _ = target.groups
-  checkAcceptFlagValues(options.accept, target.project.actors)
   const { groups, added } = await planUpgrade(target)
   for (const group of groups) {
     checkRollable(group)
