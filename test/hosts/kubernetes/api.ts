@@ -85,8 +85,18 @@ export async function call<Result>(method: string, path: string, body?: object):
   return result as Result
 }
 
+interface Watched {
+  readonly pods: Pod
+  readonly persistentvolumeclaims: Claim
+  readonly secrets: unknown
+  readonly configmaps: unknown
+}
+
 /** Reports every object of a kind, and then every change. */
-export async function watch<Item>(resource: string, onChange: (item: Item, type: string) => void) {
+export async function watch<Kind extends keyof Watched>(
+  resource: Kind,
+  onChange: (item: Watched[Kind], type: string) => void,
+): Promise<never> {
   const input = await send("GET", `${resource}?watch=true&resourceVersion=0&timeoutSeconds=86400`)
   for await (const line of createInterface({ input })) {
     const { object, type } = JSON.parse(line)

@@ -5,7 +5,7 @@ import { parseArgs } from "node:util"
 import { type ImageConfig, LAB } from "./layout.ts"
 
 function build(file: string, context: string, image: string): void {
-  let config: ImageConfig = { workingDir: "/", env: {}, entrypoint: [], cmd: [] }
+  const config: ImageConfig = { workingDir: "/", env: {}, entrypoint: [], cmd: [] }
   rmSync(image, { recursive: true, force: true })
   mkdirSync(image, { recursive: true })
   for (const [, instruction, text = ""] of readFileSync(file, "utf8").matchAll(/^([A-Z]+) (.+)$/gm)) {
@@ -15,13 +15,10 @@ function build(file: string, context: string, image: string): void {
       cpSync(join(context, source), join(image, "root", posix.resolve(config.workingDir, target)), {
         recursive: true,
       })
-    else if (instruction === "WORKDIR") config = { ...config, workingDir: text }
-    else if (instruction === "CMD") config = { ...config, cmd: JSON.parse(text) }
+    else if (instruction === "WORKDIR") Object.assign(config, { workingDir: text })
+    else if (instruction === "CMD") Object.assign(config, { cmd: JSON.parse(text) })
     else if (instruction === "ENV")
-      config = {
-        ...config,
-        env: { ...config.env, ...Object.fromEntries(words.map((one) => one.split("="))) },
-      }
+      Object.assign(config.env, Object.fromEntries(words.map((one) => one.split("="))))
     else if (!["ARG", "FROM", "LABEL", "USER"].includes(instruction ?? ""))
       throw new Error(`The stand-in for docker cannot run ${instruction}.`)
   }
