@@ -50,7 +50,7 @@ async function depositUntilStopped(account) {
     period.longestMs = Math.max(period.longestMs, Math.round(performance.now() - startMs))
     const expected = ++acknowledged[account.name]
     if (balance !== expected && wrong.length < 10) wrong.push(`${account.name}: ${balance}, not ${expected}`)
-    await sleep(20)
+    await sleep(50)
   }
 }
 

@@ -31,11 +31,14 @@ export function manifestText(ports: ReadonlyArray<number>, host = "127.0.0.1"): 
 export async function startClosed({
   count = 1,
   partitions = 1,
+  groups = {},
   host = "127.0.0.1",
   edit = (config: string) => config,
 } = {}) {
   const text = manifestText(await findFreePorts(2 * count), host)
-  const project = new Project({ "lockstep.yaml": JSON.stringify({ ...JSON.parse(text), partitions }) })
+  const project = new Project({
+    "lockstep.yaml": JSON.stringify({ ...JSON.parse(text), partitions, groups }),
+  })
   const manifest = readManifest(project.path("lockstep.yaml"))
   await generateMissingKeys(manifest)
   const render = (): void => {

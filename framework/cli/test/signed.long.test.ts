@@ -45,7 +45,7 @@ async function startSigned(kind: keyof typeof MODES = "stateMachine") {
     }
   }
   await using stack = new AsyncDisposableStack()
-  const { as, project } = stack.use(await startClosed())
+  const { as, project } = stack.use(await startClosed({ groups: { open: {} } }))
   const group = await createGroup({ ...as("operator"), ...GROUP, checkpointEveryBatches: 10, signed: true })
   const hosts: Array<Host> = []
   for (const replica of REPLICAS)
