@@ -138,7 +138,7 @@ describe("rendered files", () => {
   it("pass Kubernetes' schemas", ({ skip }) => {
     skip(validate.isMissing, "kubernetes-validate is not installed")
     const { code, stdout } = validate.run(project.path("deploy/kubernetes"), "--strict", "group.yaml")
-    expect({ code, stdout }).toEqual({ code: 0, stdout: expect.stringMatching(/^(INFO .+\n){6}$/) })
+    expect({ code, stdout }).toEqual({ code: 0, stdout: expect.stringMatching(/^(INFO .+\n){7}$/) })
   })
 })
 
