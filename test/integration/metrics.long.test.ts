@@ -15,7 +15,8 @@ const voted = stateMachine({ faults: 1, faultModel: "byzantine" })
 const soon = { timeout: 60_000 }
 
 const names = async (meters: Meters) => new Set((await meters.collect()).map(({ name }) => name))
-const all = Object.values(METRICS)
+/** The metrics of groups without rate limits. */
+const all = Object.values(METRICS).filter((metric) => metric !== METRICS.throttled)
 
 describe("state machine metrics", () => {
   it("measure a call's duration in seconds, from the event loop turn of the call", async () => {
