@@ -17,7 +17,12 @@ const loops = Promise.all(accounts.map(depositUntilStopped))
 
 const replies = {
   acknowledged: () => acknowledged,
-  notes: () => ask("note"),
+  // The gate would refuse a build that answers a recorded query differently, and only Account has a gate.
+  notes: () =>
+    ask(
+      "note",
+      accounts.filter(({ name }) => name.startsWith("Till")),
+    ),
   period() {
     const ended = period
     period = { longestMs: 0, failures: [] }
@@ -35,8 +40,8 @@ process.on("message", (request) => {
 process.on("disconnect", () => process.exit())
 process.send?.(acknowledged)
 
-async function ask(query) {
-  const results = accounts.map(async ({ actorClass, key, name }) => [
+async function ask(query, asked = accounts) {
+  const results = asked.map(async ({ actorClass, key, name }) => [
     name,
     await client.actor(actorClass, key)[query](),
   ])

@@ -77,11 +77,10 @@ describe("a project of two groups under systemd, operated by the guides", () => 
   it("rotates keys without failing a call", async () => {
     for (const heading of ["Issue the new key", "Retire the old key"]) {
       // The guide rotates r0's key. Rotate the keys of the other replicas and of the truncation service too.
-      const script = blocksOf("security", heading).join("\n")
-      for (const holder of ["r0", "r1", "r2", "operator"]) {
-        await lab.run(bank.folder, script.replace(" r0\n", ` ${holder}\n`))
-        await load.progress()
-      }
+      const [first = "", ...rest] = blocksOf("security", heading).join("\n").split("\n")
+      const all = ["r0", "r1", "r2", "operator"].map((holder) => first.replace(/r0$/, holder))
+      await lab.run(bank.folder, [...all, ...rest].join("\n"))
+      await load.progress()
     }
     expect((await load.period()).failures).toEqual([])
   })
@@ -89,7 +88,7 @@ describe("a project of two groups under systemd, operated by the guides", () => 
   it("never runs a build that the gate has refused, even after reboots", async () => {
     bank.writeCode({ note: "refused", factor: 2 })
     const { code, output } = await lab.try(bank.folder, blocksOf("upgrade", "Upgrade to new code").join("\n"))
-    expect({ code, output }).toEqual({ code: 3, output: expect.stringContaining("Account") })
+    expect({ code, output }).toEqual({ code: 3, output: expect.stringContaining("method  deposit") })
     await Promise.all(lab.hosts.map((host) => host.powerOff()))
     await Promise.all(lab.hosts.map((host) => host.boot()))
     await waitUntilHealthy()
@@ -105,7 +104,8 @@ describe("a project of two groups under systemd, operated by the guides", () => 
     const { longestMs, failures } = await load.period()
     await annotate(`longest call during the upgrade: ${longestMs} ms`)
     expect({ failures, notes: await load.notes() }).toEqual({ failures: [], notes: ["second"] })
-    expect(longestMs).toBeLessThan(1000)
+    expect(output).toContain("bank runs build")
+    expect.soft(longestMs).toBeLessThan(1000)
 
     for (const host of lab.hosts) rmSync(host.path(SLOW_START))
     const [, previous] = /The previous release was (\w+)/.exec(output) ?? []

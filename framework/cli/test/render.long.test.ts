@@ -156,7 +156,7 @@ describe("pods", () => {
   it("of servers use the names in their certificates, and are ready only with current log copies", () => {
     const [values] = documents("kubernetes/nats-values.yaml")
     const certified = [0, 1, 2].map(
-      (i) => new X509Certificate(read(`deploy/kubernetes/server-n${i}.pem`)).subjectAltName,
+      (i) => new X509Certificate(read(`deploy/kubernetes/server-n${i}.pem`)).subjectAltName?.split(", ")[0],
     )
     expect(values.config.cluster.merge.routes.map((url: string) => `DNS:${new URL(url).hostname}`)).toEqual(
       certified,
