@@ -14,7 +14,7 @@ it("creates a leaderless group, upgrades it, and removes a replica under load", 
     stderr: expect.stringMatching(/Counter.*`value` has a different default value.*new name/),
   })
   expect(group.restarts).toEqual([])
-  using upgrade = group.upgrade(counter({ mode, before: "// new" }))
+  using upgrade = group.upgrade(counter({ mode, add: "return (this.value += 1 * amount)" }))
   expect(await upgrade.ended).toMatchObject({ code: 0 })
   await using caller = await group.caller()
   await using load = new Load(caller.add)
@@ -40,7 +40,7 @@ it("creates a multi-master group, upgrades it, and replaces a lost site", async 
     stderr: expect.stringMatching(/Counter.*removes `value`.*keep both the old and the new field/),
   })
   expect(group.restarts).toEqual([])
-  using upgrade = group.upgrade(counter({ mode, before: "// new" }))
+  using upgrade = group.upgrade(counter({ mode, add: "return (this.value += 1 * amount)" }))
   expect(await upgrade.ended).toMatchObject({ code: 0 })
   expect(await caller.add("ada")).toBe(2)
   await group.supervisor.stop("replica-r2", "SIGKILL")

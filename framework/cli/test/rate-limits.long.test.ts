@@ -26,7 +26,12 @@ it("sets, changes and removes a rate limit in a running state machine", async ()
   )
 
   // The gate replays the refused calls, and compares them with the voters' results.
-  using gate = group.upgrade(counter({ before: "// new" }), "--watch", "2", "--dry-run")
+  using gate = group.upgrade(
+    counter({ add: "return (this.value += 1 * amount)" }),
+    "--watch",
+    "2",
+    "--dry-run",
+  )
   const hasEnded = { value: false }
   void gate.ended.then(() => (hasEnded.value = true))
   while (!hasEnded.value) await flood([one.add], 300)

@@ -175,7 +175,7 @@ it(
       stderr: expect.stringMatching(/Counter.*`fee` was added.*version to 2/),
     })
     expect(group.restarts).toEqual([])
-    using upgrade = group.upgrade(counter({ mode, before: "// new" }))
+    using upgrade = group.upgrade(counter({ mode, add: "return (this.value += 1 * amount)" }))
     expect(await upgrade.ended).toMatchObject({
       code: 0,
       stderr: expect.stringContaining("Skipping the comparison of the old and new code"),
