@@ -112,7 +112,7 @@ describe("a project with a group of each mode, under load", { timeout: 240_000 }
     expect(await killed.ended).toMatchObject({ code: null })
     await expectCallsToSucceed()
     expect((await project.run("status")).stdout).toContain(
-      "surge, the temporary voter of an upgrade, has stopped",
+      "surge does not respond: if an interrupted upgrade left this temporary voter",
     )
     deployed.beforeRestart = async () => {}
     expect(await deployed.upgrade("not a module", ...rollback).ended).toMatchObject({ code: 0 })
