@@ -32,6 +32,8 @@ it("reports the status of a signed group from before its creation until it is do
     }),
   })
   const containing = (text: string) => expect.stringContaining(text)
+  // The project has no actors.js, which must not keep an operator from seeing the status.
+  const withoutClasses = expect.stringMatching(/^Showing only the groups that the manifest names.*\n$/)
   expect(await project.run("status", "--page", "--json")).toMatchObject({ code: 2, stdout: "" })
   expect((await project.run("status")).stderr).toContain("Next: lockstep keys")
   await project.run("keys")
@@ -46,7 +48,7 @@ it("reports the status of a signed group from before its creation until it is do
   expect(await project.run("status")).toEqual({
     code: 1,
     stdout: "",
-    stderr: containing("Next: lockstep apply"),
+    stderr: containing("Next: for a new group, run lockstep apply"),
   })
 
   const bank = {
@@ -67,7 +69,11 @@ it("reports the status of a signed group from before its creation until it is do
   await using r1 = await start("r1", 1)
   await using wrong = await start("r2", 2)
   const healthy = await project.run("status")
-  expect(healthy).toEqual({ code: 0, stdout: containing("bank: healthy"), stderr: "" })
+  expect(healthy).toEqual({
+    code: 0,
+    stdout: containing("bank: healthy"),
+    stderr: withoutClasses,
+  })
   expect(healthy.stdout).toMatch(/^r2 +0 +voter +ready .* of 64 MiB +n0 +1 of 1$/ms)
 
   using page = project.start("status", "--page")
@@ -108,7 +114,7 @@ it("reports the status of a signed group from before its creation until it is do
   expect(await project.run("status")).toEqual({
     code: 0,
     stdout: containing("degraded\n  r2 does not respond"),
-    stderr: "",
+    stderr: withoutClasses,
   })
   await r1.drain()
   expect(await project.run("status")).toMatchObject({
