@@ -16,7 +16,7 @@ describe("three servers with keys and TLS", () => {
   it.each(["127.0.0.1", "localhost"])(
     "host a group at %s whose replicas have every permission they need",
     async (at) => {
-      await using closed = await startClosed({ count: 3, host: at })
+      await using closed = await startClosed({ count: 3, host: at, partitions: 2 })
       const log = { copies: 3, maxBytes: 2 ** 26, maxEntryBytes: 2 ** 20 } as const
       await createGroup({ ...closed.as("operator"), replicas: REPLICAS, log, partitions: 2, signed: true })
       await using hosts = new AsyncDisposableStack()
