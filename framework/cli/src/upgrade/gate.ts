@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { inspect } from "node:util"
-import { type ActorClass, defineActor, WrongBuild } from "@lockstep/actor"
+import { WrongBuild } from "@lockstep/actor"
 import { GroupName, type Outcome, Partition } from "@lockstep/core"
 import { describeGroup } from "@lockstep/nats"
 import type { OutcomeDifference, BuildVerifierStatus } from "@lockstep/replication"
@@ -31,24 +31,6 @@ interface BuildComparisonOptions extends GateOptions {
 }
 
 const POLL_INTERVAL_MS = 50
-
-/**
- * Throws a `Failure` if an `--accept` value names an unknown class. The method is not checked, because the
- * new build may have removed it.
- */
-export function checkAcceptFlagValues(
-  accept: GateOptions["accept"],
-  actors: ReadonlyArray<ActorClass>,
-): void {
-  const types = actors.map((actorClass) => defineActor(actorClass).type)
-  const unknown = accept.find((method) => !types.some((type) => method.startsWith(`${type}.`)))
-  if (unknown !== undefined)
-    throw new Failure(
-      "usage",
-      `--accept ${unknown} does not name a method of a known actor type. Known types: ${types.join(", ")}.`,
-      `use the form ${types[0]}.method`,
-    )
-}
 
 /**
  * Tests the new build before an upgrade, in all groups at once: runs it in this process against the live log,

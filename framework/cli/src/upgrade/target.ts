@@ -1,6 +1,7 @@
 import { createRequire } from "node:module"
 import { existsSync } from "node:fs"
 import { dirname, join, resolve } from "node:path"
+import { type ActorClass, defineActor } from "@lockstep/actor"
 import { isBundle } from "@lockstep/replica-service/release"
 import { Deployment, type Deployments } from "../apply/deployment.ts"
 import { buildRelease, findRelease, ownRelease, type Release } from "../build/release.ts"
@@ -9,7 +10,6 @@ import type { Manifest } from "../manifest/manifest.ts"
 import { findProjectGaps, loadProject, type Project } from "../manifest/project.ts"
 import { throwIfManifestErrors } from "../manifest/read.ts"
 import { requestReplicaReports } from "../status/survey.ts"
-import { checkAcceptFlagValues } from "./gate.ts"
 
 /** The code that an upgrade moves the replicas to, and the project's groups according to that code. */
 export interface UpgradeTarget {
@@ -70,6 +70,21 @@ async function open(
     replicaProgram: release?.replicaProgram ?? installedReplicaProgram(),
     groups: await Deployment.openAll(project, timeoutMs),
   }
+}
+
+/**
+ * Throws a `Failure` if an `--accept` value names an unknown class. The method is not checked, because the
+ * new build may have removed it.
+ */
+function checkAcceptFlagValues(accept: ReadonlyArray<string>, actors: ReadonlyArray<ActorClass>): void {
+  const types = actors.map((actorClass) => defineActor(actorClass).type)
+  const unknown = accept.find((method) => !types.some((type) => method.startsWith(`${type}.`)))
+  if (unknown !== undefined)
+    throw new Failure(
+      "usage",
+      `--accept ${unknown} does not name a method of a known actor type. Known types: ${types.join(", ")}.`,
+      `use the form ${types[0]}.method`,
+    )
 }
 
 async function runsReleases(groups: Deployments): Promise<boolean> {
