@@ -4,7 +4,7 @@ import { jetstreamManager } from "@nats-io/jetstream"
 import { connect, type ConnectionOptions } from "@nats-io/transport-node"
 import { startServer } from "lockstep/develop"
 
-/** What a plain NATS client needs for servers with users and TLS. */
+/** The options that a plain NATS client needs for servers with users and TLS. */
 export type Login = Pick<ConnectionOptions, "user" | "pass" | "tls">
 
 /** How the log is stored. */

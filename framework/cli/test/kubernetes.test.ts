@@ -64,7 +64,7 @@ describe("the Kubernetes objects", () => {
     expect(object("Deployment").spec.template.spec.containers[0].image).toBe(tagged + digest)
   })
 
-  it.each(["your image", "bank'; touch x; '", "https://registry.example/bank"])(
+  it.each(["your image", "bank'; touch x; '", "https://images.example/bank"])(
     "are refused for the image %s",
     async (image) => {
       await expect(renderWith({ kubernetes: { image, namespace: "shop" } })).rejects.toThrow(

@@ -9,7 +9,7 @@ export interface PodNetwork {
   readonly address: string
 }
 
-/** What the containers of a pod share. */
+/** The resources that the containers of a pod share. */
 export interface Place {
   readonly pod: Pod
   readonly network: PodNetwork

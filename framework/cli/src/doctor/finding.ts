@@ -16,7 +16,7 @@ export interface DoctorCheckResult {
   readonly check: string
   readonly result: "ok" | "failed" | "unknown"
   readonly findings: ReadonlyArray<DoctorFinding>
-  /** What the check could not examine. Absent if it examined everything. */
+  /** The parts that the check could not examine. Absent if it examined everything. */
   readonly unexamined?: ReadonlyArray<string>
 }
 

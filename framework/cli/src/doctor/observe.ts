@@ -18,7 +18,7 @@ import {
 } from "./servers.ts"
 import { checkTruncation } from "./truncation.ts"
 
-/** What `lockstep doctor` has seen of a running deployment. */
+/** The observations that `lockstep doctor` has made of a running deployment. */
 export interface DeploymentObservations {
   /** The servers that replied. */
   readonly servers: ReadonlyArray<ServerReport>

@@ -76,7 +76,7 @@ export function modeOf(path: string): number {
   return isSecretFile(path) || path.endsWith(".tar.gz") ? 0o600 : 0o644
 }
 
-/** Where a render goes, and which manifest it comes from. */
+/** The destination of a render, and the manifest that it comes from. */
 export interface RenderDestination {
   readonly out: string
   readonly target: string

@@ -10,7 +10,7 @@ import {
 import { mostCommonOf } from "../backup/selection.ts"
 import { Failure } from "../failure.ts"
 
-/** What the replicas' disks still hold of one partition. */
+/** The state of one partition that remains on the replicas' disks. */
 export interface Remains {
   readonly held: ReadonlyArray<HeldCheckpoint>
   /** Tells the operator what is kept and what is lost. */

@@ -135,7 +135,7 @@ export interface GroupBackend {
 
 type SendRequest = (...request: CallRequest) => Promise<unknown>
 
-/** What is behind a {@link Client}: a NATS connection, or actors in memory. */
+/** The backend of a {@link Client}: a NATS connection, or actors in memory. */
 export interface ClientBackend {
   readonly group: GroupDescriptor
   /** Returns the class's group, if it is known without asking. */
