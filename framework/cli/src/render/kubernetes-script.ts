@@ -211,8 +211,9 @@ replace() {
     "") fail 2 "No replica or server is named $1. Nothing was changed." "use one of: $replica_names $server_names" ;;
     *) fail 2 "$1 names both a replica and a server. Nothing was changed." "delete its claim and then its pod with kubectl" ;;
   esac
+  # Kubernetes learns that a restarted pod is ready only at its next probe.
   for name in $names; do
-    [ "$name" = "$1" ] || k wait pod "$set-$(ordinal_of "$name")" --for condition=Ready --timeout 0 >/dev/null ||
+    [ "$name" = "$1" ] || k wait pod "$set-$(ordinal_of "$name")" --for condition=Ready --timeout 30s >/dev/null ||
       fail 3 "$name is not ready, so the volume of $1 may hold data that is needed. Nothing was changed." "sh $0 status"
   done
   [ "$names" != "$1" ] || fail 3 "$1 has no peer from which it could recover. Nothing was changed." "restore a backup"
