@@ -1,5 +1,6 @@
 import { callerNameOfClientId } from "@lockstep/core"
 import type { ActorMethod } from "./actor-class.ts"
+import { type ReceivedMessage, senderNameOf } from "./messaging.ts"
 
 /**
  * Whether a replica can trust the caller name in a client id.
@@ -27,4 +28,16 @@ export function accessDenialReason(
   const name = callerNameOfClientId(client)
   if (name === undefined) return "the method has an `allow` list, but the client has no `callerName`"
   return allow.has(name) ? undefined : `caller ${JSON.stringify(name)} is not in the method's \`allow\` list`
+}
+
+/**
+ * Returns the reason why a message may not call the method, or undefined if it may. An `allow` list names a
+ * sender as `<group>:<class>`, and either part may be `*`.
+ */
+export function messageDenialReason({ allow }: ActorMethod, message: ReceivedMessage): string | undefined {
+  if (allow === undefined) return undefined
+  const { group, type } = message.sender
+  const name = senderNameOf(message)
+  const isAllowed = [name, `${group}:*`, `*:${type}`, "*:*"].some((pattern) => allow.has(pattern))
+  return isAllowed ? undefined : `sender ${JSON.stringify(name)} is not in the method's \`allow\` list`
 }

@@ -16,9 +16,13 @@ export interface ActorDefinition {
   readonly actorClass: ActorClass
   readonly onError: "keep" | "rollback"
   readonly idempotencyKeys: "per-caller" | "shared"
+  readonly messaging: boolean
+  /** How long an actor lives after its last command. Undefined if it does not expire. */
+  readonly expiresAfterMs: number | undefined
   /**
    * Whether replicas may execute this class under the older execution rules (`LEGACY_SEMANTICS_VERSION`).
-   * False if the class uses an option that those rules do not know: `onError`, `idempotencyKeys` or `allow`.
+   * False if the class uses an option that those rules do not know: `onError`, `idempotencyKeys`,
+   * `messaging` or `allow`.
    */
   readonly mayBeLegacy: boolean
   /**

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from "node:util"
 import {
   ByteWriter,
   digest,
@@ -12,7 +13,7 @@ import {
   Unsupported,
   writeRefusedOutcome,
 } from "@lockstep/core"
-import { accessDenialReason, callerNameOf, type CallerIdentityMode } from "./access.ts"
+import { accessDenialReason, callerNameOf, type CallerIdentityMode, messageDenialReason } from "./access.ts"
 import { argumentCountProblem, readArguments } from "./argument-bytes.ts"
 import type { ActorKeyAndArguments, ExecutedCall } from "./call.ts"
 import { ChangeTracker, type ActorsAwaitingCheckpoint } from "./change-tracker.ts"
@@ -21,6 +22,8 @@ import type { ActorDefinition } from "./actor-class.ts"
 import { determinismGuard } from "./guard.ts"
 import { IdempotencyCache, argumentsOf, type IdempotentCall, idempotencyKeyOwnerOf } from "./idempotency.ts"
 import { ActorMethodInvoker, type InvokedMethod, type UncaughtError } from "./invoker.ts"
+import type { CommandEffect, ReceivedMessage } from "./messaging.ts"
+import { findMethod } from "./method-lookup.ts"
 import { WrongBuild } from "./migration.ts"
 import { ModuleVariableTracker } from "./module-state.ts"
 import { ResidentActor } from "./resident-actor.ts"
@@ -85,6 +88,8 @@ export class ActorTable {
   readonly #callers: CallerIdentityMode | undefined
   #passivation: { readonly rowSource: ActorRowSource; readonly residents: EvictionQueue } | undefined
   #size = 0
+  /** The effects of the last command, if its changes were kept. */
+  #keptEffects: ReadonlyArray<CommandEffect> | undefined
 
   constructor(options: {
     readonly definitions: ReadonlyMap<string, ActorDefinition>
@@ -111,11 +116,12 @@ export class ActorTable {
     type: string,
     member: string,
     semantics = SEMANTICS_VERSION,
+    message?: ReceivedMessage,
   ): ResolvedMethod | "UnknownActor" | "UnknownMethod" {
     const definition = this.#definitions.get(type)
     const residents = this.#residents.get(type)
     if (definition === undefined || residents === undefined) return "UnknownActor"
-    const found = definition.members.get(member)
+    const found = findMethod(definition, member, message)
     if (found === undefined) return "UnknownMethod"
     const isLegacy = semantics < SEMANTICS_VERSION && definition.mayBeLegacy
     return { definition, member: found, isLegacy, residents, touched: this.#changes?.of(type) }
@@ -172,18 +178,21 @@ export class ActorTable {
 
   /**
    * Executes one command and writes its outcome. Errors in the command become outcomes and are never thrown.
-   * Throws Malformed if the actor's checkpoint row is damaged.
+   * Returns the command's effects. Returns undefined if its changes were not kept, and for a query. Throws
+   * Malformed if the actor's checkpoint row is damaged.
    */
   execute(
     writer: ByteWriter,
     target: ResolvedMethod,
     command: ActorKeyAndArguments,
     position: CommandPosition,
-  ): void {
+  ): ReadonlyArray<CommandEffect> | undefined {
     const start = writer.length
+    this.#keptEffects = undefined
     this.#execute(writer, target, command, position)
-    if (!isSuccessOutcomeAtOffset(writer, start))
+    if (!isSuccessOutcomeAtOffset(writer, start) && position.message === undefined)
       downgradeOutcomeForOldClient(writer, start, target.isLegacy ? undefined : position.caller)
+    return this.#keptEffects
   }
 
   #execute(
@@ -193,7 +202,11 @@ export class ActorTable {
     position: CommandPosition,
   ): void {
     const { member, isLegacy } = target
-    const denied = accessDenialReason(member, position.caller, this.#callers)
+    const { caller, message } = position
+    const denied =
+      message === undefined
+        ? accessDenialReason(member, caller, this.#callers)
+        : messageDenialReason(member, message)
     if (denied !== undefined) return writeRefusedOutcome(writer, "Forbidden", denied)
     const sent = readArguments(member, command.readArgs())
     if (typeof sent === "string") return writeRefusedOutcome(writer, "InvalidArgument", sent)
@@ -217,6 +230,7 @@ export class ActorTable {
     else if (target.definition.onError === "rollback")
       isKept = this.#executeAtomically(writer, target, resident, command, args, position)
     else this.#invoker.run(writer, target, resident, args, position)
+    if (isKept && member.kind === "command") this.#keptEffects = this.#invoker.effects
     if (!isKept && !isLegacy) markOutcomeRolledBack(writer, start)
     if (keyed !== undefined) {
       const outcome = writer.view().subarray(start)
@@ -262,7 +276,7 @@ export class ActorTable {
       }
     }
     for (const row of this.#passivation?.rowSource.rows() ?? [])
-      if (this.#residents.get(row.type)?.has(row.key) !== true) lines.push(digestLineOf(row))
+      if (this.#residents.get(row.type)?.has(row.key) === false) lines.push(digestLineOf(row))
     return digest(lines.toSorted().join("\n"))
   }
 
@@ -432,6 +446,7 @@ export class ActorTable {
       return false
     }
     const first = Buffer.from(writer.view().subarray(start))
+    const { effects } = this.#invoker
     const visited = new Set<object>()
     const after = encodedStateOf(actor, visited)
     const refuse = (reason: RefusalReason, detail: string): false => {
@@ -452,6 +467,7 @@ export class ActorTable {
       writer.truncate(start)
       this.#invoker.rerun(writer, target, twin, command, position)
       if (!first.equals(writer.view().subarray(start))) return "gave different results"
+      if (!isDeepStrictEqual(effects, this.#invoker.effects)) return "sent different messages or events"
       return hasState(twin.actor, after, visited) ? undefined : "left different states"
     }
     let difference = rerun()

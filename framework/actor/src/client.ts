@@ -2,7 +2,8 @@ import { InvalidArgument, ACTOR_KEY_LENGTH_MAX, type ByteSlice } from "@lockstep
 import { encodeArguments } from "./arguments.ts"
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 import { checkIdempotencyKey, withIdempotencyKey } from "./idempotency.ts"
-import type { Overloads, ParametersWithoutContext } from "./signature.ts"
+import type { ParametersWithoutContext } from "./actor-context.ts"
+import type { Overloads } from "./signature.ts"
 
 /**
  * The client-side proxy of one actor: a frozen plain object with the actor's methods. Each method omits the
@@ -74,11 +75,7 @@ export function createClientMethods<Result>(
   invoke: SendCall<Result>,
   idempotencyKey?: string,
 ): Readonly<Record<string, (...args: Array<unknown>) => Promise<Result>>> {
-  if (typeof key !== "string" || key.length === 0 || key.length > ACTOR_KEY_LENGTH_MAX || !key.isWellFormed())
-    throw new InvalidArgument(
-      definition.type,
-      `the actor key must be a well-formed string of 1 to ${ACTOR_KEY_LENGTH_MAX} characters, got ${describe(key)}`,
-    )
+  checkActorKey(definition.type, key)
   if (idempotencyKey !== undefined) checkIdempotencyKey(definition.type, idempotencyKey)
   const methods: Record<string, (...args: Array<unknown>) => Promise<Result>> = {}
   for (const member of definition.members.values()) {
@@ -104,12 +101,21 @@ export function createClientMethods<Result>(
   return Object.freeze(methods)
 }
 
+/** Throws {@link InvalidArgument} unless `key` is a valid key for an actor. */
+export function checkActorKey(type: string, key: unknown): void {
+  if (typeof key !== "string" || key.length === 0 || key.length > ACTOR_KEY_LENGTH_MAX || !key.isWellFormed())
+    throw new InvalidArgument(
+      type,
+      `the actor key must be a well-formed string of 1 to ${ACTOR_KEY_LENGTH_MAX} characters, got ${describe(key)}`,
+    )
+}
+
 /**
  * Names of the methods that JavaScript calls implicitly, such as `then` and `toJSON`. An actor's client proxy
  * normally replaces each undecorated method with a stub that always rejects. Methods with these names get no
  * stub, because the stub would break `await` and `JSON.stringify` on the proxy.
  */
-const IMPLICITLY_CALLED: ReadonlySet<string> = new Set([
+export const IMPLICITLY_CALLED: ReadonlySet<string> = new Set([
   "then",
   "toJSON",
   ...Object.getOwnPropertyNames(Object.prototype),

@@ -1,47 +1,11 @@
 import { createHash } from "node:crypto"
 import { callerNameOf, type CallerIdentityMode } from "./access.ts"
+import type { ActorContext } from "./actor-context.ts"
+import { type CommandScope, EffectContext } from "./effect-context.ts"
+import { type MessageRoutes, type ReceivedMessage, senderIdOf, senderNameOf } from "./messaging.ts"
 
 // Replicas vote on this file's error messages if a command catches and returns them. Change these texts only
 // with `SEMANTICS_VERSION`.
-
-/**
- * Gives a command the time, randomness and its caller's identity. In a state machine all values derive from
- * the log, so they are the same on every replica. A method receives the context by declaring it as its last
- * parameter, named `context` or `ctx`. Callers do not pass it.
- */
-export interface ActorContext {
-  /**
-   * The time in milliseconds since the Unix epoch. In a state machine: the time at which the log ordered the
-   * command, which never decreases. In other modes: the clock of the executing replica, which may go back
-   * after a failover.
-   */
-  readonly now: number
-  /**
-   * The log position of the command's entry. Always 0 in modes that execute a command on a single replica.
-   */
-  readonly seq: number
-  /** The key of this actor. */
-  readonly key: string
-  /** The id of the client that issued the command. */
-  readonly caller: string
-  /**
-   * The caller's authenticated name, as listed in the deployment manifest. Undefined unless the group
-   * requires clients to sign their requests.
-   */
-  readonly callerName?: string | undefined
-  /**
-   * A unique id for this command that stays the same across retries. External systems can use it to
-   * deduplicate.
-   */
-  readonly id: string
-  /**
-   * Returns a random number in [0, 1). Every replica computes the same number, so do not use it for secrets
-   * or tokens.
-   */
-  random(): number
-  /** Returns a version 4 UUID. Every replica computes the same UUID, so do not use it as a secret. */
-  uuid(): string
-}
 
 /** Locates a command in the log (entry and index in the batch) and in its client's session. */
 export interface CommandPosition {
@@ -54,13 +18,20 @@ export interface CommandPosition {
   readonly session: number
   /** The command's sequence number within its session. */
   readonly number: number
+  /** Undefined if the group has no outbox. */
+  readonly routes?: MessageRoutes | undefined
+  /** Set if the command handles a message. It then has no client and no session. */
+  readonly message?: ReceivedMessage | undefined
 }
+
+type RunningMethod = Pick<CommandScope, "definition" | "member">
 
 /**
  * The `ActorContext` that commands receive in state machine mode. One instance is reused for all commands, to
  * avoid an allocation per command. Its members throw if they are used after the command has ended.
  */
-export class CommandContext implements ActorContext {
+export class CommandContext extends EffectContext implements ActorContext {
+  #method: RunningMethod | undefined
   #position: CommandPosition | undefined
   #actor: { readonly key: string } | undefined
   #isLive = false
@@ -68,13 +39,15 @@ export class CommandContext implements ActorContext {
   readonly #callers: CallerIdentityMode | undefined
 
   constructor(callers?: CallerIdentityMode) {
+    super()
     this.#callers = callers
   }
 
-  begin(position: CommandPosition, actor: { readonly key: string }): void {
+  begin(position: CommandPosition, actor: { readonly key: string }, method: RunningMethod): void {
     // A batch's commands share one position object. Skip the store, whose GC write barrier costs a call into
     // V8.
     if (this.#position !== position) this.#position = position
+    if (this.#method !== method) this.#method = method
     this.#actor = actor
     this.#isLive = true
     this.#stream = undefined
@@ -102,16 +75,18 @@ export class CommandContext implements ActorContext {
   }
 
   get caller(): string {
-    return this.#live().caller
+    const { caller, message } = this.#live()
+    return message === undefined ? caller : senderIdOf(message)
   }
 
   get callerName(): string | undefined {
-    return callerNameOf(this.caller, this.#callers)
+    const { caller, message } = this.#live()
+    return message === undefined ? callerNameOf(caller, this.#callers) : senderNameOf(message)
   }
 
   get id(): string {
-    const { caller, session, number } = this.#live()
-    return `${caller}/${session}/${number}`
+    const { caller, session, number, message } = this.#live()
+    return message?.id ?? `${caller}/${session}/${number}`
   }
 
   get key(): string {
@@ -132,9 +107,15 @@ export class CommandContext implements ActorContext {
     return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-4${hex.slice(13, 16)}-${variant}${hex.slice(17, 20)}-${hex.slice(20)}`
   }
 
+  protected scope(): CommandScope {
+    const { routes, message } = this.#live()
+    const { definition, member } = this.#method as RunningMethod // set while the command is live
+    return { definition, member, routes, message }
+  }
+
   #random(): RandomStream {
-    const { log, seq, index } = this.#live()
-    return (this.#stream ??= new RandomStream(`${log}/${seq}/${index}`))
+    const { log, seq, index, message } = this.#live()
+    return (this.#stream ??= new RandomStream(message?.id ?? `${log}/${seq}/${index}`))
   }
 
   #live(): CommandPosition {

@@ -1,8 +1,10 @@
 import "reflect-metadata"
 import type { Mode } from "@lockstep/core"
 import type { StandardSchemaV1 } from "@standard-schema/spec"
+import type { Duration } from "./duration.ts"
 import type { Migrations } from "./migration.ts"
-import type { MergedOverloadParameters, ParametersWithoutContext } from "./signature.ts"
+import type { ParametersWithoutContext } from "./actor-context.ts"
+import type { MergedOverloadParameters } from "./signature.ts"
 
 /** Options for {@link Replicated}. */
 export interface ReplicatedOptions<ClassMode extends Mode = Mode> {
@@ -41,6 +43,17 @@ export interface ReplicatedOptions<ClassMode extends Mode = Mode> {
    * `"shared"`: any caller that repeats the call gets the first result. Default: `"per-caller"`.
    */
   readonly idempotencyKeys?: "per-caller" | "shared"
+  /**
+   * Lets the class send and receive messages, set timers and emit events. Needs `stateMachine`, or a
+   * `primaryBackup` that never acknowledges a write that a failover could lose. Once a group has run a class
+   * with messaging, every later build of that group needs such a class. Default: false.
+   */
+  readonly messaging?: boolean
+  /**
+   * Deletes an actor that has had no command or message for this long. Queries do not count. Needs
+   * `messaging: true`. Default: actors never expire.
+   */
+  readonly expiresAfter?: Duration
 }
 
 /** Options for {@link Command} and {@link Query}. */
@@ -58,7 +71,8 @@ export interface MethodOptions<
   /**
    * Names of the callers that may call the method. Caller names are authenticated in a signed group, that is,
    * a group whose clients must sign their requests. A caller that is not listed gets a `Forbidden` error.
-   * Default: every caller may call the method.
+   * The sender of a message is named `<group>:<class>`, and either part may be `*`. Default: every caller and
+   * every linked group may call the method.
    */
   readonly allow?: ReadonlyArray<string> | undefined
 }

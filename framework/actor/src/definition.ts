@@ -10,8 +10,10 @@ import {
 } from "./decorators.ts"
 import { classifyContextParameter } from "./context-parameter.ts"
 import { crdtAdapterOf } from "./crdt-adapter.ts"
+import { DURATION_HINT, millisecondsOf } from "./duration.ts"
 import { determinismGuard } from "./guard.ts"
 import { readMigrations } from "./migration.ts"
+import { OUTBOX_CLASS } from "./messaging.ts"
 import { findPrivateField } from "./private-field.ts"
 import { findUnserializableClassName } from "./rehydrate.ts"
 import { encodedStateOf } from "./row.ts"
@@ -71,7 +73,9 @@ export function defineActor(actorClass: ActorClass): ActorDefinition {
     }),
     onError: options.onError ?? "keep",
     idempotencyKeys: options.idempotencyKeys ?? "per-caller",
+    ...readMessaging(actorClass, options),
     mayBeLegacy:
+      options.messaging !== true &&
       (options.onError ?? options.idempotencyKeys) === undefined &&
       [...members.values()].every(({ allow }) => allow === undefined),
     members,
@@ -163,6 +167,34 @@ function readOptions(actorClass: ActorClass): ReplicatedOptions {
       "Store the state in a public field or a field with TypeScript's `private` modifier, not in a #private field or a WeakMap. #private methods are allowed",
     )
   return { ...options, mode }
+}
+
+function readMessaging(
+  actorClass: ActorClass,
+  { name, mode, messaging = false, expiresAfter }: ReplicatedOptions,
+): Pick<ActorDefinition, "messaging" | "expiresAfterMs"> {
+  const fail = (problem: string, remedy: string): never => {
+    throw new DefinitionError({ actorClass: actorClass.name, problem, remedy })
+  }
+  if (name === OUTBOX_CLASS.type)
+    fail(`the name "${name}" belongs to a built-in class`, "Choose another name")
+  if (typeof messaging !== "boolean")
+    fail(`${JSON.stringify(messaging)} is not a valid value for messaging`, "Use true or false")
+  const support = mode.messaging ?? { refusal: "its commands have no single order" }
+  if ((messaging || expiresAfter !== undefined) && "refusal" in support)
+    fail(
+      `this ${mode.kind} mode cannot provide messages, timers, events or expiry, because ${support.refusal}`,
+      'Use stateMachine, or a synchronous or semi-synchronous primaryBackup without below: "degrade". context.delete() and client.keys() need no messaging',
+    )
+  if (expiresAfter === undefined) return { messaging, expiresAfterMs: undefined }
+  if (!messaging) fail("expiresAfter needs timers", "Add `messaging: true` to @Replicated")
+  const expiresAfterMs = millisecondsOf(expiresAfter) ?? 0
+  if (expiresAfterMs <= 0)
+    fail(
+      `expiresAfter must be a positive duration, got ${JSON.stringify(expiresAfter)}`,
+      `Use ${DURATION_HINT}`,
+    )
+  return { messaging, expiresAfterMs }
 }
 
 /** Distinguishes a replication mode from an unrelated static `mode` property. */

@@ -3,6 +3,7 @@ import type { CallerIdentityMode } from "./access.ts"
 import type { ActorDefinition } from "./actor-class.ts"
 import type { CrdtAdapter } from "./crdt-adapter.ts"
 import type { UncaughtError } from "./invoker.ts"
+import type { CommandEffect, MessageRoutes, ReceivedMessage } from "./messaging.ts"
 import type { CommandObserver } from "./observer.ts"
 import type { Stopwatch } from "./stopwatch.ts"
 
@@ -29,6 +30,8 @@ export interface ExecutionRequest {
    * commands' CRDT operations. Each replica has its own id, and gets a new one if its disk is replaced.
    */
   readonly writer?: string | undefined
+  /** Undefined if the group has no outbox. */
+  readonly routes?: MessageRoutes | undefined
 }
 
 export interface ActorToExecute {
@@ -53,6 +56,8 @@ export interface CommandToExecute {
   readonly args: Buffer
   /** The trace context, if the caller traces this command. See `TracedCommand`. */
   readonly trace: string | undefined
+  /** Set if the command handles a message. */
+  readonly message?: ReceivedMessage | undefined
 }
 
 /** The outcomes and state changes that an `ExecutionRequest` produced. */
@@ -65,6 +70,11 @@ export interface ExecutionResult {
    * state or, in CRDT modes, its encoded CRDT operations. It is undefined if the actor did not change.
    */
   readonly rows: ReadonlyArray<Uint8Array | undefined>
+  /**
+   * The effects of each command, by its index. An element is undefined if the command's changes were not kept,
+   * and for a query. Present only if the request has `routes`.
+   */
+  readonly effects?: ReadonlyArray<ReadonlyArray<CommandEffect> | undefined> | undefined
 }
 
 export interface ExecutorOptions {

@@ -1,11 +1,13 @@
 import { digest, encode } from "@lockstep/core"
 import { callerNameOf } from "./access.ts"
-import type { ActorContext } from "./context.ts"
+import type { ActorContext } from "./actor-context.ts"
+import { type CommandScope, EffectContext } from "./effect-context.ts"
 import type { ActorToExecute, ExecutionRequest, ExecutorOptions } from "./execution.ts"
 import type { IdempotentCall } from "./idempotency.ts"
+import { senderIdOf, senderNameOf } from "./messaging.ts"
 
 /** Locates a command within an `ExecutionRequest`. */
-interface CommandLocation {
+interface CommandLocation extends Omit<CommandScope, "routes"> {
   readonly execution: ExecutionRequest
   readonly target: ActorToExecute
   readonly index: number
@@ -16,12 +18,13 @@ interface CommandLocation {
  * The `ActorContext` in modes where a single replica executes a command. Uses that replica's clock and
  * randomness.
  */
-export class SingleReplicaActorContext implements ActorContext {
+export class SingleReplicaActorContext extends EffectContext implements ActorContext {
   readonly #options: ExecutorOptions
   readonly #location: CommandLocation
   #hasEnded = false
 
   constructor(options: ExecutorOptions, of: CommandLocation) {
+    super()
     this.#options = options
     this.#location = of
   }
@@ -50,16 +53,19 @@ export class SingleReplicaActorContext implements ActorContext {
 
   get caller(): string {
     this.#live()
-    return this.#location.execution.client
+    const { execution, message } = this.#location
+    return message === undefined ? execution.client : senderIdOf(message)
   }
 
   get callerName(): string | undefined {
-    return callerNameOf(this.caller, this.#options.callers)
+    const { message } = this.scope()
+    return message === undefined ? callerNameOf(this.caller, this.#options.callers) : senderNameOf(message)
   }
 
   get id(): string {
     this.#live()
-    const { execution, target, index, keyed } = this.#location
+    const { execution, target, index, keyed, message } = this.#location
+    if (message !== undefined) return message.id
     // Derive the id from the key: a retry may come from another client, after the primary did external I/O
     // and crashed.
     if (keyed !== undefined) return digest(encode([target.type, target.key, keyed.key]))
@@ -72,6 +78,12 @@ export class SingleReplicaActorContext implements ActorContext {
 
   uuid(): string {
     return this.#live().uuid()
+  }
+
+  protected scope(): CommandScope {
+    this.#live()
+    const { definition, member, message, execution } = this.#location
+    return { definition, member, message, routes: execution.routes }
   }
 
   #live(): ExecutorOptions {

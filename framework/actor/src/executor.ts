@@ -7,7 +7,7 @@ import {
   throttledRefusalFor,
   Unsupported,
 } from "@lockstep/core"
-import { accessDenialReason, callerNameOf } from "./access.ts"
+import { accessDenialReason, callerNameOf, messageDenialReason } from "./access.ts"
 import { decodeActorAddingMissingFields } from "./added-fields.ts"
 import { readArguments, needsContextArgument } from "./argument-bytes.ts"
 import type {
@@ -21,6 +21,8 @@ import type { CrdtAdapter } from "./crdt-adapter.ts"
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 import { determinismGuard } from "./guard.ts"
 import { IdempotencyCache, argumentsOf, type IdempotentCall, idempotencyKeyOwnerOf } from "./idempotency.ts"
+import type { CommandEffect } from "./messaging.ts"
+import { findMethod } from "./method-lookup.ts"
 import { WrongBuild } from "./migration.ts"
 import { type CommandTraceHandle, isSampled } from "./observer.ts"
 import { SingleReplicaActorContext } from "./executor-context.ts"
@@ -79,7 +81,10 @@ export class Executor {
     this.#spare = undefined
     outcomes.client = execution.client
     const savepoints = new Savepoints(this.#options.state, execution.writer)
-    this.#runRemaining({ execution, loadedActors, outcomes, savepoints, next: 0 }, done)
+    this.#runRemaining(
+      { execution, loadedActors, outcomes, savepoints, effects: execution.routes && [], next: 0 },
+      done,
+    )
   }
 
   #runRemaining(job: Job, done: (executed: ExecutionResult) => void): void {
@@ -139,15 +144,19 @@ export class Executor {
     const refuse = (reason: RefusalReason, detail: string): undefined => {
       outcomes.refused(reason, detail)
     }
-    const exceeded = this.#options.throttle?.(execution.client)
+    const { message } = command
+    const exceeded = message === undefined ? this.#options.throttle?.(execution.client) : undefined
     if (exceeded !== undefined) return refuse(...throttledRefusalFor(execution.client, exceeded))
-    const member = definition?.members.get(command.member)
+    const member = definition && findMethod(definition, command.member, message)
     if (definition === undefined || actor === undefined || member === undefined)
       return refuse(
         definition === undefined ? "UnknownActor" : "UnknownMethod",
         `this group hosts no ${execution.actors[command.actor]?.type}/${command.member}`,
       )
-    const denied = accessDenialReason(member, execution.client, callers)
+    const denied =
+      message === undefined
+        ? accessDenialReason(member, execution.client, callers)
+        : messageDenialReason(member, message)
     if (denied !== undefined) return refuse("Forbidden", denied)
     if (actor instanceof FrozenActor) return refuse("StateUnsupported", actor.reason)
     const sent = readArguments(member, new ByteReader(command.args))
@@ -168,7 +177,7 @@ export class Executor {
         ? job.savepoints.take(definition, actor, loaded.hasRun === true ? undefined : loaded.row)
         : undefined
     if (restore instanceof Unsupported) return refuse("StateUnsupported", restore.message)
-    return { actor, member, args, keyed, restore }
+    return { definition, actor, member, args, keyed, restore }
   }
 
   /** Runs one command and writes its outcome. Returns a promise if the command is asynchronous. */
@@ -180,8 +189,10 @@ export class Executor {
     if (command === undefined || loaded === undefined || target === undefined) return undefined
     const admitted = this.#admit(job, index, loaded)
     if (admitted === undefined) return undefined
-    const { actor, member, args, keyed, restore } = admitted
-    const context = new SingleReplicaActorContext(this.#options, { execution, target, index, keyed })
+    const { definition, actor, member, args, keyed, restore } = admitted
+    const { message } = command
+    const location = { execution, target, index, keyed, definition, member, message }
+    const context = new SingleReplicaActorContext(this.#options, location)
     if (needsContextArgument(member, args)) args.push(context)
     const observation = this.#observe(command, target, execution.kind)
     const lap = this.#options.stopwatch?.start()
@@ -196,6 +207,8 @@ export class Executor {
       outcomes,
       observation,
       lap,
+      job,
+      index,
     }
     const run = (): Promise<void> | undefined => {
       let value: unknown
@@ -224,7 +237,8 @@ export class Executor {
   #succeed(running: RunningCommand, value: unknown): void {
     running.context.end()
     try {
-      running.outcomes.returned(value)
+      // Nobody reads the result of a message, so a result that is not data must not fail it.
+      running.outcomes.returned(running.job.execution.commands[running.index]?.message ? undefined : value)
     } catch (error) {
       return this.#fail(running, error) // a getter in the result threw
     }
@@ -244,11 +258,14 @@ export class Executor {
    * failed and the class asks for rollback. Caches the outcome if the call has an idempotency key. Finally
    * ends the command's timing and tracing.
    */
-  #settle({ type, member, loaded, keyed, restore, outcomes, observation, lap }: RunningCommand): void {
+  #settle(running: RunningCommand): void {
+    const { type, member, loaded, keyed, restore, outcomes, observation, lap, job } = running
+    const effects = running.context.takeEffects()
     if (restore === undefined || isSuccessOutcome(outcomes.last)) {
       if (loaded.actor !== undefined) this.#options.state?.endCall?.(loaded.actor, member.kind)
       loaded.hasRun = true
       if (member.kind === "command") loaded.isWritten = true
+      if (member.kind === "command" && job.effects !== undefined) job.effects[running.index] = effects
     } else {
       loaded.actor = restore()
       outcomes.markUndone()
@@ -264,21 +281,22 @@ export class Executor {
   }
 
   #observe(
-    { trace, member }: CommandToExecute,
+    { trace, member, message }: CommandToExecute,
     { type, key }: ActorToExecute,
     kind: ExecutionRequest["kind"],
   ): CommandTraceHandle | undefined {
     const { observer } = this.#options
     if (observer === undefined || trace === undefined || !isSampled(trace)) return undefined
-    return observer.begin({ trace, type, member, key, seq: 0, orderedMs: undefined, kind })
+    return observer.begin({ trace, type, member, key, seq: 0, orderedMs: undefined, kind, message })
   }
 
-  #finish({ execution, loadedActors, outcomes, next }: Job): ExecutionResult {
-    const rows = loadedActors.map((loaded, i) => this.#finishActor(execution, loaded, i, outcomes))
+  #finish(job: Job): ExecutionResult {
+    const { execution, loadedActors, outcomes, effects, next } = job
+    const rows = loadedActors.map((loaded, i) => this.#finishActor(job, loaded, i))
     for (let left = execution.commands.length - next; left > 0; left--) outcomes.refused("Postponed", "")
     const bytes = outcomes.take()
     if (bytes.length <= SPARE_BYTES_MAX) this.#spare = outcomes
-    return { token: execution.token, outcomes: bytes, rows }
+    return { token: execution.token, outcomes: bytes, rows, ...(effects && { effects }) }
   }
 
   /**
@@ -289,10 +307,9 @@ export class Executor {
    * results.
    */
   #finishActor(
-    execution: ExecutionRequest,
+    { execution, outcomes, effects }: Job,
     { definition, actor, answers, row, cached, wasAsync, hasRun, isWritten }: LoadedActor,
     index: number,
-    outcomes: OutcomeBuffer,
   ): Uint8Array | undefined {
     const target = execution.actors[index]
     if (
@@ -306,8 +323,11 @@ export class Executor {
     const next =
       state === undefined ? encodeActorRow(definition.version, { actor, answers }) : state.changesOf(actor)
     const refuse = (reason: "StateUnsupported" | "QueryChangedState", detail: string): undefined => {
-      for (const [i, command] of execution.commands.entries())
-        if (command.actor === index) outcomes.undo(i, reason, detail)
+      for (const [i, command] of execution.commands.entries()) {
+        if (command.actor !== index) continue
+        outcomes.undo(i, reason, detail)
+        if (effects !== undefined) effects[i] = undefined
+      }
       return undefined
     }
     if (next instanceof Unsupported)
@@ -356,11 +376,13 @@ interface Job {
   readonly loadedActors: ReadonlyArray<LoadedActor>
   readonly outcomes: OutcomeBuffer
   readonly savepoints: Savepoints
+  readonly effects: Array<ReadonlyArray<CommandEffect> | undefined> | undefined
   next: number
 }
 
 /** A command that passed validation. */
 interface AdmittedCommand extends Pick<RunningCommand, "member" | "keyed" | "restore"> {
+  readonly definition: ActorDefinition
   readonly actor: object
   readonly args: Array<unknown>
 }
@@ -378,6 +400,8 @@ interface RunningCommand {
   readonly outcomes: OutcomeBuffer
   readonly observation: CommandTraceHandle | undefined
   readonly lap: FinishTiming | undefined
+  readonly job: Job
+  readonly index: number
 }
 
 interface LoadedActor {

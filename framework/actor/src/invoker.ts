@@ -4,8 +4,10 @@ import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 import { readArguments, needsContextArgument } from "./argument-bytes.ts"
 import type { ActorKeyAndArguments } from "./call.ts"
 import { CommandContext, type CommandPosition } from "./context.ts"
+import { NO_EFFECTS } from "./effect-context.ts"
 import { determinismGuard } from "./guard.ts"
 import { argumentsOf } from "./idempotency.ts"
+import type { CommandEffect } from "./messaging.ts"
 import {
   RESULT_BYTES_MAX,
   writeOutcomeForReturnValue,
@@ -37,6 +39,8 @@ export interface UncaughtError {
 
 /** Calls methods under the determinism guard, and writes their outcomes. */
 export class ActorMethodInvoker {
+  /** The effects of the last run. */
+  effects: ReadonlyArray<CommandEffect> = NO_EFFECTS
   readonly #context: CommandContext
   #running: InvokedMethod | undefined
   /**
@@ -128,7 +132,7 @@ export class ActorMethodInvoker {
     const start = writer.length
     let outcome: unknown
     let thrown: { readonly error: unknown } | undefined
-    this.#context.begin(position, resident)
+    this.#context.begin(position, resident, method)
     if (this.#running !== method) this.#running = method
     if (needsContextArgument(member, args) || (method.isLegacy && member.args !== undefined))
       args.push(this.#context)
@@ -140,6 +144,7 @@ export class ActorMethodInvoker {
     }
     const violation = determinismGuard.leave()
     this.#context.end()
+    this.effects = this.#context.takeEffects()
     if (violation !== undefined) return writeRefusedOutcome(writer, "Nondeterminism", violation.message)
     if (thrown !== undefined) return this.writeError(writer, method, position, thrown.error)
     try {
@@ -152,7 +157,8 @@ export class ActorMethodInvoker {
           `${member.name} returned a promise: a ${member.kind} is synchronous`,
         )
       }
-      writeOutcomeForReturnValue(writer, outcome)
+      // Nobody reads the result of a message, so a result that is not data must not fail it.
+      writeOutcomeForReturnValue(writer, position.message === undefined ? outcome : undefined)
     } catch (cause) {
       writer.truncate(start)
       this.writeError(writer, method, position, cause) // a `then` getter is actor code too

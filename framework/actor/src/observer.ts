@@ -1,3 +1,5 @@
+import type { ReceivedMessage } from "./messaging.ts"
+
 /** Describes a traced command to a `CommandObserver`. */
 export interface TracedCommand {
   /** Trace context: the sender's W3C traceparent, optionally followed by lines that only the tracer reads. */
@@ -19,6 +21,8 @@ export interface TracedCommand {
    * actors, `"query"` if it is read-only.
    */
   readonly kind?: "command" | "query"
+  /** Set if the command handles a message or a timer. */
+  readonly message?: ReceivedMessage | undefined
 }
 
 /** Hooks for tracing commands while they run. An observer never affects outcomes. */

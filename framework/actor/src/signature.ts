@@ -1,4 +1,4 @@
-import type { ActorContext } from "./context.ts"
+import type { ParametersWithoutContext } from "./actor-context.ts"
 
 /**
  * A function's overloads as eight `[parameters, result]` pairs, in order. With fewer than eight, the first
@@ -25,28 +25,6 @@ export type Overloads<Method> = Method extends {
       [Args8, Result8],
     ]
   : never
-
-/** The parameters that a client passes: the method's parameters without a trailing context. */
-export type ParametersWithoutContext<Parameters extends ReadonlyArray<unknown>> =
-  Parameters extends readonly [...infer Front, infer Last]
-    ? IsContext<Last> extends true
-      ? Front
-      : Parameters
-    : Parameters extends readonly []
-      ? Parameters
-      : Parameters extends readonly [...infer Front, (infer Last)?]
-        ? IsContext<Exclude<Last, undefined>> extends true
-          ? Front
-          : Parameters
-        : Parameters
-
-type IsContext<Value> = 0 extends 1 & Value // `any` is an ordinary argument
-  ? false
-  : [ActorContext] extends [Value]
-    ? [Value] extends [ActorContext]
-      ? true
-      : false
-    : false
 
 /**
  * Merges the parameter lists of all of a method's overloads into one list. The type at each position is the

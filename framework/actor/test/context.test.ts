@@ -3,6 +3,9 @@ import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { mode, returned, Stage } from "./stage.ts"
 
+/** Only messaging reads the running method. */
+const METHOD = {} as Parameters<CommandContext["begin"]>[2]
+
 const here: CommandPosition = {
   log: "log 3",
   seq: 41,
@@ -33,7 +36,7 @@ describe("a command's context", () => {
       "an actor's context was used after its command had ended: read what you need during the command"
     for (const ask of asks(context)) expect(ask).toThrow(over)
     for (const ask of asks(new CommandContext())) expect(ask).toThrow(over)
-    context.begin(here, { key: "alice" })
+    context.begin(here, { key: "alice" }, METHOD)
     expect([context.random(), context.uuid()]).toEqual(stream)
   })
 })
@@ -42,7 +45,7 @@ describe("a command's random generator", () => {
   it("is the same at the same position, regardless of earlier commands, time and caller", () => {
     const used = at({ ...here, seq: 40 })
     draw(used, 7)
-    used.begin(here, { key: "bob" })
+    used.begin(here, { key: "bob" }, METHOD)
     expect(draw(used, 20)).toEqual(draw(at(here), 20))
     expect(draw(at({ ...here, nowMs: 1, caller: "client-2" }), 20)).toEqual(draw(at(here), 20))
   })
@@ -124,7 +127,7 @@ const FIRST_UUID = "239a7570-e398-4ce0-8c51-04c3d5113a40"
 
 function at(position: CommandPosition, key = "alice"): CommandContext {
   const context = new CommandContext()
-  context.begin(position, { key })
+  context.begin(position, { key }, METHOD)
   return context
 }
 

@@ -35,6 +35,7 @@ const REFUSALS = [
   "Postponed",
   "Forbidden",
   "Throttled",
+  "Backlogged",
 ] as const
 
 export type RefusalReason = (typeof REFUSALS)[number]

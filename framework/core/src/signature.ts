@@ -30,6 +30,11 @@ export class MessageSigner {
     return this.#sign(`ask.${to}`, payload)
   }
 
+  /** Signs a replica's packet to another partition. `subject` names both ends of the channel and the replica. */
+  signPacket(subject: string, payload: Uint8Array): Buffer {
+    return this.#sign(subject, payload)
+  }
+
   #sign(destination: string, payload: Uint8Array): Buffer {
     return Buffer.concat([
       this.#head,
@@ -69,6 +74,10 @@ export class MessageVerifier {
       asBuffer(bytes),
       (payload) => `client.${clientIdOfRequest(payload) ?? ""}`,
     )
+  }
+
+  verifyPacket(subject: string, replica: ReplicaId, bytes: Uint8Array): Uint8Array {
+    return this.#verify(subject, asBuffer(bytes), () => `replica.${replica}`)
   }
 
   #verify(destination: string, bytes: Buffer, sourceOf: (payload: Buffer) => string): Uint8Array {

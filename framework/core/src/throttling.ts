@@ -11,6 +11,21 @@ import { callerNameOfClientId } from "./signature.ts"
  */
 export const READS_THROTTLED_MARK = "r"
 
+/** A client that can read the refusal `Backlogged` puts this letter after {@link READS_THROTTLED_MARK}. */
+export const READS_BACKLOGGED_MARK = "q"
+
+/**
+ * Returns the refusal of a command whose class has too many undelivered messages. A client of an earlier
+ * release gets `InvalidArgument`, which also tells it that nothing was executed.
+ */
+export function backloggedRefusalFor(
+  client: string,
+  detail: string,
+): readonly [reason: RefusalReason, detail: string] {
+  const isMarked = client[client.lastIndexOf("--") + 3] === READS_BACKLOGGED_MARK || client.endsWith("memory")
+  return [isMarked ? "Backlogged" : "InvalidArgument", detail]
+}
+
 /**
  * Returns the refusal of a command that exceeds its caller's rate limit. A client of an earlier release gets
  * `InvalidArgument`, which also tells it that nothing was executed.

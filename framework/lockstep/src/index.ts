@@ -32,10 +32,13 @@ export {
   Command,
   DefinitionError,
   type Determinism,
+  type Duration,
   guardProcess,
+  type MessageSender,
   Nondeterminism,
   Query,
   Replicated,
+  type SendOptions,
   WrongBuild,
 } from "@lockstep/actor"
 export {

@@ -187,7 +187,11 @@ export class ReferenceExecutor {
       const actor = this.#actor(definition, key)
       const nowMs = Number(this.#timeNs / 1_000_000n)
       const { client: caller, session, number: first } = batch
-      this.#context.begin({ log: "log", seq, index, nowMs, caller, session, number: first + index }, { key })
+      this.#context.begin(
+        { log: "log", seq, index, nowMs, caller, session, number: first + index },
+        { key },
+        { definition, member },
+      )
       const sent = decode(command.args) as CallPayload // encoded by our own client
       const args = "args" in sent ? sent.args : sent
       const name = "key" in sent ? JSON.stringify([definition.type, key, sent.key]) : undefined

@@ -1,0 +1,165 @@
+import { bytesOf, encode, InvalidArgument, Unsupported } from "@lockstep/core"
+import type { ActorClass, ActorDefinition, ActorMethod } from "./actor-class.ts"
+import type { MessageSender } from "./actor-context.ts"
+import { encodeArguments } from "./arguments.ts"
+import { checkActorKey, IMPLICITLY_CALLED } from "./client.ts"
+import { defineActor } from "./definition.ts"
+import {
+  type CommandEffect,
+  MESSAGE_BYTES_MAX,
+  type MessageRoutes,
+  type ReceivedMessage,
+  type SendEffect,
+} from "./messaging.ts"
+import { ignoreRejection } from "./promise.ts"
+import { checkTimerName, scheduleOf, type SendOptions } from "./send-options.ts"
+
+// Replicas vote on this file's error messages if a command catches and returns them. Change these texts only
+// with `SEMANTICS_VERSION`.
+
+/** The command that is running. */
+export interface CommandScope {
+  readonly definition: ActorDefinition
+  readonly member: ActorMethod
+  /** Undefined if the group has no outbox. */
+  readonly routes: MessageRoutes | undefined
+  readonly message: ReceivedMessage | undefined
+}
+
+/** The part of an `ActorContext` that is the same in all modes: it collects a command's effects. */
+export abstract class EffectContext {
+  #effects: Array<CommandEffect> | undefined
+
+  abstract get now(): number
+
+  /** Throws if the command has ended. */
+  protected abstract scope(): CommandScope
+
+  /** Returns the effects of the command that has just ended, and starts an empty list. */
+  takeEffects(): ReadonlyArray<CommandEffect> {
+    const effects = this.#effects
+    if (effects === undefined) return NO_EFFECTS
+    this.#effects = undefined
+    return effects
+  }
+
+  get missed(): number {
+    return this.scope().message?.missed ?? 0
+  }
+
+  send<Instance extends object>(
+    actorClass: ActorClass<Instance>,
+    key: string,
+    options?: SendOptions,
+  ): MessageSender<Instance> {
+    const routes = this.#routesFor("send")
+    const definition = defineActor(actorClass)
+    const { type } = definition
+    checkActorKey(type, key)
+    const group = groupOfReceiver(definition, routes)
+    const timer = options && scheduleOf(type, options, this.now)
+    const effects = (this.#effects ??= [])
+    const methods: Record<string, (...args: Array<unknown>) => void> = {}
+    for (const member of definition.members.values())
+      methods[member.name] = (...given) => {
+        if (effects !== this.#effects) throw new Error(SENDER_USED_LATE)
+        const args = encodeMessageArguments(member, given)
+        effects.push({ _tag: "Send", group, type, key, member: member.name, args, timer })
+      }
+    for (const name of definition.helpers)
+      if (!IMPLICITLY_CALLED.has(name))
+        methods[name] = () => {
+          throw new InvalidArgument(`${type}/${name}`, "a message needs a method with @Command()")
+        }
+    return methods as unknown as MessageSender<Instance> // defineActor() validated these methods
+  }
+
+  cancel(name: string): void {
+    this.#routesFor("cancel")
+    checkTimerName("context.cancel()", name)
+    ;(this.#effects ??= []).push({ _tag: "Cancel", name })
+  }
+
+  emit(event: unknown): void {
+    this.#routesFor("emit")
+    ;(this.#effects ??= []).push({ _tag: "Emit", event: encodeEvent(event) })
+  }
+
+  delete(): void {
+    this.#commandScopeFor("delete")
+    ;(this.#effects ??= []).push({ _tag: "Delete" })
+  }
+
+  #routesFor(method: string): MessageRoutes {
+    const { definition, routes } = this.#commandScopeFor(method)
+    if (definition.messaging && routes !== undefined) return routes
+    throw new TypeError(
+      `context.${method}() needs messaging. Add \`messaging: true\` to @Replicated of ${definition.type}.`,
+    )
+  }
+
+  #commandScopeFor(method: string): CommandScope {
+    const scope = this.scope()
+    if (scope.member.kind === "command") return scope
+    throw new TypeError(
+      `${scope.member.target} is a query, and cannot call context.${method}(). Make it a @Command().`,
+    )
+  }
+}
+
+export const NO_EFFECTS: ReadonlyArray<CommandEffect> = []
+
+/** Whether a command has called `context.delete()`. */
+export function isDeleting(effects: ReadonlyArray<CommandEffect>): boolean {
+  return effects.length > 0 && effects.some(({ _tag }) => _tag === "Delete")
+}
+
+const SENDER_USED_LATE =
+  "the result of context.send() was used after its command had ended. Call the method while the command runs"
+
+function groupOfReceiver(definition: ActorDefinition, routes: MessageRoutes): SendEffect["group"] {
+  const { type } = definition
+  if (!definition.messaging)
+    throw new InvalidArgument(
+      type,
+      "the class cannot receive messages without `messaging: true` in @Replicated",
+    )
+  const group = routes.groupOf(definition)
+  if (group !== undefined) return group
+  throw new InvalidArgument(
+    type,
+    `the class is neither in group ${routes.own} nor in a group that is linked with it. Add both groups to \`links\` in the manifest, and run \`lockstep apply\``,
+  )
+}
+
+function encodeMessageArguments(member: ActorMethod, args: ReadonlyArray<unknown>): Buffer {
+  const { target } = member
+  if (member.kind === "query")
+    throw new InvalidArgument(target, "a message has no result, so it needs a command and not a query")
+  const encoded = encodeArguments(member, args)
+  if (encoded instanceof Promise) {
+    ignoreRejection(encoded)
+    throw new InvalidArgument(target, "the arguments of a message cannot have an asynchronous schema")
+  }
+  const bytes = bytesOf(encoded)
+  checkSize(target, "the message", bytes)
+  return Buffer.from(bytes) // the encoder reuses its buffer
+}
+
+function encodeEvent(event: unknown): Buffer {
+  try {
+    const bytes = encode(event, "event")
+    checkSize("context.emit()", "the event", bytes)
+    return bytes
+  } catch (cause) {
+    throw cause instanceof Unsupported ? new InvalidArgument("context.emit()", cause.message) : cause
+  }
+}
+
+function checkSize(target: string, subject: string, { length }: Uint8Array): void {
+  if (length > MESSAGE_BYTES_MAX)
+    throw new InvalidArgument(
+      target,
+      `${subject} has ${length} bytes, but the limit is ${MESSAGE_BYTES_MAX}. Send a reference to the data instead`,
+    )
+}

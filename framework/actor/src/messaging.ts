@@ -1,0 +1,83 @@
+import type { GroupName } from "@lockstep/core"
+import type { ActorDefinition } from "./actor-class.ts"
+
+/**
+ * The built-in class that holds a partition's messages, timers and events. A build has it if one of its
+ * classes has `messaging: true`. A build without it cannot take over from a build with it.
+ */
+export const OUTBOX_CLASS = { type: "lockstep/Outbox", version: 1 } as const
+
+/** The built-in command that deletes an expired actor. No method of a class can be called by this name. */
+export const EXPIRE_METHOD = "lockstep/expire"
+
+/** Maximum size of an event, and of the arguments of a message. */
+export const MESSAGE_BYTES_MAX = 64 * 1024
+
+/** Whether a group with these classes has an outbox. */
+export function usesMessaging(definitions: ReadonlyMap<string, ActorDefinition>): boolean {
+  return [...definitions.values()].some(({ messaging }) => messaging)
+}
+
+/** Returns the version of each class whose rows a group stores, including the outbox. */
+export function classVersionsOf(
+  definitions: ReadonlyMap<string, ActorDefinition>,
+): ReadonlyMap<string, number> {
+  const classes = [...definitions.values(), ...(usesMessaging(definitions) ? [OUTBOX_CLASS] : [])]
+  return new Map(classes.map(({ type, version }) => [type, version]))
+}
+
+/** A change outside its actor's fields that a command asks for. It shares the fate of the command's state. */
+export type CommandEffect =
+  | SendEffect
+  | { readonly _tag: "Cancel"; readonly name: string }
+  /** `event` is in canonical encoding. */
+  | { readonly _tag: "Emit"; readonly event: Uint8Array }
+  /** Applies after all other effects of the command. */
+  | { readonly _tag: "Delete" }
+
+export interface SendEffect {
+  readonly _tag: "Send"
+  readonly group: GroupName
+  readonly type: string
+  readonly key: string
+  readonly member: string
+  /** The argument array in canonical encoding. */
+  readonly args: Uint8Array
+  /** Undefined if the message leaves at once. */
+  readonly timer: TimerSchedule | undefined
+}
+
+export interface TimerSchedule {
+  readonly dueMs: number
+  /** 0 if the timer fires once. */
+  readonly everyMs: number
+  /** Empty if the timer has no name. */
+  readonly name: string
+}
+
+/** Finds the group of a message's receiver. Immutable, so that a command that runs again sees the same routes. */
+export interface MessageRoutes {
+  readonly own: GroupName
+  /** Returns the group that hosts the class, or undefined if that is neither the own group nor a linked one. */
+  groupOf(target: Pick<ActorDefinition, "type" | "group">): GroupName | undefined
+}
+
+/** Describes the message that a command handles. */
+export interface ReceivedMessage {
+  /** The same at every replica, and on every attempt. */
+  readonly id: string
+  readonly sender: { readonly group: string; readonly type: string; readonly key: string }
+  readonly kind: "message" | "timer" | "recurring"
+  /** The number of earlier periods of a recurring timer that did not fire. */
+  readonly missed: number
+}
+
+/** Returns the `context.callerName` of a message. A colon is part of no caller's, group's or class's name. */
+export function senderNameOf({ sender }: ReceivedMessage): string {
+  return `${sender.group}:${sender.type}`
+}
+
+/** Returns the `context.caller` of a message. */
+export function senderIdOf(message: ReceivedMessage): string {
+  return `${senderNameOf(message)}:${message.sender.key}`
+}
