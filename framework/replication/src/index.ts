@@ -87,3 +87,8 @@ export {
   type BuildVerifierStatus,
 } from "./modes/state-machine/candidate-build-verifier.ts"
 export type { AnyReplicaOptions } from "./modes/index.ts"
+export { formatAddress, type PartitionAddress } from "./messaging/address.ts"
+export { type ChannelPosition, MESSAGING_ENTRY_BYTES_MIN } from "./messaging/batch.ts"
+export { encodeMessagingEntry, type MessagingEntry, type OutboxChange } from "./messaging/entry.ts"
+export { DEFAULT_MESSAGING_LIMITS, type Link, type MessagingLimits } from "./messaging/settings.ts"
+export type * from "./protocol/messaging.ts"

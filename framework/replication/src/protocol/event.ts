@@ -29,6 +29,21 @@ export type ReplicaEvent =
   | ({ readonly event: "overwritten" } & OverwrittenValue)
   /** A peer's clock is ahead of this replica's by more than `clockErrorMs`. */
   | { readonly event: "clock-ahead"; readonly replica: ReplicaId; readonly aheadMs: number }
+  /** A message was refused, or its handler threw. `letter` is the number under which the partition keeps it. */
+  | {
+      readonly event: "dead-letter"
+      readonly letter: number
+      /** `<group>:<class>`. */
+      readonly sender: string
+      /** `<class>/<method>`. */
+      readonly target: string
+      /** The error's code, or the reason of the refusal. */
+      readonly code: string
+    }
+  /** The channel to the partition `to`, named `<group>/<partition>`, has made no progress for 30 s. */
+  | { readonly event: "channel-stalled"; readonly to: string; readonly detail: string }
+  /** A stalled channel delivers again. */
+  | { readonly event: "channel-resumed"; readonly to: string }
 
 /** A field value that lost a last-write-wins conflict. */
 export interface OverwrittenValue {

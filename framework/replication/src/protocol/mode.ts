@@ -22,6 +22,7 @@ import type { HaltReport } from "./halt.ts"
 import type { JournalInput, JournalOutput } from "./journal.ts"
 import type { ClientLimits } from "./limits.ts"
 import type { LogInput, LogOutput } from "./log.ts"
+import type { MessagingInput, MessagingOutput } from "./messaging.ts"
 import type { ReplicaContracts } from "./replica-contracts.ts"
 import type { RestoreRules } from "./restore.ts"
 import type { ProbationState, ReplicaStatus } from "./status.ts"
@@ -172,6 +173,8 @@ export interface ReplicaOptions extends PartitionMembership {
   readonly replica: ReplicaId
   readonly definitions: ReadonlyMap<string, ActorDefinition>
   readonly determinism: Determinism
+  /** The number of partitions in the group, which decides where messages go. Default: 1. */
+  readonly partitions?: number
   /**
    * Whether client ids contain authenticated caller names. Must be the same on all replicas.
    * - `"named"`: they do.
@@ -262,6 +265,7 @@ export type ReplicaInput =
   | CheckpointInput
   | JournalInput
   | ExecutionInput
+  | MessagingInput
   /**
    * An unauthenticated message from a client. `server` is the NATS server that this replica is connected to.
    */
@@ -291,6 +295,7 @@ export type ReplicaOutput =
   | CheckpointOutput
   | JournalOutput
   | ExecutionOutput
+  | MessagingOutput
   | { readonly _tag: "Send"; readonly to: ClientId; readonly bytes: Uint8Array }
   /** Send to the replica `to`, or to all other replicas of the partition. */
   | { readonly _tag: "SendToPeer"; readonly bytes: Uint8Array; readonly to?: ReplicaId }

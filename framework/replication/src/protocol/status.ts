@@ -7,6 +7,8 @@ import {
   type Roster,
   type Schema,
 } from "@lockstep/core"
+import type { PartitionAddress } from "../messaging/address.ts"
+import type { TransactionalOutbox } from "../messaging/state/outbox.ts"
 import type { HaltReport } from "./halt.ts"
 import type { TermStatus } from "./term.ts"
 import type { QuorumStatus } from "./quorum.ts"
@@ -127,6 +129,20 @@ export interface ReplicaStatus extends CommonReplicaStatus, LogStatus, Checkpoin
   readonly quorums?: () => QuorumStatus
   /** Returns the rate limits that the replica enforces. Undefined if the replica cannot enforce any. */
   readonly rateLimits?: () => ReadonlyArray<RateLimitStatus>
+  /** @internal Returns the partition's messages, timers and events. Undefined if no class uses messaging. */
+  readonly messaging?: (() => MessagingView) | undefined
+}
+
+/** @internal A replica's outbox, for reading between two steps. */
+export interface MessagingView {
+  readonly outbox: TransactionalOutbox
+  readonly relay: { isStalled(to: PartitionAddress): boolean }
+  /** The log position or record position that the outbox reflects. */
+  readonly position: number
+  /** The position up to which results may leave this replica. Undefined while it may release none. */
+  readonly committed: number | undefined
+  /** The number of messages and timers that this replica has executed since it started. */
+  readonly executed: number
 }
 
 /** One caller's rate limit, as a replica enforces it. */

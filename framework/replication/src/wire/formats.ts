@@ -32,4 +32,9 @@ export const WireFormatByte = {
   LeaderlessPeer: 0x51,
   LeaderlessRecord: 0x71,
   LeaderlessCheckpoint: 0x72,
+
+  /** The body of a messaging entry in the log, and an operator's change within it. */
+  MessagingEntry: 0x01,
+  MessagingChange: 0x02,
+  ChannelPacket: 0x63,
 } as const

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import { type ActorClass, defineActor, defineActors } from "@lockstep/actor"
+import { type ActorClass, defineActor, classVersionsOf, defineActors } from "@lockstep/actor"
 import {
   GroupName,
   areClassVersionsEqual,
@@ -144,7 +144,7 @@ export class SchemaConflict extends Error {
  */
 export async function upgradeSchema(options: UpgradeOptions): Promise<ReadonlyArray<number | undefined>> {
   const group = GroupName(options.group ?? "main")
-  const versions = new Map([...defineActors(options.actors)].map(([type, { version }]) => [type, version]))
+  const versions = classVersionsOf(defineActors(options.actors))
   const [first] = options.actors
   if (first === undefined) throw new TypeError("`actors` must contain at least one actor class.")
   const { kind, traits } = defineActor(first).mode

@@ -1,4 +1,10 @@
-import { type ActorDefinition, type Determinism, determinismGuard } from "@lockstep/actor"
+import {
+  type ActorDefinition,
+  type Determinism,
+  determinismGuard,
+  OUTBOX_CLASS,
+  usesMessaging,
+} from "@lockstep/actor"
 import { type Build, digest, type Digest, SEMANTICS_VERSION } from "@lockstep/core"
 import { describeEngine } from "./engine.ts"
 import { dependenciesOfClasses } from "./modules.ts"
@@ -35,6 +41,8 @@ export function describeBuild(
       { version, fields: Object.keys(determinismGuard.silently(() => new actorClass())) },
     ]),
   )
+  if (usesMessaging(definitions))
+    classes.set(OUTBOX_CLASS.type, { version: OUTBOX_CLASS.version, fields: [] })
   const machine = describeEngine()
   const ofCode = digestOf([...code, ...classes].map((item) => JSON.stringify(item)).concat(modules))
   return {

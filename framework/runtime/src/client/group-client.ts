@@ -4,6 +4,7 @@ import {
   initialRoster,
   type Partition,
   partitionOf,
+  READS_BACKLOGGED_MARK,
   READS_THROTTLED_MARK,
   type ReplicaId,
 } from "@lockstep/core"
@@ -51,8 +52,8 @@ export class GroupClient implements GroupBackend {
         ? options.callerName
         : connection.key?.issued?.holder.slice("caller-".length)
     const random = randomBytes(12).toString("hex")
-    this.#client =
-      caller === undefined ? `c${random}` : `${caller}--${READS_THROTTLED_MARK}${random.slice(1)}`
+    const marked = `${READS_THROTTLED_MARK}${READS_BACKLOGGED_MARK}${random.slice(2)}`
+    this.#client = caller === undefined ? `c${marked}` : `${caller}--${marked}`
     const limits = { ...options.limits }
     const batchBytesMax = Math.min(limits.batchBytesMax, group.entryBytesMax - ENTRY_OVERHEAD_BYTES)
     const fitToServer = (): void => {

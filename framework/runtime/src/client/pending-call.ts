@@ -6,6 +6,7 @@ import {
   InvalidArgument,
   type LockstepError,
   type Outcome,
+  Overloaded,
   SessionExpired,
   type ByteSlice,
 } from "@lockstep/core"
@@ -151,6 +152,11 @@ function refusalErrorOf(
     case "UnknownMethod":
     case "InvalidArgument":
       return new InvalidArgument(describeCallee(callee), detail)
+    case "Backlogged":
+      return new Overloaded(
+        `${describeCallee(callee)}: ${detail}`,
+        "The command was not executed; retry later, and run `lockstep channels` to see what waits",
+      )
     case "Forbidden":
       return new Forbidden(describeCallee(callee), detail)
     case "SessionExpired":

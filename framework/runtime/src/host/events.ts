@@ -182,6 +182,10 @@ type GroupEvent =
       readonly replica: string
       readonly aheadMs: number
     }
+  /** A message has become a dead letter, or a channel has stalled or delivers again. */
+  | (Extract<ReplicaEvent, { readonly event: "dead-letter" | "channel-stalled" | "channel-resumed" }> & {
+      readonly partition: number
+    })
   /**
    * The method `target` threw something other than an ActorError. The caller receives only the error's name.
    */
@@ -231,6 +235,9 @@ export function hostEventOf(event: ReplicaEvent, partition: Partition): HostEven
     case "waits":
     case "overwritten":
     case "clock-ahead":
+    case "dead-letter":
+    case "channel-stalled":
+    case "channel-resumed":
       return { ...event, partition }
   }
 }

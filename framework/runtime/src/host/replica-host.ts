@@ -1,3 +1,4 @@
+import { usesMessaging } from "@lockstep/actor"
 import { invariant, type ReplicaId, type Roster, splitVote, type MessageVerifier } from "@lockstep/core"
 import { type Connection, logIdentityOf, messageSignerForLog, signatureVerifierForLog } from "@lockstep/nats"
 import type {
@@ -17,6 +18,7 @@ import { validatedReplicationModeOf } from "../group/hosting.ts"
 import { notifyListener } from "../group/listener.ts"
 import { subscribeToHandOverRequests, subscribeToRetroactiveTraceRequests } from "../transport/notices.ts"
 import { scheduleNextSlice } from "./time-slicer.ts"
+import { ChannelTransport } from "../transport/channel-transport.ts"
 import { PeerChannel } from "../transport/peer-channel.ts"
 import { ReplicaComponents, type ReplicaSetup } from "./replica-parts.ts"
 import { clientRequestSubject, voteSubject } from "../transport/subjects.ts"
@@ -35,6 +37,9 @@ export class ReplicaHost {
   readonly #parts: ReplicaComponents
   readonly #log: ReplicaLogClient | undefined
   readonly #peers: PeerChannel
+  /** Undefined unless a class has `messaging: true`. */
+  readonly #channels: ChannelTransport | undefined
+  #wakeTimer: NodeJS.Timeout | undefined
   readonly #connection: Connection
   readonly #place: ReplicaLocation
   readonly #onEvent: (event: HostEvent) => void
@@ -101,6 +106,7 @@ export class ReplicaHost {
     this.#peers = new PeerChannel(connection, place, { ...mode, logId: identity.logId }, (from, bytes) =>
       this.#step({ _tag: "Peer", from, bytes }),
     )
+    if (usesMessaging(definitions)) this.#channels = new ChannelTransport(connection, group, place, onInput)
     this.#stops = this.#listen(mode, observer, signatureVerifierForLog(identity))
     this.#reportCaughtUp() // without a log, it may be caught up already
   }
@@ -136,6 +142,8 @@ export class ReplicaHost {
       () => clearInterval(timer),
       () => this.#parts.checkpoints?.stopTransfers(),
       () => this.#peers.close(),
+      () => this.#channels?.close(),
+      () => clearTimeout(this.#wakeTimer),
       requests,
       ...(traits.decides === "votes"
         ? [subscribeToRetroactiveTraceRequests(connection, place, observer)]
@@ -283,6 +291,14 @@ export class ReplicaHost {
         return
       case "SendToPeer":
         return this.#peers.send(output.bytes, output.to)
+      case "Publish":
+        return requirePart(this.#channels).publish(output.to, output.bytes)
+      case "LookUpRosters":
+        return requirePart(this.#channels).lookUpRosters(output.group)
+      case "Wake":
+        clearTimeout(this.#wakeTimer)
+        this.#wakeTimer = setTimeout(() => this.#step({ _tag: "Wake" }), Math.ceil(output.afterMs)).unref()
+        return
       case "Continue":
         return scheduleNextSlice(() => this.#step({ _tag: "Continue" }))
       case "Execute": {

@@ -176,6 +176,7 @@ export class ReplicaComponents {
       ...this.#place,
       definitions,
       determinism,
+      partitions: group.partitions,
       build,
       callers: this.#callers,
       semantics: group.semantics ?? LEGACY_SEMANTICS_VERSION,

@@ -125,6 +125,17 @@ export function retroactiveTraceRequestSubject(group: GroupName, partition: Part
   return `dissent.${group}.${partition}`
 }
 
+/**
+ * Subject for one replica's packets on the channels between two partitions. NATS permissions let each replica
+ * publish only under its own group and name, and only to its own group and the linked ones.
+ */
+export function channelSubject(
+  to: { readonly group: string; readonly partition: number },
+  from: { readonly group: string; readonly partition: number | string; readonly replica: string },
+): string {
+  return `channel.${to.group}.${to.partition}.${from.group}.${from.partition}.${from.replica}`
+}
+
 /** Subject for checkpoint transfer messages from one replica to another. */
 export function checkpointTransferSubject(
   group: GroupName,

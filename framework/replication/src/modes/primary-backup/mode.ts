@@ -32,12 +32,16 @@ export function primaryBackup(options: PrimaryBackupOptions): PrimaryBackupMode 
   const rules = primaryBackupRulesOf(options)
   const { replicas, acknowledgements, inSyncMin, replication } = rules
   const quorum = replication === "synchronous" ? inSyncMin : acknowledgements + 1
+  const mayLoseWrites = replication !== "synchronous" && rules.below === "degrade"
   return Object.freeze({
     kind: "primary-backup",
     clientKey: `primary-backup/${replication}`,
     rules: { ...rules },
     replicas,
     traits: TRAITS,
+    messaging: mayLoseWrites
+      ? { refusal: "a failover could undo a message that has been sent" }
+      : { quorum: 1 },
     execution: "once",
     quorum,
     holders: quorum,

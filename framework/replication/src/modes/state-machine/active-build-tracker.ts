@@ -1,3 +1,4 @@
+import { OUTBOX_CLASS } from "@lockstep/actor"
 import {
   type Attestation,
   type Build,
@@ -17,6 +18,7 @@ import {
   type Schema,
   writeBuild,
 } from "@lockstep/core"
+import { isMessagingEnvelope } from "../../messaging/entry.ts"
 import { CheckpointAttestationTally, type StableCheckpoint } from "./attestation-tally.ts"
 
 /**
@@ -131,9 +133,13 @@ export class ActiveBuildTracker {
 
   /** Whether the active build's result for this entry may be sent to callers. */
   mayAnswer(seq: number): boolean {
-    return (
-      this.#stated === undefined || this.#isImmediate || seq <= this.#answered || seq <= this.#certifiedSeq
-    )
+    return seq <= this.answerableUpTo
+  }
+
+  /** The position up to which the active build's results may leave a replica. */
+  get answerableUpTo(): number {
+    if (this.#stated === undefined || this.#isImmediate) return Number.POSITIVE_INFINITY
+    return Math.max(this.#answered, this.#certifiedSeq)
   }
 
   /**
@@ -203,7 +209,9 @@ export class ActiveBuildTracker {
   ): BuildActivation | undefined {
     if (envelope?._tag === "Runs") this.#handleAnnouncement(envelope, seq, timeNs)
     if (this.#stated === undefined) return envelope?._tag === "Runs" ? this.#begin(seq, timeNs) : undefined
-    if (envelope?._tag === "Batch" || envelope?._tag === "Opening") {
+    // A messaging entry sends messages as a call does, so a new build must not execute it again either.
+    const isMessaging = isMessagingEnvelope(envelope) && this.#stated.build.classes.has(OUTBOX_CLASS.type)
+    if (envelope?._tag === "Batch" || envelope?._tag === "Opening" || isMessaging) {
       if (!this.#hasEnded) this.#lastCall = seq
     } else if (envelope?._tag === "Attestation") this.#attest(envelope)
     else if (

@@ -1,5 +1,6 @@
 import {
   type ActorTable,
+  type CommandEffect,
   isSampled,
   type CommandTraceHandle,
   type CommandObserver,
@@ -11,6 +12,7 @@ import {
   type StoredBatchResult,
   type Batch,
   type BatchCommand,
+  backloggedRefusalFor,
   ByteWriter,
   type OpenSessionEntry,
   type RateLimitsEntry,
@@ -26,6 +28,7 @@ import {
   type VoteTraceSpanIds,
   writeRefusedOutcome,
 } from "@lockstep/core"
+import type { TransactionalOutbox } from "../../messaging/state/outbox.ts"
 import { CallerRateLimiter } from "../../replica/caller-rate-limiter.ts"
 import type { LogCursor } from "../../replica/log-cursor.ts"
 
@@ -42,6 +45,7 @@ export class BatchExecutor {
   readonly #cursor: LogCursor
   readonly #actors: ActorTable
   readonly #sessions: SessionTable
+  readonly #outbox: TransactionalOutbox | undefined
   readonly #observer: CommandObserver | undefined
   readonly #stopwatch: Stopwatch | undefined
   readonly #outcomes = new ByteWriter(64 * 1024)
@@ -58,6 +62,7 @@ export class BatchExecutor {
     readonly past: LogCursor
     readonly actors: ActorTable
     readonly sessions: SessionTable
+    readonly outbox?: TransactionalOutbox | undefined
     readonly observer: CommandObserver | undefined
     readonly stopwatch: Stopwatch | undefined
   }) {
@@ -65,6 +70,7 @@ export class BatchExecutor {
     this.#cursor = options.past
     this.#actors = options.actors
     this.#sessions = options.sessions
+    this.#outbox = options.outbox
     this.#observer = options.observer
     this.#stopwatch = options.stopwatch
   }
@@ -142,7 +148,8 @@ export class BatchExecutor {
     const targets = batch.methods.map(({ type, member }) => this.#actors.find(type, member, semantics))
     const { client: caller, session, number } = batch
     // One object is reused for all commands: nothing reads it after a command ends.
-    const position = { log: this.#log, seq: this.#cursor.seq, index: 0, nowMs, caller, session, number }
+    const [outbox, log, seq] = [this.#outbox, this.#log, this.#cursor.seq]
+    const position = { log, seq, index: 0, nowMs, caller, session, number, routes: outbox?.routes }
     observer?.batchBegins?.(this.#cursor.seq, nowMs)
     let spans: Map<number, string> | undefined
     for (let index = 0; index < batch.commands.length; index++) {
@@ -162,6 +169,11 @@ export class BatchExecutor {
         writeRefusedOutcome(writer, target, `this group hosts no ${name?.type}/${name?.member}`)
         continue
       }
+      const overload = target.member.kind === "command" ? outbox?.overloadOf(target.definition) : undefined
+      if (overload !== undefined) {
+        writeRefusedOutcome(writer, ...backloggedRefusalFor(caller, overload))
+        continue
+      }
       position.index = index
       position.number = batch.number + index
       const trace = observer && commandTraceOf(batch, command)
@@ -169,11 +181,12 @@ export class BatchExecutor {
       const lap = stopwatch?.start()
       const start = writer.length
       if (observer === undefined || trace === undefined || !isSampled(trace)) {
-        this.#actors.execute(writer, target, command, position)
+        const effects = this.#actors.execute(writer, target, command, position)
+        if (definition.messaging) this.#record(batch, command, target, effects)
         lap?.(definition.type, member, writer.view().subarray(start))
         continue
       }
-      const observation = this.#observe(observer, trace, { target, command, position })
+      const observation = this.#observe(observer, trace, { batch, target, command, position })
       lap?.(definition.type, member, writer.view().subarray(start))
       observation.end(writer.view().subarray(start))
       if (!isNamed(observation.span)) continue
@@ -195,18 +208,30 @@ export class BatchExecutor {
     observer: CommandObserver,
     trace: string,
     run: {
+      readonly batch: Batch
       readonly target: ResolvedMethod
       readonly command: BatchCommand
       readonly position: CommandPosition
     },
   ): CommandTraceHandle {
-    const { target, command, position } = run
+    const { batch, target, command, position } = run
     const { key } = command
     const { type } = target.definition
     const { seq, nowMs: orderedMs } = position
     const observation = observer.begin({ trace, type, member: target.member.name, key, seq, orderedMs })
-    observation.run(() => this.#actors.execute(this.#outcomes, target, command, position))
+    const effects = observation.run(() => this.#actors.execute(this.#outcomes, target, command, position))
+    if (target.definition.messaging) this.#record(batch, command, target, effects)
     return observation
+  }
+
+  #record(
+    batch: Batch,
+    command: BatchCommand,
+    { definition: { type } }: ResolvedMethod,
+    effects: ReadonlyArray<CommandEffect> | undefined,
+  ): void {
+    if (effects === undefined) return
+    this.#outbox?.record({ type, key: command.key, trace: commandTraceOf(batch, command), hops: 0 }, effects)
   }
 
   #refuse(batch: Batch, reason: RefusalReason, detail: string): StoredBatchResult {

@@ -218,6 +218,11 @@ export class BuildCutover {
     return false
   }
 
+  /** The position up to which messages and events may leave. Undefined while this replica releases nothing. */
+  get releasedUpTo(): number | undefined {
+    return this.#isFollowing || this.#takesOverAt !== undefined ? undefined : this.#stated.answerableUpTo
+  }
+
   /**
    * Dequeues and returns the batch results that were withheld during a switch of builds (code versions) and
    * may now be sent to clients.

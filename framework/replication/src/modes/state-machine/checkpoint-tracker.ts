@@ -1,4 +1,7 @@
-import type { ActorTable, ChangeTracker } from "@lockstep/actor"
+import { type ActorTable, type ChangeTracker, OUTBOX_CLASS } from "@lockstep/actor"
+import { isMessagingEnvelope } from "../../messaging/entry.ts"
+import type { TransactionalOutbox } from "../../messaging/state/outbox.ts"
+import type { OutboxRowChange } from "../../messaging/state/row-store.ts"
 import {
   type Attestation,
   type Digest,
@@ -98,12 +101,22 @@ interface PartialCheckpoint {
   readonly rows: number
 }
 
+/** The state that a checkpoint stores. */
+interface ReplicatedState {
+  readonly actors: ActorTable
+  readonly sessions: SessionTable
+  readonly outbox?: TransactionalOutbox | undefined
+}
+
 /** Schedules and takes this replica's checkpoints, and compares them with the attestations in the log. */
 export class CheckpointTracker {
   readonly #options: StateMachineReplicaOptions
   readonly #voter: Voter
   readonly #actors: ActorTable
   readonly #sessions: SessionTable
+  readonly #outbox: TransactionalOutbox | undefined
+  /** The outbox rows that the checkpoint in progress has yet to collect. */
+  #outboxRows: Array<OutboxRowChange> = []
   /**
    * Returns the checkpoint header fields as of the last entry read. This is a callback so that the fields are
    * computed only when a checkpoint begins.
@@ -148,8 +161,7 @@ export class CheckpointTracker {
     options: StateMachineReplicaOptions,
     holding: CheckpointPolicy,
     voter: Voter,
-    actors: ActorTable,
-    sessions: SessionTable,
+    { actors, sessions, outbox }: ReplicatedState,
     here: () => CheckpointHeaderWithoutRoot,
   ) {
     this.#options = options
@@ -157,6 +169,7 @@ export class CheckpointTracker {
     this.#voter = voter
     this.#actors = actors
     this.#sessions = sessions
+    this.#outbox = outbox
     this.#stability = new CheckpointAttestationTally(holding, voter.roster.voters)
     this.#checkpointer = new Checkpointer(holding.coding)
     const { data = 0, parity = 0 } = holding.coding ?? {}
@@ -184,7 +197,9 @@ export class CheckpointTracker {
   /** Restores actors and sessions from a checkpoint. Throws Malformed if it is damaged. */
   restore(checkpoint: Checkpoint): CheckpointHeader {
     const { header, state, sessions } = this.#checkpointer.restore(checkpoint, (row) =>
-      this.#actors.restore(row),
+      row.type === OUTBOX_CLASS.type && this.#outbox !== undefined
+        ? this.#outbox.load(row.key, row.bytes)
+        : this.#actors.restore(row),
     )
     this.#sessions.restore(sessions)
     const { seq, chain, roster, since, builds } = header
@@ -220,19 +235,23 @@ export class CheckpointTracker {
    * frees.
    *
    * Also advances any checkpoint in progress, fast enough that it finishes before the next one is due.
-   * Returns the checkpoints that this call completed.
+   * `messages` is the number of messages that the entry has executed. Returns the checkpoints that this call
+   * completed.
    */
   read(
     { seq, payload, source }: Entry,
     envelope: Envelope | undefined,
     isReplayed: boolean,
+    messages = 0,
   ): ReadonlyArray<CheckpointChanges> {
     const { checkpointEveryBatches, checkpointEveryBytes = Number.POSITIVE_INFINITY } = this.#options
     if (checkpointEveryBatches === undefined || seq === this.#markedAt) return NONE
     if (isCheckpointRequest(envelope, source)) return this.takeAtMark(isReplayed)
     if (envelope?._tag === "Attestation" && ++this.#attestations <= ATTESTATIONS_FREE) return NONE
     const bytes = payload.length + source.length + ENTRY_OVERHEAD_BYTES
-    const [batches, commands] = envelope?._tag === "Batch" ? [1, envelope.commands.length] : [0, 0]
+    const isBatch = envelope?._tag === "Batch"
+    const batches = isBatch || (this.#outbox !== undefined && isMessagingEnvelope(envelope)) ? 1 : 0
+    const commands = messages + (isBatch ? envelope.commands.length : 0)
     const share = Math.max(
       batches / checkpointEveryBatches,
       commands / COMMANDS_BETWEEN_CHECKPOINTS_MAX,
@@ -305,7 +324,9 @@ export class CheckpointTracker {
     const before = this.#takeRows(Number.POSITIVE_INFINITY)
     this.#changes?.mark(position.seq)
     this.#checkpointer.gather({ sessions: this.#sessions.takeChanges() })
-    this.#partial = { position, slot: this.#slot, isReplayed, isAwaited, rows: this.#changes?.owed ?? 0 }
+    this.#outboxRows = this.#outbox?.takeChanges() ?? []
+    const owed = (this.#changes?.owed ?? 0) + this.#outboxRows.length
+    this.#partial = { position, slot: this.#slot, isReplayed, isAwaited, rows: owed }
     return [...before, ...this.#takeRows(rows)]
   }
 
@@ -329,7 +350,10 @@ export class CheckpointTracker {
 
   #takeRows(countMax: number): ReadonlyArray<CheckpointChanges> {
     if (this.#partial === undefined || this.#changes === undefined) return NONE
-    this.#checkpointer.gather({ actors: this.#changes.take(countMax) })
+    const actors = this.#changes.take(countMax)
+    const outbox = this.#outboxRows.splice(Math.max(0, this.#outboxRows.length - (countMax - actors.length)))
+    this.#checkpointer.gather({ actors, outbox })
+    if (this.#outboxRows.length > 0) return NONE
     if (this.#changes.owed > 0 || !this.#checkpointer.digestSome(Math.max(countMax, BUCKET_DIGESTS_PER_STEP)))
       return NONE
     const { position, slot, isReplayed, isAwaited } = this.#partial

@@ -1,4 +1,4 @@
-import type { ActorRow, ActorRowSource } from "@lockstep/actor"
+import { type ActorRow, type ActorRowSource, OUTBOX_CLASS } from "@lockstep/actor"
 import {
   type Digest,
   digest,
@@ -11,6 +11,7 @@ import {
   StateTree,
   writeSchema,
 } from "@lockstep/core"
+import type { OutboxRowChange } from "../../messaging/state/row-store.ts"
 import type { Checkpoint, CheckpointChanges, CheckpointReader } from "../../protocol/checkpoint.ts"
 import type { RateLimiterSnapshot } from "../../replica/caller-rate-limiter.ts"
 import type { Coding } from "../../storage/erasure-coded.ts"
@@ -92,15 +93,15 @@ export class Checkpointer {
   gather(changes: {
     readonly actors?: ReadonlyArray<ActorRow>
     readonly sessions?: ReadonlyMap<SessionId, Buffer | undefined>
+    readonly outbox?: ReadonlyArray<OutboxRowChange>
   }): void {
-    for (const { type, key, bytes } of changes.actors ?? []) {
-      const id = actorRowId(type, key)
-      if (this.#tree.set(id, bytes)) this.#rows.set(id, bytes)
-    }
-    for (const [session, bytes] of changes.sessions ?? []) {
-      const id = sessionRowId(session)
-      if (bytes === undefined ? this.#tree.delete(id) : this.#tree.set(id, bytes)) this.#rows.set(id, bytes)
-    }
+    for (const row of changes.outbox ?? []) this.#change(actorRowId(OUTBOX_CLASS.type, row.key), row.encode())
+    for (const { type, key, bytes } of changes.actors ?? []) this.#change(actorRowId(type, key), bytes)
+    for (const [session, bytes] of changes.sessions ?? []) this.#change(sessionRowId(session), bytes)
+  }
+
+  #change(id: string, bytes: Uint8Array | undefined): void {
+    if (bytes === undefined ? this.#tree.delete(id) : this.#tree.set(id, bytes)) this.#rows.set(id, bytes)
   }
 
   /**

@@ -64,6 +64,7 @@ export function stateMachine(options: StateMachineOptions): StateMachineMode {
     uses: ["log", "checkpoints"],
     storage: coding === undefined ? "copies" : "shards",
     traits: TRAITS,
+    messaging: { quorum: votes },
     execution: "everywhere",
     tickMs: 500,
     restore: STATE_MACHINE_RESTORE,

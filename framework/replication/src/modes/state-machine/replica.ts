@@ -1,8 +1,9 @@
-import { ActorTable } from "@lockstep/actor"
+import { ActorTable, usesMessaging } from "@lockstep/actor"
 import {
   type StoredBatchResult,
   type ClientId,
   type Digest,
+  digest,
   decodeVoteRequest,
   type Entry,
   type Envelope,
@@ -19,7 +20,8 @@ import type { ClockReading, ReplicaInput, ReplicaOutput, ReplicaProtocol } from 
 import type { ReplicaStatus } from "../../protocol/status.ts"
 import { decodeAuthenticatedEnvelope } from "../../replica/authentic-envelope.ts"
 import { SchemaTracker } from "./schema-tracker.ts"
-import { decodeCheckpointHeader } from "./checkpoint.ts"
+import { StateMachineMessaging } from "./messaging.ts"
+import { restoreReplica } from "./startup.ts"
 import { CheckpointTracker, type AttestationComparison, type CheckpointPolicy } from "./checkpoint-tracker.ts"
 import { BatchExecutor } from "./batch-executor.ts"
 import { type VotePayloadMode, Voter } from "./voter.ts"
@@ -46,6 +48,8 @@ export class StateMachineReplica implements ReplicaProtocol {
   readonly #actors: ActorTable
   readonly #sessions: SessionTable
   readonly #execution: BatchExecutor
+  /** Undefined unless a class has `messaging: true`. */
+  readonly #messaging: StateMachineMessaging | undefined
   readonly #peers: PeerGossip
   readonly #checkpoints: CheckpointTracker
   readonly #holding: CheckpointPolicy
@@ -92,51 +96,33 @@ export class StateMachineReplica implements ReplicaProtocol {
     this.#sessions = new SessionTable(options.sessionLimits)
     this.#cursor = new LogCursor(options)
     const [log, past, actors, sessions] = [options.logId, this.#cursor, this.#actors, this.#sessions]
-    const { observer, stopwatch, restore, shardOf } = options
-    this.#execution = new BatchExecutor({ log, past, actors, sessions, observer, stopwatch })
-    this.#checkpoints = new CheckpointTracker(options, holding, this.#voter, actors, sessions, () => ({
+    const { observer, stopwatch } = options
+    if (usesMessaging(options.definitions))
+      this.#messaging = new StateMachineMessaging(options, { actors, cursor: past, voter: this.#voter })
+    const state = { actors, sessions, outbox: this.#messaging?.outbox }
+    this.#execution = new BatchExecutor({ log, past, ...state, observer, stopwatch })
+    this.#checkpoints = new CheckpointTracker(options, holding, this.#voter, state, () => ({
       ...this.#cursor.position,
       ...this.#build.stated,
       roster: this.#voter.roster,
       builds: this.#cutover.encoded,
       rateLimits: this.#execution.limiter.snapshot,
     }))
-    const kept = restore?.header ?? shardOf
-    if (kept === undefined) this.#toPersist = this.#checkpoints.takeInitial()
-    const found = kept && decodeCheckpointHeader(kept)
-    // A checkpoint at position 0 has nothing to restore, but still keeps a different build from executing.
-    if (found === undefined || (found.seq === 0 && this.#build.fits(found))) return
-    this.#voter.held(found.roster)
-    this.#cutover.restore(found)
-    if (this.#cutover.isStated) this.#build.adopt(found)
-    if (this.#cutover.isFollowing) {
-      this.#cursor.restore(found)
-      this.#voter.restore(found.roster)
-      this.#peers.executed(found.seq, found.chain)
-      return
-    }
-    const goesOn = this.#cutover.isStated && (this.#cutover.takesOver || this.#build.fits(found))
-    const beginning = goesOn
-      ? "goes-on"
-      : this.#build.startFrom(found, restore === undefined ? "shard" : "whole")
-    if (beginning === "fetches") {
-      // This build can replay its own entries. Peers may not know this replica's checkpoint.
-      this.#fetchFrom = (this.#build.fits(found) ? found.since : found.seq) + 1
-      this.#voter.restore(found.roster)
-    }
-    if (restore === undefined || beginning === "fetches") return
-    const header = this.#checkpoints.restore(restore)
-    this.#execution.limiter.restore(header.rateLimits)
-    if (beginning === "stops") this.#stoppedAt = header
-    this.#cursor.restore(header)
-    this.#voter.restore(header.roster)
-    this.#checkpoints.reconfigured()
-    this.#peers.executed(header.seq, header.chain)
-    this.#toPersist = this.#checkpoints.initialShards(restore)
+    const parts = { voter: this.#voter, schema: this.#build, cutover: this.#cutover, cursor: this.#cursor }
+    const start = restoreReplica(options, {
+      ...parts,
+      peers: this.#peers,
+      checkpoints: this.#checkpoints,
+      limiter: this.#execution.limiter,
+    })
+    this.#fetchFrom = start.fetchFrom
+    this.#stoppedAt = start.stoppedAt
+    this.#toPersist = start.toPersist
   }
 
   get status(): ReplicaStatus {
     const { seq: applied, chain } = this.#stoppedAt ?? this.#cursor
+    const [messaging, actors] = [this.#messaging, this.#actors]
     return {
       applied,
       chain,
@@ -166,12 +152,14 @@ export class StateMachineReplica implements ReplicaProtocol {
       repeated: this.#execution.repeated,
       malformed: this.#malformed,
       rateLimits: this.#execution.limiter.status,
-      stateDigest: () => this.#actors.digest(),
+      messaging: messaging && (() => messaging.view),
+      stateDigest: () => (messaging ? digest(actors.digest() + messaging.outbox.digest()) : actors.digest()),
     }
   }
 
   step(input: ReplicaInput, now?: ClockReading): ReadonlyArray<ReplicaOutput> {
     this.#nowMs = now?.monotonicMs ?? this.#nowMs
+    if (now !== undefined) this.#messaging?.observeClock(now)
     const outputs: Array<ReplicaOutput> = []
     if (this.#isDone) return outputs
     if (this.#halted !== undefined) {
@@ -183,7 +171,14 @@ export class StateMachineReplica implements ReplicaProtocol {
     else if (this.#fetchFrom === undefined) this.#stepRunning(input, outputs)
     this.#reportWaitReason(outputs)
     if (this.#halted === undefined && !this.#isDone) this.#stepCutover(outputs)
+    this.#messaging?.poll(this.#isExecuting ? this.#cutover.releasedUpTo : undefined, outputs)
     return outputs
+  }
+
+  /** Whether the replica has caught up, and executes new entries with the right build. */
+  get #isExecuting(): boolean {
+    const isStopped = (this.#halted ?? this.#transfer ?? this.#fetchFrom ?? this.#stoppedAt) !== undefined
+    return !isStopped && !this.#isDone && this.#hasReadAll && this.#isBuildConfirmed
   }
 
   /**
@@ -231,6 +226,11 @@ export class StateMachineReplica implements ReplicaProtocol {
       case "Checkpoint": // for a backup, a log entry requests the checkpoint instead
         if (input.reason === "log-lost" && this.#isBuildConfirmed && this.#stoppedAt === undefined)
           this.#persist(this.#checkpoints.takeNow(true), outputs)
+        break
+      case "Channel":
+      case "PeerRosters":
+      case "Wake":
+        if (this.#messaging?.handle(input) === false) this.#malformed++
         break
       case "Leave":
         this.#cutover.leave()
@@ -385,10 +385,11 @@ export class StateMachineReplica implements ReplicaProtocol {
     const change = this.#cutover.read({ seq, source, timeNs: this.#cursor.timeNs }, envelope)
     if (change !== undefined) this.#handleBuildChange(change, outputs)
     this.#apply(envelope, source, outputs)
+    const messages = this.#messaging?.takeExecuted()
     if (this.#stoppedAt !== undefined || this.#fetchFrom !== undefined || this.#cutover.isFollowing) return
     if (this.#cutover.isMarked(seq)) this.#persist(this.#checkpoints.takeAtMark(this.#isReplaying), outputs)
     else if (!this.#cutover.takesOver)
-      this.#persist(this.#checkpoints.read(entry, envelope, this.#isReplaying), outputs)
+      this.#persist(this.#checkpoints.read(entry, envelope, this.#isReplaying, messages), outputs)
   }
 
   /**
@@ -402,7 +403,7 @@ export class StateMachineReplica implements ReplicaProtocol {
 
   #apply(envelope: Envelope | undefined, source: string, outputs: Array<ReplicaOutput>): void {
     if (isCheckpointRequest(envelope, source)) return // handled by the checkpoint tracker
-    if (envelope === undefined || envelope._tag === "ModeSpecificEntry") return void this.#malformed++
+    if (envelope === undefined) return void this.#malformed++
     if (envelope._tag === "Reconfiguration") return this.#reconfigure(envelope.roster, source, outputs)
     // A replica whose build is inactive skips commands, but still tracks rosters and attestations.
     if (envelope._tag === "Runs" || envelope._tag === "Waiver") return // already handled by the cutover
@@ -416,11 +417,17 @@ export class StateMachineReplica implements ReplicaProtocol {
         : undefined
     // Entries re-executed after a takeover have never been answered, so they get votes.
     const isReplayed = this.#isReplaying && this.#options.takesOverAt === undefined
-    const execution = this.#execution
+    if (envelope._tag === "ModeSpecificEntry") {
+      if (this.#messaging?.applyEntry({ envelope, source, isReplayed }, outputs) !== true) this.#malformed++
+      return
+    }
+    const [execution, messaging] = [this.#execution, envelope._tag === "Batch" ? this.#messaging : undefined]
+    messaging?.beginEntry(isReplayed)
     const answer =
       envelope._tag === "Opening"
         ? execution.open(envelope)
         : execution.admit(envelope, isReplayed, this.#cutover.semantics)
+    messaging?.endEntry(isReplayed, outputs)
     if (answer === undefined || isReplayed || !this.#cutover.mayReply(envelope.client, answer, true)) return
     this.#vote(envelope.client, answer, outputs, "designated")
   }
@@ -477,6 +484,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     this.#cutover.reconfigured(roster, this.#cursor.seq, this.#cursor.timeNs)
     this.#checkpoints.reconfigured()
     this.#peers.reconfigured()
+    this.#messaging?.outbox.reconfigured()
     // Withheld results may be waiting for attestations that the old roster made.
     if (this.#cutover.isStated && !this.#isReplaying) this.#attest(this.#checkpoints.last(), outputs)
     // Voters' shard indexes may have changed, and an idle group would take no other checkpoint.

@@ -1,4 +1,4 @@
-import { type ActorDefinition, WrongBuild } from "@lockstep/actor"
+import { type ActorDefinition, classVersionsOf, WrongBuild } from "@lockstep/actor"
 import {
   invariant,
   areClassVersionsEqual,
@@ -58,7 +58,7 @@ export class SchemaTracker {
       definitions.size <= SCHEMA_ACTOR_TYPES_MAX,
       "the number of actor classes in a group must not exceed SCHEMA_ACTOR_TYPES_MAX",
     )
-    this.#versions = new Map([...definitions].map(([type, { version }]) => [type, version]))
+    this.#versions = classVersionsOf(definitions)
     this.#schema = { number: 0, versions: this.#versions }
   }
 

@@ -1,0 +1,26 @@
+import type { ReplicaId } from "@lockstep/core"
+import type { ReplicaEvent } from "../../protocol/event.ts"
+import type { ChannelPosition, MessageBatch } from "../batch.ts"
+import type { MessagingEntry } from "../entry.ts"
+import type { CommitProgress } from "./commit-gate.ts"
+
+/** What one end of a channel sees and can do during one poll. */
+export interface ChannelPort extends CommitProgress {
+  /** Monotonic time. */
+  readonly nowMs: number
+  /** The voters of the other end, as far as they are known, and how many of them must agree. */
+  readonly peers: { readonly voters: ReadonlyArray<ReplicaId>; readonly quorum: number }
+  publishCopies(batches: ReadonlyArray<MessageBatch>): void
+  publishCursor(cursor: ChannelPosition): void
+  /** Submits an entry to the own partition. It may be lost or duplicated. */
+  propose(entry: MessagingEntry): void
+  report(event: ReplicaEvent): void
+}
+
+/** Interval between a voter's acknowledgements while a channel is busy. */
+export const ACK_INTERVAL_MS = 500
+
+/** Returns how long to wait for progress before a repetition. The first wait outlasts an acknowledgement. */
+export function repeatDelayMs(repeats: number): number {
+  return Math.min(1200 * 2 ** repeats, 4000)
+}

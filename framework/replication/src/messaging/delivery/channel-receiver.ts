@@ -1,0 +1,129 @@
+import type { ReplicaId } from "@lockstep/core"
+import type { PartitionAddress } from "../address.ts"
+import {
+  CHANNEL_START,
+  type ChannelPosition,
+  continuesCursor,
+  type MessageBatch,
+  PACKET_BYTES_MAX,
+  WINDOW_BYTES_MAX,
+} from "../batch.ts"
+import type { TransactionalOutbox } from "../state/outbox.ts"
+import { ACK_INTERVAL_MS, type ChannelPort, repeatDelayMs } from "./channel-port.ts"
+import { CommitGate } from "./commit-gate.ts"
+
+/** With this many `Inbound` entries on their way, further batches gather for a larger entry. */
+const SMALL_ENTRIES_MAX = 2
+
+/**
+ * One voter's receiving end of a channel. It waits for enough equal copies of each batch, proposes them to its
+ * own partition, and publishes the committed cursor. Its state is not replicated.
+ */
+export class ChannelReceiver {
+  readonly #outbox: TransactionalOutbox
+  readonly #from: PartitionAddress
+  readonly #gate = new CommitGate<ChannelPosition>()
+  /** Each sending voter's latest copy of each batch after the cursor, by number. */
+  readonly #copies = new Map<number, Map<ReplicaId, MessageBatch>>()
+  /** The size of each voter's copies, so that a faulty voter cannot displace those of the others. */
+  readonly #bytes = new Map<ReplicaId, number>()
+  #cursor = CHANNEL_START
+  /** The last batch of each proposed entry that the cursor has not passed. */
+  #proposed: Array<ChannelPosition> = []
+  #repeats = 0
+  #repeatAtMs = 0
+  #published = { cursor: CHANNEL_START, atMs: Number.NEGATIVE_INFINITY }
+  #bytesSincePublished = 0
+  /** Whether a sender has repeated a batch or asked for the cursor. */
+  #isAsked = false
+
+  constructor(outbox: TransactionalOutbox, from: PartitionAddress) {
+    this.#outbox = outbox
+    this.#from = from
+  }
+
+  handleCopies(voter: ReplicaId, batches: ReadonlyArray<MessageBatch>): void {
+    const { number: cursor } = this.#outbox.inbound.cursorOf(this.#from)
+    this.#isAsked = true
+    for (const batch of batches) {
+      const { number, bytes } = batch
+      if (number <= cursor || number > cursor + this.#outbox.settings.limits.windowBatches) continue
+      const copies = this.#copies.get(number) ?? new Map<ReplicaId, MessageBatch>()
+      const held = (this.#bytes.get(voter) ?? 0) + bytes.length - (copies.get(voter)?.bytes.length ?? 0)
+      if (held > WINDOW_BYTES_MAX && number > cursor + 1) continue
+      this.#bytes.set(voter, held)
+      this.#copies.set(number, copies.set(voter, batch))
+    }
+  }
+
+  poll(port: ChannelPort): void {
+    const cursor = this.#outbox.inbound.cursorOf(this.#from)
+    if (cursor !== this.#cursor) this.#advance(cursor, port)
+    if (this.#proposed.length === 0) this.#repeatAtMs = port.nowMs + repeatDelayMs(this.#repeats)
+    else if (port.nowMs >= this.#repeatAtMs) {
+      this.#proposed = []
+      this.#repeatAtMs = port.nowMs + repeatDelayMs(++this.#repeats)
+    }
+    if (this.#outbox.acceptsBatches) while (this.#copies.size > 0 && this.#propose(port)) continue
+    const committed = this.#gate.pass(cursor, port)
+    if (committed !== undefined) this.#publish(committed, port)
+  }
+
+  #advance(cursor: ChannelPosition, { nowMs }: ChannelPort): void {
+    const isReset = cursor.timeUs === this.#cursor.timeUs
+    this.#proposed = isReset ? [] : this.#proposed.filter(({ number }) => number > cursor.number)
+    this.#cursor = cursor
+    this.#repeats = 0
+    this.#repeatAtMs = nowMs + repeatDelayMs(0)
+    for (const [number, copies] of this.#copies) {
+      if (number > cursor.number && !isReset) continue
+      this.#copies.delete(number)
+      for (const [voter, { bytes }] of copies)
+        this.#bytes.set(voter, (this.#bytes.get(voter) ?? 0) - bytes.length)
+    }
+  }
+
+  /** Proposes the next agreed batches, as many as fit into one entry. Returns true if more may follow. */
+  #propose(port: ChannelPort): boolean {
+    const batches: Array<Uint8Array> = []
+    let last = this.#proposed.at(-1) ?? this.#cursor
+    let [size, isFull] = [0, false]
+    for (let next = this.#agreedAfter(last, port); next !== undefined; next = this.#agreedAfter(last, port)) {
+      isFull = size + next.bytes.length > PACKET_BYTES_MAX
+      if (isFull) break
+      batches.push(next.bytes)
+      size += next.bytes.length
+      last = next
+    }
+    if (batches.length === 0 || (!isFull && this.#proposed.length >= SMALL_ENTRIES_MAX)) return false
+    this.#proposed.push(last)
+    this.#bytesSincePublished += size
+    port.propose({ _tag: "Inbound", from: this.#from, batches })
+    return isFull
+  }
+
+  /** Returns the batch that continues `position`, if a quorum of the sender's voters has sent it. */
+  #agreedAfter(position: ChannelPosition, { peers }: ChannelPort): MessageBatch | undefined {
+    const byVoter = this.#copies.get(position.number + 1)
+    if (byVoter === undefined) return undefined
+    const copies = peers.voters.flatMap((voter) => byVoter.get(voter) ?? [])
+    const isAgreed = (batch: MessageBatch): boolean =>
+      copies.filter(({ hash }) => hash === batch.hash).length >= peers.quorum
+    return copies.find((batch) => continuesCursor(batch, position) && isAgreed(batch))
+  }
+
+  #publish(cursor: ChannelPosition, port: ChannelPort): void {
+    const published = this.#published
+    const gained = cursor.number - published.cursor.number
+    const isHalfWindow =
+      gained >= this.#outbox.settings.limits.windowBatches / 2 ||
+      (gained > 0 && this.#bytesSincePublished >= WINDOW_BYTES_MAX / 2)
+    const isDue =
+      (this.#isAsked || cursor !== published.cursor) && port.nowMs >= published.atMs + ACK_INTERVAL_MS
+    if (!isHalfWindow && !isDue) return
+    this.#published = { cursor, atMs: port.nowMs }
+    this.#bytesSincePublished = 0
+    this.#isAsked = false
+    port.publishCursor(cursor)
+  }
+}

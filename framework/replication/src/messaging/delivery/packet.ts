@@ -1,0 +1,28 @@
+import { Malformed } from "@lockstep/core"
+import { bytes, type CodecValue, decode, encode, list, union, varint } from "../../wire/codec.ts"
+import { WireFormatByte } from "../../wire/formats.ts"
+import { positionCodec } from "../batch.ts"
+
+const packetCodec = union(WireFormatByte.ChannelPacket, {
+  /** A sending voter's copies of encoded batches. Without batches, it only asks for the cursor. */
+  Copies: { epoch: varint, batches: list(bytes) },
+  /** A receiving voter's committed cursor. */
+  Cursor: { epoch: varint, cursor: positionCodec },
+})
+
+/** A core NATS message between the two ends of a channel. `epoch` tells the other end to look for a new roster. */
+export type ChannelPacket = CodecValue<typeof packetCodec>
+
+export function encodeChannelPacket(packet: ChannelPacket): Buffer {
+  return encode(packetCodec, packet)
+}
+
+/** Returns undefined if the bytes are malformed. */
+export function decodeChannelPacket(encoded: Uint8Array): ChannelPacket | undefined {
+  try {
+    return decode(packetCodec, encoded)
+  } catch (cause) {
+    if (cause instanceof Malformed) return undefined
+    throw cause
+  }
+}

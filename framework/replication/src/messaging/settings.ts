@@ -1,0 +1,90 @@
+import type { GroupName } from "@lockstep/core"
+import { type Codec, flag, list, struct, text, varint, withValidation } from "../wire/codec.ts"
+import { groupCodec } from "./address.ts"
+
+/** The part of a partition's outbox that only operators change. */
+export interface OutboxSettings {
+  /** The number of operator entries that have taken effect. */
+  readonly revision: number
+  /** The id of the last such entry. */
+  readonly changeId: string
+  readonly links: ReadonlyArray<Link>
+  readonly limits: MessagingLimits
+  /** A paused partition accepts no batches from its channels. */
+  readonly isPaused: boolean
+}
+
+/** Another group with which a group exchanges messages. */
+export interface Link {
+  readonly group: GroupName
+  readonly partitions: number
+  /** The number of that group's voters that must send the same batch or cursor. */
+  readonly quorum: number
+  /** The classes that it hosts. A class that names its group need not be listed. */
+  readonly classes: ReadonlyArray<string>
+}
+
+/** The limits of one partition's messages, timers and events. */
+export interface MessagingLimits {
+  /** Beyond this backlog of one class, including its dead letters, its callers' commands are refused. */
+  readonly classBacklogBytes: number
+  /** Beyond this backlog of all classes, timers and deliveries wait. */
+  readonly partitionBacklogBytes: number
+  /** A longer chain of messages ends in a dead letter. A delay of a second or more starts a new chain. */
+  readonly hops: number
+  /** The number of timers, and of local messages, that one log entry executes. */
+  readonly perEntry: number
+  /** The number of batches that a channel sends ahead of its acknowledgements. */
+  readonly windowBatches: number
+  /** Older events are trimmed. */
+  readonly eventRetentionMs: number
+  /** The oldest events of a class are trimmed beyond this size. */
+  readonly eventBytes: number
+}
+
+const MIB = 1024 * 1024
+
+export const DEFAULT_MESSAGING_LIMITS: MessagingLimits = {
+  classBacklogBytes: 64 * MIB,
+  partitionBacklogBytes: 256 * MIB,
+  hops: 1000,
+  perEntry: 1000,
+  windowBatches: 1024,
+  eventRetentionMs: 7 * 24 * 3_600_000,
+  eventBytes: 64 * MIB,
+}
+
+export const INITIAL_SETTINGS: OutboxSettings = {
+  revision: 0,
+  changeId: "",
+  links: [],
+  limits: DEFAULT_MESSAGING_LIMITS,
+  isPaused: false,
+}
+
+const positive = withValidation(varint, (value) => value > 0, "a messaging setting must be positive")
+
+export const linkCodec: Codec<Link> = struct({
+  group: groupCodec,
+  partitions: positive,
+  quorum: positive,
+  classes: list(text),
+})
+
+export const limitsCodec: Codec<MessagingLimits> = struct({
+  classBacklogBytes: positive,
+  partitionBacklogBytes: positive,
+  hops: positive,
+  perEntry: positive,
+  windowBatches: positive,
+  eventRetentionMs: positive,
+  eventBytes: positive,
+})
+
+export const settingsCodec: Codec<OutboxSettings> = struct({
+  revision: varint,
+  changeId: text,
+  links: list(linkCodec),
+  limits: limitsCodec,
+  isPaused: flag,
+})

@@ -1,0 +1,47 @@
+import type { ReceivedMessage } from "@lockstep/actor"
+import type { GroupName } from "@lockstep/core"
+import { type Codec, struct, text, varint } from "../../wire/codec.ts"
+import { groupCodec } from "../address.ts"
+import { type Message, messageCodec } from "../message.ts"
+
+/** A message that has reached its receiver's partition, and waits to be executed. */
+export interface Delivery {
+  /** Deliveries execute in the order of their numbers. */
+  readonly number: number
+  /** The handler's `context.id`. */
+  readonly id: string
+  readonly senderGroup: GroupName
+  /** The number of the local timer whose firing this is, or 0. */
+  readonly timer: number
+  readonly message: Message
+}
+
+/** A message that its receiver has refused, or whose handler has thrown. It stays until an operator acts. */
+export interface DeadLetter {
+  readonly delivery: Delivery
+  readonly failedAtMs: number
+  /** The error's code, or the reason of the refusal. */
+  readonly code: string
+  readonly detail: string
+}
+
+/** Returns what the handler's context shows of a delivery. */
+export function receivedMessageOf({ id, senderGroup, message }: Delivery): ReceivedMessage {
+  const { senderType: type, senderKey: key, kind, missed } = message
+  return { id, sender: { group: senderGroup, type, key }, kind, missed }
+}
+
+export const deliveryCodec: Codec<Delivery> = struct({
+  number: varint,
+  id: text,
+  senderGroup: groupCodec,
+  timer: varint,
+  message: messageCodec,
+})
+
+export const deadLetterCodec: Codec<DeadLetter> = struct({
+  delivery: deliveryCodec,
+  failedAtMs: varint,
+  code: text,
+  detail: text,
+})

@@ -1,0 +1,488 @@
+import {
+  type ActorDefinition,
+  type CommandEffect,
+  EXPIRE_METHOD,
+  isDeleting,
+  type SendEffect,
+} from "@lockstep/actor"
+import {
+  copyString,
+  type Digest,
+  digest,
+  encode as encodeCanonical,
+  type GroupName,
+  Malformed,
+  type Partition,
+  partitionOf,
+  type ReplicaId,
+} from "@lockstep/core"
+import { varint } from "../../wire/codec.ts"
+import type { PartitionAddress } from "../address.ts"
+import { isSamePosition, type MessageBatch, messagesOf, readBatch, WINDOW_BYTES_MAX } from "../batch.ts"
+import type { MessagingEntry, OutboxChange } from "../entry.ts"
+import { type Message, sizeOfMessage } from "../message.ts"
+import { INITIAL_SETTINGS, type Link, type OutboxSettings, settingsCodec } from "../settings.ts"
+import { Backlog } from "./backlog.ts"
+import { EventLog } from "./event-log.ts"
+import { InboundChannels } from "./inbound-channels.ts"
+import { type DeadLetter, deadLetterCodec, type Delivery, deliveryCodec } from "./inbox.ts"
+import { OutboundChannels } from "./outbound-channels.ts"
+import { Routes } from "./routes.ts"
+import { type OutboxRowChange, RowStore, type RowTable } from "./row-store.ts"
+import {
+  decodeTimerPayload,
+  encodeTimerPayload,
+  EXPIRY_TIMER,
+  ownerOf,
+  type Timer,
+  Timers,
+} from "./timers.ts"
+
+// Replicas vote on the texts in this file, and store them. Change these texts only with `SEMANTICS_VERSION`.
+
+export interface OutboxOptions {
+  readonly group: GroupName
+  readonly partition: Partition
+  /** The number of partitions in the own group. */
+  readonly partitions: number
+  readonly logId: string
+  /** The number of the own group's voters that must say the same. */
+  readonly quorum: number
+  readonly definitions: ReadonlyMap<string, ActorDefinition>
+}
+
+/** The command whose effects are recorded. */
+export interface EffectOrigin {
+  readonly type: string
+  readonly key: string
+  /** The trace context from the log entry or the message. Only its traceparent is kept. */
+  readonly trace: string | undefined
+  /** The hops of the messages that it sends: 0 for a client's command. */
+  readonly hops: number
+}
+
+/** How a message's handler has ended. */
+export interface DeliveryResult {
+  /** Undefined if the handler's changes were not kept. */
+  readonly effects: ReadonlyArray<CommandEffect> | undefined
+  /** Undefined if the handler has returned. */
+  readonly failure: Pick<DeadLetter, "code" | "detail"> | undefined
+}
+
+/** A delay of at least this length starts a new chain of hops, and takes the timer out of the backlog. */
+const LONG_DELAY_MS = 1000
+
+const TRACEPARENT_LENGTH = 55
+
+/**
+ * The transactional outbox of one partition: its messages, timers, events and dead letters. It is replicated
+ * state, stored as rows beside those of the actors, and it changes in the same step as they do.
+ *
+ * A step is `begin()`, any number of changes, and `seal()`. The replication mode executes the handlers: it takes
+ * them from `ready()`, and reports each to `complete()`.
+ */
+export class TransactionalOutbox {
+  readonly address: PartitionAddress
+  readonly backlog = new Backlog()
+  readonly outbound: OutboundChannels
+  readonly inbound: InboundChannels
+  readonly timers: Timers
+  readonly events: EventLog
+  readonly #options: OutboxOptions
+  readonly #store = new RowStore()
+  readonly #inbox: RowTable<number, Delivery>
+  readonly #deadLetters: RowTable<number, DeadLetter>
+  readonly #settingsRow: RowTable<string, OutboxSettings>
+  readonly #counterRow: RowTable<string, number>
+  #settings = INITIAL_SETTINGS
+  #routes: Routes
+  /** The last number that a timer or a delivery has received. */
+  #counter = 0
+  /** The size of the messages from other groups that wait in the inbox. */
+  #receivedBytes = 0
+  #nowMs = 0
+  #newDeadLetters: Array<DeadLetter> = []
+
+  constructor(options: OutboxOptions) {
+    const { group, partition, partitions, quorum, logId, definitions } = options
+    const [store, { backlog }] = [this.#store, this]
+    const own: Link = { group, partitions, quorum, classes: [...definitions.keys()] }
+    this.#options = options
+    this.address = { group, partition }
+    this.#routes = new Routes(own, [])
+    this.outbound = new OutboundChannels(store, backlog, logId)
+    this.inbound = new InboundChannels(store)
+    this.timers = new Timers(store, backlog)
+    this.events = new EventLog(store, logId)
+    this.#inbox = store.numbered("i", deliveryCodec, {
+      added: (delivery) => this.#charge(delivery, 1),
+      removed: (delivery) => this.#charge(delivery, -1),
+    })
+    this.#deadLetters = store.numbered(
+      "d",
+      deadLetterCodec,
+      backlog.counting<DeadLetter>(({ delivery: { message }, detail }) => [
+        [message.type, sizeOfMessage(message) + detail.length],
+      ]),
+    )
+    const useSettings = (settings: OutboxSettings): void => {
+      this.#settings = settings
+      this.#routes = new Routes(own, settings.links)
+    }
+    this.#settingsRow = store.named("s", settingsCodec, {
+      added: useSettings,
+      removed: () => useSettings(INITIAL_SETTINGS),
+    })
+    this.#counterRow = store.named("k", varint, {
+      added: (counter) => void (this.#counter = counter),
+      removed: () => void (this.#counter = 0),
+    })
+  }
+
+  get settings(): OutboxSettings {
+    return this.#settings
+  }
+
+  get routes(): Routes {
+    return this.#routes
+  }
+
+  /** The number of messages that wait to be executed. */
+  get inboxSize(): number {
+    return this.#inbox.size
+  }
+
+  get deadLetterCount(): number {
+    return this.#deadLetters.size
+  }
+
+  /** The dead letters, in the order in which their messages arrived. */
+  deadLetters(): Iterable<DeadLetter> {
+    return this.#deadLetters.values()
+  }
+
+  /** Whether timers and deliveries wait, because the partition's backlog is at its limit. */
+  get isFull(): boolean {
+    return this.backlog.bytes >= this.#settings.limits.partitionBacklogBytes
+  }
+
+  /** Whether an `Inbound` entry counts. */
+  get acceptsBatches(): boolean {
+    return !this.#settings.isPaused && !this.isFull && this.#receivedBytes < WINDOW_BYTES_MAX
+  }
+
+  /** The time from which a step would have work to do. 0 if messages wait, and undefined if nothing does. */
+  get dueMs(): number | undefined {
+    if (this.isFull) return undefined
+    return this.#inbox.size > 0 ? 0 : this.timers.next?.dueMs
+  }
+
+  /** Returns the reason to refuse clients' commands for a class, or undefined if they may execute. */
+  overloadOf({ type, messaging }: ActorDefinition): string | undefined {
+    const { classBacklogBytes } = this.#settings.limits
+    if (!messaging || this.backlog.bytesOf(type) < classBacklogBytes) return undefined
+    return `the undelivered messages and dead letters of ${type} have reached the limit of ${classBacklogBytes} bytes`
+  }
+
+  /** Starts a step at the given time. */
+  begin(nowMs: number): void {
+    this.#nowMs = Math.floor(nowMs)
+  }
+
+  /** Ends a step. Returns the dead letters that it has made. */
+  seal(): ReadonlyArray<DeadLetter> {
+    this.outbound.seal(this.#nowMs)
+    this.events.seal(this.#nowMs, this.#settings.limits)
+    if (this.#counter !== (this.#counterRow.get("") ?? 0)) this.#counterRow.set("", this.#counter)
+    const letters = this.#newDeadLetters
+    if (letters.length > 0) this.#newDeadLetters = []
+    return letters.length > 0 ? letters : NONE
+  }
+
+  /** Applies the effects of a command whose changes are kept. Call it also if there are none. */
+  record(origin: EffectOrigin, effects: ReadonlyArray<CommandEffect>): void {
+    const { type, key } = origin
+    for (const effect of effects) {
+      if (effect._tag === "Send") this.#send(origin, effect)
+      else if (effect._tag === "Cancel") this.#cancel(this.timers.named(ownerOf(origin), effect.name))
+      else if (effect._tag === "Emit")
+        this.events.push({ type, key, event: effect.event, trace: traceparentOf(origin) })
+    }
+    if (isDeleting(effects)) for (const timer of this.timers.ownedBy(ownerOf(origin))) this.#cancel(timer)
+    else this.#renewExpiry(origin)
+  }
+
+  /** Fires the timers that are due, up to the limit for one entry. Local ones join the inbox. */
+  fireTimers(): void {
+    for (let left = this.#settings.limits.perEntry - this.timers.firing; left > 0 && !this.isFull; left--) {
+      const timer = this.timers.next
+      if (timer === undefined || timer.dueMs > this.#nowMs) return
+      if (timer.name !== EXPIRY_TIMER || this.#isExpired(timer)) this.#fire(timer)
+    }
+  }
+
+  /** Iterates over the messages that wait, in order, including those that are added meanwhile. */
+  *ready(): Generator<Delivery> {
+    if (this.#inbox.size === 0) return
+    for (const delivery of this.#inbox.values()) {
+      if (this.isFull) return
+      yield delivery
+    }
+  }
+
+  /** Whether a delivery has been neither completed nor cancelled. */
+  isWaiting({ number }: Delivery): boolean {
+    return this.#inbox.get(number) !== undefined
+  }
+
+  /** Records that a message's handler has run. A timer is removed or rescheduled before the handler's effects. */
+  complete(delivery: Delivery, { effects, failure }: DeliveryResult): void {
+    this.#finish(delivery)
+    const { type, key, trace, hops } = delivery.message
+    if (effects !== undefined) this.record({ type, key, trace, hops: hops + 1 }, effects)
+    if (failure !== undefined) this.#bury(delivery, failure)
+  }
+
+  /** Applies a current voter's entry. Returns the number of messages that it has added to the inbox. */
+  applyVoterEntry(entry: MessagingEntry, voter: ReplicaId): number {
+    if (entry._tag === "Ack")
+      this.outbound.acknowledge(entry.to, { voter, number: entry.number }, this.#options.quorum)
+    if (entry._tag !== "Inbound" || !this.acceptsBatches || !this.isReachable(entry.from)) return 0
+    const before = this.#inbox.size
+    try {
+      for (const bytes of entry.batches) this.#receive(entry.from, voter, readBatch(bytes))
+    } catch (cause) {
+      if (!(cause instanceof Malformed)) throw cause
+    }
+    return this.#inbox.size - before
+  }
+
+  /** Applies an operator's entry. Returns false if it has no effect. */
+  applyOperatorEntry(entry: MessagingEntry): boolean {
+    if (entry._tag !== "Change" || entry.revision !== this.#settings.revision + 1) return false
+    const changed = this.#change(entry.change)
+    this.#settingsRow.set("", { ...this.#settings, ...changed, revision: entry.revision, changeId: entry.id })
+    return true
+  }
+
+  /** Whether a channel may join this partition with the other one. */
+  isReachable({ group, partition }: PartitionAddress): boolean {
+    return partition < (this.#routes.linkTo(group)?.partitions ?? 0) && !this.#isLocal({ group, partition })
+  }
+
+  /** Forgets what the voters of the previous roster have said, where it has not reached a quorum. */
+  reconfigured(): void {
+    this.inbound.clearCounts()
+    this.outbound.clearAcks()
+  }
+
+  /** Sets or deletes a row that storage already has in this form, between steps. Throws Malformed. */
+  load(key: string, bytes: Uint8Array | undefined): void {
+    this.#store.load(key, bytes)
+  }
+
+  /** Returns the rows that have changed since the last call. Call it between steps. */
+  takeChanges(): Array<OutboxRowChange> {
+    return this.#store.takeChanges()
+  }
+
+  /** Returns a digest of all rows. Takes time proportional to their number. */
+  digest(): Digest {
+    const lines = Array.from(this.#store.rows(), (row) => `${row.key} ${digest(row.encode() ?? "")}`)
+    return digest(lines.toSorted().join("\n"))
+  }
+
+  #send(origin: EffectOrigin, { group, type, key, member, args, timer }: SendEffect): void {
+    const isLong = timer !== undefined && (timer.everyMs > 0 || timer.dueMs - this.#nowMs >= LONG_DELAY_MS)
+    const message: Message = {
+      kind: timer === undefined ? "message" : timer.everyMs > 0 ? "recurring" : "timer",
+      senderType: origin.type,
+      senderKey: origin.key,
+      type,
+      key,
+      member,
+      args,
+      trace: traceparentOf(origin),
+      hops: timer !== undefined && timer.dueMs - this.#nowMs >= LONG_DELAY_MS ? 0 : origin.hops,
+      missed: 0,
+    }
+    if (timer === undefined) return void this.#route(group, message, 0)
+    const backlogBytes = isLong ? 0 : sizeOfMessage(message)
+    this.#setTimer(origin, { ...timer, backlogBytes, payload: encodeTimerPayload(group, message) })
+  }
+
+  #renewExpiry(origin: EffectOrigin): void {
+    const { type, key } = origin
+    const afterMs = this.#options.definitions.get(type)?.expiresAfterMs
+    if (afterMs === undefined) return
+    const message: Message = { ...EXPIRY_MESSAGE, senderType: type, senderKey: key, type, key }
+    const payload = encodeTimerPayload(this.address.group, message)
+    const dueMs = Math.min(this.#nowMs + afterMs, Number.MAX_SAFE_INTEGER)
+    this.#setTimer(origin, { dueMs, everyMs: 0, name: EXPIRY_TIMER, backlogBytes: 0, payload })
+  }
+
+  #setTimer(origin: EffectOrigin, timer: Omit<Timer, "number" | "setMs" | "owner" | "firing">): void {
+    const { dueMs, everyMs, name, backlogBytes, payload } = timer
+    const owner = copyString(ownerOf(origin)) // the key may be a slice that retains a whole log entry
+    if (name !== "") this.#cancel(this.timers.named(owner, name))
+    const number = ++this.#counter
+    this.timers.set({
+      number,
+      dueMs,
+      everyMs,
+      setMs: this.#nowMs,
+      owner,
+      name,
+      firing: 0,
+      backlogBytes,
+      payload,
+    })
+  }
+
+  /** Removes a timer, and recalls a local firing whose handler has not run. */
+  #cancel(timer: Timer | undefined): void {
+    if (timer === undefined) return
+    this.#inbox.delete(timer.firing)
+    this.timers.delete(timer)
+  }
+
+  /** Removes or postpones an expiry that an earlier build has set, if the class now lives longer. */
+  #isExpired(timer: Timer): boolean {
+    const afterMs = this.#options.definitions.get(decodeTimerPayload(timer).message.type)?.expiresAfterMs
+    if (afterMs !== undefined && timer.setMs + afterMs <= this.#nowMs) return true
+    if (afterMs === undefined) this.timers.delete(timer)
+    else this.timers.set({ ...timer, dueMs: Math.min(timer.setMs + afterMs, Number.MAX_SAFE_INTEGER) })
+    return false
+  }
+
+  #fire(timer: Timer): void {
+    const { everyMs } = timer
+    const missed = everyMs === 0 ? 0 : Math.floor((this.#nowMs - timer.dueMs) / everyMs)
+    const { group, message } = decodeTimerPayload(timer)
+    const firing = this.#route(group, { ...message, missed }, timer.number)
+    if (firing === 0 && everyMs === 0) return this.timers.delete(timer)
+    this.timers.set({ ...timer, dueMs: timer.dueMs + (missed + 1) * everyMs, firing, backlogBytes: 0 })
+  }
+
+  /** Puts a message into the inbox or into a channel. Returns the number of its delivery, or 0 if it has none. */
+  #route(group: GroupName, message: Message, timer: number): number {
+    const link = this.#routes.linkTo(group)
+    const to = link && { group, partition: partitionOf(message, link.partitions) }
+    if (to !== undefined && !this.#isLocal(to)) {
+      this.outbound.push(to, message)
+      return 0
+    }
+    const number = ++this.#counter
+    const delivery = {
+      number,
+      id: `${this.#options.logId}/${number}`,
+      senderGroup: this.address.group,
+      timer,
+      message,
+    }
+    if (to !== undefined) return this.#enqueue(delivery) ? number : 0
+    this.#bury(delivery, { code: "Unlinked", detail: `group ${group} is no longer linked` })
+    return 0
+  }
+
+  #receive(from: PartitionAddress, voter: ReplicaId, batch: MessageBatch): void {
+    const rules = { quorum: this.#options.quorum, windowBatches: this.#settings.limits.windowBatches }
+    if (!this.inbound.count({ from, voter, batch }, rules)) return
+    const prefix = batch.hash.slice(0, 32)
+    for (const [index, message] of messagesOf(batch).entries())
+      this.#enqueue({
+        number: ++this.#counter,
+        id: `${prefix}/${index}`,
+        senderGroup: from.group,
+        timer: 0,
+        message,
+      })
+    this.inbound.moveCursor(from, batch)
+  }
+
+  /** Returns false if the message has become a dead letter instead. */
+  #enqueue(delivery: Delivery): boolean {
+    const { hops } = this.#settings.limits
+    const isAllowed = delivery.message.hops < hops
+    if (isAllowed) this.#inbox.set(delivery.number, delivery)
+    else
+      this.#bury(delivery, {
+        code: "TooManyHops",
+        detail: `a chain of messages has reached the limit of ${hops} hops without a delay of 1 s`,
+      })
+    return isAllowed
+  }
+
+  #finish({ number, timer: timerNumber }: Delivery): void {
+    this.#inbox.delete(number)
+    const timer = timerNumber === 0 ? undefined : this.timers.get(timerNumber)
+    if (timer === undefined) return
+    if (timer.everyMs === 0) this.timers.delete(timer)
+    else this.timers.set({ ...timer, firing: 0 })
+  }
+
+  #bury(delivery: Delivery, { code, detail }: Pick<DeadLetter, "code" | "detail">): void {
+    // The arguments may be a view that retains a whole log entry.
+    const message = { ...delivery.message, args: new Uint8Array(delivery.message.args) }
+    const letter = { delivery: { ...delivery, timer: 0, message }, failedAtMs: this.#nowMs, code, detail }
+    this.#deadLetters.set(delivery.number, letter)
+    this.#newDeadLetters.push(letter)
+  }
+
+  /** Applies a change, and returns the settings that it replaces. */
+  #change(change: OutboxChange): Partial<OutboxSettings> {
+    switch (change._tag) {
+      case "Link":
+        return { links: change.links }
+      case "Limits":
+        return { limits: change.limits }
+      case "Pause":
+        return { isPaused: change.isPaused }
+      case "Reset": {
+        const cursor = this.inbound.cursorOf(change.from)
+        if (!isSamePosition(cursor, change.expected)) return {}
+        // The cursor keeps its timestamp, so no batch that it has passed can execute again.
+        this.inbound.moveCursor(change.from, { ...change.to, timeUs: cursor.timeUs })
+        this.inbound.clearCounts()
+        return {}
+      }
+      case "Retry":
+      case "Drop":
+        for (const number of change.letters) {
+          const delivery = this.#deadLetters.get(number)?.delivery
+          this.#deadLetters.delete(number)
+          if (delivery !== undefined && change._tag === "Retry")
+            this.#enqueue({ ...delivery, number: ++this.#counter, message: { ...delivery.message, hops: 0 } })
+        }
+        return {}
+    }
+  }
+
+  /** A waiting message counts against its sender, so that the callers who cause the backlog are refused. */
+  #charge({ senderGroup, message }: Delivery, sign: number): void {
+    const bytes = sign * sizeOfMessage(message)
+    const isOwn = senderGroup === this.address.group
+    this.backlog.add(isOwn ? message.senderType : message.type, bytes)
+    if (!isOwn) this.#receivedBytes += bytes
+  }
+
+  #isLocal({ group, partition }: PartitionAddress): boolean {
+    return group === this.address.group && partition === this.address.partition
+  }
+}
+
+function traceparentOf({ trace = "" }: EffectOrigin): string {
+  // A caller could put anything here, and a part of a surrogate pair cannot be encoded.
+  return trace.length > TRACEPARENT_LENGTH ? trace.slice(0, TRACEPARENT_LENGTH).toWellFormed() : trace
+}
+
+const EXPIRY_MESSAGE = {
+  kind: "timer",
+  member: EXPIRE_METHOD,
+  args: encodeCanonical([]),
+  trace: "",
+  hops: 0,
+  missed: 0,
+} as const
+
+const NONE: ReadonlyArray<never> = []

@@ -1,0 +1,171 @@
+import { OUTBOX_CLASS } from "@lockstep/actor"
+import { invariant, Malformed } from "@lockstep/core"
+import { type Codec, decode, encode } from "../../wire/codec.ts"
+
+/** A row of the built-in class `lockstep/Outbox`, as of the moment when the change was taken. */
+export interface OutboxRowChange {
+  readonly key: string
+  /** Encodes the row. Returns undefined if the row was deleted. */
+  encode(): Uint8Array | undefined
+}
+
+/** Keeps an index or a total in step with a table. A replaced value is removed before the new one is added. */
+export interface RowObserver<Value> {
+  added(value: Value): void
+  removed(value: Value): void
+}
+
+/** All rows of one outbox. The first letter of a row's key names its table. */
+export class RowStore {
+  readonly #tables = new Map<string, Pick<RowTable<never, never>, "load" | "takeChanges" | "rows">>()
+
+  /** Creates a table whose keys are texts. */
+  named<Value>(letter: string, codec: Codec<Value>, observer?: RowObserver<Value>): RowTable<string, Value> {
+    return this.#add(letter, new RowTable(letter, String, codec, observer))
+  }
+
+  /** Creates a table whose keys are numbers. */
+  numbered<Value>(
+    letter: string,
+    codec: Codec<Value>,
+    observer?: RowObserver<Value>,
+  ): RowTable<number, Value> {
+    return this.#add(letter, new RowTable(letter, Number, codec, observer))
+  }
+
+  /** Sets or deletes a row that storage already has in this form. Throws Malformed. */
+  load(key: string, bytes: Uint8Array | undefined): void {
+    const table = this.#tables.get(key.charAt(0))
+    if (table === undefined) throw new Malformed(`the outbox has an unknown row ${JSON.stringify(key)}`)
+    table.load(key.slice(1), bytes)
+  }
+
+  /** Returns the rows that have changed since the last call. */
+  takeChanges(): Array<OutboxRowChange> {
+    const changes: Array<OutboxRowChange> = []
+    for (const table of this.#tables.values()) table.takeChanges(changes)
+    return changes
+  }
+
+  *rows(): Generator<OutboxRowChange> {
+    for (const table of this.#tables.values()) yield* table.rows()
+  }
+
+  #add<Table extends Pick<RowTable<never, never>, "load" | "takeChanges" | "rows">>(
+    letter: string,
+    table: Table,
+  ): Table {
+    invariant(!this.#tables.has(letter), "each table of the outbox has its own letter")
+    this.#tables.set(letter, table)
+    return table
+  }
+}
+
+/**
+ * A map that remembers which of its rows storage lacks. Values are immutable, so a change can be encoded after
+ * the table has moved on. A row that is added and deleted between two checkpoints is never encoded.
+ */
+export class RowTable<Key extends string | number, Value> {
+  readonly #letter: string
+  readonly #parseKey: (text: string) => Key
+  readonly #codec: Codec<Value>
+  readonly #observer: RowObserver<Value> | undefined
+  #values = new Map<Key, Value>()
+  /** The changed keys, each with whether storage has a row for it. */
+  readonly #changed = new Map<Key, boolean>()
+  #highestKey: Key | undefined
+  #isSorted = true
+
+  constructor(
+    letter: string,
+    parseKey: (text: string) => Key,
+    codec: Codec<Value>,
+    observer?: RowObserver<Value>,
+  ) {
+    this.#letter = letter
+    this.#parseKey = parseKey
+    this.#codec = withClassVersion(codec)
+    this.#observer = observer
+  }
+
+  get size(): number {
+    return this.#values.size
+  }
+
+  get(key: Key): Value | undefined {
+    return this.#values.get(key)
+  }
+
+  set(key: Key, value: Value): void {
+    const existed = this.#replace(key, value)
+    if (!this.#changed.has(key)) this.#changed.set(key, existed)
+  }
+
+  delete(key: Key): void {
+    if (!this.#replace(key, undefined)) return
+    if (this.#changed.get(key) === false) this.#changed.delete(key)
+    else this.#changed.set(key, true)
+  }
+
+  /** Iterates in the order of the keys, which does not depend on how the rows were loaded. */
+  values(): MapIterator<Value> {
+    if (!this.#isSorted) this.#values = new Map([...this.#values].toSorted(([a], [b]) => (a < b ? -1 : 1)))
+    this.#isSorted = true
+    return this.#values.values()
+  }
+
+  /** Iterates in an order that may differ between replicas. */
+  unordered(): MapIterator<Value> {
+    return this.#values.values()
+  }
+
+  load(text: string, bytes: Uint8Array | undefined): void {
+    const key = this.#parseKey(text)
+    this.#replace(key, bytes && decode(this.#codec, Buffer.from(bytes)))
+    this.#changed.delete(key)
+  }
+
+  takeChanges(into: Array<OutboxRowChange>): void {
+    if (this.#changed.size === 0) return
+    for (const key of this.#changed.keys()) into.push(this.#rowOf(key))
+    this.#changed.clear()
+  }
+
+  *rows(): Generator<OutboxRowChange> {
+    for (const key of this.#values.keys()) yield this.#rowOf(key)
+  }
+
+  #rowOf(key: Key): OutboxRowChange {
+    const value = this.#values.get(key)
+    return {
+      key: `${this.#letter}${key}`,
+      encode: () => (value === undefined ? undefined : encode(this.#codec, value)),
+    }
+  }
+
+  /** Returns whether the key had a value. */
+  #replace(key: Key, value: Value | undefined): boolean {
+    const before = this.#values.get(key)
+    if (before !== undefined) this.#observer?.removed(before)
+    if (value === undefined) return this.#values.delete(key)
+    if (this.#highestKey === undefined || key > this.#highestKey) this.#highestKey = key
+    else if (before === undefined) this.#isSorted = false
+    this.#values.set(key, value)
+    this.#observer?.added(value)
+    return before !== undefined
+  }
+}
+
+/** Like the row of an actor, an outbox row starts with the version of its class. */
+function withClassVersion<Value>(codec: Codec<Value>): Codec<Value> {
+  return {
+    write(to, value) {
+      to.varint(OUTBOX_CLASS.version)
+      codec.write(to, value)
+    },
+    read(from) {
+      if (from.varint() !== OUTBOX_CLASS.version) throw new Malformed("an outbox row has an unknown version")
+      return codec.read(from)
+    },
+  }
+}

@@ -1,0 +1,70 @@
+import {
+  type ActorTable,
+  type CommandEffect,
+  type CommandObserver,
+  type CommandPosition,
+  isSampled,
+  type Stopwatch,
+} from "@lockstep/actor"
+import { ByteReader, ByteWriter, SEMANTICS_VERSION } from "@lockstep/core"
+import { failureOf } from "../../messaging/failure.ts"
+import { type Delivery, receivedMessageOf } from "../../messaging/state/inbox.ts"
+import type { DeliveryResult, TransactionalOutbox } from "../../messaging/state/outbox.ts"
+
+// Replicas store the texts in this file in dead letters. Change these texts only with `SEMANTICS_VERSION`.
+
+/** The log entry at which messages execute. `observer` and `stopwatch` are undefined while it is replayed. */
+export interface MessageEntry extends Pick<CommandPosition, "log" | "seq" | "nowMs"> {
+  readonly observer: CommandObserver | undefined
+  readonly stopwatch: Stopwatch | undefined
+}
+
+/** Executes the messages that wait in a partition's inbox. */
+export class MessageExecutor {
+  readonly #actors: ActorTable
+  readonly #outbox: TransactionalOutbox
+  readonly #outcome = new ByteWriter(1024)
+
+  constructor(actors: ActorTable, outbox: TransactionalOutbox) {
+    this.#actors = actors
+    this.#outbox = outbox
+  }
+
+  /** Executes up to `countMax` messages, including those that their handlers send. Returns their number. */
+  run(countMax: number, entry: MessageEntry): number {
+    let count = 0
+    for (const delivery of this.#outbox.ready()) {
+      if (count >= countMax) break
+      this.#outbox.complete(delivery, this.#execute(delivery, entry))
+      count++
+    }
+    return count
+  }
+
+  #execute(delivery: Delivery, { log, seq, nowMs, observer, stopwatch }: MessageEntry): DeliveryResult {
+    const { type, key, member, args, trace } = delivery.message
+    const message = receivedMessageOf(delivery)
+    const target = this.#actors.find(type, member, SEMANTICS_VERSION, message)
+    if (typeof target === "string")
+      return {
+        effects: undefined,
+        failure: { code: target, detail: `this group hosts no ${type}/${member}` },
+      }
+    const { routes } = this.#outbox
+    const position = { log, seq, index: 0, nowMs, caller: "", session: 0, number: 0, routes, message }
+    const command = { key, readArgs: () => new ByteReader(args) }
+    const writer = this.#outcome
+    writer.reset()
+    const execute = (): ReadonlyArray<CommandEffect> | undefined =>
+      this.#actors.execute(writer, target, command, position)
+    const lap = stopwatch?.start()
+    const observation = isSampled(trace)
+      ? observer?.begin({ trace, type, member, key, seq, orderedMs: nowMs, message })
+      : undefined
+    const effects = observation === undefined ? execute() : observation.run(execute)
+    const outcome = writer.view()
+    lap?.(type, target.member, outcome)
+    observation?.end(outcome)
+    return { effects, failure: failureOf(outcome) }
+  }
+}

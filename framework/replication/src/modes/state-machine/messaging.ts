@@ -1,0 +1,168 @@
+import type { ActorTable } from "@lockstep/actor"
+import { type Envelope, OPERATOR_SOURCE } from "@lockstep/core"
+import { deadLetterEventsOf } from "../../messaging/dead-letter-event.ts"
+import { Relay } from "../../messaging/delivery/relay.ts"
+import { decodeMessagingEntry, encodeMessagingEntry } from "../../messaging/entry.ts"
+import { TransactionalOutbox } from "../../messaging/state/outbox.ts"
+import type { MessagingInput } from "../../protocol/messaging.ts"
+import type { ClockReading, ReplicaOutput } from "../../protocol/mode.ts"
+import type { MessagingView } from "../../protocol/status.ts"
+import type { LogCursor } from "../../replica/log-cursor.ts"
+import { type MessageEntry, MessageExecutor } from "./message-executor.ts"
+import type { StateMachineReplicaOptions } from "./options.ts"
+import { TickScheduler } from "./tick-scheduler.ts"
+import type { Voter } from "./voter.ts"
+
+/** A longer wait needs no `Wake` output, because a `Tick` input comes first. */
+const WAKE_MS_MAX = 750
+
+/** The parts of a replica that messaging works with. */
+interface ReplicaParts {
+  readonly actors: ActorTable
+  readonly cursor: LogCursor
+  readonly voter: Voter
+}
+
+/**
+ * Messages, timers and events at a state machine replica. The outbox changes only at batches and at messaging
+ * entries, which are the entries that a switch of builds treats as calls.
+ */
+export class StateMachineMessaging {
+  readonly outbox: TransactionalOutbox
+  readonly #options: StateMachineReplicaOptions
+  readonly #parts: ReplicaParts
+  readonly #relay: Relay
+  readonly #executor: MessageExecutor
+  readonly #ticks = new TickScheduler()
+  #entry: MessageEntry
+  #executed = 0
+  #executedInEntry = 0
+  #committed: number | undefined
+  #nowMs = 0
+  /** The monotonic time of the `Wake` input that the shell will send. */
+  #wakeAtMs = Number.NEGATIVE_INFINITY
+
+  constructor(options: StateMachineReplicaOptions, parts: ReplicaParts) {
+    const { partitions = 1, logId: log } = options
+    this.#options = options
+    this.#parts = parts
+    this.outbox = new TransactionalOutbox({ ...options, partitions, quorum: parts.voter.quorum })
+    this.#relay = new Relay(this.outbox, options.replica)
+    this.#executor = new MessageExecutor(parts.actors, this.outbox)
+    this.#entry = { log, seq: 0, nowMs: 0, observer: undefined, stopwatch: undefined }
+  }
+
+  get view(): MessagingView {
+    const position = this.#parts.cursor.seq
+    return {
+      outbox: this.outbox,
+      relay: this.#relay,
+      position,
+      committed: this.#committed,
+      executed: this.#executed,
+    }
+  }
+
+  /** Returns the number of messages that have executed since the last call. */
+  takeExecuted(): number {
+    const count = this.#executedInEntry
+    this.#executedInEntry = 0
+    return count
+  }
+
+  observeClock(now: ClockReading): void {
+    this.#nowMs = now.monotonicMs
+    this.#ticks.observeClock(now)
+  }
+
+  /** Returns false if the input is malformed. */
+  handle(input: MessagingInput): boolean {
+    return input._tag === "Wake" || this.#relay.handle(input)
+  }
+
+  /** Starts the entry at the cursor: fires the due timers, before the entry's own work. */
+  beginEntry(isReplayed: boolean, isOwnTick = false): void {
+    const { seq, timeNs } = this.#parts.cursor
+    const nowMs = Number(timeNs / 1_000_000n)
+    const { observer, stopwatch } = isReplayed ? NOT_OBSERVED : this.#options
+    this.#entry = { log: this.#entry.log, seq, nowMs, observer, stopwatch }
+    this.#ticks.observeEntry(nowMs, isOwnTick && !isReplayed)
+    this.outbox.begin(nowMs)
+    this.outbox.fireTimers()
+    if (this.outbox.timers.firing > 0) this.#run(Math.min(this.outbox.inboxSize, this.#perEntry))
+  }
+
+  /** Ends the entry: executes the messages that wait, and `received` more than the usual limit. */
+  endEntry(isReplayed: boolean, outputs: Array<ReplicaOutput>, received = 0): void {
+    this.#run(this.#perEntry + received)
+    const letters = this.outbox.seal()
+    if (letters.length > 0 && !isReplayed)
+      for (const event of deadLetterEventsOf(letters)) outputs.push({ _tag: "Report", event })
+  }
+
+  /** Executes a messaging entry. Returns false if it is malformed, or from neither a voter nor an operator. */
+  applyEntry(
+    logged: {
+      readonly envelope: Envelope | undefined
+      readonly source: string
+      readonly isReplayed: boolean
+    },
+    outputs: Array<ReplicaOutput>,
+  ): boolean {
+    const { source, isReplayed } = logged
+    const voter = this.#parts.voter.roster.voters.find((name) => source === `replica.${name}`)
+    const entry = decodeMessagingEntry(logged.envelope)
+    if (entry === undefined || (voter === undefined && source !== OPERATOR_SOURCE)) return false
+    this.beginEntry(isReplayed, entry._tag === "Tick" && voter === this.#options.replica)
+    if (voter === undefined) this.outbox.applyOperatorEntry(entry)
+    this.endEntry(isReplayed, outputs, voter === undefined ? 0 : this.outbox.applyVoterEntry(entry, voter))
+    return true
+  }
+
+  /**
+   * Sends and appends whatever is due. `committed` is the position up to which the replica may release results,
+   * or undefined if it may release none.
+   */
+  poll(committed: number | undefined, outputs: Array<ReplicaOutput>): void {
+    const { voter, cursor } = this.#parts
+    this.#committed = voter.mayVote ? committed : undefined
+    if (this.#committed === undefined) return
+    this.#relay.poll({
+      nowMs: this.#nowMs,
+      epoch: voter.roster.epoch,
+      position: cursor.seq,
+      committed: this.#committed,
+      emit: (output) => void outputs.push(output),
+      propose: (entry) => void outputs.push({ _tag: "Attest", bytes: encodeMessagingEntry(entry) }),
+    })
+    this.#scheduleTick(outputs)
+  }
+
+  #scheduleTick(outputs: Array<ReplicaOutput>): void {
+    const { dueMs } = this.outbox
+    if (dueMs === undefined) return
+    const afterMs = this.#ticks.takeDelayMs(
+      dueMs,
+      this.#parts.voter.roster.voters.indexOf(this.#options.replica),
+    )
+    if (afterMs === 0)
+      return void outputs.push({ _tag: "Attest", bytes: encodeMessagingEntry({ _tag: "Tick" }) })
+    const atMs = this.#nowMs + afterMs
+    const isCovered = this.#wakeAtMs > this.#nowMs + 1 && this.#wakeAtMs <= atMs
+    if (afterMs > WAKE_MS_MAX || isCovered) return
+    this.#wakeAtMs = atMs
+    outputs.push({ _tag: "Wake", afterMs })
+  }
+
+  get #perEntry(): number {
+    return this.outbox.settings.limits.perEntry
+  }
+
+  #run(countMax: number): void {
+    const count = this.#executor.run(countMax, this.#entry)
+    this.#executed += count
+    this.#executedInEntry += count
+  }
+}
+
+const NOT_OBSERVED = { observer: undefined, stopwatch: undefined }
