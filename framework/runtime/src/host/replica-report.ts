@@ -7,6 +7,7 @@ import type { HostStatus } from "./deprecated-names.ts"
 import type { HostOptions } from "./host-options.ts"
 import { validatedReplicationModeOf } from "../group/hosting.ts"
 import type { LogStatus } from "./log-watch.ts"
+import { messagingReportOf, REPORTED_CHANNELS_MAX } from "./messaging-report.ts"
 import { Fragmenter } from "../transport/fragmenter.ts"
 import { type ClassShape, classShapeOf } from "../group/class-shape.ts"
 import { RateLimiter } from "../telemetry/rate-limiter.ts"
@@ -150,7 +151,7 @@ export function replicaReportOf(host: Reporter, { actors, dataDir, drainMs }: Ho
     disk: dataDir === undefined ? undefined : diskOf(dataDir),
     drainMs: drainMs ?? DEFAULT_CLIENT_LIMITS.deadlineMs,
     partitions: host.status.map((status, partition) =>
-      partitionReportOf(status, partition, host.logs[partition]),
+      partitionReportOf(status, { partition, partitions: host.group.partitions }, host.logs[partition]),
     ),
   }
 }
@@ -164,7 +165,11 @@ function diskOf(folder: string): ReplicaReport["disk"] {
   }
 }
 
-function partitionReportOf(status: HostStatus, partition: number, log: LogStatus | undefined) {
+function partitionReportOf(
+  status: HostStatus,
+  { partition, partitions }: { readonly partition: number; readonly partitions: number },
+  log: LogStatus | undefined,
+) {
   const { build, term, reign } = status
   return {
     partition,
@@ -193,6 +198,10 @@ function partitionReportOf(status: HostStatus, partition: number, log: LogStatus
     quorums: status.quorums?.(),
     // Absent if the replica cannot enforce rate limits, as in earlier releases.
     rateLimits: status.rateLimits?.(),
+    // Absent unless a class has `messaging: true`.
+    ...(status.messaging && {
+      messaging: messagingReportOf(status.messaging(), Math.floor(REPORTED_CHANNELS_MAX / partitions)),
+    }),
     // Each backup's lag, converted because a Map does not serialise to JSON.
     term: term && { ...term, lag: Object.fromEntries(term.lag) },
     reign: reign && { ...reign, lag: Object.fromEntries(reign.lag) },
