@@ -1,6 +1,7 @@
 import type { ExecutionResult, ExecutionRequest } from "@lockstep/actor"
 import type { ClientId, ReplicaId, Roster } from "@lockstep/core"
 import type {
+  ChannelOutput,
   CheckpointTransferSource,
   PartitionMembership,
   ClockReading,
@@ -69,6 +70,11 @@ export interface SimulatedReplicaHooks {
    * replication modes in which only one replica executes each command.
    */
   execute?(execution: ExecutionRequest, done: (executed: ExecutionResult) => void): void
+  /**
+   * Carries out a request that concerns other partitions. Replies go to `SimulatedReplica.handleChannelInput`.
+   * Without this hook, packets are lost and lookups fail.
+   */
+  toChannels?(output: ChannelOutput): void
   /** Overrides how the replica serves a checkpoint to a peer, for example to corrupt it. */
   serve?(disk: CheckpointTransferSource, request: TransferRequest): ReadonlyArray<TransferReply>
 }
@@ -86,6 +92,7 @@ export interface SimulatedReplicaOptions extends SimulatedReplicaEnvironment {
     | "checkpointRows"
     | "determinism"
     | "observer"
+    | "partitions"
     | "sessionLimits"
   >
   readonly disk: SimulatedDisk

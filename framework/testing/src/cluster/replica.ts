@@ -1,6 +1,7 @@
 import { type Entry, invariant, Malformed, type ReplicaId } from "@lockstep/core"
 import {
   transferRepliesTo,
+  type ChannelInput,
   type CheckpointChanges,
   type HaltReport,
   type ClockReading,
@@ -61,6 +62,8 @@ export class SimulatedReplica {
   #attempt = 0
   #consumer: ReturnType<SimulatedLog["read"]> | undefined
   #lastContactAtMs = 0
+  /** The number of `Wake` outputs. Only the latest one is answered. */
+  #wakes = 0
 
   constructor(options: SimulatedReplicaOptions) {
     this.#options = options
@@ -187,6 +190,11 @@ export class SimulatedReplica {
     this.#receive("peer", () => this.#step({ _tag: "Peer", from, bytes }))
   }
 
+  /** Delivers a packet from another partition, or the result of a lookup of rosters. */
+  handleChannelInput(input: ChannelInput): void {
+    this.#receive("channel", () => this.#step(input))
+  }
+
   /**
    * Delivers an operator's request to the replica. The request is to hand over the primary role, to adopt a
    * new roster (membership list), or to stop gracefully.
@@ -227,6 +235,11 @@ export class SimulatedReplica {
         return this.#options.toClient(this.replica, output.to, output.bytes)
       case "SendToPeer":
         return this.#options.toPeers(this.replica, output.bytes, output.to)
+      case "Publish":
+      case "LookUpRosters":
+        return this.#options.hooks.toChannels?.(output)
+      case "Wake":
+        return this.#wakeAfter(output.afterMs)
       case "Journal":
         return this.#journal(output)
       case "Recovered":
@@ -325,6 +338,15 @@ export class SimulatedReplica {
   #now(): ClockReading {
     const nowMs = this.#options.schedule.nowMs * this.#clockRate
     return { monotonicMs: nowMs, wallMs: nowMs }
+  }
+
+  /** `afterMs` is measured on the replica's own clock, and rounded up as in production. */
+  #wakeAfter(afterMs: number): void {
+    const [wake, { incarnation }] = [++this.#wakes, this.#process]
+    this.#options.schedule.after(Math.ceil(afterMs) / this.#clockRate, `${this.replica} wakes`, () => {
+      if (wake === this.#wakes && incarnation === this.#process.incarnation)
+        this.#receive("a wake-up", () => this.#step({ _tag: "Wake" }))
+    })
   }
 
   #tick(incarnation: number): void {
