@@ -10,6 +10,12 @@
  */
 export type ContextParameterClassification = "context" | "either" | "unknown" | "argument"
 
+/** The class that declares a method. */
+interface MethodOwner {
+  readonly prototype: object
+  readonly messaging: boolean
+}
+
 /**
  * Infers whether the method's parameter at `index` receives the `ActorContext` or an ordinary argument.
  * Inspects the parameter's name and uses in the method's source code. If the method passes the parameter to a
@@ -18,7 +24,7 @@ export type ContextParameterClassification = "context" | "either" | "unknown" | 
 export function classifyContextParameter(
   method: unknown,
   index: number,
-  prototype: object,
+  owner: MethodOwner,
   depth = 0,
 ): ContextParameterClassification {
   if (typeof method !== "function" || depth > HELPER_DEPTH_MAX) return "unknown"
@@ -27,13 +33,18 @@ export function classifyContextParameter(
   const parameter = items[index] ?? []
   const [name] = parameter
   if (name === undefined || name === "...") return "either"
+  // Without messaging, `missed` is more likely a property of an argument.
+  const isDistinct = (member: string): boolean =>
+    DISTINCT_MEMBERS.has(member) || (owner.messaging && member === "missed")
+  const roleOfMembers = (members: ReadonlyArray<string>): ContextParameterClassification =>
+    members.every((member) => isDistinct(member) || COMMON_MEMBERS.has(member)) ? "either" : "argument"
   if (name === "{") return roleOfMembers(keysAt(parameter, 0))
   if (name === "[") return "argument"
   const uses = [...tokens.keys()]
     .filter((at) => at > end && tokens[at] === name && isVariable(tokens, at))
     .map((at) => useAt(tokens, at))
   const members = uses.flatMap((use) => use.members ?? [])
-  const readsContext = members.some((member) => DISTINCT_MEMBERS.has(member))
+  const readsContext = members.some(isDistinct)
   const readsOthers = roleOfMembers(members) === "argument"
   if (CONTEXT_NAME.test(name)) {
     if (readsOthers) return readsContext ? "either" : "argument"
@@ -46,7 +57,7 @@ export function classifyContextParameter(
   const roles = uses.map(({ call }) =>
     call?.helper === undefined
       ? "unknown"
-      : classifyContextParameter(Reflect.get(prototype, call.helper), call.index, prototype, depth + 1),
+      : classifyContextParameter(Reflect.get(owner.prototype, call.helper), call.index, owner, depth + 1),
   )
   if (roles.includes("argument")) return "argument"
   return roles.every((role) => role === "unknown") ? "unknown" : "either"
@@ -64,13 +75,13 @@ const DISTINCT_MEMBERS: ReadonlySet<string> = new Set([
   "callerName",
   "random",
   "uuid",
+  "send()",
+  "cancel()",
+  "emit()",
+  "delete()",
 ])
-const MEMBERS: ReadonlySet<string> = new Set([...DISTINCT_MEMBERS, "id", "key"])
+const COMMON_MEMBERS: ReadonlySet<string> = new Set(["id", "key"])
 const HELPER_DEPTH_MAX = 4
-
-function roleOfMembers(members: ReadonlyArray<string>): ContextParameterClassification {
-  return members.every((member) => MEMBERS.has(member)) ? "either" : "argument"
-}
 
 type Tokens = ReadonlyArray<string>
 
@@ -81,7 +92,7 @@ interface Use {
 }
 
 function useAt(tokens: Tokens, at: number): Use {
-  const [before = "", after = "", member = ""] = [tokens[at - 1], tokens[at + 1], tokens[at + 2]]
+  const [before = "", after = "", member] = [tokens[at - 1], tokens[at + 1], memberAt(tokens, at + 2)]
   // `coupon?.id` suggests an optional argument, not the context.
   if (after === "." || (after === "?." && member !== "id" && member !== "key")) return { members: [member] }
   if (before === "=" && tokens[at - 2] === "}") return { members: keysAt(tokens, openingOf(tokens, at - 2)) }
@@ -91,6 +102,13 @@ function useAt(tokens: Tokens, at: number): Use {
   if (tokens[open] !== "(" || ["if", "while", "switch", "push", "add", "set"].includes(callee)) return {}
   const index = listAt([...tokens.slice(open, at + 1), ")"], 0).items.length - 1
   return { call: { helper: tokens[open - 3] === "this" ? callee : undefined, index } }
+}
+
+/** Returns a property's name, with `()` if it is called like a method of the context that plain data lacks. */
+function memberAt(tokens: Tokens, at: number): string {
+  const [name = "", open, first] = tokens.slice(at, at + 3)
+  const isCalled = open === "(" && (name !== "delete" || first === ")") // a Map's `delete` takes a key
+  return isCalled && DISTINCT_MEMBERS.has(`${name}()`) ? `${name}()` : name
 }
 
 /** Whether the token at `at` refers to the variable rather than to a property of the same name. */

@@ -204,7 +204,7 @@ function isMode(value: unknown): value is Mode {
 
 function readMethods(
   actorClass: ActorClass,
-  { name: type, mode }: ReplicatedOptions,
+  { name: type, mode, messaging = false }: ReplicatedOptions,
 ): Pick<ActorDefinition, "members" | "helpers"> {
   const members = new Map<string, ActorMethod>()
   const helpers = new Set<string>()
@@ -217,7 +217,10 @@ function readMethods(
       if (typeof descriptor.value !== "function") {
         if (isDecorated) failMember(actorClass, name, ...NO_METHOD)
       } else if (isDecorated)
-        members.set(name, readMember(actorClass, at, name, { implementation: descriptor.value, type, mode }))
+        members.set(
+          name,
+          readMember(actorClass, at, name, { implementation: descriptor.value, type, mode, messaging }),
+        )
       else if (Reflect.hasMetadata(METHOD_METADATA_KEY, at, name)) failMember(actorClass, name, ...OVERRIDE)
       else helpers.add(name)
     }
@@ -259,9 +262,14 @@ function readMember(
   actorClass: ActorClass,
   at: object,
   name: string,
-  how: { readonly implementation: ActorMethod["implementation"]; readonly type: string; readonly mode: Mode },
+  how: {
+    readonly implementation: ActorMethod["implementation"]
+    readonly type: string
+    readonly mode: Mode
+    readonly messaging: boolean
+  },
 ): ActorMethod {
-  const { implementation, type, mode } = how
+  const { implementation, type, mode, messaging } = how
   const fail = (problem: string, remedy: string): never => failMember(actorClass, name, problem, remedy)
   const recorded: MethodMetadata = Reflect.getOwnMetadata(METHOD_METADATA_KEY, at, name)
   const returned: unknown = Reflect.getOwnMetadata("design:returntype", at, name)
@@ -313,7 +321,7 @@ function readMember(
     allow: allow && new Set(allow),
     lastParameter: isPrimitive
       ? "argument"
-      : classifyContextParameter(implementation, last, actorClass.prototype),
+      : classifyContextParameter(implementation, last, { prototype: actorClass.prototype, messaging }),
     ...signature,
   })
 }

@@ -24,5 +24,5 @@ it.each([
   ["m(a, coupon) { this.use(coupon) } use(c) { return c.code }", "argument"],
 ])("classifies the second parameter of %s as %s", (source, role) => {
   const { prototype } = runInNewContext(`(class { ${source} })`)
-  expect(classifyContextParameter(prototype.m, 1, prototype)).toBe(role)
+  expect(classifyContextParameter(prototype.m, 1, { prototype, messaging: false })).toBe(role)
 })
