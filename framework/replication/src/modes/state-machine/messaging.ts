@@ -38,6 +38,7 @@ export class StateMachineMessaging {
   #executed = 0
   #executedInEntry = 0
   #committed: number | undefined
+  #polledSeq = 0
   #nowMs = 0
   /** The monotonic time of the `Wake` input that the shell will send. */
   #wakeAtMs = Number.NEGATIVE_INFINITY
@@ -86,7 +87,7 @@ export class StateMachineMessaging {
     const nowMs = Number(timeNs / 1_000_000n)
     const { observer, stopwatch } = isReplayed ? NOT_OBSERVED : this.#options
     this.#entry = { log: this.#entry.log, seq, nowMs, observer, stopwatch }
-    this.#ticks.observeEntry(nowMs, isOwnTick && !isReplayed)
+    this.#ticks.observeStep(nowMs, isOwnTick && !isReplayed)
     this.outbox.begin(nowMs)
     this.outbox.fireTimers()
     if (this.outbox.timers.firing > 0) this.#run(Math.min(this.outbox.inboxSize, this.#perEntry))
@@ -125,6 +126,8 @@ export class StateMachineMessaging {
    */
   poll(committed: number | undefined, outputs: Array<ReplicaOutput>): void {
     const { voter, cursor } = this.#parts
+    if (cursor.seq !== this.#polledSeq) this.#ticks.observeEntry()
+    this.#polledSeq = cursor.seq
     this.#committed = voter.mayVote ? committed : undefined
     if (this.#committed === undefined) return
     this.#relay.poll({

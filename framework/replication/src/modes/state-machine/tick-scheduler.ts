@@ -22,6 +22,7 @@ export class TickScheduler {
   #wallOffsetMs: number | undefined
   #nowMs = 0
   #lastEntryMs = 0
+  #lastStepMs = 0
   /** The tick that is on its way, with the due time that it was sent for. */
   #outstanding: { readonly dueMs: number; readonly sentMs: number } | undefined
   /** The number of ticks in a row that were lost or came too early. */
@@ -30,21 +31,23 @@ export class TickScheduler {
   /** Takes the local clocks. After a step of the wall clock, the log's clock may have stepped too. */
   observeClock({ monotonicMs, wallMs }: ClockReading): void {
     const wallOffsetMs = wallMs - monotonicMs
-    if (Math.abs(wallOffsetMs - (this.#wallOffsetMs ?? wallOffsetMs)) > CLOCK_STEP_MS) this.remeasure()
+    if (Math.abs(wallOffsetMs - (this.#wallOffsetMs ?? wallOffsetMs)) > CLOCK_STEP_MS) {
+      this.#offsetMs = undefined
+      this.#failures = 0
+    }
     this.#wallOffsetMs = wallOffsetMs
     this.#nowMs = monotonicMs
   }
 
-  /** Discards the estimate of the log's time. */
-  remeasure(): void {
-    this.#offsetMs = undefined
-    this.#failures = 0
+  /** Notes that the log has delivered an entry of any kind. */
+  observeEntry(): void {
+    this.#lastEntryMs = this.#nowMs
   }
 
-  /** Takes the time of an entry that has just been read. */
-  observeEntry(timeMs: number, isOwnTick: boolean): void {
+  /** Takes the time of an entry at which timers fire. */
+  observeStep(timeMs: number, isOwnTick: boolean): void {
     const offsetMs = timeMs - this.#nowMs
-    this.#lastEntryMs = this.#nowMs
+    this.#lastStepMs = this.#nowMs
     // Delay in reading can only lower a sample, so the highest one is the best.
     if (this.#offsetMs !== undefined) this.#offsetMs = Math.max(this.#offsetMs, offsetMs)
     if (!isOwnTick || this.#outstanding === undefined) return
@@ -72,7 +75,7 @@ export class TickScheduler {
     if (this.#outstanding !== undefined)
       return Math.max(this.#outstanding.sentMs, this.#lastEntryMs) + backoffOf(LOST_AFTER_MS)
     if (this.#offsetMs === undefined) return 0
-    const earliestMs = this.#lastEntryMs + (this.#failures > 0 ? backoffOf(10) : 0)
+    const earliestMs = this.#lastStepMs + (this.#failures > 0 ? backoffOf(10) : 0)
     return Math.max(dueMs - this.#offsetMs, earliestMs) + rank * STAGGER_MS
   }
 }
