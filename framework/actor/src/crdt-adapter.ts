@@ -18,6 +18,11 @@ export interface CrdtAdapter {
    */
   endCall?(actor: object, kind: "command" | "query"): void
   /**
+   * Deletes the actor, after `endCall` for a command that has called `context.delete()`. Returns the remaining
+   * state, which the caller passes to `activate`. `outdated` is that of the `ExecutionRequest`.
+   */
+  delete?(actor: object, outdated: ReadonlyArray<string>): object
+  /**
    * Returns the encoded CRDT operations that were applied to the actor since `activate` created the instance.
    * Returns undefined if there are no operations, and `Unsupported` if the operations cannot be encoded.
    */

@@ -3,6 +3,7 @@ import type { CallerIdentityMode } from "./access.ts"
 import type { ActorDefinition } from "./actor-class.ts"
 import type { CrdtAdapter } from "./crdt-adapter.ts"
 import type { UncaughtError } from "./invoker.ts"
+import type { BucketKeys } from "./key-listing.ts"
 import type { CommandEffect, MessageRoutes, ReceivedMessage } from "./messaging.ts"
 import type { CommandObserver } from "./observer.ts"
 import type { Stopwatch } from "./stopwatch.ts"
@@ -30,8 +31,12 @@ export interface ExecutionRequest {
    * commands' CRDT operations. Each replica has its own id, and gets a new one if its disk is replaced.
    */
   readonly writer?: string | undefined
+  /** In CRDT modes, the replicas that are not known to run a release that can delete actors. */
+  readonly outdated?: ReadonlyArray<string> | undefined
   /** Undefined if the group has no outbox. */
   readonly routes?: MessageRoutes | undefined
+  /** Finds the existing actors of a class. Without it, calls to `KEYS_METHOD` are refused as unknown. */
+  readonly keysOf?: ((type: string) => BucketKeys) | undefined
 }
 
 export interface ActorToExecute {
@@ -39,7 +44,7 @@ export interface ActorToExecute {
   readonly key: string
   /** A unique id for the actor across all types. */
   readonly id: string
-  /** The actor's class version and canonical state. Undefined for a new actor. */
+  /** The actor's class version and canonical state, or its tombstone. Undefined for a new actor. */
   readonly row: Uint8Array | undefined
   /**
    * In CRDT modes, the already decoded form of `row`, if the replica has it in memory. Saves decoding the row
@@ -68,6 +73,7 @@ export interface ExecutionResult {
   /**
    * The state changes, one element per actor in the request's `actors`. An element is the actor's new encoded
    * state or, in CRDT modes, its encoded CRDT operations. It is undefined if the actor did not change.
+   * Outside CRDT modes, a deleted actor yields `DELETED_ROW`, or a tombstone if it has idempotency keys.
    */
   readonly rows: ReadonlyArray<Uint8Array | undefined>
   /**

@@ -19,8 +19,11 @@ import type {
 } from "./execution.ts"
 import type { CrdtAdapter } from "./crdt-adapter.ts"
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
+import { answersInTombstone, isDeletedRow, isTombstone, rowOfDeletedActor } from "./deletion.ts"
+import { isDeleting } from "./effect-context.ts"
 import { determinismGuard } from "./guard.ts"
 import { IdempotencyCache, argumentsOf, type IdempotentCall, idempotencyKeyOwnerOf } from "./idempotency.ts"
+import { answerKeysCall, KEYS_METHOD } from "./key-listing.ts"
 import type { CommandEffect } from "./messaging.ts"
 import { findMethod } from "./method-lookup.ts"
 import { WrongBuild } from "./migration.ts"
@@ -118,16 +121,16 @@ export class Executor {
     if (cached !== undefined) cached.row = undefined
     if (cached !== undefined && row !== undefined && left !== undefined && isSame(left, row))
       return { definition, actor: cached.instance, answers: cached.answers, row, cached }
+    if (row === undefined)
+      return { definition, actor: construct(definition), answers: undefined, row, cached }
+    if (isTombstone(row)) {
+      const answers = answersInTombstone(row)
+      return { definition, actor: construct(definition), answers, row: undefined, cached, isDeleted: true }
+    }
     try {
-      if (row !== undefined) return { definition, ...decodeActorAddingMissingFields(definition, row), cached }
-      const actor = determinismGuard.silently(() => new definition.actorClass())
-      return { definition, actor, answers: undefined, row, cached }
+      return { definition, ...decodeActorAddingMissingFields(definition, row), cached }
     } catch (error) {
-      const reason =
-        error instanceof WrongBuild
-          ? error.message
-          : `the actor cannot be constructed or loaded: ${String(error)}`
-      return { definition, actor: new FrozenActor(reason, { error }), answers: undefined, row, cached }
+      return { definition, actor: frozenBy(error), answers: undefined, row, cached }
     }
   }
 
@@ -147,6 +150,11 @@ export class Executor {
     const { message } = command
     const exceeded = message === undefined ? this.#options.throttle?.(execution.client) : undefined
     if (exceeded !== undefined) return refuse(...throttledRefusalFor(execution.client, exceeded))
+    if (command.member === KEYS_METHOD.name && message === undefined && definition && execution.keysOf) {
+      const call = { args: new ByteReader(command.args), client: execution.client, callers }
+      const page = answerKeysCall(definition, call, execution.keysOf(definition.type))
+      return "reason" in page ? refuse(page.reason, page.detail) : void outcomes.returned(page)
+    }
     const member = definition && findMethod(definition, command.member, message)
     if (definition === undefined || actor === undefined || member === undefined)
       return refuse(
@@ -264,8 +272,7 @@ export class Executor {
     if (restore === undefined || isSuccessOutcome(outcomes.last)) {
       if (loaded.actor !== undefined) this.#options.state?.endCall?.(loaded.actor, member.kind)
       loaded.hasRun = true
-      if (member.kind === "command") loaded.isWritten = true
-      if (member.kind === "command" && job.effects !== undefined) job.effects[running.index] = effects
+      if (member.kind === "command") this.#keep(running, effects)
     } else {
       loaded.actor = restore()
       outcomes.markUndone()
@@ -280,6 +287,24 @@ export class Executor {
     outcomes.downgradeLast()
   }
 
+  /** Records that a command's changes are kept. If it has deleted its actor, a new instance takes the place. */
+  #keep({ loaded, job, index }: RunningCommand, effects: ReadonlyArray<CommandEffect>): void {
+    loaded.isWritten = true
+    if (job.effects !== undefined) job.effects[index] = effects
+    const { definition, actor } = loaded
+    const { state } = this.#options
+    if (loaded.isDeleted === true) loaded.isDeleted = false
+    if (!isDeleting(effects) || definition === undefined || actor === undefined) return
+    if (state === undefined) {
+      loaded.actor = construct(definition)
+      loaded.isDeleted = true
+      return
+    }
+    const { outdated = [], writer } = job.execution
+    const remains = state.delete?.(actor, outdated)
+    if (remains !== undefined) loaded.actor = activateCrdtActor(state, definition, remains, writer)
+  }
+
   #observe(
     { trace, member, message }: CommandToExecute,
     { type, key }: ActorToExecute,
@@ -292,11 +317,24 @@ export class Executor {
 
   #finish(job: Job): ExecutionResult {
     const { execution, loadedActors, outcomes, effects, next } = job
-    const rows = loadedActors.map((loaded, i) => this.#finishActor(job, loaded, i))
+    const rows = loadedActors.map((loaded, i) =>
+      loaded.isDeleted === true ? this.#finishDeleted(job, loaded, i) : this.#finishActor(job, loaded, i),
+    )
     for (let left = execution.commands.length - next; left > 0; left--) outcomes.refused("Postponed", "")
     const bytes = outcomes.take()
     if (bytes.length <= SPARE_BYTES_MAX) this.#spare = outcomes
     return { token: execution.token, outcomes: bytes, rows, ...(effects && { effects }) }
+  }
+
+  /** Returns the row of an actor that a batch leaves deleted, or undefined if there is nothing to store. */
+  #finishDeleted(
+    { execution }: Job,
+    { answers, isWritten }: LoadedActor,
+    index: number,
+  ): Uint8Array | undefined {
+    if (execution.kind !== "command" || isWritten !== true) return undefined
+    const next = rowOfDeletedActor(answers, this.#options.clock())
+    return isDeletedRow(next) && execution.actors[index]?.row === undefined ? undefined : next
   }
 
   /**
@@ -414,6 +452,8 @@ interface LoadedActor {
    * this flag, so they never create an actor.
    */
   isWritten?: boolean
+  /** True from a deletion until the next command whose changes are kept. `actor` is then a new instance. */
+  isDeleted?: boolean
   answers: IdempotencyCache | undefined
   /** The idempotency keys whose outcomes were added to this actor's cache during the current batch. */
   answered?: Set<string>
@@ -425,6 +465,23 @@ interface LoadedActor {
   wasAsync?: boolean
   /** The actor's cache entry, if it had one. */
   readonly cached: CachedActor | undefined
+}
+
+/** Returns a new actor, or a `FrozenActor` if its constructor throws. */
+function construct(definition: ActorDefinition): object {
+  try {
+    return determinismGuard.silently(() => new definition.actorClass())
+  } catch (error) {
+    return frozenBy(error)
+  }
+}
+
+function frozenBy(error: unknown): FrozenActor {
+  const reason =
+    error instanceof WrongBuild
+      ? error.message
+      : `the actor cannot be constructed or loaded: ${String(error)}`
+  return new FrozenActor(reason, { error })
 }
 
 /** Activates an actor through the CRDT adapter. Returns a `FrozenActor` if that fails. */

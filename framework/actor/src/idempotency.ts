@@ -125,9 +125,22 @@ export class IdempotencyCache {
    * Those releases treat the internal field as an ordinary field and append new fields after it.
    */
   fieldsWith(actor: object): object {
+    return Object.defineProperties({ [FIELD]: this.encoded }, Object.getOwnPropertyDescriptors(actor))
+  }
+
+  get encoded(): Uint8Array {
     // A primary encodes the row after every batch. An unchanged cache then costs only a byte copy.
-    const row = (this.#row ??= writeAnswers(this.#all))
-    return Object.defineProperties({ [FIELD]: row }, Object.getOwnPropertyDescriptors(actor))
+    return (this.#row ??= writeAnswers(this.#all))
+  }
+
+  /** Removes the expired entries. Returns the time at which the last entry expires, if any remain. */
+  removeExpired(nowMs: number): number | undefined {
+    let expiresMs: number | undefined
+    for (const [key, answer] of this.#all)
+      if (isExpired(answer, nowMs)) this.#delete(key)
+      else expiresMs = Math.max(expiresMs ?? 0, answer.atMs + RETENTION_MS)
+    this.#row = undefined
+    return expiresMs
   }
 
   /**

@@ -1,0 +1,85 @@
+import { ByteReader, ByteWriter } from "@lockstep/core"
+import { IdempotencyCache } from "./idempotency.ts"
+
+/** Stands in for the row of a deleted actor in a list of changes. Test with {@link isDeletedRow}. */
+export const DELETED_ROW: Uint8Array = new Uint8Array(0)
+
+/** Whether these bytes mean that the row is to be removed. No stored row is empty. */
+export function isDeletedRow(bytes: Uint8Array): boolean {
+  return bytes.length === 0
+}
+
+/**
+ * A tombstone is the row of a deleted actor whose idempotency keys have not expired. It starts like the row of
+ * a frozen actor of version 0, which no class has. An earlier release therefore keeps it and refuses all calls.
+ */
+const TOMBSTONE_PREFIX = Buffer.from("\u0000\u0001\u0014the actor is deleted", "latin1")
+/** Tombstones expire on a full minute, so that a replica searches for expired ones at most once a minute. */
+const EXPIRY_STEP_MS = 60_000
+
+/**
+ * Returns what remains of a deleted actor: a tombstone, or {@link DELETED_ROW} if it has no idempotency keys.
+ * Removes the expired keys from `answers`.
+ */
+export function rowOfDeletedActor(answers: IdempotencyCache | undefined, nowMs: number): Uint8Array {
+  const expiresMs = answers?.removeExpired(nowMs)
+  if (answers === undefined || expiresMs === undefined) return DELETED_ROW
+  const writer = new ByteWriter(256)
+  writer.raw(TOMBSTONE_PREFIX)
+  writer.varint(Math.ceil(expiresMs / EXPIRY_STEP_MS) * EXPIRY_STEP_MS)
+  writer.raw(answers.encoded)
+  return writer.take()
+}
+
+/** Whether a row of an actor with plain fields is a tombstone. Not for the rows of CRDT actors. */
+export function isTombstone(row: Uint8Array): boolean {
+  return row[0] === 0 && TOMBSTONE_PREFIX.equals(row.subarray(0, TOMBSTONE_PREFIX.length))
+}
+
+/** Returns the idempotency keys in a tombstone. */
+export function answersInTombstone(row: Uint8Array): IdempotencyCache {
+  const reader = new ByteReader(row.subarray(TOMBSTONE_PREFIX.length))
+  reader.varint()
+  return new IdempotencyCache(new Uint8Array(reader.raw(reader.remaining)))
+}
+
+/** The tombstones among a set of rows, with the times at which they expire. */
+export class TombstoneIndex {
+  readonly #expiries = new Map<string, number>()
+  /** No tombstone expires before this time. */
+  #earliestMs = Number.POSITIVE_INFINITY
+
+  get size(): number {
+    return this.#expiries.size
+  }
+
+  has(id: string): boolean {
+    return this.#expiries.has(id)
+  }
+
+  /** Records the new value of a row, whether or not it is a tombstone. */
+  update(id: string, row: Uint8Array | undefined): void {
+    if (row === undefined || !isTombstone(row)) {
+      if (this.#expiries.size > 0) this.#expiries.delete(id)
+      return
+    }
+    const expiresMs = new ByteReader(row.subarray(TOMBSTONE_PREFIX.length)).varint()
+    this.#expiries.set(id, expiresMs)
+    this.#earliestMs = Math.min(this.#earliestMs, expiresMs)
+  }
+
+  /** Returns the ids of up to `countMax` expired tombstones. They stay in the index until they are updated. */
+  expired(nowMs: number, countMax = Number.POSITIVE_INFINITY): ReadonlyArray<string> {
+    if (nowMs < this.#earliestMs) return NONE
+    const ids: Array<string> = []
+    let earliestMs = Number.POSITIVE_INFINITY
+    for (const [id, expiresMs] of this.#expiries) {
+      earliestMs = Math.min(earliestMs, expiresMs)
+      if (expiresMs <= nowMs && ids.push(id) >= countMax) return ids
+    }
+    this.#earliestMs = earliestMs
+    return ids
+  }
+}
+
+const NONE: ReadonlyArray<never> = []
