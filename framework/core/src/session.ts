@@ -241,6 +241,21 @@ export class SessionTable {
   }
 
   /**
+   * Evicts the stored results that `isOld` selects, because they may hold the data of deleted actors. A retry of
+   * such a batch is refused as expired, and is not executed again.
+   */
+  dropResults(isOld: (answer: StoredBatchResult) => boolean): void {
+    for (const [id, session] of this.#sessions)
+      for (const answer of session.answers.values()) {
+        if (!isOld(answer)) continue
+        const before = session.memoryBytes
+        session.drop(this.#limits, answer)
+        this.#answerBytes += session.memoryBytes - before
+        this.#changed?.add(id)
+      }
+  }
+
+  /**
    * Returns the stored result of a batch, or undefined if there is none. Does not mark the session as
    * recently used: lookups do not go through the log, so they must not change replicated state.
    */
@@ -399,18 +414,21 @@ class Session {
   }
 
   /**
-   * Evicts the session's oldest stored result, and records in `#dropped` that the result's batch was
+   * Evicts a stored result, by default the oldest, and records in `#dropped` that the result's batch was
    * executed.
    *
    * If `#dropped` then exceeds its limit, the oldest batch in `#dropped` is forgotten too. `#expiredBelow` is
    * raised above that batch's command numbers, so that a retry of the batch is not mistaken for a new batch.
    */
-  drop(limits: SessionLimits): void {
-    for (const [number, answer] of this.answers) {
+  drop(
+    limits: SessionLimits,
+    answer: StoredBatchResult | undefined = this.answers.values().next().value,
+  ): void {
+    if (answer !== undefined) {
+      const { number } = answer
       this.answers.delete(number)
       this.answerBytes -= answer.outcomes.length
       this.#dropped.set(number, answer.count)
-      break
     }
     if (this.#dropped.size <= limits.answersMax) return
     for (const [number, count] of this.#dropped) {

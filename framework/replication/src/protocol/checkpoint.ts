@@ -51,6 +51,11 @@ export interface CheckpointChanges {
 export interface CheckpointReader {
   read(id: string): Uint8Array | undefined
   rows(): Iterable<readonly [id: string, bytes: Uint8Array]>
+  /**
+   * Returns the ids in one bucket that start with `prefix`. May also return other ids, such as those of deleted
+   * rows. Without this method, listing keys reads all `rows()` for each page.
+   */
+  ids?(bucket: number, prefix: string): Iterable<string>
 }
 
 /** A request to a peer for part of its checkpoint. */
@@ -120,6 +125,11 @@ export type CheckpointInput =
    */
   | { readonly _tag: "Checkpoint"; readonly reason: "backup" | "log-lost" }
   /**
+   * An operator asks a replica with a journal to take a checkpoint that holds neither the data of deleted actors
+   * nor a result that is stored now. The replica answers with `Compacted`. A new request replaces an open one.
+   */
+  | { readonly _tag: "Compact"; readonly id: number }
+  /**
    * Reports that the checkpoint from a `Persist` output is on disk. `fetched` is the position of the oldest
    * checkpoint that a peer has recently downloaded from this replica.
    */
@@ -133,6 +143,17 @@ export type CheckpointInput =
 export type CheckpointOutput =
   /** Write these changes atomically, then report `Persisted`. */
   | { readonly _tag: "Persist"; readonly changes: CheckpointChanges }
+  /**
+   * The checkpoint for `Compact` request `id` is on disk, at journal position `position`. The I/O layer erases
+   * all older checkpoints, and the journal up to and including that position. `caveat` says why the replica
+   * may still hold deleted data, as the predicate of a sentence.
+   */
+  | {
+      readonly _tag: "Compacted"
+      readonly id: number
+      readonly position: number
+      readonly caveat?: string | undefined
+    }
   /** Send a transfer request to a peer, which serves it from its disk. */
   | { readonly _tag: "Request"; readonly to: ReplicaId; readonly request: TransferRequest }
   /** Store this bucket of a peer's checkpoint until all buckets have arrived. */

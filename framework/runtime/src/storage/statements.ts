@@ -8,6 +8,7 @@ export class PreparedStatements {
   readonly checkpoint: StatementSync
   readonly row: StatementSync
   readonly bucketRows: StatementSync
+  readonly ids: StatementSync
   readonly buckets: StatementSync
   readonly setRow: StatementSync
   readonly setBucket: StatementSync
@@ -31,6 +32,7 @@ export class PreparedStatements {
     this.bucketRows = prepare(
       `SELECT ${ID_AS_BLOB_SQL}, bytes FROM row WHERE bucket = ? AND seq <= ? ORDER BY id, seq`,
     )
+    this.ids = prepare(`SELECT ${ID_AS_BLOB_SQL} FROM row WHERE bucket = ? AND id >= ? AND id < ?`)
     this.buckets = prepare("SELECT bucket, digest FROM bucket WHERE seq <= ? ORDER BY bucket, seq")
     this.setRow = prepare("INSERT OR REPLACE INTO row (bucket, id, seq, bytes) VALUES (?, ?, ?, ?)")
     this.setBucket = prepare("INSERT OR REPLACE INTO bucket (bucket, seq, digest) VALUES (?, ?, ?)")

@@ -145,6 +145,12 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
     return row?.bytes ?? undefined
   }
 
+  /** Returns the id of each stored row version in a bucket that starts with `prefix`, which ends with NUL. */
+  ids(bucket: number, prefix: string): Iterable<string> {
+    const rows = this.#statements.ids.all(bucket, prefix, `${prefix.slice(0, -1)}\u0001`)
+    return rows.map((row) => decodeRowId(row["name"] as Uint8Array)) // matches the SQL schema
+  }
+
   manifest(
     seq: number,
   ): { readonly header: Uint8Array; readonly buckets: ReadonlyArray<Digest> } | undefined {
