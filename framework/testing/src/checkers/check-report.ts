@@ -22,6 +22,8 @@ export interface CheckReport {
     readonly tail: number
     /** Number of queries whose results were checked for staleness. */
     readonly freshness?: number
+    /** Number of messages, timers and events that were followed to their receivers. */
+    readonly messages?: number
   }
   /**
    * The number of anomalies that were tolerated instead of being reported as failures. An anomaly is

@@ -1,6 +1,6 @@
-import { type ActorDefinition, defineActors } from "@lockstep/actor"
+import type { ActorDefinition } from "@lockstep/actor"
 import type { Findings } from "./findings.ts"
-import { withAfterCommandHook, type Workload } from "../workloads/workload.ts"
+import { definitionsOf, withAfterCommandHook, type Workload } from "../workloads/workload.ts"
 
 /**
  * Checks an actor class's user-defined invariants after every command, on the replica that executed the
@@ -15,9 +15,9 @@ export class InvariantChecker {
    * Returns the workload's actor class definitions, wrapped so that the invariants are checked after each
    * command. The simulated replicas must use the returned definitions instead of the originals.
    */
-  instrument({ actorClass, invariants }: Workload): ReadonlyMap<string, ActorDefinition> {
-    return withAfterCommandHook(defineActors([actorClass]), (actor, member) => {
-      for (const [name, holds] of invariants)
+  instrument(workload: Workload): ReadonlyMap<string, ActorDefinition> {
+    return withAfterCommandHook(definitionsOf(workload), (actor, member) => {
+      for (const [name, holds] of workload.invariants)
         if (!this.#broken.has(name) && !holds(actor)) this.#broken.set(name, member)
     })
   }

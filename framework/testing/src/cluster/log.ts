@@ -37,7 +37,7 @@ export class SimulatedLog {
   readonly #random: Random
   readonly #network: SimulatedNetwork
   readonly #timeRate: number
-  readonly #branches: Array<Branch> = [{ logId: "log", entries: [] }]
+  readonly #branches: Array<Branch>
   /**
    * For a forked log, the index of the branch that each node reads and writes. Nodes that are not listed use
    * the first branch.
@@ -66,7 +66,14 @@ export class SimulatedLog {
    * Creates an empty log. `timeRate` is the number of milliseconds by which entry timestamps advance per
    * millisecond of simulated time. Commands read these timestamps as the current time.
    */
-  constructor(schedule: EventSchedule, random: Random, network: SimulatedNetwork, timeRate = 1) {
+  constructor(
+    schedule: EventSchedule,
+    random: Random,
+    network: SimulatedNetwork,
+    timeRate = 1,
+    logId = "log",
+  ) {
+    this.#branches = [{ logId, entries: [] }]
     this.#schedule = schedule
     this.#timeRate = timeRate
     this.#random = random

@@ -8,7 +8,7 @@ import type { Random } from "./random.ts"
 import type { MembershipChange, Scenario, ScenarioConstraints } from "./scenario.ts"
 import type { SimulatedReplicaHooks } from "../cluster/replica-environment.ts"
 import type { Workload } from "../workloads/workload.ts"
-import type { World } from "./world.ts"
+import type { PhasedWorld, World } from "./world.ts"
 
 /**
  * A replication mode's plug-in for the simulator: generates scenarios, takes part in a run, and checks the
@@ -108,6 +108,10 @@ export interface ModeSpecificRunHooks {
   mayLeave?(replica: number): boolean
   /** Called when the fault phase ends, to undo mode-specific faults. */
   heal?(): void
+  /** Further partitions that run on this world's clock. Their faults begin and end together with its own. */
+  readonly neighbours?: ReadonlyArray<PhasedWorld>
+  /** Replaces the phases after the faults. The callers have stopped, and the implementation runs the clock. */
+  settle?(): void
 }
 
 /**

@@ -4,6 +4,7 @@ import type { Operation } from "../checkers/history.ts"
 import { generateScenario, SIMULATED_MODES, simulatedModeOf } from "../modes/index.ts"
 import type { Scenario, ScenarioConstraints } from "./scenario.ts"
 import { Simulation } from "./simulation.ts"
+import type { World } from "./world.ts"
 import type { Workload } from "../workloads/workload.ts"
 import { WORKLOADS } from "../workloads/workloads.ts"
 
@@ -32,15 +33,16 @@ export function runScenario(
   const simulation = new Simulation(scenario, workload, mode)
   simulation.run()
   const judgement = mode.check(simulation.modeRun)
-  const { schedule, log } = simulation
+  const { schedule } = simulation
+  const worlds = [simulation, ...(simulation.modeRun.neighbours ?? [])]
   return {
     scenario,
     judgement,
     failures: judgement.failures,
     traceHash: schedule.traceHash,
     virtualMs: schedule.nowMs,
-    entries: log.entries().length,
-    faults: faultCountsOf(simulation),
+    entries: worlds.reduce((sum, { log }) => sum + log.entries().length, 0),
+    faults: faultCountsOf(worlds),
     operations: () => operationHistoryOfRun(simulation),
     story: () => mode.explainFailure(simulation.modeRun),
   }
@@ -63,22 +65,20 @@ export function workloadNamed(name: string): Workload {
   )
 }
 
-function faultCountsOf({
-  scenario,
-  faults,
-  network,
-  operator,
-}: Simulation): Readonly<Record<string, number>> {
-  const { changes, brokenLog } = scenario
-  const counts: Record<string, number> = { ...faults }
+function faultCountsOf(worlds: ReadonlyArray<World>): Readonly<Record<string, number>> {
+  const counts: Record<string, number> = {}
   const count = (kind: string, times = 1): void => {
     if (times > 0) counts[kind] = (counts[kind] ?? 0) + times
   }
-  for (const { kind } of changes) count(`membership: ${kind}`)
-  if (brokenLog !== undefined) count(`log: ${brokenLog.kind}`)
-  count("message lost", network.counts.lost)
-  count("message doubled", network.counts.doubled)
-  count("message cut off", network.counts.cut)
-  count("membership changed", operator.changes)
+  for (const { scenario, faults, network, operator } of worlds) {
+    const { changes, brokenLog } = scenario
+    for (const [kind, times] of Object.entries(faults)) count(kind, times)
+    for (const { kind } of changes) count(`membership: ${kind}`)
+    if (brokenLog !== undefined) count(`log: ${brokenLog.kind}`)
+    count("message lost", network.counts.lost)
+    count("message doubled", network.counts.doubled)
+    count("message cut off", network.counts.cut)
+    count("membership changed", operator.changes)
+  }
   return counts
 }

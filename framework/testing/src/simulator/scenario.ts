@@ -1,4 +1,4 @@
-import type { SessionLimits } from "@lockstep/core"
+import type { GroupName, Partition, SessionLimits } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
 import type { BrokenLogFault } from "../faults/broken-log-fault.ts"
 import type { Fault } from "../faults/faults.ts"
@@ -68,6 +68,17 @@ export interface Scenario {
    * affected. Default: 1.
    */
   readonly timeRate?: number
+  /** Default: the only partition of the group `simulated`. */
+  readonly place?: PartitionPlace
+}
+
+/** Names the partition that a world simulates. */
+export interface PartitionPlace {
+  readonly group: GroupName
+  readonly partition: Partition
+  /** The number of partitions in the group. */
+  readonly partitions: number
+  readonly logId: string
 }
 
 /** A scheduled roster change by a simulated operator. */

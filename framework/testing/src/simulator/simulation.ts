@@ -16,28 +16,35 @@ import { SimulatedNetwork } from "../cluster/network.ts"
 import { SimulatedOperator } from "../cluster/operator.ts"
 import { EFFECTIVELY_UNLIMITED, Random } from "./random.ts"
 import { SimulatedReplica } from "../cluster/replica.ts"
-import type { Scenario } from "./scenario.ts"
+import type { PartitionPlace, Scenario } from "./scenario.ts"
 import { EventSchedule } from "./schedule.ts"
 import { CALLS_AFTER_HEALING } from "../checkers/tail.ts"
 import type { Workload } from "../workloads/workload.ts"
-import type { BrokenLogSnapshot, World } from "./world.ts"
+import type { BrokenLogSnapshot, PhasedWorld } from "./world.ts"
 
 /** Virtual time that callers get to complete their calls after the last fault. */
 const HEALING_MS = 60_000
 /** Default quiet period at the end of a run, long enough for the slowest message to arrive. */
 const QUIET_MS = 20_000
 
+const ONLY_PARTITION: PartitionPlace = {
+  group: GroupName("simulated"),
+  partition: Partition(0),
+  partitions: 1,
+  logId: "log",
+}
+
 /**
  * One simulated run: the replicas and clients of one partition, on a simulated log, network and clock. The
  * scenario fully determines the run. This class only executes the run. The replication mode's plug-in checks
  * the result.
  */
-export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks> implements World {
+export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks> implements PhasedWorld {
   readonly scenario: Scenario
   readonly workload: Workload
   readonly mode: ReplicationMode
   readonly genesis: Roster
-  readonly schedule = new EventSchedule()
+  readonly schedule: EventSchedule
   readonly network: SimulatedNetwork
   readonly log: SimulatedLog
   readonly operator: SimulatedOperator
@@ -53,12 +60,24 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
   readonly modeRun: Part
   readonly #nemesis: Nemesis
 
-  constructor(scenario: Scenario, workload: Workload, simulated: SimulatedMode<Scenario, Part>) {
+  constructor(
+    scenario: Scenario,
+    workload: Workload,
+    simulated: Pick<SimulatedMode<Scenario, Part>, "createRun" | "replication">,
+    schedule = new EventSchedule(),
+  ) {
+    this.schedule = schedule
     this.scenario = scenario
     this.workload = workload
     const random = new Random(`simulation ${scenario.seed}`)
     this.network = new SimulatedNetwork(this.schedule, random.fork("network"), scenario.network)
-    this.log = new SimulatedLog(this.schedule, random.fork("log"), this.network, scenario.timeRate)
+    this.log = new SimulatedLog(
+      this.schedule,
+      random.fork("log"),
+      this.network,
+      scenario.timeRate,
+      this.#place.logId,
+    )
     const mode = (this.mode = simulated.replication(scenario))
     const names = Array.from({ length: mode.replicas + scenario.spares }, (_, i) =>
       ReplicaId((i === mode.replicas ? scenario.spareName : undefined) ?? `r${i}`),
@@ -90,19 +109,36 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
    * can converge.
    */
   run(): void {
-    const { scenario, schedule, callers } = this
-    this.#nemesis.schedule()
-    for (const caller of callers) caller.start()
+    const { scenario, schedule, callers, modeRun } = this
+    const worlds = [this, ...(modeRun.neighbours ?? [])]
+    for (const world of worlds) world.begin()
     schedule.run(scenario.durationMs)
-    this.#nemesis.heal()
-    this.healedAtMs = schedule.nowMs
+    for (const world of worlds) world.heal()
+    if (modeRun.settle !== undefined) {
+      for (const world of worlds) world.stop()
+      return modeRun.settle()
+    }
     for (const caller of callers) caller.finishAfter(CALLS_AFTER_HEALING)
     const isDone = (): boolean => callers.every((caller) => caller.isDone)
     schedule.run(this.healedAtMs + HEALING_MS, isDone)
     schedule.run(schedule.nowMs + (this.modeRun.graceMs ?? 0), isDone)
-    for (const caller of callers) caller.stop()
-    this.isOver = true
+    this.stop()
     schedule.run(schedule.nowMs + (this.modeRun.quietMs ?? QUIET_MS))
+  }
+
+  begin(): void {
+    this.#nemesis.schedule()
+    for (const caller of this.callers) caller.start()
+  }
+
+  heal(): void {
+    this.#nemesis.heal()
+    this.healedAtMs = this.schedule.nowMs
+  }
+
+  stop(): void {
+    for (const caller of this.callers) caller.stop()
+    this.isOver = true
   }
 
   count(kind: string): void {
@@ -134,6 +170,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
       settings: {
         determinism: workload.determinism,
         observer: stubTracingObserver(replica),
+        partitions: this.#place.partitions,
         sessionLimits,
         actorBytesMax,
         ...(checkpointEveryBatches > 0 && {
@@ -197,12 +234,12 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
   }
 
   get #membership(): PartitionMembership {
-    return {
-      group: GroupName("simulated"),
-      partition: Partition(0),
-      roster: this.genesis,
-      logId: "log",
-    }
+    const { group, partition, logId } = this.#place
+    return { group, partition, roster: this.genesis, logId }
+  }
+
+  get #place(): PartitionPlace {
+    return this.scenario.place ?? ONLY_PARTITION
   }
 
   #toClient(from: ReplicaId, to: string, bytes: Uint8Array): void {

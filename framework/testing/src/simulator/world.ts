@@ -49,6 +49,16 @@ export interface World<Of extends Scenario = Scenario> {
   readonly breakage: BrokenLogSnapshot | undefined
 }
 
+/** A world whose phases can be started one by one, so that several worlds can share a clock. */
+export interface PhasedWorld extends World {
+  /** Schedules the faults, and starts the callers. */
+  begin(): void
+  /** Ends the faults. */
+  heal(): void
+  /** Stops the callers, and lets no further restart begin. */
+  stop(): void
+}
+
 export interface BrokenLogSnapshot {
   readonly lastSeq: number
   readonly applied: ReadonlyArray<number>

@@ -81,7 +81,7 @@ export function generateStateMachineScenario(
   return limits.oneBuild === true ? upgraded : maybeAddSurgeVoter(maybeAddRollingRestart(upgraded, replicas))
 }
 
-function generateLiars(
+export function generateLiars(
   random: Random,
   purpose: ScenarioPurpose,
   faultModel: FaultModel,
@@ -110,7 +110,7 @@ function generateLiars(
  * Generates replica faults. At most `options.together` replicas are faulty or still recovering from a fault
  * at any one time.
  */
-function generateReplicaFaults(
+export function generateReplicaFaults(
   random: Random,
   options: {
     readonly replicas: number

@@ -10,20 +10,24 @@ import { describeCallsBeforeFailure } from "./failure-context.ts"
 export const stateMachineMode: SimulatedMode<StateMachineScenario, StateMachineRun> = {
   kind: "state-machine",
   generate: generateStateMachineScenario,
-  shrinkCandidates: smaller,
-  replication,
+  shrinkCandidates: smallerScenariosOf,
+  replication: replicationOf,
   createRun: (world, random) => new StateMachineRun(world, random),
   check: checkStateMachineRun,
   explainFailure: describeCallsBeforeFailure,
 }
 
-function replication({ faults, faultModel, dataShards: data }: StateMachineScenario): ReplicationMode {
+export function replicationOf({
+  faults,
+  faultModel,
+  dataShards: data,
+}: StateMachineScenario): ReplicationMode {
   if (data === 0) return stateMachine({ faults, faultModel })
   const parity = stateMachine({ faults, faultModel }).replicas - data
   return stateMachine({ faults, faultModel, checkpoints: erasureCoded({ data, parity }) })
 }
 
-function* smaller(scenario: StateMachineScenario): Generator<StateMachineScenario> {
+export function* smallerScenariosOf(scenario: StateMachineScenario): Generator<StateMachineScenario> {
   const { rollout } = scenario
   if (rollout !== undefined)
     yield* shrinkByRemovingChunks(rollout.restarts, (restarts) => ({

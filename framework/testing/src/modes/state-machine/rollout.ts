@@ -1,4 +1,4 @@
-import type { ActorDefinition } from "@lockstep/actor"
+import { type ActorDefinition, classVersionsOf } from "@lockstep/actor"
 import {
   type Build,
   digest,
@@ -169,7 +169,9 @@ export function createFakeBuildDescriptor(
   number: number,
 ): Build {
   const code = digest(Buffer.from(`build ${number}`))
-  const classes = new Map([...definitions].map(([type, { version }]) => [type, { version, fields: [] }]))
+  const classes = new Map(
+    [...classVersionsOf(definitions)].map(([type, version]) => [type, { version, fields: [] }]),
+  )
   return { digest: code, code, classes, parts: new Map([["code", `number ${number}`]]) }
 }
 

@@ -1,4 +1,4 @@
-import { type ActorDefinition, defineActors } from "@lockstep/actor"
+import type { ActorDefinition } from "@lockstep/actor"
 import {
   decodeEnvelope,
   encodeSchemaUpgradeEntry,
@@ -17,7 +17,7 @@ import { Random } from "../../simulator/random.ts"
 import type { SimulatedReplica } from "../../cluster/replica.ts"
 import { MEMORY_BIT_FLIP_FAULT, type StateMachineScenario, type UpgradePlan } from "./scenario.ts"
 import type { EventSchedule } from "../../simulator/schedule.ts"
-import type { Workload } from "../../workloads/workload.ts"
+import { definitionsOf, type Workload } from "../../workloads/workload.ts"
 
 /**
  * Polling interval of the simulated operator during a schema upgrade. The operator checks whether the new
@@ -182,8 +182,9 @@ export class SimulatedUpgrade {
 export class WorkloadVersions {
   readonly definitions: readonly [ReadonlyMap<string, ActorDefinition>, ReadonlyMap<string, ActorDefinition>]
 
-  constructor({ actorClass, nextClass = actorClass }: Pick<Workload, "actorClass" | "nextClass">) {
-    this.definitions = [defineActors([actorClass]), defineActors([nextClass])]
+  constructor(workload: Pick<Workload, "actorClass" | "nextClass" | "otherClasses">) {
+    const { actorClass, nextClass = actorClass } = workload
+    this.definitions = [definitionsOf(workload), definitionsOf({ ...workload, actorClass: nextClass })]
   }
 
   get versions(): readonly [Schema["versions"], Schema["versions"]] {
