@@ -1,25 +1,45 @@
 import type { Entry } from "@lockstep/core"
 
+/** The time by which one partition's entries are shifted. */
+interface ShiftedLog {
+  /** The highest position that any replica has read. */
+  read: number
+  readonly steps: Array<{ readonly after: number; readonly ns: bigint }>
+}
+
 /**
- * Offsets that are added to the timestamps of log entries, so that tests can move time forward with
- * `advance()`. Each offset applies from a given log position onwards. All replicas that share this object
- * therefore see the same timestamp for an entry, regardless of when they read it.
+ * Moves the time of one group forward, so that tests need not wait. A step shifts only the entries that no replica
+ * has read yet. All replicas that share this object therefore see the same timestamp for an entry.
  */
 export class ClockOffsets {
-  readonly #steps = new Map<number, Array<{ readonly after: number; readonly ns: bigint }>>()
+  readonly #logs = new Map<number, ShiftedLog>()
+  readonly #listeners = new Set<() => void>()
+  #aheadNs = 0n
+  #aheadMs = 0
 
-  /** Adds `ms` to the timestamps of all entries after position `after` in the partition. */
-  advance(partition: number, after: number, ms: number): void {
-    const steps = this.#steps.get(partition) ?? []
-    const ns = (steps.at(-1)?.ns ?? 0n) + BigInt(Math.round(ms * 1e6))
-    this.#steps.set(partition, [...steps, { after, ns }])
+  /** Returns the shifted wall clock, in whole milliseconds. */
+  readonly now = (): number => Date.now() + this.#aheadMs
+
+  advance(ms: number): void {
+    this.#aheadNs += BigInt(Math.round(ms * 1e6))
+    this.#aheadMs = Number(this.#aheadNs / 1_000_000n)
+    for (const { read, steps } of this.#logs.values()) steps.push({ after: read, ns: this.#aheadNs })
+    for (const listener of this.#listeners) listener()
+  }
+
+  /** Calls `listener` after each step. Returns a function that unsubscribes. */
+  onAdvance(listener: () => void): () => void {
+    this.#listeners.add(listener)
+    return () => void this.#listeners.delete(listener)
   }
 
   entries(partition: number, entries: ReadonlyArray<Entry>): ReadonlyArray<Entry> {
-    const steps = this.#steps.get(partition)
-    if (steps === undefined) return entries
+    const log = this.#logs.get(partition) ?? { read: 0, steps: [{ after: 0, ns: this.#aheadNs }] }
+    this.#logs.set(partition, log)
+    log.read = Math.max(log.read, entries.at(-1)?.seq ?? 0)
+    if (this.#aheadNs === 0n) return entries
     return entries.map((entry) => {
-      const ns = steps.findLast(({ after }) => entry.seq > after)?.ns ?? 0n
+      const ns = log.steps.findLast(({ after }) => entry.seq > after)?.ns ?? 0n
       return { seq: entry.seq, source: entry.source, payload: entry.payload, timeNs: entry.timeNs + ns }
     })
   }

@@ -1,8 +1,10 @@
 import { type ActorClass, defineActor } from "@lockstep/actor"
 import { type Server, startServer, startSiteCluster } from "@lockstep/nats"
+import { linkGroups } from "../admin/link-groups.ts"
 import type { HostEvent } from "../host/events.ts"
 import { type Host, host, hostWithClockOffsets } from "../host/host.ts"
 import { ClockOffsets } from "./clock-offsets.ts"
+import { waitUntilSettled } from "./settlement.ts"
 
 /** Options for {@link develop} and {@link developSites}. */
 export interface DevelopOptions {
@@ -32,17 +34,25 @@ export interface Development extends AsyncDisposable {
   /** The running replicas. Each hosts all groups. */
   readonly hosts: ReadonlyArray<Host>
   /**
-   * Permanently moves `context.now` forward by `ms` milliseconds for subsequent commands, so tests can check
-   * expiry without waiting. Affects only `stateMachine` classes: the other modes read the system clock.
+   * Permanently moves `context.now` forward by `ms` milliseconds, so tests can check timers and expiry without
+   * waiting. Timers that become due fire in the background: await `settled()` to see their effects. Affects
+   * `stateMachine` and `primaryBackup` classes. The other modes read the system clock.
    */
   advance(ms: number): void
+  /**
+   * Resolves when no timer is due, and every message has been executed or has become a dead letter. It does not
+   * wait for calls that you have not awaited. After `timeoutMs` milliseconds, rejects with an Error that names the
+   * remaining work. Default: 10,000.
+   */
+  settled(options?: { readonly timeoutMs?: number }): Promise<void>
   /** Stops the replicas and the server. */
   close(): Promise<void>
 }
 
 /**
  * Starts local replicas that host `actors`, for development and tests. The classes may have any modes and
- * groups. Launches a nats-server with temporary storage, and runs the replicas in this process.
+ * groups. Launches a nats-server with temporary storage, runs the replicas in this process, and links all groups
+ * that have a class with `messaging: true`.
  *
  * @example
  * ```ts
@@ -84,17 +94,12 @@ export async function develop(
     return known
   }
   const advance = (ms: number): void => {
-    if (!(ms >= 0))
+    if (!(ms >= 0 && Number.isFinite(ms)))
       throw new TypeError(`advance() requires a non-negative number of milliseconds; got ${ms}.`)
-    for (const [group, members] of Map.groupBy(
-      hosts.flatMap(({ groups }) => groups),
-      (one) => one.group.group,
-    ))
-      for (const [partition] of members[0]?.status.entries() ?? []) {
-        const applied = Math.max(...members.map(({ status }) => status[partition]?.applied ?? 0))
-        offsetsOf(group).advance(partition, applied, ms)
-      }
+    for (const one of offsets.values()) one.advance(ms)
   }
+  const settled: Development["settled"] = ({ timeoutMs = SETTLE_TIMEOUT_MS } = {}) =>
+    waitUntilSettled(hosts, { nowOf: (group) => offsetsOf(group).now(), timeoutMs })
   let closing: Promise<void> | undefined
   const close = (): Promise<void> => (closing ??= closeAll(hosts, server))
   try {
@@ -114,11 +119,12 @@ export async function develop(
           offsetsOf,
         ),
       )
+    await linkMessagingGroups(server.url, hosts)
   } catch (cause) {
     await close()
     throw cause
   }
-  return { servers: server.url, server, hosts, advance, close, [Symbol.asyncDispose]: close }
+  return { servers: server.url, server, hosts, advance, settled, close, [Symbol.asyncDispose]: close }
 }
 
 /**
@@ -185,6 +191,7 @@ export async function developSites(
         return running
       }),
     )
+    await linkMessagingGroups(sites.urls[0] ?? "", hosts)
     return {
       servers: sites.urls,
       hosts,
@@ -197,6 +204,13 @@ export async function developSites(
     await close()
     throw cause
   }
+}
+
+async function linkMessagingGroups(servers: string, [first]: ReadonlyArray<Host>): Promise<void> {
+  const groups = (first?.groups ?? [])
+    .filter(({ status }) => status[0]?.messaging !== undefined)
+    .map(({ group }) => group.group)
+  if (groups.length > 1) await linkGroups({ servers, groups })
 }
 
 /**
@@ -218,6 +232,8 @@ function stderrReporterFor(actors: ReadonlyArray<ActorClass>): NonNullable<Devel
       process.stderr.write(`${event.target} threw at entry ${event.seq}: ${event.error}\n`)
   }
 }
+
+const SETTLE_TIMEOUT_MS = 10_000
 
 /** Drain deadline on close. Short, so that unfinished commands do not delay the end of a test. */
 const DRAIN_MS = 1000

@@ -32,6 +32,7 @@ import { GroupDescriptorCache } from "../group/cached-group.ts"
 import { notifyListener } from "../group/listener.ts"
 import { type LogStatus, LogStatusPoller } from "./log-watch.ts"
 import { defaultActorBytesMax } from "./memory-limits.ts"
+import { checkRoomForMessages } from "./messaging-room.ts"
 import { RosterPoller } from "./roster-watch.ts"
 import { ReplicaHost } from "./replica-host.ts"
 import type { ReplicaSetup } from "./replica-parts.ts"
@@ -101,7 +102,7 @@ export async function hostWithClockOffsets(
   checkNames(options, ReplicaId(options.replica))
   if (options.truncateMarginEntries !== undefined) checkTruncationMargin(options.truncateMarginEntries)
   return HostedGroups.start(options, {
-    host: (one) => hostGroup(one, offsetsOf?.(one.group)),
+    host: (one) => hostGroup(one, needsLog(one) ? offsetsOf?.(one.group) : undefined),
     create: (connection, one) => createOrDescribeGroup(connection, one, () => undefined),
   })
 }
@@ -132,6 +133,7 @@ async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promi
     )
     checkSigningKey(connection.key, group, `replica-${replica}`)
     checkMayHost(group, options)
+    checkRoomForMessages(options.actors, group, connection)
     const contract = contractOf(
       options.actors.map((one) => [defineActor(one), validatedReplicationModeOf(one, group)]),
     )

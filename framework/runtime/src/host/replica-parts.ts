@@ -214,7 +214,7 @@ export class ReplicaComponents {
       definitions,
       callers: this.#callers,
       throttle: this.limiter?.throttle,
-      clock: Date.now,
+      clock: this.#setup.ahead?.now ?? Date.now,
       random: Math.random,
       uuid: randomUUID,
       onUncaught: (uncaught) => onEvent(hostEventOf({ event: "actor-threw", ...uncaught }, partition)),

@@ -1,0 +1,103 @@
+import { isDeepStrictEqual } from "node:util"
+import { GroupName } from "@lockstep/core"
+import {
+  type Connection,
+  type ConnectionOptions,
+  describeGroup,
+  type GroupDescriptor,
+  openConnection,
+} from "@lockstep/nats"
+import type { Link, OutboxChange } from "@lockstep/replication"
+import { changeOutbox, MessagingRefused, noMessagingError, readGroupProfile } from "./outbox.ts"
+
+/** Options for {@link linkGroups}. */
+export interface LinkGroupsOptions extends Omit<ConnectionOptions, "name"> {
+  /** The names of two or more groups. Each is linked with each of the others. */
+  readonly groups: ReadonlyArray<string>
+  /** Time to wait for the replicas of each group, in milliseconds. Default: 30,000. */
+  readonly deadlineMs?: number
+}
+
+/**
+ * Lets the actors of several groups send messages to each other, in both directions. `develop()`, `lockstep dev`
+ * and `lockstep apply` do this for you. If you start replicas with `host()`, call it once they run.
+ *
+ * A link is part of each group's replicated state, so it survives restarts. It records the other group's classes,
+ * and how many of its replicas must agree. Call this again after a new build has added a class or changed `faults`.
+ * It changes only what differs, and keeps the links to other groups.
+ *
+ * Needs a majority of each group's voters, and operator permissions in each group: publish on
+ * `cmd.<group>.*.operator`, `status.<group>`, `$JS.API.STREAM.NAMES` and `$JS.API.STREAM.INFO.*`; subscribe to
+ * `status.<group>.*` and `_INBOX.>`.
+ *
+ * Rejects with MessagingRefused if a group has no class with `messaging: true`, or if the groups are not signed by
+ * the same authority. Rejects with MessagingUnconfirmed, LogUnavailable, ServerTooOld or UnknownGroup; some links may
+ * then exist in one direction only, and their messages wait until you call it again.
+ *
+ * @example
+ * ```ts
+ * import { linkGroups } from "lockstep"
+ *
+ * await linkGroups({ servers: "nats://127.0.0.1:4222", groups: ["shop", "bank"] })
+ * ```
+ */
+export async function linkGroups(options: LinkGroupsOptions): Promise<void> {
+  const { groups, deadlineMs } = options
+  const names = Array.isArray(groups) ? [...new Set<string>(groups)].map((name) => GroupName(name)) : []
+  if (names.length < 2)
+    throw new TypeError(
+      `\`groups\` must list at least two different groups, such as ["shop", "bank"]; got ${JSON.stringify(groups)}. The partitions of one group need no link.`,
+    )
+  await using connection = await openConnection({ ...options, name: "lockstep-link-groups" })
+  const links = await describeLinks(connection, names, deadlineMs)
+  for (const group of names)
+    await changeOutbox(connection, {
+      group,
+      deadlineMs,
+      change: ({ settings }) =>
+        linkChangeOf(settings.links, [
+          ...settings.links.filter((link) => !names.includes(link.group)),
+          ...links.filter((link) => link.group !== group),
+        ]),
+    })
+}
+
+/** Returns the link to each group, from its running replicas. Rejects if the groups cannot be linked. */
+export async function describeLinks(
+  connection: Connection,
+  names: ReadonlyArray<string>,
+  deadlineMs?: number,
+): Promise<ReadonlyArray<Link>> {
+  const groups = await Promise.all(names.map((name) => describeGroup(connection, GroupName(name))))
+  checkSameAuthority(groups)
+  return await Promise.all(
+    groups.map(async (descriptor): Promise<Link> => {
+      const { group, partitions } = descriptor
+      const { usesMessaging, quorum, classes } = await readGroupProfile(connection, descriptor, deadlineMs)
+      if (!usesMessaging) throw noMessagingError(group)
+      return { group, partitions, quorum, classes }
+    }),
+  )
+}
+
+/** Returns the change that replaces a partition's links. Undefined if it has the wanted ones. */
+export function linkChangeOf(
+  current: ReadonlyArray<Link>,
+  wanted: ReadonlyArray<Link>,
+): OutboxChange | undefined {
+  const links = wanted.toSorted((a, b) => (a.group < b.group ? -1 : 1))
+  return isDeepStrictEqual(current, links) ? undefined : { _tag: "Link", links }
+}
+
+/** Throws MessagingRefused unless all groups are signed by one authority, or none is signed. */
+export function checkSameAuthority([first, ...others]: ReadonlyArray<GroupDescriptor>): void {
+  const other = others.find(({ authority }) => authority !== first?.authority)
+  if (first === undefined || other === undefined) return
+  const [one, two] = [first, other].map(
+    ({ group, authority }) =>
+      `${group} is ${authority === undefined ? "unsigned" : `signed by ${authority}`}`,
+  )
+  throw new MessagingRefused(
+    `Groups ${first.group} and ${other.group} cannot be linked: ${one}, but ${two}. Their replicas would not believe each other. Nothing was changed. Create linked groups from one manifest, so that they share its authority.`,
+  )
+}
