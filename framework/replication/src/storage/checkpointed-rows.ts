@@ -1,3 +1,4 @@
+import { type BucketKeys, isDeletedRow, isTombstone, TombstoneIndex } from "@lockstep/actor"
 import { type Digest, Malformed, ApproximateLruCache, type SessionId, StateTree } from "@lockstep/core"
 import {
   RESIDENT_ACTOR_BYTES_MAX,
@@ -8,7 +9,8 @@ import {
 } from "../protocol/checkpoint.ts"
 import type { ReplicaOptions } from "../protocol/mode.ts"
 import { parseActorRow, damagedRowError, isActorRowId, parseSessionRowId } from "./row.ts"
-import { DirtyRows } from "./dirty-rows.ts"
+import { DirtyRows, unlessDeleted } from "./dirty-rows.ts"
+import { KeyIndex } from "./key-index.ts"
 import { IncrementalCheckpoint } from "./incremental-checkpoint.ts"
 
 /**
@@ -49,6 +51,8 @@ export class CheckpointedRows {
   readonly #every: number
   readonly #tree = new StateTree()
   readonly #rows = new DirtyRows()
+  readonly #tombstones = new TombstoneIndex()
+  readonly #keys: KeyIndex
   /**
    * Cache of recently used rows that have not changed since they were written to disk. The cache exists
    * because a disk read takes longer than executing a command.
@@ -91,8 +95,10 @@ export class CheckpointedRows {
     this.#options = options
     this.#every = options.checkpointEveryBatches ?? CHECKPOINT_EVERY
     this.#cache = new ApproximateLruCache(options.actorBytesMax ?? RESIDENT_ACTOR_BYTES_MAX, bytesInMemory)
+    this.#keys = new KeyIndex(options.shelf, () => Array.from(this.#rows.committed(), ([id]) => id))
   }
 
+  /** Number of actors, without tombstones. */
   get actors(): number {
     return this.#actors
   }
@@ -115,7 +121,8 @@ export class CheckpointedRows {
       this.#tree.set(id, bytes)
       if (parseActorRow(id, bytes) === undefined) sessions.set(parseSessionRowId(id), bytes)
       else {
-        this.#actors++
+        this.#tombstones.update(id, bytes)
+        if (!isTombstone(bytes)) this.#actors++
         if (this.#options.shelf === undefined) this.#rows.pin(id, bytes)
       }
     }
@@ -137,7 +144,7 @@ export class CheckpointedRows {
    */
   get(id: string, seen: "committed" | "all" = "committed"): Uint8Array | undefined {
     const known = this.#rows.get(id, seen) ?? this.#cache.get(id)
-    if (known !== undefined) return known
+    if (known !== undefined) return unlessDeleted(known)
     if (this.#options.shelf === undefined || !this.#tree.has(id)) return undefined
     const bytes = this.#options.shelf.read(id)
     if (bytes === undefined || !this.#tree.holds(id, bytes)) throw damagedRowError(id)
@@ -145,12 +152,31 @@ export class CheckpointedRows {
     return bytes
   }
 
-  /** Iterates over the committed rows of all actors. */
+  /**
+   * Finds the keys of a class's committed actors, without the rows that `isListed` rejects. The result is valid
+   * until the rows change.
+   */
+  keysOf(type: string, isListed: (id: string) => boolean = () => true): BucketKeys {
+    return this.#keys.keysOf(type, (id) => this.#isActor(id, this.#rows.get(id, "committed")) && isListed(id))
+  }
+
+  /** Returns the ids of up to `countMax` committed tombstones that have expired. The caller deletes them. */
+  expiredTombstones(nowMs: number, countMax?: number): ReadonlyArray<string> {
+    return this.#tombstones.expired(nowMs, countMax)
+  }
+
+  /** Whether an actor's committed row exists and is no tombstone. `dirty` is its value in memory, if any. */
+  #isActor(id: string, dirty: Uint8Array | undefined): boolean {
+    if (dirty !== undefined) return !isDeletedRow(dirty) && !isTombstone(dirty)
+    return this.#tree.has(id) && !this.#tombstones.has(id)
+  }
+
+  /** Iterates over the committed rows of all actors, including tombstones. */
   *all(): Generator<readonly [id: string, bytes: Uint8Array]> {
     const changed = new Set<string>()
     for (const [id, bytes] of this.#rows.committed()) {
       changed.add(id)
-      if (isActorRowId(id)) yield [id, bytes]
+      if (isActorRowId(id) && !isDeletedRow(bytes)) yield [id, bytes]
     }
     for (const [id, bytes] of this.#options.shelf?.rows() ?? [])
       if (isActorRowId(id) && !changed.has(id)) yield [id, bytes]
@@ -158,7 +184,7 @@ export class CheckpointedRows {
 
   /**
    * Stores `bytes` as the uncommitted value of a row. `position` is the journal position of the record that
-   * wrote the value. The row's committed value is unchanged.
+   * wrote the value. The row's committed value is unchanged. `DELETED_ROW` deletes the row.
    */
   setUncommitted(id: string, bytes: Uint8Array, position: number): void {
     this.#rows.setUncommitted(id, bytes, position)
@@ -170,12 +196,21 @@ export class CheckpointedRows {
   }
 
   /**
-   * Sets the committed value of an actor's or client session's row. If `bytes` is undefined, deletes the row.
+   * Sets the committed value of an actor's or client session's row. Undefined and `DELETED_ROW` delete it.
    * `position` is the journal position of the record that made the change.
    */
   change(id: string, bytes: Uint8Array | undefined, position: number): void {
-    const isNew = this.#rows.change(id, bytes, position)
-    if (isNew && isActorRowId(id) && !this.#tree.has(id)) this.#actors++
+    const before = this.#rows.change(id, bytes, position)
+    if (!isActorRowId(id)) return
+    const existed = this.#isActor(id, before)
+    const exists = bytes !== undefined && this.#isActor(id, bytes)
+    this.#tombstones.update(id, bytes)
+    if (exists && !existed) this.#keys.add(id)
+    else if (existed && !exists) this.#keys.remove(id)
+    this.#actors += Number(exists) - Number(existed)
+    if (this.#options.shelf !== undefined || unlessDeleted(bytes) !== undefined) return
+    this.#tree.delete(id)
+    this.#rows.forget(id)
   }
 
   /**
@@ -262,6 +297,7 @@ export class CheckpointedRows {
       this.#isPersisting = false
     }
     this.#lastPersisted = { ...kept, before: this.#lastPersisted.position }
+    this.#keys.reset()
     const rows = this.#rows.persisted(position).filter(([id]) => isActorRowId(id))
     for (const [id, bytes] of inOneBuffer(rows)) this.#cache.set(id, bytes)
     return true

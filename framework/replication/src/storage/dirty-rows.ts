@@ -1,11 +1,12 @@
+import { DELETED_ROW, isDeletedRow } from "@lockstep/actor"
 import type { CheckpointRow } from "./incremental-checkpoint.ts"
 
 /** A row that has changed since the last persisted checkpoint, or that exists only in memory. */
 interface Row {
   readonly id: string
   /**
-   * The row's committed value. Undefined if the row has been deleted, or if its committed value is the one in
-   * the checkpoint on disk.
+   * The row's committed value. `DELETED_ROW` if the row has been deleted. Undefined if its committed value is
+   * the one in the checkpoint on disk.
    */
   bytes: Uint8Array | undefined
   /** Position of the last committed record that changed the row. */
@@ -25,10 +26,13 @@ interface Row {
 export class DirtyRows {
   readonly #rows = new Map<string, Row>()
   #changed: Array<Row> = []
+  /** Number of rows in `#changed` that `forget` has removed. */
+  #forgotten = 0
 
   /**
    * Returns the committed value of a row. If `seen` is `"all"`, returns the latest value even if it is
-   * uncommitted. Returns undefined if the row is deleted, or has not changed since the checkpoint on disk.
+   * uncommitted. Returns `DELETED_ROW` if the row is deleted, and undefined if it has not changed since the
+   * checkpoint on disk.
    */
   get(id: string, seen: "committed" | "all"): Uint8Array | undefined {
     const row = this.#rows.get(id)
@@ -54,19 +58,30 @@ export class DirtyRows {
   }
 
   /**
-   * Sets the committed value of a row. If `bytes` is undefined, deletes the row. Returns true if the row had
-   * no committed value in memory before this call.
+   * Sets the committed value of a row. If `bytes` is undefined, deletes the row. Returns the committed value
+   * that the row had in memory before this call.
    */
-  change(id: string, bytes: Uint8Array | undefined, position: number): boolean {
+  change(id: string, bytes: Uint8Array | undefined, position: number): Uint8Array | undefined {
     const row = this.#rows.get(id) ?? this.#add(id)
-    const isNew = row.bytes === undefined
-    row.bytes = bytes
+    const before = row.bytes
+    row.bytes = bytes ?? DELETED_ROW
     row.position = position
     if (row.ahead !== undefined && row.aheadPosition <= position) row.ahead = undefined
-    if (row.isChanged) return isNew
+    if (row.isChanged) return before
     row.isChanged = true
     this.#changed.push(row)
-    return isNew
+    return before
+  }
+
+  /** Frees the memory of a deleted row, for a replica that takes no checkpoints. */
+  forget(id: string): void {
+    const row = this.#rows.get(id)
+    if (row === undefined || row.ahead !== undefined) return
+    this.#rows.delete(id)
+    row.isChanged = false
+    if (2 * ++this.#forgotten < this.#changed.length) return
+    this.#changed = this.#changed.filter(({ isChanged }) => isChanged)
+    this.#forgotten = 0
   }
 
   /** Holds a restored row in memory, for a replica that cannot read its checkpoint back from disk. */
@@ -74,7 +89,7 @@ export class DirtyRows {
     this.#add(id).bytes = bytes
   }
 
-  /** Iterates over the committed rows that differ from the last checkpoint on disk. */
+  /** Iterates over the committed rows that differ from the last checkpoint on disk, including deleted ones. */
   *committed(): Generator<readonly [id: string, bytes: Uint8Array]> {
     for (const { id, bytes } of this.#rows.values()) if (bytes !== undefined) yield [id, bytes]
   }
@@ -85,15 +100,18 @@ export class DirtyRows {
    */
   get changed(): ReadonlyArray<{ readonly id: string; readonly bytes: Uint8Array | undefined }> {
     return this.#changed
+      .filter(({ isChanged }) => isChanged)
+      .map(({ id, bytes }) => ({ id, bytes: unlessDeleted(bytes) }))
   }
 
   /** Returns a snapshot of the changed rows for a new checkpoint, and resets the change list. */
   take(): ReadonlyArray<CheckpointRow> {
-    const changed = this.#changed
+    const changed = this.#forgotten > 0 ? this.#changed.filter(({ isChanged }) => isChanged) : this.#changed
     this.#changed = []
+    this.#forgotten = 0
     return changed.map((row) => {
       row.isChanged = false
-      return [row.id, row.bytes] as const
+      return [row.id, unlessDeleted(row.bytes)] as const
     })
   }
 
@@ -104,7 +122,7 @@ export class DirtyRows {
   persisted(position: number): ReadonlyArray<readonly [id: string, bytes: Uint8Array]> {
     const persisted: Array<readonly [string, Uint8Array]> = []
     for (const row of this.#rows.values()) {
-      if (row.bytes !== undefined && row.position <= position) {
+      if (row.bytes !== undefined && row.position <= position && !row.isChanged) {
         persisted.push([row.id, row.bytes])
         row.bytes = undefined
       }
@@ -125,6 +143,11 @@ export class DirtyRows {
     this.#rows.set(id, row)
     return row
   }
+}
+
+/** Returns undefined in place of `DELETED_ROW`. */
+export function unlessDeleted(bytes: Uint8Array | undefined): Uint8Array | undefined {
+  return bytes === undefined || isDeletedRow(bytes) ? undefined : bytes
 }
 
 function isIdle({ bytes, ahead, isChanged }: Row): boolean {
