@@ -33,6 +33,8 @@ export interface ExecutionRequest {
   readonly writer?: string | undefined
   /** In CRDT modes, the replicas that are not known to run a release that can delete actors. */
   readonly outdated?: ReadonlyArray<string> | undefined
+  /** The classes whose backlog is full, each with the detail of the refusal that callers' commands get. */
+  readonly overloads?: ReadonlyMap<string, string> | undefined
   /** Undefined if the group has no outbox. */
   readonly routes?: MessageRoutes | undefined
   /** Finds the existing actors of a class. Without it, calls to `KEYS_METHOD` are refused as unknown. */

@@ -1,4 +1,5 @@
 import {
+  backloggedRefusalFor,
   ByteReader,
   shouldCacheOutcomeForIdempotency,
   isSuccessOutcome,
@@ -177,6 +178,9 @@ export class Executor {
       if (loaded.answered?.has(keyed.key) !== true) outcomes.keep(index) // executed in an earlier batch
       return undefined
     }
+    const overload =
+      member.kind === "command" && !message ? execution.overloads?.get(definition.type) : undefined
+    if (overload !== undefined) return refuse(...backloggedRefusalFor(execution.client, overload))
     const args = argumentsOf(sent)
     const invalid = validateArgumentsAtReplica(member, args)
     if (invalid !== undefined) return refuse("InvalidArgument", invalid)
