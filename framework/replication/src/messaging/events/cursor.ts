@@ -1,0 +1,90 @@
+import { digest, InvalidArgument } from "@lockstep/core"
+import type { ChannelPosition } from "../batch.ts"
+
+// Users store cursors, so this format must stay readable:
+//
+//   e1:<class>:<tag of the logs>:<tag of the key, if any>:<mark>,<mark>,…
+//
+// There is one mark for each partition, or one for the key's partition: <number>-<unread>-<timeUs>-<hash>.
+
+/** A reader's place in one partition: in or just after the batch with this number. */
+export interface EventMark {
+  readonly number: number
+  /** The number of events at the end of that batch that the reader has not seen. */
+  readonly unread: number
+  readonly timeUs: number
+  /** The beginning of the batch's hash. */
+  readonly hash: string
+}
+
+export interface EventCursor {
+  /** Identifies the logs in which the marks were last confirmed. A restore changes it. */
+  readonly logsTag: string
+  /** Empty unless the cursor is from a subscription to one key. */
+  readonly keyTag: string
+  readonly marks: ReadonlyArray<EventMark>
+}
+
+/** The events that a subscription reads. */
+export interface EventSelection {
+  readonly type: string
+  readonly key?: string | undefined
+}
+
+const TAG_LENGTH = 16
+const NUMBER = "([0-9a-z]{1,11})"
+const MARK = new RegExp(`^${NUMBER}-${NUMBER}-${NUMBER}-([0-9a-f]{${TAG_LENGTH}})$`)
+const CURSOR = new RegExp(`^e1:([\\w./-]{1,128}):([0-9a-f]{${TAG_LENGTH}}):([0-9a-f]{${TAG_LENGTH}})?:(.+)$`)
+
+/** Returns the part of a cursor that precedes its marks. */
+export function cursorPrefixOf({ type, key }: EventSelection, logIds: ReadonlyArray<string>): string {
+  return `e1:${type}:${logsTagOf(logIds)}:${keyTagOf(key)}:`
+}
+
+export function formatMark({ number, unread, timeUs, hash }: EventMark): string {
+  return `${number.toString(36)}-${unread.toString(36)}-${timeUs.toString(36)}-${hash}`
+}
+
+export function markOf({ number, timeUs, hash }: ChannelPosition, unread = 0): EventMark {
+  return { number, unread, timeUs, hash: hash.slice(0, TAG_LENGTH) }
+}
+
+export function logsTagOf(logIds: ReadonlyArray<string>): string {
+  return digest(logIds.join("\0")).slice(0, TAG_LENGTH)
+}
+
+/** Throws InvalidArgument unless `text` is a cursor from which this selection can be read. */
+export function parseEventCursor(text: unknown, { type, key }: EventSelection): EventCursor {
+  const [, ownType, logsTag = "", keyTag = "", rest = ""] =
+    (typeof text === "string" && CURSOR.exec(text)) || []
+  const marks = rest.split(",").map(parseMark)
+  if (ownType === undefined || !marks.every((mark) => mark !== undefined))
+    throw new InvalidArgument(
+      type,
+      `\`after\` must be "oldest", undefined, or the unchanged \`cursor\` of an event; got ${describe(text)}`,
+    )
+  if (ownType !== type)
+    throw new InvalidArgument(type, `the cursor in \`after\` is from the events of ${ownType}`)
+  if (keyTag !== "" && keyTag !== keyTagOf(key))
+    throw new InvalidArgument(
+      type,
+      "the cursor in `after` is from a subscription to one key, and resumes only a subscription with the same `key`",
+    )
+  return { logsTag, keyTag, marks }
+}
+
+function parseMark(text: string): EventMark | undefined {
+  const [, ...fields] = MARK.exec(text) ?? []
+  const [number = -1, unread = 0, timeUs = 0] = fields.slice(0, 3).map((field) => Number.parseInt(field, 36))
+  const isValid = [number, unread, timeUs].every(Number.isSafeInteger) && number >= Math.min(unread, 1)
+  return isValid ? { number, unread, timeUs, hash: fields[3] ?? "" } : undefined
+}
+
+function keyTagOf(key: string | undefined): string {
+  return key === undefined ? "" : digest(key).slice(0, TAG_LENGTH)
+}
+
+function describe(value: unknown): string {
+  if (typeof value === "string") return JSON.stringify(value.length > 80 ? `${value.slice(0, 80)}…` : value)
+  return value === null ? "null" : `a value of type ${typeof value}`
+}

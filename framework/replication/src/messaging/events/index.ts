@@ -1,0 +1,5 @@
+export { parseEventCursor } from "./cursor.ts"
+export { CursorDiverged, CursorExpired } from "./errors.ts"
+export * from "./poll.ts"
+export * from "./server.ts"
+export * from "./subscriber.ts"
