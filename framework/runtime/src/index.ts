@@ -14,6 +14,8 @@ export * from "./admin/hand-over.ts"
 export * from "./host/host.ts"
 export type { HostOptions } from "./host/host-options.ts"
 export { type CallAttempt, createInMemoryClient, type InMemoryOptions } from "./dev/in-memory.ts"
+export * from "./admin/link-groups.ts"
+export * from "./admin/outbox.ts"
 export * from "./admin/membership.ts"
 export { MoveRefused, MoveUnfinished } from "./admin/rebalance.ts"
 export {

@@ -40,6 +40,7 @@ export class ReplicaHost {
   /** Undefined unless a class has `messaging: true`. */
   readonly #channels: ChannelTransport | undefined
   #wakeTimer: NodeJS.Timeout | undefined
+  readonly #ahead: ReplicaSetup["ahead"]
   readonly #connection: Connection
   readonly #place: ReplicaLocation
   readonly #onEvent: (event: HostEvent) => void
@@ -67,6 +68,7 @@ export class ReplicaHost {
     this.#place = place
     this.#times = times
     this.#disk = started.disk
+    this.#ahead = started.ahead
     const [actorClass] = options.actors
     invariant(actorClass !== undefined, "a host must have at least one actor class")
     const mode = validatedReplicationModeOf(actorClass, group)
@@ -144,6 +146,7 @@ export class ReplicaHost {
       () => this.#peers.close(),
       () => this.#channels?.close(),
       () => clearTimeout(this.#wakeTimer),
+      ...(this.#channels && this.#ahead ? [this.#ahead.onAdvance(() => this.#step({ _tag: "Wake" }))] : []),
       requests,
       ...(traits.decides === "votes"
         ? [subscribeToRetroactiveTraceRequests(connection, place, observer)]
@@ -259,7 +262,7 @@ export class ReplicaHost {
       else if (input._tag === "JournalResumed") this.#journalError = undefined
       const nowMs = performance.now()
       this.#times?.refillBudget(nowMs)
-      const now = { monotonicMs: nowMs, wallMs: Date.now() }
+      const now = { monotonicMs: nowMs, wallMs: this.#ahead?.now() ?? Date.now() }
       for (const output of this.#protocol.step(input, now)) this.#carryOut(output)
       if (input._tag === "Entries" && this.#caughtUp) this.#times?.applied(input.entries, nowMs)
     } catch (cause) {

@@ -50,16 +50,17 @@ export class StateMachineMessaging {
     this.outbox = new TransactionalOutbox({ ...options, partitions, quorum: parts.voter.quorum })
     this.#relay = new Relay(this.outbox, options.replica)
     this.#executor = new MessageExecutor(parts.actors, this.outbox)
-    this.#entry = { log, seq: 0, nowMs: 0, observer: undefined, stopwatch: undefined }
+    this.#entry = { log, seq: parts.cursor.seq, nowMs: 0, observer: undefined, stopwatch: undefined }
   }
 
   get view(): MessagingView {
-    const position = this.#parts.cursor.seq
+    // Attestations follow the last step, and a checkpoint that commits the step does not cover them.
+    const position = this.#entry.seq
     return {
       outbox: this.outbox,
       relay: this.#relay,
       position,
-      committed: this.#committed,
+      committed: this.#committed && Math.min(this.#committed, position),
       executed: this.#executed,
     }
   }
@@ -133,7 +134,7 @@ export class StateMachineMessaging {
     this.#relay.poll({
       nowMs: this.#nowMs,
       epoch: voter.roster.epoch,
-      position: cursor.seq,
+      position: this.#entry.seq,
       committed: this.#committed,
       emit: (output) => void outputs.push(output),
       propose: (entry) => void outputs.push({ _tag: "Attest", bytes: encodeMessagingEntry(entry) }),

@@ -31,11 +31,12 @@ export class TickScheduler {
   /** Takes the local clocks. After a step of the wall clock, the log's clock may have stepped too. */
   observeClock({ monotonicMs, wallMs }: ClockReading): void {
     const wallOffsetMs = wallMs - monotonicMs
-    if (Math.abs(wallOffsetMs - (this.#wallOffsetMs ?? wallOffsetMs)) > CLOCK_STEP_MS) {
+    // Small steps add up, because the reference changes only with a new measurement.
+    if (Math.abs(wallOffsetMs - (this.#wallOffsetMs ??= wallOffsetMs)) > CLOCK_STEP_MS) {
+      this.#wallOffsetMs = wallOffsetMs
       this.#offsetMs = undefined
       this.#failures = 0
     }
-    this.#wallOffsetMs = wallOffsetMs
     this.#nowMs = monotonicMs
   }
 
