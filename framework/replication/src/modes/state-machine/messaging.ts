@@ -50,7 +50,7 @@ export class StateMachineMessaging {
     this.outbox = new TransactionalOutbox({ ...options, partitions, quorum: parts.voter.quorum })
     this.#relay = new Relay(this.outbox, options.replica)
     this.#executor = new MessageExecutor(parts.actors, this.outbox)
-    this.#entry = { log, seq: parts.cursor.seq, nowMs: 0, observer: undefined, stopwatch: undefined }
+    this.#entry = { log, seq: 0, nowMs: 0, observer: undefined, stopwatch: undefined }
   }
 
   get view(): MessagingView {
@@ -63,6 +63,11 @@ export class StateMachineMessaging {
       committed: this.#committed && Math.min(this.#committed, position),
       executed: this.#executed,
     }
+  }
+
+  /** Notes that the outbox was loaded from the checkpoint at the cursor, which may not be committed yet. */
+  restored(): void {
+    this.#entry = { ...this.#entry, seq: this.#parts.cursor.seq }
   }
 
   /** Returns the number of messages that have executed since the last call. */

@@ -115,6 +115,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       checkpoints: this.#checkpoints,
       limiter: this.#execution.limiter,
     })
+    this.#messaging?.restored()
     this.#fetchFrom = start.fetchFrom
     this.#stoppedAt = start.stoppedAt
     this.#toPersist = start.toPersist
