@@ -92,3 +92,4 @@ export { type ChannelPosition, MESSAGING_ENTRY_BYTES_MIN } from "./messaging/bat
 export { encodeMessagingEntry, type MessagingEntry, type OutboxChange } from "./messaging/entry.ts"
 export { DEFAULT_MESSAGING_LIMITS, type Link, type MessagingLimits } from "./messaging/settings.ts"
 export type * from "./protocol/messaging.ts"
+export * from "./messaging/events/index.ts"

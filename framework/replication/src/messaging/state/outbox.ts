@@ -174,7 +174,9 @@ export class TransactionalOutbox {
   /** The time from which a step would have work to do. 0 if messages wait, and undefined if nothing does. */
   get dueMs(): number | undefined {
     if (this.isFull) return undefined
-    return this.#inbox.size > 0 ? 0 : this.timers.next?.dueMs
+    if (this.#inbox.size > 0) return 0
+    const [timerMs, trimMs] = [this.timers.next?.dueMs, this.events.trimDueMs(this.#settings.limits)]
+    return timerMs === undefined || trimMs === undefined ? (timerMs ?? trimMs) : Math.min(timerMs, trimMs)
   }
 
   /** Returns the reason to refuse clients' commands for a class, or undefined if they may execute. */
