@@ -1,0 +1,28 @@
+import type { ClientId, ReplicaId, Roster } from "@lockstep/core"
+import type { SubscriberInput, SubscriberOutput } from "@lockstep/replication"
+
+/** The way from a client to the events of one group: NATS, or an outbox in memory. */
+export interface EventSource {
+  readonly client: ClientId
+  /** The id and the latest known roster of each partition's log. */
+  readonly logIds: ReadonlyArray<string>
+  readonly rosters: ReadonlyArray<Roster>
+  /** The time that a subscription may take to start. */
+  readonly deadlineMs: number
+  /** Returns the quorum that the voters' contracts require for a class. */
+  votesFor(type: string, voters: ReadonlyArray<ReplicaId>): number
+  /** The source calls the listener only after `open()` or `carryOut()` has returned. */
+  open(subscription: number, listener: EventListener): EventLink
+}
+
+export interface EventListener {
+  handle(input: SubscriberInput): void
+  /** Ends the subscription. Without an error, its loop ends normally. */
+  end(error?: unknown): void
+}
+
+/** One subscription's use of a source. */
+export interface EventLink {
+  carryOut(output: SubscriberOutput): void
+  close(): void
+}

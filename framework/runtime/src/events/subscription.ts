@@ -1,0 +1,171 @@
+import { decode, Overloaded, type ReplicaId } from "@lockstep/core"
+import { EventSubscriber, type SubscriberInput, type VotedEvent } from "@lockstep/replication"
+import type { EventLink, EventSource } from "./event-source.ts"
+
+/** An event that a subscription delivers. */
+export interface ReceivedEvent<Event = unknown> {
+  /** The key of the actor that has emitted the event. */
+  readonly key: string
+  readonly event: Event
+  /** Pass it as `after` to resume exactly after this event. Store it together with the event's effects. */
+  readonly cursor: string
+  /** The W3C trace context of the call that led to the event. Absent if that call was not traced. */
+  readonly traceparent?: string
+}
+
+/**
+ * The result of `client.events()`: an async iterable for one loop. The loop ends without an error at `break`, when
+ * the `signal` aborts, and when the client closes.
+ */
+export interface EventSubscription<Event = unknown>
+  extends AsyncIterable<ReceivedEvent<Event>>, AsyncDisposable {
+  /**
+   * Resolves when the replicas have confirmed where the subscription begins, with the cursor of that place.
+   * The subscription delivers the events of every call that is made afterwards. Rejects like the loop, and with
+   * Overloaded if the subscription ends first.
+   */
+  readonly started: Promise<string>
+}
+
+/** The events to read, by the name of their class. */
+export interface SubscriptionRequest {
+  readonly type: string
+  readonly key: string | undefined
+  readonly after: string | undefined
+  readonly signal: AbortSignal | undefined
+  /** The number of voters that must send the same, unless the replicas' contracts require more. */
+  readonly quorum: number
+  /** Calls `use` with the events of the class's group, if possible at once. Rejects if the lookup fails. */
+  readonly withSource: (use: (source: EventSource) => void) => Promise<unknown>
+}
+
+/** Performs the I/O for one `EventSubscriber`. Polls only until it has started, and while its consumer waits. */
+export class Subscription implements EventSubscription {
+  readonly #request: SubscriptionRequest
+  readonly #started = Promise.withResolvers<string>()
+  readonly #events = this.#read()
+  readonly #onAbort = (): void => this.#end()
+  #running: { readonly subscriber: EventSubscriber; readonly link: EventLink } | undefined
+  #waiting: PromiseWithResolvers<VotedEvent | undefined> | undefined
+  #pollTimer: NodeJS.Timeout | undefined
+  #startTimer: NodeJS.Timeout | undefined
+  #ended: { readonly error: unknown } | undefined
+
+  constructor(request: SubscriptionRequest) {
+    this.#request = request
+    this.started.catch(() => undefined) // the loop reports the error too
+    request.signal?.addEventListener("abort", this.#onAbort)
+    if (request.signal?.aborted === true) this.#end()
+    else request.withSource((source) => this.#open(source)).catch((cause: unknown) => this.#end(cause))
+  }
+
+  get started(): Promise<string> {
+    return this.#started.promise
+  }
+
+  [Symbol.asyncIterator](): AsyncIterator<ReceivedEvent> {
+    return {
+      next: () => this.#events.next(),
+      // A generator would wait for a pending `next()` before it returns.
+      return: () => {
+        this.#end()
+        return this.#events.return(undefined)
+      },
+    }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#end()
+  }
+
+  async *#read(): AsyncGenerator<ReceivedEvent, undefined> {
+    while (this.#ended === undefined) {
+      const next = this.#running?.subscriber.take() ?? (await this.#wait())
+      if (next === undefined) continue
+      const { key, cursor, trace } = next
+      yield { key, event: decode(next.event), cursor, ...(trace !== "" && { traceparent: trace }) }
+    }
+    if (this.#ended.error !== undefined) throw this.#ended.error
+  }
+
+  #wait(): Promise<VotedEvent | undefined> {
+    const { promise } = (this.#waiting = Promise.withResolvers())
+    this.#advance()
+    return promise
+  }
+
+  #open(source: EventSource): void {
+    if (this.#ended !== undefined) return
+    const { type, key, after, quorum } = this.#request
+    const { client, logIds, rosters, deadlineMs } = source
+    const quorumOf = (voters: ReadonlyArray<ReplicaId>): number =>
+      Math.max(quorum, source.votesFor(type, voters))
+    const subscription = ++subscriptionCount
+    const subscriber = new EventSubscriber({
+      type,
+      key,
+      after,
+      client,
+      subscription,
+      logIds,
+      rosters,
+      quorumOf,
+    })
+    const handle = (input: SubscriberInput): void => {
+      subscriber.handle(input)
+      this.#advance()
+    }
+    const link = source.open(subscription, { handle, end: (error) => this.#end(error) })
+    this.#running = { subscriber, link }
+    const onLate = (): void =>
+      this.#end(notStartedError(type, `too few replicas replied within ${deadlineMs} ms`))
+    this.#startTimer = setTimeout(onLate, Math.min(deadlineMs, TIMER_MS_MAX))
+    this.#advance()
+  }
+
+  #advance(): void {
+    if (this.#running === undefined || this.#ended !== undefined) return
+    const { subscriber, link } = this.#running
+    const { start } = subscriber
+    clearTimeout(this.#pollTimer)
+    if (start !== undefined) {
+      clearTimeout(this.#startTimer)
+      this.#started.resolve(start)
+      if (this.#waiting === undefined) return
+      const next = subscriber.take()
+      if (next !== undefined) return this.#wake(next)
+    }
+    if (subscriber.error !== undefined) return this.#end(subscriber.error)
+    const nowMs = performance.now()
+    for (const output of subscriber.poll(nowMs)) link.carryOut(output)
+    this.#pollTimer = setTimeout(() => this.#advance(), Math.max(1, Math.ceil(subscriber.dueMs - nowMs)))
+  }
+
+  #wake(next?: VotedEvent): void {
+    this.#waiting?.resolve(next)
+    this.#waiting = undefined
+  }
+
+  #end(error?: unknown): void {
+    if (this.#ended !== undefined) return
+    this.#ended = { error }
+    clearTimeout(this.#pollTimer)
+    clearTimeout(this.#startTimer)
+    this.#request.signal?.removeEventListener("abort", this.#onAbort)
+    this.#running?.link.close()
+    this.#started.reject(error ?? notStartedError(this.#request.type, "it was ended first"))
+    this.#wake()
+  }
+}
+
+let subscriptionCount = 0
+
+/** The longest delay that a timer accepts. */
+const TIMER_MS_MAX = 2 ** 31 - 1
+
+function notStartedError(type: string, reason: string): Overloaded {
+  return new Overloaded(
+    `The subscription to the events of ${type} has not started: ${reason}`,
+    "Nothing was read; subscribe again with an open client, when the group's replicas are available",
+  )
+}
