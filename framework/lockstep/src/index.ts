@@ -13,6 +13,7 @@ import {
   UnknownGroup,
   UnsafeSetting,
 } from "@lockstep/nats"
+import { CursorDiverged, CursorExpired } from "@lockstep/replication"
 import {
   HandOverUnfinished,
   MarginTooSmall,
@@ -70,6 +71,8 @@ export {
   type Coding,
   type Conflicts,
   crdt,
+  CursorDiverged,
+  CursorExpired,
   erasureCoded,
   EWFlag,
   lastWriteWins,
@@ -106,6 +109,9 @@ export {
   createGroup,
   type CreateGroupOptions,
   type Dissent,
+  type EventOf,
+  type EventOptions,
+  type EventSubscription,
   handOver,
   type HandOverOptions,
   HandOverUnfinished,
@@ -116,6 +122,7 @@ export {
   type HostStatus,
   linkGroups,
   type LinkGroupsOptions,
+  type ReceivedEvent,
   type ReignReport,
   MarginTooSmall,
   MembershipConflict,
@@ -136,6 +143,8 @@ export {
 
 // Makes `instanceof` work across copies of the package for errors defined outside core.
 enableInstanceofAcrossPackageCopies({
+  CursorDiverged,
+  CursorExpired,
   DefinitionError,
   Nondeterminism,
   WrongBuild,

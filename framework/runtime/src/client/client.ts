@@ -34,6 +34,9 @@ import {
   validatedReplicationModeOf,
   replicationModeMismatchError,
 } from "../group/hosting.ts"
+import type { EventSource } from "../events/event-source.ts"
+import { type EventOf, type EventOptions, subscribe } from "../events/subscribe.ts"
+import type { EventSubscription } from "../events/subscription.ts"
 import { retry } from "./retry.ts"
 import type { CallRequest } from "./pending-call.ts"
 
@@ -78,6 +81,19 @@ export interface Client extends AsyncDisposable {
     key: string,
     options?: ActorOptions<ReadsOf<ClassMode>, ReadQuorumOf<ClassMode>>,
   ): ActorClient<Instance>
+  /**
+   * Subscribes to the events that a class's actors emit with `context.emit()`. Each event arrives once, and the
+   * events of one actor arrive in order. An event counts only if a quorum of replicas sends it. Await `started`
+   * before a call whose events must arrive. A subscription that has started waits while the group is down.
+   *
+   * Throws TypeError if the class lacks `messaging: true`, and InvalidArgument for an invalid `key` or `after`.
+   * The loop throws CursorExpired, CursorDiverged, Forbidden unless the caller may call every query of the class
+   * and at least one method, Overloaded if it cannot start within `deadlineMs`, and GroupMismatch after a restore.
+   */
+  events<Instance extends object>(
+    actorClass: ActorClass<Instance>,
+    options?: EventOptions,
+  ): EventSubscription<EventOf<Instance>>
   /**
    * Resumes a command that failed with an unknown outcome, and returns its result. Unlike a new call, a retry
    * keeps the command's identity, so replicas that have recorded the command do not apply it again. The
@@ -124,6 +140,8 @@ export interface Client extends AsyncDisposable {
 /** The transport to one group. */
 export interface GroupBackend {
   readonly group: GroupDescriptor
+  /** Undefined if the backend serves no events. */
+  readonly events?: EventSource | undefined
   /** Returns the function that sends calls to one actor. */
   callTo(target: { readonly type: string; readonly key: string }, mode: ReplicationMode): SendRequest
   /**
@@ -155,8 +173,10 @@ export function createClient(backend: ClientBackend): Client {
   /** A class that this client has used, and whose mode cannot observe convergence. */
   let unobservable: ActorClass | undefined
   let isClosed = false
+  const closing = new AbortController()
   const end = (): Promise<void> => {
     isClosed = true
+    closing.abort()
     return backend.close()
   }
   return {
@@ -187,6 +207,7 @@ export function createClient(backend: ClientBackend): Client {
       )
       return methods as unknown as ActorClient<Instance> // define() validated these methods
     },
+    events: (actorClass, options) => subscribe({ backend, closed: closing.signal }, actorClass, options),
     async retry(error) {
       if (isClosed) throw error
       return retry(error)

@@ -16,6 +16,7 @@ import {
   messageSignerForLog,
 } from "@lockstep/nats"
 import type { ClientCounts, ClientLimits, Dissent, ReplicationMode } from "@lockstep/replication"
+import { NatsEventSource } from "../events/nats-event-source.ts"
 import type { GroupBackend } from "./client.ts"
 import { type AgreedReplicationMode, ReplicaContractPoller } from "./contract-watch.ts"
 import { sumClientCounts } from "./counts.ts"
@@ -42,6 +43,7 @@ export class GroupClient implements GroupBackend {
   readonly #all = new Map<string, PartitionClient>()
   /** This group's part of the session token that was passed to `connect()`. */
   readonly #initialSession: SessionToken
+  #events: NatsEventSource | undefined
 
   constructor(connection: Connection, group: GroupDescriptor, options: GroupClientOptions) {
     checkSigningKey(connection.key, group, "caller")
@@ -79,6 +81,14 @@ export class GroupClient implements GroupBackend {
     let caller: PartitionClient | undefined
     return (...request) =>
       (caller ??= this.#of(mode, partitionOf(target, this.group.partitions))).invoke(...request)
+  }
+
+  get events(): NatsEventSource {
+    return (this.#events ??= new NatsEventSource(this.#connection, this.group, {
+      client: ClientId(`${this.#client}-e`),
+      deadlineMs: this.#options.limits.deadlineMs,
+      contracts: this.contracts,
+    }))
   }
 
   /** Whether the group was created for the class, or most of its running replicas say that they host it. */

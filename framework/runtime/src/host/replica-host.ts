@@ -11,6 +11,7 @@ import type {
 } from "@lockstep/replication"
 import type { ReplicaCheckpoints } from "./checkpoints.ts"
 import { announceShutdownToPeers, finishRequests } from "./departure.ts"
+import { ReplicaEvents } from "../events/replica-events.ts"
 import type { DiskLossMarker } from "../storage/disk-marker.ts"
 import { hostEventOf, type HostEvent } from "./events.ts"
 import { ReplicaLogClient } from "./replica-log-client.ts"
@@ -39,6 +40,7 @@ export class ReplicaHost {
   readonly #peers: PeerChannel
   /** Undefined unless a class has `messaging: true`. */
   readonly #channels: ChannelTransport | undefined
+  readonly #events: ReplicaEvents
   #wakeTimer: NodeJS.Timeout | undefined
   readonly #ahead: ReplicaSetup["ahead"]
   readonly #connection: Connection
@@ -109,6 +111,9 @@ export class ReplicaHost {
       this.#step({ _tag: "Peer", from, bytes }),
     )
     if (usesMessaging(definitions)) this.#channels = new ChannelTransport(connection, group, place, onInput)
+    this.#events = new ReplicaEvents(started, this.#parts.callers, () =>
+      this.#failed ? undefined : this.#protocol.status,
+    )
     this.#stops = this.#listen(mode, observer, signatureVerifierForLog(identity))
     this.#reportCaughtUp() // without a log, it may be caught up already
   }
@@ -145,6 +150,7 @@ export class ReplicaHost {
       () => this.#parts.checkpoints?.stopTransfers(),
       () => this.#peers.close(),
       () => this.#channels?.close(),
+      this.#events.close,
       () => clearTimeout(this.#wakeTimer),
       ...(this.#channels && this.#ahead ? [this.#ahead.onAdvance(() => this.#step({ _tag: "Wake" }))] : []),
       requests,
@@ -264,6 +270,7 @@ export class ReplicaHost {
       this.#times?.refillBudget(nowMs)
       const now = { monotonicMs: nowMs, wallMs: this.#ahead?.now() ?? Date.now() }
       for (const output of this.#protocol.step(input, now)) this.#carryOut(output)
+      this.#events.afterStep(nowMs)
       if (input._tag === "Entries" && this.#caughtUp) this.#times?.applied(input.entries, nowMs)
     } catch (cause) {
       this.#failed = true

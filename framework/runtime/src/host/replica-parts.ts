@@ -178,7 +178,7 @@ export class ReplicaComponents {
       determinism,
       partitions: group.partitions,
       build,
-      callers: this.#callers,
+      callers: this.callers,
       semantics: group.semantics ?? LEGACY_SEMANTICS_VERSION,
       mayWaive: environment === "development",
       acceptsEngines: options.accept?.includes("other-engine") === true,
@@ -212,7 +212,7 @@ export class ReplicaComponents {
     const { mode, observer } = this.#modeAndObservers
     return new Executor({
       definitions,
-      callers: this.#callers,
+      callers: this.callers,
       throttle: this.limiter?.throttle,
       clock: this.#setup.ahead?.now ?? Date.now,
       random: Math.random,
@@ -224,7 +224,7 @@ export class ReplicaComponents {
     })
   }
 
-  get #callers(): CallerIdentityMode {
+  get callers(): CallerIdentityMode {
     const { group, options } = this.#setup
     const isNamed = group.authority !== undefined || options.accept?.includes("unverified-callers") === true
     return isNamed ? "named" : "anonymous"
