@@ -331,14 +331,15 @@ export class Executor {
   }
 
   /** Returns the row of an actor that a batch leaves deleted, or undefined if there is nothing to store. */
-  #finishDeleted(
-    { execution }: Job,
-    { answers, isWritten }: LoadedActor,
-    index: number,
-  ): Uint8Array | undefined {
+  #finishDeleted(job: Job, { answers, isWritten }: LoadedActor, index: number): Uint8Array | undefined {
+    const { execution } = job
     if (execution.kind !== "command" || isWritten !== true) return undefined
     const next = rowOfDeletedActor(answers, this.#options.clock())
-    return isDeletedRow(next) && execution.actors[index]?.row === undefined ? undefined : next
+    if (isDeletedRow(next) && execution.actors[index]?.row === undefined) return undefined
+    const { client, outdated = [] } = execution
+    if (outdated.length === 0) return next
+    const detail = `an actor can be deleted only once every replica runs a release that supports deletion, so the changes to this actor were rolled back. Upgrade ${outdated.join(", ")}`
+    return undoCommandsOf(job, index, ...backloggedRefusalFor(client, detail))
   }
 
   /**
@@ -349,10 +350,11 @@ export class Executor {
    * results.
    */
   #finishActor(
-    { execution, outcomes, effects }: Job,
+    job: Job,
     { definition, actor, answers, row, cached, wasAsync, hasRun, isWritten }: LoadedActor,
     index: number,
   ): Uint8Array | undefined {
+    const { execution } = job
     const target = execution.actors[index]
     if (
       definition === undefined ||
@@ -364,14 +366,8 @@ export class Executor {
     const { state } = this.#options
     const next =
       state === undefined ? encodeActorRow(definition.version, { actor, answers }) : state.changesOf(actor)
-    const refuse = (reason: "StateUnsupported" | "QueryChangedState", detail: string): undefined => {
-      for (const [i, command] of execution.commands.entries()) {
-        if (command.actor !== index) continue
-        outcomes.undo(i, reason, detail)
-        if (effects !== undefined) effects[i] = undefined
-      }
-      return undefined
-    }
+    const refuse = (reason: "StateUnsupported" | "QueryChangedState", detail: string): undefined =>
+      undoCommandsOf(job, index, reason, detail)
     if (next instanceof Unsupported)
       return refuse(
         "StateUnsupported",
@@ -469,6 +465,16 @@ interface LoadedActor {
   wasAsync?: boolean
   /** The actor's cache entry, if it had one. */
   readonly cached: CachedActor | undefined
+}
+
+/** Replaces the outcomes of all calls to one actor with a refusal, and discards their effects. */
+function undoCommandsOf(job: Job, actor: number, reason: RefusalReason, detail: string): undefined {
+  for (const [i, command] of job.execution.commands.entries()) {
+    if (command.actor !== actor) continue
+    job.outcomes.undo(i, reason, detail)
+    if (job.effects !== undefined) job.effects[i] = undefined
+  }
+  return undefined
 }
 
 /** Returns a new actor, or a `FrozenActor` if its constructor throws. */

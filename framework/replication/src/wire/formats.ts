@@ -15,6 +15,9 @@ export const WireFormatByte = {
   PrimaryBackupPeer: 0x4d,
   PrimaryBackupRecord: 0x53,
   PrimaryBackupCheckpoint: 0x53,
+  /** A record that deletes rows, changes the outbox, or belongs to no session. */
+  PrimaryBackupExtendedRecord: 0x54,
+  PrimaryBackupCheckpointWithOutbox: 0x54,
 
   /** Format byte of client requests and their replies in the multi-master mode. */
   MultiMasterCall: 0x57,

@@ -214,9 +214,9 @@ export class TransactionalOutbox {
     else this.#renewExpiry(origin)
   }
 
-  /** Fires the timers that are due, up to the limit for one entry. Local ones join the inbox. */
-  fireTimers(): void {
-    for (let left = this.#settings.limits.perEntry - this.timers.firing; left > 0 && !this.isFull; left--) {
+  /** Fires the timers that are due, by default up to the limit for one entry. Local ones join the inbox. */
+  fireTimers(countMax = this.#settings.limits.perEntry - this.timers.firing): void {
+    for (let left = countMax; left > 0 && !this.isFull; left--) {
       const timer = this.timers.next
       if (timer === undefined || timer.dueMs > this.#nowMs) return
       if (timer.name !== EXPIRY_TIMER || this.#isExpired(timer)) this.#fire(timer)
@@ -230,6 +230,18 @@ export class TransactionalOutbox {
       if (this.isFull) return
       yield delivery
     }
+  }
+
+  /** The highest number that a timer or a delivery has received. */
+  get lastNumber(): number {
+    return this.#counter
+  }
+
+  /** Returns the waiting messages that have arrived since `lastNumber` had the given value, in order. */
+  waitingAfter(number: number): ReadonlyArray<Delivery> {
+    const length = this.#counter - number
+    if (length > this.#inbox.size) return [...this.#inbox.values()].filter((each) => each.number > number)
+    return Array.from({ length }, (_, i) => this.#inbox.get(number + 1 + i) ?? []).flat()
   }
 
   /** Whether a delivery has been neither completed nor cancelled. */
