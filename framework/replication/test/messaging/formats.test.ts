@@ -1,0 +1,32 @@
+import { createHash } from "node:crypto"
+import { expect, it } from "vitest"
+import { World } from "./world.ts"
+
+// Replicas attest these bytes, and later releases must read them. Never change a pinned value.
+
+const digestOf = (all: ReadonlyArray<Uint8Array>): string =>
+  createHash("sha256")
+    .update(all.map((bytes) => Buffer.from(bytes).toString("hex")).join())
+    .digest("hex")
+    .slice(0, 16)
+
+it("keeps the bytes of the outbox's rows, its entries and its packets", () => {
+  const world = new World()
+  const { near, far } = world
+  const packets: Array<Uint8Array> = []
+  world.isLost = ({ bytes }) => packets.push(bytes) < 0
+  near.client.trace = `00-${"1".repeat(32)}-${"2".repeat(16)}-00`
+  near.do("a", { send: [{ fail: "No" }], far: true }, { send: [], options: { every: "1 hour", name: "x" } })
+  world.advance(1000)
+  near.do("a", { send: [], far: true })
+  const entries = [near, far].flatMap(({ log }) => log.entries.map(({ payload }) => payload))
+  expect({
+    rows: [near, far].map(({ outbox }) => outbox.digest().slice(0, 16)),
+    entries: digestOf(entries.filter((payload) => payload[1] === 10)),
+    packets: digestOf(packets),
+  }).toEqual({
+    rows: ["7c9f647bb6de92c4", "128624afacca8b6d"],
+    entries: "e3bd9154744301a9",
+    packets: "caa15ed634b5b489",
+  })
+})
