@@ -36,9 +36,9 @@ export interface KeyPage {
 
 /**
  * Returns the keys of a class's existing actors whose rows belong to a checkpoint bucket, in any order and
- * possibly repeated.
+ * possibly repeated. Returns undefined to end the page before this bucket.
  */
-export type BucketKeys = (bucket: number) => Iterable<string>
+export type BucketKeys = (bucket: number) => Iterable<string> | undefined
 
 /** A page holds at most this many keys, which fit into one result even if all have the maximum length. */
 const PAGE_KEYS_MAX = 1000
@@ -100,7 +100,9 @@ export function keyPageAt(cursor: string, keysIn: BucketKeys): KeyPage | undefin
   let characters = 0
   for (let bucket = first; bucket < end; bucket++) {
     let last = bucket === first ? (match[2] ?? "") : ""
-    for (const key of [...keysIn(bucket)].toSorted()) {
+    const found = keysIn(bucket)
+    if (found === undefined) return { keys, next: `${bucket}:${last}` }
+    for (const key of [...found].toSorted()) {
       if (key <= last) continue
       if (keys.length >= PAGE_KEYS_MAX || characters >= PAGE_CHARACTERS_MAX)
         return { keys, next: `${bucket}:${last}` }
