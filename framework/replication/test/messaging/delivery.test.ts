@@ -74,6 +74,24 @@ describe("a channel", () => {
     expect([entries(), world.near.events]).toEqual([before, []])
   })
 
+  it("reports no stall at a voter that has missed the last cursors, while the receiver is away", () => {
+    const world = new World()
+    world.near.do("a", far({ note: "1" }))
+    world.advance(2000)
+    world.isLost = (sent) => {
+      const { from, replica, bytes } = sent
+      if (isCursor(sent))
+        for (const name of world.near.names.slice(1))
+          world.near.step(name, { _tag: "Channel", from: from.membership, replica, bytes })
+      return isCursor(sent)
+    }
+    world.near.do("a", far({ note: "2" }))
+    world.advance(2000)
+    world.isLost = () => true
+    world.advance(40_000)
+    expect([keptOf(world), world.near.events]).toEqual([0, []])
+  })
+
   it("splits an entry's messages by size", () => {
     const world = new World()
     const notes = ["a", "b", "c", "d", "e"].map((letter) => letter.repeat(60_000))

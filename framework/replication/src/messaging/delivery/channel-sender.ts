@@ -79,6 +79,8 @@ export class ChannelSender {
     if (acknowledged <= this.#acknowledged) return
     this.#acknowledged = acknowledged
     this.#sent = Math.max(this.#sent, acknowledged)
+    // An outdated cursor would look like one from another history.
+    for (const [voter, { number }] of this.#cursors) if (number < acknowledged) this.#cursors.delete(voter)
     this.#inFlightBytes = 0
     for (let number = acknowledged + 1; number <= this.#sent; number++)
       this.#inFlightBytes += this.#outbox.outbound.batch(this.#to, number)?.bytes.length ?? 0

@@ -84,7 +84,9 @@ export class StateMachineMessaging {
 
   /** Returns false if the input is malformed. */
   handle(input: MessagingInput): boolean {
-    return input._tag === "Wake" || this.#relay.handle(input)
+    // Only a poll discards copies, so a replica that may not vote must not collect any.
+    if (input._tag === "Wake" || (input._tag === "Channel" && this.#committed === undefined)) return true
+    return this.#relay.handle(input)
   }
 
   /** Starts the entry at the cursor: fires the due timers, before the entry's own work. */
