@@ -9,6 +9,7 @@ import {
   planLogGrowth,
   describeStaleCopies,
 } from "./logs.ts"
+import { planMessaging } from "./messaging.ts"
 import { planRateLimits } from "./rate-limits.ts"
 import { describeUnreadyReplicas } from "./readiness.ts"
 import type { ApplyStep } from "./step.ts"
@@ -25,6 +26,7 @@ export async function applyManifest(options: {
   readonly timeoutMs: number
   readonly dryRun: boolean
   readonly startEmpty: ReadonlyArray<string>
+  readonly forceUnlink: boolean
 }): Promise<void> {
   const project = await Deployment.readProject(options.manifest)
   await using groups = await Deployment.openAll(project, options.timeoutMs)
@@ -36,11 +38,13 @@ export async function applyManifest(options: {
   const qualify = ({ manifest }: Deployment, text: string): string =>
     groups.length === 1 || text.includes(`group ${manifest.group}:`) ? text : `${manifest.group}: ${text}`
   const plans = groups.map(async (group) =>
-    (await plan(group, options.startEmpty)).map(({ text, run, isLast = false }) => ({
-      text: qualify(group, text),
-      run,
-      isLast,
-    })),
+    [...(await plan(group, options.startEmpty)), ...(await planMessaging(group, groups, options))].map(
+      ({ text, run, isLast = false }) => ({
+        text: qualify(group, text),
+        run,
+        isLast,
+      }),
+    ),
   )
   const steps = (await Promise.all(plans)).flat().toSorted((a, b) => Number(a.isLast) - Number(b.isLast))
   if (options.dryRun) {
@@ -49,6 +53,7 @@ export async function applyManifest(options: {
   }
   for (const { text, run } of steps) {
     await run().catch((cause: unknown) => {
+      if (cause instanceof Failure && cause.kind === "unfinished") throw cause
       throw new Failure("unfinished", `the step "${text}" failed: ${errorMessageOf(cause)}`, RETRY_ADVICE)
     })
     print(text)

@@ -14,6 +14,10 @@ export const applyCommand = Command.make(
       ),
       Flag.atLeast(0),
     ),
+    forceUnlink: Flag.Boolean("force-unlink").pipe(
+      Flag.withDescription("Remove a link although messages still wait for it"),
+      Flag.withDefault(false),
+    ),
   },
   toCommandHandler(async ({ timeout, ...flags }) => {
     const { applyManifest } = await import("./apply.ts")
@@ -21,6 +25,6 @@ export const applyCommand = Command.make(
   }),
 ).pipe(
   Command.withDescription(
-    "Create the replica group, or update its log settings and voting replicas to match the manifest.",
+    "Create the replica group, or update its log settings, voting replicas and links to match the manifest.",
   ),
 )

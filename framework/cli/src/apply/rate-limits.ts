@@ -1,3 +1,4 @@
+import { OUTBOX_CLASS } from "@lockstep/actor"
 import {
   describeRateLimits,
   GroupName,
@@ -110,6 +111,7 @@ export async function publishRateLimits(
     const [executing] = executingReplicasOf(survey, log.partition)
     if (executing?.mode.decides === "votes") {
       const versions = new Map(executing.shapes?.map(({ type, version }) => [type, version]))
+      if (executing.own.messaging !== undefined) versions.set(OUTBOX_CLASS.type, OUTBOX_CLASS.version)
       const schema = schemaWithRateLimits({ number: executing.own.schema, versions }, rateLimits)
       const result = await appendSchemaUpgrade(connection, log, schema)
       if (result._tag !== "Appended")

@@ -1,5 +1,6 @@
 import { Partition, GroupName } from "@lockstep/core"
 import { inboxPrefixOf, streamName } from "@lockstep/nats"
+import { linkedGroupsOf } from "../manifest/links.ts"
 import {
   groupNamesOf,
   type KeyHolder,
@@ -194,7 +195,7 @@ function operatorPermissions(manifest: Manifest): Permissions {
 
 /**
  * Returns the NATS permissions of one replica. A replica may publish only to subjects that contain its own
- * name, so it cannot forge another replica's votes.
+ * name, so it cannot forge another replica's votes or messages.
  */
 function replicaPermissions(manifest: Manifest, name: string): Permissions {
   const { group } = manifest
@@ -208,6 +209,7 @@ function replicaPermissions(manifest: Manifest, name: string): Permissions {
       `cmd.${group}.*.replica.${name}`,
       `transfer.${group}.*.*.${name}`,
       `status.${group}.${name}`,
+      ...[group, ...linkedGroupsOf(manifest, group)].map((to) => `channel.${to}.*.${group}.*.${name}`),
       ...readSubjectsOf(manifest),
     ],
     subscribe: [
@@ -219,6 +221,7 @@ function replicaPermissions(manifest: Manifest, name: string): Permissions {
       `dissent.${group}.*`,
       `transfer.${group}.*.${name}.*`,
       `status.${group}`,
+      `channel.${group}.*.*.*.*`,
     ],
   }
 }

@@ -2,6 +2,7 @@ import type { ActorClass } from "@lockstep/actor"
 import type { Connection } from "@lockstep/nats"
 import { assignGroups, possibleGroupsOf } from "@lockstep/runtime"
 import { describeClasses, findFaultToleranceGaps, type LoadedClasses, loadClasses } from "./classes.ts"
+import { findLinkErrors, resolveLinks } from "./links.ts"
 import { groupNamesOf, type Manifest, manifestOfGroup } from "./manifest.ts"
 import { throwIfManifestErrors } from "./read.ts"
 
@@ -9,7 +10,8 @@ import { throwIfManifestErrors } from "./read.ts"
 export interface Project {
   /**
    * The manifest, with an entry in `groups` for every group that a class may belong to. Not all of them will
-   * exist: the group of a class that names none depends on the groups that the servers already have.
+   * exist: the group of a class that names none depends on the groups that the servers already have. Its
+   * `links` join those groups.
    */
   readonly manifest: Manifest
   readonly actors: ReadonlyArray<ActorClass>
@@ -37,8 +39,9 @@ export function projectOf(manifest: Manifest, actors: ReadonlyArray<ActorClass>)
           `${manifest.placeOf("groups", name)}: no class belongs to group ${name}; expected one of ${names.join(", ")}`,
       ),
   )
+  throwIfManifestErrors([...findLinkErrors(manifest, actors)])
   const groups = { ...Object.fromEntries(names.map((name) => [name, {}])), ...manifest.groups }
-  return { manifest: { ...manifest, groups }, actors }
+  return { manifest: { ...manifest, groups, links: resolveLinks(manifest, actors) }, actors }
 }
 
 /**

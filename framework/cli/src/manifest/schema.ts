@@ -1,4 +1,5 @@
 import { homedir } from "node:os"
+import { millisecondsOf } from "@lockstep/actor"
 import * as z from "zod"
 import { RateLimitsSchema } from "./rate-limits.ts"
 import { ExistingClusterSchema } from "./existing-cluster-schema.ts"
@@ -68,8 +69,53 @@ const replica = z.strictObject({
   healthPort: port.optional().describe("Port of the /live, /ready and /status endpoints."),
 })
 
-const groupName = z.string().regex(/^[A-Za-z0-9][\w-]{0,63}$/)
+const GROUP_NAME = /^[A-Za-z0-9][\w-]{0,63}$/
+const groupName = z.string().regex(GROUP_NAME)
 const GROUP_NAME_ERROR = "must be named with 1 to 64 letters, digits, _ or -"
+
+const DURATION_ERROR = "must be a duration of at least one second, such as 30 days or 12h"
+const duration = z
+  .union([z.string(), z.int()], DURATION_ERROR)
+  .transform((text) => millisecondsOf(parseNumber(text)) ?? 0)
+  .refine((ms) => ms >= 1000, DURATION_ERROR)
+
+/** An empty value means the defaults, because deleting the last limit leaves one. */
+const messagingLimits = z.preprocess(
+  (value) => (value === "" ? {} : value),
+  z
+    .strictObject({
+      classBacklogBytes: size.describe("Backlog of one class at which its callers' commands are refused."),
+      partitionBacklogBytes: size.describe("Backlog of a partition at which timers and deliveries wait."),
+      hops: wholeNumber(1, 1_000_000_000).describe("Longest chain of messages without a delay."),
+      perEntry: wholeNumber(1, 1_000_000).describe(
+        "Timers, and local messages, that one log entry executes.",
+      ),
+      windowBatches: wholeNumber(1, 1_000_000).describe("Batches that a channel sends ahead."),
+      eventRetentionMs: duration.describe("Age at which events are trimmed, such as 30 days."),
+      eventBytes: size.describe("Size of one class's events in a partition at which the oldest are trimmed."),
+    })
+    .partial(),
+)
+
+const LINK_ERROR = "must list two or more different groups, such as [shop, bank]"
+
+/** A flat list of names is one link. An empty value means none, because deleting the last link leaves one. */
+const links = z.preprocess(
+  (value) => (value === "" ? [] : isListOfNames(value) ? [value] : value),
+  z.array(
+    z
+      .array(
+        z.string().regex(GROUP_NAME, "must be a group's name: separate the names with commas"),
+        LINK_ERROR,
+      )
+      .refine((names) => new Set(names).size > 1, LINK_ERROR),
+    "must be a list of linked groups, such as [[shop, bank]]",
+  ),
+)
+
+function isListOfNames(value: unknown): boolean {
+  return Array.isArray(value) && value.length > 0 && value.every((item) => typeof item === "string")
+}
 
 const groupSettings = z.strictObject({
   partitions: wholeNumber(1, 256).optional().describe("Default: the manifest's `partitions`."),
@@ -78,6 +124,7 @@ const groupSettings = z.strictObject({
     .min(1, "must list at least one replica")
     .optional()
     .describe("Names of the replicas that host this group. Default: all replicas."),
+  messaging: messagingLimits.optional().describe("Limits that replace those of the manifest's `messaging`."),
 })
 
 /** The manifest format. Both the parser and the JSON Schema are derived from this definition. */
@@ -89,6 +136,12 @@ export const ManifestSchema = z.strictObject({
     })
     .default({})
     .describe("Settings of individual groups, by name. A group needs no entry unless its settings differ."),
+  links: links
+    .default([])
+    .describe("Groups whose actors may send messages to each other, as [[shop, bank]]."),
+  messaging: messagingLimits
+    .optional()
+    .describe("Limits of messages, timers and events. Default: `lockstep apply` leaves them as they are."),
   actors: localPath.describe("Path of the module that exports `actors`, relative to the manifest's folder."),
   partitions: wholeNumber(1, 256).default(1),
   log: z.strictObject({

@@ -90,7 +90,7 @@ export function linkChangeOf(
 }
 
 /** Throws MessagingRefused unless all groups are signed by one authority, or none is signed. */
-export function checkSameAuthority([first, ...others]: ReadonlyArray<GroupDescriptor>): void {
+function checkSameAuthority([first, ...others]: ReadonlyArray<GroupDescriptor>): void {
   const other = others.find(({ authority }) => authority !== first?.authority)
   if (first === undefined || other === undefined) return
   const [one, two] = [first, other].map(
@@ -98,6 +98,7 @@ export function checkSameAuthority([first, ...others]: ReadonlyArray<GroupDescri
       `${group} is ${authority === undefined ? "unsigned" : `signed by ${authority}`}`,
   )
   throw new MessagingRefused(
-    `Groups ${first.group} and ${other.group} cannot be linked: ${one}, but ${two}. Their replicas would not believe each other. Nothing was changed. Create linked groups from one manifest, so that they share its authority.`,
+    "other-authority",
+    `group ${one}, but group ${two}, so their replicas would not believe each other`,
   )
 }

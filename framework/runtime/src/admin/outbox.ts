@@ -44,6 +44,20 @@ export type OutboxChangeSource = OutboxChange | ((outbox: CommittedOutbox) => Ou
 export class MessagingRefused extends Error {
   readonly _tag = "MessagingRefused"
   override readonly name = "MessagingRefused"
+  /** Whether a group has no class with `messaging: true`, or the groups have different authorities. */
+  readonly reason: "no-messaging" | "other-authority"
+  /** The problem alone, without the effect and the remedy. */
+  readonly problem: string
+
+  constructor(reason: MessagingRefused["reason"], problem: string) {
+    const remedy =
+      reason === "no-messaging"
+        ? "Set that option on a class of the group, and deploy the new build first"
+        : "Create linked groups from one manifest, so that they share its authority"
+    super(`Messaging is not possible: ${problem}. Nothing was changed. ${remedy}.`)
+    this.reason = reason
+    this.problem = problem
+  }
 }
 
 /**
@@ -60,6 +74,8 @@ export class MessagingUnconfirmed extends Error {
   readonly group: string
   /** Whether the change was sent to that group's log. */
   readonly isAppended: boolean
+  /** The problem alone, without the effect and the remedy. */
+  readonly problem: string
 
   constructor(
     group: string,
@@ -70,9 +86,11 @@ export class MessagingUnconfirmed extends Error {
       silent.length > 0
         ? `${silent.join(", ")} did not answer`
         : "all answered, but too few are executing a build with `messaging: true`"
+    const problem = `too few replicas of group ${group} have confirmed its messaging settings (${why})`
     super(
-      `Too few replicas of group ${group} have confirmed its messaging settings: ${why}. ${isAppended ? "The change may still take effect." : "That group was not changed."} Check that its replicas run (lockstep status), then try again.`,
+      `Messaging is not ready: ${problem}. ${isAppended ? "The change may still take effect." : "That group was not changed."} Check that its replicas run (lockstep status), then try again.`,
     )
+    this.problem = problem
     this.group = group
     this.isAppended = isAppended
   }
@@ -133,7 +151,8 @@ export async function readGroupProfile(
 /** Returns the refusal for a group that has no outbox. */
 export function noMessagingError(group: string): MessagingRefused {
   return new MessagingRefused(
-    `The replicas of group ${group} host no class with \`messaging: true\`, so the group has no channels. Nothing was changed. Set that option on a class of the group, and deploy the new build first.`,
+    "no-messaging",
+    `the replicas of group ${group} host no class with \`messaging: true\``,
   )
 }
 
