@@ -11,6 +11,7 @@ export interface GroupRequirements {
     readonly type: string
     readonly mode: string
     readonly group?: string | undefined
+    readonly messaging?: true
   }>
   readonly replicas: number
   /** Export names of the actor classes. */
@@ -60,7 +61,11 @@ async function loadRequirements(module: string): Promise<GroupRequirements> {
       "the module does not export an `actors` array of classes. Add: export const actors = [YourClass]",
     )
   return {
-    classes: actors.map(defineActor).map(({ type, mode, group }) => ({ type, mode: mode.kind, group })),
+    classes: actors
+      .map(defineActor)
+      .map(({ type, mode, group, messaging }) =>
+        Object.assign({ type, mode: mode.kind, group }, messaging && { messaging }),
+      ),
     replicas: Math.max(3, ...modes.map(({ replicas }) => replicas)),
     exported: Object.keys(all).filter(
       (name) => name !== "default" && actors.some((one) => one === all[name]),

@@ -1,6 +1,7 @@
 import { Failure, errorMessageOf } from "../failure.ts"
 import { printStderr } from "../subcommand.ts"
 import type { DevStateFolder } from "./folder.ts"
+import { linkDevGroups } from "./links.ts"
 import type { GroupRequirements } from "./probe.ts"
 import type { DevReplicas } from "./replicas.ts"
 import { checkSavedState, recordSavedState } from "./saved-state.ts"
@@ -53,12 +54,13 @@ export class Reloader {
       await replicas.run(LAST_WORKING_BUNDLE_FILE).catch((cause: unknown) => {
         this.#signal.throwIfAborted()
         printStderr(
-          `Could not start the code of the previous lockstep dev run to take a checkpoint. The new code will therefore re-execute the calls made since the last checkpoint. Cause: ${errorMessageOf(cause)}`,
+          `Could not start the code of the previous lockstep dev run to take a checkpoint. The new code will therefore re-execute the calls made since the last checkpoint.${needs.classes.some(({ messaging }) => messaging) ? " If they now send other messages, channels stall until you restart with --fresh." : ""} Cause: ${errorMessageOf(cause)}`,
         )
       })
     await replicas.run(CANDIDATE_BUNDLE_FILE)
     recordSavedState(this.#folder, needs)
     this.#folder.write(LAST_WORKING_BUNDLE_FILE, this.#code)
+    await linkDevGroups(replicas, needs, this.#signal)
   }
 
   /** Recompiles and restarts the replicas if a source file has changed. */
@@ -98,6 +100,7 @@ export class Reloader {
     recordSavedState(this.#folder, needs)
     this.#folder.write(LAST_WORKING_BUNDLE_FILE, this.#code)
     this.#refused = undefined
+    await linkDevGroups(replicas, needs, this.#signal)
     printStderr(`Reloaded in ${((performance.now() - startMs) / 1000).toFixed(1)} s.`)
   }
 

@@ -24,7 +24,7 @@ export class DevReplicas implements AsyncDisposable {
   /** The groups of the code that last started successfully. */
   groups: ReadonlyArray<DevGroup> = []
   #announced: ReadonlyArray<DevGroup> = []
-  readonly #servers: string
+  readonly servers: string
   readonly #folder: DevStateFolder
   readonly #signal: AbortSignal
   readonly #processes = new Map<string, ReplicaProcess>()
@@ -33,7 +33,7 @@ export class DevReplicas implements AsyncDisposable {
 
   constructor(servers: string, folder: DevStateFolder, count: number, signal: AbortSignal) {
     this.names = Array.from({ length: count }, (_, i) => `r${i}`)
-    this.#servers = servers
+    this.servers = servers
     this.#folder = folder
     this.#signal = signal
   }
@@ -76,7 +76,7 @@ export class DevReplicas implements AsyncDisposable {
 
   #createProcess(replica: string, module: string, onHalt?: (error: Error) => void): ReplicaProcess {
     const settings = {
-      servers: this.#servers,
+      servers: this.servers,
       replica,
       module: this.#folder.path(module),
       dataDir: this.#folder.path(replica),

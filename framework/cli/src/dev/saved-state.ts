@@ -23,6 +23,15 @@ export function checkSavedState(folder: DevStateFolder, needs: GroupRequirements
         `the saved state of ${type} was created with ${earlier.mode}, but the class now uses ${mode}. ${REMEDY}`,
       )
   }
+  for (const earlier of before.filter(({ messaging }) => messaging)) {
+    const now = needs.classes.filter(
+      ({ group = "main", mode }) => group === (earlier.group ?? "main") && mode === earlier.mode,
+    )
+    if (now.length > 0 && !now.some(({ messaging }) => messaging))
+      throw new Error(
+        `the saved state holds the messages, timers and events of ${earlier.type}, but no class of its group has \`messaging: true\` any more. Put that option back, or restart with --fresh to delete the state.`,
+      )
+  }
 }
 
 const REMEDY = "Restart with --fresh to delete the state."
