@@ -18,6 +18,8 @@ export interface ArchivedGroup extends Pick<Offer, "mode" | "shapes" | "partitio
   /** The authority of a signed group. */
   readonly authority: string | undefined
   readonly checkpointEveryBatches: number | undefined
+  /** Present if the group has an outbox, which only classes with `messaging: true` can load. */
+  readonly messaging?: true
 }
 
 export type ArchiveRecord = ArchivedGroup | SnapshotRecord
@@ -34,6 +36,9 @@ const FORMAT = 1
 const FIRST_LINE = Buffer.from(`${MAGIC}${FORMAT}\n`)
 const WRITE_BYTES = 256 * 1024
 
+/** The signals that interrupt a backup. */
+export const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const
+
 /** Writes an archive that only its owner can read. `file` is replaced only by a complete, synced archive. */
 export async function writeArchive(file: string, records: AsyncIterable<ArchiveRecord>): Promise<void> {
   const unfinished = `${file}.${randomBytes(4).toString("hex")}.partial`
@@ -46,14 +51,14 @@ export async function writeArchive(file: string, records: AsyncIterable<ArchiveR
     const message = `${file} cannot be written: ${errorMessageOf(cause)}`
     throw new Failure("refused", message, "name a file in a folder that exists and that you may write to")
   })
-  for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, interrupt)
+  for (const signal of SIGNALS) process.once(signal, interrupt)
   try {
     for await (const bytes of encodeArchive(records)) await handle.writeFile(bytes)
     await handle.sync()
     renameSync(unfinished, file)
     syncFolder(dirname(file))
   } finally {
-    for (const signal of ["SIGINT", "SIGTERM"]) process.off(signal, interrupt)
+    for (const signal of SIGNALS) process.off(signal, interrupt)
     await handle.close()
     discard()
   }

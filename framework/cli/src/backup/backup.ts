@@ -6,6 +6,7 @@ import { describeMissingGroup } from "../apply/missing-group.ts"
 import { Failure } from "../failure.ts"
 import { print } from "../subcommand.ts"
 import { type ArchiveRecord, looksLikeArchive, verifyArchive, writeArchive } from "./archive.ts"
+import { ChannelPause } from "./channel-pause.ts"
 import { readLiveGroup } from "./live-group.ts"
 import { formatSize, withProgress } from "./progress.ts"
 import { checkNames, selectNames } from "./selection.ts"
@@ -33,9 +34,18 @@ export async function backUp(options: {
     all.map(({ manifest }) => manifest.group),
   )
   const selected = all.filter(({ manifest }) => names.includes(manifest.group))
-  await writeArchive(file, withProgress("Copied", recordsOf(selected, without)))
+  const pause = new ChannelPause(selected)
+  await writeArchive(file, withProgress("Copied", recordsOf(selected, pause, without))).finally(() =>
+    pause.end(),
+  )
   const { bytes, digest } = await verifyArchive(file)
   print(`${file}: ${names.join(", ")}; ${formatSize(bytes)}; digest ${digest}`)
+  if (pause.mayRemain)
+    throw new Failure(
+      "unfinished",
+      "the backup is complete, but channels may still be paused.",
+      "lockstep channels resume",
+    )
 }
 
 /** Only an earlier backup or an empty file is replaced, so that a slip of the hand destroys nothing else. */
@@ -51,11 +61,16 @@ async function checkReplaceable(file: string): Promise<void> {
 
 async function* recordsOf(
   groups: ReadonlyArray<Deployment>,
+  pause: ChannelPause,
   without: ReadonlyArray<string>,
 ): AsyncGenerator<ArchiveRecord> {
+  await pause.begin()
   for (const deployment of groups)
     try {
-      yield* readLiveGroup(deployment, without)
+      for await (const record of readLiveGroup(deployment, without))
+        yield record._tag === "Group" && pause.messagingGroups.has(record.group)
+          ? { ...record, messaging: true }
+          : record
     } catch (cause) {
       if (cause instanceof UnknownGroup) {
         const { message, next } = describeMissingGroup(deployment.manifest)
@@ -65,4 +80,5 @@ async function* recordsOf(
       const message = `group ${deployment.manifest.group} cannot be backed up: ${cause.message}. Nothing was written.`
       throw new Failure("failed", message, "check lockstep status, then run the same command again")
     }
+  await pause.verify()
 }

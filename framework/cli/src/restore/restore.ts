@@ -8,6 +8,7 @@ import { errorMessageOf, Failure } from "../failure.ts"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import type { Project } from "../manifest/project.ts"
 import { print, printStderr } from "../subcommand.ts"
+import { describeChannelRisks } from "./channel-warnings.ts"
 import { planRebuild } from "./rebuild.ts"
 import { inspectSurvivors, retireSurvivors } from "./survivors.ts"
 import { RestoreTarget } from "./target.ts"
@@ -53,6 +54,8 @@ export async function restore(options: RestoreOptions): Promise<void> {
   const plan = await (archive === undefined
     ? planRebuild(connection, project, options)
     : planFromArchive(connection, project, { ...options, archive }))
+  const archived = archive?.groups.map(({ group }) => group)
+  for (const warning of await describeChannelRisks(connection, plan.targets, archived)) printStderr(warning)
   if (options.dryRun) {
     for (const { name, saved } of plan.targets) print(`restore group ${name} as of ${saved.time}`)
     return printStderr("Dry run: nothing was changed.")

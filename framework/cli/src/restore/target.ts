@@ -17,6 +17,7 @@ import { createLogs } from "../apply/logs.ts"
 import type { ArchivedGroup } from "../backup/archive.ts"
 import { Failure } from "../failure.ts"
 import { describeClasses, findFaultToleranceGaps } from "../manifest/classes.ts"
+import { hasMessaging } from "../manifest/links.ts"
 import { manifestOfGroup } from "../manifest/manifest.ts"
 import type { Project, ProjectGroup } from "../manifest/project.ts"
 import { throwIfManifestErrors } from "../manifest/read.ts"
@@ -129,7 +130,8 @@ export class RestoreTarget {
 const APPEND_ATTEMPTS_MAX = 10
 
 /** Finds the saved group's settings and classes in the project. Throws a `Failure` if they do not fit. */
-function matchProject(project: Project, { group, mode, shapes, partitions }: ArchivedGroup): ProjectGroup {
+function matchProject(project: Project, saved: ArchivedGroup): ProjectGroup {
+  const { group, mode, shapes, partitions } = saved
   const possible = possibleGroupsOf(project.actors, project.manifest.group)
   const candidates = possible.get(group)
   if (candidates === undefined)
@@ -148,6 +150,11 @@ function matchProject(project: Project, { group, mode, shapes, partitions }: Arc
     )
   })
   checkReadable(group, actors, shapes)
+  if (saved.messaging === true && !hasMessaging(actors))
+    throw refusal(
+      `group ${group} was saved with its messages, timers and events, but none of its classes here has \`messaging: true\`.`,
+      "restore with the code that the group ran",
+    )
   const matched = { manifest: manifestOfGroup(project.manifest, group), classes: describeClasses(actors) }
   if (matched.manifest.partitions !== partitions)
     throw refusal(
