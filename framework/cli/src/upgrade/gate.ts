@@ -1,13 +1,14 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { inspect } from "node:util"
-import { WrongBuild } from "@lockstep/actor"
-import { GroupName, type Outcome, Partition } from "@lockstep/core"
+import { type CommandEffect, WrongBuild } from "@lockstep/actor"
+import { decode, GroupName, type Outcome, Partition } from "@lockstep/core"
 import { describeGroup } from "@lockstep/nats"
 import type { OutcomeDifference, BuildVerifierStatus } from "@lockstep/replication"
 import { type CandidateBuild, PreUpgradeCheckRunner } from "@lockstep/runtime"
 import type { Deployment } from "../apply/deployment.ts"
 import { activeBuildIdsOf, findReplicaReport } from "../apply/readiness.ts"
 import { Failure, errorMessageOf } from "../failure.ts"
+import { hasMessaging } from "../manifest/links.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { type GroupUpgrade, permanentVotersOf, refusal } from "./plan.ts"
 import { loadRunningBuild } from "./running-build.ts"
@@ -76,6 +77,10 @@ async function compareBuilds(
   { deployment, candidate, label }: GroupUpgrade,
   options: BuildComparisonOptions,
 ): Promise<number> {
+  if (options.stated === undefined && hasMessaging(candidate.actors))
+    printStderr(
+      `${label}Comparing only the results of calls. To compare messages, timers and events too, pass --old with the actors module that the replicas run now.`,
+    )
   const statuses = await runComparison(deployment, candidate, options).catch((cause: unknown) => {
     throw cause instanceof WrongBuild
       ? new Failure(
@@ -192,28 +197,49 @@ function firstDifference(
 }
 
 function differenceFailure(
-  { partition, first: { seq, type, key, member, voted, own } }: PartitionDifference,
+  { partition, first: { seq, type, key, member, voted, own, effects } }: PartitionDifference,
   label: string,
 ): Failure {
   const lines = [
-    `${label}the new build returned a different result than the running replicas. Nothing was changed.`,
+    `${label}the new build ${effects === undefined ? "returned a different result" : "made different messages, timers or events"} than the running replicas. Nothing was changed.`,
     `entry   ${seq} of partition ${partition}`,
     `actor   ${type} ${JSON.stringify(key)}`,
     `method  ${member}`,
-    `voted   ${formatOutcome(voted)}`,
-    `new     ${formatOutcome(own)}`,
+    `voted   ${effects === undefined ? formatOutcome(voted) : formatEffects(effects.voted)}`,
+    `new     ${effects === undefined ? formatOutcome(own) : formatEffects(effects.own)}`,
   ]
   const next = `if the different result is intended, add --accept ${type}.${member}. Otherwise fix the new code; the bug may be in this method, in an earlier call that changed the actor's state, or in a migration`
   return new Failure("refused", lines.join("\n  "), next)
 }
 
+const STYLE = { depth: 8, breakLength: Number.POSITIVE_INFINITY }
+
+function formatEffects(effects: ReadonlyArray<CommandEffect>): string {
+  return effects.map(formatEffect).join("; ") || "nothing"
+}
+
+function formatEffect(effect: CommandEffect): string {
+  switch (effect._tag) {
+    case "Send": {
+      const { type, key, member, args, timer } = effect
+      const schedule = timer === undefined ? "" : ` as timer ${inspect(timer, STYLE)}`
+      return `sends ${type} ${JSON.stringify(key)} ${member} ${inspect(decode(args), STYLE)}${schedule}`
+    }
+    case "Cancel":
+      return `cancels ${JSON.stringify(effect.name)}`
+    case "Emit":
+      return `emits ${inspect(decode(effect.event), STYLE)}`
+    case "Delete":
+      return "deletes the actor"
+  }
+}
+
 function formatOutcome(outcome: Outcome): string {
-  const style = { depth: 8, breakLength: Number.POSITIVE_INFINITY }
   switch (outcome._tag) {
     case "Returned":
-      return inspect(outcome.value, style)
+      return inspect(outcome.value, STYLE)
     case "Threw":
-      return `throws ${outcome.code} ${inspect(outcome.data, style)}`
+      return `throws ${outcome.code} ${inspect(outcome.data, STYLE)}`
     case "Refused":
       return `refused with ${outcome.reason}: ${outcome.detail}`
   }

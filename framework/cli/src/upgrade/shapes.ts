@@ -3,6 +3,7 @@ import { defineActor, WrongBuild } from "@lockstep/actor"
 import { isClassShapeArray, checkClassShapes, classShapeOf } from "@lockstep/runtime"
 import { Failure } from "../failure.ts"
 import { loadClasses } from "../manifest/classes.ts"
+import { hasMessaging } from "../manifest/links.ts"
 import { printStderr } from "../subcommand.ts"
 import type { GroupUpgrade } from "./plan.ts"
 
@@ -16,6 +17,16 @@ export async function checkClassChanges(
   { deployment: { manifest, classes }, before: survey, label }: GroupUpgrade,
   old: string | undefined,
 ): Promise<void> {
+  // A replica whose build has not become active reports no committed position, so its upgrade can be undone.
+  const hasOutbox = survey.replicas.some(({ partitions }) =>
+    partitions.some(({ messaging }) => messaging?.committed !== undefined),
+  )
+  if (hasOutbox && !hasMessaging(classes.actors))
+    throw new Failure(
+      "refused",
+      `${label}the group holds messages, timers and events, but no class of this build has \`messaging: true\`. Messaging cannot be turned off. Nothing was changed.`,
+      "keep `messaging: true` on one class of the group, even if it sends nothing",
+    )
   const running = survey.replicas.map(({ shapes }) => shapes).filter(isClassShapeArray)
   if (running.length === 0 && old !== undefined) {
     const { actors } = await loadClasses({ ...manifest, actors: resolve(old), placeOf: () => "--old" })

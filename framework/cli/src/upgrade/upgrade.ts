@@ -1,3 +1,4 @@
+import { findOutdatedLinks } from "../apply/messaging.ts"
 import { readManifest } from "../manifest/read.ts"
 import { print, printStderr, shutdownSignal } from "../subcommand.ts"
 import { type GateOptions, runGate } from "./gate.ts"
@@ -50,6 +51,11 @@ export async function upgradeProject(options: UpgradeOptions): Promise<void> {
     if (release !== undefined) printStderr(`All replicas run release ${release}.${before}`)
   }
   for (const name of added) printStderr(`Group ${name} is new. Run lockstep apply after the upgrade.`)
+  const outdated = await findOutdatedLinks(target.groups)
+  if (outdated.length > 0)
+    printStderr(
+      `The links of ${outdated.join(", ")} do not cover the new code. Run lockstep apply after the upgrade.`,
+    )
 }
 
 /**

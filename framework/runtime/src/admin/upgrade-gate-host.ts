@@ -82,7 +82,16 @@ export class PreUpgradeCheckRunner implements Disposable {
     const { quorum: votes, holders } = quorumSizesOf(actors, of.group)
     const callers = of.group.authority === undefined ? "anonymous" : "named"
     this.#gate = new CandidateBuildVerifier(
-      { ...place, roster, logId, build, callers, definitions: defineActors(actors), determinism: "guarded" },
+      {
+        ...place,
+        partitions: of.group.partitions,
+        roster,
+        logId,
+        build,
+        callers,
+        definitions: defineActors(actors),
+        determinism: "guarded",
+      },
       { votes, holders, from, stated: stated && defineActors(stated.actors) },
     )
     this.#transfers = new CheckpointTransfers(connection, place, undefined, (peer, answer) =>

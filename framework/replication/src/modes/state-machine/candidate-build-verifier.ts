@@ -1,4 +1,4 @@
-import { ActorTable } from "@lockstep/actor"
+import { OUTBOX_CLASS, usesMessaging } from "@lockstep/actor"
 import {
   type StoredBatchResult,
   type Batch,
@@ -21,6 +21,9 @@ import type { CheckpointQuorum } from "./attestation-tally.ts"
 import { type TransferRequestOutput, StateTransfer } from "./state-transfer.ts"
 import { BuildCutover } from "./build-cutover.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
+import { StateMachineMessaging } from "./messaging.ts"
+import { RecordingActorTable, type RecordedExecutions } from "./recording-actor-table.ts"
+import { Voter } from "./voter.ts"
 
 /**
  * Inputs of a `CandidateBuildVerifier`: log entries, checkpoint transfer replies, the voters' votes, and
@@ -78,7 +81,8 @@ export class CandidateBuildVerifier {
    *
    * `stated` optionally holds the actor classes of the build that the group runs now. If `stated` is given,
    * the verifier executes both builds and compares every entry since the checkpoint. Otherwise the verifier
-   * can compare only new entries, because the replicas' past votes are not stored.
+   * can compare only new entries, because the replicas' past votes are not stored. Votes cover only
+   * results, so messages, timers and events are compared only with `stated`.
    */
   constructor(
     options: StateMachineReplicaOptions,
@@ -96,8 +100,8 @@ export class CandidateBuildVerifier {
     const [holding, build] = [{ ...quorum, coding: undefined }, new SchemaTracker(options.definitions)]
     this.#transfer = new StateTransfer({ ...options, from, holding, build, staged: [] })
     this.#cursor = new LogCursor(options)
-    this.#own = new ShadowState(options, this.#cursor)
-    this.#stated = stated && new ShadowState({ ...options, definitions: stated }, this.#cursor)
+    this.#own = new ShadowState(options, this.#cursor, quorum.votes)
+    this.#stated = stated && new ShadowState({ ...options, definitions: stated }, this.#cursor, quorum.votes)
     this.#comparison = new OutcomeComparator(options, quorum.votes)
   }
 
@@ -168,9 +172,12 @@ export class CandidateBuildVerifier {
         `the log skipped from entry ${this.#cursor.seq} to entry ${entry.seq}; the entries in between may have been truncated`,
       )
     const [own, stated] = [this.#own.execute(entry), this.#stated?.execute(entry)]
+    const [ours, theirs] = [this.#own.takeExecutions(), this.#stated?.takeExecutions()]
+    const both = theirs && { voted: theirs, own: ours }
+    if (both !== undefined) this.#comparison.compareHandlers(entry.seq, both)
     if (own === undefined) return
     if (stated === undefined) this.#comparison.executed(own.batch, own.answer, entry.payload.length)
-    else this.#comparison.compare(own.batch, own.answer, stated.answer.outcomes)
+    else this.#comparison.compare(own.batch, own.answer, stated.answer.outcomes, both)
   }
 }
 
@@ -180,14 +187,26 @@ export class CandidateBuildVerifier {
  */
 class ShadowState {
   semantics: number = SEMANTICS_VERSION
-  readonly #actors: ActorTable
+  readonly #actors: RecordingActorTable
+  readonly #voter: Voter
+  readonly #messaging: StateMachineMessaging | undefined
   readonly #sessions = new SessionTable()
   readonly #execution: BatchExecutor
   #schema: Schema = { number: 0, versions: new Map() }
 
-  constructor(options: StateMachineReplicaOptions, past: LogCursor) {
-    this.#actors = new ActorTable(options)
-    const state = { log: options.logId, past, actors: this.#actors, sessions: this.#sessions }
+  constructor(options: StateMachineReplicaOptions, past: LogCursor, votes: number) {
+    const [actors, voter] = [new RecordingActorTable(options), new Voter(options, votes)]
+    this.#actors = actors
+    this.#voter = voter
+    if (usesMessaging(options.definitions))
+      this.#messaging = new StateMachineMessaging(options, { actors, cursor: past, voter })
+    const state = {
+      log: options.logId,
+      past,
+      actors,
+      sessions: this.#sessions,
+      outbox: this.#messaging?.outbox,
+    }
     this.#execution = new BatchExecutor({ ...state, observer: undefined, stopwatch: undefined })
   }
 
@@ -196,10 +215,23 @@ class ShadowState {
   }
 
   restore(checkpoint: Checkpoint): void {
-    const { header, sessions } = new Checkpointer().restore(checkpoint, (row) => this.#actors.restore(row))
+    const outbox = this.#messaging?.outbox
+    const { header, sessions } = new Checkpointer().restore(checkpoint, (row) =>
+      row.type === OUTBOX_CLASS.type && outbox !== undefined
+        ? outbox.load(row.key, row.bytes)
+        : this.#actors.restore(row),
+    )
+    this.#voter.restore(header.roster)
     this.#sessions.restore(sessions)
     this.#schema = header.schema
     this.#execution.limiter.restore(header.rateLimits)
+  }
+
+  /** Returns what the last entry has executed. */
+  takeExecutions(): RecordedExecutions {
+    this.#actors.takeUncaught() // already part of the outcomes
+    this.#messaging?.outbox.takeChanges() // no checkpoint is taken
+    return this.#actors.takeExecutions()
   }
 
   /**
@@ -210,10 +242,15 @@ class ShadowState {
     const envelope = decodeAuthenticatedEnvelope(entry)
     if (envelope?._tag === "Opening") this.#execution.open(envelope)
     if (envelope?._tag === "RateLimits") this.#execution.setRateLimits(envelope, entry.source, this.#schema)
+    if (envelope?._tag === "Reconfiguration" && this.#voter.follow(envelope.roster, entry.source))
+      this.#messaging?.outbox.reconfigured()
+    if (envelope?._tag === "ModeSpecificEntry")
+      this.#messaging?.applyEntry({ envelope, source: entry.source, isReplayed: true }, [])
     if (envelope?._tag !== "Batch") return undefined
     const before = this.executed
+    this.#messaging?.beginEntry(true)
     const answer = this.#execution.admit(envelope, true, this.semantics)
-    this.#actors.takeUncaught() // already part of the outcomes
+    this.#messaging?.endEntry(true, [])
     return answer !== undefined && this.executed > before ? { batch: envelope, answer } : undefined
   }
 }

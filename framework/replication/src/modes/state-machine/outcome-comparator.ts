@@ -1,9 +1,11 @@
+import type { CommandEffect } from "@lockstep/actor"
 import {
   type StoredBatchResult,
   type Batch,
   decodeOutcomes,
   decodeVoteStatement,
   decodeVote,
+  encode,
   invariant,
   Malformed,
   type Outcome,
@@ -11,6 +13,7 @@ import {
 } from "@lockstep/core"
 import type { ReplicaOptions } from "../../protocol/mode.ts"
 import { BatchVoteCollector } from "./batch-vote-collector.ts"
+import type { RecordedExecution, RecordedExecutions } from "./recording-actor-table.ts"
 
 /** A call for which the build under test produced a different outcome than the voters. */
 export interface OutcomeDifference {
@@ -20,6 +23,17 @@ export interface OutcomeDifference {
   readonly member: string
   readonly voted: Outcome
   readonly own: Outcome
+  /** Present if the outcomes are equal, but the messages, timers or events are not. */
+  readonly effects?: {
+    readonly voted: ReadonlyArray<CommandEffect>
+    readonly own: ReadonlyArray<CommandEffect>
+  }
+}
+
+/** What both builds have executed at one log entry. Votes do not cover it, so the running build must be at hand. */
+export interface BothExecutions {
+  readonly voted: RecordedExecutions
+  readonly own: RecordedExecutions
 }
 
 /** Comparison results for one method: how many calls were compared, and how many differed. */
@@ -125,7 +139,12 @@ export class OutcomeComparator {
    * Compares the locally computed result of a batch with the reference result `decided`, call by call, and
    * updates the per-method counts.
    */
-  compare(batch: Batch, { seq, count, outcomes }: StoredBatchResult, decided: Uint8Array): void {
+  compare(
+    batch: Batch,
+    { seq, count, outcomes }: StoredBatchResult,
+    decided: Uint8Array,
+    both?: BothExecutions,
+  ): void {
     const [theirs, ours] = [splitOutcomes(decided, count), splitOutcomes(outcomes, count)]
     for (const [index, { method, key }] of batch.commands.entries()) {
       const [name, voted, mine] = [batch.methods[method], theirs[index], ours[index]]
@@ -133,11 +152,39 @@ export class OutcomeComparator {
         name !== undefined && voted !== undefined && mine !== undefined,
         "each compared call must have a method name and a result from both builds",
       )
-      const difference = voted.equals(mine)
-        ? undefined
-        : { seq, ...name, key, voted: outcomeIn(voted), own: outcomeIn(mine) }
-      this.#note(`${name.type}.${name.member}`, difference)
+      const effects = differingEffectsOf(both?.voted.get(index), both?.own.get(index))
+      this.#compareCall({ seq, ...name, key }, { voted, own: mine }, effects)
     }
+  }
+
+  /** Compares the handlers of the messages and timers that both builds have executed at the log position `seq`. */
+  compareHandlers(seq: number, both: BothExecutions): void {
+    for (const [id, own] of both.own) {
+      const [voted, { type, key, member }] = [both.voted.get(id), own]
+      if (own.outcome === undefined || voted?.outcome === undefined) continue
+      // An earlier difference, which was noted, can give one id to different messages.
+      if (voted.type !== type || voted.key !== key || voted.member !== member) continue
+      const outcomes = { voted: voted.outcome, own: own.outcome }
+      this.#compareCall({ seq, type, key, member }, outcomes, differingEffectsOf(voted, own))
+    }
+  }
+
+  #compareCall(
+    call: Pick<OutcomeDifference, "seq" | "type" | "key" | "member">,
+    { voted, own }: { readonly voted: Uint8Array; readonly own: Uint8Array },
+    effects: OutcomeDifference["effects"],
+  ): void {
+    const isSameOutcome = Buffer.compare(voted, own) === 0
+    const difference =
+      isSameOutcome && effects === undefined
+        ? undefined
+        : {
+            ...call,
+            voted: outcomeIn(voted),
+            own: outcomeIn(own),
+            ...(isSameOutcome && effects && { effects }),
+          }
+    this.#note(`${call.type}.${call.member}`, difference)
   }
 
   #note(method: string, difference: OutcomeDifference | undefined): void {
@@ -149,6 +196,15 @@ export class OutcomeComparator {
         difference !== undefined && (first === undefined || difference.seq < first.seq) ? difference : first,
     })
   }
+}
+
+function differingEffectsOf(
+  voted: RecordedExecution | undefined,
+  own: RecordedExecution | undefined,
+): OutcomeDifference["effects"] {
+  const effects = { voted: voted?.effects ?? [], own: own?.effects ?? [] }
+  if (effects.voted.length + effects.own.length === 0) return undefined
+  return Buffer.compare(encode(effects.voted), encode(effects.own)) === 0 ? undefined : effects
 }
 
 type Named = Pick<StoredBatchResult, "seq" | "count">
