@@ -1,5 +1,6 @@
 import { type CanonicalValue, decodeState, encodeState, Unsupported } from "@lockstep/core"
 import { determinismGuard } from "./guard.ts"
+import { OUTBOX_CLASS } from "./messaging.ts"
 
 // Replicas vote on the `MigrationFailed` reasons in this file. Change these texts only with
 // `SEMANTICS_VERSION`.
@@ -51,7 +52,9 @@ export class WrongBuild extends Error {
 
   constructor(type: string, problem: string, remedy: string) {
     super(
-      `the checkpoint has an actor of type ${type} ${problem}. Nothing was executed, and the checkpoint is unchanged; ${remedy}.`,
+      type === OUTBOX_CLASS.type
+        ? `the checkpoint has messages, timers and events (the built-in class ${type}), which this build cannot read. Nothing was executed, and the checkpoint is unchanged; messaging cannot be turned off, so keep \`messaging: true\` on one class of the group.`
+        : `the checkpoint has an actor of type ${type} ${problem}. Nothing was executed, and the checkpoint is unchanged; ${remedy}.`,
     )
     this.type = type
   }

@@ -185,12 +185,20 @@ function servesWithoutSurge({ group, survey }: SurveyedGroup): boolean {
 }
 
 /** Whether the replica has every class of the executing replicas, at the same or a higher version. */
-function canTakeOver({ shapes: own }: ReplicaReport, { replicas }: GroupStatusSnapshot): boolean {
-  return replicas
-    .filter(({ partitions }) => partitions.some(({ build }) => build?.executes === true))
+function canTakeOver(report: ReplicaReport, { replicas }: GroupStatusSnapshot): boolean {
+  const own = report.shapes
+  const executing = replicas.filter(({ partitions }) =>
+    partitions.some(({ build }) => build?.executes === true),
+  )
+  if (executing.some(hasOutbox) && !hasOutbox(report)) return false
+  return executing
     .flatMap(({ shapes }) => (isClassShapeArray(shapes) ? shapes : []))
     .every(
       ({ type, version }) =>
         !isClassShapeArray(own) || own.some((shape) => shape.type === type && shape.version >= version),
     )
+}
+
+function hasOutbox({ partitions }: ReplicaReport): boolean {
+  return partitions.some(({ messaging }) => messaging !== undefined)
 }

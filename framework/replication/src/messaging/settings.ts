@@ -1,5 +1,5 @@
 import type { GroupName } from "@lockstep/core"
-import { type Codec, flag, list, struct, text, varint, withValidation } from "../wire/codec.ts"
+import { type Codec, list, mapCodec, struct, text, varint, withValidation } from "../wire/codec.ts"
 import { groupCodec } from "./address.ts"
 
 /** The part of a partition's outbox that only operators change. */
@@ -81,10 +81,19 @@ export const limitsCodec: Codec<MessagingLimits> = struct({
   eventBytes: positive,
 })
 
-export const settingsCodec: Codec<OutboxSettings> = struct({
-  revision: varint,
-  changeId: text,
-  links: list(linkCodec),
-  limits: limitsCodec,
-  isPaused: flag,
-})
+/**
+ * A pause is stored as the id of its log. A backup is taken during a pause, and a restore begins a new log, which is
+ * therefore not paused.
+ */
+export function settingsCodecFor(logId: string): Codec<OutboxSettings> {
+  return struct({
+    revision: varint,
+    changeId: text,
+    links: list(linkCodec),
+    limits: limitsCodec,
+    isPaused: mapCodec(text, {
+      toWire: (isPaused: boolean) => (isPaused ? logId : ""),
+      fromWire: (id) => id === logId,
+    }),
+  })
+}

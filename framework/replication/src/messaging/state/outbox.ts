@@ -21,7 +21,7 @@ import type { PartitionAddress } from "../address.ts"
 import { isSamePosition, type MessageBatch, messagesOf, readBatch, WINDOW_BYTES_MAX } from "../batch.ts"
 import type { MessagingEntry, OutboxChange } from "../entry.ts"
 import { type Message, sizeOfMessage } from "../message.ts"
-import { INITIAL_SETTINGS, type Link, type OutboxSettings, settingsCodec } from "../settings.ts"
+import { INITIAL_SETTINGS, type Link, type OutboxSettings, settingsCodecFor } from "../settings.ts"
 import { Backlog } from "./backlog.ts"
 import { EventLog } from "./event-log.ts"
 import { InboundChannels } from "./inbound-channels.ts"
@@ -129,7 +129,7 @@ export class TransactionalOutbox {
       this.#settings = settings
       this.#routes = new Routes(own, settings.links)
     }
-    this.#settingsRow = store.named("s", settingsCodec, {
+    this.#settingsRow = store.named("s", settingsCodecFor(logId), {
       added: useSettings,
       removed: () => useSettings(INITIAL_SETTINGS),
     })
