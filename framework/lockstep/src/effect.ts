@@ -13,7 +13,8 @@ import {
   type SessionExpired,
   type Forbidden,
 } from "@lockstep/core"
-import type { ReadQuorumOf, ReadsOf } from "@lockstep/replication"
+import { GroupMismatch } from "@lockstep/nats"
+import { CursorDiverged, CursorExpired, type ReadQuorumOf, type ReadsOf } from "@lockstep/replication"
 import * as runtime from "@lockstep/runtime"
 import {
   Clock,
@@ -26,6 +27,7 @@ import {
   Schedule,
   Schema,
   type Scope,
+  Stream,
   Tracer,
 } from "effect"
 import { CommandRetryTracker, type RetryMetadata } from "./command-attempts.ts"
@@ -41,6 +43,15 @@ export type CallError =
   | OutcomeUnknown
   | SessionExpired
   | ActorError
+
+/** All errors with which a subscription to events can fail. */
+export type EventError =
+  | CursorExpired
+  | CursorDiverged
+  | InvalidArgument
+  | Forbidden
+  | Overloaded
+  | GroupMismatch
 
 /**
  * Client for one actor. Its methods return Effects with typed errors.
@@ -102,6 +113,26 @@ export interface EffectClient {
     // The duplicate overload is deliberate: see runtime.Client.
     <Result = unknown>(error: NoQuorum | OutcomeUnknown | Diverged): Effect.Effect<NoInfer<Result>, CallError>
   }
+  /**
+   * Returns a class's events, like `Client.events`. Each run of the stream is a new subscription from `after`.
+   * Dies with TypeError if the class lacks `messaging: true`.
+   */
+  readonly events: <Instance extends object>(
+    actorClass: ActorClass<Instance>,
+    options?: Omit<runtime.EventOptions, "signal">,
+  ) => Stream.Stream<runtime.ReceivedEvent<runtime.EventOf<Instance>>, EventError>
+  /**
+   * Like `events`, but subscribes at once, and succeeds when the subscription has started. The stream can run once,
+   * and has the events of every call that is made afterwards. The subscription ends with the scope.
+   */
+  readonly subscribe: <Instance extends object>(
+    actorClass: ActorClass<Instance>,
+    options?: Omit<runtime.EventOptions, "signal">,
+  ) => Effect.Effect<
+    Stream.Stream<runtime.ReceivedEvent<runtime.EventOf<Instance>>, EventError>,
+    EventError,
+    Scope.Scope
+  >
   /** The same connection, for code that uses promises. */
   readonly promises: runtime.Client
 }
@@ -266,6 +297,23 @@ function open(options: runtime.ConnectOptions): Effect.Effect<runtime.Client, Co
 function effectClient(client: runtime.Client): EffectClient {
   return {
     promises: client,
+    events: (actorClass, options) =>
+      Stream.unwrap(
+        Effect.map(
+          openSubscription(() => client.events(actorClass, options)),
+          eventStreamOf,
+        ),
+      ),
+    subscribe: (actorClass, options) =>
+      openSubscription(() => client.events(actorClass, options)).pipe(
+        Effect.tap(({ started }) =>
+          Effect.catchDefect(
+            Effect.promise(() => started),
+            failIfEventError,
+          ),
+        ),
+        Effect.map(eventStreamOf),
+      ),
     retry: (error) => call({ run: () => client.retry(error) }),
     actor: <Instance extends object>(
       actorClass: ActorClass<Instance>,
@@ -288,6 +336,30 @@ function effectClient(client: runtime.Client): EffectClient {
       return Object.freeze(Object.fromEntries(effects)) as EffectActorClient<Instance> // same methods, wrapped in Effects
     },
   }
+}
+
+function openSubscription<Event>(
+  subscribe: () => runtime.EventSubscription<Event>,
+): Effect.Effect<runtime.EventSubscription<Event>, EventError, Scope.Scope> {
+  return Effect.acquireRelease(Effect.catchDefect(Effect.sync(subscribe), failIfEventError), (subscription) =>
+    Effect.promise(async () => subscription[Symbol.asyncDispose]()),
+  )
+}
+
+function eventStreamOf<Event>(
+  subscription: runtime.EventSubscription<Event>,
+): Stream.Stream<runtime.ReceivedEvent<Event>, EventError> {
+  return Stream.fromAsyncIterable(subscription, (cause) => cause).pipe(
+    Stream.catch((cause) => Stream.fromEffect(failIfEventError(cause))),
+  )
+}
+
+/** Any other cause, such as UnknownGroup, is a defect, as it is for a call. */
+function failIfEventError(cause: unknown): Effect.Effect<never, EventError> {
+  const isExpected = [CursorExpired, CursorDiverged, GroupMismatch, LockstepError].some(
+    (one) => cause instanceof one,
+  )
+  return isExpected ? Effect.fail(cause as EventError) : Effect.die(cause) // a subscription has no other LockstepError
 }
 
 type Methods = Readonly<Record<string, (...args: ReadonlyArray<unknown>) => Promise<unknown>>>
