@@ -1,3 +1,4 @@
+import { digest } from "@lockstep/core"
 import type { ReceivedMessage } from "./messaging.ts"
 
 /** Describes a traced command to a `CommandObserver`. */
@@ -62,3 +63,18 @@ export interface CommandTraceHandle {
 export function isSampled(trace: string): boolean {
   return (Number.parseInt(trace.slice(53, 55), 16) & 1) === 1
 }
+
+/**
+ * Returns the traceparent under which a message's handler runs, given the one that the message carries. Each
+ * firing of a recurring timer has its own trace, with the flags of the call that set the timer.
+ *
+ * Replicas store the result in the handler's messages, so the ids derive from the message's id. Change the
+ * derivation only with `SEMANTICS_VERSION`.
+ */
+export function handlerTraceOf(trace: string, { kind, id }: Pick<ReceivedMessage, "kind" | "id">): string {
+  if (kind !== "recurring" || !TRACEPARENT.test(trace)) return trace
+  const ids = digest(`${trace}\0${id}`)
+  return `00-${ids.slice(0, 32)}-${ids.slice(32, 48)}-${trace.slice(53)}`
+}
+
+const TRACEPARENT = /^00-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}$/

@@ -20,6 +20,15 @@ export const ATTRIBUTES = {
   messagingOperationType: "messaging.operation.type",
   messagingTemplate: "messaging.destination.template",
   messagingDestination: "messaging.destination.name",
+  messagingId: "messaging.message.id",
+  /** The sender of a message or a timer, as `<group>:<class>`. */
+  messageSender: "lockstep.message.sender",
+  /** The number of a recurring timer's periods that have passed without a firing. */
+  timerMissed: "lockstep.timer.missed",
+  /** The number under which a partition keeps a dead letter. */
+  deadLetter: "lockstep.dead_letter",
+  /** The partition at the other end of a channel, as `<group>/<partition>`. */
+  channel: "lockstep.channel",
   /** The name of the replica group. */
   group: "lockstep.group",
   /** The shortened digest that identifies the replica's build (version of the application code). */
@@ -127,6 +136,8 @@ export const SPANS = {
   vote: (type: string, member: string): string => `vote ${type}/${member}`,
   /** Name of the CONSUMER span that covers one replica's processing of a command. */
   process: (destination: string): string => `process ${destination}`,
+  /** Name of the CONSUMER span that covers one replica's handling of a message (`process`) or timer (`fire`). */
+  handle: (operation: "process" | "fire", destination: string): string => `${operation} ${destination}`,
   /** Name of the INTERNAL root span that covers a replica's replay of the log at startup. */
   replay: "replay",
   /**
@@ -210,6 +221,12 @@ export const EVENTS = {
    * replicas are faulty than the group can tolerate, otherwise WARN.
    */
   noQuorum: "lockstep.no_quorum",
+  /** Logged at WARN when a message is refused, or its handler throws. */
+  deadLetter: "lockstep.message.dead_letter",
+  /** Logged at WARN when a channel has made no progress for 30 s. */
+  channelStalled: "lockstep.channel.stalled",
+  /** Logged at INFO when a stalled channel delivers again. */
+  channelResumed: "lockstep.channel.resumed",
 } as const
 
 /**
@@ -223,3 +240,5 @@ export const DESTINATION_TEMPLATES = {
 
 export const RPC_SYSTEM = "lockstep"
 export const MESSAGING_SYSTEM = "nats"
+/** The `messaging.system` of messages and timers between actors, which need not pass through NATS. */
+export const ACTOR_MESSAGING_SYSTEM = "lockstep"

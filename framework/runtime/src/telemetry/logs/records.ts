@@ -109,6 +109,10 @@ export class HostEventLogger {
         ]
       case "in-sync":
         return [...inSyncRecordsOf(event), ...this.#degraded(event.degraded, event)]
+      case "dead-letter":
+      case "channel-stalled":
+      case "channel-resumed":
+        return [messagingRecordOf(event)]
       default: // events about this replica alone
         return [recordOf(event) ?? []].flat()
     }
@@ -226,6 +230,29 @@ function inSyncRecordsOf({
  * reasons is logged at INFO instead of WARN.
  */
 const PLANNED_DEPARTURES: ReadonlySet<InSyncRemovalReason> = new Set(["leaving", "removed", "hand-over"])
+
+function messagingRecordOf(
+  event: HostEvent & { event: "dead-letter" | "channel-stalled" | "channel-resumed" },
+): LogRecordFields {
+  const { WARN, INFO } = SeverityNumber
+  if (event.event === "dead-letter")
+    return {
+      eventName: EVENTS.deadLetter,
+      severityNumber: WARN,
+      body: `A message from ${event.sender} to ${event.target} has failed, and is kept as dead letter ${event.letter}. Use \`lockstep channels\` to retry or drop it`,
+      attributes: {
+        [ATTRIBUTES.deadLetter]: event.letter,
+        [ATTRIBUTES.messageSender]: event.sender,
+        [ATTRIBUTES.messagingDestination]: event.target,
+        [ATTRIBUTES.errorType]: event.code,
+      },
+    }
+  const attributes = { [ATTRIBUTES.channel]: event.to }
+  if (event.event === "channel-stalled")
+    return { eventName: EVENTS.channelStalled, severityNumber: WARN, body: event.detail, attributes }
+  const body = `The channel to ${event.to} delivers again`
+  return { eventName: EVENTS.channelResumed, severityNumber: INFO, body, attributes }
+}
 
 function recordOf(event: HostEvent): LogRecordFields | undefined {
   const { ERROR, INFO } = SeverityNumber

@@ -19,12 +19,14 @@ import {
 } from "./in-commands.ts"
 import { ATTRIBUTES, MESSAGING_SYSTEM, INSTRUMENTATION_SCOPE, SPANS } from "../names.ts"
 import { locationAttributes, messagingDestinationOf, type ReplicaLocation } from "../replica-location.ts"
+import { handlerSpanOf, markFailedHandler } from "./handler-span.ts"
 import type { ReplicationTracer } from "./replication-tracer.ts"
 import { decodeTraceContext } from "./traceparent.ts"
 
-/** Creates the `process` and `apply` spans for the traced commands that one replica executes. */
+/** Creates the `process` and `apply` spans for the traced commands and messages that one replica executes. */
 export class ExecutionTracer implements CommandObserver {
   readonly #destination: string
+  readonly #callAttributes: Attributes
   readonly #attributes: Attributes
   readonly #retroactiveSpans: RetroactiveCommandTracer
   readonly #replications: ReplicationTracer
@@ -38,12 +40,14 @@ export class ExecutionTracer implements CommandObserver {
     this.#replications = replications
     const { template, destination } = messagingDestinationOf(mode, place)
     this.#destination = destination
-    this.#attributes = {
+    this.#callAttributes = {
       [ATTRIBUTES.messagingSystem]: MESSAGING_SYSTEM,
       [ATTRIBUTES.messagingOperation]: "process",
       [ATTRIBUTES.messagingOperationType]: "process",
       [ATTRIBUTES.messagingTemplate]: template,
       [ATTRIBUTES.messagingDestination]: this.#destination,
+    }
+    this.#attributes = {
       ...locationAttributes(place),
       [ATTRIBUTES.mode]: mode.kind,
       [ATTRIBUTES.build]: build.slice(0, 8),
@@ -60,7 +64,7 @@ export class ExecutionTracer implements CommandObserver {
 
   begin(command: TracedCommand): CommandTraceHandle {
     const started = this.#start(command)
-    return started === undefined ? UNTRACED_OBSERVATION : new RunningCommand(started)
+    return started === undefined ? UNTRACED_OBSERVATION : new RunningCommand(started, command)
   }
 
   batchBegins(seq: number, orderedMs: number): void {
@@ -82,12 +86,13 @@ export class ExecutionTracer implements CommandObserver {
 
   /** Starts a command's spans. `startTime` is in Unix epoch milliseconds and defaults to now. */
   #start(
-    { trace: sent, type, member, key, seq, orderedMs, kind }: CommandToTrace,
+    { trace: sent, type, member, key, seq, orderedMs, kind, message }: CommandToTrace,
     startTime?: number,
   ): CommandSpans | undefined {
-    const parent = decodeTraceContext(sent)
+    const handler = message && handlerSpanOf({ trace: sent, type, member }, message)
+    const parent = decodeTraceContext(handler?.parent ?? sent)
     if (parent === undefined) return undefined
-    const attributes: Attributes = { ...this.#attributes }
+    const attributes: Attributes = { ...(handler?.attributes ?? this.#callAttributes), ...this.#attributes }
     if (seq > 0) attributes[ATTRIBUTES.logSeq] = seq
     if (this.#traceKeys && key !== undefined) attributes[ATTRIBUTES.actorKey] = key
     if (orderedMs !== undefined)
@@ -96,11 +101,12 @@ export class ExecutionTracer implements CommandObserver {
     exemptTracerFromDeterminismGuard(tracer)
     const time = startTime === undefined ? {} : { startTime }
     const process = tracer.startSpan(
-      SPANS.process(this.#destination),
-      { kind: SpanKind.CONSUMER, attributes, ...time },
+      handler?.name ?? SPANS.process(this.#destination),
+      { kind: SpanKind.CONSUMER, attributes, ...time, ...(handler && { links: handler.links }) },
       parent,
     )
-    if (kind === "command") this.#replications.executing(sent, trace.setSpan(parent, process))
+    if (kind === "command" && handler === undefined)
+      this.#replications.executing(sent, trace.setSpan(parent, process))
     const apply = tracer.startSpan(
       SPANS.apply(type, member),
       { kind: SpanKind.INTERNAL, ...time },
@@ -131,8 +137,10 @@ class RunningCommand implements CommandTraceHandle {
   readonly #process: Span
   readonly #apply: Span
   readonly #context: Context
+  readonly #isHandler: boolean
 
-  constructor({ process, apply, inside }: CommandSpans) {
+  constructor({ process, apply, inside }: CommandSpans, { message }: TracedCommand) {
+    this.#isHandler = message !== undefined
     this.span = process.isRecording() ? process.spanContext().spanId : undefined
     this.#process = process
     this.#apply = apply
@@ -146,6 +154,7 @@ class RunningCommand implements CommandTraceHandle {
   end(outcome: Uint8Array): void {
     this.#apply.end()
     this.#process.setAttribute(ATTRIBUTES.outputDigest, digest(outcome))
+    if (this.#isHandler) markFailedHandler(this.#process, outcome)
     this.#process.end()
   }
 }

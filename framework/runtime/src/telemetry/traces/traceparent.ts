@@ -58,7 +58,7 @@ export function decodeTraceContext(text: string): Context | undefined {
   return withBaggage(trace.setSpanContext(ROOT_CONTEXT, spanContext), baggage)
 }
 
-function parseTraceparent(traceparent: string): SpanContext | undefined {
+export function parseTraceparent(traceparent: string): SpanContext | undefined {
   const [, traceId, spanId, flags] = TRACEPARENT.exec(traceparent) ?? []
   if (traceId === undefined || spanId === undefined || flags === undefined) return undefined
   const parent = { traceId, spanId, traceFlags: Number.parseInt(flags, 16), isRemote: true }
