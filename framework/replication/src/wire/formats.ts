@@ -40,4 +40,6 @@ export const WireFormatByte = {
   MessagingEntry: 0x01,
   MessagingChange: 0x02,
   ChannelPacket: 0x63,
+  EventPoll: 0x65,
+  EventReply: 0x66,
 } as const

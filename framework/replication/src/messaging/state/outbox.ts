@@ -2,6 +2,7 @@ import {
   type ActorDefinition,
   type CommandEffect,
   EXPIRE_METHOD,
+  handlerTraceOf,
   isDeleting,
   type SendEffect,
 } from "@lockstep/actor"
@@ -252,7 +253,8 @@ export class TransactionalOutbox {
   /** Records that a message's handler has run. A timer is removed or rescheduled before the handler's effects. */
   complete(delivery: Delivery, { effects, failure }: DeliveryResult): void {
     this.#finish(delivery)
-    const { type, key, trace, hops } = delivery.message
+    const { type, key, kind, hops } = delivery.message
+    const trace = handlerTraceOf(delivery.message.trace, { kind, id: delivery.id })
     if (effects !== undefined) this.record({ type, key, trace, hops: hops + 1 }, effects)
     if (failure !== undefined) this.#bury(delivery, failure)
   }
