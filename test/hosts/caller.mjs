@@ -10,7 +10,7 @@ const accounts = actors.flatMap((actorClass) =>
   ["ada", "bob"].map((key) => ({ actorClass, key, name: `${actorClass.name}/${key}` })),
 )
 const acknowledged = await ask("balance")
-let period = { longestMs: 0, failures: [] }
+let period = newPeriod()
 const wrong = []
 const stopping = new AbortController()
 const loops = Promise.all(accounts.map(depositUntilStopped))
@@ -25,7 +25,7 @@ const replies = {
     ),
   period() {
     const ended = period
-    period = { longestMs: 0, failures: [] }
+    period = newPeriod()
     return ended
   },
   async stop() {
@@ -40,6 +40,15 @@ process.on("message", (request) => {
 process.on("disconnect", () => process.exit())
 process.send?.(acknowledged)
 
+function newPeriod() {
+  return { longest: {}, failures: [] }
+}
+
+function record(type, ms) {
+  if (ms > (period.longest[type]?.ms ?? -1))
+    period.longest[type] = { ms, began: new Date(Date.now() - ms).toISOString() }
+}
+
 async function ask(query, asked = accounts) {
   const results = asked.map(async ({ actorClass, key, name }) => [
     name,
@@ -52,7 +61,7 @@ async function depositUntilStopped(account) {
   while (!stopping.signal.aborted) {
     const startMs = performance.now()
     const balance = await depositOnce(account)
-    period.longestMs = Math.max(period.longestMs, Math.round(performance.now() - startMs))
+    record(account.actorClass.name, Math.round(performance.now() - startMs))
     const expected = ++acknowledged[account.name]
     if (balance !== expected && wrong.length < 10) wrong.push(`${account.name}: ${balance}, not ${expected}`)
     await sleep(50)

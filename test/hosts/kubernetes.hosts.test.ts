@@ -5,7 +5,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest"
 import { Bank } from "./bank.ts"
 import { blocksOf } from "./guide.ts"
 import { Cluster } from "./kubernetes/cluster.ts"
-import { Load } from "./load.ts"
+import { Load, type Period } from "./load.ts"
 
 // Runs the commands of docs/operating/kubernetes.md. The tests are the steps of one deployment's life, so each
 // builds on those before it.
@@ -15,7 +15,7 @@ const folder = mkdtempSync(join(tmpdir(), "lockstep-bank-"))
 const cluster = new Cluster()
 let bank: Bank
 let load: Load
-let duringUpgrade: Awaited<ReturnType<Load["period"]>>
+let duringUpgrade: Period
 let hasFailed = false
 
 const guide = (heading: string) => blocksOf("kubernetes", heading).join("\n")
@@ -150,7 +150,7 @@ describe("a project on Kubernetes", () => {
 
   // last, so that a busy machine does not keep the other steps from running
   it("has answered every call during the upgrade within a second", async ({ annotate }) => {
-    await annotate(`longest call during the upgrade: ${duringUpgrade.longestMs} ms`)
+    await annotate(`longest calls during the upgrade: ${duringUpgrade.summary}`)
     expect(duringUpgrade.failures).toEqual([])
     expect(duringUpgrade.longestMs).toBeLessThan(1000)
   })

@@ -6,6 +6,14 @@ import type { Bank } from "./bank.ts"
 /** Cents by account, such as `"Till/ada"`. */
 export type Balances = Readonly<Record<string, number>>
 
+/** The calls of one period of time. */
+export interface Period {
+  readonly longestMs: number
+  /** The duration and the start of each class's longest call, for comparison with the logs. */
+  readonly summary: string
+  readonly failures: ReadonlyArray<string>
+}
+
 /** A process that deposits one cent after another into two accounts of each class, and checks every result. */
 export class Load implements Disposable {
   /** The balances before the first deposit. */
@@ -48,9 +56,17 @@ export class Load implements Disposable {
   }
 
   /** Returns the longest deposit and the failed attempts since the previous call of this method. */
-  async period(): Promise<{ readonly longestMs: number; readonly failures: ReadonlyArray<string> }> {
+  async period(): Promise<Period> {
     await this.progress()
-    return this.#request("period")
+    const { longest, failures } = await this.#request<
+      Pick<Period, "failures"> & { longest: Record<string, { ms: number; began: string }> }
+    >("period")
+    const calls = Object.entries(longest)
+    return {
+      longestMs: Math.max(...calls.map(([, { ms }]) => ms)),
+      summary: calls.map(([type, { ms, began }]) => `${type} ${ms} ms, from ${began}`).join("; "),
+      failures,
+    }
   }
 
   /** Stops depositing, asserts that each deposit was booked exactly once, and returns the balances. */

@@ -5,7 +5,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest"
 import { Bank } from "./bank.ts"
 import { blocksOf } from "./guide.ts"
 import { type Host, Lab } from "./lab.ts"
-import { Load } from "./load.ts"
+import { Load, type Period } from "./load.ts"
 
 const HOSTS = ["a.example", "b.example", "c.example"]
 const SERVERS = HOSTS.map((host) => `nats://${host}:4222`)
@@ -17,6 +17,7 @@ const folder = mkdtempSync(join(tmpdir(), "lockstep-bank-"))
 const lab = new Lab(HOSTS)
 let bank: Bank
 let load: Load
+let duringUpgrade: Period
 
 beforeAll(async () => {
   await lab.start()
@@ -55,8 +56,8 @@ describe("a project of two groups under systemd, operated by the guides", () => 
       await host.boot()
       await waitUntilHealthy()
     }
-    const { longestMs, failures } = await load.period()
-    await annotate(`longest call during the reboots: ${longestMs} ms`)
+    const { summary, failures } = await load.period()
+    await annotate(`longest calls during the reboots: ${summary}`)
     expect(failures).toEqual([])
     await Promise.all(lab.hosts.map((host) => host.crash()))
     await Promise.all(lab.hosts.map((host) => host.boot()))
@@ -101,11 +102,11 @@ describe("a project of two groups under systemd, operated by the guides", () => 
     bank.writeCode({ note: "second" })
     await load.period()
     const output = await follow("upgrade", "Upgrade to new code")
-    const { longestMs, failures } = await load.period()
-    await annotate(`longest call during the upgrade: ${longestMs} ms`)
+    duringUpgrade = await load.period()
+    const { summary, failures } = duringUpgrade
+    await annotate(`longest calls during the upgrade: ${summary}`)
     expect({ failures, notes: await load.notes() }).toEqual({ failures: [], notes: ["second"] })
     expect(output).toContain("bank runs build")
-    expect.soft(longestMs).toBeLessThan(1000)
 
     for (const host of lab.hosts) rmSync(host.path(SLOW_START))
     const [, previous] = /The previous release was (\w+)/.exec(output) ?? []
@@ -142,6 +143,11 @@ describe("a project of two groups under systemd, operated by the guides", () => 
     expect(load.initial).toEqual(balances)
     await load.progress()
     await load.stop()
+  })
+
+  // last, so that a busy machine does not keep the other steps from running
+  it("has answered every call during the upgrade within a second", () => {
+    expect(duringUpgrade.longestMs, duringUpgrade.summary).toBeLessThan(1000)
   })
 })
 
