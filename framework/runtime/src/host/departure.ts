@@ -3,8 +3,11 @@ import { ShutdownHandoverTimer, type ReplicaStatus } from "@lockstep/replication
 
 /** Interval at which a replica that is shutting down gracefully checks whether it can stop. */
 const POLL_MS = 5
-/** Longest wait for the server to confirm that it sends no more requests. */
-const LAST_REQUESTS_WAIT_MS = 250
+/**
+ * Longest wait for the server to confirm that it sends no more requests. A server on a busy machine can take
+ * far longer than a round trip, and only an unreachable server uses up the wait.
+ */
+const LAST_REQUESTS_WAIT_MS = 1000
 
 /**
  * Repeatedly announces to the peers that this replica is shutting down. Resolves when the peers have taken
