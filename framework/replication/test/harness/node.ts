@@ -60,7 +60,7 @@ export class Node {
     this.#begin()
   }
 
-  #begin(fetched?: Checkpoint): void {
+  #begin(fetched?: Checkpoint, takesOverAt?: number): void {
     this.stop()
     const { mode, definitions } = this.build
     const { newest } = this.disk.checkpoints
@@ -73,6 +73,7 @@ export class Node {
       determinism: "guarded",
       journal: this.disk.journal.map(({ bytes }) => bytes),
       ...(restore && { restore }),
+      ...(takesOverAt !== undefined && { takesOverAt }),
       ...(restore === undefined && newest && { shardOf: newest.header }),
     })
     this.#attach()
@@ -154,7 +155,7 @@ export class Node {
         const fetched = this.disk.checkpoints.install(output.checkpoint, this.build.mode.storage)
         this.disk.journal = []
         this.#around.carryOut(this, output)
-        return this.#begin(fetched)
+        return this.#begin(fetched, output.takesOverAt)
       }
       case "Reattach":
         this.#isAttached = false
