@@ -175,6 +175,15 @@ export class ActiveBuildTracker {
     return this.#announcements.get(replica)
   }
 
+  /** Whether `replica`, by announcing `build`, would take the log from a build that has a quorum without it. */
+  wouldDisplace(replica: ReplicaId, build: Build): boolean {
+    const active = this.#stated?.build.digest
+    if (active === undefined || active === build.digest || !this.#roster.voters.includes(replica))
+      return false
+    const others = (digest: Digest): number => this.#countVotersOn(digest, replica)
+    return others(active) >= this.#votes && others(build.digest) + 1 >= others(active)
+  }
+
   /** Whether every voter has announced its build. */
   get knowsAll(): boolean {
     return this.#roster.voters.every((voter) => this.#announcements.has(voter))
@@ -380,10 +389,10 @@ export class ActiveBuildTracker {
   }
 
   /** Counts the voters that run this build and are not leaving. */
-  #countVotersOn(digest: Digest | undefined): number {
+  #countVotersOn(digest: Digest | undefined, except?: ReplicaId): number {
     return this.#roster.voters.filter((voter) => {
       const announcement = this.#announcements.get(voter)
-      return announcement?.build.digest === digest && !announcement?.isLeaving
+      return voter !== except && announcement?.build.digest === digest && !announcement?.isLeaving
     }).length
   }
 

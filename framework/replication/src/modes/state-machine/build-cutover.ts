@@ -23,6 +23,7 @@ import {
   ActiveBuildTracker,
   type BuildActivation,
 } from "./active-build-tracker.ts"
+import { BacklogDetector } from "./backlog-detector.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 
 /** Retry interval, in ticks, for a build announcement that has not appeared in the log. */
@@ -75,6 +76,7 @@ export class BuildCutover {
   #held: Array<HeldResult> = []
   #lastAnnounced = ""
   #ticks = 0
+  readonly #backlog = new BacklogDetector()
 
   constructor(
     options: StateMachineReplicaOptions,
@@ -265,8 +267,10 @@ export class BuildCutover {
     return this.#own === undefined || !this.#participates ? undefined : this.#stated.mayLeave(this.#replica)
   }
 
-  tick(): void {
+  /** `timeNs` is the log time of the last entry read, or undefined during the replay. */
+  tick(timeNs: bigint | undefined): void {
     this.#ticks++
+    if (timeNs !== undefined) this.#backlog.tick(timeNs)
   }
 
   /**
@@ -284,6 +288,9 @@ export class BuildCutover {
       (logged.knowsAll || !knowsAll || this.isStated)
     const wanted = `${this.#isLeaving} ${knowsAll}`
     if (isKnown || (this.#lastAnnounced === wanted && this.#ticks < ANNOUNCE_RETRY_TICKS)) return undefined
+    // After a switch, callers would wait for this replica's backlog. Until then, the active build serves them.
+    if (!this.#backlog.isCleared && !this.#isLeaving && this.#stated.wouldDisplace(this.#replica, this.#own))
+      return undefined
     this.#lastAnnounced = wanted
     this.#ticks = 0
     return encodeBuildAnnouncement({

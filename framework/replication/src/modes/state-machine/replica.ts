@@ -188,8 +188,7 @@ export class StateMachineReplica implements ReplicaProtocol {
    * fetching the checkpoint to execute from.
    */
   #stepCutover(outputs: Array<ReplicaOutput>): void {
-    for (const { client, answer } of this.#cutover.released())
-      this.#vote(client, answer, outputs, "designated")
+    this.#sendReleased(outputs)
     if (this.#transfer !== undefined || !this.#hasReadAll) return
     if (!this.#hasAttestedAtStart && this.#cutover.isStated) this.#attest(this.#checkpoints.last(), outputs)
     this.#hasAttestedAtStart = true
@@ -202,6 +201,11 @@ export class StateMachineReplica implements ReplicaProtocol {
     this.#fetchFrom = due.certified.seq + 1
     this.#transfer = this.#newTransfer(this.#fetchFrom, due)
     outputs.push(...this.#transfer.tick())
+  }
+
+  #sendReleased(outputs: Array<ReplicaOutput>): void {
+    for (const { client, answer } of this.#cutover.released())
+      this.#vote(client, answer, outputs, "designated")
   }
 
   #stepRunning(input: ReplicaInput, outputs: Array<ReplicaOutput>): void {
@@ -237,7 +241,7 @@ export class StateMachineReplica implements ReplicaProtocol {
         this.#cutover.leave()
         break
       case "Tick": {
-        this.#cutover.tick()
+        this.#cutover.tick(this.#hasReadAll ? this.#cursor.timeNs : undefined)
         const standing = this.#cursor.tick(this.#nowMs)
         if (standing !== "wait") this.#handleDiscontinuity(standing, outputs)
         if (this.#halted !== undefined) return
@@ -386,6 +390,8 @@ export class StateMachineReplica implements ReplicaProtocol {
     const change = this.#cutover.read({ seq, source, timeNs: this.#cursor.timeNs }, envelope)
     if (change !== undefined) this.#handleBuildChange(change, outputs)
     this.#apply(envelope, source, outputs)
+    // The next entry may switch builds, which discards the withheld votes.
+    if (envelope?._tag === "Attestation" && this.#isBuildConfirmed) this.#sendReleased(outputs)
     const messages = this.#messaging?.takeExecuted()
     if (this.#stoppedAt !== undefined || this.#fetchFrom !== undefined || this.#cutover.isFollowing) return
     if (this.#cutover.isMarked(seq)) this.#persist(this.#checkpoints.takeAtMark(this.#isReplaying), outputs)
