@@ -11,9 +11,9 @@ import { decodeEventReply, type SubscriberInput, type SubscriberOutput } from "@
 import type { ReplicaContractPoller } from "../client/contract-watch.ts"
 import { RestoreDetector } from "../client/restore-detector.ts"
 import { Fragmenter } from "../transport/fragmenter.ts"
-import { allVotesSubject, voteSenderOf } from "../transport/subjects.ts"
+import { allVotesSubject, eventPollSubject, voteSenderOf } from "../transport/subjects.ts"
 import type { EventLink, EventListener, EventSource } from "./event-source.ts"
-import { eventPollSubject, REPLY_BYTES_MAX } from "./replica-events.ts"
+import { REPLY_BYTES_MAX } from "./replica-events.ts"
 
 /** Carries the polls and replies of all subscriptions that one client has in one group. */
 export class NatsEventSource implements EventSource {
@@ -90,7 +90,7 @@ export class NatsEventSource implements EventSource {
       return void this.#refreshRoster(partition)
     }
     const { replica, bytes } = output
-    const subject = eventPollSubject({ group: this.#group.group, partition, replica })
+    const subject = eventPollSubject(this.#group.group, partition, replica)
     this.#connection.publish(subject, log?.signer?.signRequest(replica, bytes) ?? bytes)
   }
 

@@ -9,18 +9,10 @@ import {
 import type { ReplicaSetup } from "../host/replica-parts.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { Fragmenter } from "../transport/fragmenter.ts"
-import { voteSubject } from "../transport/subjects.ts"
+import { eventPollSubject, voteSubject } from "../transport/subjects.ts"
 
 /** Maximum size of a reply to a poll. */
 export const REPLY_BYTES_MAX = 256 * 1024
-
-/**
- * Subject for subscribers' polls to one replica of a partition. It has the form of the subject for requests, so
- * the permissions of earlier releases allow it.
- */
-export function eventPollSubject({ group, partition, replica }: ReplicaLocation): string {
-  return `ask.${group}.events-${partition}.${replica}`
-}
 
 /** Serves the events of one partition of a replica to subscribers. */
 export class ReplicaEvents {
@@ -45,7 +37,7 @@ export class ReplicaEvents {
       definitions,
       denialOf: (definition, client) => keyListingDenialReason(definition, client, callers),
     })
-    this.close = connection.subscribe(eventPollSubject(this.#place), (_, signed) => {
+    this.close = connection.subscribe(eventPollSubject(group.group, partition, replica), (_, signed) => {
       // The subscriber repeats a poll that is dropped.
       const current = connection.isCongested ? undefined : status()
       if (current === undefined) return

@@ -1,5 +1,6 @@
 import { type ActorClass, type ActorDefinition, checkActorKey, defineActor } from "@lockstep/actor"
-import { parseEventCursor } from "@lockstep/replication"
+import { parseEventCursor, type ReplicationMode } from "@lockstep/replication"
+import { replicationModeMismatchError, replicationModeOf } from "../group/hosting.ts"
 import type { EventSource } from "./event-source.ts"
 import { type EventSubscription, Subscription } from "./subscription.ts"
 
@@ -39,6 +40,8 @@ type EventOfParameter<Wrapped> = Wrapped extends [infer Parameter]
 
 /** A group, as far as subscriptions need it. */
 interface GroupWithEvents {
+  readonly group: { readonly group: string }
+  agreedMode(own: ReplicationMode): { readonly kind: string } | undefined
   readonly events?: EventSource | undefined
 }
 
@@ -58,12 +61,15 @@ export function subscribe<Instance extends object>(
   { after, key, signal }: EventOptions = {},
 ): EventSubscription<EventOf<Instance>> {
   const definition = defineActor(actorClass)
-  const { type } = definition
+  const [{ type }, mode] = [definition, replicationModeOf(actorClass)]
   const quorum = eventQuorumOf(definition)
   if (key !== undefined) checkActorKey(type, key)
   if (after !== undefined && after !== "oldest") parseEventCursor(after, { type, key })
   const withSource = async (use: (source: EventSource) => void): Promise<unknown> => {
-    const open = async ({ events }: GroupWithEvents): Promise<void> => {
+    const open = async (found: GroupWithEvents): Promise<void> => {
+      const [{ events, group }, kind = mode.kind] = [found, found.agreedMode(mode)?.kind]
+      // The quorum of another mode could be too small.
+      if (kind !== mode.kind) throw replicationModeMismatchError(definition, { group: group.group, kind })
       if (events === undefined) throw new TypeError(`This client cannot read the events of ${type}.`)
       use(events)
     }
@@ -71,7 +77,8 @@ export function subscribe<Instance extends object>(
     return known === undefined ? backend.withGroupOf(definition, open) : open(known)
   }
   const ending = AbortSignal.any(signal === undefined ? [closed] : [closed, signal])
-  const subscription = new Subscription({ type, key, after, quorum, withSource, signal: ending })
+  const isVoted = mode.traits.decides === "votes"
+  const subscription = new Subscription({ type, key, after, quorum, isVoted, withSource, signal: ending })
   return subscription as EventSubscription<EventOf<Instance>> // the compiler has checked the calls of `emit`
 }
 

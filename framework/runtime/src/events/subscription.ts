@@ -33,8 +33,10 @@ export interface SubscriptionRequest {
   readonly key: string | undefined
   readonly after: string | undefined
   readonly signal: AbortSignal | undefined
-  /** The number of voters that must send the same, unless the replicas' contracts require more. */
+  /** The number of voters that must send the same. */
   readonly quorum: number
+  /** Whether the class's replicas vote. Their contracts may then require a larger quorum, as they do for calls. */
+  readonly isVoted: boolean
   /** Calls `use` with the events of the class's group, if possible at once. Rejects if the lookup fails. */
   readonly withSource: (use: (source: EventSource) => void) => Promise<unknown>
 }
@@ -96,10 +98,10 @@ export class Subscription implements EventSubscription {
 
   #open(source: EventSource): void {
     if (this.#ended !== undefined) return
-    const { type, key, after, quorum } = this.#request
+    const { type, key, after, quorum, isVoted } = this.#request
     const { client, logIds, rosters, deadlineMs } = source
     const quorumOf = (voters: ReadonlyArray<ReplicaId>): number =>
-      Math.max(quorum, source.votesFor(type, voters))
+      isVoted ? Math.max(quorum, source.votesFor(type, voters)) : quorum
     const subscription = ++subscriptionCount
     const subscriber = new EventSubscriber({
       type,

@@ -11,15 +11,13 @@ import {
   union,
   varint,
 } from "../../wire/codec.ts"
+import { WireFormatByte } from "../../wire/formats.ts"
 import { positionCodec } from "../batch.ts"
-
-/** The first byte of both formats. They travel on subjects that carry no other format. */
-const [POLL_FORMAT, REPLY_FORMAT] = [0x65, 0x66]
 
 /** `client` must stay the first field: a signed group requires the signature of the caller that it names. */
 const request = { client, subscription: varint, logId: text, type: text, number: varint }
 
-const pollCodec = union(POLL_FORMAT, {
+const pollCodec = union(WireFormatByte.EventPoll, {
   /** Asks for the position of batch `number`, or the nearest one that the channel has. */
   Locate: request,
   /** Also asks for the batches after it. The replica waits a while for one. */
@@ -32,7 +30,7 @@ export type EventPoll = CodecValue<typeof pollCodec>
 /** `epoch` tells the subscriber to look for a new roster. */
 const addressed = { subscription: varint, partition: varint, epoch: varint }
 
-const replyCodec = union(REPLY_FORMAT, {
+const replyCodec = union(WireFormatByte.EventReply, {
   /**
    * `position` is that of batch `asked`. It is higher if the batches after `asked` have been trimmed, and lower if
    * the replica does not have that batch yet. In both cases there are no `batches`.
