@@ -4,6 +4,7 @@ import {
   digest,
   type Digest,
   downgradeOutcomeForOldClient,
+  invariant,
   isOutcomeOfExecutedCommand,
   shouldCacheOutcomeForIdempotency,
   isSuccessOutcomeAtOffset,
@@ -14,19 +15,25 @@ import {
   writeRefusedOutcome,
 } from "@lockstep/core"
 import { accessDenialReason, callerNameOf, type CallerIdentityMode, messageDenialReason } from "./access.ts"
+import { ActorDirectory, remainsOf } from "./actor-directory.ts"
 import { argumentCountProblem, readArguments } from "./argument-bytes.ts"
 import type { ActorKeyAndArguments, ExecutedCall } from "./call.ts"
 import { ChangeTracker, type ActorsAwaitingCheckpoint } from "./change-tracker.ts"
 import type { CommandPosition } from "./context.ts"
 import type { ActorDefinition } from "./actor-class.ts"
+import { answersInTombstone, DELETED_ROW, isDeletedRow, isTombstone, rowOfDeletedActor } from "./deletion.ts"
+import { isDeleting } from "./effect-context.ts"
 import { determinismGuard } from "./guard.ts"
 import { IdempotencyCache, argumentsOf, type IdempotentCall, idempotencyKeyOwnerOf } from "./idempotency.ts"
 import { ActorMethodInvoker, type InvokedMethod, type UncaughtError } from "./invoker.ts"
+import type { StoredRowIds } from "./key-index.ts"
+import { answerKeysCall, KEYS_METHOD } from "./key-listing.ts"
 import type { CommandEffect, ReceivedMessage } from "./messaging.ts"
 import { findMethod } from "./method-lookup.ts"
 import { WrongBuild } from "./migration.ts"
 import { ModuleVariableTracker } from "./module-state.ts"
-import { ResidentActor } from "./resident-actor.ts"
+import { writeOutcomeForReturnValue } from "./outcome.ts"
+import { ResidentActor, undoLogOf } from "./resident-actor.ts"
 import { EvictionQueue } from "./eviction-queue.ts"
 import {
   type ActorRow,
@@ -39,7 +46,7 @@ import {
   encodeActorRow,
   encodedStateOf,
 } from "./row.ts"
-import { UndoLog } from "./undo-log.ts"
+import type { UndoLog } from "./undo-log.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -81,6 +88,7 @@ export interface ActorEvictionOptions {
 export class ActorTable {
   readonly #definitions: ReadonlyMap<string, ActorDefinition>
   readonly #residents = new Map<string, Map<string, ResidentActor>>()
+  readonly #directory = new ActorDirectory(this.#residents)
   #changes: ChangeTracker | undefined
   readonly #checked: boolean
   readonly #moduleState: ModuleVariableTracker | undefined
@@ -121,7 +129,8 @@ export class ActorTable {
     const definition = this.#definitions.get(type)
     const residents = this.#residents.get(type)
     if (definition === undefined || residents === undefined) return "UnknownActor"
-    const found = findMethod(definition, member, message)
+    const isListing = member === KEYS_METHOD.name && message === undefined
+    const found = isListing ? KEYS_METHOD : findMethod(definition, member, message)
     if (found === undefined) return "UnknownMethod"
     const isLegacy = semantics < SEMANTICS_VERSION && definition.mayBeLegacy
     return { definition, member: found, isLegacy, residents, touched: this.#changes?.of(type) }
@@ -130,9 +139,10 @@ export class ActorTable {
   /**
    * Starts tracking which actors change, so that checkpoints can store the changed actors. Passing
    * `passivation` (the eviction options) also allows the table to evict actors from memory after a checkpoint
-   * has stored them.
+   * has stored them. With `stored`, listing keys needs no index of the checkpointed actors.
    */
-  trackChanges(passivation?: ActorEvictionOptions): ChangeTracker {
+  trackChanges(passivation?: ActorEvictionOptions, stored?: StoredRowIds): ChangeTracker {
+    if (stored !== undefined) this.#directory.useCheckpoints(stored, passivation?.rowSource)
     if (passivation !== undefined)
       this.#passivation = {
         rowSource: passivation.rowSource,
@@ -156,6 +166,7 @@ export class ActorTable {
    * if a command has used the actor since that checkpoint.
    */
   evictCheckpointed(seq: number): void {
+    this.#directory.checkpointStored(seq)
     this.#passivation?.residents.evict(seq, (resident) => {
       if (resident.change !== "none") return false // its current state is not in this checkpoint
       resident.home.delete(resident.key)
@@ -173,7 +184,14 @@ export class ActorTable {
       throw new WrongBuild(type, "whose class is not in this build", "start a build that includes the class")
     checkRowVersion(definition, bytes)
     if (this.#passivation === undefined) add(residents, key, new EncodedActor(bytes))
-    this.#size++
+    if (isTombstone(bytes)) this.#directory.deleted(type, key, bytes)
+    else this.#size++
+  }
+
+  /** Removes the tombstones that have expired by log time `nowMs`. Call this before a checkpoint begins. */
+  removeExpiredTombstones(nowMs: number): void {
+    for (const { type, key } of this.#directory.expiredTombstones(nowMs))
+      this.#setRemains(type, key, DELETED_ROW)
   }
 
   /**
@@ -189,7 +207,9 @@ export class ActorTable {
   ): ReadonlyArray<CommandEffect> | undefined {
     const start = writer.length
     this.#keptEffects = undefined
-    this.#execute(writer, target, command, position)
+    if (this.#directory.hasTombstones) this.removeExpiredTombstones(position.nowMs)
+    if (target.member === KEYS_METHOD) this.#listKeys(writer, target.definition, command, position.caller)
+    else this.#execute(writer, target, command, position)
     if (!isSuccessOutcomeAtOffset(writer, start) && position.message === undefined)
       downgradeOutcomeForOldClient(writer, start, target.isLegacy ? undefined : position.caller)
     return this.#keptEffects
@@ -213,33 +233,76 @@ export class ActorTable {
     const args = argumentsOf(sent)
     const miscount = isLegacy ? argumentCountProblem(member, args) : undefined
     if (miscount !== undefined) return writeRefusedOutcome(writer, "InvalidArgument", miscount)
-    const existing = this.#load(target, command.key, position)
+    const found = this.#load(target, command.key, position)
+    const remains = found && remainsOf(found)
+    const existing = remains === undefined ? found : undefined
+    const inherited = remains !== undefined && isTombstone(remains) ? answersInTombstone(remains) : undefined
     if (existing?.actor instanceof FrozenActor)
       return writeRefusedOutcome(writer, "StateUnsupported", existing.actor.reason)
     const keyed = Array.isArray(sent) ? undefined : this.#withOwner(sent, target, position)
     // Check before validation: a schema that has become stricter must not reject a call that already
     // executed.
-    if (keyed !== undefined && existing?.answers?.write(writer, keyed, position.nowMs) === true) return
+    if (
+      keyed !== undefined &&
+      (existing?.answers ?? inherited)?.write(writer, keyed, position.nowMs) === true
+    )
+      return
     const invalid = this.#invoker.validate(target, args)
     if (invalid !== undefined) return writeRefusedOutcome(writer, "InvalidArgument", invalid)
     const start = writer.length
     const resident = existing ?? this.#create(writer, target, command.key, position)
     if (resident === undefined) return markOutcomeRolledBack(writer, start)
+    if (inherited !== undefined) resident.answers = inherited
     let isKept = true
     if (this.#checked) isKept = this.#executeTwice(writer, target, resident, command, args, position)
     else if (target.definition.onError === "rollback")
       isKept = this.#executeAtomically(writer, target, resident, command, args, position)
     else this.#invoker.run(writer, target, resident, args, position)
-    if (isKept && member.kind === "command") this.#keptEffects = this.#invoker.effects
+    const effects = isKept && member.kind === "command" ? this.#invoker.effects : undefined
+    this.#keptEffects = effects
     if (!isKept && !isLegacy) markOutcomeRolledBack(writer, start)
     if (keyed !== undefined) {
       const outcome = writer.view().subarray(start)
       if (isLegacy ? isOutcomeOfExecutedCommand(outcome) : shouldCacheOutcomeForIdempotency(outcome))
         (resident.answers ??= new IdempotencyCache()).add(keyed, outcome, position.nowMs)
     }
+    // Only a command whose changes are kept replaces a tombstone with an actor.
+    if (effects === undefined ? inherited !== undefined : isDeleting(effects)) {
+      if (existing !== undefined) this.#size--
+      if (effects === undefined && keyed === undefined) return
+      const row = rowOfDeletedActor(resident.answers, position.nowMs)
+      return this.#setRemains(target.definition.type, resident.key, row)
+    }
     if (existing !== undefined) return
-    if (isLegacy || (isKept && member.kind === "command") || resident.answers !== undefined)
-      this.#register(target, resident)
+    if (isLegacy || effects !== undefined || resident.answers !== undefined)
+      this.#register(target, found?.takeOver(resident) ?? resident)
+  }
+
+  #listKeys(
+    writer: ByteWriter,
+    definition: ActorDefinition,
+    command: ActorKeyAndArguments,
+    client: string,
+  ): void {
+    const call = { args: command.readArgs(), client, callers: this.#callers }
+    const page = answerKeysCall(definition, call, this.#directory.keysOf(definition.type))
+    if ("reason" in page) writeRefusedOutcome(writer, page.reason, page.detail)
+    else writeOutcomeForReturnValue(writer, page)
+  }
+
+  /**
+   * Replaces an actor with a tombstone or `DELETED_ROW`. The latter stays in memory until a checkpoint has taken
+   * it, and hides the actor's row in the previous checkpoint.
+   */
+  #setRemains(type: string, key: string, row: Uint8Array): void {
+    const [residents, touched] = [this.#residents.get(type), this.#changes?.of(type)]
+    invariant(residents !== undefined, "a deleted actor belongs to a class of this table")
+    this.#directory.deleted(type, key, row)
+    if (touched === undefined && isDeletedRow(row)) return void residents.delete(key)
+    const remains = new ResidentActor(residents, key, new EncodedActor(row))
+    const resident = residents.get(key) ?? remains
+    if (touched !== undefined && resident.change !== "touched") this.#changes?.touch(touched, resident)
+    residents.set(resident.key, resident.takeOver(remains))
   }
 
   /** Returns and clears the uncaught actor errors collected since the last call, up to the first 100. */
@@ -272,7 +335,7 @@ export class ActorTable {
         const row = actor instanceof EncodedActor ? actor.bytes : encodeActorRow(version, resident)
         const bytes =
           row instanceof Unsupported ? encodeFrozenActorRow(version, new FrozenActor(row.message)) : row
-        lines.push(digestLineOf({ type, key, bytes }))
+        if (!isDeletedRow(bytes)) lines.push(digestLineOf({ type, key, bytes }))
       }
     }
     for (const row of this.#passivation?.rowSource.rows() ?? [])
@@ -282,14 +345,15 @@ export class ActorTable {
 
   /**
    * Loads the actor with this key, and records that the next checkpoint must store it. Returns undefined if
-   * the actor does not exist.
+   * nothing is stored under the key. The remains of a deleted actor stay encoded.
    */
   #load(target: ResolvedMethod, key: string, position: CommandPosition): ResidentActor | undefined {
     const resident = target.residents.get(key) ?? this.#readFromCheckpoint(target, key)
     if (resident === undefined) return undefined
     if (resident.change !== "touched" && target.touched !== undefined)
       this.#changes?.touch(target.touched, resident)
-    if (resident.actor instanceof EncodedActor) this.#activate(target, resident, resident.actor, position)
+    if (resident.actor instanceof EncodedActor && remainsOf(resident) === undefined)
+      this.#activate(target, resident, resident.actor, position)
     return resident
   }
 
@@ -328,10 +392,11 @@ export class ActorTable {
   }
 
   /** Makes a new actor part of the replicated state. */
-  #register({ residents, touched }: ResolvedMethod, resident: ResidentActor): void {
+  #register({ definition, residents, touched }: ResolvedMethod, resident: ResidentActor): void {
     residents.set(resident.key, resident)
     this.#size++
-    if (touched !== undefined) this.#changes?.touch(touched, resident)
+    this.#directory.created(definition.type, resident.key)
+    if (touched !== undefined && resident.change !== "touched") this.#changes?.touch(touched, resident)
   }
 
   /**
@@ -494,20 +559,6 @@ const discarded = new ByteWriter(1024)
 
 function digestLineOf({ type, key, bytes }: ActorRow): string {
   return `${type} ${JSON.stringify(key)} ${digest(bytes)}`
-}
-
-/**
- * Returns the undo log in which to record the actor's next call. If the actor has no undo log or the log is
- * full, starts a new log from a snapshot of the actor's state. If the state cannot be encoded as a snapshot,
- * extends the full log instead, or returns `Unsupported` if there is no log to extend.
- */
-function undoLogOf(resident: ResidentActor): UndoLog<ExecutedCall> | Unsupported {
-  const { undo } = resident
-  if (undo?.isDue === false) return undo
-  const state = encodedStateOf(resident.actor)
-  if (!(state instanceof Unsupported)) return (resident.undo = new UndoLog(state))
-  undo?.extend()
-  return undo ?? state
 }
 
 function add(residents: Map<string, ResidentActor>, key: string, actor: object): ResidentActor {

@@ -1,5 +1,6 @@
 import { decode, encode, encodeState, invariant, Unsupported } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
+import { isDeletedRow } from "./deletion.ts"
 import type { ResidentActor } from "./resident-actor.ts"
 import {
   type ActorRow,
@@ -118,6 +119,8 @@ export class ChangeTracker {
    * The in-memory actor is then replaced by its decoded copy. A state that is not plain data cannot be
    * encoded at all. The actor is then frozen, which means that it refuses every command after the
    * checkpoint's log position. All replicas replace and freeze the same actors.
+   *
+   * A deleted actor leaves memory here. The caller must at once stop its `ActorRowSource` from finding it.
    */
   take(countMax = Number.POSITIVE_INFINITY): ReadonlyArray<ActorRow> {
     const rows = this.#saved.splice(0, countMax)
@@ -125,7 +128,10 @@ export class ChangeTracker {
       while (rows.length < countMax) {
         const resident = owed.pop()
         if (resident === undefined) break
-        if (resident.change === "owed") rows.push(this.#rowOf(definition, resident))
+        if (resident.change !== "owed") continue
+        const row = this.#rowOf(definition, resident)
+        rows.push(row)
+        if (isDeletedRow(row.bytes)) resident.home.delete(resident.key)
       }
     return rows
   }
@@ -136,6 +142,7 @@ export class ChangeTracker {
     resident.undo = undefined
     const row = actor instanceof EncodedActor ? actor.bytes : encodeActorRow(definition.version, resident)
     const bytes = row instanceof Unsupported ? this.#repair(definition, resident, row) : row
+    resident.checkpointSeq = this.#markedSeq
     this.#onTaken(resident, bytes.length, this.#markedSeq)
     return { type: definition.type, key, bytes }
   }

@@ -17,9 +17,10 @@ export class EvictionQueue {
     this.#bytesMax = bytesMax
   }
 
-  /** Records that the checkpoint at `seq` stores this actor in a row of `bytes` bytes. */
+  /** Records that the checkpoint at `seq` stores this actor in a row of `bytes` bytes, or 0 if it is deleted. */
   recordCheckpointed(resident: ResidentActor, bytes: number, seq: number): void {
     this.#forget(resident)
+    if (bytes === 0) return
     resident.checkpointBytes = bytes + IN_MEMORY_ACTOR_OVERHEAD_BYTES
     resident.checkpointSeq = seq
     this.#queue.add(resident)

@@ -82,7 +82,7 @@ export function keyListingDenialReason(
   const [cause] = denied.length === methods.length ? denied : denied.filter(({ kind }) => kind === "query")
   return (
     cause &&
-    `only a caller that may call every query of a class, and at least one method, may list its keys. ${cause.target}: ${accessDenialReason(cause, client, callers)}`
+    `only a caller that may call every query of a class, and at least one method, may list its keys or read its events. ${cause.target}: ${accessDenialReason(cause, client, callers)}`
   )
 }
 

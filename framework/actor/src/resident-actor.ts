@@ -1,7 +1,8 @@
-import { copyString } from "@lockstep/core"
+import { copyString, Unsupported } from "@lockstep/core"
 import type { ExecutedCall } from "./call.ts"
 import type { IdempotencyCache } from "./idempotency.ts"
-import type { UndoLog } from "./undo-log.ts"
+import { encodedStateOf } from "./row.ts"
+import { UndoLog } from "./undo-log.ts"
 
 /** An actor in memory, with its bookkeeping for checkpoints, idempotency and rollback. */
 export class ResidentActor {
@@ -40,4 +41,27 @@ export class ResidentActor {
     this.key = copyString(key) // a sliced string would retain the whole log entry
     this.actor = actor
   }
+
+  /** Replaces this actor's state with that of `other`, and keeps its place in checkpoints. Returns this actor. */
+  takeOver(other: ResidentActor): this {
+    this.actor = other.actor
+    this.answers = other.answers
+    this.lastState = other.lastState
+    this.undo = other.undo
+    return this
+  }
+}
+
+/**
+ * Returns the undo log in which to record the actor's next call. If the actor has no undo log or the log is
+ * full, starts a new log from a snapshot of the actor's state. If the state cannot be encoded as a snapshot,
+ * extends the full log instead, or returns `Unsupported` if there is no log to extend.
+ */
+export function undoLogOf(resident: ResidentActor): UndoLog<ExecutedCall> | Unsupported {
+  const { undo } = resident
+  if (undo?.isDue === false) return undo
+  const state = encodedStateOf(resident.actor)
+  if (!(state instanceof Unsupported)) return (resident.undo = new UndoLog(state))
+  undo?.extend()
+  return undo ?? state
 }

@@ -16,7 +16,7 @@ import { checkStoredVersionReadable, migrate, MigrationFailed } from "./migratio
 export interface ActorRow {
   readonly type: string
   readonly key: string
-  /** The class version followed by the canonical state. */
+  /** The class version followed by the canonical state. For a deleted actor, a tombstone or `DELETED_ROW`. */
   readonly bytes: Uint8Array
 }
 
@@ -26,6 +26,8 @@ export interface ActorRowSource {
    * Returns the actor's row, or undefined if the checkpoint has none. Throws Malformed if the row is damaged.
    */
   read(type: string, key: string): Uint8Array | undefined
+  /** Whether `read` would return a row. Saves reading the disk. */
+  has?(type: string, key: string): boolean
   rows(): Iterable<ActorRow>
 }
 
