@@ -3,6 +3,8 @@ import { type NodeChange, decodeChanges } from "./change.ts"
 import { compareHlcTimestamps, type HlcTimestamp } from "./clock.ts"
 import { decodeMapNode, encodeMapNode } from "./document-format.ts"
 import { applyCompaction, compactCounters, planCompaction } from "./compaction.ts"
+import { cancelledCounters, sealChangesOf, withoutSealedSums } from "./counter-reset.ts"
+import { hasContent } from "./deletion.ts"
 import { NodeKind } from "./node-kind.ts"
 import { type DottedValue, LeafNode, type DotSet } from "./leaf-node.ts"
 import { nodeKeyOf, nodeKindOf, type CrdtNode, type NodeName, MapNode } from "./map-node.ts"
@@ -66,6 +68,24 @@ export class CrdtDocument {
     return this.#fields.isEmpty
   }
 
+  /** Whether the document holds a value that an actor can read. False after a deletion. */
+  get hasContent(): boolean {
+    return hasContent(this.#fields)
+  }
+
+  /** Whether the document still stores the sums of a deleted counter. {@link sealChanges} drops them. */
+  get hasDeletedSums(): boolean {
+    return cancelledCounters(this.#fields).length > 0
+  }
+
+  /**
+   * Returns the encoded changes that drop the sums of the counters whose deletions are in `stable`, or
+   * undefined if there are none. No write that is concurrent with those deletions may still be in flight.
+   */
+  sealChanges(stable: DotSet): Buffer | undefined {
+    return sealChangesOf(this.#fields, stable)
+  }
+
   /** The root node, which has one child per actor field. */
   get fields(): MapNode {
     return this.#fields
@@ -87,12 +107,13 @@ export class CrdtDocument {
         lost.push({ field: nodeKeyOf(name) as string, value, writer: item.writer, to: to.writer }) // a field name
       }
     }
+    this.#fields = withoutSealedSums(this.#fields)
     return lost
   }
 
   /**
-   * Applies an increment to a counter that is a direct field of the actor. Such a counter can never be
-   * removed, so the increment is added to its writer's sum immediately instead of being stored separately.
+   * Applies an increment to a counter that is a direct field of the actor. Its increments are never
+   * removed one by one, so the increment is added to its writer's sum immediately instead of being stored separately.
    */
   #addToCounter(name: NodeName, { value }: NodeChange, { dot }: ChangeCausalMetadata): void {
     const node = this.#fields.at(name)
@@ -105,7 +126,7 @@ export class CrdtDocument {
    * Merges in another replica's document. `ours` and `theirs` are the version vectors of the two documents.
    */
   merge(other: CrdtDocument, ours: VersionVector, theirs: VersionVector): void {
-    this.#fields = this.#fields.merged(other.#fields, ours, theirs)
+    this.#fields = withoutSealedSums(this.#fields.merged(other.#fields, ours, theirs))
   }
 
   /**

@@ -98,6 +98,13 @@ export class DocumentDraft {
       return restored
     }
   }
+
+  /** Returns a new draft that continues this one. CRDT objects that are bound to this draft lose their effect. */
+  handOver(): DocumentDraft {
+    const next = this.savepoint()()
+    next.refusal = this.refusal
+    return next
+  }
 }
 
 /**
@@ -136,6 +143,11 @@ export class NodeRef {
 
   get isStandalone(): boolean {
     return this.name.length === 1 // every real name also has a key
+  }
+
+  /** Whether the node is a field of the actor, and not a value in a map. */
+  get isField(): boolean {
+    return this.#parent === undefined
   }
 
   /** The referenced node, or undefined if it is empty. */
@@ -203,6 +215,12 @@ export class NodeRef {
     this.#replace(this.leaf.with(pending(value)))
     const changes = this.#changes()
     changes.set(this.name, { clears: changes.get(this.name)?.clears ?? false, value })
+  }
+
+  /** Takes back the value that the current batch has written to this leaf node. */
+  discardPending(): void {
+    this.#replace(this.leaf.without({ has: ({ writer }) => writer === PENDING_WRITER }))
+    this.#changes().delete(this.name)
   }
 
   get #siblings(): MapNode {

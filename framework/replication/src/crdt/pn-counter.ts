@@ -1,3 +1,4 @@
+import { incrementsOf, totalOf } from "./counter-reset.ts"
 import { Crdt, NODE_REF_SYMBOL } from "./crdt.ts"
 import { NodeKind } from "./node-kind.ts"
 
@@ -26,7 +27,7 @@ export class PNCounter extends Crdt {
       throw new TypeError(
         `PNCounter.add() takes a safe integer, but got ${String(amount)}. Pass a bigint for amounts beyond ±(2^53 − 1).`,
       )
-    this[NODE_REF_SYMBOL].add(BigInt(amount))
+    incrementsOf(this[NODE_REF_SYMBOL]).add(BigInt(amount))
   }
 
   /** The counter's value. Throws a RangeError beyond ±(2^53 − 1): use {@link exact} for such values. */
@@ -41,6 +42,6 @@ export class PNCounter extends Crdt {
 
   /** The counter's value as a bigint, with no size limit. */
   get exact(): bigint {
-    return this[NODE_REF_SYMBOL].leaf.total
+    return totalOf(this[NODE_REF_SYMBOL])
   }
 }

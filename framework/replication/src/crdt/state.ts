@@ -3,6 +3,7 @@ import { digest, encode, Unsupported } from "@lockstep/core"
 import { encodeChanges } from "./change.ts"
 import { bindCrdtToDocumentNode, type Crdt, isCrdt, NODE_REF_SYMBOL } from "./crdt.ts"
 import { toByteString, fromByteString } from "./byte-string.ts"
+import { deleteFields, undeletableFieldOf } from "./deletion.ts"
 import { CrdtDocument } from "./document.ts"
 import { type CallKind, DocumentDraft, NodeRef } from "./draft.ts"
 import {
@@ -50,6 +51,10 @@ export const crdtFieldsAdapter: CrdtAdapter = {
   endCall,
   changesOf,
   savepoint,
+  delete(actor, outdated) {
+    bindingOf(actor).draft.refusal ??= undeletableFieldOf(actor)
+    return deleteActor(actor, outdated)
+  },
 }
 
 /**
@@ -71,6 +76,7 @@ export const lastWriteWinsFieldsAdapter: CrdtAdapter = {
   endCall,
   changesOf,
   savepoint,
+  delete: deleteActor,
 }
 
 type Fields = Record<string, unknown>
@@ -135,6 +141,12 @@ function changesOf(actor: object): Uint8Array | Unsupported | undefined {
 function savepoint(actor: object): (() => DocumentDraft) | Unsupported {
   const draft = collectChanges(actor)
   return draft instanceof Unsupported ? draft : draft.savepoint()
+}
+
+function deleteActor(actor: object, outdated: ReadonlyArray<string>): DocumentDraft {
+  const draft = bindingOf(actor).draft.handOver()
+  deleteFields(draft, outdated)
+  return draft
 }
 
 function collectChanges(actor: object): DocumentDraft | Unsupported {

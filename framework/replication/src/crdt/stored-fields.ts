@@ -1,5 +1,6 @@
 import { type ActorDefinition, newActor, WrongBuild } from "@lockstep/actor"
 import { type Crdt, NESTED_NODE_KINDS_SYMBOL, NODE_REF_SYMBOL } from "./crdt.ts"
+import { COUNTER_RESETS, resetsOf } from "./counter-reset.ts"
 import { CrdtDocument } from "./document.ts"
 import { NodeKind } from "./node-kind.ts"
 import { nodeKeyOf, nodeKindOf, type CrdtNode, type NodeName, MapNode } from "./map-node.ts"
@@ -61,7 +62,11 @@ export function checkClassMatchesStoredFields(definition: ActorDefinition, rows:
   const unseen = new Map(Object.entries(fresh).map(([field, value]) => [field, fieldTypeOf(value)]))
   const stored = new Map<string, FieldType>()
   for (const row of rows) {
-    for (const [name, node] of CrdtDocument.decode(row).fields.entries()) {
+    const { fields } = CrdtDocument.decode(row)
+    const counters = resetsOf(fields)
+      .entries()
+      .filter(([name]) => nodeKindOf(name) === NodeKind.Counter)
+    for (const [name, node] of [...fields.with(COUNTER_RESETS, undefined).entries(), ...counters]) {
       const field = fieldName(name)
       const type = unseen.get(field)
       if (type?.[0] === nodeKindOf(name) && matchesType(node, type, 1)) unseen.delete(field)

@@ -1,0 +1,116 @@
+import { fromByteString, toByteString } from "./byte-string.ts"
+import { encodeChanges, type NodeChange } from "./change.ts"
+import { NodeRef } from "./draft.ts"
+import { type DotSet, LeafNode } from "./leaf-node.ts"
+import { MapNode, nodeKindOf, type NodeName, nodeName } from "./map-node.ts"
+import { NodeKind } from "./node-kind.ts"
+
+// Deletion of counter fields. A counter field stores one running sum per writer, so a deletion cannot remove
+// just the increments that it saw. It records the sums that it saw as a baseline instead, and reads subtract
+// the baseline. The node `COUNTER_RESETS` has up to three children for each such field:
+//
+// - MultiValue: the baselines. Concurrent deletions leave several; each writer's latest sum counts.
+// - Counter: the increments of writers that have seen a deletion. They can be removed one by one.
+// - Flag: the seal. The running sums and baselines of a sealed field are dropped for good.
+
+/** Name of the document's node for deleted counters. Its key is not a string, so no field has this name. */
+export const COUNTER_RESETS: NodeName = nodeName(NodeKind.Map, toByteString(null, "name"))
+
+/** One writer's running sum, as of its write number `seq`. */
+type Baseline = readonly [writer: string, seq: number, sum: bigint]
+
+/** Returns the node that takes new increments of the counter at `ref`. */
+export function incrementsOf(ref: NodeRef): NodeRef {
+  const resets = ref.isField ? resetsOf(ref.draft.places) : MapNode.EMPTY
+  if (resets.isEmpty || !(resets.get(baselinesName(ref.name)) ?? resets.get(sealName(ref.name)))) return ref
+  return new NodeRef(ref.draft, COUNTER_RESETS).child(ref.name)
+}
+
+/** Returns the value of the counter at `ref`. */
+export function totalOf(ref: NodeRef): bigint {
+  const resets = ref.isField ? resetsOf(ref.draft.places) : MapNode.EMPTY
+  if (resets.isEmpty) return ref.leaf.total
+  let total = ref.leaf.total + leafOf(resets, ref.name).total
+  for (const [, , sum] of latestBaselines(resets, ref.name).values()) total -= sum
+  return total
+}
+
+/** Whether the counter field `name` has a running sum with increments that no deletion has seen. */
+export function hasLiveSums(fields: MapNode, name: NodeName): boolean {
+  const baselines = latestBaselines(resetsOf(fields), name)
+  return leafOf(fields, name).all.some(({ writer, seq }) => seq !== baselines.get(writer)?.[1])
+}
+
+/** Records the running sums of the counter field at `ref` as its baseline. */
+export function resetSums(ref: NodeRef): void {
+  const baseline = ref.leaf.all.map(({ writer, seq, value }) => [writer, seq, value])
+  new NodeRef(ref.draft, COUNTER_RESETS).child(baselinesName(ref.name)).assign(toByteString(baseline, "sums"))
+}
+
+/** Returns the counter fields that still store sums, although deletions have cancelled all of them. */
+export function cancelledCounters(fields: MapNode): ReadonlyArray<NodeName> {
+  return resetsOf(fields)
+    .entries()
+    .filter(([name]) => nodeKindOf(name) === NodeKind.MultiValue)
+    .map(([name]) => withKind(NodeKind.Counter, name))
+    .filter((name) => !hasLiveSums(fields, name))
+}
+
+/**
+ * Returns the encoded changes that seal the cancelled counters, or undefined if none can be sealed yet. A seal
+ * also drops increments that are concurrent with the deletion, so those must have arrived: every write in
+ * `stable` must be known to all replicas, and have no concurrent write in flight.
+ */
+export function sealChangesOf(fields: MapNode, stable: DotSet): Buffer | undefined {
+  const inner = cancelledCounters(fields)
+    .filter((name) => leafOf(resetsOf(fields), baselinesName(name)).all.every((item) => stable.has(item)))
+    .map((name): [NodeName, NodeChange] => [sealName(name), { clears: false, value: "" }])
+  return inner.length === 0 ? undefined : encodeChanges([[COUNTER_RESETS, { clears: false, inner }]])
+}
+
+/**
+ * Drops the sums and baselines of sealed counters. A seal is never removed, so this step commutes with every
+ * change and merge.
+ */
+export function withoutSealedSums(fields: MapNode): MapNode {
+  const resets = resetsOf(fields)
+  if (resets.isEmpty) return fields
+  let [kept, keptResets] = [fields, resets]
+  for (const [name] of resets.entries()) {
+    if (nodeKindOf(name) !== NodeKind.Flag) continue
+    kept = kept.with(withKind(NodeKind.Counter, name), undefined)
+    keptResets = keptResets.with(baselinesName(name), undefined)
+  }
+  return kept.with(COUNTER_RESETS, keptResets)
+}
+
+export function resetsOf(fields: MapNode): MapNode {
+  return fields.at(COUNTER_RESETS) as MapNode // the name has the kind Map
+}
+
+function latestBaselines(resets: MapNode, name: NodeName): ReadonlyMap<string, Baseline> {
+  const latest = new Map<string, Baseline>()
+  for (const { value } of leafOf(resets, baselinesName(name)).all) {
+    const baselines = fromByteString(String(value)) as unknown as Array<Baseline> // written by `resetSums`
+    for (const baseline of baselines)
+      if (baseline[1] > (latest.get(baseline[0])?.[1] ?? 0)) latest.set(baseline[0], baseline)
+  }
+  return latest
+}
+
+function leafOf(parent: MapNode, name: NodeName): LeafNode {
+  const node = parent.at(name)
+  return node instanceof LeafNode ? node : new LeafNode(NodeKind.Counter)
+}
+
+function baselinesName(name: NodeName): NodeName {
+  return withKind(NodeKind.MultiValue, name)
+}
+
+function sealName(name: NodeName): NodeName {
+  return withKind(NodeKind.Flag, name)
+}
+
+function withKind(kind: NodeKind, name: NodeName): NodeName {
+  return nodeName(kind, name.slice(1))
+}
