@@ -84,6 +84,11 @@ export function withoutSealedSums(fields: MapNode): MapNode {
   return kept.with(COUNTER_RESETS, keptResets)
 }
 
+/** A quick test that spares most rows from being decoded. False means that the row has no deleted counter. */
+export function mayHaveResets(row: Uint8Array): boolean {
+  return Buffer.from(row.buffer, row.byteOffset, row.length).includes(COUNTER_RESETS, 0, "latin1")
+}
+
 export function resetsOf(fields: MapNode): MapNode {
   return fields.at(COUNTER_RESETS) as MapNode // the name has the kind Map
 }

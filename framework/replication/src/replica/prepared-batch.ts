@@ -1,4 +1,4 @@
-import type { ActorDefinition, ExecutionRequest } from "@lockstep/actor"
+import { type ActorDefinition, type ExecutionRequest, KEYS_METHOD } from "@lockstep/actor"
 import {
   type Batch,
   ByteWriter,
@@ -82,7 +82,8 @@ export function collectChangedRows(
 /** Whether every call in the batch is a query. */
 export function hasOnlyQueries(batch: Batch, definitions: ReadonlyMap<string, ActorDefinition>): boolean {
   return batch.methods.every(
-    ({ type, member }) => definitions.get(type)?.members.get(member)?.kind === "query",
+    ({ type, member }) =>
+      member === KEYS_METHOD.name || definitions.get(type)?.members.get(member)?.kind === "query",
   )
 }
 

@@ -44,7 +44,26 @@ export class Peer<Actor extends object> {
   run(command: (actor: Actor) => void, wallMs = 0): Made | undefined {
     const actor = this.#state.activate(this.#definition, this.document.copy(), this.name) as Actor // as above
     command(actor)
-    const operations = this.#state.changesOf(actor)
+    return this.record(this.#state.changesOf(actor), wallMs)
+  }
+
+  /** Runs a batch in which a command deletes the actor. */
+  delete(
+    batch: Partial<Record<"before" | "after", (actor: Actor) => void>> & {
+      readonly outdated?: ReadonlyArray<string>
+      readonly wallMs?: number
+    } = {},
+  ): Made | undefined {
+    const { actor } = this
+    batch.before?.(actor)
+    const remains = this.#state.delete?.(actor, batch.outdated ?? [])
+    const fresh = this.#state.activate(this.#definition, remains, this.name) as Actor // as above
+    batch.after?.(fresh)
+    return this.record(this.#state.changesOf(fresh), batch.wallMs)
+  }
+
+  /** Applies operations as this replica's next write. */
+  record(operations: Uint8Array | Error | undefined, wallMs = 0): Made | undefined {
     if (operations === undefined) return undefined
     if (operations instanceof Error) throw operations
     const dot = { writer: this.name, seq: this.seen.last(this.name) + 1 }

@@ -1,4 +1,4 @@
-import type { ActorDefinition } from "@lockstep/actor"
+import { type ActorDefinition, KEYS_METHOD } from "@lockstep/actor"
 import { encodeIntoSharedBuffer, type LockstepError, NoQuorum, OutcomeUnknown } from "@lockstep/core"
 import type { ClientInput, ClientOutput, ClientProtocol, Reads } from "@lockstep/replication"
 import { Call } from "./call.ts"
@@ -28,7 +28,7 @@ export class Client {
   /** Submits a call to the first actor class. `flush` sends it with the other pending calls. */
   issue(member: string, key: string, ...args: ReadonlyArray<unknown>): Call {
     const [[type = "", definition] = []] = this.#definitions
-    const isQuery = definition?.members.get(member)?.kind === "query"
+    const isQuery = member === KEYS_METHOD.name || definition?.members.get(member)?.kind === "query"
     const sent = { type, member, key, args: encodeIntoSharedBuffer(args), trace: this.trace }
     const call = new Call({ ...sent, isLong: member === "linger", ...(isQuery && { reads: this.reads }) })
     this.step({ _tag: "Submit", calls: [call], nowMs: this.#around.nowMs })

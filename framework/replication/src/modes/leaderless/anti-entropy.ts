@@ -57,6 +57,8 @@ export class AntiEntropy {
   readonly #state: LeaderlessReplicaState
   readonly #onPassComplete: () => void
   readonly #compared = new Map<ReplicaId, PeerReadiness & { readonly atMs: number }>()
+  /** The peers that must get a pass without delay. */
+  #demanded = new Set<ReplicaId>()
   #pass: Pass | undefined
   #passes = 0
   #nextAtMs = 0
@@ -73,6 +75,18 @@ export class AntiEntropy {
    */
   get compared(): ReadonlyMap<ReplicaId, PeerReadiness> {
     return this.#compared
+  }
+
+  /** The voters that have not had the pass that {@link demandPasses} asked for. */
+  get demanded(): ReadonlyArray<ReplicaId> {
+    return this.#state.placement.roster.voters.filter((voter) => this.#demanded.has(voter))
+  }
+
+  /** Runs a new pass with every other voter, as fast as they reply. */
+  demandPasses(): void {
+    const { placement, replica } = this.#state
+    this.#demanded = new Set(placement.roster.voters.filter((voter) => voter !== replica))
+    this.#pass = undefined
   }
 
   /** Discards the current pass and the record of completed passes. */
@@ -115,6 +129,7 @@ export class AntiEntropy {
     const request = pass.open?.request ?? this.#nextRequest(pass)
     if (request === undefined) {
       this.#compared.set(pass.peer, { ...pass.readiness, atMs: nowMs })
+      this.#demanded.delete(pass.peer)
       this.#onPassComplete()
       return this.#end()
     }
@@ -157,12 +172,14 @@ export class AntiEntropy {
     const last = this.#compared.get(peer)
     return (
       last === undefined ||
+      this.#demanded.has(peer) ||
       (!last.isReady && nowMs >= last.atMs + RETRY_MS && peers.heartbeatOf(peer)?.isReady === true)
     )
   }
 
   get #isUrgent(): boolean {
-    return !this.#state.isReady || !this.#state.isFilled
+    const { isReady, isFilled, peers } = this.#state
+    return !isReady || !isFilled || (this.#demanded.size > 0 && this.demanded.some(peers.isPresent))
   }
 
   #begin(): Pass | undefined {

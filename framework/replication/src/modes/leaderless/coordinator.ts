@@ -2,12 +2,14 @@ import type { ExecutionResult } from "@lockstep/actor"
 import { BATCH_OUTCOME_BYTES_MAX, invariant, ApproximateLruCache, type ReplicaId } from "@lockstep/core"
 import type { Dot, WriterId } from "../../crdt/version.ts"
 import { ActorLocks } from "../../replica/actor-locks.ts"
+import { ListedKeys } from "../../replica/listed-keys.ts"
 import {
   decodeClientEnvelope,
   hasOnlyQueries,
   type PreparedBatch,
   prepareBatchForExecution,
 } from "../../replica/prepared-batch.ts"
+import type { KeyScanner } from "./key-scans.ts"
 import type { QuorumReader } from "./read-rounds.ts"
 import type { LeaderlessReplicaState } from "./replica-state.ts"
 import type { BatchAttemptId, LeaderlessRequest } from "./request.ts"
@@ -32,6 +34,7 @@ interface Job extends PreparedBatch {
   readonly ids: ReadonlyArray<string>
   readonly route: HashRangeReplicas
   readonly epoch: number
+  readonly listed: ListedKeys | undefined
   /** Releases the locks on the batch's actors. */
   release: () => void
 }
@@ -54,11 +57,13 @@ export class Coordinator {
   readonly #state: LeaderlessReplicaState
   readonly #reads: QuorumReader
   readonly #writes: QuorumWriter
+  readonly #scans: KeyScanner
   readonly #locks = new ActorLocks()
   readonly #running = new Map<number, RunningJob>()
   readonly #stable = new ApproximateLruCache<string, Dot>(STABLE_CACHE_ACTORS_MAX, () => 1)
 
-  constructor(state: LeaderlessReplicaState, reads: QuorumReader, writes: QuorumWriter) {
+  constructor(state: LeaderlessReplicaState, reads: QuorumReader, writes: QuorumWriter, scans: KeyScanner) {
+    this.#scans = scans
     this.#state = state
     this.#reads = reads
     this.#writes = writes
@@ -93,7 +98,8 @@ export class Coordinator {
       : declineReasonFor(first)
     if (detail !== undefined) return this.#decline(request, detail)
     const kind = hasOnlyQueries(batch, state.options.definitions) ? "query" : "command"
-    this.#begin({ ...work, request, kind, ids, route, epoch: state.epoch, release: () => undefined })
+    const listed = ListedKeys.of(work, state.options)
+    this.#begin({ ...work, request, kind, ids, route, listed, epoch: state.epoch, release: () => undefined })
   }
 
   fence(request: LeaderlessRequest<"Fence">): void {
@@ -121,8 +127,8 @@ export class Coordinator {
    */
   #begin(job: Job): void {
     const { sessions, inUse, rules } = this.#state
-    const { request, route, ids, actors, batch } = job
-    let awaited = 2
+    const { request, route, ids, actors, batch, listed } = job
+    let awaited = 2 + (listed?.scans.length ?? 0)
     const proceed = (): void => {
       if (--awaited === 0) this.#run(job)
     }
@@ -142,6 +148,9 @@ export class Coordinator {
       )
     }
     this.#reads.begin({ route, ids, needed, traces: batch.traces, onQuorum: proceed, onFailed })
+    if (listed === undefined) return
+    for (const scan of listed.scans)
+      this.#scans.begin({ ...scan, needed: request.r, into: listed, onDone: proceed, onFailed })
   }
 
   #run(job: Job): void {
@@ -166,6 +175,8 @@ export class Coordinator {
       commands,
       room: BATCH_OUTCOME_BYTES_MAX,
       kind,
+      keysOf: job.listed?.keysOf,
+      outdated: this.#state.releases.outdated,
     }
     this.#state.emit({
       _tag: "Execute",

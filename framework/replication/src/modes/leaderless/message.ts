@@ -1,5 +1,6 @@
 import {
   bytes,
+  copiedBytes,
   flag,
   list,
   optional,
@@ -30,7 +31,8 @@ const digests = list(pair(varint, varint))
 export const LeaderlessPeerMessage = union(WireFormatByte.LeaderlessPeer, {
   /**
    * Broadcast twice a second. `ahead` lists the replicas whose clocks are too far ahead of the sender's.
-   * `foreign` counts the actors that the sender holds but does not own.
+   * `foreign` counts the actors that the sender holds but does not own. The sender also lists itself
+   * in `ahead`, as many times as its `CounterResetSupport` says; earlier releases neither send nor read that.
    */
   Heartbeat: {
     run: text,
@@ -98,6 +100,17 @@ export const LeaderlessPeerMessage = union(WireFormatByte.LeaderlessPeer, {
    * used version 2 of the update format (see `update.ts`).
    */
   Behind: { token: varint, versions: updates },
+  /** Asks for the actors of a class in the hash buckets that start at `from`, for `client.keys`. */
+  Scan: { token: varint, type: text, from: varint },
+  /** Reply to `Scan`: all those actors in the buckets below `until`. A deleted actor has no content. */
+  Scanned: {
+    token: varint,
+    epoch: varint,
+    isReady: flag,
+    isFilled: flag,
+    until: varint,
+    actors: list(struct({ key: text, version: copiedBytes, hasContent: flag })),
+  },
 })
 
 export type LeaderlessPeerMessage<Tag = string> = Extract<

@@ -1,6 +1,7 @@
 import { type ClientId, digest, encodeVote, type ReplicaId } from "@lockstep/core"
 import { WriterId } from "../../crdt/version.ts"
 import type { ReplicaOutput } from "../../protocol/mode.ts"
+import { PeerReleases } from "../../replica/peer-releases.ts"
 import { encode } from "../../wire/codec.ts"
 import { ReplicaStore } from "./store.ts"
 import type { LeaderlessLimits } from "./limits.ts"
@@ -26,6 +27,7 @@ export class LeaderlessReplicaState {
   readonly incarnation: string
   readonly store: ReplicaStore
   readonly peers = new PeerLiveness()
+  readonly releases: PeerReleases
   readonly sessions: ReplicaSessions
   /** The actor ids of each batch that this replica is currently coordinating. */
   readonly inUse = new Set<ReadonlyArray<string>>()
@@ -71,6 +73,7 @@ export class LeaderlessReplicaState {
     this.store = new ReplicaStore(options, (output) => this.emit(output))
     this.isLost = options.disk === "lost" || this.store.hasGap
     const { roster, isFilled } = this.store.rosterState
+    this.releases = new PeerReleases(this.replica, roster)
     this.placement = new HashRangePlacement(roster, rules)
     this.isFilled = isFilled || roster.previous === undefined
   }

@@ -3,9 +3,12 @@ import type { HaltReport } from "../../protocol/halt.ts"
 import type { ClockReading, ReplicaInput, ReplicaOutput, ReplicaProtocol } from "../../protocol/mode.ts"
 import { StoreDamaged } from "../../storage/store-damaged.ts"
 import { initialStatus, type ReplicaRole, type ReplicaStatus } from "../../protocol/status.ts"
+import { ErasureRequest } from "../../replica/erasure-request.ts"
 import { AntiEntropy } from "./anti-entropy.ts"
 import { decode, encode } from "../../wire/codec.ts"
 import { Coordinator } from "./coordinator.ts"
+import { LeaderlessErasure } from "./erasure.ts"
+import { KeyScanner, scanReplyOf } from "./key-scans.ts"
 import { HintedHandoff } from "./hinted-handoff.ts"
 import { DEFAULT_LEADERLESS_LIMITS, type LeaderlessLimits } from "./limits.ts"
 import { LeaderlessPeerMessage } from "./message.ts"
@@ -34,6 +37,7 @@ export class LeaderlessReplica implements ReplicaProtocol {
   readonly #state: LeaderlessReplicaState
   readonly #reads: QuorumReader
   readonly #writes: QuorumWriter
+  readonly #scans: KeyScanner
   readonly #handoff: HintedHandoff
   readonly #antiEntropy: AntiEntropy
   readonly #recovery: ReplicaRecovery
@@ -44,6 +48,7 @@ export class LeaderlessReplica implements ReplicaProtocol {
   /** True if a majority reports that this replica's clock is too far ahead. */
   #isAhead = false
   #isLeaving = false
+  #erasure: ErasureRequest<LeaderlessErasure> | undefined
   #halted: HaltReport | undefined
   #tickedMs: number | undefined
   #heartbeatMs = Number.NEGATIVE_INFINITY
@@ -59,7 +64,8 @@ export class LeaderlessReplica implements ReplicaProtocol {
     this.#handoff = new HintedHandoff(state, this.#writes)
     this.#antiEntropy = new AntiEntropy(state, () => this.#recovery.check())
     this.#recovery = new ReplicaRecovery(state, this.#antiEntropy.compared, () => this.#sendHeartbeat())
-    this.#coordinator = new Coordinator(state, this.#reads, this.#writes)
+    this.#scans = new KeyScanner(state, this.#reads)
+    this.#coordinator = new Coordinator(state, this.#reads, this.#writes, this.#scans)
     this.#initial = initialStatus(options)
     this.#adoptRoster(options.roster)
   }
@@ -133,8 +139,11 @@ export class LeaderlessReplica implements ReplicaProtocol {
         return store.proceed()
       case "Checkpoint":
         return store.requestCheckpoint()
+      case "Compact":
+        return this.#beginErasure(input.id)
       case "Persisted":
-        return store.handlePersisted(input.seq)
+        store.handlePersisted(input.seq)
+        return this.#erasure?.persisted(store.checkpointed).forEach((output) => this.#state.emit(output))
       case "Roster":
         return this.#adoptRoster(input.roster)
       case "Leave":
@@ -144,6 +153,14 @@ export class LeaderlessReplica implements ReplicaProtocol {
         return this.#tick()
       default: // this mode uses no other inputs
     }
+  }
+
+  #beginErasure(id: number): void {
+    const parts = { antiEntropy: this.#antiEntropy, handoff: this.#handoff, writes: this.#writes }
+    this.#erasure = new ErasureRequest(new LeaderlessErasure(this.#state, parts), {
+      id,
+      nowMs: this.#state.nowMs,
+    })
   }
 
   #handleRequest(request: LeaderlessRequest): void {
@@ -179,6 +196,7 @@ export class LeaderlessReplica implements ReplicaProtocol {
     state.peers.recordMessage(from, message)
     switch (message._tag) {
       case "Heartbeat":
+        state.releases.record(from, message.ahead.filter((replica) => replica === from).length)
         if (before?.run !== message.run) this.#sendHeartbeat() // a starting peer waits for heartbeats
         // Rows may have moved from the restarted peer's lost disk to a replica that was already compared.
         if (state.isLost && before !== undefined && before.run !== message.run) this.#antiEntropy.restart()
@@ -195,6 +213,10 @@ export class LeaderlessReplica implements ReplicaProtocol {
         return handleCompareDigestsRequest(state, from, message)
       case "List":
         return handleListActorsRequest(state, from, message)
+      case "Scan":
+        return state.sendToPeer(from, scanReplyOf(state, message))
+      case "Scanned":
+        return this.#scans.answered(from, message)
       case "Rows":
         this.#reads.answered(from, message)
         return this.#antiEntropy.handleReply(message)
@@ -216,7 +238,9 @@ export class LeaderlessReplica implements ReplicaProtocol {
     store.tick()
     this.#reads.tick()
     this.#writes.tick()
+    this.#scans.tick()
     this.#handoff.tick()
+    this.#erasure?.tick(nowMs).forEach((output) => this.#state.emit(output))
     this.#antiEntropy.advance()
     const isDue = nowMs >= this.#heartbeatMs + HEARTBEAT_MS
     if (isDue || !isReady) this.#recovery.check()
@@ -228,14 +252,14 @@ export class LeaderlessReplica implements ReplicaProtocol {
   }
 
   #sendHeartbeat(): void {
-    const { incarnation, placement, isReady, isFilled, wallMs, nowMs } = this.#state
+    const { incarnation, placement, isReady, isFilled, wallMs, nowMs, releases, replica } = this.#state
     const heartbeat = {
       run: incarnation,
       roster: placement.roster,
       isReady,
       isFilled,
       wallMs,
-      ahead: [...this.#ahead],
+      ahead: [...this.#ahead, ...Array<ReplicaId>(releases.claim).fill(replica)],
     }
     const bytes = encode(LeaderlessPeerMessage, {
       _tag: "Heartbeat",
@@ -265,6 +289,7 @@ export class LeaderlessReplica implements ReplicaProtocol {
     state.store.whenSynced(() => {
       state.placement = new HashRangePlacement(roster, state.rules)
       state.isFilled = false
+      state.releases.updateRoster(roster)
       this.#antiEntropy.restart()
       this.#handoff.handleRosterChange()
       this.#sendHeartbeat()

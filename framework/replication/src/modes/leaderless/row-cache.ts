@@ -15,7 +15,7 @@ const MEMORY_FACTOR = 16
 export class RowCache {
   readonly #store: CheckpointedRows
   readonly #bytesMax: number
-  readonly #clean: ApproximateLruCache<string, Row>
+  #clean: ApproximateLruCache<string, Row>
   /** Changed rows that are not yet written to the store. */
   readonly #dirty = new Map<string, { readonly row: Row; readonly position: number; readonly size: number }>()
   #dirtyBytes = 0
@@ -63,6 +63,12 @@ export class RowCache {
     this.#dirty.delete(id)
     if (this.#clean.get(id) !== undefined) this.#clean.set(id, row)
     this.#store.change(id, row === Row.NONE ? undefined : row.bytes, position)
+  }
+
+  /** Writes all dirty rows to the store, and forgets the cached rows with their recent deltas. */
+  clear(): void {
+    this.flush()
+    this.#clean = new ApproximateLruCache(this.#bytesMax, ({ size }) => size)
   }
 
   /** Writes all dirty rows to the store. */

@@ -107,6 +107,11 @@ export class Row {
     return this === Row.NONE ? undefined : readRow(this.bytes).document
   }
 
+  /** The actor's decoded state. Callers must not modify it. */
+  get state(): CrdtDocument {
+    return this.#decoded.document
+  }
+
   hasVersionOf(update: Uint8Array): boolean {
     return isSameVersion(this.#update, update)
   }
@@ -189,7 +194,8 @@ export class Row {
     row.#addedBytes = this.#addedBytes + operations.length
     // Re-encoding corrects the size estimate. Its cost is proportional to the operations applied since the
     // last encoding.
-    if (!this.isLarge || row.#addedBytes > row.#encodedBytes) row.#encode()
+    // An emptied row becomes small, and so drops its history.
+    if (!this.isLarge || row.#addedBytes > row.#encodedBytes || document.isEmpty) row.#encode()
     if (row.isLarge) row.#history = appendDelta(this.#history, delta, HISTORY_FACTOR * row.size)
     return row
   }

@@ -4,6 +4,7 @@ import {
   type Checkpoint,
   type CheckpointChanges,
 } from "../../protocol/checkpoint.ts"
+import { mayHaveResets } from "../../crdt/counter-reset.ts"
 import { CheckpointedRows } from "../../storage/checkpointed-rows.ts"
 import type { ReplicaOptions, ReplicaOutput } from "../../protocol/mode.ts"
 import { StoreDamaged } from "../../storage/store-damaged.ts"
@@ -37,6 +38,7 @@ export class ReplicaStore {
   readonly hasGap: boolean
   readonly #rows: CheckpointedRows
   readonly #cache: RowCache
+  readonly #hasDisk: boolean
   /** Bytes journaled or flushed from the cache since the last checkpoint. */
   #writtenBytes = 0
   readonly #emit: (output: ReplicaOutput) => void
@@ -54,6 +56,7 @@ export class ReplicaStore {
     this.#rows = new CheckpointedRows(options)
     this.#cache = new RowCache(this.#rows, options.actorBytesMax ?? RESIDENT_ACTOR_BYTES_MAX)
     this.#emit = emit
+    this.#hasDisk = options.shelf !== undefined
     this.#rosterState = { roster: options.roster, isFilled: false }
     if (options.restore !== undefined) this.#restore(options.restore)
     let hasGap = false
@@ -113,6 +116,25 @@ export class ReplicaStore {
       const document = id.startsWith(actorRowIdPrefix(type)) ? new Row(row).document : undefined
       if (document !== undefined) yield document
     }
+  }
+
+  actorsWithDeletedSums(): ReadonlyArray<string> {
+    this.#cache.flush()
+    const ids: Array<string> = []
+    for (const [id, row] of this.#rows.all()) if (mayHaveResets(row)) ids.push(id)
+    return ids.filter((id) => this.row(id).state.hasDeletedSums)
+  }
+
+  /**
+   * Drops the rows' recent deltas, and requests a checkpoint. Returns the journal position that the checkpoint
+   * must reach, or undefined if the replica has no disk.
+   */
+  erase(): number | undefined {
+    this.#cache.clear()
+    if (!this.#hasDisk) return undefined
+    this.recordRosterState(this.#rosterState) // gives the checkpoint a new position
+    this.requestCheckpoint()
+    return this.#position
   }
 
   /**

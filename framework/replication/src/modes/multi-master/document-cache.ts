@@ -85,6 +85,14 @@ export class DocumentCache {
     return this.#find(id)?.document ?? CrdtDocument.empty()
   }
 
+  /** Like {@link read}, but does not add the document to the cache. For scans. */
+  peek(id: string): CrdtDocument {
+    const cached = this.#dirty.get(id) ?? this.#recent.get(id)
+    if (cached !== undefined) return cached.document
+    const row = this.#rows.read(id)
+    return row === undefined ? CrdtDocument.empty() : CrdtDocument.decode(row)
+  }
+
   /**
    * Applies `change` to a document. `bytes` is a rough upper bound on how much the document grows. A new
    * document is written to its row immediately.

@@ -4,6 +4,9 @@ import { HybridClock, type HlcTimestamp } from "../../crdt/clock.ts"
 import { VersionVector, WriterId } from "../../crdt/version.ts"
 import type { ClockReading, ReplicaInput, ReplicaOutput, ReplicaProtocol } from "../../protocol/mode.ts"
 import { initialStatus, type PeerLag, type ReplicaStatus } from "../../protocol/status.ts"
+import { ErasureRequest } from "../../replica/erasure-request.ts"
+import { PeerReleases } from "../../replica/peer-releases.ts"
+import { MultiMasterErasure } from "./erasure.ts"
 import { CheckpointFetch } from "./checkpoint-fetch.ts"
 import { CausalBuffer } from "./causal-buffer.ts"
 import { RequestExecutor } from "./request-executor.ts"
@@ -56,6 +59,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
   readonly #clocksAhead = new Set<WriterId>()
   #roster: Roster
   #fetch: CheckpointFetch | undefined
+  #erasure: ErasureRequest<MultiMasterErasure> | undefined
   /**
    * True if the replica started after losing its disk and has not yet finished recovering the data from its
    * peers.
@@ -98,6 +102,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
       identity: this.#identity,
       store: this.#store,
       peers: this.#peers,
+      releases: new PeerReleases(replica, roster),
       shipments: new RecordReplicationTracer(options.shipments, this.#peers.members),
       stable: new VersionVector(),
       readiness: this.#readiness,
@@ -204,8 +209,11 @@ export class MultiMasterReplica implements ReplicaProtocol {
         return this.#store.continueCheckpoint()
       case "Checkpoint":
         return this.#store.requestCheckpoint()
+      case "Compact":
+        return this.#beginErasure(input.id)
       case "Persisted":
-        return this.#state.emit(...this.#store.persisted(input.seq))
+        this.#state.emit(...this.#store.persisted(input.seq))
+        return this.#state.emit(...(this.#erasure?.persisted(this.#store.checkpointed) ?? []))
       case "Answer":
         return this.#handleFetchReply(input)
       case "Leave":
@@ -225,11 +233,17 @@ export class MultiMasterReplica implements ReplicaProtocol {
     }
   }
 
+  #beginErasure(id: number): void {
+    const steps = new MultiMasterErasure(this.#state, this.#clock)
+    this.#erasure = new ErasureRequest(steps, { id, nowMs: this.#state.nowMs })
+  }
+
   #updateRoster(roster: Roster): void {
     if (roster.epoch <= this.#roster.epoch) return
     this.#roster = roster
     this.#peers.updateRoster(roster)
     this.#readiness.updateRoster(roster)
+    this.#state.releases.updateRoster(roster)
     this.#state.shipments.updatePeers(this.#peers.members)
     this.#state.emit({
       _tag: "Report",
@@ -267,6 +281,8 @@ export class MultiMasterReplica implements ReplicaProtocol {
     if (message._tag === "Records") this.#handleRecords(from, message)
     else {
       this.#peers.handleSeen(from, message)
+      this.#state.releases.record(from, Number(message.heard.get(from) ?? 0))
+      this.#erasure?.steps.handleSeen(from, message.seen)
       this.#state.shipments.held(from, message.seen)
       this.#identity.handleSeen(from, message)
       this.#updateReadiness()
@@ -415,6 +431,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
     this.#gatheredBytes = undefined
     this.#updateReadiness()
     this.#executor.resumeHeld()
+    if (this.#erasure !== undefined) this.#state.emit(...this.#erasure.tick(nowMs))
     const peer = this.#peers.pickRepairSource(this.#store.applied, nowMs)
     if (peer !== undefined && this.#fetch === undefined) this.#requestMissing(peer)
     if (nowMs >= this.#seenSentAtMs + SEEN_INTERVAL_MS || this.#store.synced > this.#syncedAtLastSeen)
@@ -441,7 +458,8 @@ export class MultiMasterReplica implements ReplicaProtocol {
   #broadcastSeen(): void {
     this.#seenSentAtMs = this.#state.nowMs
     this.#syncedAtLastSeen = this.#store.synced
-    const [run, seen, heard] = [this.#identity.run, this.#store.durable, this.#peers.heard]
+    const [run, seen] = [this.#identity.run, this.#store.durable]
+    const heard = new Map(this.#peers.heard).set(this.#options.replica, String(this.#state.releases.claim))
     const since = this.#executor.dependencyFloor(seen)
     const pending = this.#causalBuffer.received(this.#store.applied).difference(seen)
     const due = this.#causalBuffer.due(this.#store.applied).difference(seen)

@@ -3,6 +3,7 @@ import { type Batch, type ClientId, encodeVote, invariant, ApproximateLruCache }
 import type { HybridClock } from "../../crdt/clock.ts"
 import { VersionVector } from "../../crdt/version.ts"
 import { ActorLocks } from "../../replica/actor-locks.ts"
+import { ListedKeys } from "../../replica/listed-keys.ts"
 import {
   collectChangedRows,
   decodeClientEnvelope,
@@ -264,7 +265,8 @@ export class RequestExecutor {
       end: (executed: ExecutionResult, actors: PreparedBatch["actors"]) => void
     },
   ): void {
-    const { actors, commands } = prepareBatchForExecution(batch)
+    const prepared = prepareBatchForExecution(batch)
+    const { actors, commands } = prepared
     const token = ++this.#tokens
     const { client, session, number } = batch
     let lock: ReturnType<ActorLocks["add"]> | undefined
@@ -277,14 +279,29 @@ export class RequestExecutor {
     lock = this.#locks.add({
       actors,
       begin: () => {
-        const { identity, store, nowMs, emit } = this.#state
+        const { identity, store, releases, options, nowMs, emit } = this.#state
         const writer = kind === "command" ? identity.writer(store.applied, nowMs) : undefined
         then.begin(actors)
         const rows = actors.map((name) => store.copyForExecution(name))
         const room = store.outcomeBytesMax(batch, kind)
+        const listed = ListedKeys.of(prepared, options)
+        if (listed !== undefined) store.listKeys(listed)
+        const [keysOf, { outdated }] = [listed?.keysOf, releases]
         emit({
           _tag: "Execute",
-          execution: { token, client, session, number, actors: rows, commands, room, kind, writer },
+          execution: {
+            token,
+            client,
+            session,
+            number,
+            actors: rows,
+            commands,
+            room,
+            kind,
+            writer,
+            keysOf,
+            outdated,
+          },
         })
       },
     })

@@ -16,10 +16,18 @@ import {
   type CheckpointChanges,
 } from "../../protocol/checkpoint.ts"
 import { CheckpointedRows } from "../../storage/checkpointed-rows.ts"
+import { mayHaveResets } from "../../crdt/counter-reset.ts"
+import { type ListedKeys, scanBuckets } from "../../replica/listed-keys.ts"
 import { CrdtDocument, type OverwrittenAssignment } from "../../crdt/document.ts"
 import { VersionVector, type WriterId } from "../../crdt/version.ts"
 import type { ReplicaOptions, ReplicaOutput } from "../../protocol/mode.ts"
-import { actorRowIdPrefix, isActorRowId, sessionRowId, parseSessionRowId } from "../../storage/row.ts"
+import {
+  actorRowId,
+  actorRowIdPrefix,
+  isActorRowId,
+  sessionRowId,
+  parseSessionRowId,
+} from "../../storage/row.ts"
 import type { BatchActorRef } from "../../replica/prepared-batch.ts"
 import { StoreDamaged } from "../../storage/store-damaged.ts"
 import { DocumentCache } from "./document-cache.ts"
@@ -89,7 +97,12 @@ export class ReplicaStore {
   /** A finished checkpoint, held back until the journal is synced up to its position. */
   #complete: CheckpointChanges | undefined
 
+  readonly #hasDisk: boolean
+  /** The journal position of the latest erasure. The checkpoint that covers it replaces the whole journal. */
+  #erasedAt = 0
+
   constructor(options: ReplicaOptions) {
+    this.#hasDisk = options.shelf !== undefined
     this.#replica = options.replica
     this.#sessions = new SessionTable(options.sessionLimits)
     this.#sessions.trackChanges()
@@ -245,6 +258,47 @@ export class ReplicaStore {
     for (const [id, row] of this.#rows.all()) if (id.startsWith(actorRowIdPrefix(type))) yield row
   }
 
+  /** An actor's current document, which the caller must not modify. */
+  document(id: string): CrdtDocument {
+    return this.#documents.peek(id)
+  }
+
+  /** Collects the keys for the pages that a batch requests. A deleted actor keeps an empty row. */
+  listKeys(listed: ListedKeys): void {
+    for (const { type, from } of listed.scans) {
+      const keysIn = this.#rows.keysOf(type)
+      scanBuckets(from, (bucket) => {
+        const keys = [...new Set(keysIn(bucket))]
+        listed.set(
+          type,
+          bucket,
+          keys.filter((key) => this.document(actorRowId(type, key)).hasContent),
+        )
+        return keys
+      })
+    }
+  }
+
+  actorsWithDeletedSums(): Array<string> {
+    this.#documents.flush()
+    const ids: Array<string> = []
+    for (const [id, row] of this.#rows.all()) if (mayHaveResets(row)) ids.push(id)
+    return ids.filter((id) => this.document(id).hasDeletedSums)
+  }
+
+  /**
+   * Drops the retained records and the results up to a timestamp, and requests a checkpoint. Returns the journal
+   * position that the checkpoint must reach, or undefined if the replica has no disk.
+   */
+  erase(resultsUpToMs: number, emit: (output: ReplicaOutput) => void): number | undefined {
+    this.#sessions.dropResults(({ seq }) => seq <= resultsUpToMs)
+    if (!this.#hasDisk) return undefined // peers can get the records only from memory
+    // An empty merge gives the checkpoint a new position, and discards the retained records once it is synced.
+    this.join({ seen: new CausalHistory(), ms: 0, rows: [] }, emit)
+    this.requestCheckpoint()
+    return (this.#erasedAt = this.#position)
+  }
+
   /**
    * Returns one digest for each bucket. A bucket is a group of rows, and replicas compare bucket digests to
    * find the rows that differ.
@@ -364,7 +418,7 @@ export class ReplicaStore {
     this.history.advance(record.dot, record.run)
     this.#ms = Math.max(this.#ms, record.stamp.ms)
     if (writerIdBelongsToReplica(record.dot.writer, this.#replica)) this.#writer = record.dot.writer
-    this.#recordOutcomes(record)
+    if (record.count > 0) this.#recordOutcomes(record)
     this.#rows.committed(record.count, bytes.length)
     return lost
   }
@@ -412,7 +466,8 @@ export class ReplicaStore {
   /** Starts a checkpoint of everything applied so far. */
   #startCheckpoint(ms: number): void {
     this.#flush()
-    const [position, seen, before] = [this.#position, this.applied.copy(), this.#startedCheckpoint]
+    const [position, seen] = [this.#position, this.applied.copy()]
+    const before = this.checkpointed < this.#erasedAt ? seen : this.#startedCheckpoint
     const seal = prepareCheckpointHeader({ position, seen: this.history, before, writer: this.#writer, ms })
     this.#startedCheckpoint = seen
     this.#unpersistedCheckpoints.set(position, seen)

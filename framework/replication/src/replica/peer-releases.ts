@@ -1,0 +1,57 @@
+import type { ReplicaId, Roster } from "@lockstep/core"
+
+/** A replica's claim about deleted counters. Part of the wire format: never renumber. */
+export const CounterResetSupport = {
+  /** The replica runs an earlier release, which would read a deleted counter's old value. */
+  None: 0,
+  Own: 1,
+  /** The replica knows that every voter supports them. A restarted peer need not wait for an absent voter. */
+  AllVoters: 2,
+} as const
+
+/** Tracks which peers can read deleted counters, in the modes that merge state. */
+export class PeerReleases {
+  readonly #replica: ReplicaId
+  readonly #claims = new Map<ReplicaId, number>()
+  #roster: Roster
+  #outdated: ReadonlyArray<ReplicaId> = []
+
+  constructor(replica: ReplicaId, roster: Roster) {
+    this.#replica = replica
+    this.#roster = roster
+    this.#update()
+  }
+
+  /** The members that run an earlier release, and the voters whose release is unknown. */
+  get outdated(): ReadonlyArray<ReplicaId> {
+    return this.#outdated
+  }
+
+  /** The {@link CounterResetSupport} that this replica announces. */
+  get claim(): number {
+    return this.#outdated.length === 0 ? CounterResetSupport.AllVoters : CounterResetSupport.Own
+  }
+
+  record(peer: ReplicaId, claim: number): void {
+    if (this.#claims.get(peer) === claim) return
+    this.#claims.set(peer, claim)
+    if (claim >= CounterResetSupport.AllVoters)
+      for (const voter of this.#roster.voters)
+        if (!this.#claims.has(voter)) this.#claims.set(voter, CounterResetSupport.Own)
+    this.#update()
+  }
+
+  updateRoster(roster: Roster): void {
+    this.#roster = roster
+    this.#update()
+  }
+
+  #update(): void {
+    const { voters, standbys } = this.#roster
+    this.#outdated = [...voters, ...standbys].filter((peer) => {
+      const claim = this.#claims.get(peer)
+      if (claim !== undefined) return claim === CounterResetSupport.None
+      return peer !== this.#replica && voters.includes(peer)
+    })
+  }
+}
