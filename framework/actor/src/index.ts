@@ -30,3 +30,5 @@ export { DELETED_ROW, isDeletedRow, isTombstone, TombstoneIndex } from "./deleti
 export * from "./key-listing.ts"
 export * from "./key-index.ts"
 export * from "./row-id.ts"
+export { messageDenialReason } from "./access.ts"
+export { findMethod } from "./method-lookup.ts"

@@ -94,3 +94,8 @@ export { encodeMessagingEntry, type MessagingEntry, type OutboxChange } from "./
 export { DEFAULT_MESSAGING_LIMITS, type Link, type MessagingLimits } from "./messaging/settings.ts"
 export type * from "./protocol/messaging.ts"
 export * from "./messaging/events/index.ts"
+export { CHANNEL_START, createBatch, type MessageBatch, readBatch } from "./messaging/batch.ts"
+export { type ChannelPacket, decodeChannelPacket, encodeChannelPacket } from "./messaging/delivery/packet.ts"
+export { decodeMessagingEntry } from "./messaging/entry.ts"
+export { type DeadLetter, type Delivery, receivedMessageOf } from "./messaging/state/inbox.ts"
+export { TransactionalOutbox } from "./messaging/state/outbox.ts"
