@@ -100,6 +100,11 @@ export class Backup {
     return this.#lastShipTerm > 0 && this.#lastShipTerm === this.#state.terms.current.term
   }
 
+  /** The latest time by which this backup has committed every write that was acknowledged before it. */
+  get freshAtMs(): number {
+    return this.#fresh.atMs
+  }
+
   /** Handles an election or a lease renewal read from the log. */
   termChanged(change: "elected" | "renewed"): void {
     this.#leaseAtMs = this.#state.nowMs
@@ -183,7 +188,16 @@ export class Backup {
         position = store.committed
         const rows = actors.map(({ type, key, id }) => ({ type, key, id, row: store.row(id, "committed") }))
         const room = store.outcomeBytesMax(batch, "query")
-        const execution = { token, client, session, number, actors: rows, commands, room }
+        const execution = {
+          token,
+          client,
+          session,
+          number,
+          actors: rows,
+          commands,
+          room,
+          keysOf: store.keysOf,
+        }
         emit({ _tag: "Execute", execution: { ...execution, kind: "query" } })
       },
     })

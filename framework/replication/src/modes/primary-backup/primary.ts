@@ -1,4 +1,4 @@
-import type { ExecutionResult } from "@lockstep/actor"
+import { type ExecutionResult, KEYS_METHOD } from "@lockstep/actor"
 import {
   type Batch,
   type ClientId,
@@ -11,9 +11,16 @@ import type { InSyncRemovalReason } from "../../protocol/term.ts"
 import { BackupProgressTracker } from "./followers.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import type { Acknowledgement } from "./message.ts"
+import { type MessagingHost, PrimaryMessaging } from "./messaging.ts"
 import { PrimaryEventReporter } from "./primary-events.ts"
 import type { PromotionToPrimary } from "./term-report.ts"
-import { encodeRecord, type JournalRecord, batchKeyOfRecord } from "./record.ts"
+import {
+  encodeRecord,
+  internalRecord,
+  isInternalRecord,
+  type JournalRecord,
+  batchKeyOfRecord,
+} from "./record.ts"
 import { createBatchResultReply, sendReply } from "./reply.ts"
 import type { ClientRequest, Reply } from "./request.ts"
 import { Lease } from "./lease.ts"
@@ -38,6 +45,7 @@ import {
   type PreparedBatch,
   prepareBatchForExecution,
 } from "../../replica/prepared-batch.ts"
+import type { ChangedRow } from "../../storage/changed-row.ts"
 
 /** Maximum number of batches that are executing or waiting for actor locks. */
 const EXECUTING_MAX = 4096
@@ -70,6 +78,8 @@ interface PendingRead {
  */
 export class Primary {
   readonly term: number
+  /** Undefined unless a class has `messaging: true`. */
+  readonly messaging: PrimaryMessaging | undefined
   readonly #state: ReplicaState
   readonly #followers: BackupProgressTracker
   readonly #lease: Lease
@@ -111,8 +121,11 @@ export class Primary {
       const record = history.at(at)
       if (record === undefined) continue
       state.store.exposeUncommitted(record)
+      if (isInternalRecord(record)) continue
       this.#inFlight.set(batchKeyOfRecord(record), { batch: EMPTY_BATCH, position: at })
     }
+    const { outbox } = state.store.storedOutbox
+    this.messaging = outbox && new PrimaryMessaging(state, outbox, this.#messagingHost())
     this.#followers.announce(this.#peers)
     this.tick()
   }
@@ -120,6 +133,11 @@ export class Primary {
   /** Whether the lease is valid, so that the primary may serve reads locally. */
   get leased(): boolean {
     return this.#lease.leased
+  }
+
+  /** The latest time by which this primary is known to have committed every acknowledged write. */
+  get freshAtMs(): number {
+    return this.#isFresh ? this.#state.nowMs : Number.NEGATIVE_INFINITY
   }
 
   get margin(): number {
@@ -168,7 +186,9 @@ export class Primary {
     if (this.#lease.isEnding) return this.#hold(request)
     if (envelope._tag === "Opening") return this.#open(envelope)
     if (request._tag === "Read" || hasOnlyQueries(envelope, this.#state.options.definitions))
-      return this.#isForSuccessor(envelope) ? this.#hold(request) : this.#read(envelope)
+      return this.#isForSuccessor(envelope) || this.#isEarlyListing(envelope)
+        ? this.#hold(request)
+        : this.#read(envelope)
     this.#execute(envelope, request)
   }
 
@@ -179,6 +199,7 @@ export class Primary {
   }
 
   handleAcknowledgement(from: ReplicaId, message: Acknowledgement): void {
+    this.#state.support.observe(from, message.incarnation)
     this.#followers.handleAcknowledgement(from, message)
     this.#advance()
   }
@@ -218,6 +239,9 @@ export class Primary {
       this.#followers.announce(this.#peers)
       this.#followers.sendHeartbeats(store.committed, this.#isFresh)
     }
+    const expired = store.expiredTombstones(this.#state.wallMs)
+    if (expired.length > 0 && this.#isServing && this.#state.support.lacking("deletion").length === 0)
+      this.#recordInternally(expired)
     this.#advance()
   }
 
@@ -254,6 +278,25 @@ export class Primary {
    */
   get #isFresh(): boolean {
     return this.leased && this.#state.store.committed >= this.#state.terms.current.start
+  }
+
+  /** Whether this primary may start work that no client has asked for. */
+  get #isServing(): boolean {
+    return this.#isFresh && !this.#lease.isEnding && this.#refusal() === undefined
+  }
+
+  #messagingHost(): MessagingHost {
+    return {
+      locks: this.#locks,
+      lease: this.#lease,
+      isServing: () => this.#isServing,
+      record: (rows) => this.#recordInternally(rows),
+      execute: (execution, then) => {
+        const token = ++this.#state.executions
+        this.#executing.set(token, then)
+        this.#state.emit({ _tag: "Execute", execution: { ...execution, token } })
+      },
+    }
   }
 
   get #peers(): ReadonlyArray<ReplicaId> {
@@ -340,8 +383,10 @@ export class Primary {
     }
     const inFlight: InFlight = { batch, position: 0 }
     this.#inFlight.set(key, inFlight)
-    this.#launch(batch, "command", ({ outcomes, rows }, actors) => {
+    this.#launch(batch, "command", (executed, prepared, startedMs) => {
       const { history } = this.#state.store
+      const rows = collectChangedRows(prepared.actors, executed.rows)
+      const outboxRows = this.messaging?.recordCommands(prepared, executed, startedMs)
       inFlight.position = history.last + 1
       this.#record({
         position: inFlight.position,
@@ -352,8 +397,8 @@ export class Primary {
         count: batch.commands.length,
         settledBelow: batch.settledBelow,
         traces: batch.traces,
-        outcomes,
-        rows: collectChangedRows(actors, rows),
+        outcomes: executed.outcomes,
+        rows: outboxRows === undefined ? rows : rows.concat(outboxRows),
       })
     })
   }
@@ -381,22 +426,24 @@ export class Primary {
   #launch(
     batch: Batch,
     kind: "command" | "query",
-    then: (executed: ExecutionResult, actors: PreparedBatch["actors"]) => void,
+    then: (executed: ExecutionResult, prepared: PreparedBatch, startedMs: number) => void,
   ): void {
-    const { actors, commands } = prepareBatchForExecution(batch)
+    const prepared = prepareBatchForExecution(batch)
+    const { actors, commands } = prepared
     const token = ++this.#state.executions
     const { client, session, number } = batch
     const isAsync = hasAsynchronousCall(batch, this.#state.options.definitions)
     if (isAsync) this.#lease.executing++
     const isLongQuery = isAsync && kind === "query"
     let hasBegun = false
+    let startedMs = 0
     let lock: ReturnType<ActorLocks["add"]> | undefined
     // Register the callback first: the execution may start as soon as the locks are requested.
     this.#executing.set(token, (executed) => {
       this.#state.executed += batch.commands.length
       if (isAsync) this.#lease.executing--
       if (isLongQuery) this.#reading.delete(batchKeyOf(batch))
-      then(executed, actors)
+      then(executed, prepared, startedMs)
       lock?.end()
     })
     lock = this.#locks.add({
@@ -405,11 +452,26 @@ export class Primary {
         hasBegun = true
         if (lock !== undefined) this.#waiting.delete(batchKeyOf(batch))
         if (isLongQuery) this.#reading.add(batchKeyOf(batch))
-        const { store, emit } = this.#state
+        const { store, support, emit } = this.#state
+        startedMs = this.#state.wallMs
         const rows = actors.map(({ type, key, id }) => ({ type, key, id, row: store.row(id, "all") }))
         const room = store.outcomeBytesMax(batch, kind)
-        const execution = { token, client, session, number, actors: rows, commands, room, kind }
-        emit({ _tag: "Execute", execution })
+        const { keysOf } = store
+        const outdated = support.lacking("deletion")
+        const execution = {
+          token,
+          client,
+          session,
+          number,
+          actors: rows,
+          commands,
+          room,
+          kind,
+          keysOf,
+          outdated,
+        }
+        const scope = kind === "command" ? this.messaging?.executionScope() : undefined
+        emit({ _tag: "Execute", execution: scope === undefined ? execution : { ...execution, ...scope } })
       },
     })
     if (hasBegun) return
@@ -433,6 +495,10 @@ export class Primary {
     this.#advance()
   }
 
+  #recordInternally(rows: ReadonlyArray<ChangedRow>): void {
+    this.#record(internalRecord({ position: this.#state.store.history.last + 1, term: this.term, rows }))
+  }
+
   /**
    * Commits the records that enough replicas have persisted, and sends the replies that were waiting for
    * them.
@@ -440,6 +506,7 @@ export class Primary {
   #advance(): void {
     const { store } = this.#state
     for (const { record, answer } of store.commit(this.#lease.acknowledged())) {
+      if (isInternalRecord(record)) continue
       this.#inFlight.delete(batchKeyOfRecord(record))
       if (this.#lease.isDegraded) this.#state.degradedCommands += record.count
       const { client, count } = record
@@ -471,6 +538,12 @@ export class Primary {
    */
   #isForSuccessor(batch: Batch): boolean {
     return this.#lease.isLeaving && hasAsynchronousCall(batch, this.#state.options.definitions)
+  }
+
+  /** Keys are listed from the committed rows, which must first include the inherited records. */
+  #isEarlyListing({ methods }: Batch): boolean {
+    const { store, terms } = this.#state
+    return store.committed < terms.current.start && methods.some(({ member }) => member === KEYS_METHOD.name)
   }
 
   /**

@@ -1,4 +1,5 @@
-import type { ClientId, SessionId } from "@lockstep/core"
+import { isDeletedRow, OUTBOX_CLASS } from "@lockstep/actor"
+import { ClientId, SessionId } from "@lockstep/core"
 import type { ChangedRow } from "../../storage/changed-row.ts"
 import { batchKeyOf } from "../../replica/prepared-batch.ts"
 import {
@@ -17,7 +18,7 @@ import { WireFormatByte } from "../../wire/formats.ts"
 
 /**
  * The result of one batch: its outcomes and the changed actors. The primary creates the record, and every
- * replica journals it.
+ * replica journals it. A record may also hold changes that no client has asked for: see {@link internalRecord}.
  */
 export interface JournalRecord {
   /** Sequence number of the record in its partition. Starts at 1 and has no gaps. */
@@ -37,7 +38,27 @@ export interface JournalRecord {
   readonly settledBelow: number
   readonly traces: ReadonlyArray<string>
   readonly outcomes: Buffer
+  /** The changed actors, followed by the changed rows of the outbox. `DELETED_ROW` removes a row. */
   readonly rows: ReadonlyArray<ChangedRow>
+}
+
+/** Creates a record that belongs to no session, such as the result of a message's handler. */
+export function internalRecord(change: Pick<JournalRecord, "position" | "term" | "rows">): JournalRecord {
+  return { ...NO_BATCH, ...change }
+}
+
+export function isInternalRecord(record: JournalRecord): boolean {
+  return record.session === NO_BATCH.session
+}
+
+const NO_BATCH = {
+  client: ClientId("none"),
+  session: SessionId(0),
+  number: 0,
+  count: 0,
+  settledBelow: 0,
+  traces: [],
+  outcomes: Buffer.alloc(0),
 }
 
 /**
@@ -48,7 +69,7 @@ export function batchKeyOfRecord(record: JournalRecord): string {
   return batchKeyOf(record.count === 0 ? { ...record, session: 0 } : record)
 }
 
-const codec = versionedStruct(WireFormatByte.PrimaryBackupRecord, "record", {
+const fields = {
   position: varint,
   term: varint,
   client,
@@ -59,13 +80,22 @@ const codec = versionedStruct(WireFormatByte.PrimaryBackupRecord, "record", {
   traces: list(text),
   outcomes: buffer,
   rows: changedRowsCodec,
-})
+}
+
+const codec = versionedStruct(WireFormatByte.PrimaryBackupRecord, "record", fields)
+
+/** The same fields under another format byte, for the records that an earlier release would misread. */
+const extendedCodec = versionedStruct(WireFormatByte.PrimaryBackupExtendedRecord, "record", fields)
 
 export function encodeRecord(record: JournalRecord): Buffer {
-  return encode(codec, record)
+  return encode(isInternalRecord(record) || record.rows.some(isExtendedRow) ? extendedCodec : codec, record)
+}
+
+function isExtendedRow({ type, bytes }: ChangedRow): boolean {
+  return isDeletedRow(bytes) || type === OUTBOX_CLASS.type
 }
 
 /** Decodes a record. Throws `Malformed` if the bytes are invalid. */
 export function decodeRecord(bytes: Uint8Array): JournalRecord {
-  return decode(codec, bytes)
+  return decode(bytes[0] === WireFormatByte.PrimaryBackupExtendedRecord ? extendedCodec : codec, bytes)
 }

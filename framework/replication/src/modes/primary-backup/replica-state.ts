@@ -1,6 +1,7 @@
 import type { ReplicaOptions, ReplicaOutput } from "../../protocol/mode.ts"
 import type { LogCursor } from "../../replica/log-cursor.ts"
 import type { ReplicaStore } from "./store.ts"
+import type { ReplicaSupport } from "./replica-support.ts"
 import type { PrimaryBackupRules } from "./rules.ts"
 import type { TermTracker } from "./term-tracker.ts"
 import type { Incarnation } from "./term-entry.ts"
@@ -13,16 +14,21 @@ export interface ReplicaState {
   readonly logCursor: LogCursor
   readonly terms: TermTracker
   readonly store: ReplicaStore
+  readonly support: ReplicaSupport
   /** Whether the process is shutting down. */
   isLeaving: boolean
   /** The monotonic clock reading, in milliseconds, for the input that the replica is currently processing. */
   nowMs: number
+  /** The wall clock reading for that input. Timers fire by the primary's wall clock. */
+  wallMs: number
   /**
    * Number of batch executions that this process has started. The separate field `executed` counts individual
    * commands that have completed.
    */
   executions: number
   executed: number
+  /** Number of messages and timers whose handlers have run in this process. */
+  handledMessages: number
   /** Number of records discarded because a later primary did not have them. */
   truncated: number
   /** Number of commands acknowledged with fewer backups than `acknowledgements` requires. */

@@ -1,4 +1,5 @@
-import { type Entry, Malformed, ReplicaId, StateTree } from "@lockstep/core"
+import { type Entry, Malformed, OPERATOR_SOURCE, ReplicaId, StateTree } from "@lockstep/core"
+import { decodeMessagingEntry } from "../../messaging/entry.ts"
 import { CheckpointDownload } from "../../storage/checkpoint-download.ts"
 import type { HaltReport } from "../../protocol/halt.ts"
 import type { LogConnectedInput } from "../../protocol/log.ts"
@@ -10,9 +11,12 @@ import type {
   ReplicaProtocol,
 } from "../../protocol/mode.ts"
 import type { ReplicaStatus } from "../../protocol/status.ts"
+import { decodeAuthenticatedEnvelope } from "../../replica/authentic-envelope.ts"
 import { type LogViolation, LogCursor } from "../../replica/log-cursor.ts"
 import { decodeClientEnvelope } from "../../replica/prepared-batch.ts"
 import { Backup, type CheckpointSource } from "./backup.ts"
+import { Compaction } from "./compaction.ts"
+import { incarnationIdOf, ReplicaSupport } from "./replica-support.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { ReplicaStore } from "./store.ts"
 import { decodeMessage, encodeCheckpointOffer } from "./message.ts"
@@ -22,7 +26,13 @@ import { Primary } from "./primary.ts"
 import { decodeAndVerifyTermEntry } from "./term-entry.ts"
 import { isSameIncarnation, TermTracker } from "./term-tracker.ts"
 import { createTermStartedEvent } from "./term-report.ts"
-import { encodeStatusReportForPeers, termStatus, supportedSchemaOf, rosterRoleOf } from "./term-status.ts"
+import {
+  encodeStatusReportForPeers,
+  messagingViewOf,
+  termStatus,
+  supportedSchemaOf,
+  rosterRoleOf,
+} from "./term-status.ts"
 import { sendReply } from "./reply.ts"
 import { decodeRequest, type ClientRequest } from "./request.ts"
 import { ModeOptionMismatchTracker } from "./setting-mismatches.ts"
@@ -36,6 +46,9 @@ const REPORT_MS = 1000
  * Normally the replica receives at least two timer ticks in this time.
  */
 const IDLE_MS = 100
+
+const NEEDS_MESSAGING =
+  "the group has used messages, timers or events, but no class of this build has `messaging: true`. No data was changed. Start this replica with a build that has such a class"
 
 /**
  * The replica-side protocol of the primary-backup mode for one partition. The replica acts as either the
@@ -55,6 +68,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
    */
   #formerPrimary: Primary | undefined
   #fetch: CheckpointDownload | undefined
+  #compaction: Compaction | undefined
   /**
    * The ongoing search for a peer's checkpoint. A replica needs such a checkpoint if log entries were deleted
    * before the replica read them. Undefined at all other times.
@@ -78,17 +92,21 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     this.#store = new ReplicaStore(options)
     const log = this.#store.restore(options.restore, this.#terms)
     if (log !== undefined) this.#logCursor.restore(log)
+    const incarnation = incarnationIdOf(options.incarnation ?? "only", options.definitions)
     this.#state = {
       options,
       rules,
-      identity: { replica: options.replica, incarnation: options.incarnation ?? "only" },
+      identity: { replica: options.replica, incarnation },
       logCursor: this.#logCursor,
       terms: this.#terms,
       store: this.#store,
+      support: new ReplicaSupport(this.#terms),
       isLeaving: false,
       nowMs: 0,
+      wallMs: 0,
       executions: 0,
       executed: 0,
+      handledMessages: 0,
       truncated: 0,
       degradedCommands: 0,
       failovers: 0,
@@ -101,6 +119,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   get status(): ReplicaStatus {
     const { seq: applied, chain } = this.#logCursor
     const { lastCheckpoint, actors, sessions } = this.#store
+    const { outbox } = this.#store.storedOutbox
     return {
       applied,
       chain,
@@ -122,6 +141,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
       repeated: 0,
       malformed: this.#malformed,
       term: termStatus(this.#state, this.#role),
+      messaging: outbox && (() => messagingViewOf(this.#state, this.#role, outbox)),
       stateDigest: () => this.#store.digest(),
     }
   }
@@ -138,18 +158,31 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   step(input: ReplicaInput, now?: ClockReading): ReadonlyArray<ReplicaOutput> {
     const beforeMs = this.#state.nowMs
     this.#state.nowMs = Math.max(beforeMs, now?.monotonicMs ?? beforeMs)
+    this.#state.wallMs = now?.wallMs ?? this.#state.wallMs
     const stallMs = this.#state.nowMs - beforeMs - IDLE_MS
     if (stallMs > 0 && this.#role instanceof Primary) this.#role.excludeStall(stallMs)
     this.#outputs = []
     if (this.#halted !== undefined || this.#isDone) return this.#outputs
     try {
-      this.#handleInput(input)
-      if (this.#halted === undefined && !this.#isDone) this.#checkpoint()
+      if (this.#canReadOutbox) this.#handleInput(input)
+      if (this.#halted === undefined && !this.#isDone) this.#finishStep()
     } catch (cause) {
       if (!(cause instanceof Malformed)) throw cause
       this.#rejoin("store-damaged", cause.message)
     }
     return this.#outputs
+  }
+
+  /** False if the replica has stored messages or timers, but no class of its build uses messaging. */
+  get #canReadOutbox(): boolean {
+    const { outbox, isInUse } = this.#store.storedOutbox
+    return outbox !== undefined || !isInUse
+  }
+
+  #finishStep(): void {
+    if (!this.#canReadOutbox) return this.#halt("wrong-build", NEEDS_MESSAGING)
+    if (this.#role instanceof Primary) this.#role.messaging?.poll()
+    this.#checkpoint()
   }
 
   #handleInput(input: ReplicaInput): void {
@@ -158,6 +191,14 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
       case "Roster": // this mode reads rosters from the log
       case "JournalFailed": // the shell retries the write, and nothing is acknowledged before `Journaled`
       case "JournalResumed":
+      case "Wake": // every step fires the timers that are due
+        return
+      case "Channel":
+      case "PeerRosters":
+        if (role instanceof Primary && role.messaging?.relay.handle(input) === false) this.#malformed++
+        return
+      case "Compact":
+        this.#compaction = new Compaction(this.#state, input.id)
         return
       case "Attached":
         return this.#attach(input)
@@ -177,7 +218,9 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
         this.#store.wantsCheckpoint = true
         return
       case "Persisted":
-        return this.#state.emit(...this.#store.persisted(input.seq, input.fetched))
+        this.#state.emit(...this.#store.persisted(input.seq, input.fetched))
+        if (this.#compaction?.persisted(input.seq) === true) this.#compaction = undefined
+        return
       case "Journaled":
         this.#store.journaled(input.write)
         return this.#fetch === undefined ? role.journaled() : undefined
@@ -213,6 +256,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     else if (standing !== "wait") this.#handleBrokenLog(standing)
     if (this.#halted !== undefined) return
     this.#store.tick()
+    if (this.#compaction?.tick(this.#role.freshAtMs) === true) this.#compaction = undefined
     if (this.#fetch?.isIdle(this.#state.nowMs) === true) this.#fetch = undefined
     if (this.#fetch === undefined) this.#searchForCheckpoint()
     if (this.#fetch === undefined && (this.#role instanceof Primary || this.#isCaughtUp)) this.#role.tick()
@@ -247,10 +291,8 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     const envelope = decodeAndVerifyTermEntry(entry)
     const before = this.#terms.current
     const change = envelope && this.#terms.apply(envelope, entry.source, entry.timeNs)
-    if (envelope === undefined || change === undefined) {
-      this.#malformed++
-      return
-    }
+    if (envelope === undefined || change === undefined) return this.#applyOtherEntry(entry)
+    this.#state.support.observeLog()
     if (envelope._tag === "Reconfiguration") {
       const role = rosterRoleOf(this.#state)
       this.#state.emit({ _tag: "Report", event: { event: "membership", ...envelope.roster, role } })
@@ -261,6 +303,14 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     const isNew = this.#logCursor.seq > (this.#replayUntil ?? Number.POSITIVE_INFINITY)
     if (isNew && cause === "failover") this.#state.failovers++
     this.#termChanged(change, { before, cause })
+  }
+
+  /** Only the primary applies an operator's change to the outbox. The backups receive the result in a record. */
+  #applyOtherEntry(entry: Entry): void {
+    const isOperator = entry.source === OPERATOR_SOURCE
+    const change = isOperator ? decodeMessagingEntry(decodeAuthenticatedEnvelope(entry)) : undefined
+    if (change?._tag !== "Change") this.#malformed++
+    else if (this.#role instanceof Primary) this.#role.messaging?.handleChange(change)
   }
 
   /**

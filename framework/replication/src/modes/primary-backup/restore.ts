@@ -11,13 +11,15 @@ export function primaryBackupRestoreOf(rules: PrimaryBackupRules): RestoreRules 
       const { position, root, spans } = decodeSnapshot(header)
       return { position, root, term: spans.at(-1)?.term ?? 0 }
     },
-    seed(_, { log, roster }) {
+    seed(header, { log, roster }) {
       invariant(log !== undefined, "a primary-backup group must be restored at an entry of its new log")
       const position = log.seq // above the id of every restored session
       const spans = [{ term: 0, last: position }]
+      const { hasOutbox } = decodeSnapshot(header)
       return {
         position,
-        seal: (root) => encodeSnapshot({ position, spans, log, root }, new TermTracker(rules, roster)),
+        seal: (root) =>
+          encodeSnapshot({ position, spans, log, root, hasOutbox }, new TermTracker(rules, roster)),
       }
     },
   }

@@ -14,17 +14,26 @@ export interface Snapshot {
   readonly log: LogCursorPosition
   /** Root digest of all rows. */
   readonly root: Digest
+  /** Whether the rows include those of an outbox. An earlier release refuses such a checkpoint. */
+  readonly hasOutbox?: boolean | undefined
+}
+
+const fields = {
+  position: varint,
+  spans: termPositionRangesCodec,
+  log: struct({ seq: varint, chain: hexDigest, chainBefore: hexDigest, timeNs: uint64 }),
 }
 
 /**
  * Codec for the first part of a checkpoint header. In the encoded header, this part is followed by the root
  * digest of the rows, and then by the state of the `TermTracker`.
  */
-const beforeRoot = versionedStruct(WireFormatByte.PrimaryBackupCheckpoint, "checkpoint", {
-  position: varint,
-  spans: termPositionRangesCodec,
-  log: struct({ seq: varint, chain: hexDigest, chainBefore: hexDigest, timeNs: uint64 }),
-})
+const beforeRoot = versionedStruct(WireFormatByte.PrimaryBackupCheckpoint, "checkpoint", fields)
+const beforeRootWithOutbox = versionedStruct(
+  WireFormatByte.PrimaryBackupCheckpointWithOutbox,
+  "checkpoint",
+  fields,
+)
 
 export function encodeSnapshot(snapshot: Snapshot, terms: TermTracker): Buffer {
   return prepareCheckpointHeader(snapshot, terms)(snapshot.root)
@@ -38,7 +47,7 @@ export function prepareCheckpointHeader(
   snapshot: Omit<Snapshot, "root">,
   terms: TermTracker,
 ): (root: Digest) => Buffer {
-  const before = encode(beforeRoot, snapshot)
+  const before = encode(snapshot.hasOutbox === true ? beforeRootWithOutbox : beforeRoot, snapshot)
   const after = new ByteWriter()
   terms.encode(after)
   return (root) => Buffer.concat([before, encode(hexDigest, root), after.view()])
@@ -50,7 +59,9 @@ export function prepareCheckpointHeader(
  */
 export function decodeSnapshot(bytes: Uint8Array, terms?: TermTracker): Snapshot {
   const reader = new ByteReader(bytes)
-  const snapshot = { ...beforeRoot.read(reader), root: hexDigest.read(reader) }
+  const hasOutbox = bytes[0] === WireFormatByte.PrimaryBackupCheckpointWithOutbox
+  const first = hasOutbox ? { ...beforeRootWithOutbox.read(reader), hasOutbox } : beforeRoot.read(reader)
+  const snapshot = { ...first, root: hexDigest.read(reader) }
   if (terms === undefined) return snapshot
   terms.restore(reader)
   reader.end()

@@ -1,3 +1,4 @@
+import { type BucketKeys, DELETED_ROW } from "@lockstep/actor"
 import {
   type BatchDeduplicationResult,
   type StoredBatchResult,
@@ -13,10 +14,12 @@ import { type Checkpoint, type CheckpointChanges, ENTRY_OVERHEAD_BYTES } from ".
 import { type CheckpointedPositions, CheckpointedRows } from "../../storage/checkpointed-rows.ts"
 import type { ReplicaOptions, ReplicaOutput } from "../../protocol/mode.ts"
 import type { LogCursorPosition } from "../../protocol/log.ts"
-import { sessionRowId } from "../../storage/row.ts"
+import type { ChangedRow } from "../../storage/changed-row.ts"
+import { parseActorRow, sessionRowId } from "../../storage/row.ts"
 import { RecordHistory, type EncodedRecord } from "./record-history.ts"
-import { decodeRecord, type JournalRecord } from "./record.ts"
+import { decodeRecord, isInternalRecord, type JournalRecord } from "./record.ts"
 import { decodeSnapshot, prepareCheckpointHeader } from "./snapshot.ts"
+import { isOutboxRow, StoredOutbox } from "./stored-outbox.ts"
 import type { TermTracker } from "./term-tracker.ts"
 
 /**
@@ -25,6 +28,9 @@ import type { TermTracker } from "./term-tracker.ts"
  * rows are kept separately, so that they can be rolled back.
  */
 export class ReplicaStore {
+  readonly storedOutbox: StoredOutbox
+  /** Finds the keys of a class's committed actors. */
+  readonly keysOf = (type: string): BucketKeys => this.#rows.keysOf(type)
   readonly #options: ReplicaOptions
   #history = new RecordHistory()
   readonly #sessions: SessionTable
@@ -34,8 +40,11 @@ export class ReplicaStore {
   #writes: Array<{ readonly write: number; readonly from: number; readonly last: number }> = []
   #write = 0
   #synced = 0
+  #checkpointsBegun = { count: 0, position: 0 }
+
   constructor(options: ReplicaOptions) {
     this.#options = options
+    this.storedOutbox = new StoredOutbox(options)
     this.#sessions = new SessionTable(options.sessionLimits)
     this.#rows = new CheckpointedRows(options)
     if (options.shelf !== undefined) this.#sessions.trackChanges()
@@ -50,7 +59,7 @@ export class ReplicaStore {
   }
 
   get actors(): number {
-    return this.#rows.actors
+    return this.#rows.actors - this.storedOutbox.rowCount
   }
 
   /**
@@ -79,6 +88,11 @@ export class ReplicaStore {
     return this.lastCheckpoint.log === 0 ? undefined : this.lastCheckpoint.position
   }
 
+  /** The number of checkpoints that this process has begun, and the position of the last one. */
+  get checkpointsBegun(): { readonly count: number; readonly position: number } {
+    return this.#checkpointsBegun
+  }
+
   get wantsCheckpoint(): boolean {
     return this.#rows.wantsCheckpoint
   }
@@ -94,8 +108,10 @@ export class ReplicaStore {
    */
   restore(checkpoint: Checkpoint | undefined, terms: TermTracker): LogCursorPosition | undefined {
     const snapshot = checkpoint && decodeSnapshot(checkpoint.header, terms)
-    if (checkpoint !== undefined && snapshot !== undefined)
-      this.#sessions.restore(this.#rows.restore(checkpoint, snapshot.root))
+    if (checkpoint !== undefined && snapshot !== undefined) {
+      const rows = this.storedOutbox.restoring(checkpoint.rows)
+      this.#sessions.restore(this.#rows.restore({ header: checkpoint.header, rows }, snapshot.root))
+    }
     const start = snapshot?.position ?? 0
     this.#history = new RecordHistory(start, snapshot?.spans)
     this.#committed = start
@@ -106,7 +122,7 @@ export class ReplicaStore {
       // a record of an earlier primary that was being truncated when the process ended
       const isStale = record.position > last && record.term < lastTerm
       if (record.position > last + 1 || isStale) break
-      if (record.position > start) this.#history.append({ record, bytes: Buffer.from(bytes) })
+      if (record.position > start) this.#remember({ record, bytes: Buffer.from(bytes) })
     }
     this.#synced = this.#history.last
     return snapshot?.log
@@ -118,7 +134,7 @@ export class ReplicaStore {
    */
   append(records: ReadonlyArray<EncodedRecord>): ReplicaOutput {
     const from = this.#history.last + 1
-    for (const written of records) this.#history.append(written)
+    for (const written of records) this.#remember(written)
     return this.#journal(
       from,
       records.map(({ bytes }) => bytes),
@@ -142,13 +158,18 @@ export class ReplicaStore {
   }
 
   /** Makes the rows of an uncommitted record visible to later executions. */
-  exposeUncommitted({ position, rows }: JournalRecord): void {
-    for (const { id, bytes } of rows) this.#rows.setUncommitted(id, bytes, position)
+  exposeUncommitted(record: JournalRecord): void {
+    for (const row of record.rows)
+      if (!isOutboxRow(row)) this.#rows.setUncommitted(row.id, row.bytes, record.position)
+    this.storedOutbox.follow(record)
   }
 
   /** Hides the rows of all uncommitted records from later executions. */
   hideUncommitted(): void {
     this.#rows.discardUncommitted()
+    for (let at = this.#history.last; at > this.#committed; at--)
+      this.storedOutbox.revert(this.#history.at(at)?.rows ?? [], (id) => this.#rows.get(id))
+    this.storedOutbox.position = this.#committed
   }
 
   /**
@@ -169,12 +190,12 @@ export class ReplicaStore {
       const { record, bytes: whole } = written
       this.#rows.committed(record.count, whole.length)
       const answer = answerOf(record)
-      if (record.count === 0) this.#sessions.open(record.session, record.client)
-      else {
+      if (record.count > 0) {
         const admission = this.#sessions.admit(batchOf(record), record.position)
         if (admission._tag === "Fresh") this.#sessions.record(answer)
-      }
-      for (const { id, bytes } of record.rows) this.#rows.change(id, bytes, record.position)
+      } else if (!isInternalRecord(record)) this.#sessions.open(record.session, record.client)
+      for (const row of record.rows) this.#commitRow(row, record.position)
+      this.storedOutbox.follow(record)
       yield { record, answer }
     }
   }
@@ -200,6 +221,22 @@ export class ReplicaStore {
    */
   row(id: string, seen: "committed" | "all"): Uint8Array | undefined {
     return this.#rows.get(id, seen)
+  }
+
+  /** Returns the changes that remove expired tombstones, except those that an uncommitted record has replaced. */
+  expiredTombstones(wallMs: number): ReadonlyArray<ChangedRow> {
+    return this.#rows.expiredTombstones(wallMs, TOMBSTONES_PER_RECORD_MAX).flatMap((id) => {
+      const [row, latest] = [parseActorRow(id, DELETED_ROW), this.row(id, "all")]
+      const committed = this.row(id, "committed")
+      const isCurrent =
+        latest !== undefined && committed !== undefined && Buffer.compare(latest, committed) === 0
+      return row !== undefined && isCurrent ? [{ type: row.type, key: row.key, id, bytes: DELETED_ROW }] : []
+    })
+  }
+
+  /** Drops the stored results of the records up to `position`. A retry of such a batch is refused as expired. */
+  dropResults(position: number): void {
+    this.#sessions.dropResults(({ seq }) => seq <= position)
   }
 
   /**
@@ -276,8 +313,21 @@ export class ReplicaStore {
   #startCheckpoint(log: LogCursorPosition, terms: TermTracker): void {
     this.#flushSessions()
     const position = this.#committed
-    const seal = prepareCheckpointHeader({ position, spans: this.#history.spansUpTo(position), log }, terms)
+    const [spans, hasOutbox] = [this.#history.spansUpTo(position), this.storedOutbox.rowCount > 0]
+    const seal = prepareCheckpointHeader({ position, spans, log, hasOutbox }, terms)
     this.#rows.begin({ position, log: log.seq }, seal)
+    this.#checkpointsBegun = { count: this.#checkpointsBegun.count + 1, position }
+  }
+
+  #remember(written: EncodedRecord): void {
+    this.#history.append(written)
+    this.storedOutbox.appended(written.record)
+  }
+
+  #commitRow(row: ChangedRow, position: number): void {
+    const before = this.#rows.actors
+    this.#rows.change(row.id, row.bytes, position)
+    if (isOutboxRow(row)) this.storedOutbox.rowCount += this.#rows.actors - before
   }
 
   #flushSessions(): void {
@@ -297,6 +347,8 @@ export class ReplicaStore {
  * an older checkpoint. Above this size the records are dropped, and the peer must fetch a newer checkpoint.
  */
 const FETCHED_BYTES_MAX = 256 * 1024 * 1024
+
+const TOMBSTONES_PER_RECORD_MAX = 1000
 
 /**
  * Dummy value for the hash-chain field that the session table requires in each stored result. The

@@ -1,5 +1,6 @@
+import { classVersionsOf } from "@lockstep/actor"
 import { encodePeerReport, type Schema } from "@lockstep/core"
-import type { ReplicaRole } from "../../protocol/status.ts"
+import type { MessagingView, ReplicaRole } from "../../protocol/status.ts"
 import type { TermStatus } from "../../protocol/term.ts"
 import type { Backup } from "./backup.ts"
 import type { ReplicaState } from "./replica-state.ts"
@@ -26,6 +27,25 @@ export function termStatus(state: ReplicaState, role: Primary | Backup): TermSta
   }
 }
 
+/**
+ * Returns the replica's outbox for reading. Only a primary with a lease releases it. The state of any other
+ * replica may be stale, and would mislead a subscriber or an operator.
+ */
+export function messagingViewOf(
+  { store, nowMs, handledMessages: executed }: ReplicaState,
+  role: Primary | Backup,
+  outbox: MessagingView["outbox"],
+): MessagingView {
+  const isPrimary = role instanceof Primary
+  return {
+    outbox,
+    relay: (isPrimary ? role.messaging?.relay : undefined) ?? { isStalled: () => false },
+    position: isPrimary ? store.history.last : store.committed,
+    committed: isPrimary && role.freshAtMs >= nowMs ? store.committed : undefined,
+    executed,
+  }
+}
+
 /** Returns this replica's role in the current roster. */
 export function rosterRoleOf({ terms, options }: ReplicaState): ReplicaRole {
   const { voters, standbys } = terms.roster
@@ -35,8 +55,7 @@ export function rosterRoleOf({ terms, options }: ReplicaState): ReplicaRole {
 
 /** Returns the class versions that this replica's build can execute. */
 export function supportedSchemaOf({ options }: ReplicaState): Schema {
-  const versions = new Map([...options.definitions].map(([type, { version }]) => [type, version]))
-  return { number: 0, versions }
+  return { number: 0, versions: classVersionsOf(options.definitions) }
 }
 
 /**

@@ -140,6 +140,6 @@ export class FaultBudget {
   #isCurrentIncarnation(member: Incarnation, index = this.#indexOf(member)): boolean {
     const replica = this.#replicas()[index]
     if (replica?.replica !== member.replica) return false
-    return member.incarnation === "" || member.incarnation === this.#incarnationOf(index)
+    return member.incarnation === "" || member.incarnation.split("+")[0] === this.#incarnationOf(index)
   }
 }

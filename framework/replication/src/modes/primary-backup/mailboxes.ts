@@ -1,0 +1,162 @@
+import type { ActorDefinition } from "@lockstep/actor"
+import type { Delivery } from "../../messaging/state/inbox.ts"
+import type { TransactionalOutbox } from "../../messaging/state/outbox.ts"
+import type { ActorLocks } from "../../replica/actor-locks.ts"
+import type { BatchActorRef } from "../../replica/prepared-batch.ts"
+import { actorRowId } from "../../storage/row.ts"
+
+/** Maximum number of messages in one execution, and so in one record. */
+const RUN_MESSAGES_MAX = 256
+
+/** Approximate limit on the size of the arguments in one execution. */
+const RUN_BYTES_MAX = 1024 * 1024
+
+/** Messages that execute together, while their actors are locked. An asynchronous handler runs alone. */
+export interface MessageRun {
+  readonly actors: Array<BatchActorRef>
+  /** In order for each actor. `actor` is an index into `actors`. */
+  readonly messages: Array<{ readonly actor: number; readonly delivery: Delivery }>
+  readonly isAsync: boolean
+  bytes: number
+}
+
+/** How many more handlers of each kind may start. */
+export interface HandlerBudget {
+  sync: number
+  async: number
+}
+
+/** The committed messages for one actor, in order. Those that no longer wait are dropped lazily. */
+interface Mailbox {
+  readonly actor: BatchActorRef
+  readonly deliveries: Set<Delivery>
+  /** The request for the actor's lock, granted or not. */
+  lock: { end(): void } | undefined
+}
+
+/**
+ * Decides which messages the primary executes next. Each actor's messages queue for that actor's lock alone, so a
+ * slow handler or command delays no other actor. Only actors whose locks are already held share an execution.
+ */
+export class Mailboxes {
+  readonly #outbox: TransactionalOutbox
+  readonly #locks: ActorLocks
+  readonly #definitions: ReadonlyMap<string, ActorDefinition>
+  readonly #byActor = new Map<string, Mailbox>()
+  /** The mailboxes that have not asked for their lock, by the kind of their first handler. */
+  readonly #unlocked = { sync: new Set<Mailbox>(), async: new Set<Mailbox>() }
+  #granted: Array<Mailbox> = []
+
+  constructor(
+    outbox: TransactionalOutbox,
+    locks: ActorLocks,
+    definitions: ReadonlyMap<string, ActorDefinition>,
+  ) {
+    this.#outbox = outbox
+    this.#locks = locks
+    this.#definitions = definitions
+  }
+
+  /** The number of actors whose messages wait only because too many handlers are running. */
+  get queued(): number {
+    return this.#unlocked.sync.size + this.#unlocked.async.size
+  }
+
+  add(delivery: Delivery): void {
+    const { type, key } = delivery.message
+    const id = actorRowId(type, key)
+    const known = this.#byActor.get(id)
+    if (known !== undefined) return void known.deliveries.add(delivery)
+    const mailbox = { actor: { type, key, id }, deliveries: new Set([delivery]), lock: undefined }
+    this.#byActor.set(id, mailbox)
+    this.#requeue(mailbox)
+  }
+
+  /** Returns the runs to start now, and releases the locks that it cannot use. Reduces `budget`. */
+  take(budget: HandlerBudget): ReadonlyArray<MessageRun> {
+    this.#requestLocks(this.#unlocked.sync, budget.sync)
+    this.#requestLocks(this.#unlocked.async, budget.async)
+    if (this.#granted.length === 0) return NO_RUNS
+    const granted = this.#granted
+    this.#granted = []
+    const runs: Array<MessageRun> = []
+    const started = new Set<string>()
+    let shared = emptyRun("sync")
+    for (const mailbox of granted) {
+      const first = this.#firstOf(mailbox)
+      if (isFull(shared)) shared = emptyRun("sync")
+      const run = first !== undefined && this.#kindOf(first) === "async" ? emptyRun("async") : shared
+      if (!this.#fill(run, mailbox, budget, started)) this.#requeue(mailbox)
+      else if (run.actors.length === 1) runs.push(run)
+    }
+    return runs
+  }
+
+  /** Releases the locks of a run whose results have been recorded. */
+  release({ actors }: MessageRun): void {
+    for (const { id } of actors) {
+      const mailbox = this.#byActor.get(id)
+      if (mailbox !== undefined) this.#requeue(mailbox)
+    }
+  }
+
+  #requestLocks(mailboxes: Set<Mailbox>, countMax: number): void {
+    let left = countMax
+    for (const mailbox of mailboxes) {
+      if (left-- <= 0) return
+      mailboxes.delete(mailbox)
+      mailbox.lock = this.#locks.add({ actors: [mailbox.actor], begin: () => this.#granted.push(mailbox) })
+    }
+  }
+
+  /** Adds a mailbox's next messages to a run. Returns false if it adds none. */
+  #fill(run: MessageRun, mailbox: Mailbox, budget: HandlerBudget, started: Set<string>): boolean {
+    const [kind, before] = [run.isAsync ? "async" : "sync", run.messages.length] as const
+    for (const delivery of mailbox.deliveries) {
+      if (!this.#outbox.isWaiting(delivery)) continue
+      if (isFull(run) || budget[kind] <= 0 || this.#kindOf(delivery) !== kind) break
+      const { senderType, senderKey, args } = delivery.message
+      // An earlier handler of the timer's owner may cancel it, and that shows only once the handler is recorded.
+      if (delivery.timer !== 0 && started.has(actorRowId(senderType, senderKey))) break
+      run.messages.push({ actor: run.actors.length, delivery })
+      run.bytes += args.length
+      budget[kind]--
+      started.add(mailbox.actor.id)
+    }
+    if (run.messages.length === before) return false
+    run.actors.push(mailbox.actor)
+    return true
+  }
+
+  /** Releases a mailbox's lock. The mailbox queues again behind the calls that have arrived meanwhile. */
+  #requeue(mailbox: Mailbox): void {
+    mailbox.lock?.end()
+    mailbox.lock = undefined
+    const first = this.#firstOf(mailbox)
+    if (first === undefined) this.#byActor.delete(mailbox.actor.id)
+    else this.#unlocked[this.#kindOf(first)].add(mailbox)
+  }
+
+  #firstOf({ deliveries }: Mailbox): Delivery | undefined {
+    for (const delivery of deliveries) {
+      if (this.#outbox.isWaiting(delivery)) return delivery
+      deliveries.delete(delivery)
+    }
+    return undefined
+  }
+
+  #kindOf({ message }: Delivery): keyof HandlerBudget {
+    const method = this.#definitions.get(message.type)?.members.get(message.member)
+    return method?.isAsynchronous === true ? "async" : "sync"
+  }
+}
+
+function emptyRun(kind: keyof HandlerBudget): MessageRun {
+  return { actors: [], messages: [], isAsync: kind === "async", bytes: 0 }
+}
+
+function isFull({ isAsync, messages, bytes }: MessageRun): boolean {
+  return messages.length >= (isAsync ? 1 : RUN_MESSAGES_MAX) || bytes >= RUN_BYTES_MAX
+}
+
+const NO_RUNS: ReadonlyArray<MessageRun> = []

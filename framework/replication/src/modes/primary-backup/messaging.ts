@@ -1,0 +1,254 @@
+import { type CommandEffect, type ExecutionRequest, type ExecutionResult, isDeleting } from "@lockstep/actor"
+import { asBuffer, BATCH_OUTCOME_BYTES_MAX, splitOutcomes } from "@lockstep/core"
+import { deadLetterEventsOf } from "../../messaging/dead-letter-event.ts"
+import { Relay } from "../../messaging/delivery/relay.ts"
+import type { MessagingEntry } from "../../messaging/entry.ts"
+import { failureOf } from "../../messaging/failure.ts"
+import { type DeadLetter, type Delivery, receivedMessageOf } from "../../messaging/state/inbox.ts"
+import type { EffectOrigin, TransactionalOutbox } from "../../messaging/state/outbox.ts"
+import type { ActorLocks } from "../../replica/actor-locks.ts"
+import { collectChangedRows, type PreparedBatch } from "../../replica/prepared-batch.ts"
+import type { ChangedRow } from "../../storage/changed-row.ts"
+import type { Lease } from "./lease.ts"
+import { Mailboxes, type MessageRun } from "./mailboxes.ts"
+import type { ReplicaState } from "./replica-state.ts"
+
+/** Maximum number of asynchronous handlers that run at once. */
+const ASYNC_HANDLERS_MAX = 1024
+
+/** Maximum number of messages whose results are not committed. It lets callers and heartbeats in between. */
+const UNCOMMITTED_MESSAGES_MAX = 4096
+
+/** Maximum number of operators' entries that wait for the primary to serve. Operators repeat the others. */
+const CHANGES_MAX = 16
+
+/** A longer wait needs no `Wake` output, because a `Tick` input comes first. */
+const WAKE_MS_MAX = 75
+
+/** The client id under which handlers execute. Its ending selects the current format of outcomes. */
+const HANDLER_CLIENT = "messages_0"
+
+/** The parts of a primary that messaging works with. */
+export interface MessagingHost {
+  readonly locks: ActorLocks
+  readonly lease: Lease
+  /** Whether the primary holds its lease, has committed all inherited records, and accepts new work. */
+  isServing(): boolean
+  execute(execution: Omit<ExecutionRequest, "token">, then: (executed: ExecutionResult) => void): void
+  /** Creates a record that belongs to no client's batch. */
+  record(rows: ReadonlyArray<ChangedRow>): void
+}
+
+/** The consequences of one record, which wait for its commit. */
+interface UncommittedStep {
+  readonly position: number
+  readonly arrivals: ReadonlyArray<Delivery>
+  readonly letters: ReadonlyArray<DeadLetter>
+  /** The number of messages whose results the record holds. */
+  readonly handled: number
+}
+
+/**
+ * Messages, timers and events at a primary, for one term. Each step of the outbox becomes part of one record,
+ * together with the actors that it belongs to. See docs/internals/decisions/0030-a-primary-records-its-outbox.md.
+ */
+export class PrimaryMessaging {
+  readonly relay: Relay
+  readonly #state: ReplicaState
+  readonly #outbox: TransactionalOutbox
+  readonly #host: MessagingHost
+  readonly #mailboxes: Mailboxes
+  readonly #steps: Array<UncommittedStep> = []
+  readonly #changes: Array<MessagingEntry> = []
+  /** The outbox's last number at the last step. Deliveries with higher numbers are new. */
+  #lastNumber = 0
+  /** The last record that has fired timers. */
+  #firedPosition = 0
+  #asyncHandlers = 0
+  #uncommittedMessages = 0
+  /** The monotonic time of the `Wake` input that the shell will send. */
+  #wakeAtMs = Number.NEGATIVE_INFINITY
+
+  /** The outbox must reflect all records that the primary has inherited. */
+  constructor(state: ReplicaState, outbox: TransactionalOutbox, host: MessagingHost) {
+    this.#state = state
+    this.#outbox = outbox
+    this.#host = host
+    this.relay = new Relay(outbox, state.options.replica)
+    this.#mailboxes = new Mailboxes(outbox, host.locks, state.options.definitions)
+    this.#awaitCommit({ position: state.store.history.last, letters: [], handled: 0 })
+  }
+
+  /** Takes an operator's entry from the log. Its revision keeps it from taking effect twice. */
+  handleChange(entry: MessagingEntry): void {
+    if (this.#changes.length < CHANGES_MAX) this.#changes.push(entry)
+  }
+
+  /** Returns the fields that a batch of commands needs in its `ExecutionRequest`. */
+  executionScope(): Pick<ExecutionRequest, "routes" | "overloads"> {
+    const [overloads, unsupported] = [new Map<string, string>(), this.#unsupported]
+    for (const definition of this.#state.options.definitions.values()) {
+      const reason = definition.messaging ? (unsupported ?? this.#outbox.overloadOf(definition)) : undefined
+      if (reason !== undefined) overloads.set(definition.type, reason)
+    }
+    return { routes: this.#outbox.routes, overloads }
+  }
+
+  /** Applies the effects of a client's batch. Returns the outbox rows, which must be part of the next record. */
+  recordCommands(
+    { actors, commands }: Omit<PreparedBatch, "batch">,
+    { effects = [] }: ExecutionResult,
+    startedMs: number,
+  ): ReadonlyArray<ChangedRow> {
+    for (const [index, { actor, trace }] of commands.entries()) {
+      const [kept, { type = "", key = "" } = {}] = [effects[index], actors[actor]]
+      if (kept === undefined || this.#state.options.definitions.get(type)?.messaging !== true) continue
+      const origin = { type, key, trace, hops: 0 }
+      this.#outbox.begin(startedMs)
+      this.#outbox.record(origin, kept)
+      this.#prolong(origin, kept, startedMs)
+    }
+    return this.#seal(0)
+  }
+
+  /** Starts whatever is due. Call it after every input. */
+  poll(): void {
+    const isActive = this.#host.isServing() && this.#unsupported === undefined
+    this.#releaseCommitted()
+    if (isActive) this.#step()
+    const { lease } = this.#host
+    const room = isActive && !this.#outbox.isFull ? UNCOMMITTED_MESSAGES_MAX - this.#uncommittedMessages : 0
+    // An asynchronous handler could delay a hand-over, so it is left to the successor.
+    const asyncRoom = lease.isLeaving ? 0 : Math.min(room, ASYNC_HANDLERS_MAX - this.#asyncHandlers)
+    for (const run of this.#mailboxes.take({ sync: room, async: asyncRoom })) this.#execute(run)
+  }
+
+  /** The reason why messaging cannot start yet. Once it has started, a replica without it stays behind. */
+  get #unsupported(): string | undefined {
+    const { store, support } = this.#state
+    const lacking = store.storedOutbox.isInUse ? [] : support.lacking("messaging")
+    if (lacking.length === 0) return undefined
+    return `messaging starts once every replica runs a build with \`messaging: true\`. Restart ${lacking.join(", ")} with this build`
+  }
+
+  /** A handler starts only once its message is committed, so every primary gives it the same `context.id`. */
+  #releaseCommitted(): void {
+    const { store, emit } = this.#state
+    const waiting = this.#steps.findIndex(({ position }) => position > store.committed)
+    for (const step of this.#steps.splice(0, waiting < 0 ? this.#steps.length : waiting)) {
+      for (const delivery of step.arrivals) this.#mailboxes.add(delivery)
+      for (const event of deadLetterEventsOf(step.letters)) emit({ _tag: "Report", event })
+      this.#uncommittedMessages -= step.handled
+    }
+  }
+
+  /** Makes the changes that need no actor: those of operators, of the relay, and of due timers. */
+  #step(): void {
+    const { store, terms, options, nowMs, wallMs, emit } = this.#state
+    const outbox = this.#outbox
+    const proposals: Array<MessagingEntry> = []
+    this.relay.poll({
+      nowMs,
+      epoch: terms.roster.epoch,
+      position: store.history.last,
+      committed: store.committed,
+      emit,
+      propose: (entry) => void proposals.push(entry),
+    })
+    const firesTimers = this.#timerDelayMs === 0
+    if (firesTimers || proposals.length + this.#changes.length > 0) {
+      outbox.begin(wallMs)
+      for (const entry of this.#changes.splice(0)) outbox.applyOperatorEntry(entry)
+      if (firesTimers) outbox.fireTimers(outbox.settings.limits.perEntry)
+      for (const entry of proposals) outbox.applyVoterEntry(entry, options.replica)
+      const rows = this.#seal(0)
+      if (rows.length > 0) this.#host.record(rows)
+      if (firesTimers) this.#firedPosition = store.history.last
+    }
+    this.#scheduleWake()
+  }
+
+  /**
+   * The time until the next timer fires. Timers fire in portions, each after the commit of the one before it, and
+   * only while the handlers keep up.
+   */
+  get #timerDelayMs(): number {
+    const { store, wallMs } = this.#state
+    const { timers, isFull, settings } = this.#outbox
+    const isBehind =
+      this.#firedPosition > store.committed || this.#mailboxes.queued >= settings.limits.perEntry
+    const dueMs = isBehind || isFull ? undefined : timers.next?.dueMs
+    return dueMs === undefined ? Number.POSITIVE_INFINITY : Math.max(0, dueMs - Math.floor(wallMs))
+  }
+
+  #scheduleWake(): void {
+    const { nowMs, emit } = this.#state
+    const afterMs = this.#timerDelayMs
+    const isCovered = this.#wakeAtMs > nowMs + 1 && this.#wakeAtMs <= nowMs + afterMs + 1
+    if (afterMs > WAKE_MS_MAX || isCovered) return
+    this.#wakeAtMs = nowMs + afterMs
+    emit({ _tag: "Wake", afterMs })
+  }
+
+  #execute(run: MessageRun): void {
+    const { store, wallMs: startedMs } = this.#state
+    const running = run.isAsync ? 1 : 0
+    this.#asyncHandlers += running
+    this.#host.lease.executing += running
+    this.#uncommittedMessages += run.messages.length
+    const actors = run.actors.map(({ type, key, id }) => ({ type, key, id, row: store.row(id, "all") }))
+    const commands = run.messages.map(({ actor, delivery }) => {
+      const { member, args, trace } = delivery.message
+      const message = receivedMessageOf(delivery)
+      return { actor, member, args: asBuffer(args), trace: trace === "" ? undefined : trace, message }
+    })
+    const { routes } = this.#outbox
+    const batch = { client: HANDLER_CLIENT, session: 0, number: 0, room: BATCH_OUTCOME_BYTES_MAX }
+    this.#host.execute({ ...batch, actors, commands, routes, kind: "command" }, (executed) => {
+      this.#asyncHandlers -= running
+      this.#host.lease.executing -= running
+      this.#complete(run, executed, startedMs)
+      this.#mailboxes.release(run)
+    })
+  }
+
+  #complete({ actors, messages }: MessageRun, executed: ExecutionResult, startedMs: number): void {
+    const outcomes = splitOutcomes(executed.outcomes, messages.length)
+    for (const [index, { delivery }] of messages.entries()) {
+      const [outcome, effects] = [outcomes[index], executed.effects?.[index]]
+      const failure = outcome && failureOf(outcome)
+      if (failure?.code === "Postponed" && effects === undefined) break // the others stay in the inbox
+      this.#outbox.begin(startedMs)
+      this.#outbox.complete(delivery, { effects, failure })
+      if (effects !== undefined) this.#prolong({ ...delivery.message, hops: 0 }, effects, startedMs)
+      this.#state.handledMessages++
+    }
+    this.#host.record([...collectChangedRows(actors, executed.rows), ...this.#seal(messages.length)])
+  }
+
+  /**
+   * Effects are recorded at the command's start time, so that a timer's delay is not shortened by the command's
+   * duration. An actor's expiry, however, counts from the end of its last command.
+   */
+  #prolong(origin: EffectOrigin, effects: ReadonlyArray<CommandEffect>, startedMs: number): void {
+    const { wallMs } = this.#state
+    if (wallMs <= startedMs + 1 || isDeleting(effects)) return
+    this.#outbox.begin(wallMs)
+    this.#outbox.record(origin, [])
+  }
+
+  /** Ends a step of the outbox, and returns its rows for the next record. */
+  #seal(handled: number): ReadonlyArray<ChangedRow> {
+    const { store, wallMs } = this.#state
+    const position = store.history.last + 1
+    this.#outbox.begin(wallMs)
+    this.#awaitCommit({ position, letters: this.#outbox.seal(), handled })
+    return store.storedOutbox.takeRows(position)
+  }
+
+  #awaitCommit(step: Omit<UncommittedStep, "arrivals">): void {
+    const arrivals = this.#outbox.waitingAfter(this.#lastNumber)
+    this.#lastNumber = this.#outbox.lastNumber
+    if (arrivals.length + step.letters.length + step.handled > 0) this.#steps.push({ ...step, arrivals })
+  }
+}
