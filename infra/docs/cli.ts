@@ -9,9 +9,14 @@ const lockstep = Command.make("lockstep").pipe(Command.withSubcommands(SUBCOMMAN
 
 /** Returns a section for each subcommand that `lockstep --help` lists. */
 export async function renderSubcommands(): Promise<string> {
-  const { subcommands = [] } = await helpOf([])
-  const names = subcommands.flatMap(({ commands }) => commands.map(({ name }) => name))
-  return paragraphs(await Promise.all(names.map(async (name) => sectionOf(name, await helpOf([name])))))
+  return paragraphs(await sectionsUnder([]))
+}
+
+async function sectionsUnder(path: ReadonlyArray<string>): Promise<ReadonlyArray<string>> {
+  const help = await helpOf(path)
+  const names = (help.subcommands ?? []).flatMap(({ commands }) => commands.map(({ name }) => name))
+  const nested = await Promise.all(names.map((name) => sectionsUnder([...path, name])))
+  return [...(path.length > 0 ? [sectionOf(path.join(" "), help)] : []), ...nested.flat()]
 }
 
 function sectionOf(command: string, { description, usage, args = [], flags }: HelpDoc.HelpDoc): string {

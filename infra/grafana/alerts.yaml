@@ -155,3 +155,41 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the calls to {{ $labels.lockstep_group }} fail"
           description: Exceptions thrown by actors are not counted.
+      - alert: LockstepChannelStalled
+        expr: max by (lockstep_group, lockstep_partition) (lockstep_messaging_channels_stalled) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Messages from {{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} are not delivered"
+          description: The messages are kept, and the sender's backlog grows. Run `lockstep channels` to compare both ends.
+      - alert: LockstepClassBacklogFillsUp
+        expr: >-
+          max by (lockstep_group, lockstep_partition, lockstep_actor_type) (lockstep_messaging_class_backlog_bytes
+          / on (lockstep_group, lockstep_partition, lockstep_replica) group_left
+          max by (lockstep_group, lockstep_partition, lockstep_replica) (lockstep_messaging_class_backlog_limit_bytes)) > 0.75
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The backlog of {{ $labels.lockstep_actor_type }} in {{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} is at {{ $value | humanizePercentage }} of its limit"
+          description: At the limit, commands for the class fail with Overloaded. Run `lockstep channels` and `lockstep dead-letters` to find the cause.
+      - alert: LockstepBacklogFillsUp
+        expr: max by (lockstep_group, lockstep_partition) (lockstep_messaging_backlog_bytes / lockstep_messaging_backlog_limit_bytes) > 0.75
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The backlog of {{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} is at {{ $value | humanizePercentage }} of its limit"
+          description: At the limit, the partition's timers and deliveries wait. Run `lockstep channels` and `lockstep dead-letters` to find the cause.
+      - alert: LockstepDeadLetters
+        expr: max by (lockstep_group, lockstep_partition) (lockstep_messaging_dead_letters) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} has {{ $value }} dead letters"
+          description: These messages have failed, and stay until an operator retries or drops them. Run `lockstep dead-letters`.
+      - alert: LockstepChannelsPaused
+        expr: max by (lockstep_group) (lockstep_messaging_paused) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "The channels to {{ $labels.lockstep_group }} are paused"
+          description: If no backup is running, run `lockstep channels resume`.

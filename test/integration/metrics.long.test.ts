@@ -84,7 +84,7 @@ describe("state machine metrics", () => {
     await run.wallet.deposit(1n)
     const points = await run.meters.collect()
     // Metrics of the other modes.
-    const ofOthers = (name: string): boolean => /^lockstep\.(reign|peer|quorum)\./.test(name)
+    const ofOthers = (name: string): boolean => /^lockstep\.(reign|peer|quorum|messaging)\./.test(name)
     await expect
       .poll(() => names(run.meters), soon)
       .toEqual(new Set(all.map(({ name }) => name).filter((name) => !ofOthers(name))))

@@ -11,7 +11,7 @@ const names = async (meters: Meters) => new Set((await meters.collect()).map(({ 
 const all = Object.values(METRICS)
 const { voteDuration, appendDuration, margin, peerLag, peerMissing, peerRepaired, peerRetained } = METRICS
 const ofQuorums = all.filter(({ name }) => name.startsWith("lockstep.quorum."))
-/** Metrics that do not apply to primary-backup, which has no votes and no concurrent writers, or that need a rate limit. */
+/** Metrics that do not apply to primary-backup, which has no votes and no concurrent writers, or that need a rate limit or messaging. */
 const ofOthers: ReadonlySet<string> = new Set(
   [
     voteDuration,
@@ -23,6 +23,7 @@ const ofOthers: ReadonlySet<string> = new Set(
     peerRetained,
     METRICS.throttled,
     ...ofQuorums,
+    ...all.filter(({ name }) => name.startsWith("lockstep.messaging.")),
   ].map(({ name }) => name),
 )
 

@@ -1,6 +1,7 @@
 import { applyCommand } from "./apply/command.ts"
 import { backupCommand } from "./backup/command.ts"
 import { buildCommand } from "./build/command.ts"
+import { channelsCommand, deadLettersCommand } from "./channels/command.ts"
 import { devCommand } from "./dev/command.ts"
 import { doctorCommand } from "./doctor/command.ts"
 import { keysCommand, permissionsCommand } from "./keys/command.ts"
@@ -23,6 +24,8 @@ export const SUBCOMMANDS = [
   upgradeCommand,
   statusCommand,
   doctorCommand,
+  channelsCommand,
+  deadLettersCommand,
   backupCommand,
   restoreCommand,
   truncateCommand,

@@ -25,6 +25,15 @@ export {
   subscribeToStatusReports,
   statusRequestSubject,
 } from "./host/replica-report.ts"
+export type { MessagingReport } from "./host/messaging-report.ts"
+export {
+  type ChannelResumption,
+  type DeadLetterReport,
+  encodeOutboxQuery,
+  type OutboxAnswers,
+  type OutboxQuery,
+} from "./host/outbox-query.ts"
+export { MessagingNotices } from "./dev/messaging-notices.ts"
 export * from "./admin/truncate.ts"
 export { needsTruncation } from "./admin/truncation-policy.ts"
 export * from "./admin/schema.ts"

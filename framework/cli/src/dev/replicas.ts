@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises"
+import { MessagingNotices } from "@lockstep/runtime"
 import { type LogLine, ReplicaProcess } from "lockstep/replica"
 import { printStderr } from "../subcommand.ts"
 import type { DevStateFolder } from "./folder.ts"
@@ -30,10 +31,12 @@ export class DevReplicas implements AsyncDisposable {
   readonly #processes = new Map<string, ReplicaProcess>()
   /** Recently printed messages, so that a message that every replica logs is printed only once. */
   #printed: ReadonlyArray<string> = []
+  readonly #notices: MessagingNotices
 
   constructor(servers: string, folder: DevStateFolder, count: number, signal: AbortSignal) {
     this.names = Array.from({ length: count }, (_, i) => `r${i}`)
     this.servers = servers
+    this.#notices = new MessagingNotices(servers)
     this.#folder = folder
     this.#signal = signal
   }
@@ -100,7 +103,10 @@ export class DevReplicas implements AsyncDisposable {
     return made
   }
 
-  #handleLogLine(replica: string, { event, error, detail, target, seq, group }: LogLine): void {
+  #handleLogLine(replica: string, line: LogLine): void {
+    const { event, error, detail, target, seq, group } = line
+    const notice = this.#notices.take(replica, line)
+    if (notice !== undefined) return printStderr(notice)
     if (error === undefined && !PRINTED_EVENTS.has(event)) return
     const what = event === "actor-threw" ? `${String(target)} threw at entry ${String(seq)}` : event
     const text = [group, what, error ?? detail].filter((part) => typeof part === "string").join(": ")

@@ -9,12 +9,17 @@ export interface DoctorGap {
   readonly unexamined: string
 }
 
-export type DoctorObservation = DoctorFinding | DoctorGap
+/** A problem that needs an operator, but does not make a restart unsafe. It does not make the check fail. */
+export interface DoctorWarning extends DoctorFinding {
+  readonly isWarning: true
+}
+
+export type DoctorObservation = DoctorFinding | DoctorWarning | DoctorGap
 
 /** The result of one `lockstep doctor` check. `unknown` means that the check could not run, or only in part. */
 export interface DoctorCheckResult {
   readonly check: string
-  readonly result: "ok" | "failed" | "unknown"
+  readonly result: "ok" | "warning" | "failed" | "unknown"
   readonly findings: ReadonlyArray<DoctorFinding>
   /** The parts that the check could not examine. Absent if it examined everything. */
   readonly unexamined?: ReadonlyArray<string>
@@ -25,7 +30,8 @@ export function toDoctorCheckResult(check: string, observed: Iterable<DoctorObse
   const all = [...new Map(Array.from(observed, (one) => [JSON.stringify(one), one])).values()]
   const findings = all.filter((one) => "found" in one)
   const unexamined = all.flatMap((one) => ("unexamined" in one ? [one.unexamined] : []))
-  const result = findings.length > 0 ? "failed" : unexamined.length > 0 ? "unknown" : "ok"
+  const trouble = findings.every((one) => "isWarning" in one) ? "warning" : "failed"
+  const result = findings.length > 0 ? trouble : unexamined.length > 0 ? "unknown" : "ok"
   return { check, result, findings, ...(unexamined.length > 0 && { unexamined }) }
 }
 

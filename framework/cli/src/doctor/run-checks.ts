@@ -1,4 +1,5 @@
 import { managesServers } from "../manifest/existing-cluster.ts"
+import { linkedGroupsOf } from "../manifest/links.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import { findProjectGaps, loadProject, type Project } from "../manifest/project.ts"
 import type { GroupStatusSnapshot } from "../status/survey.ts"
@@ -13,6 +14,7 @@ import {
 } from "./finding.ts"
 import { checkClockSkew, checkLogCopies, checkShutdownTimeouts } from "./group.ts"
 import { checkAcceptedKeys } from "./keys.ts"
+import { checkBacklog, checkChannels, checkDeadLetters, checkLinks } from "./messaging.ts"
 import { type DeploymentObservations, findingOf, observeDeployment } from "./observe.ts"
 import { checkBuilds, checkReplicaHealth } from "./replicas.ts"
 import { checkFsync, checkServerVersions } from "./servers.ts"
@@ -56,8 +58,27 @@ export async function runDoctorChecks(
     "accepted keys": [...noServers, ...checkAcceptedKeys(manifest, servers)],
     builds: [...noReplicas, ...checkEachGroup(seen, checkBuilds)],
     truncation: [...seen.truncation, ...checkEachGroup(seen, () => [])],
+    ...messagingChecksOf(seen),
   }
   return Object.entries(checks).map(([check, observed]) => toDoctorCheckResult(check, observed))
+}
+
+/** Returns no checks for a project that does not use messaging. */
+function messagingChecksOf(seen: DeploymentObservations): Record<string, Iterable<DoctorObservation>> {
+  const surveys = seen.groups.flatMap(({ survey }) => survey ?? [])
+  const links = seen.groups.flatMap(({ manifest }) =>
+    linkedGroupsOf(manifest, manifest.group)
+      .filter((name) => seen.groups.some((other) => other.manifest.group === name))
+      .map((name) => [manifest.group, name] as const),
+  )
+  const reports = surveys.flatMap(({ replicas }) => replicas.flatMap(({ partitions }) => partitions))
+  if (links.length === 0 && reports.every(({ messaging }) => messaging === undefined)) return {}
+  return {
+    links: checkLinks(links, surveys),
+    channels: checkEachGroup(seen, (_, survey) => checkChannels(survey)),
+    backlog: checkEachGroup(seen, (_, survey) => checkBacklog(survey)),
+    "dead letters": checkEachGroup(seen, (_, survey) => checkDeadLetters(survey)),
+  }
 }
 
 async function checkZones(
@@ -81,12 +102,14 @@ function missingReportsReasonOf(manifest: Manifest, { groups }: DeploymentObserv
 /** Runs a check for each group. If there are several, each finding names its group. */
 function* checkEachGroup(
   { groups }: DeploymentObservations,
-  check: (manifest: Manifest, survey: GroupStatusSnapshot) => Iterable<DoctorFinding>,
+  check: (manifest: Manifest, survey: GroupStatusSnapshot) => Iterable<DoctorObservation>,
 ): Generator<DoctorObservation> {
   if (groups.length === 0) yield { unexamined: "the logs could not be read" }
   for (const { manifest, survey } of groups) {
     if (survey === undefined) yield { unexamined: `group ${manifest.group} could not be read` }
-    for (const { found, remedy } of survey ? check(manifest, survey) : [])
-      yield { found: groups.length > 1 ? `group ${manifest.group}: ${found}` : found, remedy }
+    for (const one of survey ? check(manifest, survey) : [])
+      yield "found" in one && groups.length > 1
+        ? { ...one, found: `group ${manifest.group}: ${one.found}` }
+        : one
   }
 }

@@ -8,6 +8,7 @@ import {
   type GroupStatusQueryOptions,
   collectGroupStatus,
 } from "./survey.ts"
+import { type MessagingSummary, messagingProblemsOf, summariseMessaging } from "./messaging.ts"
 import { type HealthProblem, type HealthAssessment, assessHealth } from "./health.ts"
 
 /** The data shown by `lockstep status` and the status page. */
@@ -21,6 +22,8 @@ export interface GroupOverview extends GroupStatusSnapshot, HealthAssessment {
    * use voting, or if this NATS user may not subscribe to the votes.
    */
   readonly dissents: ReadonlyArray<Dissent> | undefined
+  /** The partitions on whose messages enough replicas have reported. Absent if there are none. */
+  readonly messaging?: ReadonlyArray<MessagingSummary>
 }
 
 /** Polls the status of one group over a persistent connection. */
@@ -87,12 +90,15 @@ export async function observeGroup(options: GroupStatusQueryOptions): Promise<Gr
       dissentMonitor ??= new VoteDisagreementMonitor(connection, survey)
     const dissents = mayReadVotes ? await dissentMonitor?.latest() : undefined
     const callsPerSecond = last && rateOf(last, survey)
+    const messaging = summariseMessaging(survey)
+    known.push(...messaging.flatMap(messagingProblemsOf))
     return (last = {
       timeMs: Date.now(),
       ...assessHealth(survey, dissents ?? [], known),
       callsPerSecond,
       ...survey,
       dissents,
+      ...(messaging.length > 0 && { messaging }),
     })
   }
 

@@ -8,6 +8,7 @@ import {
   statusRequestSubject,
 } from "@lockstep/runtime"
 import * as z from "zod"
+import { MessagingReportSchema } from "../channels/answers.ts"
 import { type LogState, readLogs } from "./survey-logs.ts"
 
 export type { LogState }
@@ -129,6 +130,7 @@ const ReplicaReportSchema = z.looseObject({
   clockMs: z.number(),
   drainMs: z.number(),
   disk: z.object({ freeBytes: z.number(), totalBytes: z.number() }).optional(),
+  forbiddenChannels: z.array(z.string()).optional(),
   partitions: z.array(
     z.looseObject({
       partition: z.int(),
@@ -142,6 +144,7 @@ const ReplicaReportSchema = z.looseObject({
       rateLimits: z
         .array(z.object({ caller: z.string(), perSecond: z.int(), burst: z.int(), throttled: z.int() }))
         .optional(),
+      messaging: MessagingReportSchema.optional(),
       term: z.looseObject({ position: z.number(), inSync: z.array(z.string()) }).optional(),
     }),
   ),

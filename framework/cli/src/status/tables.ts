@@ -2,6 +2,8 @@ import type { PartitionReport } from "@lockstep/runtime"
 import type { GroupOverview } from "./observer.ts"
 import { compareNames, type ReplicaReportWithClockSkew } from "./survey.ts"
 import { notServingReasonOf } from "./health.ts"
+import { formatBytes, formatCount, UNKNOWN_CELL } from "./figures.ts"
+import { fullLimitsOf } from "./messaging.ts"
 import { rateLimitRowsOf } from "./rate-limit-rows.ts"
 
 /** A table that both the terminal output and the status page display. */
@@ -15,13 +17,12 @@ export interface StatusTable {
 
 export type TableCell = string | { readonly text: string; readonly tone: "good" | "bad" | "code" }
 
-export const UNKNOWN_CELL = "–"
-
 export function statusTablesOf(overview: GroupOverview): ReadonlyArray<StatusTable> {
   const doVote = overview.dissents !== undefined || overview.replicas[0]?.mode.decides === "votes"
   return [
     replicaTable(overview),
     logTable(overview),
+    ...messageTables(overview),
     ...rateLimitTables(overview),
     ...(doVote ? [dissentTable(overview)] : []),
   ]
@@ -115,6 +116,28 @@ function logTable({ logs }: GroupOverview): StatusTable {
   }
 }
 
+function messageTables({ messaging = [] }: GroupOverview): ReadonlyArray<StatusTable> {
+  const rows = messaging.map((outbox): ReadonlyArray<TableCell> => {
+    const { partition, backlogBytes, inbox, timers, deadLetters, stalledChannels, settings } = outbox
+    const troubles = [
+      ...(stalledChannels > 0 ? [`${formatCount(stalledChannels)} stalled`] : []),
+      ...(settings.isPaused ? ["paused"] : []),
+    ]
+    const backlog = formatBytes(backlogBytes)
+    return [
+      String(partition),
+      fullLimitsOf(outbox).length > 0 ? { text: backlog, tone: "bad" } : backlog,
+      formatCount(inbox),
+      formatCount(timers),
+      deadLetters > 0 ? { text: formatCount(deadLetters), tone: "bad" } : "0",
+      troubles.length > 0 ? { text: troubles.join(", "), tone: "bad" } : { text: "open", tone: "good" },
+      settings.links.map(({ group }) => group).join(", ") || UNKNOWN_CELL,
+    ]
+  })
+  const columns = ["Partition", "Backlog", "Inbox", "Timers", "Dead letters", "Channels", "Linked groups"]
+  return rows.length === 0 ? [] : [{ title: "Messages", columns, rows, empty: "" }]
+}
+
 function rateLimitTables({ replicas }: GroupOverview): ReadonlyArray<StatusTable> {
   const rows = rateLimitRowsOf(replicas).map(({ caller, perSecond, burst, throttled }) => [
     caller,
@@ -145,17 +168,4 @@ function dissentTable({ dissents, replicas: [first] }: GroupOverview): StatusTab
       ? "Dissenting votes (results that differ between replicas) cannot be shown: this command's NATS key has no permission to subscribe to the replicas' votes."
       : "No dissenting votes (results that differ between replicas) were seen while this command ran."
   return { title: "Dissents", columns: ["Entry", "Call", "Replicas", "Vote", "Answer"], rows, empty }
-}
-
-function formatCount(number: number | undefined): string {
-  return number?.toLocaleString("en") ?? UNKNOWN_CELL
-}
-
-function formatBytes(bytes: number): string {
-  const units = ["B", "KiB", "MiB", "GiB", "TiB"]
-  const power = Math.max(
-    0,
-    units.findLastIndex((_, i) => bytes >= 1024 ** i),
-  )
-  return `${Number((bytes / 1024 ** power).toFixed(1))} ${units[power]}`
 }

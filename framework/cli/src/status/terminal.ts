@@ -18,7 +18,7 @@ export function formatOverview(overview: GroupOverview): string {
     .join("\n")
 }
 
-function formatTable({ columns, rows, empty }: StatusTable): ReadonlyArray<string> {
+export function formatTable({ columns, rows, empty }: Omit<StatusTable, "title">): ReadonlyArray<string> {
   if (rows.length === 0) return [empty]
   const lines = [columns.map((name) => name.toUpperCase()), ...rows.map((row) => row.map(cellTextOf))]
   const widths = columns.map((_, i) => Math.max(...lines.map((line) => line[i]?.length ?? 0)))

@@ -4,6 +4,7 @@ import { linkGroups } from "../admin/link-groups.ts"
 import type { HostEvent } from "../host/events.ts"
 import { type Host, host, hostWithClockOffsets } from "../host/host.ts"
 import { ClockOffsets } from "./clock-offsets.ts"
+import { MessagingNotices } from "./messaging-notices.ts"
 import { waitUntilSettled } from "./settlement.ts"
 
 /** Options for {@link develop} and {@link developSites}. */
@@ -15,9 +16,9 @@ export interface DevelopOptions {
   /** Number of partitions in each group. Not available for `developSites`. Default: 1. */
   readonly partitions?: number
   /**
-   * Receives the events of all replicas. The default listener writes two kinds of event to stderr: warnings
-   * about a class's replication mode, and unexpected errors thrown by actors. It prints those errors because
-   * the caller receives only the error's name.
+   * Receives the events of all replicas. The default listener writes to stderr: warnings about a class's
+   * replication mode, dead letters, stalled channels, and unexpected errors thrown by actors. It prints those
+   * errors because the caller receives only the error's name.
    */
   readonly onEvent?: (event: HostEvent & { readonly replica: string }) => void
 }
@@ -86,6 +87,7 @@ export async function develop(
   const count = options.replicas ?? Math.max(1, ...actors.map((actor) => defineActor(actor).mode.replicas))
   const names = Array.from({ length: count }, (_, i) => `r${i}`)
   const server = await startServer()
+  const onEvent = options.onEvent ?? stderrReporterFor(actors, server.url)
   const hosts: Array<Host> = []
   const offsets = new Map<string, ClockOffsets>()
   const offsetsOf = (group: string): ClockOffsets => {
@@ -114,7 +116,7 @@ export async function develop(
             environment: "development",
             accept: ["unverified-callers"],
             create: { replicas: names, partitions: options.partitions ?? 1 },
-            onEvent: (event) => (options.onEvent ?? stderrReporterFor(actors))({ ...event, replica }),
+            onEvent: (event) => onEvent({ ...event, replica }),
           },
           offsetsOf,
         ),
@@ -162,16 +164,13 @@ export interface DevelopedSites extends AsyncDisposable {
  */
 export async function developSites(
   actors: ReadonlyArray<ActorClass>,
-  {
-    group = "main",
-    replicas: count = 3,
-    onEvent = stderrReporterFor(actors),
-  }: Omit<DevelopOptions, "partitions"> = {},
+  { group = "main", replicas: count = 3, onEvent: listener }: Omit<DevelopOptions, "partitions"> = {},
 ): Promise<DevelopedSites> {
   const stack = new AsyncDisposableStack()
   const close = (): Promise<void> => stack.disposeAsync()
   try {
     const sites = stack.use(await startSiteCluster({ sites: count }))
+    const onEvent = listener ?? stderrReporterFor(actors, sites.urls[0] ?? "")
     const replicas = sites.urls.map((_, site) => `r${site}`)
     const hosts = await Promise.all(
       replicas.map(async (replica, site) => {
@@ -214,10 +213,14 @@ async function linkMessagingGroups(servers: string, [first]: ReadonlyArray<Host>
 }
 
 /**
- * Returns the default event listener, which writes mode warnings and actor errors to stderr. An event that
+ * Returns the default event listener, which writes warnings, dead letters and errors to stderr. An event that
  * every replica emits is printed only for the first replica.
  */
-function stderrReporterFor(actors: ReadonlyArray<ActorClass>): NonNullable<DevelopOptions["onEvent"]> {
+function stderrReporterFor(
+  actors: ReadonlyArray<ActorClass>,
+  servers: string,
+): NonNullable<DevelopOptions["onEvent"]> {
+  const notices = new MessagingNotices(servers)
   const doAllExecute = (target: string): boolean =>
     actors
       .map(defineActor)
@@ -226,6 +229,8 @@ function stderrReporterFor(actors: ReadonlyArray<ActorClass>): NonNullable<Devel
           mode.traits.executes === "all" && target.slice(0, target.lastIndexOf("/")) === type,
       )
   return (event) => {
+    const notice = notices.take(event.replica, event)
+    if (notice !== undefined) process.stderr.write(`${notice}\n`)
     const isFirst = event.replica === "r0"
     if (event.event === "mode-warning" && isFirst) process.stderr.write(`${event.detail}\n`)
     if (event.event === "actor-threw" && (isFirst || !doAllExecute(event.target)))

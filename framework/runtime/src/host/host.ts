@@ -113,7 +113,8 @@ async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promi
   const hosted: Array<HostedPartition> = []
   // Events that concern the whole replica are counted under the first partition, once it exists.
   const onEvent = (event: HostEvent): void => notifyListener(hosted[0]?.onEvent ?? options.onEvent, event)
-  const connection = await openReplicaConnection(options, replica, onEvent)
+  const forbidden: Array<string> = []
+  const connection = await openReplicaConnection(options, replica, onEvent, forbidden)
   let watch: LogStatusPoller | undefined
   let rosters: RosterPoller | undefined
   let backups: RunningState | undefined
@@ -159,7 +160,7 @@ async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promi
     watch = new LogStatusPoller(connection, group, (event) =>
       notifyListener(hosted[event.partition]?.onEvent, event),
     )
-    const running = hostOf({ ...all, watch, replicaHosts, drain })
+    const running = hostOf({ ...all, watch, replicaHosts, drain, forbidden })
     backups = new RunningState(all, replicaHosts, (detail) => {
       void drain().then(() => notifyListener(options.onEvent, { event: "retired", detail }))
     })
@@ -250,8 +251,10 @@ function hostOf({
   replicaHosts,
   drain,
   options,
+  forbidden,
 }: Pick<Host, "group" | "replica" | "build" | "drain"> & {
   readonly options: HostOptions
+  readonly forbidden: ReadonlyArray<string>
   readonly watch: LogStatusPoller
   readonly replicaHosts: ReadonlyArray<ReplicaHost>
 }): GroupHost {
@@ -272,7 +275,7 @@ function hostOf({
       return replicaHosts.every(({ status }) => status.caughtUp)
     },
     report() {
-      return replicaReportOf(this, options)
+      return replicaReportOf(this, options, forbidden)
     },
     handOver({ to, partition }) {
       const next = ReplicaId(to)
@@ -288,11 +291,13 @@ function openReplicaConnection(
   options: HostOptions,
   replica: ReplicaId,
   onEvent: (event: HostEvent) => void,
+  forbidden: Array<string>,
 ): Promise<Connection> {
   const { environment = currentEnvironment(), truncateMarginEntries } = options
   return openConnection(
     { ...options, name: `lockstep-replica-${replica}`, prefersFirstServer: !needsLog(options) },
     (detail, subject) => {
+      if (subject.startsWith("channel.") && !forbidden.includes(subject)) forbidden.push(subject)
       // Do not report missing permissions for optional features.
       const isOptional =
         (truncateMarginEntries === undefined && subject.startsWith(PURGE)) ||

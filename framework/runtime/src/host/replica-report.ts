@@ -8,6 +8,7 @@ import type { HostOptions } from "./host-options.ts"
 import { validatedReplicationModeOf } from "../group/hosting.ts"
 import type { LogStatus } from "./log-watch.ts"
 import { messagingReportOf, REPORTED_CHANNELS_MAX } from "./messaging-report.ts"
+import { answerOutboxQuery, SURVEY_ID_BYTES_MAX } from "./outbox-query.ts"
 import { Fragmenter } from "../transport/fragmenter.ts"
 import { type ClassShape, classShapeOf } from "../group/class-shape.ts"
 import { RateLimiter } from "../telemetry/rate-limiter.ts"
@@ -65,6 +66,8 @@ export interface ReplicaReport {
    * changes.
    */
   readonly followsRosters?: true
+  /** Subjects of channels that the servers have forbidden the replica to use since it started. Absent if none. */
+  readonly forbiddenChannels?: ReadonlyArray<string>
 }
 
 /** The part of a {@link ReplicaReport} that describes one partition. */
@@ -98,19 +101,23 @@ export function statusReportSubject(group: string, replica: string): string {
 }
 
 const ANSWERS_PER_SECOND = 100
-const SURVEY_ID_BYTES_MAX = 64
 const REPORT_BYTES_MAX = 4 * 1024 * 1024
 
 /**
  * Replies to operators' status requests with this replica's status report, until the connection closes.
- * Replies are rate-limited.
+ * A longer request is a query about the outbox. Replies are rate-limited.
  */
 export function serveStatusRequests(connection: Connection, host: Reporter): void {
   const { group } = host.group
-  const rate = new RateLimiter(ANSWERS_PER_SECOND)
-  connection.subscribe(statusRequestSubject(group), (_, surveyId) => {
-    if (surveyId.length > SURVEY_ID_BYTES_MAX || !rate.take()) return
-    const answer = Buffer.from(JSON.stringify({ survey: Buffer.from(surveyId).toString(), ...host.report() }))
+  const [rate, queryRate] = [new RateLimiter(ANSWERS_PER_SECOND), new RateLimiter(ANSWERS_PER_SECOND)]
+  connection.subscribe(statusRequestSubject(group), (_, request) => {
+    const isQuery = request.length > SURVEY_ID_BYTES_MAX
+    if (!(isQuery ? queryRate : rate).take()) return
+    const reply = isQuery
+      ? answerOutboxQuery(request, host.status)
+      : { survey: Buffer.from(request).toString(), ...host.report() }
+    if (reply === undefined) return
+    const answer = Buffer.from(JSON.stringify(reply))
     for (const part of new Fragmenter().split(answer, connection.payloadBytesMax))
       connection.publishUnlessCongested(statusReportSubject(group, host.replica), part)
   })
@@ -132,7 +139,11 @@ export function subscribeToStatusReports(
   })
 }
 
-export function replicaReportOf(host: Reporter, { actors, dataDir, drainMs }: HostOptions): ReplicaReport {
+export function replicaReportOf(
+  host: Reporter,
+  { actors, dataDir, drainMs }: HostOptions,
+  forbiddenChannels: ReadonlyArray<string>,
+): ReplicaReport {
   const { kind, traits, quorum, uses } = actors
     .map((actorClass) => validatedReplicationModeOf(actorClass, host.group))
     .reduce((most, other) => (other.quorum > most.quorum ? other : most))
@@ -143,6 +154,7 @@ export function replicaReportOf(host: Reporter, { actors, dataDir, drainMs }: Ho
     release: process.env["LOCKSTEP_RELEASE"],
     shapes: actors.map(defineActor).map(classShapeOf),
     followsRosters: true,
+    ...(forbiddenChannels.length > 0 && { forbiddenChannels }),
     engine: host.build.parts.get("Node"),
     mode: { kind, decides: traits.decides, quorum, usesLog: uses.includes("log") },
     live: host.live,

@@ -38,6 +38,7 @@ export const ATTRIBUTES = {
   partition: "lockstep.partition",
   /** The actor's key. May be personal data, so it is recorded only if `traceKeys` is enabled. */
   actorKey: "lockstep.actor.key",
+  actorType: "lockstep.actor.type",
   /** The number of matching votes or replies required for a quorum. */
   quorumRequired: "lockstep.quorum.required",
   /**

@@ -483,6 +483,70 @@ export const METRICS = {
       "Primary-backup mode: upper bound on the number of writes (journal records) that were confirmed to callers but then lost in the most recent failover.",
     attributes: REPLICA,
   },
+  messagesExecuted: {
+    name: "lockstep.messaging.executed",
+    kind: "counter",
+    unit: "{message}",
+    meaning: "Messages and timers that the replica has executed since it started.",
+    attributes: REPLICA,
+  },
+  backlog: {
+    name: "lockstep.messaging.backlog",
+    kind: "gauge",
+    unit: "By",
+    meaning: "Size of the partition's undelivered messages and dead letters.",
+    attributes: REPLICA,
+  },
+  backlogLimit: {
+    name: "lockstep.messaging.backlog.limit",
+    kind: "gauge",
+    unit: "By",
+    meaning: "Backlog of a partition at which its timers and deliveries wait.",
+    attributes: REPLICA,
+  },
+  classBacklog: {
+    name: "lockstep.messaging.class_backlog",
+    kind: "gauge",
+    unit: "By",
+    meaning:
+      "Size of one class's undelivered messages and dead letters in the partition. Reported for up to 100 classes that have had a backlog.",
+    attributes: [...REPLICA, ATTRIBUTES.actorType],
+  },
+  classBacklogLimit: {
+    name: "lockstep.messaging.class_backlog.limit",
+    kind: "gauge",
+    unit: "By",
+    meaning: "Backlog of a class at which its callers' commands are refused.",
+    attributes: REPLICA,
+  },
+  timers: {
+    name: "lockstep.messaging.timers",
+    kind: "gauge",
+    unit: "{timer}",
+    meaning: "Timers that are set, including those that expire idle actors.",
+    attributes: REPLICA,
+  },
+  deadLetters: {
+    name: "lockstep.messaging.dead_letters",
+    kind: "gauge",
+    unit: "{message}",
+    meaning: "Failed messages that wait for an operator to retry or drop them.",
+    attributes: REPLICA,
+  },
+  channelsStalled: {
+    name: "lockstep.messaging.channels.stalled",
+    kind: "gauge",
+    unit: "{channel}",
+    meaning: "Channels on which the partition sends, and that have made no progress for 30 seconds.",
+    attributes: REPLICA,
+  },
+  channelsPaused: {
+    name: "lockstep.messaging.paused",
+    kind: "gauge",
+    unit: "{partition}",
+    meaning: "1 while an operator has paused the channels to the partition, otherwise 0.",
+    attributes: REPLICA,
+  },
 } as const satisfies Readonly<Record<string, MetricDefinition>>
 
 /** The values of the `lockstep.state` attribute, from most to least severe. */

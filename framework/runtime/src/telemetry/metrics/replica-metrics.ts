@@ -1,5 +1,6 @@
 import type {
   HaltReport,
+  MessagingView,
   QuorumStatus,
   ReplicaRole,
   ReplicaStatus,
@@ -37,6 +38,8 @@ export class ReplicaMetrics {
    * Records the replica's duration histograms. Undefined if no OpenTelemetry meter provider is registered.
    */
   readonly times: ReplicaTimings | undefined
+  /** The classes that have had a backlog. Their series go back to 0 instead of keeping the last value. */
+  readonly #backlogged = new Set<string>()
   #unregister: (() => void) | undefined
 
   constructor(location: ReplicaLocation) {
@@ -96,6 +99,8 @@ export class ReplicaMetrics {
     if (status.term !== undefined) collectTerm(report, attributes, status.term)
     if (status.spread !== undefined) collectReplicationLag(report, attributes, status.spread())
     if (status.quorums !== undefined) collectQuorums(report, attributes, status.quorums())
+    if (status.messaging !== undefined)
+      collectMessaging(report, attributes, status.messaging(), this.#backlogged)
   }
 
   /** Reports the log's size and lost entries, as last read from the NATS servers. */
@@ -160,6 +165,30 @@ function collectQuorums(
   for (const [cause, count] of Object.entries(quorums.repaired))
     report("quorumRepaired", count, { ...attributes, [ATTRIBUTES.repair]: cause })
 }
+
+function collectMessaging(
+  report: ReportMetricCallback,
+  attributes: MetricAttributes,
+  { outbox, relay, executed }: MessagingView,
+  backlogged: Set<string>,
+): void {
+  const { limits, isPaused } = outbox.settings
+  const stalled = [...outbox.outbound.all()].filter(({ to }) => relay.isStalled(to))
+  report("messagesExecuted", executed, attributes)
+  report("backlog", outbox.backlog.bytes, attributes)
+  report("backlogLimit", limits.partitionBacklogBytes, attributes)
+  report("classBacklogLimit", limits.classBacklogBytes, attributes)
+  report("timers", outbox.timers.size, attributes)
+  report("deadLetters", outbox.deadLetterCount, attributes)
+  report("channelsStalled", stalled.length, attributes)
+  report("channelsPaused", isPaused ? 1 : 0, attributes)
+  // A dead letter may name any class, so the number of series needs a limit.
+  for (const [type] of outbox.backlog.classes) if (backlogged.size < CLASS_SERIES_MAX) backlogged.add(type)
+  for (const type of backlogged)
+    report("classBacklog", outbox.backlog.bytesOf(type), { ...attributes, [ATTRIBUTES.actorType]: type })
+}
+
+const CLASS_SERIES_MAX = 100
 
 /**
  * Returns the value of the replica's `lockstep.state` metric attribute. If several states apply, returns the

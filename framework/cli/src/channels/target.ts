@@ -1,0 +1,130 @@
+import { existsSync } from "node:fs"
+import { type Connection, listGroups, openConnection, UnknownGroup } from "@lockstep/nats"
+import { MessagingRefused, MessagingUnconfirmed } from "@lockstep/runtime"
+import { Failure } from "../failure.ts"
+import { operatorConnectionOptionsOf } from "../keys/operator.ts"
+import { readManifest } from "../manifest/read.ts"
+import { selectGroups } from "../status/selection.ts"
+import { print } from "../subcommand.ts"
+import { GroupOutboxes } from "./group-outboxes.ts"
+
+/** The flags that say which deployment a command is about. */
+export interface TargetOptions {
+  readonly manifest: string
+  readonly servers: string | undefined
+  readonly group: string | undefined
+  readonly timeoutMs: number
+}
+
+/** The groups of a deployment that use messaging. */
+export interface Target {
+  /** The groups that `--group` selects, or all. */
+  readonly selected: ReadonlyArray<GroupOutboxes>
+  /** Also includes the groups that are not selected, which the other end of a channel may be in. */
+  readonly all: ReadonlyArray<GroupOutboxes>
+  /** Whether the manifest sets the limits, so that `lockstep apply` would undo a change. */
+  readonly hasManagedLimits: (group: string) => boolean
+  /** The flags that a suggested command needs to reach the same deployment, with a leading space. */
+  readonly flags: string
+}
+
+/**
+ * Connects, and runs a command on the groups whose replicas answer. If a selected group does not answer, it fails
+ * afterwards, so that an operator can see and repair the others meanwhile.
+ */
+export async function withTarget(
+  options: TargetOptions,
+  run: (target: Target) => Promise<void>,
+): Promise<void> {
+  const { connection: opened, names, managed } = await connectTo(options)
+  await using connection = opened
+  const isSelected = (name: string): boolean => (options.group ?? name) === name
+  if (!names.some(isSelected) && options.group !== undefined)
+    throw new Failure(
+      "usage",
+      `there is no group ${JSON.stringify(options.group)}.`,
+      `use one of these groups: ${names.join(", ")}`,
+    )
+  const flags = flagsOf(options)
+  const silent: Array<string> = []
+  const groups = await Promise.all(
+    names.map((name) =>
+      GroupOutboxes.open(connection, name, options.timeoutMs).catch((cause: unknown) => {
+        if (!(cause instanceof MessagingUnconfirmed || cause instanceof UnknownGroup)) throw cause
+        if (isSelected(name))
+          silent.push(cause instanceof UnknownGroup ? `group ${name} does not exist` : cause.problem)
+        return undefined
+      }),
+    ),
+  )
+  const all = groups.filter((group) => group !== undefined)
+  const selected = all.filter(({ name }) => isSelected(name))
+  try {
+    if (selected.length > 0 || silent.length === 0)
+      await run({ selected, all, flags, hasManagedLimits: (name) => managed.includes(name) })
+  } catch (cause) {
+    if (cause instanceof MessagingRefused) throw new Failure("refused", cause.message, "lockstep status")
+    if (!(cause instanceof MessagingUnconfirmed)) throw cause
+    if (!cause.isAppended) throw new Failure("failed", `${cause.problem}.`, SILENCE_ADVICE)
+    throw new Failure("unfinished", `${cause.problem}. The change may still take effect.`, SILENCE_ADVICE)
+  }
+  if (silent.length > 0) throw new Failure("failed", `${silent.join("; ")}.`, SILENCE_ADVICE)
+}
+
+const SILENCE_ADVICE = "start the replicas (lockstep status), then run the same command again"
+
+async function connectTo({ manifest: file, servers }: TargetOptions): Promise<{
+  readonly connection: Connection
+  readonly names: ReadonlyArray<string>
+  readonly managed: ReadonlyArray<string>
+}> {
+  const name = "lockstep-channels"
+  if (servers !== undefined) {
+    const connection = await openConnection({ servers, name })
+    return { connection, names: await listGroups(connection), managed: [] }
+  }
+  if (!existsSync(file))
+    throw new Failure(
+      "usage",
+      `manifest ${file} does not exist.`,
+      "pass the path of the manifest with --manifest; for lockstep dev, pass the URL that it prints with --servers",
+    )
+  const manifest = readManifest(file)
+  const groups = await selectGroups(manifest, undefined)
+  const names = groups.map(({ group }) => group)
+  const managed = groups.filter(({ messaging }) => messaging !== undefined).map(({ group }) => group)
+  return {
+    connection: await openConnection({ ...operatorConnectionOptionsOf(manifest), name }),
+    names,
+    managed,
+  }
+}
+
+function flagsOf({ manifest, servers }: TargetOptions): string {
+  if (servers !== undefined) return ` --servers ${quote(servers)}`
+  return manifest === "lockstep.yaml" ? "" : ` --manifest ${quote(manifest)}`
+}
+
+function quote(word: string): string {
+  return /^[\w./:,@=-]+$/.test(word) ? word : `'${word.replaceAll("'", String.raw`'\''`)}'`
+}
+
+/** Throws a `Failure` unless a selected group uses messaging. */
+export function requireMessaging({ selected }: Target): void {
+  if (selected.length === 0)
+    throw new Failure(
+      "refused",
+      "no selected group hosts a class with `messaging: true`. Nothing was changed.",
+      "lockstep status",
+    )
+}
+
+/** Prints lines that may contain users' text. Characters that a terminal would obey become escape sequences. */
+export function printEscaped(...lines: ReadonlyArray<string>): void {
+  for (const line of lines) print(line.replaceAll(/[\p{Cc}\p{Bidi_Control}\p{Zl}\p{Zp}]/gu, escapeOf))
+}
+
+/** The form is valid in a JSON string too. */
+function escapeOf(character: string): string {
+  return `\\u${(character.codePointAt(0) ?? 0).toString(16).padStart(4, "0")}`
+}

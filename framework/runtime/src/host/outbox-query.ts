@@ -1,0 +1,167 @@
+import {
+  CHANNEL_START,
+  type ChannelPosition,
+  type MessagingView,
+  messagesOf,
+  type PartitionAddress,
+  type ReplicaStatus,
+} from "@lockstep/replication"
+import { type MessagingReport, messagingReportOf } from "./messaging-report.ts"
+
+/** @internal An operator's request for details of one partition's outbox. */
+export interface OutboxQuery {
+  /** The answer repeats this id. */
+  readonly query: string
+  readonly partition: number
+  /** A replica answers only if it has applied the log up to this position. */
+  readonly appliedMin: number
+  readonly question: OutboxQuestion
+}
+
+type OutboxQuestion =
+  /** Asks for the messaging report, with all channels. */
+  | { readonly _tag: "Channels" }
+  /** Asks for the dead letters with higher numbers than `after`. */
+  | { readonly _tag: "DeadLetters"; readonly after: number }
+  /** Asks where a channel can go on, if the timestamp of its receiver's cursor is `timeUs`. */
+  | { readonly _tag: "Resumption"; readonly to: PartitionAddress; readonly timeUs: number }
+
+/** @internal The answer to each question. */
+export interface OutboxAnswers {
+  readonly Channels: MessagingReport
+  readonly DeadLetters: DeadLetterPage
+  readonly Resumption: ChannelResumption
+}
+
+/** @internal Consecutive dead letters. Replicas with equal outboxes give equal pages. */
+export interface DeadLetterPage {
+  readonly letters: ReadonlyArray<DeadLetterReport>
+  readonly isLast: boolean
+}
+
+/** @internal A message that its receiver has refused, or whose handler has thrown. */
+export interface DeadLetterReport {
+  readonly number: number
+  /** The handler's `context.id`. */
+  readonly messageId: string
+  readonly kind: string
+  readonly sender: { readonly group: string; readonly type: string; readonly key: string }
+  readonly target: { readonly type: string; readonly key: string; readonly method: string }
+  /** The argument array in canonical encoding, as Base64. */
+  readonly args: string
+  readonly failedAtMs: number
+  readonly code: string
+  readonly detail: string
+}
+
+/** @internal The place at which a sender's history can continue a receiver's cursor. */
+export interface ChannelResumption {
+  /** The position just before the first kept batch that is newer than the cursor. */
+  readonly position: ChannelPosition
+  /** The number of the last batch that the sender no longer keeps. */
+  readonly trimmed: number
+  /** The number of messages for each method, in the kept batches up to `position`. */
+  readonly skipped: ReadonlyArray<readonly [method: string, count: number]>
+  /** The number of the last batch that `skipped` covers. */
+  readonly countedUpTo: number
+}
+
+/** Status requests are at most this long. Earlier releases ignore a longer request. */
+export const SURVEY_ID_BYTES_MAX = 64
+
+const QUERY_BYTES_MAX = 1024
+const PAGE_LETTERS_MAX = 500
+const PAGE_BYTES_MAX = 256 * 1024
+/** Limits the time for which a query keeps the replica from its log. */
+const DECODED_BYTES_MAX = 1024 * 1024
+
+/** @internal Returns the payload of a query. It is published on the subject of status requests. */
+export function encodeOutboxQuery(query: OutboxQuery): Buffer {
+  return Buffer.from(JSON.stringify(query).padEnd(SURVEY_ID_BYTES_MAX + 1))
+}
+
+/** Returns undefined if the query is malformed, or if this replica's outbox may be stale or wrong. */
+export function answerOutboxQuery(
+  bytes: Uint8Array,
+  partitions: ReadonlyArray<ReplicaStatus>,
+): { readonly query: string; readonly answer: OutboxAnswers[keyof OutboxAnswers] } | undefined {
+  const query = bytes.length > QUERY_BYTES_MAX ? undefined : decodeQuery(bytes)
+  const status = query && partitions[query.partition]
+  if (query === undefined || status?.messaging === undefined || status.applied < query.appliedMin)
+    return undefined
+  if (status.halted !== undefined || !(status.term?.isPrimary ?? !status.onProbation)) return undefined
+  return { query: query.query, answer: answerTo(query.question, status.messaging()) }
+}
+
+function decodeQuery(bytes: Uint8Array): OutboxQuery | undefined {
+  try {
+    const query: OutboxQuery = JSON.parse(Buffer.from(bytes).toString())
+    const { partition, appliedMin, question } = query
+    const isValid =
+      typeof query.query === "string" &&
+      [partition, appliedMin, ...numbersOf(question)].every((number) => Number.isSafeInteger(number))
+    return isValid ? query : undefined
+  } catch {
+    return undefined
+  }
+}
+
+/** Returns the fields that must be integers. An unknown or malformed question has one that is not. */
+function numbersOf(question: OutboxQuestion): ReadonlyArray<number> {
+  if (question._tag === "Channels") return []
+  if (question._tag === "DeadLetters") return [question.after]
+  const isResumption = question._tag === "Resumption" && typeof question.to.group === "string"
+  return isResumption ? [question.to.partition, question.timeUs] : [Number.NaN]
+}
+
+function answerTo(question: OutboxQuestion, view: MessagingView): OutboxAnswers[keyof OutboxAnswers] {
+  switch (question._tag) {
+    case "Channels":
+      return messagingReportOf(view, Number.POSITIVE_INFINITY)
+    case "DeadLetters":
+      return deadLetterPageOf(view, question.after)
+    case "Resumption":
+      return resumptionOf(view, question.to, question.timeUs)
+  }
+}
+
+function deadLetterPageOf({ outbox }: MessagingView, after: number): DeadLetterPage {
+  const letters: Array<DeadLetterReport> = []
+  let bytes = 0
+  for (const { delivery, failedAtMs, code, detail } of outbox.deadLetters()) {
+    if (delivery.number <= after) continue
+    if (letters.length >= PAGE_LETTERS_MAX || bytes >= PAGE_BYTES_MAX) return { letters, isLast: false }
+    const { kind, senderType, senderKey, type, key, member, args } = delivery.message
+    letters.push({
+      number: delivery.number,
+      messageId: delivery.id,
+      kind,
+      sender: { group: delivery.senderGroup, type: senderType, key: senderKey },
+      target: { type, key, method: member },
+      args: Buffer.from(args).toString("base64"),
+      failedAtMs,
+      code,
+      detail,
+    })
+    bytes += args.length + senderKey.length + key.length + code.length + detail.length
+  }
+  return { letters, isLast: true }
+}
+
+function resumptionOf({ outbox }: MessagingView, to: PartitionAddress, timeUs: number): ChannelResumption {
+  const trimmed = outbox.outbound.get(to)?.trimmed ?? CHANNEL_START
+  const skipped = new Map<string, number>()
+  let [last, countedUpTo, decodedBytes] = [trimmed, trimmed.number, 0]
+  for (;;) {
+    const batch = outbox.outbound.batch(to, last.number + 1)
+    if (batch === undefined || batch.timeUs > timeUs) break
+    last = batch
+    if (decodedBytes >= DECODED_BYTES_MAX) continue
+    decodedBytes += batch.bytes.length
+    countedUpTo = batch.number
+    for (const { type, member } of messagesOf(batch))
+      skipped.set(`${type}.${member}`, (skipped.get(`${type}.${member}`) ?? 0) + 1)
+  }
+  const position = { number: last.number, hash: last.hash, timeUs: last.timeUs }
+  return { position, trimmed: trimmed.number, skipped: [...skipped], countedUpTo }
+}
