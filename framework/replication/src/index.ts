@@ -90,7 +90,6 @@ export {
 export type { AnyReplicaOptions } from "./modes/index.ts"
 export { formatAddress, type PartitionAddress } from "./messaging/address.ts"
 export {
-  CHANNEL_START,
   type ChannelPosition,
   isSamePosition,
   MESSAGING_ENTRY_BYTES_MIN,
@@ -99,8 +98,6 @@ export {
 export { encodeMessagingEntry, type MessagingEntry, type OutboxChange } from "./messaging/entry.ts"
 export { DEFAULT_MESSAGING_LIMITS, type Link, type MessagingLimits } from "./messaging/settings.ts"
 export { failureOf } from "./messaging/failure.ts"
-export { type Delivery, receivedMessageOf } from "./messaging/state/inbox.ts"
-export { TransactionalOutbox } from "./messaging/state/outbox.ts"
 export type * from "./protocol/messaging.ts"
 export * from "./messaging/events/index.ts"
 export { CHANNEL_START, createBatch, type MessageBatch, readBatch } from "./messaging/batch.ts"
