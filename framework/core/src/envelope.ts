@@ -117,7 +117,7 @@ export interface ModeSpecificEntry {
   readonly _tag: "ModeSpecificEntry"
   /**
    * The number that identifies the entry's type. It must be unique across all replication modes. The numbers
-   * 0 to 10 are in use, of which 5 and 6 belong to primary-backup, 9 to the state machine, and 10 to messaging.
+   * 0 to 11 are in use: 5 and 6 belong to primary-backup, 9 and 11 to the state machine, and 10 to messaging.
    */
   readonly kind: number
   /** The undecoded body. May be malformed. */

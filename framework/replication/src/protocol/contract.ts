@@ -10,7 +10,12 @@ export interface HostedClassesContract {
   readonly format: 1
   /** The hosted actor classes, sorted by name. All of them use the same kind of replication mode. */
   readonly classes: ReadonlyArray<ClassContract>
+  /** The optional features of the replica's release. Absent in earlier releases. */
+  readonly features?: ReadonlyArray<ReplicaFeature>
 }
+
+/** `"keys"`: the replica lists the keys of a class. */
+export type ReplicaFeature = "keys"
 
 export interface ClassContract {
   readonly name: string
@@ -48,7 +53,7 @@ export function contractOf(
     mode: { kind: mode.kind, quorum: mode.quorum, rules: mode.rules, reads: mode.traits.reads },
     methods: [...members.values()].map(({ name, kind, isAsynchronous }) => ({ name, kind, isAsynchronous })),
   }))
-  return { format: 1, classes: classes.toSorted((a, b) => (a.name < b.name ? -1 : 1)) }
+  return { format: 1, classes: classes.toSorted((a, b) => (a.name < b.name ? -1 : 1)), features: ["keys"] }
 }
 
 export function encodeContract(contract: HostedClassesContract): Buffer {
@@ -92,7 +97,11 @@ const isClass = objectOf({
 })
 
 function isContract(value: unknown): value is HostedClassesContract {
-  return objectOf({ format: (format) => format === 1, classes: arrayOf(isClass) })(value)
+  return objectOf({
+    format: (format) => format === 1,
+    classes: arrayOf(isClass),
+    features: (features) => features === undefined || arrayOf(isString)(features),
+  })(value)
 }
 
 function objectOf(fields: Readonly<Record<string, Check>>): Check {

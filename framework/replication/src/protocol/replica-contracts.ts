@@ -1,5 +1,10 @@
 import type { Mode, ReplicaId } from "@lockstep/core"
-import { type HostedClassesContract, decodeContract, type ModeContract } from "./contract.ts"
+import {
+  type HostedClassesContract,
+  decodeContract,
+  type ModeContract,
+  type ReplicaFeature,
+} from "./contract.ts"
 
 /**
  * Collects the contracts (descriptions of hosted classes and their modes) that a group's replicas report to
@@ -124,6 +129,13 @@ export class ReplicaContracts {
     const present = voters.filter((voter) => !this.#absent.has(voter))
     const needed = Math.max(majorityOf(present), own.traits.decides === "votes" ? own.quorum : 1)
     return count >= needed ? item : undefined
+  }
+
+  /** Returns the voters whose contracts show that their release lacks a feature. */
+  without(feature: ReplicaFeature, voters: ReadonlyArray<ReplicaId>): ReadonlyArray<ReplicaId> {
+    return voters.filter((voter) =>
+      this.#contractsOf([voter]).some(({ features }) => !features?.includes(feature)),
+    )
   }
 
   #contractsOf(voters: ReadonlyArray<ReplicaId>): ReadonlyArray<HostedClassesContract> {

@@ -1,4 +1,4 @@
-import { type BucketKeys, isDeletedRow, isTombstone, TombstoneIndex } from "@lockstep/actor"
+import { type BucketKeys, isDeletedRow, isTombstone, KeyIndex, TombstoneIndex } from "@lockstep/actor"
 import { type Digest, Malformed, ApproximateLruCache, type SessionId, StateTree } from "@lockstep/core"
 import {
   RESIDENT_ACTOR_BYTES_MAX,
@@ -10,7 +10,6 @@ import {
 import type { ReplicaOptions } from "../protocol/mode.ts"
 import { parseActorRow, damagedRowError, isActorRowId, parseSessionRowId } from "./row.ts"
 import { DirtyRows, unlessDeleted } from "./dirty-rows.ts"
-import { KeyIndex } from "./key-index.ts"
 import { IncrementalCheckpoint } from "./incremental-checkpoint.ts"
 
 /**

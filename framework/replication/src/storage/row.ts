@@ -1,24 +1,11 @@
-import type { ActorRow } from "@lockstep/actor"
+import { ACTOR_ROW_PREFIX, type ActorRow, parseActorRowId } from "@lockstep/actor"
 import { Malformed, SessionId } from "@lockstep/core"
 
-/**
- * Returns the id of an actor's row in a checkpoint. A NUL character separates the type from the key. This is
- * unambiguous, because only the key can contain NUL and it comes last.
- */
-export function actorRowId(type: string, key: string): string {
-  return actorRowIdPrefix(type) + key
-}
-
-/** Returns the prefix shared by the row ids of all actors of a type. The key follows it. */
-export function actorRowIdPrefix(type: string): string {
-  return `${ACTOR}${type}\0`
-}
-
-const ACTOR = "actor\0"
+export { actorRowId, actorRowIdPrefix } from "@lockstep/actor"
 
 /** Whether a row id is an actor's, as opposed to a session's. */
 export function isActorRowId(id: string): boolean {
-  return id.startsWith(ACTOR)
+  return id.startsWith(ACTOR_ROW_PREFIX)
 }
 
 /** Returns a session's row id in a checkpoint. */
@@ -29,9 +16,9 @@ export function sessionRowId(session: SessionId): string {
 /** Parses an actor's row. Returns undefined for other rows. */
 export function parseActorRow(id: string, bytes: Uint8Array): ActorRow | undefined {
   if (!isActorRowId(id)) return undefined
-  const end = id.indexOf("\0", ACTOR.length)
-  if (end < 0) throw new Malformed("the storage id of an actor is missing the actor's key")
-  return { type: id.slice(ACTOR.length, end), key: id.slice(end + 1), bytes }
+  const actor = parseActorRowId(id)
+  if (actor === undefined) throw new Malformed("the storage id of an actor is missing the actor's key")
+  return { type: actor.type, key: actor.key, bytes }
 }
 
 /** Returns the error for an actor whose row on disk does not match the checkpoint's digest. */

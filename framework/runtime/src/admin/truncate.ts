@@ -3,14 +3,12 @@ import {
   type Connection,
   type ConnectionOptions,
   describeGroup,
-  type GroupDescriptor,
-  LogUnavailable,
   openConnection,
-  openLogTail,
   readLogSize,
   truncateLog,
 } from "@lockstep/nats"
-import type { DurableCheckpointFinder, ReplicationMode } from "@lockstep/replication"
+import type { ReplicationMode } from "@lockstep/replication"
+import { readCertificates } from "./log-certificates.ts"
 import { automaticTruncationPositionOf, needsTruncation } from "./truncation-policy.ts"
 
 /** Options for {@link truncateLogs}. */
@@ -110,7 +108,7 @@ async function truncatePartitions(
       const partition = Partition(index)
       const log = { group: group.group, partition }
       if (!(await rule.isDue(connection, log))) continue
-      const { certificates, firstSeq, lastSeq } = await readCertificates(connection, group, partition, mode)
+      const { certificates, firstSeq, lastSeq } = await readCertificates(connection, log, mode)
       const below = rule.cutoffOf(certificates.durable?.seq ?? 0, firstSeq)
       if (below > firstSeq) await truncateLog(connection, log, below)
       logs.push({ partition, firstSeq: Math.max(below, firstSeq), lastSeq })
@@ -131,63 +129,4 @@ export function checkTruncationMargin(entries: number): void {
     throw new TypeError(
       `The truncation margin (the number of extra log entries to keep) must be a non-negative integer; got ${entries}.`,
     )
-}
-
-/** Reading the log fails after this long without progress. */
-const READ_TIMEOUT_MS = 10_000
-
-/**
- * Reads a partition's log up to its current end, and collects the attestations: the entries in which replicas
- * report their checkpoints.
- */
-async function readCertificates(
-  connection: Connection,
-  group: GroupDescriptor,
-  partition: Partition,
-  mode: ReplicationMode,
-): Promise<{
-  readonly certificates: DurableCheckpointFinder
-  readonly firstSeq: number
-  readonly lastSeq: number
-}> {
-  const read = Promise.withResolvers<Awaited<ReturnType<typeof readCertificates>>>()
-  let log: { certificates: DurableCheckpointFinder; firstSeq: number; lastSeq: number } | undefined
-  let [reached, reason] = [0, "timed out reading the log"]
-  const giveUp = setTimeout(
-    () =>
-      read.reject(
-        new LogUnavailable(
-          connection.nats.getServer(),
-          reason,
-          "Check that this NATS user has permission to read the log.",
-        ),
-      ),
-    READ_TIMEOUT_MS,
-  )
-  const tail = openLogTail(
-    connection,
-    { group: group.group, partition, from: () => 1 },
-    {
-      onLogInfo: ({ firstSeq: first, lastSeq, roster }) => {
-        const firstSeq = Math.max(1, first) // a log that was always empty reports 0
-        log = { certificates: mode.certificates({ from: firstSeq, roster }), firstSeq, lastSeq }
-        if (lastSeq < firstSeq) read.resolve(log)
-      },
-      onUnavailable: (detail) => void (reason = detail), // the tail reattaches by itself
-      onEntries: (entries) => {
-        log?.certificates.read(entries)
-        const seq = entries.at(-1)?.seq ?? 0
-        // Only new entries reset the timeout: the tail may keep restarting without progress.
-        if (seq > reached) giveUp.refresh()
-        reached = Math.max(reached, seq)
-        if (log !== undefined && seq >= log.lastSeq) read.resolve(log)
-      },
-    },
-  )
-  try {
-    return await read.promise
-  } finally {
-    clearTimeout(giveUp)
-    tail.close()
-  }
 }

@@ -12,6 +12,7 @@ import {
   type Diverged,
   type NoQuorum,
   type OutcomeUnknown,
+  type Partition,
   sliceOf,
 } from "@lockstep/core"
 import type { GroupDescriptor } from "@lockstep/nats"
@@ -37,6 +38,7 @@ import {
 import type { EventSource } from "../events/event-source.ts"
 import { type EventOf, type EventOptions, subscribe } from "../events/subscribe.ts"
 import type { EventSubscription } from "../events/subscription.ts"
+import { listKeys } from "./key-listing.ts"
 import { retry } from "./retry.ts"
 import type { CallRequest } from "./pending-call.ts"
 
@@ -95,6 +97,15 @@ export interface Client extends AsyncDisposable {
     options?: EventOptions,
   ): EventSubscription<EventOf<Instance>>
   /**
+   * Lists the keys of a class's actors, in all partitions. The list is unsorted, and is no snapshot: a key that
+   * exists throughout appears once, and one that is created or deleted meanwhile may or may not appear. Each page
+   * of up to 1,000 keys is one query with the mode's default consistency, and is read when the loop reaches it.
+   *
+   * The loop throws the errors of a query. It throws Forbidden unless the caller may call every query of the class
+   * and at least one method, and InvalidArgument if the replicas run an earlier release. It waits for a rate limit.
+   */
+  keys(actorClass: ActorClass): AsyncIterable<string>
+  /**
    * Resumes a command that failed with an unknown outcome, and returns its result. Unlike a new call, a retry
    * keeps the command's identity, so replicas that have recorded the command do not apply it again. The
    * method itself may run again, depending on the mode:
@@ -142,8 +153,13 @@ export interface GroupBackend {
   readonly group: GroupDescriptor
   /** Undefined if the backend serves no events. */
   readonly events?: EventSource | undefined
-  /** Returns the function that sends calls to one actor. */
-  callTo(target: { readonly type: string; readonly key: string }, mode: ReplicationMode): SendRequest
+  /** Returns the function that sends calls to one actor, in the actor's partition unless another is given. */
+  callTo(
+    target: { readonly type: string; readonly key: string; readonly partition?: Partition },
+    mode: ReplicationMode,
+  ): SendRequest
+  /** Returns the replicas that are known to run a release without this feature. */
+  replicasWithout?(feature: "keys"): Promise<ReadonlyArray<string>>
   /**
    * Returns the replication mode that the group's replicas report, or undefined if too few have reported it.
    * `own` is the mode of the caller's class, which determines how many reports are needed.
@@ -208,6 +224,7 @@ export function createClient(backend: ClientBackend): Client {
       return methods as unknown as ActorClient<Instance> // define() validated these methods
     },
     events: (actorClass, options) => subscribe({ backend, closed: closing.signal }, actorClass, options),
+    keys: (actorClass) => ({ [Symbol.asyncIterator]: () => keysOf(backend, actorClass, closing.signal) }),
     async retry(error) {
       if (isClosed) throw error
       return retry(error)
@@ -225,6 +242,20 @@ export function createClient(backend: ClientBackend): Client {
     close: end,
     [Symbol.asyncDispose]: end,
   }
+}
+
+async function* keysOf(
+  backend: ClientBackend,
+  actorClass: ActorClass,
+  closed: AbortSignal,
+): AsyncGenerator<string> {
+  if (closed.aborted) throw clientClosedError()
+  const [definition, mode] = [defineActor(actorClass), replicationModeOf(actorClass)]
+  const known = backend.groupOf(definition)
+  const group = known ?? ((await backend.withGroupOf(definition, async (found) => found)) as GroupBackend) // the callback's result
+  const recordedKind = known === undefined ? group.group.createdFor?.mode : undefined
+  checkGroupCanServe(group, { definition, mode, reads: undefined }, recordedKind)
+  yield* listKeys(group, { definition, mode, closed })
 }
 
 /** One actor, with the read consistency that its caller asks for. */
@@ -269,7 +300,7 @@ function senderOf(backend: ClientBackend, actor: CalledActor): SendRequest {
 /** `recordedKind` counts as the group's kind of mode while its replicas have not reported one. */
 function checkGroupCanServe(
   backend: GroupBackend,
-  { definition, mode, reads }: CalledActor,
+  { definition, mode, reads }: Omit<CalledActor, "key">,
   recordedKind?: string,
 ): void {
   const [{ actorClass }, { group }] = [definition, backend]

@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from "node:timers/promises"
 import { ClientId, type GroupName, type Partition, type ReplicaId, type Roster } from "@lockstep/core"
 import { type RequestSender, type Connection, type GroupDescriptor, openRequestSender } from "@lockstep/nats"
 import {
@@ -116,6 +117,14 @@ export class ReplicaContractPoller {
   lists(type: string): boolean {
     const present = this.#voters.filter((voter) => this.#classes.has(voter) || !this.#absent.has(voter))
     return 2 * present.filter((voter) => this.#classes.get(voter)?.includes(type)).length > present.length
+  }
+
+  /** Returns the voters whose release lacks a feature. Asks them again first, in case they have been upgraded. */
+  async without(feature: Parameters<ReplicaContracts["without"]>[0]): Promise<ReadonlyArray<ReplicaId>> {
+    if (this.#isSettled && this.stated.without(feature, this.#voters).length === 0) return []
+    this.#requestAll()
+    await sleep(SETTLE_MS)
+    return this.stated.without(feature, this.#voters)
   }
 
   /**

@@ -80,7 +80,9 @@ export class GroupClient implements GroupBackend {
   callTo(...[target, mode]: Parameters<GroupBackend["callTo"]>): ReturnType<GroupBackend["callTo"]> {
     let caller: PartitionClient | undefined
     return (...request) =>
-      (caller ??= this.#of(mode, partitionOf(target, this.group.partitions))).invoke(...request)
+      (caller ??= this.#of(mode, target.partition ?? partitionOf(target, this.group.partitions))).invoke(
+        ...request,
+      )
   }
 
   get events(): NatsEventSource {
@@ -89,6 +91,10 @@ export class GroupClient implements GroupBackend {
       deadlineMs: this.#options.limits.deadlineMs,
       contracts: this.contracts,
     }))
+  }
+
+  replicasWithout(feature: "keys"): Promise<ReadonlyArray<ReplicaId>> {
+    return this.contracts.without(feature)
   }
 
   /** Whether the group was created for the class, or most of its running replicas say that they host it. */

@@ -101,6 +101,11 @@ export class ReplicaCheckpoints {
     this.#persister?.release(below)
   }
 
+  /** Erases the checkpoints before position `seq` from the disk. */
+  async eraseBefore(seq: number): Promise<void> {
+    await this.#persister?.eraseBefore(seq)
+  }
+
   /** Requests part of a checkpoint from a peer, which serves it from disk. */
   requestFromPeer(...request: Parameters<CheckpointTransfers["ask"]>): void {
     this.#transfers.ask(...request)

@@ -55,6 +55,7 @@ export class CheckpointPersister {
   #writing: CheckpointWrite | undefined
   readonly #slicer = new TimeSlicer()
   #isScheduled = false
+  #isErasing = false
   /**
    * For each peer that is downloading a checkpoint: the position of that checkpoint, and the time until which
    * the checkpoint must not be deleted.
@@ -161,6 +162,21 @@ export class CheckpointPersister {
     this.#floor = below
   }
 
+  /**
+   * Erases the checkpoints before position `seq` from the disk, even if a peer is downloading them. New
+   * checkpoints wait in memory meanwhile.
+   */
+  async eraseBefore(seq: number): Promise<void> {
+    while (this.#writing !== undefined) this.#write() // finish the open transaction first
+    this.#isErasing = true
+    try {
+      await this.#store.eraseBefore(seq)
+    } finally {
+      this.#isErasing = false
+      if (this.#pendingChanges !== undefined) this.#scheduleWrite()
+    }
+  }
+
   /** Stores one bucket of a checkpoint that is being fetched from a peer. */
   stage(bucket: StagedBucket): void {
     while (this.#writing !== undefined) this.#write() // finish the open transaction first
@@ -247,7 +263,7 @@ export class CheckpointPersister {
     this.#isScheduled = true
     scheduleNextSlice(() => {
       this.#isScheduled = false
-      if (!this.#closed) this.#write()
+      if (!this.#closed && !this.#isErasing) this.#write()
     })
   }
 

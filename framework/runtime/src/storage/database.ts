@@ -45,3 +45,8 @@ function createDatabase(file: string, rows: RowSizeCategory): void {
   }
   renameSync(unfinished, file)
 }
+
+/** Deletes a closed database, with the files that SQLite keeps beside it. */
+export function removeDatabase(file: string): void {
+  for (const ending of ["", "-wal", "-shm", "-journal"]) rmSync(`${file}${ending}`, { force: true })
+}

@@ -15,6 +15,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { type GroupName, invariant, type Partition, type ReplicaId } from "@lockstep/core"
 import { swapInDataFilesForLogId } from "./set-aside.ts"
 import { decodeSegmentHeader, encodeFrames, encodeSegmentHeader, framesOf, isTornWrite } from "./segment.ts"
+import { copySegmentTail, isCutFrom } from "./segment-cut.ts"
 import { openForDurableWrites, fsyncPath, writeDurably } from "./synced.ts"
 
 /** A write that replaces everything in the journal from position `from` onwards with `records`. */
@@ -58,7 +59,10 @@ export interface JournalListener {
  * The journal operations that a running replica uses. `Journal` implements them on disk, and
  * `VolatileJournal` implements them without storing anything.
  */
-export type ReplicaJournal = Pick<Journal, "first" | "records" | "write" | "trim" | "reset" | "close">
+export type ReplicaJournal = Pick<
+  Journal,
+  "first" | "records" | "write" | "trim" | "eraseBefore" | "reset" | "close"
+>
 
 /**
  * The write-ahead journal of one replica's partition, stored in segment files. Records are addressed by
@@ -77,6 +81,7 @@ export class Journal {
   #handle: FileHandle | undefined
   #queue: Array<JournalWrite> = []
   #trimBelow = 0
+  #erasure: { readonly position: number; readonly done: PromiseWithResolvers<void> } | undefined
   /**
    * Number of times `reset()` has been called. Used to suppress the `onJournaled` callback for a write that
    * was queued before a reset.
@@ -157,6 +162,18 @@ export class Journal {
   }
 
   /**
+   * Removes every record before `position` from the disk, also from the segment that holds later records. Calls
+   * must not overlap.
+   */
+  eraseBefore(position: number): Promise<void> {
+    if (this.#closing) return Promise.reject(new Error("the journal is closed"))
+    this.#untouched = false
+    this.#erasure = { position, done: Promise.withResolvers() }
+    this.#wake()
+    return this.#erasure.done.promise
+  }
+
+  /**
    * Empties the journal. The reset is durable on return. Pending writes are dropped without notification.
    * Throws on a disk error.
    */
@@ -187,6 +204,10 @@ export class Journal {
    */
   get #marker(): string {
     return join(this.#directory, `${this.#name}.journal-reset`)
+  }
+
+  get #unfinishedSegment(): string {
+    return join(this.#directory, `${this.#name}.journal-new`)
   }
 
   #file(first: number): string {
@@ -231,7 +252,13 @@ export class Journal {
       rmSync(this.#marker, { force: true })
     }
     this.#swapInOwnFiles()
+    rmSync(this.#unfinishedSegment, { force: true })
     const files = this.#files()
+    const [uncut, cut] = files
+    if (uncut !== undefined && cut !== undefined && isCutFrom(cut.file, uncut.file)) {
+      rmSync(uncut.file)
+      files.shift()
+    }
     const segments: Array<Segment> = []
     let cutBytes = 0
     for (const { first, file } of files) {
@@ -273,7 +300,11 @@ export class Journal {
       if (this.#resetsDone < this.#resets)
         await this.#retryUntilDone(() => this.#removeAllSegments(this.#resets))
       else if (this.#trimBelow > 0) await this.#removeTrimmedSegments()
-      else if (this.#queue.length > 0) await this.#flush()
+      else if (this.#erasure !== undefined && (this.#queue[0]?.from ?? Infinity) >= this.#erasure.position) {
+        const { position, done } = this.#erasure
+        this.#erasure = undefined
+        await this.#erase(position).then(done.resolve, done.reject)
+      } else if (this.#queue.length > 0) await this.#flush()
       else break
       if (this.#closing && this.#failing) break
     }
@@ -409,6 +440,26 @@ export class Journal {
     } catch (cause) {
       // The next trim deletes the remaining segments.
       this.#listener.onFailed(cause instanceof Error ? cause.message : String(cause))
+    }
+  }
+
+  /** Replaces the segment that holds `position` with a copy that starts there, and deletes the earlier ones. */
+  async #erase(position: number): Promise<void> {
+    const first = Math.min(position, this.#end)
+    for (
+      let [old, next] = this.#segments;
+      old !== undefined && old.first < first;
+      [old, next] = this.#segments
+    ) {
+      if (next === undefined || next.first > first) {
+        await this.#closeHandle()
+        const file = this.#file(first)
+        const bytes = await copySegmentTail(old, { file, first, unfinished: this.#unfinishedSegment })
+        this.#segments[0] = { ...old, file, first, bytes }
+        await this.#syncDirectory()
+      } else this.#segments.shift()
+      await rm(old.file, { force: true })
+      await this.#syncDirectory()
     }
   }
 

@@ -59,6 +59,20 @@ export const DELETE_OLD_VERSIONS_SQL = `
     SELECT 1 FROM row AS newer WHERE newer.bucket = row.bucket AND newer.id = row.id AND newer.seq > row.seq);
   DELETE FROM row WHERE bytes IS NULL`
 
+/** Returns SQL that deletes everything that the checkpoints from position `seq` on do not need. */
+export function keepFromSql(seq: number): string {
+  return `
+    DELETE FROM checkpoint WHERE seq < ${seq};
+    DELETE FROM row WHERE seq < ${seq} AND EXISTS (
+      SELECT 1 FROM row AS newer
+      WHERE newer.bucket = row.bucket AND newer.id = row.id AND newer.seq > row.seq AND newer.seq <= ${seq});
+    DELETE FROM row WHERE bytes IS NULL AND seq <= ${seq};
+    DELETE FROM bucket WHERE EXISTS (
+      SELECT 1 FROM bucket AS newer
+      WHERE newer.bucket = bucket.bucket AND newer.seq > bucket.seq AND newer.seq <= ${seq});
+    DELETE FROM staged`
+}
+
 /**
  * SQL expression that selects a row's id as bytes instead of text. Ids contain NUL characters, and Node
  * versions before 24.16 truncate a text column at the first NUL.

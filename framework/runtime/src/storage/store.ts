@@ -18,9 +18,16 @@ import {
   type StagedBucket,
   type StagedCheckpoint,
 } from "@lockstep/replication"
-import { openDatabase, type RowSizeCategory } from "./database.ts"
-import { decodeRowId, ID_AS_BLOB_SQL, DELETE_OLD_VERSIONS_SQL, PreparedStatements } from "./statements.ts"
+import { openDatabase, removeDatabase, type RowSizeCategory } from "./database.ts"
+import {
+  decodeRowId,
+  ID_AS_BLOB_SQL,
+  DELETE_OLD_VERSIONS_SQL,
+  keepFromSql,
+  PreparedStatements,
+} from "./statements.ts"
 import { fsyncPath } from "./synced.ts"
+import { copyWithoutFreePages } from "./vacuum.ts"
 
 /**
  * Stores a replica's recent checkpoints of one partition in SQLite (`synchronous = FULL`), as versioned rows.
@@ -46,6 +53,8 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
    * stored checkpoint except the oldest. Pruning uses this map to find obsolete row versions.
    */
   #changed = new Map<number, ReadonlyArray<Change>>()
+  /** Number of transactions begun. */
+  #writes = 0
 
   /** Opens a partition's store in `directory`, creating the directory if necessary. */
   constructor(
@@ -62,6 +71,7 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
     this.#file = join(directory, `${of.group}-${of.partition}-${of.replica}.sqlite`)
     this.#logId = of.logId
     this.#rows = rows
+    removeDatabase(this.#compactedFile)
     this.#database = openDatabase(this.#file, rows)
   }
 
@@ -281,10 +291,44 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
     return file
   }
 
+  /**
+   * Erases the checkpoints before position `seq` and all staged rows, and rewrites the file without its free
+   * pages and its WAL. Reading may continue meanwhile. Rejects if the store is written to or closed.
+   */
+  async eraseBefore(seq: number): Promise<void> {
+    const kept = this.headers().find((header) => header.seq >= seq)
+    if (kept === undefined) throw new Error(`no checkpoint at or after position ${seq} is stored`)
+    this.#transaction(() => this.#database.exec(keepFromSql(kept.seq)))
+    this.#findChanges()
+    const [database, writes, copy] = [this.#database, this.#writes, this.#compactedFile]
+    try {
+      await copyWithoutFreePages(this.#file, copy)
+      if (!database.isOpen || writes !== this.#writes) throw new Error("the checkpoints changed meanwhile")
+      fsyncPath(copy)
+      const changed = new Map(this.#changed)
+      database.close()
+      try {
+        // Closing deletes the WAL, unless another process has the file open. It must not meet the new file.
+        if (existsSync(`${this.#file}-wal`)) throw new Error(`another process has opened ${this.#file}`)
+        renameSync(copy, this.#file)
+        fsyncPath(dirname(this.#file))
+      } finally {
+        this.#open()
+        this.#changed = changed
+      }
+    } finally {
+      removeDatabase(copy)
+    }
+  }
+
+  get #compactedFile(): string {
+    return `${this.#file}.compacted`
+  }
+
   /** Replaces an unreadable or untrusted database file with an empty one. */
   recreate(): void {
     this.#database.close()
-    for (const ending of ["", "-wal", "-shm"]) rmSync(`${this.#file}${ending}`, { force: true })
+    removeDatabase(this.#file)
     this.#open()
   }
 
@@ -392,6 +436,7 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
   }
 
   #begin(synced: "now" | "later"): void {
+    this.#writes++
     // `synchronous` is a setting of the connection, and is not stored in the file.
     this.#database.exec(`PRAGMA synchronous = ${synced === "now" ? "FULL" : "NORMAL"}; BEGIN IMMEDIATE`)
   }

@@ -23,6 +23,8 @@ export class VolatileJournal implements ReplicaJournal {
 
   trim(): void {}
 
+  async eraseBefore(): Promise<void> {}
+
   reset(): void {
     this.#last = undefined
   }

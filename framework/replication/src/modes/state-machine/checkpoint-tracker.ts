@@ -19,10 +19,12 @@ import {
   type Checkpoint,
   COMMANDS_BETWEEN_CHECKPOINTS_MAX,
   type CheckpointChanges,
+  type CheckpointOutput,
   ENTRY_OVERHEAD_BYTES,
 } from "../../protocol/checkpoint.ts"
 import type { Coding } from "../../storage/erasure-coded.ts"
 import { Checkpointer, type CheckpointHeader } from "./checkpoint.ts"
+import { decodeCompactionRequest } from "./compaction.ts"
 import { isCheckpointRequest } from "./restore.ts"
 import type { Voter } from "./voter.ts"
 import { type CheckpointQuorum, CheckpointAttestationTally } from "./attestation-tally.ts"
@@ -143,6 +145,10 @@ export class CheckpointTracker {
    * checkpoint, because a replica that starts from the checkpoint would not count it either.
    */
   #markedAt = 0
+  /** The position of the last compaction request that this replica has executed. */
+  #compactedAt = 0
+  /** The position of the last checkpoint that this replica has written to disk. */
+  #persistedSeq = 0
   #ticks = 0
   readonly #changes: ChangeTracker | undefined
   #partial: PartialCheckpoint | undefined
@@ -180,6 +186,7 @@ export class CheckpointTracker {
     const mayLeave = shelf !== undefined && holding.coding === undefined
     this.#changes = actors.trackChanges(
       mayLeave ? { rowSource: this.#checkpointer.actorsOn(shelf), bytesMax } : undefined,
+      mayLeave ? shelf : this.#checkpointer.shardedRows,
     )
     sessions.trackChanges()
   }
@@ -247,6 +254,12 @@ export class CheckpointTracker {
     const { checkpointEveryBatches, checkpointEveryBytes = Number.POSITIVE_INFINITY } = this.#options
     if (checkpointEveryBatches === undefined || seq === this.#markedAt) return NONE
     if (isCheckpointRequest(envelope, source)) return this.takeAtMark(isReplayed)
+    const resultsUpTo = decodeCompactionRequest(envelope, source)
+    if (resultsUpTo !== undefined) {
+      this.#sessions.dropResults((answer) => answer.seq <= resultsUpTo)
+      this.#compactedAt = seq
+      return this.takeAtMark(isReplayed)
+    }
     if (envelope?._tag === "Attestation" && ++this.#attestations <= ATTESTATIONS_FREE) return NONE
     const bytes = payload.length + source.length + ENTRY_OVERHEAD_BYTES
     const isBatch = envelope?._tag === "Batch"
@@ -322,6 +335,7 @@ export class CheckpointTracker {
     this.#markedAt = position.seq
     this.#batches = this.#commands = this.#bytes = this.#bytesSinceSerialized = this.#attestations = 0
     const before = this.#takeRows(Number.POSITIVE_INFINITY)
+    this.#actors.removeExpiredTombstones(Number(position.timeNs / 1_000_000n))
     this.#changes?.mark(position.seq)
     this.#checkpointer.gather({ sessions: this.#sessions.takeChanges() })
     this.#outboxRows = this.#outbox?.takeChanges() ?? []
@@ -382,12 +396,23 @@ export class CheckpointTracker {
    * log entry that reports the checkpoint's digest) to append, if any.
    */
   persisted(seq: number): Uint8Array | undefined {
+    this.#persistedSeq = seq
     const taken = this.#taken.get(seq)
     if (taken === undefined) return undefined
     if (this.#unpersisted !== undefined && seq >= this.#unpersisted.seq) this.#unpersisted = undefined
     taken.durable = taken.isKept
     this.#actors.evictCheckpointed(seq)
     return this.attestation(seq)
+  }
+
+  /**
+   * Answers `Compact`, whose id is the position of an operator's compaction request in the log. There is no
+   * answer until this replica and a quorum have persisted a checkpoint that follows the request, so the I/O layer
+   * repeats the input.
+   */
+  compacted(id: number): ReadonlyArray<CheckpointOutput> {
+    const isDone = this.#compactedAt >= id && Math.min(this.#persistedSeq, this.durable) >= id
+    return isDone ? [{ _tag: "Compacted", id, position: id }] : NONE
   }
 
   /**

@@ -1,4 +1,4 @@
-import { type ActorRow, type ActorRowSource, OUTBOX_CLASS } from "@lockstep/actor"
+import { type ActorRow, type ActorRowSource, OUTBOX_CLASS, type StoredRowIds } from "@lockstep/actor"
 import {
   type Digest,
   digest,
@@ -14,6 +14,7 @@ import {
 import type { OutboxRowChange } from "../../messaging/state/row-store.ts"
 import type { Checkpoint, CheckpointChanges, CheckpointReader } from "../../protocol/checkpoint.ts"
 import type { RateLimiterSnapshot } from "../../replica/caller-rate-limiter.ts"
+import { unlessDeleted } from "../../storage/dirty-rows.ts"
 import type { Coding } from "../../storage/erasure-coded.ts"
 import {
   actorRowId,
@@ -86,6 +87,11 @@ export class Checkpointer {
     this.#shards = coding && new CheckpointShards(coding)
   }
 
+  /** Finds the rows of the last checkpoint, if they are kept in memory for erasure coding. */
+  get shardedRows(): StoredRowIds | undefined {
+    return this.#shards
+  }
+
   /**
    * Adds changed rows to the checkpoint in progress. Each row must hold the value that it had at the
    * checkpoint's log position.
@@ -96,7 +102,8 @@ export class Checkpointer {
     readonly outbox?: ReadonlyArray<OutboxRowChange>
   }): void {
     for (const row of changes.outbox ?? []) this.#change(actorRowId(OUTBOX_CLASS.type, row.key), row.encode())
-    for (const { type, key, bytes } of changes.actors ?? []) this.#change(actorRowId(type, key), bytes)
+    for (const { type, key, bytes } of changes.actors ?? [])
+      this.#change(actorRowId(type, key), unlessDeleted(bytes))
     for (const [session, bytes] of changes.sessions ?? []) this.#change(sessionRowId(session), bytes)
   }
 
@@ -190,13 +197,14 @@ export class Checkpointer {
       if (bytes === undefined || !this.#tree.holds(id, bytes)) throw damagedRowError(id)
       return bytes
     }
+    const has = (type: string, key: string): boolean => this.#tree.has(actorRowId(type, key))
     const rows = function* (): Generator<ActorRow> {
       for (const [id, bytes] of shelf.rows()) {
         const actor = parseActorRow(id, bytes)
-        if (actor !== undefined) yield actor
+        if (actor !== undefined && has(actor.type, actor.key)) yield actor
       }
     }
-    return { read, rows }
+    return { read, has, rows }
   }
 }
 

@@ -29,6 +29,11 @@ export class CheckpointShards {
     return this.#code.data
   }
 
+  /** Returns the ids of the last checkpoint's rows in one bucket. */
+  ids(bucket: number): Iterable<string> {
+    return this.#buckets.get(bucket)?.keys() ?? []
+  }
+
   /** Adds a row of the checkpoint that the replica starts from. */
   restore(id: string, bytes: Uint8Array): void {
     this.#bucket(bucketOfRow(id)).set(id, bytes)

@@ -1,0 +1,88 @@
+import { readdirSync } from "node:fs"
+import { join } from "node:path"
+import type { ReplicaInput, ReplicaOutput } from "@lockstep/replication"
+import type { ReplicaJournal } from "../storage/journal.ts"
+import type { ReplicaLocation } from "../telemetry/replica-location.ts"
+import type { ReplicaCheckpoints } from "./checkpoints.ts"
+
+/** The storage of one partition of a replica. */
+interface PartitionStorage {
+  readonly checkpoints: ReplicaCheckpoints | undefined
+  readonly journal: ReplicaJournal | undefined
+}
+
+interface Compaction {
+  /** The id of the operator's request. */
+  readonly request: string
+  /** The id of the protocol's `Compact` input. */
+  readonly id: number
+  isErasing: boolean
+  caveats: ReadonlyArray<string> | undefined
+}
+
+/**
+ * Compacts one partition of a replica at an operator's request. The protocol takes a checkpoint without the data
+ * of deleted actors, and this class then erases everything older from the disk.
+ */
+export class ReplicaCompaction {
+  readonly #place: ReplicaLocation & { readonly dataDir: string | undefined }
+  readonly #storage: PartitionStorage
+  readonly #step: (input: ReplicaInput) => void
+  #current: Compaction | undefined
+  #count = 0
+  /** Erasures run one after another. */
+  #erasing: Promise<unknown> = Promise.resolve()
+
+  constructor(
+    place: ReplicaLocation & { readonly dataDir: string | undefined },
+    storage: PartitionStorage,
+    step: (input: ReplicaInput) => void,
+  ) {
+    this.#place = place
+    this.#storage = storage
+    this.#step = step
+  }
+
+  /**
+   * Starts or continues the compaction for an operator's request. `seq` is the position of the request in the log
+   * of a state machine. Returns undefined until the compaction has ended. Then returns the reasons why deleted
+   * data may remain, each as the predicate of a sentence.
+   */
+  poll(request: string, seq: number | undefined): ReadonlyArray<string> | undefined {
+    const isNew = this.#current?.request !== request
+    if (isNew) this.#current = { request, id: seq ?? ++this.#count, isErasing: false, caveats: undefined }
+    const current = this.#current as Compaction // set above
+    if (isNew || (seq !== undefined && !current.isErasing)) this.#step({ _tag: "Compact", id: current.id })
+    return this.#place.dataDir === undefined ? [] : current.caveats
+  }
+
+  /** Handles the protocol's answer. */
+  erase({ id, position, caveat }: ReplicaOutput & { readonly _tag: "Compacted" }): void {
+    const [current, { dataDir }] = [this.#current, this.#place]
+    if (current?.id !== id || current.isErasing || dataDir === undefined) return
+    current.isErasing = true
+    const run = async (): Promise<ReadonlyArray<string>> => {
+      // Without the older checkpoints, no start can need the erased records.
+      await this.#storage.checkpoints?.eraseBefore(position)
+      await this.#storage.journal?.eraseBefore(position + 1)
+      return this.#filesPutAside(dataDir).map(
+        (file) => `keeps the file ${file}, which only an operator deletes`,
+      )
+    }
+    this.#erasing = this.#erasing
+      .then(run)
+      .catch((cause: unknown) => [
+        `could not erase its files: ${cause instanceof Error ? cause.message : cause}`,
+      ])
+      .then((caveats) => (current.caveats = caveat === undefined ? caveats : [caveat, ...caveats]))
+  }
+
+  /** Returns the files that belong to another log, or that are evidence of a divergence. */
+  #filesPutAside(dataDir: string): ReadonlyArray<string> {
+    const { group, partition, replica } = this.#place
+    const prefix = `${group}-${partition}-${replica}.`
+    return readdirSync(dataDir)
+      .filter((name) => name.startsWith(prefix) && /\.(sqlite|journal)\.(of|diverged-at)-/.test(name))
+      .map((name) => join(dataDir, name))
+  }
+}
