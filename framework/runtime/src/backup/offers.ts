@@ -10,11 +10,14 @@ import { Fragmenter } from "../transport/fragmenter.ts"
  *
  * - `Inspect` changes nothing.
  * - `Checkpoint` asks for a checkpoint of one partition that includes everything that the replica has now.
+ * - `Compact` asks to erase the data of deleted actors from one partition. `seq` is the position of the request
+ *   in the log of a state machine.
  * - `Retire` asks a running replica whose log is gone to save its state and stop.
  */
 export type OfferRequest =
   | { readonly _tag: "Inspect" | "Retire" }
   | { readonly _tag: "Checkpoint"; readonly partition: number }
+  | { readonly _tag: "Compact"; readonly partition: number; readonly seq?: number | undefined }
 
 /** A replica's description of the state that it holds. Operators do not trust a single one. */
 export interface Offer {
@@ -37,6 +40,10 @@ export interface Offer {
   readonly executed?: number
   /** Why the checkpoints may lack acknowledged writes, as the predicate of a sentence. */
   readonly obstacle?: string
+  /** True if the replica's release answers `Compact`. */
+  readonly compacts?: boolean
+  /** After `Compact`, why deleted data may remain. Each reason is the predicate of a sentence. */
+  readonly caveats?: ReadonlyArray<string>
 }
 
 export interface OfferedCheckpoint {
@@ -127,16 +134,19 @@ function parseObject(bytes: Uint8Array): Readonly<Record<string, unknown>> {
 }
 
 function isRequest(fields: Readonly<Record<string, unknown>>): fields is OfferRequest {
-  const { _tag, partition } = fields
+  const { _tag, partition, seq = 0 } = fields
+  if (_tag === "Compact") return Number.isSafeInteger(partition) && Number.isSafeInteger(seq)
   return _tag === "Inspect" || _tag === "Retire" || (_tag === "Checkpoint" && Number.isSafeInteger(partition))
 }
 
 function isOffer(fields: Partial<Record<keyof Offer, unknown>>): fields is Offer {
-  const { partitions, mode, shapes, checkpoints = [] } = fields
+  const { partitions, mode, shapes, checkpoints = [], caveats = [] } = fields
   return (
     Number.isSafeInteger(partitions) &&
     typeof mode === "string" &&
     isClassShapeArray(shapes) &&
+    Array.isArray(caveats) &&
+    caveats.every((caveat) => typeof caveat === "string") &&
     Array.isArray(checkpoints) &&
     checkpoints.every((one: Partial<OfferedCheckpoint> | null) => Number.isSafeInteger(one?.seq))
   )

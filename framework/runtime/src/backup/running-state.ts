@@ -62,6 +62,11 @@ export class RunningState {
 
   #answer(request: OfferRequest, id: string): Offer | undefined {
     if (request._tag === "Retire") void this.#retireIf("missing")
+    if (request._tag === "Compact") {
+      const partition = this.#partitions[request.partition]
+      const caveats = partition?.live === false ? ["has halted"] : partition?.compaction.poll(id, request.seq)
+      return caveats && { ...this.#describe(), caveats }
+    }
     if (request._tag !== "Checkpoint") return this.#describe()
     const partition = this.#partitions[request.partition]
     if (partition === undefined) return undefined
@@ -84,6 +89,7 @@ export class RunningState {
     const definitions = this.#replica.options.actors.map(defineActor)
     return {
       isRunning: true,
+      compacts: true,
       partitions: this.#partitions.length,
       mode: definitions[0]?.mode.kind ?? "",
       shapes: definitions.map(classShapeOf),

@@ -10,6 +10,7 @@ import type {
   ReplicationMode,
 } from "@lockstep/replication"
 import type { ReplicaCheckpoints } from "./checkpoints.ts"
+import { ReplicaCompaction } from "./compaction.ts"
 import { announceShutdownToPeers, finishRequests } from "./departure.ts"
 import { ReplicaEvents } from "../events/replica-events.ts"
 import type { DiskLossMarker } from "../storage/disk-marker.ts"
@@ -34,6 +35,7 @@ import { ReplicationTracer } from "../telemetry/traces/replication-tracer.ts"
  * checkpoints and network.
  */
 export class ReplicaHost {
+  readonly compaction: ReplicaCompaction
   #protocol: ReplicaProtocol
   readonly #parts: ReplicaComponents
   readonly #log: ReplicaLogClient | undefined
@@ -84,6 +86,7 @@ export class ReplicaHost {
     const executed = { mode, definitions, build: build.digest, traceKeys, ...place }
     const observer = new ExecutionTracer(executed, replications)
     this.#parts = new ReplicaComponents(started, { mode, observer, replications }, { onInput, onEvent })
+    this.compaction = new ReplicaCompaction({ ...place, dataDir: options.dataDir }, this.#parts, onInput)
     const { protocol, isRestored } = this.#parts.createFirstProtocol()
     this.#protocol = protocol
     const { applied: seq, actors } = protocol.status
@@ -329,6 +332,8 @@ export class ReplicaHost {
       }
       case "Persist":
         return requirePart(this.#parts.checkpoints).persist(output.changes)
+      case "Compacted":
+        return this.compaction.erase(output)
       case "Request":
         return requirePart(this.#parts.checkpoints).requestFromPeer(output.to, output.request)
       case "Stage":

@@ -28,6 +28,7 @@ import { type VotePayloadMode, Voter } from "./voter.ts"
 import { type LogViolation, LogCursor } from "../../replica/log-cursor.ts"
 import { PeerGossip } from "./peer-gossip.ts"
 import type { BuildActivation } from "./active-build-tracker.ts"
+import { isCompactionEntry } from "./compaction.ts"
 import { isCheckpointRequest } from "./restore.ts"
 import { StateTransfer } from "./state-transfer.ts"
 import { buildEventOf } from "./build-event.ts"
@@ -232,6 +233,8 @@ export class StateMachineReplica implements ReplicaProtocol {
         if (input.reason === "log-lost" && this.#isBuildConfirmed && this.#stoppedAt === undefined)
           this.#persist(this.#checkpoints.takeNow(true), outputs)
         break
+      case "Compact":
+        return void outputs.push(...this.#checkpoints.compacted(input.id))
       case "Channel":
       case "PeerRosters":
       case "Wake":
@@ -409,7 +412,7 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   #apply(envelope: Envelope | undefined, source: string, outputs: Array<ReplicaOutput>): void {
-    if (isCheckpointRequest(envelope, source)) return // handled by the checkpoint tracker
+    if (isCheckpointRequest(envelope, source) || isCompactionEntry(envelope, source)) return // for the tracker
     if (envelope === undefined) return void this.#malformed++
     if (envelope._tag === "Reconfiguration") return this.#reconfigure(envelope.roster, source, outputs)
     // A replica whose build is inactive skips commands, but still tracks rosters and attestations.
