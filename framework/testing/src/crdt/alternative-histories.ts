@@ -1,5 +1,5 @@
 import type { VersionVector } from "@lockstep/replication/crdt"
-import { type WriteOp, LAST_WRITE_WINS_FIELD_NAMES } from "./write-ops.ts"
+import { type WriteOp, DELETE_ACT, LAST_WRITE_WINS_FIELD_NAMES } from "./write-ops.ts"
 
 type WriteOps = ReadonlyArray<WriteOp>
 
@@ -24,6 +24,9 @@ const ASSIGNMENTS = new Set<string>(["latest", ...LAST_WRITE_WINS_FIELD_NAMES])
  * If the write assigns a value, it may win over concurrent assignments that have later timestamps, because
  * compaction discarded those timestamps.
  *
+ * If the write increments a counter field that was deleted meanwhile, `lockstep compact` may have sealed that
+ * counter. The increment then counts as deleted.
+ *
  * Generates nothing if `ops` contains no such write.
  */
 export function* acceptableHistoriesAfterDiskLoss(
@@ -34,13 +37,22 @@ export function* acceptableHistoriesAfterDiskLoss(
   for (const late of ops.filter(({ isAfterLoss }) => isAfterLoss))
     for (const missed of ops) {
       if (
+        late.act === "count" &&
+        missed.act === DELETE_ACT &&
+        !late.saw.has(missed.deed) &&
+        !missed.saw.has(late.deed)
+      )
+        ambiguities.set(`${missed.deed} seals ${late.dot.writer}`, (all) =>
+          withoutUnawareIncrements(all, missed, late.dot.writer),
+        )
+      if (
         !compacted.has(missed.dot) ||
         missed === late ||
         late.saw.has(missed.deed) ||
         missed.saw.has(late.deed)
       )
         continue
-      if (late.act === "forget" && missed.act === "tally" && missed.of === late.of)
+      if (removesCounter(late, missed))
         ambiguities.set(`${late.deed} ${missed.dot.writer}`, (all) =>
           withWriterUnobserved(all, late, missed.dot.writer),
         )
@@ -54,11 +66,24 @@ export function* acceptableHistoriesAfterDiskLoss(
     yield tried.reduce((all, ambiguity, i) => ((chosen >> i) % 2 === 1 ? ambiguity(all) : all), ops)
 }
 
+function removesCounter(removal: WriteOp, increment: WriteOp): boolean {
+  if (removal.act === DELETE_ACT) return increment.act === "tally" || increment.act === "count"
+  return removal.act === "forget" && increment.act === "tally" && increment.of === removal.of
+}
+
+/** Returns `ops` without the increments that `writer` made to the counter field without having seen `deletion`. */
+function withoutUnawareIncrements(ops: WriteOps, deletion: WriteOp, writer: string): WriteOps {
+  return ops.filter(({ act, dot, saw }) => act !== "count" || dot.writer !== writer || saw.has(deletion.deed))
+}
+
 /**
- * Returns a copy of `ops` in which the operation `removal` has seen none of the operations made by `writer`.
+ * Returns a copy of `ops` in which the operation `removal` has seen none of the increments made by `writer`.
  */
 function withWriterUnobserved(ops: WriteOps, removal: WriteOp, writer: string): WriteOps {
-  const spared = new Set(ops.filter(({ dot }) => dot.writer === writer).map(({ deed }) => deed))
+  const increments = ops.filter(
+    ({ act, dot }) => dot.writer === writer && (act === "tally" || act === "count"),
+  )
+  const spared = new Set(increments.map(({ deed }) => deed))
   return ops.map((one) =>
     one.deed === removal.deed
       ? { ...one, saw: new Set([...one.saw].filter((name) => !spared.has(name))) }

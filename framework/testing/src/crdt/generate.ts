@@ -9,7 +9,7 @@ import {
 import { generateSessionLimits } from "../simulator/session-limits.ts"
 import { generateLogAndClientFaults, type Fault, DISK_LOSS_FAULTS } from "../faults/faults.ts"
 import { CRDT_FAULTS, type CrdtScenario, type CrdtSetting } from "./scenario.ts"
-import { CRDT_WORKLOADS } from "./workloads.ts"
+import { CRDT_WORKLOADS, DELETING_WORKLOADS, isDeletingSeed } from "./workloads.ts"
 
 /** Generates a multi-master scenario from a seed. Leaderless scenarios are derived from it. */
 export function generateCrdtScenario(seed: number, limits: ScenarioConstraints): CrdtScenario {
@@ -23,7 +23,8 @@ export function generateCrdtScenario(seed: number, limits: ScenarioConstraints):
     generateMembershipChange(random, durationMs),
   )
   const spares = changes.filter(({ kind }) => kind !== "remove").length
-  const workload = random.pick(Object.values(CRDT_WORKLOADS).filter(({ kind }) => kind === conflicts.kind))
+  const workloads = isDeletingSeed(seed) ? DELETING_WORKLOADS : CRDT_WORKLOADS
+  const workload = random.pick(Object.values(workloads).filter(({ kind }) => kind === conflicts.kind))
   const events = [
     ...(isLong ? [generateLongSplit(random, durationMs)] : []),
     ...generateReplicaFaults(random, { replicas: replicas + spares, durationMs }).flatMap((fault) =>

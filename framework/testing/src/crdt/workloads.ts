@@ -16,6 +16,7 @@ import type { Workload } from "../workloads/workload.ts"
 import {
   type CrdtWorkloadCommandResult,
   compareEntriesByKey,
+  DELETE_ACT,
   LAST_WRITE_WINS_FIELD_NAMES,
   lastWriteWinsModel,
   crdtFieldsModel,
@@ -55,6 +56,7 @@ function mergedClass(onError: OnError): ActorClass {
       const deed = newOpId(name, context)
       this.deeds.add(deed)
       change(this, { act, of, amount })
+      if (act === DELETE_ACT) context.delete()
       if (amount === FAILING_AMOUNT)
         throw new RangeError("simulated failure after the command changed the actor")
       return { deed, name, key: context.key, act, of, amount, saw }
@@ -152,6 +154,7 @@ function latestClass(onError: OnError): ActorClass {
       const saw = opIdsOf(this)
       const deed = newOpId(name, context)
       Object.assign(this, { [deed]: true, [act]: of })
+      if (act === DELETE_ACT) context.delete()
       if (amount === FAILING_AMOUNT)
         throw new RangeError("simulated failure after the command changed the actor")
       return { deed, name, key: context.key, act, of, amount, saw }
@@ -165,7 +168,7 @@ function latestClass(onError: OnError): ActorClass {
   return Latest
 }
 
-function opIdsOf(actor: object): ReadonlyArray<string> {
+export function opIdsOf(actor: object): ReadonlyArray<string> {
   return Object.keys(actor).filter((name) => name.includes("."))
 }
 
@@ -240,10 +243,42 @@ const LATEST: CrdtWorkloadSpec = {
   model: lastWriteWinsModel,
 }
 
-/** The built-in CRDT workloads: one per conflict strategy, each with and without rollback. */
+/** Part of the name of every workload that deletes actors. */
+export const DELETING_SUFFIX = "-deleting"
+
+/** Returns the workload with deletions among its actions. `more` are further actions that conflict with them. */
+function withDeletions(of: CrdtWorkloadSpec, more: ReadonlyArray<string>): CrdtWorkloadSpec {
+  return {
+    ...of,
+    name: of.name + DELETING_SUFFIX,
+    acts: [...of.acts, ...more, DELETE_ACT],
+    model: (ops) =>
+      of.model(ops.filter(({ deed }) => !ops.some(({ act, saw }) => act === DELETE_ACT && saw.has(deed)))),
+  }
+}
+
+/** The built-in CRDT workloads without deletions: one per conflict strategy, each with and without rollback. */
 export const CRDT_WORKLOADS = {
   crdt: workload(MERGED, "keep"),
   "last-write-wins": workload(LATEST, "keep"),
   "crdt-rollback": workload(MERGED, "rollback"),
   "last-write-wins-rollback": workload(LATEST, "rollback"),
 } as const
+
+const DELETING_MERGED = withDeletions(MERGED, ["count", "count", "count", "count", DELETE_ACT])
+const DELETING_LATEST = withDeletions(LATEST, LAST_WRITE_WINS_FIELD_NAMES)
+
+/** The same workloads with deletions. A deletion cancels exactly the operations that it has seen. */
+export const DELETING_WORKLOADS = {
+  crdt: workload(DELETING_MERGED, "keep"),
+  "last-write-wins": workload(DELETING_LATEST, "keep"),
+  "crdt-rollback": workload(DELETING_MERGED, "rollback"),
+  "last-write-wins-rollback": workload(DELETING_LATEST, "rollback"),
+} as const
+
+export const ALL_CRDT_WORKLOADS = [...Object.values(CRDT_WORKLOADS), ...Object.values(DELETING_WORKLOADS)]
+
+/** Whether the world of this seed deletes actors. Every fifth one does. */
+export function isDeletingSeed(seed: number): boolean {
+  return seed % 5 === 2
+}

@@ -83,6 +83,9 @@ export const crdtFieldsModel: CrdtModel = (ops) => {
 export const lastWriteWinsModel: CrdtModel = (ops) =>
   LAST_WRITE_WINS_FIELD_NAMES.map((field) => latestOf(ops.filter(({ act }) => act === field)))
 
+/** The action that calls `context.delete()`. */
+export const DELETE_ACT = "delete"
+
 export const LAST_WRITE_WINS_FIELD_NAMES = ["red", "green", "blue"] as const
 
 /**

@@ -10,6 +10,7 @@ import type { LinearizabilityVerdict } from "../../checkers/linearizability.ts"
 import { acceptableHistoriesAfterDiskLoss } from "../../crdt/alternative-histories.ts"
 import type { CrdtModel, CrdtWorkloadQueryResult } from "../../crdt/write-ops.ts"
 import { CALLS_AFTER_HEALING } from "../../checkers/tail.ts"
+import { isDeletingWorld } from "../../crdt/deletions.ts"
 import { runUntilConverged } from "./convergence.ts"
 import { findMissedWrites } from "./freshness.ts"
 import { checkRegisterLinearizability } from "./registers.ts"
@@ -223,6 +224,8 @@ function checkOrdering(
     earlier: writtenBack,
     later: observations,
   })
+  // A deletion can remove the later of two concurrent assignments, and so bring the earlier one back.
+  if (isDeletingWorld(world)) return undefined
   const verdict = checkRegisterLinearizability(
     world.records.filter(
       ({ reads, call, returnedAtMs = 0 }) =>

@@ -9,6 +9,7 @@ import {
   type ScenarioConstraints,
 } from "../../simulator/scenario.ts"
 import type { LeaderlessScenario, QuorumSettings } from "./scenario.ts"
+import { isDeletingSeed } from "../../crdt/workloads.ts"
 import { LEADERLESS_WORKLOADS } from "./workloads.ts"
 
 /**
@@ -57,7 +58,9 @@ export function generateLeaderlessScenario(seed: number, limits: ScenarioConstra
       limits: random.pick([DEFAULT_LEADERLESS_LIMITS, generateLimits(random)]),
     },
     faults: targets.length,
-    workload: limits.workload ?? LEADERLESS_WORKLOADS[world.setting.conflicts.kind].name,
+    workload:
+      limits.workload ??
+      LEADERLESS_WORKLOADS[`${world.setting.conflicts.kind}${isDeletingSeed(seed) ? "-deleting" : ""}`].name,
     durationMs,
     events: [
       ...world.events.map(fitted).filter(() => random.chance(share)),

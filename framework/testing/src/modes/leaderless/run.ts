@@ -7,6 +7,7 @@ import { SimulatedExecutor } from "../../cluster/executor.ts"
 import type { Fault } from "../../faults/faults.ts"
 import { InvariantChecker } from "../../checkers/invariants.ts"
 import type { ApplyFault, ModeSpecificRunHooks } from "../../simulator/mode.ts"
+import { crdtAdapterOfWorld, withCompactions } from "../../crdt/deletions.ts"
 import { CrdtFaultInjector } from "../../crdt/crdt-fault-injector.ts"
 import { Random } from "../../simulator/random.ts"
 import type { SimulatedReplicaHooks } from "../../cluster/replica-environment.ts"
@@ -94,7 +95,11 @@ export class LeaderlessRun implements ModeSpecificRunHooks {
   }
 
   hooksFor(replica: ReplicaId, index: number): SimulatedReplicaHooks {
-    const { scenario, schedule, disks, mode } = this.world
+    return withCompactions(this.#hooksFor(replica, index), { world: this.world, index })
+  }
+
+  #hooksFor(replica: ReplicaId, index: number): SimulatedReplicaHooks {
+    const { scenario, schedule, disks } = this.world
     const definitions = this.invariants.instrument(this.world.workload)
     const running = new Map<number, ExecutionRequest>()
     const executor = new SimulatedExecutor({
@@ -103,7 +108,7 @@ export class LeaderlessRun implements ModeSpecificRunHooks {
       random: new Random(`coordinator ${scenario.seed}/${index}`),
       timeRate: scenario.timeRate ?? 1,
       lingering: scenario.setting.lingering,
-      state: mode.state,
+      state: crdtAdapterOfWorld(this.world),
     })
     return {
       onStart: () => {

@@ -1,6 +1,6 @@
 import { Command, defineActor, Replicated } from "@lockstep/actor"
 import type { CrdtModel, CrdtWorkloadQueryResult } from "../../crdt/write-ops.ts"
-import { CRDT_WORKLOADS } from "../../crdt/workloads.ts"
+import { CRDT_WORKLOADS, DELETING_WORKLOADS } from "../../crdt/workloads.ts"
 import type { Workload } from "../../workloads/workload.ts"
 
 type ModelledWorkload = Workload & { readonly model: CrdtModel }
@@ -19,6 +19,8 @@ const KEYS = ["a", "a", "a", "a", "a", "a", "b", "b", "c", "d", "e"]
 export const LEADERLESS_WORKLOADS = {
   crdt: adaptForLeaderless(CRDT_WORKLOADS.crdt),
   "last-write-wins": adaptForLeaderless(CRDT_WORKLOADS["last-write-wins"]),
+  "crdt-deleting": adaptForLeaderless(DELETING_WORKLOADS.crdt),
+  "last-write-wins-deleting": adaptForLeaderless(DELETING_WORKLOADS["last-write-wins"]),
 } as const
 
 function adaptForLeaderless(workload: ModelledWorkload): ModelledWorkload {

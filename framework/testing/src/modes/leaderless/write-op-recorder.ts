@@ -2,7 +2,9 @@ import type { ExecutionResult, ExecutionRequest } from "@lockstep/actor"
 import { decodeOutcomes } from "@lockstep/core"
 import { compareHlcTimestamps } from "@lockstep/replication"
 import { VersionVector, type WriterId } from "@lockstep/replication/crdt"
-import { type WriteOp, isCrdtWorkloadCommandResult } from "../../crdt/write-ops.ts"
+import { type WriteOp, DELETE_ACT, isCrdtWorkloadCommandResult } from "../../crdt/write-ops.ts"
+
+const COUNTER_ACTS: ReadonlySet<string> = new Set(["forget", "count", DELETE_ACT])
 
 /**
  * Records every execution of a command for the checkers, whether or not the execution took effect. The
@@ -46,7 +48,7 @@ export class WriteOpRecorder {
           after,
           stamp,
           index,
-          isAfterLoss: isAfterLoss && report.act === "forget", // this mode never compacts assignments
+          isAfterLoss: isAfterLoss && COUNTER_ACTS.has(report.act), // this mode never compacts assignments
         })
     }
   }

@@ -21,7 +21,7 @@ import {
   type CrdtWorkloadQueryResult,
 } from "../../crdt/write-ops.ts"
 import type { MultiMasterRun } from "./run.ts"
-import { CRDT_WORKLOADS } from "../../crdt/workloads.ts"
+import { ALL_CRDT_WORKLOADS } from "../../crdt/workloads.ts"
 
 /** Virtual time allowed for each replica to serve the final queries. */
 const FINAL_QUERY_TIMEOUT_MS = 30_000
@@ -54,7 +54,7 @@ export function checkMultiMasterRun(run: MultiMasterRun): CheckReport {
   const last = runFinalQueries(run)
   findings.report("every voter replies to queries at the end of the run", last.silent)
   findings.report("connected replicas converge to the same state", checkStatesEqual(run))
-  const known = Object.values(CRDT_WORKLOADS).find(({ name }) => name === workload.name)
+  const known = ALL_CRDT_WORKLOADS.find(({ name }) => name === workload.name)
   if (known !== undefined) checkWriteOps(run, { model: known.model, last: last.views }, findings)
   return {
     failures: findings.failures,

@@ -4,11 +4,11 @@ import { generateCrdtScenario } from "../../crdt/generate.ts"
 import { checkMultiMasterRun } from "./checks.ts"
 import { MultiMasterRun } from "./run.ts"
 import type { CrdtScenario } from "../../crdt/scenario.ts"
-import { CRDT_WORKLOADS } from "../../crdt/workloads.ts"
+import { ALL_CRDT_WORKLOADS } from "../../crdt/workloads.ts"
 
 export const multiMasterMode = {
   kind: "multi-master",
-  workloads: Object.values(CRDT_WORKLOADS),
+  workloads: ALL_CRDT_WORKLOADS,
   generate: generateCrdtScenario,
   shrinkCandidates,
   replication: ({ setting: { conflicts, replicas } }) => multiMaster({ conflicts, replicas }),

@@ -19,6 +19,7 @@ import { JournalTracker } from "./journal-tracker.ts"
 import { MultiMasterAvailabilityChecker } from "./availability.ts"
 import { MultiMasterOperator } from "./operator.ts"
 import type { CrdtScenario } from "../../crdt/scenario.ts"
+import { crdtAdapterOfWorld, withCompactions } from "../../crdt/deletions.ts"
 import { CrdtFaultInjector } from "../../crdt/crdt-fault-injector.ts"
 
 /**
@@ -91,8 +92,12 @@ export class MultiMasterRun implements ModeSpecificRunHooks {
   }
 
   hooksFor(replica: ReplicaId, index: number): SimulatedReplicaHooks {
+    return withCompactions(this.#hooksFor(replica, index), { world: this.world, index })
+  }
+
+  #hooksFor(replica: ReplicaId, index: number): SimulatedReplicaHooks {
     const { journals } = this
-    const { scenario, schedule, workload, disks, mode } = this.world
+    const { scenario, schedule, workload, disks } = this.world
     const { lingering, conflicts, bufferedRecordsMax, acceptsDataLoss } = scenario.setting
     const classes = this.invariants.instrument(workload)
     const definitions = lingering > 0 ? withMethodsMarkedAsynchronous(classes) : classes
@@ -103,7 +108,7 @@ export class MultiMasterRun implements ModeSpecificRunHooks {
       timeRate: scenario.timeRate ?? 1,
       lingering,
       onSlowExecution: (delayMs) => this.availability.markImpaired(replica, delayMs),
-      state: mode.state,
+      state: crdtAdapterOfWorld(this.world),
     })
     const disk = (): SimulatedDisk => disks[index] as SimulatedDisk // created before the replica starts
     return {
