@@ -337,6 +337,19 @@ describe("leaderless", () => {
     [{ _tag: "List", token, ranges: [4], digests }, "5109010104010203"],
     [{ _tag: "Listed", token, ranges: 2, actors: [["x", 3]] }, "510a010201017803"],
     [{ _tag: "Behind", token, versions: updates }, "510b0101017802da7a"],
+    [{ _tag: "Scan", token, type: "x", from: 2 }, "510c01017802"],
+    [
+      {
+        _tag: "Scanned",
+        token,
+        epoch: 2,
+        isReady: true,
+        isFilled: false,
+        until: 3,
+        actors: [{ key: "k", version: Buffer.of(7), hasContent: true }],
+      },
+      "510d010201000301016b010701",
+    ],
   ])
 
   const standing = { roster, isFilled: true }

@@ -13,6 +13,7 @@ import type { CallRecord } from "../../cluster/caller.ts"
 import type { Findings } from "../../checkers/findings.ts"
 import { canSessionLimitsEvictResults } from "../../simulator/session-limits.ts"
 import type { World } from "../../simulator/world.ts"
+import { isDeletingWorld } from "../../crdt/deletions.ts"
 import type { CrdtScenario } from "../../crdt/scenario.ts"
 
 /**
@@ -132,6 +133,8 @@ export class MultiMasterAvailabilityChecker {
 
   #explain(error: LockstepError, client: string, period: Period, lossAtMs: number): string | undefined {
     const { replicas, scenario } = this.#world
+    if (error instanceof SessionExpired && isDeletingWorld(this.#world))
+      return "error: compaction erased the result"
     if (error instanceof SessionExpired)
       return canSessionLimitsEvictResults(scenario.sessionLimits) ? TABLE_FULL : undefined
     const requests = (this.#requests.get(client) ?? []).filter(({ atMs }) => atMs <= period.untilMs)
