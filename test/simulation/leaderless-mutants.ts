@@ -105,4 +105,14 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
     seedsMax: 1500,
     mode: "leaderless",
   },
+  {
+    name: "deleted-field-returns",
+    bug: "a merge takes a deleted field back from a replica that missed the deletion",
+    file: "replication/src/crdt/map-node.ts",
+    find: "return [name, this.at(name).merged(their, ours, theirs)]",
+    replace: "return [name, this.get(name)?.merged(their, ours, theirs) ?? their]",
+    seed: 31,
+    seedsMax: 1500,
+    mode: "leaderless",
+  },
 ]
