@@ -21,6 +21,8 @@ export interface SimulatedExecutorOptions {
    * that clock run twice as fast.
    */
   readonly timeRate: number
+  /** Replaces the clock that commands read, which otherwise has a new skew in each incarnation. */
+  readonly clock?: (() => number) | undefined
   /** Fraction of executions that are slow. */
   readonly lingering: number
   readonly onSlowExecution?: (delayMs: number) => void
@@ -61,7 +63,7 @@ export class SimulatedExecutor {
     this.#executor = new Executor({
       definitions,
       callers: "unrestricted",
-      clock: () => skewMs + Math.floor(schedule.nowMs * timeRate),
+      clock: this.#options.clock ?? (() => skewMs + Math.floor(schedule.nowMs * timeRate)),
       random: () => world.real(),
       uuid: () => `${world.bits().toString(16)}-${world.bits().toString(16)}`,
       onUncaught: () => undefined, // errors thrown by a workload are recorded as outcomes
