@@ -142,7 +142,7 @@ export class PrimaryMessaging {
     }
   }
 
-  /** Makes the changes that need no actor: those of operators, of the relay, and of due timers. */
+  /** Makes the changes that need no actor: those of operators, of the relay, of due timers, and of retention. */
   #step(): void {
     const { store, terms, options, nowMs, wallMs, emit } = this.#state
     const outbox = this.#outbox
@@ -156,7 +156,9 @@ export class PrimaryMessaging {
       propose: (entry) => void proposals.push(entry),
     })
     const firesTimers = this.#timerDelayMs === 0
-    if (firesTimers || proposals.length + this.#changes.length > 0) {
+    const trimsEvents =
+      wallMs >= (outbox.events.trimDueMs(outbox.settings.limits) ?? Number.POSITIVE_INFINITY)
+    if (firesTimers || trimsEvents || proposals.length + this.#changes.length > 0) {
       outbox.begin(wallMs)
       for (const entry of this.#changes.splice(0)) outbox.applyOperatorEntry(entry)
       if (firesTimers) outbox.fireTimers(outbox.settings.limits.perEntry)

@@ -1,4 +1,4 @@
-import { Replicated } from "@lockstep/actor"
+import { type ActorContext, Command, Replicated } from "@lockstep/actor"
 import { describe, expect, it } from "vitest"
 import { Agent, Brief, type Step } from "../../messaging/agent.ts"
 import { Counter } from "../../counter.ts"
@@ -7,6 +7,14 @@ import { LinkedGroups, SEMI_SYNCHRONOUS, SYNCHRONOUS } from "./linked-groups.ts"
 const note = (text: string): ReadonlyArray<Step> => [{ note: text }]
 const batchesIn = (packets: LinkedGroups["near"]["published"]): number =>
   packets.reduce((sum, packet) => sum + (packet?._tag === "Copies" ? packet.batches.length : 0), 0)
+
+@Replicated({ name: "Emitter", version: 1, mode: SYNCHRONOUS, group: "near", messaging: true })
+class Emitter {
+  @Command()
+  shout(context: ActorContext): void {
+    context.emit("hello")
+  }
+}
 
 describe("messages at a primary", () => {
   it.each([false, true])("execute once and in order, here and in a linked group (async: %s)", (isAsync) => {
@@ -234,6 +242,16 @@ describe("timers at a primary", () => {
     world.advance(100)
     near.finish()
     expect(near.outboxOf().backlog.bytes).toBe(0)
+  })
+
+  it("trim old events although no call arrives", () => {
+    const world = new LinkedGroups({ near: Emitter })
+    const { near } = world
+    near.limit({ eventRetentionMs: 200 })
+    near.call("shout", "a")
+    expect(near.outboxOf().events.channelOf("Emitter").bytes).toBeGreaterThan(0)
+    world.advance(400)
+    expect([near.outboxOf().events.channelOf("Emitter").bytes, near.digests.size]).toEqual([0, 1])
   })
 
   it("delete an actor when it has been idle since the end of its last command", () => {

@@ -15,6 +15,7 @@ import {
 } from "../../checkers/findings.ts"
 import { checkBoundedStaleness } from "./freshness.ts"
 import type { CheckReport } from "../../checkers/check-report.ts"
+import { checkMail, MAIL_WORKLOAD } from "./mail-workload.ts"
 import { checkLossWasReported, lostCalls } from "./loss.ts"
 import { checkOnePrimaryPerTerm, checkNewPrimariesContinueHistory } from "./primaries.ts"
 import { checkResultsAgainstLog, checkLogOrder } from "../../checkers/order.ts"
@@ -23,6 +24,7 @@ import type { PrimaryBackupRun } from "./run.ts"
 import { clockErrorBounds, type PrimaryBackupScenario } from "./scenario.ts"
 import { canSessionLimitsEvictResults } from "../../simulator/session-limits.ts"
 import { checkTail } from "../../checkers/tail.ts"
+import { definitionsOf } from "../../workloads/workload.ts"
 
 /** Runs all checkers on a finished primary-backup simulation. */
 export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
@@ -107,6 +109,12 @@ function checkResults(run: PrimaryBackupRun, findings: Findings): ReadonlyArray<
   const final = replayHistory(history, { records, definition, invariants })
   for (const [name, detail] of final.broken) findings.report(`user-defined invariant: ${name}`, [detail])
   findings.report("each recorded outcome matches a sequential replay of the commands", final.wrong)
+  findings.report(
+    "a message executes only once it is committed",
+    run.handlers.check(history, definitionsOf(workload)),
+  )
+  if (workload === MAIL_WORKLOAD)
+    findings.report("messages and timers execute exactly once, in order", checkMail(history, records))
   if (setting.replication !== "asynchronous") {
     const exact = records.filter(({ reads }) => typeof reads !== "object")
     findings.report("each call's result matches a replay of the primary's records", [
@@ -245,7 +253,8 @@ function finalStates(run: PrimaryBackupRun) {
             replica,
             applied: term.committed,
             chain: `${end?.term}/${end?.position} under ${term.primary} in ${term.term}`,
-            stateDigest: protocol.status.stateDigest(),
+            stateDigest:
+              protocol.status.stateDigest() + (protocol.status.messaging?.().outbox.digest() ?? ""),
           },
         ]
   })

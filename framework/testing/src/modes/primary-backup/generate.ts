@@ -8,6 +8,7 @@ import type { ScenarioConstraints } from "../../simulator/scenario.ts"
 import { generateSessionLimits } from "../../simulator/session-limits.ts"
 import { WORKLOADS } from "../../workloads/workloads.ts"
 import { addFailoverFaults } from "./failover-faults.ts"
+import { MAIL_WORKLOAD } from "./mail-workload.ts"
 import {
   ISOLATING_FAULTS,
   WHOLE_GROUP_FAULTS,
@@ -25,7 +26,9 @@ export function generatePrimaryBackupScenario(
   const random = new Random(`primary-backup ${seed}`)
   const dice = random.real()
   const purpose = limits.purpose ?? (dice < 0.75 ? "survive" : dice < 0.9 ? "exceed" : "broken-log")
-  const setting = withRules(generateSetting(random), limits.rules)
+  const isMail = limits.workload === undefined ? seed % 10 === 8 : limits.workload === MAIL_WORKLOAD.name
+  const drawn = generateSetting(random)
+  const setting = withRules(isMail ? withoutLoss(drawn) : drawn, limits.rules)
   const { replicas } = setting
   const durationMs = random.integer(8000, 30_000)
   const clients = random.integer(1, 4)
@@ -45,7 +48,7 @@ export function generatePrimaryBackupScenario(
     setting,
     purpose,
     faults: faultsMax(setting),
-    workload: limits.workload ?? random.pick(WORKLOADS).name,
+    workload: isMail ? MAIL_WORKLOAD.name : (limits.workload ?? random.pick(WORKLOADS).name),
     clients,
     callersPerClient: random.integer(1, 4),
     operations: limits.operations ?? random.integer(60, 240),
@@ -91,6 +94,12 @@ function withRules(setting: PrimaryBackupSetting, rules: ScenarioConstraints["ru
   if (rules === undefined) return setting
   const { replication, replicas, inSyncMin, acknowledgements, below } = rules as unknown as PrimaryBackupRules // this mode's rules
   return { ...setting, replication, replicas, inSyncMin, acknowledgements, below }
+}
+
+/** Messaging needs a setting under which a failover loses nothing. */
+function withoutLoss(setting: PrimaryBackupSetting): PrimaryBackupSetting {
+  const replication = setting.replication === "asynchronous" ? "synchronous" : setting.replication
+  return { ...setting, replication, below: "refuse" }
 }
 
 function generateSetting(random: Random): PrimaryBackupSetting {

@@ -2,11 +2,13 @@ import { primaryBackup } from "@lockstep/replication"
 import type { SimulatedMode } from "../../simulator/mode.ts"
 import { generatePrimaryBackupScenario } from "./generate.ts"
 import { checkPrimaryBackupRun } from "./checks.ts"
+import { MAIL_WORKLOAD } from "./mail-workload.ts"
 import { PrimaryBackupRun } from "./run.ts"
 import { modeOptionsOf, type PrimaryBackupScenario } from "./scenario.ts"
 
 export const primaryBackupMode: SimulatedMode<PrimaryBackupScenario, PrimaryBackupRun> = {
   kind: "primary-backup",
+  workloads: [MAIL_WORKLOAD],
   generate: generatePrimaryBackupScenario,
   shrinkCandidates: smaller,
   replication: ({ setting }) => primaryBackup(modeOptionsOf(setting)),

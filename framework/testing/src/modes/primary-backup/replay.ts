@@ -1,4 +1,4 @@
-import { type ActorDefinition, decodeActorFromRow } from "@lockstep/actor"
+import { type ActorDefinition, decodeActorFromRow, isDeletedRow, isTombstone } from "@lockstep/actor"
 import { ActorError, type CanonicalValue, decode, decodeOutcomes, encode, type Outcome } from "@lockstep/core"
 import { callMethodWithRollback } from "../../checkers/atomically.ts"
 import type { CallRecord } from "../../cluster/caller.ts"
@@ -60,7 +60,8 @@ const QUERY_INDEX = 100_000
  *
  * Re-execution cannot verify a nondeterministic call. If a journal record contains such a call, the replay
  * skips all of that record's calls to the same actor and trusts their recorded outcomes. The replay then
- * continues from the actor state that is stored in the record.
+ * continues from the actor state that is stored in the record. It trusts the states that the handlers of messages
+ * have produced in the same way.
  */
 export function replayHistory(
   history: ReadonlyArray<Pick<HistoryNode, "record">>,
@@ -90,6 +91,12 @@ export function replayHistory(
       if (expected !== undefined) note(id, { seq: position, index: QUERY_INDEX, ...call, output: expected })
     }
   }
+  const checkInvariants = (key: string, cause: string): void => {
+    const actor = actors.get(key)
+    for (const [name, holds] of invariants)
+      if (actor !== undefined && !broken.has(name) && !holds(actor))
+        broken.set(name, `violated by actor ${key} after ${cause}`)
+  }
   query(0)
   for (const { record } of history) {
     const { position } = record
@@ -98,8 +105,13 @@ export function replayHistory(
     const trustedKeys = new Set(
       made.filter((call) => isNondeterministic(call, definition)).map(({ key }) => key),
     )
-    for (const { key, bytes } of record.rows)
-      if (trustedKeys.has(key)) actors.set(key, decodeActorFromRow(definition, bytes).actor)
+    const isHandler = record.count === 0
+    for (const { type, key, bytes } of record.rows) {
+      if (type !== definition.type || !(isHandler || trustedKeys.has(key))) continue
+      if (isDeletedRow(bytes) || isTombstone(bytes)) actors.delete(key)
+      else actors.set(key, decodeActorFromRow(definition, bytes).actor)
+      if (isHandler) checkInvariants(key, `the messages at position ${position}`)
+    }
     for (const { id, index, outcome } of executed) {
       const call = calls.get(id)
       const recorded = recordedOutputOf(outcome)
@@ -112,10 +124,7 @@ export function replayHistory(
       if (expected === undefined || !encode(expected).equals(encode(recorded)))
         wrong.push(`${command} has a different outcome than in a sequential replay`)
       note(id, { seq: position, index, ...call, output: recorded })
-      const actor = actors.get(call.key)
-      for (const [name, holds] of invariants)
-        if (actor !== undefined && !broken.has(name) && !holds(actor))
-          broken.set(name, `violated by actor ${call.key} after ${command}`)
+      checkInvariants(call.key, command)
     }
     query(position)
   }

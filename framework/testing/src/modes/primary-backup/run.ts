@@ -1,4 +1,4 @@
-import { defineActors } from "@lockstep/actor"
+import { usesMessaging } from "@lockstep/actor"
 import type { ReplicaId } from "@lockstep/core"
 import { SHUTDOWN_HANDOVER_WAIT_MS_MAX } from "@lockstep/replication"
 import { AgreementChecker } from "../../checkers/agreement.ts"
@@ -10,9 +10,10 @@ import { DISK_LOSS_FAULTS } from "../../faults/faults.ts"
 import type { ApplyFault, ModeSpecificRunHooks } from "../../simulator/mode.ts"
 import { Random } from "../../simulator/random.ts"
 import type { SimulatedReplicaHooks } from "../../cluster/replica-environment.ts"
-import { withMethodsMarkedAsynchronous } from "../../workloads/workload.ts"
+import { definitionsOf, withMethodsMarkedAsynchronous } from "../../workloads/workload.ts"
 import type { World } from "../../simulator/world.ts"
 import { failoverStepOf } from "./failover-faults.ts"
+import { HandlerChecker } from "./handler-checker.ts"
 import { HistoryRecorder } from "./history-recorder.ts"
 import { DurabilityChecker } from "./durability-checker.ts"
 import { FaultBudget } from "./fault-budget.ts"
@@ -25,6 +26,7 @@ import {
   type FailoverStep,
 } from "./scenario.ts"
 import { TermObserver } from "./term-tracker.ts"
+import { WallClocks } from "./wall-clock.ts"
 
 /**
  * Maximum age of a disk snapshot that a simulated power failure may roll the disk back to. Older snapshots
@@ -41,6 +43,7 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
   readonly agreement = new AgreementChecker()
   /** The histories and term announcements of all replicas. */
   readonly recorder = new HistoryRecorder()
+  readonly handlers = new HandlerChecker()
   readonly succession: TermObserver
   /**
    * Checks that each acknowledged write is on enough disks. Undefined if the scenario includes disk loss,
@@ -48,6 +51,7 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
    */
   readonly durability: DurabilityChecker | undefined
   readonly #random: Random
+  readonly #clocks: WallClocks
   readonly #faultBudget: FaultBudget
   readonly #executors: Array<SimulatedExecutor> = []
   /** Faults that are waiting for a failover step to trigger them. */
@@ -67,6 +71,7 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
   constructor(world: World<PrimaryBackupScenario>, random: Random) {
     this.world = world
     this.#random = random
+    this.#clocks = new WallClocks(world)
     const { scenario, log, genesis } = world
     const { setting, events } = scenario
     this.succession = new TermObserver({ log, setting, genesis, rosters: () => world.operator.proposed })
@@ -108,7 +113,8 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
     const { world, recorder, succession, durability, agreement } = this
     const { scenario, schedule, workload, disks } = world
     const { lingering } = scenario.setting
-    const classes = defineActors([workload.actorClass])
+    const classes = definitionsOf(workload)
+    const clock = usesMessaging(classes) ? this.#clocks.of(index) : undefined
     const definitions = lingering > 0 ? withMethodsMarkedAsynchronous(classes) : classes
     // the value is unused, but removing this call would change the run of every seed
     this.#random.bits()
@@ -118,6 +124,7 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
       random: new Random(`once ${scenario.seed}/${index}`),
       timeRate: scenario.timeRate ?? 1,
       lingering,
+      clock,
     }))
     const degraded = (this.#degraded[index] = { before: 0, now: 0 })
     return {
@@ -130,7 +137,7 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
         return { definitions, incarnation: executor.incarnation, journal }
       },
       step: (protocol, input, now) => {
-        const outputs = protocol.step(input, now)
+        const outputs = protocol.step(input, clock && now ? { ...now, wallMs: clock() } : now)
         const { term } = protocol.status
         if (term === undefined) return outputs
         degraded.now = term.degradedCommands
@@ -147,7 +154,10 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
       onEntriesRead: (status) => {
         if (scenario.purpose !== "broken-log" && status.waits === undefined) agreement.log(status)
       },
-      execute: (execution, done) => executor.run(execution, done),
+      execute: (execution, done) => {
+        this.handlers.onExecution(execution)
+        executor.run(execution, done)
+      },
     }
   }
 
