@@ -46,8 +46,8 @@ export function inboxPrefixOf(holder: string): string {
   return `_INBOX.${holder}`
 }
 
-/** @internal Returns the nkey seed in the contents of a key file, or no bytes if there is none. */
-export function seedOf(text: string): Buffer {
+/** Returns the nkey seed in the contents of a key file, or no bytes if there is none. */
+function seedOf(text: string): Buffer {
   return Buffer.from(SEED.exec(text)?.[0] ?? "")
 }
 

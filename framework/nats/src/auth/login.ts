@@ -1,13 +1,13 @@
+import { sign } from "node:crypto"
 import { readFileSync } from "node:fs"
 import { getCACertificates } from "node:tls"
 import {
   type Authenticator,
   type ConnectionOptions,
   credsAuthenticator,
-  nkeyAuthenticator,
   usernamePasswordAuthenticator,
 } from "@nats-io/transport-node"
-import { inboxPrefixOf, type NatsKey, parseKey, seedOf } from "./key.ts"
+import { inboxPrefixOf, type NatsKey, parseKey } from "./key.ts"
 
 /**
  * NATS credentials: a key, a `.creds` file, or a user name and password. A key from `lockstep keys` may be
@@ -176,7 +176,12 @@ function readCredentials(options: LoginOptions): Credentials {
   if (JWT.test(text)) return { key, ...parseCreds(source, text) }
   const whyRejected = (): string =>
     `The servers do not know the key in ${source} (${key.nkey}): it was retired, or it is new and they have not reloaded their configuration. Use the current key file, or reload the servers.`
-  return { key, authenticator: nkeyAuthenticator(seedOf(text)), whyRejected }
+  return { key, authenticator: nkeyAuthenticatorOf(key), whyRejected }
+}
+
+/** Replaces the client library's authenticator, whose JavaScript arithmetic blocks the thread at every login. */
+function nkeyAuthenticatorOf({ nkey, secret }: NatsKey): Authenticator {
+  return (nonce) => ({ nkey, sig: nonce ? sign(null, Buffer.from(nonce), secret).toString("base64") : "" })
 }
 
 function parseKeyFrom(source: string, text: string): NatsKey {
