@@ -3,24 +3,29 @@ import { Session } from "node:inspector"
 import { fileURLToPath } from "node:url"
 import { type ModuleDependencies, dependenciesOfFiles } from "./module-graph.ts"
 
-/** Returns the files that define these classes, and everything that those files import. */
+/**
+ * Returns the files that define these classes, and everything that those files import. Skips classes that were
+ * not loaded from a file.
+ */
 export function dependenciesOfClasses(classes: ReadonlyArray<object>): ModuleDependencies {
-  return dependenciesOfFiles(filesOf(classes))
+  const unknown = classes.filter((one) => !locations.has(one))
+  if (unknown.length > 0) locate(unknown)
+  return dependenciesOfFiles(classes.flatMap((one) => locations.get(one) ?? []).filter(isFile))
 }
 
-/**
- * Finds the source files of classes through the V8 inspector. Skips classes that were not loaded from a file.
- */
-function filesOf(classes: ReadonlyArray<object>): Array<string> {
+/** The path or URL of each class's script. Cached, because the inspector lists all scripts of the process. */
+const locations = new WeakMap<object, string>()
+
+/** Finds the scripts of classes through the V8 inspector, and records them in `locations`. */
+function locate(classes: ReadonlyArray<object>): void {
   const session = new Session()
   const urls = new Map<string, string>()
-  const files: Array<string> = []
   session.connect()
   try {
     session.on("Debugger.scriptParsed", ({ params }) => urls.set(params.scriptId, params.url))
     session.post("Debugger.enable")
     Reflect.set(globalThis, CLASSES_GLOBAL, classes)
-    for (const index of classes.keys())
+    for (const [index, one] of classes.entries())
       session.post(
         "Runtime.evaluate",
         { expression: `globalThis[${JSON.stringify(CLASSES_GLOBAL)}][${index}]` },
@@ -34,8 +39,7 @@ function filesOf(classes: ReadonlyArray<object>): Array<string> {
               const found = internalProperties?.find(({ name }) => name === "[[FunctionLocation]]")?.value
               const { scriptId = "" } = (found?.value ?? {}) as { scriptId?: string } // per the inspector protocol
               const url = urls.get(scriptId) ?? ""
-              const file = url.startsWith("file:") ? fileURLToPath(url) : url
-              if (isFile(file)) files.push(file)
+              locations.set(one, url.startsWith("file:") ? fileURLToPath(url) : url)
             },
           )
         },
@@ -44,7 +48,6 @@ function filesOf(classes: ReadonlyArray<object>): Array<string> {
     Reflect.deleteProperty(globalThis, CLASSES_GLOBAL)
     session.disconnect()
   }
-  return files
 }
 
 const CLASSES_GLOBAL = "lockstep:classes"
