@@ -1,10 +1,16 @@
+import { join, relative } from "node:path"
 import { configDefaults, defineConfig } from "vitest/config"
+import { BaseSequencer, type TestSpecification } from "vitest/node"
+import { orderTestFiles } from "./infra/vitest/schedule.ts"
 
 const major = Number(process.versions.node.split(".")[0])
 if (major < 22)
   throw new Error(
     `Node ${process.version} is too old. Run npm ci, then use npm scripts or npx, which use Node 24 from node_modules/.bin.`,
   )
+
+// Tests start thousands of Node processes, which inherit this variable and then share compiled modules.
+process.env["NODE_COMPILE_CACHE"] ??= join(import.meta.dirname, ".cache/compiled")
 
 const source = {
   // Set explicitly: with tsconfig discovery, files outside an "include" would keep raw decorators.
@@ -22,10 +28,26 @@ const HOSTS = "test/hosts/**/*.hosts.test.ts"
 /** Tests that modify globals, and therefore need an isolated worker. */
 const ALONE = ["framework/actor/test/actors-twice.test.ts", "framework/actor/test/guard.test.ts"]
 
+/** Limits that only catch hangs. They are generous, because several files share each core. */
+const patient = { hookTimeout: 120_000, expect: { poll: { timeout: 15_000 } } }
+
+/** Orders the files of each project. Projects stay apart, because `pure` reuses a worker only for its next file. */
+class MixingSequencer extends BaseSequencer {
+  override async sort(files: Array<TestSpecification>): Promise<Array<TestSpecification>> {
+    const projects = Map.groupBy(await super.sort(files), ({ project }) => project)
+    return [...projects.values()].flatMap((own) => {
+      const byPath = Map.groupBy(own, ({ moduleId }) => relative(import.meta.dirname, moduleId))
+      return orderTestFiles([...byPath.keys()]).flatMap((path) => byPath.get(path) ?? [])
+    })
+  }
+}
+
 export default defineConfig({
   ...source,
   test: {
-    maxWorkers: 2,
+    // For two cores. `npm run test:long` uses four workers, because its tests wait more.
+    maxWorkers: 3,
+    sequence: { sequencer: MixingSequencer },
     projects: [
       {
         ...source,
@@ -49,13 +71,19 @@ export default defineConfig({
             "test/**/*.test.ts",
           ],
           exclude: [...configDefaults.exclude, LONG, HOSTS],
-          // Generous, to catch hangs without failing on a busy machine.
+          ...patient,
           testTimeout: 120_000,
         },
       },
       {
         ...source,
-        test: { name: "long", include: [LONG], testTimeout: 300_000 },
+        test: {
+          name: "long",
+          include: [LONG],
+          setupFiles: ["infra/vitest/priority.ts"],
+          ...patient,
+          testTimeout: 300_000,
+        },
       },
       {
         ...source,
