@@ -23,6 +23,14 @@ describe("replicated code", () => {
   })
 })
 
+describe("programs", () => {
+  it("import Effect's modules one by one, because its index slows every start", () => {
+    const files = within(/^(framework\/cli|services\/replica)\/src\//)
+    const slow = files.filter(({ lines }) => lines.some((line) => line.endsWith(' from "effect"')))
+    expect(slow.map(({ path }) => path)).toEqual([])
+  })
+})
+
 describe("files", () => {
   it("are nouns of the domain", () => {
     const rooms = /^(utils?|helpers?|common|shared|types?|managers?)$/

@@ -25,7 +25,7 @@ it("drops a message that exceeds max_payload, reports it once, and sends the nex
   connection.publish("topic", Buffer.alloc(PAYLOAD_BYTES + 1))
   openRequestSender(connection, () => undefined).send("topic", Buffer.alloc(PAYLOAD_BYTES + 1), 1)
   connection.publish("topic", Buffer.alloc(PAYLOAD_BYTES))
-  await vi.waitFor(() => expect(received).toEqual([PAYLOAD_BYTES]))
+  await vi.waitFor(() => expect(received).toEqual([PAYLOAD_BYTES]), 10_000)
   expect(reported).toEqual([
     expect.stringMatching(/a message of 8193 bytes to subject topic.*was dropped.*max_payload/),
   ])

@@ -1,4 +1,4 @@
-import { Effect } from "effect"
+import * as Effect from "effect/Effect"
 import { Flag } from "effect/cli"
 
 export const manifestFlag = Flag.String("manifest").pipe(

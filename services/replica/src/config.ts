@@ -1,5 +1,9 @@
 import { readFileSync } from "node:fs"
-import { Config, ConfigProvider, Effect, Option, Schema } from "effect"
+import * as Config from "effect/Config"
+import * as ConfigProvider from "effect/ConfigProvider"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
 import type { HostOptions } from "lockstep"
 import { decodeTextFile } from "./text.ts"
 

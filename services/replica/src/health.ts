@@ -1,6 +1,7 @@
 import { createServer } from "node:http"
 import { type AddressInfo, isIPv6 } from "node:net"
-import { Effect, type Scope } from "effect"
+import * as Effect from "effect/Effect"
+import type * as Scope from "effect/Scope"
 import type { Host } from "lockstep"
 
 /** What the health endpoints read. */

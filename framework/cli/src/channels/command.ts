@@ -1,4 +1,5 @@
-import { Effect, Option } from "effect"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
 import { Argument, Command, Flag } from "effect/cli"
 import { dryRunFlag, wholeNumberFlag } from "../apply/flags.ts"
 import { Failure } from "../failure.ts"

@@ -1,5 +1,5 @@
 import { resolve, sep } from "node:path"
-import { Option } from "effect"
+import * as Option from "effect/Option"
 import { Argument, Command, Flag } from "effect/cli"
 import { Failure } from "../failure.ts"
 import { toCommandHandler, shutdownSignal, manifestFlag, print, printStderr } from "../subcommand.ts"

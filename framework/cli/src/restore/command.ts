@@ -1,4 +1,4 @@
-import { Option } from "effect"
+import * as Option from "effect/Option"
 import { Argument, Command, Flag } from "effect/cli"
 import { dryRunFlag, timeoutFlag } from "../apply/flags.ts"
 import { manifestFlag, toCommandHandler } from "../subcommand.ts"

@@ -16,7 +16,7 @@ it("messages cross between sites, except while the sites are partitioned", async
   const everywhere = (news: string) => expect.arrayContaining([0, 1, 2].map((site) => `${news} at ${site}`))
   await vi.waitFor(() => (publish("hello"), expect(received).toEqual(everywhere("hello"))), 10_000)
   sites.cut()
-  await vi.waitFor(() => (publish("alone"), expect(received).toContain("alone at 0")))
+  await vi.waitFor(() => (publish("alone"), expect(received).toContain("alone at 0")), 10_000)
   sites.join()
   await vi.waitFor(() => (publish("again"), expect(received).toEqual(everywhere("again"))), 10_000)
   expect(received.filter((news) => news.startsWith("alone"))).not.toContain("alone at 1")

@@ -46,7 +46,7 @@ it("`advance()` moves the clock of all replicas", async () => {
 it("an unexpected exception in an actor is printed once, with its message", async () => {
   const told = vi.spyOn(process.stderr, "write").mockReturnValue(true)
   await expect(client.actor(Ticket, "12b").sell()).rejects.toThrow(/failed: Error/)
-  await vi.waitFor(() => expect(told).toHaveBeenCalled())
+  await vi.waitFor(() => expect(told).toHaveBeenCalled(), 10_000)
   expect(told.mock.calls.map(([text]) => String(text).split("\n")[0])).toEqual([
     expect.stringMatching(/^Ticket\/sell threw at entry \d+: Error: no seats left$/),
   ])

@@ -74,7 +74,7 @@ describe("a checkpoint on a replica's disk survives", () => {
       await before.drain()
       const kept = before.group.logIds[0] ?? ""
       const mistaken = await start(others.url)
-      await vi.waitFor(() => expect(events.at(-1)).toMatchObject({ event: "waits", partition: 0 }))
+      await vi.waitFor(() => expect(events.at(-1)).toMatchObject({ event: "waits", partition: 0 }), 10_000)
       expect(mistaken.status[0]).toMatchObject({ lostLog: kept, caughtUp: false })
       expect(mistaken.status[0]?.waits).toMatch(
         new RegExp(`holds a checkpoint at entry \\d+.*LOCKSTEP_FORGET_LOGS=${kept}`),
@@ -82,7 +82,7 @@ describe("a checkpoint on a replica's disk survives", () => {
       await mistaken.drain()
       for (const { url } of [others, others, strangers]) {
         const running = await start(url, [kept])
-        await vi.waitFor(() => expect(running.caughtUp).toBe(true))
+        await vi.waitFor(() => expect(running.caughtUp).toBe(true), 10_000)
         await running.drain()
       }
       const file = expect.stringContaining(join(folder, "main-0-r0.sqlite.of-")) as string

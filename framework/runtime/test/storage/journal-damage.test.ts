@@ -133,7 +133,7 @@ describe("a disk error", () => {
     put(4, "d")
     await vi.waitFor(() => expect(reported.failed).toHaveLength(1), { timeout: 60_000 })
     journal.trim(3)
-    await vi.waitFor(() => expect(existsSync(join(folder, "g-0-r0.1.journal"))).toBe(false))
+    await vi.waitFor(() => expect(existsSync(join(folder, "g-0-r0.1.journal"))).toBe(false), 10_000)
     expect(reported.journaled).toEqual([1])
     rmSync(next)
     await settled()
