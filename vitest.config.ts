@@ -34,6 +34,7 @@ const patient = { hookTimeout: 120_000, expect: { poll: { timeout: 15_000 } } }
 /** Orders the files of each project. Projects stay apart, because `pure` reuses a worker only for its next file. */
 class MixingSequencer extends BaseSequencer {
   override async sort(files: Array<TestSpecification>): Promise<Array<TestSpecification>> {
+    // oxlint-disable-next-line unicorn/no-array-sort -- a method of the sequencer, not of an array
     const projects = Map.groupBy(await super.sort(files), ({ project }) => project)
     return [...projects.values()].flatMap((own) => {
       const byPath = Map.groupBy(own, ({ moduleId }) => relative(import.meta.dirname, moduleId))

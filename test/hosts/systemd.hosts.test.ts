@@ -147,7 +147,7 @@ describe("a project of two groups under systemd, operated by the guides", () => 
 
   // last, so that a busy machine does not keep the other steps from running
   it("has answered every call during the upgrade within a second", () => {
-    expect(duringUpgrade.longestMs, duringUpgrade.summary).toBeLessThan(1000)
+    expect(duringUpgrade.longestMs).toBeLessThan(1000)
   })
 })
 
