@@ -1,15 +1,11 @@
-import { randomUUID } from "node:crypto"
 import {
   type ActorClass,
   type ActorDefinition,
-  ActorTable,
   type ActorCallTarget,
   defineActors,
-  Executor,
+  usesMessaging,
 } from "@lockstep/actor"
 import {
-  ByteReader,
-  ByteWriter,
   bytesOf,
   decodeOutcomes,
   initialRoster,
@@ -25,28 +21,17 @@ import type { GroupDescriptor } from "@lockstep/nats"
 import type { ClientCounts, ReplicationMode } from "@lockstep/replication"
 import { ROOT_CONTEXT } from "@opentelemetry/api"
 import { type Client, type ClientBackend, createClient, type GroupBackend } from "../client/client.ts"
-import { splitClasses } from "../group/class-split.ts"
+import { type GroupAssignment, splitClasses } from "../group/class-split.ts"
 import { replicationModeOf } from "../group/hosting.ts"
 import { rememberFailedCall } from "../client/retry.ts"
-import { SingleCrdtWriter } from "./single-crdt-writer.ts"
+import { InMemoryMessaging } from "./in-memory-messaging.ts"
+import {
+  type InMemoryCall,
+  type InMemoryResult,
+  SingleReplicaRunner,
+  StateMachineRunner,
+} from "./in-memory-runners.ts"
 import { PendingCall } from "../client/pending-call.ts"
-
-/** A call to execute in memory, with the current time. */
-interface InMemoryCall {
-  readonly callee: ActorCallTarget
-  readonly client: string
-  /** The argument list in canonical encoding. */
-  readonly args: Buffer
-  readonly number: number
-  readonly nowMs: number
-  readonly state: ReplicationMode["state"]
-}
-
-/** The outcome of a call, and the value that the actor threw if it was not an ActorError. */
-interface InMemoryResult {
-  readonly outcome: Outcome
-  readonly thrown: unknown
-}
 
 /** Identifies one attempt of a call to an in-memory client. */
 export interface CallAttempt {
@@ -80,6 +65,9 @@ export interface InMemoryOptions {
  * calls actors. The classes may have any modes. Arguments, results and state are serialised as in production. State machine commands run
  * twice to detect nondeterminism, as in development. There are no delays or failures, except actor errors and
  * those injected through `options`. Throws DefinitionError.
+ *
+ * All groups are linked. Timers follow `clock`, and those that are due fire before the next call. Synchronous
+ * message handlers have run when the sending call returns. Dead letters are written to stderr.
  */
 export function createInMemoryClient(
   actors: ReadonlyArray<ActorClass>,
@@ -90,36 +78,30 @@ export function createInMemoryClient(
   const definitions = defineActors(actors)
   const group = groupOf(definitions)
   for (const actorClass of actors) replicationModeOf(actorClass)
-  splitClasses(actors, group.group, new Map()) // rejects what a host rejects
-  const stateMachineRunner = new StateMachineRunner(definitions)
-  const singleReplicaRunner = new SingleReplicaRunner(definitions, clock)
-  let number = 0
-  let nowMs = 0
-  const invoke = (
-    callee: ActorCallTarget,
-    given: ByteSlice,
-    { traits, state }: ReplicationMode,
-  ): Promise<unknown> => {
+  const groups = splitClasses(actors, group.group, new Map()) // rejects what a host rejects
+  const engine = new InMemoryEngine({ definitions, groups, client, clock })
+  const invoke = (callee: ActorCallTarget, given: ByteSlice, mode: ReplicationMode): Promise<unknown> => {
     const args = Buffer.from(bytesOf(given)) // copied: the next call reuses the buffer
-    const executor = traits.executes === "all" ? stateMachineRunner : singleReplicaRunner
-    nowMs = Math.max(nowMs, clock())
     const settle = ({ outcome, thrown }: InMemoryResult): Promise<unknown> =>
       new Promise((resolve, reject) => {
         const refuse = (error: unknown): void => {
           if (thrown !== undefined && error instanceof Error) error.cause = thrown
           reject(error)
         }
+        const [decoded] = decodeOutcomes(outcome, 1)
         const made = { parent: ROOT_CONTEXT, turn: undefined, place: 0 }
-        new PendingCall([callee, given, undefined], { resolve, reject: refuse }, made).settle(outcome)
+        new PendingCall([callee, given, undefined], { resolve, reject: refuse }, made).settle(
+          decoded as Outcome,
+        ) // exactly one was decoded
       })
-    const own = number++
-    const answer = executor.run({ callee, client, args, number: own, nowMs, state }).then(settle)
+    const { number: own, result } = engine.call(callee, args, mode)
+    const answer = result.then(settle)
     answer.catch(() => undefined) // the error reaches the caller through `attempt`
     const request = [callee, given, undefined] as const
     const { type } = callee.definition
     const attempt = (count: number): Promise<unknown> => {
       if (!isUndecided({ type, key: callee.key, method: callee.member.name, attempt: count })) return answer
-      const error = undecidedError(own, group, traits)
+      const error = undecidedError(own, group, mode.traits)
       const nextAttempt = (): Promise<unknown> => attempt(count + 1)
       rememberFailedCall(error, { isClosed: false, invoke: nextAttempt, retry: nextAttempt }, request)
       return Promise.reject(error)
@@ -128,14 +110,84 @@ export function createInMemoryClient(
   }
   const callTo = (_: unknown, mode: ReplicationMode) => (callee: ActorCallTarget, args: ByteSlice) =>
     invoke(callee, args, mode)
-  return createClient(backendOf({ group, callTo }, definitions))
+  const backend = backendOf({ group, callTo, events: engine.messaging?.events }, definitions)
+  return createClient({ ...backend, close: async () => engine.messaging?.close() })
+}
+
+/** Executes each call and each message with the runner of its class's mode. */
+class InMemoryEngine {
+  /** Undefined unless a class has `messaging: true`. */
+  readonly messaging: InMemoryMessaging | undefined
+  readonly #client: string
+  readonly #clock: () => number
+  readonly #stateMachine: StateMachineRunner
+  readonly #singleReplica: SingleReplicaRunner
+  #number = 0
+  #nowMs = 0
+
+  constructor(options: {
+    readonly definitions: ReadonlyMap<string, ActorDefinition>
+    readonly groups: GroupAssignment
+    readonly client: string
+    readonly clock: () => number
+  }) {
+    const { definitions, clock } = options
+    this.#client = options.client
+    this.#clock = clock
+    this.#stateMachine = new StateMachineRunner(definitions)
+    this.#singleReplica = new SingleReplicaRunner(definitions, clock)
+    if (!usesMessaging(definitions)) return
+    this.messaging = new InMemoryMessaging({
+      ...options,
+      now: () => this.#now(),
+      run: (message, done) => {
+        const executes = definitions.get(message.type)?.mode.traits.executes ?? "all"
+        this.#run({ ...message, kind: "command", state: undefined }, executes, done)
+      },
+    })
+  }
+
+  /** Timers that are due fire before the call, and the call's messages start before it returns. */
+  call(
+    { definition: { type }, key, member }: ActorCallTarget,
+    args: Buffer,
+    { traits, state }: ReplicationMode,
+  ): { readonly number: number; readonly result: Promise<InMemoryResult> } {
+    this.messaging?.deliver()
+    const number = this.#number
+    const result = new Promise<InMemoryResult>((resolve) =>
+      this.#run(
+        { type, key, member: member.name, kind: member.kind, args, state },
+        traits.executes,
+        (ended) => {
+          if (ended.effects !== undefined) this.messaging?.record({ type, key }, ended.effects)
+          resolve(ended)
+        },
+      ),
+    )
+    return { number, result }
+  }
+
+  #run(
+    call: Omit<InMemoryCall, "client" | "number" | "nowMs" | "routes">,
+    executes: ModeTraits["executes"],
+    done: (result: InMemoryResult) => void,
+  ): void {
+    const place = { client: this.#client, number: this.#number++, nowMs: this.#now() }
+    const runner = executes === "all" ? this.#stateMachine : this.#singleReplica
+    runner.run({ ...call, ...place, routes: this.messaging?.routes }, done)
+  }
+
+  #now(): number {
+    return (this.#nowMs = Math.max(this.#nowMs, this.#clock()))
+  }
 }
 
 /** One fictitious group serves all classes, whatever their modes. It has no replicas and no connection. */
 function backendOf(
-  hosted: Pick<GroupBackend, "group" | "callTo">,
+  hosted: Pick<GroupBackend, "group" | "callTo" | "events">,
   definitions: ReadonlyMap<string, ActorDefinition>,
-): ClientBackend {
+): Omit<ClientBackend, "close"> {
   const backendFor = ({ type }: ActorDefinition): GroupBackend => {
     const mode = definitions.get(type)?.mode
     return { ...hosted, agreedMode: () => mode && { kind: mode.kind, reads: mode.traits.reads } }
@@ -148,92 +200,6 @@ function backendOf(
     counts: ZERO_COUNTS,
     session: "",
     converged: () => Promise.resolve(),
-    close: () => Promise.resolve(),
-  }
-}
-
-/** Runs `stateMachine` calls with the same executor as a replica. */
-class StateMachineRunner {
-  readonly #actors: ActorTable
-  readonly #writer = new ByteWriter()
-
-  constructor(definitions: ReadonlyMap<string, ActorDefinition>) {
-    this.#actors = new ActorTable({ definitions, determinism: "checked", callers: "named" })
-  }
-
-  async run({ callee, client, args, number, nowMs }: InMemoryCall): Promise<InMemoryResult> {
-    const { definition, member, key } = callee
-    const target = this.#actors.find(definition.type, member.name)
-    if (typeof target === "string")
-      return { outcome: unknownTargetOutcome(target, callee), thrown: undefined }
-    const position = { log: "memory", seq: number + 1, index: 0, nowMs, caller: client, session: 1, number }
-    this.#writer.reset()
-    this.#actors.execute(this.#writer, target, { key, readArgs: () => new ByteReader(args) }, position)
-    const [outcome] = decodeOutcomes(this.#writer.take(), 1)
-    const [uncaught] = this.#actors.takeUncaught()
-    return { outcome: outcome as Outcome, thrown: uncaught?.error } // exactly one was decoded
-  }
-}
-
-/** Runs calls for modes that execute on a single replica, one call at a time per actor. */
-class SingleReplicaRunner {
-  readonly #definitions: ReadonlyMap<string, ActorDefinition>
-  readonly #clock: () => number
-  readonly #rows = new Map<string, Uint8Array>()
-  readonly #writer = new SingleCrdtWriter()
-  /** For each actor id, a promise that resolves when that actor's most recently queued call has finished. */
-  readonly #last = new Map<string, Promise<unknown>>()
-
-  constructor(definitions: ReadonlyMap<string, ActorDefinition>, clock: () => number) {
-    this.#definitions = definitions
-    this.#clock = clock
-  }
-
-  run(executing: InMemoryCall): Promise<InMemoryResult> {
-    const { definition, key } = executing.callee
-    const id = `${definition.type}/${key}`
-    const before = this.#last.get(id) ?? Promise.resolve()
-    const executed = before.then(() => this.#execute(id, executing))
-    this.#last.set(id, executed)
-    return executed
-  }
-
-  #execute(
-    id: string,
-    { callee, client, args, number, nowMs, state }: InMemoryCall,
-  ): Promise<InMemoryResult> {
-    const { definition, member, key } = callee
-    let thrown: unknown
-    const executor = new Executor({
-      definitions: this.#definitions,
-      callers: "named",
-      clock: this.#clock,
-      random: Math.random,
-      uuid: randomUUID,
-      ...(state && { state }),
-      onUncaught: ({ error }) => {
-        thrown = error
-      },
-    })
-    const execution = {
-      token: 0,
-      client,
-      session: 1,
-      number,
-      actors: [{ type: definition.type, key, id, row: this.#rows.get(id) }],
-      commands: [{ actor: 0, member: member.name, args, trace: undefined }],
-      room: Number.POSITIVE_INFINITY,
-      kind: member.kind,
-      writer: state && this.#writer.name,
-    }
-    return new Promise((resolve) =>
-      executor.run(execution, ({ outcomes, rows: [row] }) => {
-        if (row !== undefined)
-          this.#rows.set(id, state === undefined ? row : this.#writer.apply(this.#rows.get(id), row, nowMs))
-        const [outcome] = decodeOutcomes(outcomes, 1)
-        resolve({ outcome: outcome as Outcome, thrown }) // exactly one was decoded
-      }),
-    )
   }
 }
 
@@ -251,13 +217,6 @@ const ZERO_COUNTS: ClientCounts = {
   asked: 0,
   waiting: 0,
   unsent: 0,
-}
-
-function unknownTargetOutcome(
-  reason: "UnknownActor" | "UnknownMethod",
-  { definition, member }: ActorCallTarget,
-): Outcome {
-  return { _tag: "Refused", reason, detail: `this group does not host ${definition.type}.${member.name}` }
 }
 
 /**

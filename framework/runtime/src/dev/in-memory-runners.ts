@@ -1,0 +1,161 @@
+import { randomUUID } from "node:crypto"
+import {
+  type ActorDefinition,
+  actorRowId,
+  ActorTable,
+  type BucketKeys,
+  type CommandEffect,
+  Executor,
+  isDeletedRow,
+  isTombstone,
+  KeyIndex,
+  type MessageRoutes,
+  type ReceivedMessage,
+} from "@lockstep/actor"
+import { ByteReader, ByteWriter, SEMANTICS_VERSION, writeRefusedOutcome } from "@lockstep/core"
+import type { ReplicationMode } from "@lockstep/replication"
+import { CrdtDocument } from "@lockstep/replication/crdt"
+import { SingleCrdtWriter } from "./single-crdt-writer.ts"
+
+/** A call or a message to execute in memory, with the current time. */
+export interface InMemoryCall {
+  readonly type: string
+  readonly key: string
+  readonly member: string
+  readonly kind: "command" | "query"
+  readonly client: string
+  /** The argument list in canonical encoding. */
+  readonly args: Buffer
+  readonly number: number
+  readonly nowMs: number
+  readonly state: ReplicationMode["state"]
+  /** Undefined if no class uses messaging. */
+  readonly routes: MessageRoutes | undefined
+  readonly message?: ReceivedMessage
+  /** Returns false if a message has been cancelled while it waited for its actor. */
+  readonly isWanted?: () => boolean
+}
+
+export interface InMemoryResult {
+  readonly outcome: Uint8Array
+  /** The value that the actor threw, if it was not an ActorError. */
+  readonly thrown: unknown
+  /** Undefined unless a command's changes were kept. */
+  readonly effects: ReadonlyArray<CommandEffect> | undefined
+}
+
+/** Executes the calls of some modes. */
+export interface InMemoryRunner {
+  /** Calls `done` once the call has ended, unless it is no longer wanted. That may be before `run` returns. */
+  run(call: InMemoryCall, done: (result: InMemoryResult) => void): void
+}
+
+/** Runs `stateMachine` calls with the same executor as a replica. */
+export class StateMachineRunner implements InMemoryRunner {
+  readonly #actors: ActorTable
+  readonly #writer = new ByteWriter()
+
+  constructor(definitions: ReadonlyMap<string, ActorDefinition>) {
+    this.#actors = new ActorTable({ definitions, determinism: "checked", callers: "named" })
+  }
+
+  run(call: InMemoryCall, done: (result: InMemoryResult) => void): void {
+    const { type, key, member, client, args, number, nowMs, routes, message } = call
+    const target = this.#actors.find(type, member, SEMANTICS_VERSION, message)
+    const position = {
+      log: "memory",
+      seq: number + 1,
+      index: 0,
+      nowMs,
+      caller: client,
+      session: 1,
+      number,
+      routes,
+      message,
+    }
+    const command = { key, readArgs: () => new ByteReader(args) }
+    let effects: InMemoryResult["effects"]
+    this.#writer.reset()
+    if (typeof target === "string")
+      writeRefusedOutcome(this.#writer, target, `this group does not host ${type}.${member}`)
+    else effects = this.#actors.execute(this.#writer, target, command, position)
+    const [uncaught] = this.#actors.takeUncaught()
+    done({ outcome: this.#writer.take(), thrown: uncaught?.error, effects })
+  }
+}
+
+/** Runs calls for modes that execute on a single replica, one call at a time per actor. */
+export class SingleReplicaRunner implements InMemoryRunner {
+  readonly #definitions: ReadonlyMap<string, ActorDefinition>
+  readonly #clock: () => number
+  readonly #rows = new Map<string, Uint8Array>()
+  readonly #writer = new SingleCrdtWriter()
+  /** For each busy actor, a promise that resolves when its most recently queued call has finished. */
+  readonly #last = new Map<string, Promise<unknown>>()
+
+  constructor(definitions: ReadonlyMap<string, ActorDefinition>, clock: () => number) {
+    this.#definitions = definitions
+    this.#clock = clock
+  }
+
+  /** A message for an idle actor starts at once, so that a chain of synchronous handlers ends before the next call. */
+  run(call: InMemoryCall, done: (result: InMemoryResult) => void): void {
+    const id = actorRowId(call.type, call.key)
+    const before = this.#last.get(id) ?? (call.message === undefined ? Promise.resolve() : undefined)
+    const { promise, resolve } = Promise.withResolvers<void>()
+    this.#last.set(id, promise)
+    const end = (result?: InMemoryResult): void => {
+      if (this.#last.get(id) === promise) this.#last.delete(id)
+      resolve()
+      if (result !== undefined) done(result)
+    }
+    const start = (): void => (call.isWanted?.() === false ? end() : this.#execute(id, call, end))
+    if (before === undefined) start()
+    else void before.then(start)
+  }
+
+  #execute(id: string, call: InMemoryCall, done: (result: InMemoryResult) => void): void {
+    const { type, key, member, kind, client, args, number, nowMs, state, routes, message } = call
+    let thrown: unknown
+    const executor = new Executor({
+      definitions: this.#definitions,
+      callers: "named",
+      clock: this.#clock,
+      random: Math.random,
+      uuid: randomUUID,
+      ...(state && { state }),
+      onUncaught: ({ error }) => {
+        thrown = error
+      },
+    })
+    const execution = {
+      token: 0,
+      client,
+      session: 1,
+      number,
+      actors: [{ type, key, id, row: this.#rows.get(id) }],
+      commands: [{ actor: 0, member, args, trace: undefined, message }],
+      room: Number.POSITIVE_INFINITY,
+      kind,
+      writer: state && this.#writer.name,
+      routes,
+      keysOf: () => this.#keysOf(call),
+    }
+    executor.run(execution, ({ outcomes, rows: [row], effects }) => {
+      if (row !== undefined && state !== undefined)
+        this.#rows.set(id, this.#writer.apply(this.#rows.get(id), row, nowMs))
+      else if (row !== undefined && isDeletedRow(row)) this.#rows.delete(id)
+      else if (row !== undefined) this.#rows.set(id, row)
+      done({ outcome: outcomes, thrown, effects: effects?.[0] })
+    })
+  }
+
+  #keysOf({ type, state }: InMemoryCall): BucketKeys {
+    return new KeyIndex(undefined, () => this.#rows.keys()).keysOf(type, (id) => {
+      const row = this.#rows.get(id)
+      return (
+        row !== undefined && (state === undefined ? !isTombstone(row) : CrdtDocument.decode(row).hasContent)
+      )
+    })
+  }
+}
