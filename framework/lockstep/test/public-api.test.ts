@@ -50,6 +50,7 @@ const VALUES = {
     "WrongBuild",
     "abandonBuild",
     "changeMembership",
+    "compactGroup",
     "connect",
     "crdt",
     "createGroup",
