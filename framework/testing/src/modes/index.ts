@@ -3,14 +3,16 @@ import type { SimulatedMode } from "../simulator/mode.ts"
 import { multiMasterMode } from "./multi-master/mode.ts"
 import { primaryBackupMode } from "./primary-backup/mode.ts"
 import type { Scenario, ScenarioConstraints } from "../simulator/scenario.ts"
+import { linkedGroupsMode } from "./state-machine/linked/mode.ts"
 import { stateMachineMode } from "./state-machine/mode.ts"
 
-/** The replication modes that the simulator supports. */
+/** The replication modes that the simulator supports, and the simulation of linked groups. */
 export const SIMULATED_MODES = [
   stateMachineMode,
   primaryBackupMode,
   multiMasterMode,
   leaderlessMode,
+  linkedGroupsMode,
 ] as const satisfies ReadonlyArray<SimulatedMode>
 
 export function simulatedModeOf(kind: string): SimulatedMode {

@@ -10,7 +10,7 @@ import {
 } from "@lockstep/core"
 import { checkBrokenLogDetected } from "../../checkers/broken-log.ts"
 import type { CallRecord } from "../../cluster/caller.ts"
-import { checkConvergence } from "../../checkers/convergence.ts"
+import { checkConvergence, type ReplicaFinalState } from "../../checkers/convergence.ts"
 import {
   describeReplicaInvariantFailures,
   countCallsByOutcome,
@@ -73,7 +73,7 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
   if (survives) {
     findings.report("a replica with corrupted state halts", findUnstoppedDivergence(run))
     const lastSeq = world.log.entries().length
-    findings.report("correct replicas converge", checkConvergence(finalStates(run), { lastSeq }))
+    findings.report("correct replicas converge", checkConvergence(finalStatesOf(run), { lastSeq }))
     findings.report("every caller is served after the last fault", checkTail(countCallsAfterHealing(world)))
     findings.report("a replica resumes voting after repairing its state", findUnrepairedReplicas(run))
     findings.report("some calls complete while faults are being injected", checkProgress(run))
@@ -166,7 +166,7 @@ function findUnrepairedReplicas(run: StateMachineRun): ReadonlyArray<string> {
  * unrepaired memory corruption, because the corruption may go undetected until the replicas next compare
  * checkpoints.
  */
-function finalStates(run: StateMachineRun) {
+export function finalStatesOf(run: StateMachineRun): ReadonlyArray<ReplicaFinalState> {
   return run.world.replicas.flatMap(({ replica, protocol }, i) =>
     run.isLiar(i) ||
     protocol === undefined ||

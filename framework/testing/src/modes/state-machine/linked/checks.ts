@@ -1,0 +1,167 @@
+import { isDeepStrictEqual } from "node:util"
+import { formatAddress } from "@lockstep/replication"
+import type { CheckReport } from "../../../checkers/check-report.ts"
+import { checkConvergence } from "../../../checkers/convergence.ts"
+import {
+  countCallsByOutcome,
+  describeReplicaInvariantFailures,
+  Findings,
+} from "../../../checkers/findings.ts"
+import { type Ledger, OPENING_BALANCE } from "./accounts.ts"
+import { tokenOf } from "./operator.ts"
+import { type Audit, type LinkedRun, plainResultOf } from "./run.ts"
+import { hasRestore } from "./scenario.ts"
+import { ACCOUNTS, addressOf } from "./workload.ts"
+
+/** Runs all checkers on a finished simulation of linked groups. */
+export function checkLinkedRun(run: LinkedRun): CheckReport {
+  const { partitions, audit, surroundings } = run
+  const findings = new Findings()
+  for (const partition of partitions) surroundings.monitor.closeHistory(partition, partitions)
+  checkReplicas(run, findings)
+  findings.failures.push(...surroundings.monitor.findings.failures)
+  if (audit !== undefined) checkAudit(audit, findings)
+  if (audit !== undefined && !hasRestore(run.scenario)) checkCompleteness(run, audit, findings)
+  const ledgers = [...(audit?.ledgers.values() ?? [])]
+  const messages = ledgers.flatMap((ledger) => [
+    ...receivedBy(ledger),
+    ...ledger.matured,
+    ...ledger.doomed,
+  ]).length
+  const convergence = audit?.states.reduce((sum, { lastSeq }) => sum + lastSeq, 0) ?? 0
+  return {
+    failures: findings.failures,
+    ...countCallsByOutcome(partitions.flatMap(({ world }) => world.records)),
+    checked: { order: 0, linearizability: 0, convergence, tail: ledgers.length, messages },
+    primaries: {},
+    outOfSteps: 0,
+  }
+}
+
+function checkReplicas({ partitions, scenario }: LinkedRun, findings: Findings): void {
+  for (const [index, partition] of partitions.entries()) {
+    const { world, agreement, address } = partition
+    const report = (rule: string, details: ReadonlyArray<string>): void =>
+      findings.report(
+        rule,
+        details.map((detail) => `${formatAddress(address)}: ${detail}`),
+      )
+    report("no internal assertion of the framework fails", describeReplicaInvariantFailures(world))
+    // a restored log has two histories at the same positions
+    if (!scenario.incidents.some(({ kind, target }) => kind === "restore" && target === index))
+      report("correct replicas have the same state at every log position", agreement.disagreements)
+    const halts = world.replicas.flatMap((replica, i) => (partition.isLiar(i) ? [] : replica.halts))
+    report(
+      "no replica halts while the log is intact",
+      halts.map(({ reason, detail }) => `${reason}: ${detail}`),
+    )
+  }
+}
+
+/** Checks the rules that hold even if one side has been restored. */
+function checkAudit({ ledgers, holds, lastPayments, states }: Audit, findings: Findings): void {
+  const all = [...ledgers.values()]
+  for (const { replicas, lastSeq } of states)
+    findings.report("correct replicas converge", checkConvergence(replicas, { lastSeq }))
+  findings.report(
+    "handlers see no forged message, endless chain or wrong timer",
+    all.flatMap(({ anomalies }) => anomalies),
+  )
+  findings.report(
+    "every timer fires",
+    all.flatMap(({ alarms }) => [...alarms.keys()]),
+  )
+  findings.report("deleted and expired actors are gone", holds)
+  for (const { name, sent, received } of paymentsOf(ledgers)) {
+    const [both, inOrder] = [
+      received.filter((token) => sent.includes(token)),
+      sent.filter((token) => received.includes(token)),
+    ]
+    if (new Set(received).size < received.length || !isDeepStrictEqual(both, inOrder))
+      findings.report("messages execute at most once, and in order", [
+        `${name}: sent ${sent.join()}; received ${received.join()}`,
+      ])
+  }
+  const arrived = new Set<unknown>(all.flatMap(receivedBy))
+  findings.report(
+    "a message that is sent after the faults arrives",
+    lastPayments.filter((token) => !arrived.has(token)).map(String),
+  )
+}
+
+/** Checks that nothing is lost, and that nothing comes from a history that was undone. */
+function checkCompleteness(run: LinkedRun, { ledgers }: Audit, findings: Findings): void {
+  const all = [...ledgers.values()]
+  const [total, expected] = [all.reduce((sum, { balance }) => sum + balance, 0), all.length * OPENING_BALANCE]
+  if (total !== expected)
+    findings.report("money is conserved", [`the accounts hold ${total} instead of ${expected}`])
+  const compare = (
+    rule: string,
+    name: string,
+    sent: ReadonlyArray<string>,
+    received: ReadonlyArray<string>,
+  ): void => {
+    if (!isDeepStrictEqual(sent.toSorted(), received.toSorted()))
+      findings.report(rule, [`${name}: sent ${sent.join()}; received ${received.join()}`])
+  }
+  for (const { name, sent, received } of paymentsOf(ledgers))
+    compare("every message executes exactly once", name, sent, received)
+  const [scheduled, matured] = [all.flatMap((one) => one.scheduled), all.flatMap((one) => one.matured)]
+  compare("every message executes exactly once", "delayed payments", scheduled, matured)
+  const isKept = (token: string): boolean => !run.channelOperator.dropped.has(token)
+  const letters = run.partitions.flatMap((partition) => [...(partition.view()?.outbox.deadLetters() ?? [])])
+  const doomed = all.flatMap((ledger) => ledger.doomed)
+  compare(
+    "exactly the failed messages are dead letters",
+    "dead letters",
+    doomed.filter(isKept),
+    letters.map(tokenOf).filter(isKept),
+  )
+  checkEvents(run, ledgers, findings)
+  checkResults(run, new Set(all.flatMap(receivedBy)), findings)
+}
+
+function checkEvents({ subscriptions }: LinkedRun, ledgers: Audit["ledgers"], findings: Findings): void {
+  for (const { type, events, error } of subscriptions)
+    for (const account of ACCOUNTS.filter((one) => one.type === type)) {
+      const [emitted, read] = [ledgers.get(addressOf(account))?.emitted ?? [], events.get(account.key) ?? []]
+      if (error !== undefined || !isDeepStrictEqual(emitted, read))
+        findings.report("a subscriber reads every event once, in order, and no other", [
+          `${addressOf(account)}: ${error?.message ?? `emitted ${emitted.join()}; read ${read.join()}`}`,
+        ])
+    }
+}
+
+function checkResults({ partitions }: LinkedRun, arrived: ReadonlySet<unknown>, findings: Findings): void {
+  const redeemed = new Map<string, unknown>()
+  for (const partition of partitions)
+    for (const { id, call, output } of partition.world.records) {
+      if (output === undefined || "threw" in output) continue
+      const result = plainResultOf(partition, output.returned)
+      if (call.member === "pay" && !arrived.has(result))
+        findings.report("an acknowledged payment arrives", [`call ${id} returned ${String(result)}`])
+      if (call.member !== "redeem") continue
+      if ((redeemed.get(call.key) ?? result) !== result)
+        findings.report("an idempotency key outlives its deleted actor", [`call ${id} has executed again`])
+      redeemed.set(call.key, result)
+    }
+}
+
+/** Returns the payments of each pair of accounts, as their sender and their receiver have recorded them. */
+function paymentsOf(ledgers: Audit["ledgers"]): ReadonlyArray<{
+  readonly name: string
+  readonly sent: ReadonlyArray<string>
+  readonly received: ReadonlyArray<string>
+}> {
+  return [...ledgers].flatMap(([from, { sent }]) =>
+    [...ledgers].map(([to, { received }]) => ({
+      name: `${from} → ${to}`,
+      sent: sent.get(to) ?? [],
+      received: received.get(from) ?? [],
+    })),
+  )
+}
+
+function receivedBy({ received }: Ledger): ReadonlyArray<string> {
+  return [...received.values()].flat()
+}
