@@ -5,6 +5,7 @@ import {
   createClientMethods,
   type ActorCallTarget,
   defineActor,
+  usesMessaging,
 } from "@lockstep/actor"
 import { bytesOf, decode, type ByteSlice } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
@@ -17,6 +18,7 @@ import type { ScenarioConstraints } from "./simulator/scenario.ts"
 import { shrinkScenario } from "./simulator/shrink.ts"
 import { Totals } from "./simulator/totals.ts"
 import {
+  definitionsOf,
   linearizabilityCheckerFor,
   type HistoryChecker,
   type Workload,
@@ -35,7 +37,10 @@ export type SimulatedCommand<Instance> = (
 ) => Promise<unknown>
 
 /** Options of {@link simulate}. */
-export interface SimulateOptions<Instance extends object> {
+export interface SimulateOptions<
+  Instance extends object,
+  Others extends ReadonlyArray<object> = ReadonlyArray<object>,
+> {
   /**
    * Functions that each make exactly one call, such as
    * `(branch, random) => branch.deposit(random.pick(owners), 5n)`. Simulated callers pick from them at
@@ -47,12 +52,30 @@ export interface SimulateOptions<Instance extends object> {
   readonly commands: ReadonlyArray<SimulatedCommand<Instance>>
   /** Keys of the actors to call. Fewer keys cause more contention. Default: `["a", "b", "c"]`. */
   readonly keys?: ReadonlyArray<string>
-  /** Named predicates that must hold for every actor after every command. */
+  /** Named predicates that must hold for every actor after every command, including messages and timers. */
   readonly invariants?: Readonly<Record<string, (actor: Instance) => boolean>>
+  /**
+   * The other classes that receive messages, each alone or as `{ actorClass, invariants }`. They run in the same
+   * partition and mode as the simulated class, whichever group and mode they declare.
+   */
+  readonly classes?: {
+    readonly [Index in keyof Others]:
+      | ActorClass<Others[Index]>
+      | {
+          readonly actorClass: ActorClass<Others[Index]>
+          readonly invariants: Readonly<Record<string, (actor: Others[Index]) => boolean>>
+        }
+  }
+  /**
+   * The error codes with which a message may become a dead letter. The result counts these in `excused`. Any
+   * other dead letter fails the simulation. Default: none.
+   */
+  readonly allowedDeadLetters?: ReadonlyArray<string>
   /**
    * How far the clock that commands read (`context.now`) advances during each simulated run, in milliseconds.
    * By default, each run picks a few seconds, an hour or a month, so that the runs also test logic that
-   * depends on expiry times.
+   * depends on expiry times. With `messaging: true`, some runs span a year, or 20 times a class's
+   * `expiresAfter`, up to five years.
    */
   readonly spanMs?: number
   /** Number of simulated runs. Each run uses a different seed. Default: 100. */
@@ -110,8 +133,11 @@ export class SimulationFailed extends Error {
  *
  * In the state-machine and primary-backup modes, every result must match a sequential replay of the commands,
  * and every invariant must hold. The calls must also be linearizable. The linearizability check is skipped if
- * a called method takes the `context` parameter. In the state-machine mode, some replicas also send false
+ * a called method takes the `context` parameter, or with `messaging: true`. In the state-machine mode, some replicas also send false
  * results, and every command runs twice to check that it is deterministic.
+ *
+ * Messages, timers and expiry run as in production, and the invariants must also hold after each handler. A
+ * dead letter fails the simulation unless `allowedDeadLetters` lists its code.
  *
  * In the CRDT modes (multi-master and leaderless), results are not checked. Replicas must converge, callers
  * must be served, and the invariants must hold after each command.
@@ -138,17 +164,18 @@ export class SimulationFailed extends Error {
  * })
  * ```
  */
-export function simulate<Instance extends object>(
+export function simulate<Instance extends object, const Others extends ReadonlyArray<object> = []>(
   actorClass: ActorClass<Instance>,
-  options: SimulateOptions<Instance>,
+  options: SimulateOptions<Instance, Others>,
 ): Totals {
   const { seeds = 100, firstSeed = 0 } = options
   const workload = workloadOf(actorClass, options)
-  const limits = { ...modeConstraintsOf(actorClass), workload: workload.name, purpose: "survive" } as const
+  const limits = { ...modeConstraintsOf(workload), workload: workload.name, purpose: "survive" } as const
   const totals = new Totals()
   for (let seed = firstSeed; seed < firstSeed + seeds; seed++) {
     const scenario = generateScenario(seed, { ...limits, oneBuild: true })
-    const spanMs = options.spanMs ?? new Random(`span ${seed}`).pick([scenario.durationMs, ...SPANS_MS])
+    const spanMs =
+      options.spanMs ?? new Random(`span ${seed}`).pick([scenario.durationMs, ...spansMsOf(workload)])
     const run = runScenario({ ...scenario, timeRate: spanMs / scenario.durationMs }, workload)
     if (run.failures.length > 0)
       throw new SimulationFailed(actorClass.name, seed, shrinkScenario(run, { workload, runsMax: 100 }))
@@ -157,58 +184,89 @@ export function simulate<Instance extends object>(
   return totals
 }
 
-/**
- * Default values for the `spanMs` option: an hour and a month. That option sets how far `context.now`
- * advances during a simulated run. If the option is omitted, each run picks one of these values or the run's
- * own duration.
- */
-const SPANS_MS = [3_600_000, 30 * 24 * 3_600_000]
+const HOUR_MS = 3_600_000
+const YEAR_MS = 365 * 24 * HOUR_MS
+
+/** Returns the default values of the `spanMs` option. Each run picks one of them, or its own duration. */
+function spansMsOf(workload: Workload): ReadonlyArray<number> {
+  const definitions = definitionsOf(workload)
+  // an actor expires only if no call reaches it for a twentieth of the run
+  const forExpiry = [...definitions.values()].flatMap(({ expiresAfterMs }) =>
+    expiresAfterMs === undefined ? [] : Math.min(20 * expiresAfterMs, 5 * YEAR_MS),
+  )
+  return [HOUR_MS, 30 * 24 * HOUR_MS, ...(usesMessaging(definitions) ? [YEAR_MS] : []), ...forExpiry]
+}
 
 /**
  * Returns the class's mode and mode options as scenario constraints. Throws TypeError if the class cannot be
  * simulated.
  */
-function modeConstraintsOf(actorClass: ActorClass): Pick<ScenarioConstraints, "mode" | "rules"> {
-  const { mode, members } = defineActor(actorClass)
+function modeConstraintsOf(workload: Workload): Pick<ScenarioConstraints, "mode" | "rules"> {
+  const { mode } = defineActor(workload.actorClass)
   if (!SIMULATED_MODES.some(({ kind }) => kind === mode.kind))
     throw new TypeError(
-      `Cannot simulate ${actorClass.name}: the simulator does not support its mode "${mode.kind}"`,
+      `Cannot simulate ${workload.actorClass.name}: the simulator does not support its mode "${mode.kind}"`,
     )
-  for (const [name, { implementation }] of members)
-    if (implementation.constructor.name === "AsyncFunction")
-      throw new TypeError(
-        `${actorClass.name}.${name} is asynchronous, but simulate() supports only synchronous methods. Move the I/O out of the method, pass the I/O results as arguments, and test the I/O separately.`,
-      )
+  for (const { actorClass, members } of definitionsOf(workload).values())
+    for (const [name, { implementation }] of members)
+      if (implementation.constructor.name === "AsyncFunction")
+        throw new TypeError(
+          `${actorClass.name}.${name} is asynchronous, but simulate() supports only synchronous methods. Move the I/O out of the method, pass the I/O results as arguments, and test the I/O separately.`,
+        )
   const { rules } = mode as ReplicationMode // true of all simulated modes
   return { mode: mode.kind, rules }
 }
 
-function workloadOf<Instance extends object>(
+function workloadOf<Instance extends object, Others extends ReadonlyArray<object>>(
   actorClass: ActorClass<Instance>,
-  options: SimulateOptions<Instance>,
+  options: SimulateOptions<Instance, Others>,
 ): Workload {
-  const { commands, keys = ["a", "b", "c"], invariants = {} } = options
+  const { commands, keys = ["a", "b", "c"], invariants = {}, allowedDeadLetters = [] } = options
   const definition = defineActor(actorClass)
+  const listed = (options.classes ?? []) as ReadonlyArray<ActorClass | CheckedClass> // without the types of the instances
+  const others = listed.map((one) => (typeof one === "function" ? { actorClass: one, invariants: {} } : one))
   if (commands.length === 0 || keys.length === 0)
     throw new TypeError(
       "simulate() needs at least one command and one key. Check the commands and keys options.",
+    )
+  if (others.length > 0 && !definition.messaging)
+    throw new TypeError(
+      `The classes option lists receivers of messages, but ${actorClass.name} cannot send any. Add \`messaging: true\` to its @Replicated, or remove the option.`,
     )
   // fail early on an invalid command
   for (const command of commands) recordCall(definition, "a", command, new Random(0))
   return {
     name: definition.type,
     actorClass,
+    otherClasses: others.map((other) => other.actorClass),
     determinism: "checked",
     next: (random) => recordCall(definition, random.pick(keys), random.pick(commands), random),
-    checkHistory: historyChecker(definition),
+    // messages change actors between the calls
+    checkHistory: definition.messaging ? undefined : historyChecker(definition),
     unmodelled: new Set(),
-    invariants: new Map(
-      Object.entries(invariants).map(([name, holds]) => [
-        name,
-        (actor: object) => holdsWithoutThrowing(() => holds(actor as Instance)), // an instance of actorClass
+    invariants: invariantsOf({ actorClass, invariants }, others),
+    ...(definition.messaging && { allowedDeadLetters: new Set(allowedDeadLetters) }),
+  }
+}
+
+/** A class, with the invariants of its instances. */
+interface CheckedClass {
+  readonly actorClass: ActorClass
+  readonly invariants: Readonly<Record<string, (actor: never) => boolean>> | undefined
+}
+
+/** Returns the invariants of all classes. Each holds for the actors of the other classes. */
+function invariantsOf(own: CheckedClass, others: ReadonlyArray<CheckedClass>): Workload["invariants"] {
+  return new Map(
+    [own, ...others].flatMap((checked) =>
+      Object.entries(checked.invariants ?? {}).map(([name, holds]) => [
+        checked === own ? name : `${checked.actorClass.name}: ${name}`,
+        (actor: object) =>
+          (others.length > 0 && Object.getPrototypeOf(actor) !== checked.actorClass.prototype) ||
+          holdsWithoutThrowing(() => holds(actor as never)), // an instance of the invariant's class
       ]),
     ),
-  }
+  )
 }
 
 /** Evaluates an invariant. An exception, such as a failed assertion, counts as a violation. */

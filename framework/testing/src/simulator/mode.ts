@@ -108,6 +108,8 @@ export interface ModeSpecificRunHooks {
   mayLeave?(replica: number): boolean
   /** Called when the fault phase ends, to undo mode-specific faults. */
   heal?(): void
+  /** Called after the quiet phase, to bring work that never ends to a halt. It may run the clock. */
+  finish?(): void
   /** Further partitions that run on this world's clock. Their faults begin and end together with its own. */
   readonly neighbours?: ReadonlyArray<PhasedWorld>
   /** Replaces the phases after the faults. The callers have stopped, and the implementation runs the clock. */

@@ -124,6 +124,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
     schedule.run(schedule.nowMs + (this.modeRun.graceMs ?? 0), isDone)
     this.stop()
     schedule.run(schedule.nowMs + (this.modeRun.quietMs ?? QUIET_MS))
+    modeRun.finish?.()
   }
 
   begin(): void {

@@ -61,6 +61,8 @@ export interface Workload {
   readonly unmodelled: ReadonlySet<string>
   /** Named predicates that must hold for every actor after every command. */
   readonly invariants: ReadonlyMap<string, (actor: object) => boolean>
+  /** The codes with which messages may become dead letters. If undefined, dead letters are not checked. */
+  readonly allowedDeadLetters?: ReadonlySet<string>
 }
 
 /** Returns the definitions of all classes that a workload's replicas host. */

@@ -21,6 +21,7 @@ import {
   describeRefusedCommands,
 } from "../../checkers/findings.ts"
 import type { CheckReport } from "../../checkers/check-report.ts"
+import { checkDeadLetters } from "../../checkers/dead-letters.ts"
 import { checkLogOrder } from "../../checkers/order.ts"
 import { LIMITED_CALLER } from "./rate-limits.ts"
 import { ReferenceExecutor } from "./reference.ts"
@@ -40,6 +41,7 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
 
   findings.report("no internal assertion of the framework fails", describeReplicaInvariantFailures(world))
   if (survives) findings.report("no command is rejected by the framework", describeRefusedCommands(records))
+  checkDeadLetters(world, run.correctReplicas, findings)
   findings.report("correct replicas have the same state at every log position", agreement.disagreements)
   if (isWhole) {
     const reference = replayLogOnReferenceExecutor(run)
@@ -87,6 +89,7 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
       convergence: survives ? run.world.log.entries().length : 0,
       tail: survives ? run.world.callers.length : 0,
     },
+    excused: findings.excused,
     primaries: {},
     outOfSteps: linearizable?._tag === "OutOfSteps" ? 1 : 0,
   }
@@ -101,6 +104,8 @@ export function replayLogOnReferenceExecutor(
     builds: run.builds,
     invariants: run.world.workload.invariants,
     limits: run.world.scenario.sessionLimits,
+    genesis: run.world.genesis,
+    quorum: run.world.mode.quorum,
     definitionsAt: definitionsAt(run),
   })
   reference.replay(run.world.log.entries().filter(({ seq }) => seq <= lastSeq))

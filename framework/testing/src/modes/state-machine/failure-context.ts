@@ -11,20 +11,26 @@ const CALLS_MAX = 12
  */
 export function describeCallsBeforeFailure(run: StateMachineRun): ReadonlyArray<string> {
   const reference = replayLogOnReferenceExecutor(run)
-  const [broken] = reference.broken
-  const calls = new Map(run.world.records.map((record) => [record.id, record]))
-  const all = [...reference.executions]
-    .flatMap(([id, executions]) => executions.map((execution) => ({ id, ...execution })))
-    .toSorted((a, b) => a.seq - b.seq || a.index - b.index)
-  const { key, seq = Number.POSITIVE_INFINITY } = broken ?? { key: all.at(-1)?.key }
-  const preceding = all.filter((execution) => execution.key === key && execution.seq <= seq)
-  const lines = preceding.slice(-CALLS_MAX).map(({ id, seq: at, member, output }) => {
-    const args = calls.get(id)?.call.args.map(formatValue).join(", ") ?? "…"
+  const failedHandler = reference.steps.find(
+    ({ sender, output }) =>
+      sender !== undefined &&
+      "threw" in output &&
+      run.world.workload.allowedDeadLetters?.has(output.threw) !== true,
+  )
+  const actor = reference.broken[0] ??
+    failedHandler ??
+    reference.steps.at(-1) ?? { type: "", key: "", seq: 0 }
+  const { type, key, seq } = actor
+  const preceding = reference.steps.filter(
+    (step) => step.type === type && step.key === key && step.seq <= seq,
+  )
+  const lines = preceding.slice(-CALLS_MAX).map(({ seq: at, member, args, sender, output }) => {
     const result = "threw" in output ? `threw ${output.threw}` : formatValue(output.returned)
-    return `entry ${at}: ${member}(${args}) → ${result}`
+    const origin = sender === undefined ? "" : `, sent by ${sender}`
+    return `entry ${at}: ${member}(${args().map(formatValue).join(", ")})${origin} → ${result}`
   })
   const omitted = preceding.length > CALLS_MAX ? [`… ${preceding.length - CALLS_MAX} earlier calls`] : []
-  const state = replayLogOnReferenceExecutor(run, seq).actorOf(key ?? "")
+  const state = replayLogOnReferenceExecutor(run, seq).actorOf(actor)
   const lies = run.world.scenario.liars.map(
     ({ replica, lies: told }) => `r${replica} lies: ${told.join(", ") || "wrong state"}`,
   )

@@ -1,4 +1,15 @@
-import { type ActorContext, type ActorDefinition, CommandContext } from "@lockstep/actor"
+import {
+  type ActorContext,
+  type ActorDefinition,
+  type ActorMethod,
+  CommandContext,
+  type CommandEffect,
+  type CommandPosition,
+  findMethod,
+  isDeleting,
+  messageDenialReason,
+  usesMessaging,
+} from "@lockstep/actor"
 import {
   ActorError,
   type Batch,
@@ -14,21 +25,44 @@ import {
   type RateLimitsEntry,
   schemaRejectionReason,
   type RateLimitShare,
+  type Roster,
   type Schema,
   type SessionId,
   type SessionLimits,
   commandTraceOf,
 } from "@lockstep/core"
+import { type Delivery, receivedMessageOf } from "@lockstep/replication"
 import { callMethodWithRollback } from "../../checkers/atomically.ts"
 import { decodeCommandIdFromTraceparent } from "../../cluster/command-trace.ts"
 import type { ReferenceExecution } from "../../checkers/order.ts"
 import type { CallOutput } from "../../workloads/workload.ts"
+import { type DeliveryResult, ReferenceMessaging } from "./reference-messaging.ts"
 import type { WorkloadVersions } from "./upgrade.ts"
 
 /** A violation of a class invariant, with the log position and the actor's key. */
 export interface BrokenInvariant {
   readonly invariant: string
   readonly seq: number
+  readonly type: string
+  readonly key: string
+}
+
+/** One execution of a method, for a call or for a message. */
+export interface ReferenceStep {
+  readonly seq: number
+  readonly type: string
+  readonly key: string
+  readonly member: string
+  readonly args: () => ReadonlyArray<CanonicalValue>
+  /** Undefined for a call. */
+  readonly sender: string | undefined
+  readonly output: CallOutput
+}
+
+/** A method of one actor. */
+interface Target {
+  readonly definition: ActorDefinition
+  readonly member: ActorMethod
   readonly key: string
 }
 
@@ -41,6 +75,8 @@ export class ReferenceExecutor {
   /** Executions by command id, in order. More than one means that the command was executed twice. */
   readonly executions = new Map<string, Array<ReferenceExecution>>()
   readonly broken: Array<BrokenInvariant> = []
+  readonly steps: Array<ReferenceStep> = []
+  readonly #messaging: ReferenceMessaging | undefined
   readonly #builds: WorkloadVersions
   /** The class definitions in effect at the current position. */
   #definitions: ReadonlyMap<string, ActorDefinition>
@@ -67,6 +103,8 @@ export class ReferenceExecutor {
     readonly builds: WorkloadVersions
     readonly invariants: ReadonlyMap<string, (actor: object) => boolean>
     readonly limits: SessionLimits
+    readonly genesis: Roster
+    readonly quorum: number
     /** Returns the class definitions in effect at a position. Set only if the code changes during the run. */
     readonly definitionsAt?: ((seq: number) => ReadonlyMap<string, ActorDefinition>) | undefined
   }) {
@@ -75,6 +113,13 @@ export class ReferenceExecutor {
     this.#invariants = options.invariants
     this.#limits = options.limits
     this.#definitionsAt = options.definitionsAt
+    const definitions = this.#definitions
+    if (usesMessaging(definitions))
+      this.#messaging = new ReferenceMessaging({
+        ...options,
+        definitions,
+        handle: (delivery, seq) => this.#handle(delivery, seq),
+      })
   }
 
   replay(entries: ReadonlyArray<Entry>): void {
@@ -82,16 +127,25 @@ export class ReferenceExecutor {
       this.#timeNs = entry.timeNs > this.#timeNs ? entry.timeNs : this.#timeNs + 1n
       const envelope = tryDecode(entry.payload)
       if (this.#definitionsAt !== undefined) this.#definitions = this.#definitionsAt(entry.seq)
-      if (envelope?._tag === "Opening") this.#open(envelope.client, entry.seq)
-      else if (envelope?._tag === "Upgrade") this.#upgrade(envelope.schema, entry.source)
-      else if (envelope?._tag === "RateLimits") this.#setRateLimits(envelope, entry.source)
-      else if (envelope?._tag === "Batch" && this.#isNew(envelope)) this.#execute(envelope, entry.seq)
+      if (this.#messaging === undefined) this.#apply(entry, envelope)
+      else this.#messaging.apply(entry, envelope, this.#nowMs, () => this.#apply(entry, envelope))
     }
   }
 
-  /** Returns the actor object that has this key, or undefined if no call has reached that actor. */
-  actorOf(key: string): object | undefined {
-    return [...this.#actors].find(([name]) => name.endsWith(`\0${key}`))?.[1]
+  /** Returns an actor, or undefined if it does not exist. */
+  actorOf({ type, key }: { readonly type: string; readonly key: string }): object | undefined {
+    return this.#actors.get(`${type}\0${key}`)
+  }
+
+  get #nowMs(): number {
+    return Number(this.#timeNs / 1_000_000n)
+  }
+
+  #apply({ seq, source }: Entry, envelope: Envelope | undefined): void {
+    if (envelope?._tag === "Opening") this.#open(envelope.client, seq)
+    else if (envelope?._tag === "Upgrade") this.#upgrade(envelope.schema, source)
+    else if (envelope?._tag === "RateLimits") this.#setRateLimits(envelope, source)
+    else if (envelope?._tag === "Batch" && this.#isNew(envelope)) this.#execute(envelope, seq)
   }
 
   /**
@@ -130,7 +184,7 @@ export class ReferenceExecutor {
     const limit = this.#limited.get(callerNameOfClientId(client) ?? "")
     if (limit === undefined) return 0
     const { perSecond, burst, partitions } = limit
-    const now = Number(this.#timeNs / 1_000_000n) * perSecond
+    const now = this.#nowMs * perSecond
     const dueAt = Math.max(limit.dueAt, now) + 1000 * partitions
     if (dueAt - now > Math.ceil(burst / partitions) * 1000 * partitions)
       return POSTPONED_BYTES + `${perSecond} ${burst} ${partitions}`.length
@@ -184,31 +238,89 @@ export class ReferenceExecutor {
       const { key } = command
       const trace = commandTraceOf(batch, command)
       const id = trace === undefined ? `${seq}/${index}` : decodeCommandIdFromTraceparent(trace)
-      const actor = this.#actor(definition, key)
-      const nowMs = Number(this.#timeNs / 1_000_000n)
       const { client: caller, session, number: first } = batch
-      this.#context.begin(
-        { log: "log", seq, index, nowMs, caller, session, number: first + index },
-        { key },
-        { definition, member },
-      )
-      const sent = decode(command.args) as CallPayload // encoded by our own client
-      const args = "args" in sent ? sent.args : sent
-      const name = "key" in sent ? JSON.stringify([definition.type, key, sent.key]) : undefined
-      const before = name === undefined ? undefined : this.#answers.get(name)
-      const isKnown = before !== undefined && nowMs - before.atMs < IDEMPOTENCY_TTL_MS
-      const output = isKnown
-        ? before.output
-        : outcomeOf(() =>
-            callMethodWithRollback(definition, member, actor, withContext(member, args, this.#context)),
-          )
-      if (name !== undefined && !isKnown) this.#answers.set(name, { output, atMs: nowMs })
-      this.#context.end()
+      const position = { log: "log", seq, index, nowMs: this.#nowMs, caller, session, number: first + index }
+      const output = this.#call({ definition, member, key }, command.args, position, trace)
       answer.bytes += bytesOf(output)
       const executions = this.executions.get(id) ?? []
       this.executions.set(id, [...executions, { seq, index, member: member.name, key, output }])
-      this.#check(actor, seq, key)
     }
+  }
+
+  /** Executes a client's call, unless its idempotency key has a result. The keys outlive a deleted actor. */
+  #call(
+    target: Target,
+    payload: Uint8Array,
+    position: CommandPosition,
+    trace: string | undefined,
+  ): CallOutput {
+    const {
+      definition: { type, messaging },
+      key,
+    } = target
+    const sent = decode(payload) as CallPayload // encoded by our own client
+    const name = "key" in sent ? JSON.stringify([type, key, sent.key]) : undefined
+    const before = name === undefined ? undefined : this.#answers.get(name)
+    if (before !== undefined && position.nowMs - before.atMs < IDEMPOTENCY_TTL_MS) return before.output
+    const { output, effects } = this.#run(target, payload, position)
+    if (name !== undefined) this.#answers.set(name, { output, atMs: position.nowMs })
+    if (messaging && effects !== undefined)
+      this.#messaging?.outbox.record({ type, key, trace, hops: 0 }, effects)
+    return output
+  }
+
+  #handle(delivery: Delivery, seq: number): DeliveryResult {
+    const { type, key, member: name, args } = delivery.message
+    const [definition, message] = [this.#definitions.get(type), receivedMessageOf(delivery)]
+    const member = definition && findMethod(definition, name, message)
+    // the checkers read the dead letters of the replicas
+    if (
+      definition === undefined ||
+      member === undefined ||
+      messageDenialReason(member, message) !== undefined
+    )
+      return { effects: undefined, failure: undefined }
+    const position = {
+      log: "log",
+      seq,
+      index: 0,
+      nowMs: this.#nowMs,
+      caller: "",
+      session: 0,
+      number: 0,
+      message,
+    }
+    return { effects: this.#run({ definition, member, key }, args, position).effects, failure: undefined }
+  }
+
+  /** Runs a method, and checks the invariants. There are no effects for a query, or if the command is undone. */
+  #run(
+    target: Target,
+    payload: Uint8Array,
+    position: CommandPosition,
+  ): { readonly output: CallOutput; readonly effects: ReadonlyArray<CommandEffect> | undefined } {
+    const [{ definition, member, key }, { seq, message }, context] = [target, position, this.#context]
+    const { type, onError } = definition
+    const actor = this.#actor(definition, key)
+    const args = (): ReadonlyArray<CanonicalValue> => {
+      const sent = decode(payload) as CallPayload // encoded by our own client or actor
+      return "args" in sent ? sent.args : sent
+    }
+    context.begin({ ...position, routes: this.#messaging?.outbox.routes }, target, target)
+    const output = outcomeOf(() =>
+      callMethodWithRollback(definition, member, actor, withContext(member, args(), context)),
+    )
+    context.end()
+    const made = context.takeEffects()
+    const effects =
+      member.kind === "command" && ("returned" in output || onError === "keep") ? made : undefined
+    const sender = message && `${message.sender.type}(${JSON.stringify(message.sender.key)})`
+    this.steps.push({ seq, type, key, member: member.name, args, sender, output })
+    if (effects !== undefined && isDeleting(effects)) this.#actors.delete(`${type}\0${key}`)
+    else
+      for (const [invariant, holds] of this.#invariants)
+        if (!holds(actor)) this.broken.push({ invariant, seq, type, key })
+    return { output, effects }
   }
 
   #actor(definition: ActorDefinition, key: string): object {
@@ -216,11 +328,6 @@ export class ReferenceExecutor {
     let actor = this.#actors.get(name)
     if (actor === undefined) this.#actors.set(name, (actor = new definition.actorClass()))
     return actor
-  }
-
-  #check(actor: object, seq: number, key: string): void {
-    for (const [invariant, holds] of this.#invariants)
-      if (!holds(actor)) this.broken.push({ invariant, seq, key })
   }
 }
 

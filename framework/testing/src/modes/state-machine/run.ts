@@ -1,8 +1,9 @@
-import type { ActorDefinition } from "@lockstep/actor"
+import { type ActorDefinition, usesMessaging } from "@lockstep/actor"
 import { digest, invariant, type ReplicaId, SURGE_REPLICA } from "@lockstep/core"
 import { transferRepliesTo, type ReplicaOutput, type ReplicaStatus } from "@lockstep/replication"
 import { AgreementChecker } from "../../checkers/agreement.ts"
 import type { ClientModeOverride } from "../../cluster/client.ts"
+import type { SimulatedReplica } from "../../cluster/replica.ts"
 import type { Fault } from "../../faults/faults.ts"
 import type { ApplyFault, ModeSpecificRunHooks } from "../../simulator/mode.ts"
 import { Random } from "../../simulator/random.ts"
@@ -22,6 +23,9 @@ import { MEMORY_BIT_FLIP_FAULT, type StateMachineScenario } from "./scenario.ts"
 import { SimulatedSurgeVoter } from "./surge.ts"
 import { WorkloadVersions, SimulatedUpgrade } from "./upgrade.ts"
 import { maybeMisconfigureClientFaultModel } from "./misconfigured-client.ts"
+
+/** Time for the last entries of a healthy log to reach every replica. */
+const LAST_ENTRIES_MS = 2000
 
 /**
  * The part of a simulated run that is specific to state machine replication. Injects Byzantine behaviour,
@@ -162,6 +166,19 @@ export class StateMachineRun implements ModeSpecificRunHooks {
   heal(): void {
     this.#upgrade?.heal()
     this.#rateLimits?.heal()
+  }
+
+  /** Recurring timers would keep the log growing, so that no replica would be at its end. */
+  finish(): void {
+    const { log, schedule } = this.world
+    if (!usesMessaging(this.builds.definitions[0])) return
+    log.seal()
+    schedule.run(schedule.nowMs + LAST_ENTRIES_MS)
+  }
+
+  /** The replicas that neither lie nor have corrupted memory. */
+  get correctReplicas(): ReadonlyArray<SimulatedReplica> {
+    return this.world.replicas.filter((_, index) => !this.isLiar(index) && !this.hasFlipped(index))
   }
 
   /** Whether a memory bit flip has been injected into this replica. */
