@@ -1,7 +1,7 @@
 import type { Mutant } from "./mutant-list.ts"
 
 const EXECUTOR = "replication/src/modes/state-machine/batch-executor.ts"
-const REPLICA = "replication/src/modes/state-machine/replica.ts"
+const STARTUP = "replication/src/modes/state-machine/startup.ts"
 
 /** Deliberate bugs in the rate limits of a state machine. */
 export const RATE_LIMIT_MUTANTS: ReadonlyArray<Mutant> = [
@@ -21,8 +21,8 @@ export const RATE_LIMIT_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "rate-limits-not-restored",
     bug: "a replica that starts from a checkpoint forgets the rate limits",
-    file: REPLICA,
-    find: "    this.#execution.limiter.restore(header.rateLimits)\n",
+    file: STARTUP,
+    find: "limiter.restore(header.rateLimits)",
     replace: "",
     seed: 2,
     seedsMax: 200,
