@@ -2,6 +2,7 @@ import { applyCommand } from "./apply/command.ts"
 import { backupCommand } from "./backup/command.ts"
 import { buildCommand } from "./build/command.ts"
 import { channelsCommand, deadLettersCommand } from "./channels/command.ts"
+import { compactCommand } from "./compact/command.ts"
 import { devCommand } from "./dev/command.ts"
 import { doctorCommand } from "./doctor/command.ts"
 import { keysCommand, permissionsCommand } from "./keys/command.ts"
@@ -28,5 +29,6 @@ export const SUBCOMMANDS = [
   deadLettersCommand,
   backupCommand,
   restoreCommand,
+  compactCommand,
   truncateCommand,
 ] as const
