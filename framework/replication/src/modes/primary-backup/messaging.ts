@@ -176,11 +176,13 @@ export class PrimaryMessaging {
    */
   get #timerDelayMs(): number {
     const { store, wallMs } = this.#state
-    const { timers, isFull, settings } = this.#outbox
+    const { timers, events, isFull, settings } = this.#outbox
     const isBehind =
       this.#firedPosition > store.committed || this.#mailboxes.queued >= settings.limits.perEntry
-    const dueMs = isBehind || isFull ? undefined : timers.next?.dueMs
-    return dueMs === undefined ? Number.POSITIVE_INFINITY : Math.max(0, dueMs - Math.floor(wallMs))
+    const never = Number.POSITIVE_INFINITY
+    // Old events are trimmed by the same step, also in an idle group.
+    const dueMs = Math.min(timers.next?.dueMs ?? never, events.trimDueMs(settings.limits) ?? never)
+    return isBehind || isFull ? never : Math.max(0, dueMs - Math.floor(wallMs))
   }
 
   #scheduleWake(): void {
