@@ -13,6 +13,7 @@ import { measureFaults } from "./faults.ts"
 import { measureIdleActors } from "./idle-actors.ts"
 import { measureLogLength } from "./log-length.ts"
 import { measureMerging } from "./merging.ts"
+import { measureMessages } from "./messages.ts"
 import { measureModes } from "./modes.ts"
 import { measurePartitions } from "./partitions.ts"
 import { measurePeers } from "./peers.ts"
@@ -21,6 +22,7 @@ import { measureRecovery } from "./recovery.ts"
 import { drawResults, type Outcome, type Results } from "./results.ts"
 import type { Scale } from "./scale.ts"
 import { measureSizes } from "./sizes.ts"
+import { measureTimers } from "./timers.ts"
 import { measureTracing } from "./tracing.ts"
 import { measureVariants } from "./variants.ts"
 import { bytes, render, type Table } from "./table.ts"
@@ -38,6 +40,8 @@ const SUBJECTS: Readonly<Record<string, (scale: Scale) => Promise<Table>>> = {
   "merging/change": (scale) => measureChangeCost("multiMaster", scale),
   quorums: measureQuorums,
   "quorums/change": (scale) => measureChangeCost("leaderless", scale),
+  messages: measureMessages,
+  "messages/timers": measureTimers,
   tracing: measureTracing,
   sizes: measureSizes,
   recovery: measureRecovery,

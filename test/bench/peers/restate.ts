@@ -13,11 +13,34 @@ const SESSIONS = 4
  * settings.
  */
 export async function startRestate(folder: string): Promise<Peer> {
+  const restate = await startRestateService(folder, "restate-counter.ts", [])
+  return {
+    name: "Restate: virtual object",
+    terms: { synced: "each write", copies: 1, executed: 1, takesTurns: true, about: restate.about },
+    counter: (key) => () => restate.call(`/Counter/${key}/add`, 1),
+    [Symbol.asyncDispose]: async () => restate[Symbol.asyncDispose](),
+  }
+}
+
+/** A Restate server with one service. */
+export interface RestateService extends AsyncDisposable {
+  /** The version and the settings. */
+  readonly about: string
+  /** Calls a handler through the ingress, and resolves with its numeric result. */
+  call(path: string, input: unknown): Promise<number>
+}
+
+/** Starts a server, and registers a script from this folder as its service. The script gets the SDK's path first. */
+export async function startRestateService(
+  folder: string,
+  script: string,
+  args: ReadonlyArray<string>,
+): Promise<RestateService> {
   const command = findProgram("restate-server")
   if (!existsSync(SDK)) throw new PeerMissing("restate-server")
   const stack = new AsyncDisposableStack()
   try {
-    const service = stack.use(await startScript("restate-counter.ts", [SDK]))
+    const service = stack.use(await startScript(script, [SDK, ...args]))
     const [ingress, admin, node] = await findFreePorts(3)
     const server = await startProgram({
       command,
@@ -45,15 +68,8 @@ export async function startRestate(folder: string): Promise<Peer> {
     stack.defer(() => sessions.forEach((session) => session.destroy()))
     let next = 0
     return {
-      name: "Restate: virtual object",
-      terms: {
-        synced: "each write",
-        copies: 1,
-        executed: 1,
-        takesTurns: true,
-        about: `server ${versionOf(command, /^restate-server (\S+)/)}, its defaults (one node, 24 partitions, its log synced); HTTP/2, ${SESSIONS} connections`,
-      },
-      counter: (key) => () => add(sessions[next++ % SESSIONS], key),
+      about: `server ${versionOf(command, /^restate-server (\S+)/)}, its defaults (one node, 24 partitions, its log synced); HTTP/2, ${SESSIONS} connections`,
+      call: (path, input) => post(sessions[next++ % SESSIONS], path, input),
       [Symbol.asyncDispose]: () => stack.disposeAsync(),
     }
   } catch (cause) {
@@ -63,12 +79,12 @@ export async function startRestate(folder: string): Promise<Peer> {
 }
 
 /** Uses HTTP/2 directly, because Restate's client uses HTTP/1.1 with one connection per call in flight. */
-function add(session: ClientHttp2Session | undefined, key: string): Promise<number> {
+function post(session: ClientHttp2Session | undefined, path: string, input: unknown): Promise<number> {
   return new Promise((resolve, reject) => {
     if (session === undefined) throw new Error("there is no session")
     const stream = session.request({
       ":method": "POST",
-      ":path": `/Counter/${key}/add`,
+      ":path": path,
       "content-type": "application/json",
     })
     let status: number | undefined
@@ -80,7 +96,7 @@ function add(session: ClientHttp2Session | undefined, key: string): Promise<numb
     stream.once("end", () =>
       status === 200 ? resolve(Number(text)) : reject(new Error(`Restate answered ${status}: ${text}`)),
     )
-    stream.end("1")
+    stream.end(JSON.stringify(input))
   })
 }
 
