@@ -73,9 +73,10 @@ export async function findOutdatedLinks(all: ReadonlyArray<Deployment>): Promise
 }
 
 function wantedLinksOf({ manifest: own }: Deployment, all: ReadonlyArray<Deployment>): ReadonlyArray<Link> {
-  const names = linkedGroupsOf(own, own.group)
-  return all
-    .filter(({ manifest, classes }) => names.includes(manifest.group) && hasMessaging(classes.actors))
+  return linkedGroupsOf(own, own.group)
+    .flatMap((name) =>
+      all.filter(({ manifest, classes }) => manifest.group === name && hasMessaging(classes.actors)),
+    )
     .map(({ manifest, classes: { actors, mode } }) => ({
       group: GroupName(manifest.group),
       partitions: manifest.partitions,
