@@ -110,11 +110,13 @@ describe.each(Object.entries(MODES))("deletion in the %s mode", (_, create) => {
     const cluster = create()
     const [r0, r1, r2] = cluster.names as [ReplicaId, ReplicaId, ReplicaId]
     ask(cluster, "add", "ann", 5, "old")
-    const { bytes } =
-      cluster.seen.peerMessages.findLast((sent) => sent.from === r2 && asOldReport(sent.bytes)) ?? {}
+    const reports = cluster.seen.peerMessages.flatMap(
+      ({ from, bytes }) => (from === r2 && asOldReport(bytes)) || [],
+    )
+    const bytes = reports.at(-1) ?? new Uint8Array()
     cluster.stop(r2)
     ask(cluster, "get", "ann")
-    for (const name of [r0, r1]) cluster.tell(name, { _tag: "Peer", from: r2, bytes: asOldReport(bytes!)! })
+    for (const name of [r0, r1]) cluster.tell(name, { _tag: "Peer", from: r2, bytes })
     expect(settled(cluster, "close", "ann").outcome).toMatchObject({
       reason: "StateUnsupported",
       detail: expect.stringContaining(": r2. Upgrade"),
@@ -166,12 +168,10 @@ describe("listing in the leaderless mode", () => {
       cluster.renewClient()
       ask(cluster, member, "ann", ...args)
     }
-    const pass = (from: ReplicaId, to: ReplicaId, bytes: Uint8Array): void =>
-      cluster.tell(to, { _tag: "Peer", from, bytes })
     const writeOf = (name: ReplicaId): Uint8Array => {
       const record = cluster.node(name).disk.journal.at(-1)?.bytes ?? new Uint8Array()
       const { rows } = decode(LeaderlessJournalRecord, record) as LeaderlessJournalRecord & { _tag: "Rows" }
-      const updates = rows.map(([id, row]) => [id, row!] as const)
+      const updates = rows.map(([id, row]) => [id, row ?? new Uint8Array()] as const)
       return encodeWith(LeaderlessPeerMessage, {
         _tag: "Write",
         token: 0,
@@ -184,10 +184,9 @@ describe("listing in the leaderless mode", () => {
       alone(name, "add", 1, name)
       const write = writeOf(name)
       alone(name, "close")
-      return write
+      return [name, write] as const
     })
-    pass(a, b, writes[0]!)
-    pass(b, a, writes[1]!)
+    for (const [from, bytes] of writes) cluster.tell(from === a ? b : a, { _tag: "Peer", from, bytes })
     cluster.lose(["Write", "Compare"])
     cluster.network.partition([])
     cluster.renewClient()
