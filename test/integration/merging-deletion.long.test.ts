@@ -98,8 +98,7 @@ it.each([
     await using folder = await mkdtempDisposable(join(tmpdir(), "lockstep-"))
     await using server = await startServer()
     const [servers, replicas] = [server.url, ["r0", "r1", "r2"]]
-    const start = async (): Promise<AsyncDisposable> => {
-      const stack = new AsyncDisposableStack()
+    const start = async (stack: AsyncDisposableStack): Promise<void> => {
       const options = {
         servers,
         group: "main",
@@ -120,11 +119,11 @@ it.each([
           stack.defer(() => running.drain({ deadlineMs: 2000 }))
         }),
       )
-      return stack
     }
     const secrets = [Buffer.from("a secret item"), encode(987_654_321_987n)]
     {
-      await using _hosts = await start()
+      await using hosts = new AsyncDisposableStack()
+      await start(hosts)
       await using client = await connect({ servers })
       await client.actor(Class, "ann").add("a secret item", 987_654_321_987)
       await client.actor(Class, "bob").add("tea", 10)
@@ -133,7 +132,8 @@ it.each([
       expect(await compactGroup({ servers, mode: ofClass })).toEqual({ isComplete: true, remains: [] })
       expect(await foundIn(folder.path, secrets)).toEqual([false, false])
     }
-    await using _hosts = await start()
+    await using hosts = new AsyncDisposableStack()
+    await start(hosts)
     await using client = await connect({ servers })
     expect(await keysAt(client, Class)).toEqual(["bob"])
     await client.actor(Class, "ann").add("jam", 3)
@@ -146,8 +146,8 @@ async function foundIn(folder: string, secrets: ReadonlyArray<Buffer>): Promise<
   const files = entries
     .filter((entry) => entry.isFile())
     .map(({ parentPath, name }) => readFile(join(parentPath, name)).catch(emptyIfRemoved))
-  const bytes = Buffer.concat(await Promise.all(files))
-  return secrets.map((secret) => bytes.includes(secret))
+  const contents = await Promise.all(files)
+  return secrets.map((secret) => contents.some((bytes) => bytes.includes(secret)))
 }
 
 /** A running replica renames and removes files. */

@@ -81,7 +81,7 @@ describe("deleting a CRDT actor", () => {
     expect(a.document.isEmpty).toBe(true)
     a.hear(write)
     b.hear(deletion)
-    expect([{ ...a.actor }, a.row]).toEqual([{ title: "mine", body: "none" }, b.row])
+    expect([a.actor.title, a.actor.body, a.row]).toEqual(["mine", "none", b.row])
   })
 
   it.each([1, 2, 3])(

@@ -49,7 +49,7 @@ export function withCompactions(
   hooks: SimulatedReplicaHooks,
   { world, index }: { readonly world: World; readonly index: number },
 ): SimulatedReplicaHooks {
-  const { step } = hooks
+  const step = hooks.step?.bind(hooks)
   if (step === undefined || !isDeletingWorld(world)) return hooks
   const random = new Random(`compactions ${world.scenario.seed}/${index}`)
   const isCompacting = new WeakSet<ReplicaProtocol>()
