@@ -1,4 +1,5 @@
-import { changeMembership, Overloaded, stateMachine } from "lockstep"
+import { changeMembership, connect, CursorExpired, Overloaded, primaryBackup, stateMachine } from "lockstep"
+import { develop } from "lockstep/develop"
 import { expect, it } from "vitest"
 import { walletIn } from "../conformance/wallet.ts"
 import { caughtUp, HostGroup } from "../groups/hosts.ts"
@@ -35,3 +36,24 @@ it("replicas without messaging say so", async () => {
     "host no class of this name with `messaging: true`",
   )
 }, 60_000)
+
+it.each([mode, primaryBackup({ replication: "synchronous" })])(
+  "an idle $kind group trims its events after their retention",
+  async (own) => {
+    const Kept = diaryIn(own)
+    await using dev = await develop([Kept])
+    await using client = await connect({
+      servers: dev.servers,
+      callerName: "shop",
+      limits: { deadlineMs: 60_000 },
+    })
+    await client.actor(Kept, "a").write(["old", "old too"])
+    const [first] = await take(client.events(Kept, { after: "oldest" }), 1)
+    const keptBytes = () =>
+      dev.hosts.map(({ status }) => status[0]?.messaging?.().outbox.events.channelOf("Diary").bytes)
+    dev.advance(8 * 86_400_000)
+    await expect.poll(() => new Set(keptBytes()), { timeout: 30_000 }).toEqual(new Set([0]))
+    await expect(take(client.events(Kept, { after: first?.cursor }), 1)).rejects.toThrow(CursorExpired)
+  },
+  60_000,
+)

@@ -121,6 +121,15 @@ it("gives Effect a stream with typed errors, which an interruption ends", async 
   expect(result).toEqual([["two"], "None", "InvalidArgument"])
 })
 
+it("gives Effect a stream of keys with typed errors", async () => {
+  await client.actor(Diary, "listed").write([])
+  const listing = Effect.flatMap(Lockstep, ({ keys }) => Stream.runCollect(keys(Diary)))
+  const as = (callerName: string) =>
+    Effect.provide(listing, Lockstep.layer({ servers: dev.servers, callerName }))
+  expect(await Effect.runPromise(as("shop"))).toContain("listed")
+  expect(await Effect.runPromise(Effect.flip(as("office")))).toBeInstanceOf(Forbidden)
+})
+
 it("infers the type of the events from the methods' contexts", () => {
   interface Several {
     name: string

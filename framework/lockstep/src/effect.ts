@@ -133,6 +133,8 @@ export interface EffectClient {
     EventError,
     Scope.Scope
   >
+  /** Lists the keys of a class's actors, like `Client.keys`. Each run of the stream lists them again. */
+  readonly keys: (actorClass: ActorClass) => Stream.Stream<string, CallError>
   /** The same connection, for code that uses promises. */
   readonly promises: runtime.Client
 }
@@ -314,6 +316,7 @@ function effectClient(client: runtime.Client): EffectClient {
         ),
         Effect.map(eventStreamOf),
       ),
+    keys: (actorClass) => Stream.suspend(() => streamOf(client.keys(actorClass), failIfCallError)),
     retry: (error) => call({ run: () => client.retry(error) }),
     actor: <Instance extends object>(
       actorClass: ActorClass<Instance>,
@@ -349,9 +352,20 @@ function openSubscription<Event>(
 function eventStreamOf<Event>(
   subscription: runtime.EventSubscription<Event>,
 ): Stream.Stream<runtime.ReceivedEvent<Event>, EventError> {
-  return Stream.fromAsyncIterable(subscription, (cause) => cause).pipe(
-    Stream.catch((cause) => Stream.fromEffect(failIfEventError(cause))),
+  return streamOf(subscription, failIfEventError)
+}
+
+function streamOf<Value, Failure>(
+  values: AsyncIterable<Value>,
+  fail: (cause: unknown) => Effect.Effect<never, Failure>,
+): Stream.Stream<Value, Failure> {
+  return Stream.fromAsyncIterable(values, (cause) => cause).pipe(
+    Stream.catch((cause) => Stream.fromEffect(fail(cause))),
   )
+}
+
+function failIfCallError(cause: unknown): Effect.Effect<never, CallError> {
+  return cause instanceof LockstepError ? Effect.fail(cause as CallError) : Effect.die(cause) // the union lists every subclass
 }
 
 /** Any other cause, such as UnknownGroup, is a defect, as it is for a call. */
@@ -405,8 +419,7 @@ function call(runner: CallRunner): Effect.Effect<unknown, CallError> {
       const result = span === undefined ? run() : runtime.withNonOpenTelemetryParentSpan(span, run)
       result.then(
         (value) => resume(Effect.succeed(value)),
-        (cause: unknown) =>
-          resume(cause instanceof LockstepError ? Effect.fail(cause as CallError) : Effect.die(cause)), // the union lists every subclass
+        (cause: unknown) => resume(failIfCallError(cause)),
       )
       return Effect.sync(() => runner.interrupted?.(result))
     })

@@ -61,7 +61,7 @@ describe("a subscriber", () => {
     const rig = new EventRig(2)
     const { start = "" } = rig.subscribe()
     const wrong = [...numbers(start.length).map((length) => start.slice(0, length)), `${start}\n`, "latest"]
-    for (const after of wrong) expect(() => rig.subscribe({ after }), after).toThrow(InvalidArgument)
+    for (const after of wrong) expect(() => rig.subscribe({ after })).toThrow(InvalidArgument)
     expect(() => rig.subscribe({ after: start, type: "Far" })).toThrow("is from the events of Agent")
   })
 

@@ -26,10 +26,8 @@ export class InMemoryEventSource implements EventSource {
     readonly client: string
   }) {
     const { log, definitions } = options
-    const quorums = Array.from(definitions.values(), ({ mode }) => mode.replicas)
-    const voters = Array.from({ length: Math.max(1, ...quorums) }, (_, index) => ReplicaId(`r${index}`))
-    const denialOf = (definition: ActorDefinition, client: ClientId): string | undefined =>
-      keyListingDenialReason(definition, client, "named")
+    const sizes = Array.from(definitions.values(), ({ mode }) => mode.replicas)
+    const voters = Array.from({ length: Math.max(1, ...sizes) }, (_, index) => ReplicaId(`r${index}`))
     const served = { partition: Partition(0), logId: LOG_ID, definitions, denialOf }
     this.client = ClientId(options.client)
     this.rosters = [initialRoster(voters)]
@@ -63,6 +61,10 @@ export class InMemoryEventSource implements EventSource {
     for (const reply of outputs.flatMap(({ bytes }) => decodeEventReply(bytes) ?? []))
       queueMicrotask(() => this.#listeners.get(reply.subscription)?.handle({ _tag: "Reply", from, reply }))
   }
+}
+
+function denialOf(definition: ActorDefinition, client: ClientId): string | undefined {
+  return keyListingDenialReason(definition, client, "named")
 }
 
 const LOG_ID = "memory"

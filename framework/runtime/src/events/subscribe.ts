@@ -78,8 +78,7 @@ export function subscribe<Instance extends object>(
   }
   const ending = AbortSignal.any(signal === undefined ? [closed] : [closed, signal])
   const isVoted = mode.traits.decides === "votes"
-  const subscription = new Subscription({ type, key, after, quorum, isVoted, withSource, signal: ending })
-  return subscription as EventSubscription<EventOf<Instance>> // the compiler has checked the calls of `emit`
+  return new Subscription({ type, key, after, quorum, isVoted, withSource, signal: ending })
 }
 
 /** Throws TypeError if the class has no events. */

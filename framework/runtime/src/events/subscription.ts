@@ -42,7 +42,7 @@ export interface SubscriptionRequest {
 }
 
 /** Performs the I/O for one `EventSubscriber`. Polls only until it has started, and while its consumer waits. */
-export class Subscription implements EventSubscription {
+export class Subscription<Event> implements EventSubscription<Event> {
   readonly #request: SubscriptionRequest
   readonly #started = Promise.withResolvers<string>()
   readonly #events = this.#read()
@@ -65,7 +65,7 @@ export class Subscription implements EventSubscription {
     return this.#started.promise
   }
 
-  [Symbol.asyncIterator](): AsyncIterator<ReceivedEvent> {
+  [Symbol.asyncIterator](): AsyncIterator<ReceivedEvent<Event>> {
     return {
       next: () => this.#events.next(),
       // A generator would wait for a pending `next()` before it returns.
@@ -80,12 +80,13 @@ export class Subscription implements EventSubscription {
     this.#end()
   }
 
-  async *#read(): AsyncGenerator<ReceivedEvent, undefined> {
+  async *#read(): AsyncGenerator<ReceivedEvent<Event>, undefined> {
     while (this.#ended === undefined) {
       const next = this.#running?.subscriber.take() ?? (await this.#wait())
       if (next === undefined) continue
       const { key, cursor, trace } = next
-      yield { key, event: decode(next.event), cursor, ...(trace !== "" && { traceparent: trace }) }
+      const event = decode(next.event) as Event // the compiler has checked the calls of `emit`
+      yield { key, event, cursor, ...(trace !== "" && { traceparent: trace }) }
     }
     if (this.#ended.error !== undefined) throw this.#ended.error
   }

@@ -121,7 +121,7 @@ export class EventSubscriber {
       this.#turn = (this.#turn + 1) % readers.length
       const reader = readers[this.#turn]?.reader
       let next = reader?.take()
-      while (next !== undefined && key !== undefined && next.key !== key) next = reader?.take()
+      if (key !== undefined) while (next !== undefined && next.key !== key) next = reader?.take()
       if (next !== undefined) return { ...next, cursor: this.#cursor }
     }
     return undefined
