@@ -1,11 +1,6 @@
 import type { GroupName } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
-
-/**
- * The built-in class that holds a partition's messages, timers and events. A build has it if one of its
- * classes has `messaging: true`. A build without it cannot take over from a build with it.
- */
-export const OUTBOX_CLASS = { type: "lockstep/Outbox", version: 1 } as const
+import { OUTBOX_CLASS } from "./outbox-class.ts"
 
 /** The built-in command that deletes an expired actor. No method of a class can be called by this name. */
 export const EXPIRE_METHOD = "lockstep/expire"

@@ -1,6 +1,6 @@
 import { type CanonicalValue, decodeState, encodeState, Unsupported } from "@lockstep/core"
 import { determinismGuard } from "./guard.ts"
-import { OUTBOX_CLASS } from "./messaging.ts"
+import { OUTBOX_CLASS } from "./outbox-class.ts"
 
 // Replicas vote on the `MigrationFailed` reasons in this file. Change these texts only with
 // `SEMANTICS_VERSION`.

@@ -12,7 +12,7 @@ it("fires each of 100,000 timers that are due together once, with callers' comma
     expect(near.outbox.timers.size).toBe(100_000 - 1000 * i)
   }
   near.arrive()
-  const { messaging, actors } = near.replica(near.names[0]!).status
+  const { messaging, actors } = near.replica(near.names[0]).status
   expect([messaging?.().executed, actors, near.outbox.timers.size]).toEqual([100_000, 100_002, 0])
   expect(near.texts("caller")).toHaveLength(10)
 })

@@ -111,7 +111,7 @@ describe("a timer", () => {
   it("runs with the same arguments when the replica that ticks first is gone", () => {
     const world = new World()
     world.near.do("a", { send: [{ note: "the argument" }], far: true, options: { after: "5s" } })
-    world.near.stop(world.near.names[0]!)
+    world.near.stop(world.near.names[0])
     world.advance(6 * SECOND)
     expect(world.far.texts("a")).toEqual(["the argument"])
   })
@@ -277,7 +277,7 @@ describe("expiresAfter", () => {
     world.advance(50 * SECOND)
     expect(near.texts("a")).toEqual(["one", "two"])
     world.advance(10 * SECOND)
-    expect([near.outbox.timers.size, near.replica(near.names[0]!).status.actors]).toEqual([0, 0])
+    expect([near.outbox.timers.size, near.replica(near.names[0]).status.actors]).toEqual([0, 0])
     expect(near.texts("a")).toEqual([])
   })
 })

@@ -4,7 +4,7 @@ import type { ChannelPosition, MessageBatch } from "../batch.ts"
 import type { MessagingEntry } from "../entry.ts"
 import type { CommitProgress } from "./commit-gate.ts"
 
-/** What one end of a channel sees and can do during one poll. */
+/** The facts and the actions that one end of a channel has during one poll. */
 export interface ChannelPort extends CommitProgress {
   /** Monotonic time. */
   readonly nowMs: number

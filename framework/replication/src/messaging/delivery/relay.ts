@@ -12,7 +12,7 @@ import type { CommitProgress } from "./commit-gate.ts"
 import { type ChannelPacket, decodeChannelPacket, encodeChannelPacket } from "./packet.ts"
 import { PeerRosters } from "./peer-rosters.ts"
 
-/** What a relay needs from its replica during one poll. */
+/** The replica as its relay sees it during one poll. */
 export interface RelayHost extends CommitProgress {
   /** Monotonic time. */
   readonly nowMs: number

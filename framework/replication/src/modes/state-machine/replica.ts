@@ -1,4 +1,4 @@
-import { ActorTable, usesMessaging } from "@lockstep/actor"
+import type { ActorTable } from "@lockstep/actor"
 import {
   type StoredBatchResult,
   type ClientId,
@@ -11,7 +11,7 @@ import {
   type RateLimitsEntry,
   type Roster,
   type Schema,
-  SessionTable,
+  type SessionTable,
 } from "@lockstep/core"
 import type { CheckpointChanges } from "../../protocol/checkpoint.ts"
 import type { HaltReport } from "../../protocol/halt.ts"
@@ -19,20 +19,20 @@ import type { LogConnectedInput } from "../../protocol/log.ts"
 import type { ClockReading, ReplicaInput, ReplicaOutput, ReplicaProtocol } from "../../protocol/mode.ts"
 import type { ReplicaStatus } from "../../protocol/status.ts"
 import { decodeAuthenticatedEnvelope } from "../../replica/authentic-envelope.ts"
-import { SchemaTracker } from "./schema-tracker.ts"
-import { StateMachineMessaging } from "./messaging.ts"
-import { restoreReplica } from "./startup.ts"
-import { CheckpointTracker, type AttestationComparison, type CheckpointPolicy } from "./checkpoint-tracker.ts"
-import { BatchExecutor } from "./batch-executor.ts"
-import { type VotePayloadMode, Voter } from "./voter.ts"
-import { type LogViolation, LogCursor } from "../../replica/log-cursor.ts"
-import { PeerGossip } from "./peer-gossip.ts"
+import type { SchemaTracker } from "./schema-tracker.ts"
+import type { StateMachineMessaging } from "./messaging.ts"
+import { createReplicaParts, restoreReplica } from "./startup.ts"
+import type { AttestationComparison, CheckpointPolicy, CheckpointTracker } from "./checkpoint-tracker.ts"
+import type { BatchExecutor } from "./batch-executor.ts"
+import type { VotePayloadMode, Voter } from "./voter.ts"
+import type { LogCursor, LogViolation } from "../../replica/log-cursor.ts"
+import type { PeerGossip } from "./peer-gossip.ts"
 import type { BuildActivation } from "./active-build-tracker.ts"
 import { isCompactionEntry } from "./compaction.ts"
 import { isCheckpointRequest } from "./restore.ts"
 import { StateTransfer } from "./state-transfer.ts"
 import { buildEventOf } from "./build-event.ts"
-import { BuildCutover, type DueCheckpoint } from "./build-cutover.ts"
+import type { BuildCutover, DueCheckpoint } from "./build-cutover.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 
 /**
@@ -84,39 +84,18 @@ export class StateMachineReplica implements ReplicaProtocol {
   constructor(options: StateMachineReplicaOptions, holding: CheckpointPolicy) {
     this.#options = options
     this.#holding = holding
-    this.#voter = new Voter(options, holding.votes)
-    this.#build = new SchemaTracker(options.definitions)
-    const { votes, coding } = holding
-    this.#cutover = new BuildCutover(options, {
-      votes,
-      roster: options.roster,
-      keepsCopies: coding === undefined,
-    })
-    this.#peers = new PeerGossip(options, this.#voter, this.#build, holding.votes)
-    this.#actors = new ActorTable(options)
-    this.#sessions = new SessionTable(options.sessionLimits)
-    this.#cursor = new LogCursor(options)
-    const [log, past, actors, sessions] = [options.logId, this.#cursor, this.#actors, this.#sessions]
-    const { observer, stopwatch } = options
-    if (usesMessaging(options.definitions))
-      this.#messaging = new StateMachineMessaging(options, { actors, cursor: past, voter: this.#voter })
-    const state = { actors, sessions, outbox: this.#messaging?.outbox }
-    this.#execution = new BatchExecutor({ log, past, ...state, observer, stopwatch })
-    this.#checkpoints = new CheckpointTracker(options, holding, this.#voter, state, () => ({
-      ...this.#cursor.position,
-      ...this.#build.stated,
-      roster: this.#voter.roster,
-      builds: this.#cutover.encoded,
-      rateLimits: this.#execution.limiter.snapshot,
-    }))
-    const parts = { voter: this.#voter, schema: this.#build, cutover: this.#cutover, cursor: this.#cursor }
-    const start = restoreReplica(options, {
-      ...parts,
-      peers: this.#peers,
-      checkpoints: this.#checkpoints,
-      limiter: this.#execution.limiter,
-    })
-    this.#messaging?.restored()
+    const parts = createReplicaParts(options, holding)
+    this.#voter = parts.voter
+    this.#build = parts.schema
+    this.#cutover = parts.cutover
+    this.#peers = parts.peers
+    this.#actors = parts.actors
+    this.#sessions = parts.sessions
+    this.#cursor = parts.cursor
+    this.#messaging = parts.messaging
+    this.#execution = parts.execution
+    this.#checkpoints = parts.checkpoints
+    const start = restoreReplica(options, parts)
     this.#fetchFrom = start.fetchFrom
     this.#stoppedAt = start.stoppedAt
     this.#toPersist = start.toPersist

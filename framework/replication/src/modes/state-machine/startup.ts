@@ -1,26 +1,61 @@
+import { ActorTable, usesMessaging } from "@lockstep/actor"
+import { SessionTable } from "@lockstep/core"
 import type { CheckpointChanges } from "../../protocol/checkpoint.ts"
-import type { CallerRateLimiter } from "../../replica/caller-rate-limiter.ts"
-import type { LogCursor } from "../../replica/log-cursor.ts"
-import type { BuildCutover } from "./build-cutover.ts"
+import { LogCursor } from "../../replica/log-cursor.ts"
+import { BatchExecutor } from "./batch-executor.ts"
+import { BuildCutover } from "./build-cutover.ts"
 import { type CheckpointHeader, decodeCheckpointHeader } from "./checkpoint.ts"
-import type { CheckpointTracker } from "./checkpoint-tracker.ts"
+import { type CheckpointPolicy, CheckpointTracker } from "./checkpoint-tracker.ts"
+import { StateMachineMessaging } from "./messaging.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
-import type { PeerGossip } from "./peer-gossip.ts"
-import type { SchemaTracker } from "./schema-tracker.ts"
-import type { Voter } from "./voter.ts"
+import { PeerGossip } from "./peer-gossip.ts"
+import { SchemaTracker } from "./schema-tracker.ts"
+import { Voter } from "./voter.ts"
 
-/** The parts of a new replica that take state from its checkpoint. */
-interface RestoredParts {
+/** The objects that hold a replica's state. */
+interface ReplicaParts {
   readonly voter: Voter
   readonly schema: SchemaTracker
   readonly cutover: BuildCutover
   readonly cursor: LogCursor
   readonly peers: PeerGossip
+  readonly actors: ActorTable
+  readonly sessions: SessionTable
+  readonly messaging: StateMachineMessaging | undefined
+  readonly execution: BatchExecutor
   readonly checkpoints: CheckpointTracker
-  readonly limiter: CallerRateLimiter
 }
 
-/** What a replica must still do after it has read its own checkpoint. */
+/** Creates the parts of a replica that has executed nothing. */
+export function createReplicaParts(
+  options: StateMachineReplicaOptions,
+  holding: CheckpointPolicy,
+): ReplicaParts {
+  const { definitions, roster, logId: log, observer, stopwatch } = options
+  const { votes, coding } = holding
+  const voter = new Voter(options, votes)
+  const schema = new SchemaTracker(definitions)
+  const cutover = new BuildCutover(options, { votes, roster, keepsCopies: coding === undefined })
+  const peers = new PeerGossip(options, voter, schema, votes)
+  const actors = new ActorTable(options)
+  const sessions = new SessionTable(options.sessionLimits)
+  const cursor = new LogCursor(options)
+  const messaging = usesMessaging(definitions)
+    ? new StateMachineMessaging(options, { actors, cursor, voter })
+    : undefined
+  const state = { actors, sessions, outbox: messaging?.outbox }
+  const execution = new BatchExecutor({ log, past: cursor, ...state, observer, stopwatch })
+  const checkpoints = new CheckpointTracker(options, holding, voter, state, () => ({
+    ...cursor.position,
+    ...schema.stated,
+    roster: voter.roster,
+    builds: cutover.encoded,
+    rateLimits: execution.limiter.snapshot,
+  }))
+  return { voter, schema, cutover, cursor, peers, actors, sessions, messaging, execution, checkpoints }
+}
+
+/** The work that remains for a replica after it has read its own checkpoint. */
 interface StartupPlan {
   /** The log position from which to search for an attested checkpoint, if one is needed from a peer. */
   readonly fetchFrom?: number
@@ -33,7 +68,7 @@ interface StartupPlan {
 /** Loads as much of a replica's own checkpoint as its build may use. Throws WrongBuild or Malformed. */
 export function restoreReplica(
   { restore, shardOf }: StateMachineReplicaOptions,
-  { voter, schema, cutover, cursor, peers, checkpoints, limiter }: RestoredParts,
+  { voter, schema, cutover, cursor, peers, checkpoints, execution, messaging }: ReplicaParts,
 ): StartupPlan {
   const kept = restore?.header ?? shardOf
   if (kept === undefined) return { toPersist: checkpoints.takeInitial() }
@@ -58,8 +93,9 @@ export function restoreReplica(
   }
   if (restore === undefined) return {}
   const header = checkpoints.restore(restore)
-  limiter.restore(header.rateLimits)
+  execution.limiter.restore(header.rateLimits)
   cursor.restore(header)
+  messaging?.restored()
   voter.restore(header.roster)
   checkpoints.reconfigured()
   peers.executed(header.seq, header.chain)
