@@ -7,6 +7,8 @@ const PENDING = "replication/src/modes/primary-backup/in-flight-batch.ts"
 const PRIMARY = "replication/src/modes/primary-backup/primary.ts"
 const TERMS = "replication/src/modes/primary-backup/term-tracker.ts"
 const ROWS = "replication/src/storage/dirty-rows.ts"
+const MAILBOXES = "replication/src/modes/primary-backup/mailboxes.ts"
+const MESSAGING = "replication/src/modes/primary-backup/messaging.ts"
 const LEASE = "replication/src/modes/primary-backup/lease.ts"
 
 /** Deliberate bugs in the primary-backup mode. */
@@ -260,6 +262,36 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
     replace: "[]",
     seed: 326,
     seedsMax: 1500,
+    mode: "primary-backup",
+  },
+  {
+    name: "primary-sends-before-commit",
+    bug: "a primary executes a message whose record a failover may still lose",
+    file: MESSAGING,
+    find: "({ position }) => position > store.committed",
+    replace: "({ position }) => position > store.history.last",
+    seed: 38,
+    seedsMax: 1000,
+    mode: "primary-backup",
+  },
+  {
+    name: "cancel-races-with-timer",
+    bug: "a primary executes a fired timer together with an earlier message that cancels it",
+    file: MAILBOXES,
+    find: "delivery.timer !== 0 && started.has(actorRowId(senderType, senderKey))",
+    replace: "false",
+    seed: 8,
+    seedsMax: 1000,
+    mode: "primary-backup",
+  },
+  {
+    name: "lost-outbox-rows-stay",
+    bug: "a deposed primary keeps the outbox rows of its uncommitted records",
+    file: LEDGER,
+    find: "this.#history.at(at)?.rows ?? []",
+    replace: "[]",
+    seed: 278,
+    seedsMax: 1000,
     mode: "primary-backup",
   },
 ]

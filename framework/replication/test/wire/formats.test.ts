@@ -156,6 +156,14 @@ describe("primary-backup", () => {
       { position: 1, term: 2, ...batch, traces: ["t"] },
       "530102016303ac02040501017402da7a03010141017802da7a00017902da7a010142017802da7a",
     ],
+    [
+      { position: 1, term: 2, ...batch, traces: [], rows: [{ ...rowOf("A", "x"), bytes: Buffer.of() }] },
+      "540102016303ac0204050002da7a01010141017800",
+    ],
+    [
+      pbRecord.internalRecord({ position: 1, term: 2, rows: [rowOf("lockstep/Outbox", "k")] }),
+      "540102046e6f6e6500000000000001010f6c6f636b737465702f4f7574626f78016b02da7a",
+    ],
   ])
 
   const [primary, backup] = [
@@ -214,6 +222,12 @@ describe("primary-backup", () => {
       `530101030402${CHAINS}0000000000000005${ROOT}0203027230027231027232000101027230016902030272300169027231016a027232016b01050600000700000000002dc6c9000000010000000001027231016a02020108 00000000002dc6c0`,
     ],
   ])
+
+  it("marks the header of a checkpoint with outbox rows by its first byte alone", () => {
+    const header = pbSnapshot.encodeSnapshot({ ...snapshot, hasOutbox: true }, electing)
+    expect(header).toEqual(Buffer.concat([Buffer.of(0x54), encodeHeader(electing).subarray(1)]))
+    expect(pbSnapshot.decodeSnapshot(header)).toStrictEqual({ ...snapshot, hasOutbox: true })
+  })
 
   it("reads a checkpoint header without the trailing lease duration", () => {
     const terms = decodeHeader(encodeHeader(electing).subarray(0, -8))
