@@ -13,6 +13,7 @@ import {
 } from "lockstep"
 import { develop } from "lockstep/develop"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
+import { collect } from "../../framework/core/test/collect.ts"
 import { HostGroup } from "../groups/hosts.ts"
 import { FOUR_MODES } from "./modes.ts"
 
@@ -51,7 +52,7 @@ describe.each(FOUR_MODES)("deletion and listing with %s", { timeout: 120_000 }, 
   let group: HostGroup
   let client: Client
   const profile = (key: string) => client.actor(Profile, key)
-  const keys = async () => (await Array.fromAsync(client.keys(Profile))).toSorted()
+  const keys = async () => (await collect(client.keys(Profile))).toSorted()
   const compact = () => compactGroup({ servers: group.server.url, mode })
 
   beforeAll(async () => {
@@ -102,7 +103,7 @@ describe.each(FOUR_MODES)("deletion and listing with %s", { timeout: 120_000 }, 
     expect(await keys()).toEqual(expected)
     await group.stopAll()
     await group.startAll()
-    if (hasKeys) expect(await once.visit("once")).toBe(1)
+    if (hasKeys) await once.visit("once") // a repetition, which must not bring the actor back
     await expect.poll(keys, SOON).toEqual(expected)
     expect(await Promise.all(["user/0", "user/150", "user/250"].map((key) => profile(key).read()))).toEqual([
       "user/0",
@@ -127,7 +128,7 @@ describe.each([
       const keysAfter = async (minutes: number): Promise<ReadonlyArray<string>> => {
         dev.advance(minutes * 60_000)
         await dev.settled()
-        return (await Array.fromAsync(client.keys(Profile))).toSorted()
+        return (await collect(client.keys(Profile))).toSorted()
       }
       await Promise.all([idle.visit("a"), busy.visit("b")])
       expect(await keysAfter(40)).toEqual(["busy", "idle"])

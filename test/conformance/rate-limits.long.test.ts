@@ -12,6 +12,7 @@ import {
   Replicated,
 } from "lockstep"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
+import { collect } from "../../framework/core/test/collect.ts"
 import { publishRateLimits } from "../../framework/cli/src/apply/rate-limits.ts"
 import { collectGroupStatus } from "../../framework/cli/src/status/survey.ts"
 import { REPLICAS, startClosed } from "../../framework/cli/test/closed.ts"
@@ -107,5 +108,11 @@ describe.each(FOUR_MODES)("a %s group with two partitions and a rate limit", (_n
     const fresh = await open("office", office.session)
     expect(await fresh.actor(Counter, "keyed", options).add()).toBe(2)
     expect(await flood([adderOf(fresh)], 100)).toMatchObject({ refused: 0 })
+  }, 120_000)
+
+  it("lets a listing of keys wait for the limit instead of failing", async () => {
+    await setLimits({ caller: "office", perSecond: 20, burst: 2 })
+    const client = await open("office", office.session)
+    expect(await collect(client.keys(Counter))).toEqual(expect.arrayContaining([..."abcdefgh"]))
   }, 120_000)
 })

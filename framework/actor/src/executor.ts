@@ -154,7 +154,9 @@ export class Executor {
     if (command.member === KEYS_METHOD.name && message === undefined && definition && execution.keysOf) {
       const call = { args: new ByteReader(command.args), client: execution.client, callers }
       const page = answerKeysCall(definition, call, execution.keysOf(definition.type))
-      return "reason" in page ? refuse(page.reason, page.detail) : void outcomes.returned(page)
+      if ("reason" in page) return refuse(page.reason, page.detail)
+      outcomes.returned(page)
+      return undefined
     }
     const member = definition && findMethod(definition, command.member, message)
     if (definition === undefined || actor === undefined || member === undefined)
@@ -271,7 +273,7 @@ export class Executor {
    * ends the command's timing and tracing.
    */
   #settle(running: RunningCommand): void {
-    const { type, member, loaded, keyed, restore, outcomes, observation, lap, job } = running
+    const { type, member, loaded, keyed, restore, outcomes, observation, lap } = running
     const effects = running.context.takeEffects()
     if (restore === undefined || isSuccessOutcome(outcomes.last)) {
       if (loaded.actor !== undefined) this.#options.state?.endCall?.(loaded.actor, member.kind)

@@ -3,6 +3,7 @@ import { join, relative } from "node:path"
 import { pathToFileURL } from "node:url"
 import { type ActorClass, connect } from "lockstep"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
+import { collect } from "../../core/test/collect.ts"
 import { operatorConnectionOptionsOf } from "../src/keys/operator.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { Deployed } from "./deployed.ts"
@@ -102,9 +103,9 @@ describe("lockstep compact, in a signed project with a group of each mode", { ti
     expect(await bank.succeed("compact")).toBe(GROUPS.map((group) => `${group}: compacted\n`).join(""))
     expect(filesWith("SECRET")).toEqual([])
     expect(await each((one) => shop.actor(one, "staying").read())).toEqual(GROUPS.map(() => "public"))
-    expect(await each((one) => Array.fromAsync(shop.keys(one)))).toEqual(GROUPS.map(() => ["staying"]))
+    expect(await each((one) => collect(shop.keys(one)))).toEqual(GROUPS.map(() => ["staying"]))
     await using guest = await connectAs("guest")
-    await each((one) => expect(Array.fromAsync(guest.keys(one))).rejects.toMatchObject({ _tag: "Forbidden" }))
+    await each((one) => expect(collect(guest.keys(one))).rejects.toMatchObject({ _tag: "Forbidden" }))
   })
 
   it("names a replica that is down and a file that was put aside, and finishes once both are dealt with", async () => {

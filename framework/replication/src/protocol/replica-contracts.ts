@@ -131,11 +131,18 @@ export class ReplicaContracts {
     return count >= needed ? item : undefined
   }
 
-  /** Returns the voters whose contracts show that their release lacks a feature. */
-  without(feature: ReplicaFeature, voters: ReadonlyArray<ReplicaId>): ReadonlyArray<ReplicaId> {
-    return voters.filter((voter) =>
-      this.#contractsOf([voter]).some(({ features }) => !features?.includes(feature)),
-    )
+  /** Returns the voters whose contracts show that their release lacks a feature, and the absent voters. */
+  supportOf(
+    feature: ReplicaFeature,
+    voters: ReadonlyArray<ReplicaId>,
+  ): Readonly<Record<"voters" | "lacking" | "absent", ReadonlyArray<ReplicaId>>> {
+    const lacks = (voter: ReplicaId): boolean =>
+      this.#contractsOf([voter]).some(({ features }) => features?.includes(feature) !== true)
+    return {
+      voters,
+      lacking: voters.filter(lacks),
+      absent: voters.filter((voter) => this.#absent.has(voter)),
+    }
   }
 
   #contractsOf(voters: ReadonlyArray<ReplicaId>): ReadonlyArray<HostedClassesContract> {

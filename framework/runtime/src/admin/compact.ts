@@ -132,9 +132,7 @@ class GroupCompaction {
   async #findReplicas(): Promise<boolean> {
     const { group, rosters } = this.#group
     const replicas = [
-      ...new Set(
-        rosters.flatMap(({ voters, standbys, previous = [] }) => [...voters, ...standbys, ...previous]),
-      ),
+      ...new Set(rosters.flatMap(({ voters, standbys, previous = [] }) => voters.concat(standbys, previous))),
     ]
     const asked = { group, replicas, timeoutMs: Math.min(ANSWER_TIMEOUT_MS, this.#timeoutMs) }
     // The earliest releases answer only status requests.

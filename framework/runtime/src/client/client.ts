@@ -24,7 +24,7 @@ import {
   type ReadsOf,
   type ReplicationMode,
 } from "@lockstep/replication"
-import type { AgreedReplicationMode } from "./contract-watch.ts"
+import type { AgreedReplicationMode, ReplicaContractPoller } from "./contract-watch.ts"
 import {
   checkModeCanAwaitConvergence,
   checkGroupSupportsReadConsistency,
@@ -102,7 +102,7 @@ export interface Client extends AsyncDisposable {
    * of up to 1,000 keys is one query with the mode's default consistency, and is read when the loop reaches it.
    *
    * The loop throws the errors of a query. It throws Forbidden unless the caller may call every query of the class
-   * and at least one method, and InvalidArgument if the replicas run an earlier release. It waits for a rate limit.
+   * and at least one method, and InvalidArgument or Overloaded if the replicas run an earlier release. It waits for a rate limit.
    */
   keys(actorClass: ActorClass): AsyncIterable<string>
   /**
@@ -158,8 +158,8 @@ export interface GroupBackend {
     target: { readonly type: string; readonly key: string; readonly partition?: Partition },
     mode: ReplicationMode,
   ): SendRequest
-  /** Returns the replicas that are known to run a release without this feature. */
-  replicasWithout?(feature: "keys"): Promise<ReadonlyArray<string>>
+  /** Undefined if the backend has no replicas. */
+  readonly contracts?: Pick<ReplicaContractPoller, "supportOf" | "askAgain">
   /**
    * Returns the replication mode that the group's replicas report, or undefined if too few have reported it.
    * `own` is the mode of the caller's class, which determines how many reports are needed.

@@ -119,12 +119,17 @@ export class ReplicaContractPoller {
     return 2 * present.filter((voter) => this.#classes.get(voter)?.includes(type)).length > present.length
   }
 
-  /** Returns the voters whose release lacks a feature. Asks them again first, in case they have been upgraded. */
-  async without(feature: Parameters<ReplicaContracts["without"]>[0]): Promise<ReadonlyArray<ReplicaId>> {
-    if (this.#isSettled && this.stated.without(feature, this.#voters).length === 0) return []
+  /** Returns what is known about the voters' support for a feature. */
+  supportOf(
+    feature: Parameters<ReplicaContracts["supportOf"]>[0],
+  ): ReturnType<ReplicaContracts["supportOf"]> {
+    return this.stated.supportOf(feature, this.#voters)
+  }
+
+  /** Asks every voter for its contract now, and gives them time to reply. */
+  async askAgain(): Promise<void> {
     this.#requestAll()
     await sleep(SETTLE_MS)
-    return this.stated.without(feature, this.#voters)
   }
 
   /**

@@ -93,10 +93,6 @@ export class GroupClient implements GroupBackend {
     }))
   }
 
-  replicasWithout(feature: "keys"): Promise<ReadonlyArray<ReplicaId>> {
-    return this.contracts.without(feature)
-  }
-
   /** Whether the group was created for the class, or most of its running replicas say that they host it. */
   hosts(type: string): boolean {
     return this.group.createdFor?.classes.includes(type) === true || this.contracts.lists(type)

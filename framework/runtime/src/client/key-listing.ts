@@ -3,6 +3,7 @@ import { type ActorDefinition, type KeyPage, KEYS_CALL_KEY, KEYS_METHOD } from "
 import { clientClosedError, encode, InvalidArgument, Overloaded, Partition, sliceOf } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
 import { defaultReadConsistencyOf } from "../group/hosting.ts"
+import type { ReplicaContractPoller } from "./contract-watch.ts"
 import type { CallRequest } from "./pending-call.ts"
 
 /** The part of a group's transport that a listing needs. */
@@ -12,7 +13,7 @@ interface ListedGroup {
     target: { readonly type: string; readonly key: string; readonly partition: Partition },
     mode: ReplicationMode,
   ): (...request: CallRequest) => Promise<unknown>
-  replicasWithout?(feature: "keys"): Promise<ReadonlyArray<string>>
+  readonly contracts?: Pick<ReplicaContractPoller, "supportOf" | "askAgain">
 }
 
 /** Pauses between the attempts to read a page that is refused with `Overloaded`, as under a rate limit. */
@@ -30,7 +31,7 @@ export async function* listKeys(
   const { type } = definition
   const callee = { definition, member: KEYS_METHOD, key: KEYS_CALL_KEY }
   const reads = mode.traits.executes === "all" ? undefined : defaultReadConsistencyOf(mode)
-  await checkReplicasList(backend, type, mode)
+  await whileOverloaded(() => checkReplicasList(backend, type, mode), closed)
   for (let index = 0; index < backend.group.partitions; index++) {
     const send = backend.callTo({ type, key: KEYS_CALL_KEY, partition: Partition(index) }, mode)
     for (let cursor: string | null = ""; cursor !== null;) {
@@ -47,13 +48,28 @@ export async function* listKeys(
  * that refused the query would differ from one that answered it. A faulty minority cannot prevent a listing.
  */
 async function checkReplicasList(backend: ListedGroup, type: string, mode: ReplicationMode): Promise<void> {
-  const tolerated = mode.traits.decides === "votes" ? mode.quorum - 1 : 0
-  const outdated = (await backend.replicasWithout?.("keys")) ?? []
-  if (outdated.length > tolerated)
-    throw new InvalidArgument(
-      `the keys of ${type}`,
-      `${outdated.join(", ")} of group ${backend.group.group} must be upgraded: that release of Lockstep cannot list keys`,
+  const { contracts, group } = backend
+  if (contracts === undefined) return
+  const needed = mode.traits.decides === "votes" ? mode.quorum : 1
+  const findObstacle = (): Error | undefined => {
+    const { voters, lacking, absent } = contracts.supportOf("keys")
+    const others = [...lacking, ...absent]
+    if (lacking.length >= needed)
+      return new InvalidArgument(
+        `the keys of ${type}`,
+        `${lacking.join(", ")} of group ${group.group} must be upgraded: that release of Lockstep cannot list keys`,
+      )
+    if (voters.length - others.length >= needed) return undefined
+    // The earliest releases send no contract.
+    return new Overloaded(
+      `The keys of ${type} cannot be listed: ${others.join(", ")} of group ${group.group} are down, or run an earlier release of Lockstep`,
+      "Nothing was sent; start or upgrade these replicas",
     )
+  }
+  if (findObstacle() === undefined) return
+  await contracts.askAgain() // they may have been started or upgraded since
+  const obstacle = findObstacle()
+  if (obstacle !== undefined) throw obstacle
 }
 
 async function whileOverloaded(attempt: () => Promise<unknown>, closed: AbortSignal): Promise<unknown> {

@@ -72,7 +72,7 @@ export class ReplicaCompaction {
     this.#erasing = this.#erasing
       .then(run)
       .catch((cause: unknown) => [
-        `could not erase its files: ${cause instanceof Error ? cause.message : cause}`,
+        `could not erase its files: ${cause instanceof Error ? cause.message : String(cause)}`,
       ])
       .then((caveats) => (current.caveats = caveat === undefined ? caveats : [caveat, ...caveats]))
   }

@@ -101,8 +101,12 @@ class Table {
 }
 
 const HEADER = {
-  ...{ chain: "0".repeat(64), chainBefore: "0".repeat(64), timeNs: 0n, since: 0 },
-  ...{ roster: { epoch: 0, voters: ["r0"], standbys: [] }, schema: { number: 0, versions: new Map() } },
+  chain: "0".repeat(64),
+  chainBefore: "0".repeat(64),
+  timeNs: 0n,
+  since: 0,
+  roster: { epoch: 0, voters: ["r0"], standbys: [] },
+  schema: { number: 0, versions: new Map() },
 } as unknown as Parameters<Checkpointer["take"]>[0]
 /** These keys are all on the page that starts at `CURSOR`, which keeps the test fast. */
 const [CURSOR, KEYS] = [
