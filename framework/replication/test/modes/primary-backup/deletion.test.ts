@@ -1,9 +1,9 @@
 import { type ActorContext, Command, KEYS_CALL_KEY, KEYS_METHOD, Query, Replicated } from "@lockstep/actor"
-import type { ReplicaId } from "@lockstep/core"
+import { encode, type ReplicaId, sliceOf } from "@lockstep/core"
 import { decodeRecord, type ReplicaOutput } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
 import { decodeMessage, encodeAcknowledgement } from "../../../src/modes/primary-backup/message.ts"
-import { value } from "../../harness/call.ts"
+import { Call, value } from "../../harness/call.ts"
 import { type Group, LinkedGroups, SYNCHRONOUS } from "./linked-groups.ts"
 
 @Replicated({ name: "Secret", version: 1, mode: SYNCHRONOUS, group: "near" })
@@ -62,6 +62,28 @@ describe("deletion at a primary", () => {
     world.advance(2500)
     expect([keysOf(near), value(near.call("read", "a"))]).toEqual([["b"], ""])
     expect(near.names.map((name) => near.replica(name).status.actors)).toEqual([1, 1, 1])
+  })
+
+  it("keeps idempotency keys until they expire, and then removes the tombstone", () => {
+    const world = new LinkedGroups({ near: Secret })
+    const { near } = world
+    const keepOnce = (): void => {
+      const args = sliceOf(encode({ args: ["text"], key: "once" }))
+      const call = new Call({ type: "Secret", member: "keep", key: "a", args, trace: undefined })
+      near.client.step({ _tag: "Submit", calls: [call], nowMs: near.nowMs })
+      near.run()
+    }
+    keepOnce()
+    near.call("forget", "a")
+    keepOnce()
+    expect(keysOf(near)).toEqual([])
+    const before = near.term()?.committed ?? 0
+    for (const node of near.nodes.values()) node.clockAheadMs = 25 * 3_600_000
+    world.advance(300)
+    const records = near.node(near.leader).disk.journal.map(({ bytes }) => decodeRecord(bytes))
+    expect(records.filter(({ position }) => position > before)).toMatchObject([
+      { count: 0, rows: [{ key: "a", bytes: Buffer.of() }] },
+    ])
   })
 
   it("is the only change that needs the new record format", () => {

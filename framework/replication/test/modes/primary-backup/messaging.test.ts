@@ -299,7 +299,7 @@ describe("a build without messaging", () => {
   it.each(["journal", "checkpoint", "primary"])("halts at the outbox rows from its %s", (source) => {
     const world = new LinkedGroups()
     const { near } = world
-    for (let i = 0; source === "checkpoint" && i < 20; i++) near.do("a")
+    if (source === "checkpoint") for (let i = 0; i < 20; i++) near.do("a")
     const [backup = near.leader] = near.backups
     if (source === "primary") near.node(backup).lose()
     near.start(backup, { actors: [Counter] })

@@ -3,6 +3,7 @@ import { Diverged, type LockstepError, NotEnoughReplicas, SessionExpired } from 
 import { checkBrokenLogDetected } from "../../checkers/broken-log.ts"
 import type { CallRecord } from "../../cluster/caller.ts"
 import { historyUpTo, type TermAnnouncement } from "./history-recorder.ts"
+import { checkDeadLetters } from "../../checkers/dead-letters.ts"
 import { checkConvergence } from "../../checkers/convergence.ts"
 import {
   describeReplicaInvariantFailures,
@@ -35,6 +36,7 @@ export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
 
   findings.report("no internal assertion of the framework fails", describeReplicaInvariantFailures(world))
   if (survives) findings.report("no command is rejected by the framework", describeRefusedCommands(records))
+  checkDeadLetters(world, world.replicas, findings)
   findings.report("each term has at most one primary", checkOnePrimaryPerTerm(announcementsOf(run)))
   if (scenario.purpose === "broken-log")
     findings.report("replicas detect a corrupted log and halt", checkBrokenLogDetected(world))
@@ -66,18 +68,11 @@ export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
           mayPassOver: scenario.setting.replication !== "asynchronous",
         }),
       )
-    findings.report("no replica halts while the log is intact", findUnexpectedHalts(run))
-    findings.report("an injected fault explains every client error", findUnexplainedErrors(records, scenario))
-    findings.report(
-      "a replica that was removed from the voters is neither the primary nor an in-sync backup",
-      findNonVotersInSync(run),
-    )
-    findings.report("replicas converge", checkConvergence(finalStates(run), { lastSeq: committedOf(run) }))
-    findings.report("every caller is served after the last fault", checkTail(countCallsAfterHealing(world)))
-    findings.report("some calls complete while faults are being injected", checkProgress(run))
+    checkRecovery(run, findings)
   }
   return {
     failures: findings.failures,
+    excused: findings.excused,
     ...countCallsByOutcome(records),
     checked: {
       order: survives ? records.length : 0,
@@ -89,6 +84,21 @@ export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
     primaries: primariesOf(run, lost.length),
     outOfSteps: linearizable?._tag === "OutOfSteps" ? 1 : 0,
   }
+}
+
+/** Checks that the group has kept serving, and has recovered from its faults. */
+function checkRecovery(run: PrimaryBackupRun, findings: Findings): void {
+  const { world } = run
+  const { scenario, records } = world
+  findings.report("no replica halts while the log is intact", findUnexpectedHalts(run))
+  findings.report("an injected fault explains every client error", findUnexplainedErrors(records, scenario))
+  findings.report(
+    "a replica that was removed from the voters is neither the primary nor an in-sync backup",
+    findNonVotersInSync(run),
+  )
+  findings.report("replicas converge", checkConvergence(finalStates(run), { lastSeq: committedOf(run) }))
+  findings.report("every caller is served after the last fault", checkTail(countCallsAfterHealing(world)))
+  findings.report("some calls complete while faults are being injected", checkProgress(run))
 }
 
 /**
@@ -106,13 +116,11 @@ function checkResults(run: PrimaryBackupRun, findings: Findings): ReadonlyArray<
   const definition = defineActor(actorClass)
   const primary = lastPrimary(run)
   const history = primary === undefined ? [] : recorder.historyOf(primary)
-  const final = replayHistory(history, { records, definition, invariants })
+  const definitions = definitionsOf(workload)
+  const final = replayHistory(history, { records, definition, definitions, invariants })
   for (const [name, detail] of final.broken) findings.report(`user-defined invariant: ${name}`, [detail])
   findings.report("each recorded outcome matches a sequential replay of the commands", final.wrong)
-  findings.report(
-    "a message executes only once it is committed",
-    run.handlers.check(history, definitionsOf(workload)),
-  )
+  findings.report("a message executes only once it is committed", run.handlers.check(history, definitions))
   if (workload === MAIL_WORKLOAD)
     findings.report("messages and timers execute exactly once, in order", checkMail(history, records))
   if (setting.replication !== "asynchronous") {

@@ -43,7 +43,10 @@ export function executedCommandsOfJournalRecord({
 
 export interface ReplayOptions {
   readonly records: ReadonlyArray<CallRecord>
+  /** The class that callers call. */
   readonly definition: ActorDefinition
+  /** All hosted classes. Only messages reach the others, so the replay checks only their invariants. */
+  readonly definitions?: ReadonlyMap<string, ActorDefinition>
   readonly invariants: Workload["invariants"]
 }
 
@@ -70,11 +73,10 @@ export function replayHistory(
   const { definition, invariants, records } = of
   const broken = new Map<string, string>()
   const calls = new Map(records.map(({ id, call }) => [id, call]))
-  const answered = records.filter(({ reads, output }) => reads !== undefined && output !== undefined)
-  const queries = Map.groupBy(answered, ({ seq }) => seq ?? 0)
+  const queries = queriesByPosition(records)
   const executions = new Map<string, ReadonlyArray<ReferenceExecution>>()
   const wrong: Array<string> = []
-  const actors = new Map<string, object>()
+  const actors = new Map<string, object | undefined>()
   const perform = (call: WorkloadCall, recorded: CallOutput | undefined): CallOutput | undefined => {
     const actor = actors.get(call.key) ?? new definition.actorClass()
     actors.set(call.key, actor)
@@ -91,8 +93,7 @@ export function replayHistory(
       if (expected !== undefined) note(id, { seq: position, index: QUERY_INDEX, ...call, output: expected })
     }
   }
-  const checkInvariants = (key: string, cause: string): void => {
-    const actor = actors.get(key)
+  const checkInvariants = (actor: object | undefined, key: string, cause: string): void => {
     for (const [name, holds] of invariants)
       if (actor !== undefined && !broken.has(name) && !holds(actor))
         broken.set(name, `violated by actor ${key} after ${cause}`)
@@ -102,15 +103,10 @@ export function replayHistory(
     const { position } = record
     const executed = executedCommandsOfJournalRecord(record)
     const made = executed.flatMap(({ id }) => calls.get(id) ?? [])
-    const trustedKeys = new Set(
-      made.filter((call) => isNondeterministic(call, definition)).map(({ key }) => key),
-    )
-    const isHandler = record.count === 0
-    for (const { type, key, bytes } of record.rows) {
-      if (type !== definition.type || !(isHandler || trustedKeys.has(key))) continue
-      if (isDeletedRow(bytes) || isTombstone(bytes)) actors.delete(key)
-      else actors.set(key, decodeActorFromRow(definition, bytes).actor)
-      if (isHandler) checkInvariants(key, `the messages at position ${position}`)
+    const trustedKeys = keysOfNondeterministic(made, definition)
+    for (const { type, key, actor } of trustedActorsOf(record, trustedKeys, of)) {
+      if (record.count === 0) checkInvariants(actor, key, `the messages at position ${position}`)
+      if (type === definition.type) actors.set(key, actor)
     }
     for (const { id, index, outcome } of executed) {
       const call = calls.get(id)
@@ -124,11 +120,37 @@ export function replayHistory(
       if (expected === undefined || !encode(expected).equals(encode(recorded)))
         wrong.push(`${command} has a different outcome than in a sequential replay`)
       note(id, { seq: position, index, ...call, output: recorded })
-      checkInvariants(call.key, command)
+      checkInvariants(actors.get(call.key), call.key, command)
     }
     query(position)
   }
   return { executions, wrong, broken }
+}
+
+function queriesByPosition(records: ReadonlyArray<CallRecord>): Map<number, Array<CallRecord>> {
+  const answered = records.filter(({ reads, output }) => reads !== undefined && output !== undefined)
+  return Map.groupBy(answered, ({ seq }) => seq ?? 0)
+}
+
+function keysOfNondeterministic(
+  calls: ReadonlyArray<WorkloadCall>,
+  definition: ActorDefinition,
+): Set<string> {
+  return new Set(calls.filter((call) => isNondeterministic(call, definition)).map(({ key }) => key))
+}
+
+/** Decodes the actors that a record's handlers or nondeterministic calls have left. A deleted one is undefined. */
+function trustedActorsOf(
+  { rows, count }: HistoryNode["record"],
+  trustedKeys: ReadonlySet<string>,
+  { definition, definitions }: ReplayOptions,
+): ReadonlyArray<{ readonly type: string; readonly key: string; readonly actor: object | undefined }> {
+  return rows.flatMap(({ type, key, bytes }) => {
+    const ofRow = type === definition.type ? definition : definitions?.get(type)
+    if (ofRow === undefined || (count > 0 && !trustedKeys.has(key))) return []
+    const isGone = isDeletedRow(bytes) || isTombstone(bytes)
+    return [{ type, key, actor: isGone ? undefined : decodeActorFromRow(ofRow, bytes).actor }]
+  })
 }
 
 function isNondeterministic(call: WorkloadCall, definition: ActorDefinition): boolean {
