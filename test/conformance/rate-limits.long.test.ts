@@ -113,6 +113,6 @@ describe.each(FOUR_MODES)("a %s group with two partitions and a rate limit", (_n
   it("lets a listing of keys wait for the limit instead of failing", async () => {
     await setLimits({ caller: "office", perSecond: 20, burst: 2 })
     const client = await open("office", office.session)
-    expect(await collect(client.keys(Counter))).toEqual(expect.arrayContaining([..."abcdefgh"]))
+    expect(await collect(client.keys(Counter))).toEqual(expect.arrayContaining("abcdefgh".split("")))
   }, 120_000)
 })

@@ -2,7 +2,7 @@ import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { join, relative } from "node:path"
 import { pathToFileURL } from "node:url"
 import { type ActorClass, connect } from "lockstep"
-import { afterAll, beforeAll, describe, expect, it } from "vitest"
+import { afterAll, assert, beforeAll, describe, expect, it } from "vitest"
 import { collect } from "../../core/test/collect.ts"
 import { operatorConnectionOptionsOf } from "../src/keys/operator.ts"
 import { readManifest } from "../src/manifest/read.ts"
@@ -110,7 +110,9 @@ describe("lockstep compact, in a signed project with a group of each mode", { ti
 
   it("names a replica that is down and a file that was put aside, and finishes once both are dealt with", async () => {
     await using shop = await connectAs("shop")
-    const leaving = shop.actor(actors[0]!, "leaving")
+    const [Voting] = actors
+    assert(Voting !== undefined)
+    const leaving = shop.actor(Voting, "leaving")
     await leaving.write("HIDDEN")
     await bank.supervisor.stop("replica-r2")
     await leaving.close()
