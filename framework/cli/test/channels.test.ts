@@ -143,10 +143,10 @@ describe("a development server with dead letters", () => {
     expect(resultOf(checkLinks([], [shop, unlinked])).findings).toMatchObject([
       { found: expect.stringContaining("one-sided: bank lacks it") },
     ])
-    unlinked.replicas[0].forbiddenChannels = ["channel.bank.0.*.*.*"]
-    expect(resultOf(checkChannels(unlinked))).toMatchObject({
+    const replicas = bank.replicas.map((one) => ({ ...one, forbiddenChannels: ["channel.bank.*.shop.0.r0"] }))
+    expect(resultOf(checkChannels({ ...bank, replicas: replicas.slice(0, 2) }))).toMatchObject({
       result: "failed",
-      findings: [{ found: expect.stringContaining("forbidden replica r0") }],
+      findings: [{ found: expect.stringContaining("forbidden replica r0") }, {}],
     })
   })
 
@@ -275,7 +275,7 @@ describe("an operator's input", () => {
       "hops",
       "eventRetentionMs=30",
     ])
-      expect(() => parseLimits([text]), text).toThrow("Nothing was changed.")
+      expect(() => parseLimits([text])).toThrow("Nothing was changed.")
   })
 
   it("names a dead letter by its number alone only if there is one partition", () => {
@@ -289,7 +289,12 @@ describe("an operator's input", () => {
 
   it("selects dead letters by all its filters", () => {
     const letter = {
-      ...{ number: 1, messageId: "", kind: "message", args: "", code: "Closed", detail: "" },
+      number: 1,
+      messageId: "",
+      kind: "message",
+      args: "",
+      code: "Closed",
+      detail: "",
       sender: { group: "shop", type: "Order", key: "a" },
       target: { type: "Till", key: "b", method: "add" },
       failedAtMs: Date.parse("2020-03-01T12:00Z"),
@@ -311,7 +316,7 @@ describe("an operator's input", () => {
       { since: "2h" },
       { before: "2020-03-01" },
     ])
-      expect(matcherOf({ ...all, ...other })(letter), JSON.stringify(other)).toBe(false)
+      expect(matcherOf({ ...all, ...other })(letter)).toBe(false)
     expect(() => matcherOf({ before: "5" })).toThrow("neither a time nor an age")
   })
 })

@@ -45,14 +45,16 @@ function unreportedLinkOf(group: string, survey: Survey | undefined): DoctorObse
 }
 
 export function* checkChannels(survey: Survey): Generator<DoctorObservation> {
+  const outboxes = summariseMessaging(survey)
+  const needsChannels =
+    survey.rosters.length > 1 || outboxes.some(({ settings }) => settings.links.length > 0)
   for (const { replica, forbiddenChannels: [subject] = [] } of survey.replicas)
-    if (subject !== undefined)
+    if (subject !== undefined && needsChannels)
       yield {
         found: `the servers have forbidden replica ${replica} to use ${subject}, so it cannot exchange messages with other partitions`,
         remedy:
           "give the servers the permissions that lockstep render writes and lockstep permissions prints, reload them, then restart the replica",
       }
-  const outboxes = summariseMessaging(survey)
   const usesMessaging = survey.replicas.some(({ partitions }) => partitions[0]?.messaging !== undefined)
   if (usesMessaging && outboxes.length < survey.rosters.length)
     yield {

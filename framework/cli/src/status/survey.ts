@@ -145,7 +145,9 @@ const ReplicaReportSchema = z.looseObject({
         .array(z.object({ caller: z.string(), perSecond: z.int(), burst: z.int(), throttled: z.int() }))
         .optional(),
       messaging: MessagingReportSchema.optional(),
-      term: z.looseObject({ position: z.number(), inSync: z.array(z.string()) }).optional(),
+      term: z
+        .looseObject({ position: z.number(), committed: z.number(), inSync: z.array(z.string()) })
+        .optional(),
     }),
   ),
 })

@@ -55,7 +55,7 @@ function replicaTable(overview: GroupOverview): StatusTable {
         String(report.partition),
         roleOf(replica, report),
         { text: reason ?? "ready", tone: reason === undefined ? "good" : "bad" },
-        formatCount(report.term?.position ?? report.applied),
+        formatCount(report.term?.committed ?? report.applied),
         formatCount(lagOf(overview, replica, report)),
         formatCount(report.actors),
         { text: replica.build, tone: "code" },
@@ -87,8 +87,8 @@ function lagOf(
 ): number | undefined {
   if (term !== undefined)
     return (
-      Math.max(...replicas.map(({ partitions }) => partitions[partition]?.term?.position ?? 0)) -
-      term.position
+      Math.max(...replicas.map(({ partitions }) => partitions[partition]?.term?.committed ?? 0)) -
+      term.committed
     )
   const log = mode.usesLog ? logs[partition] : undefined
   return log && Math.max(0, log.lastSeq - applied)

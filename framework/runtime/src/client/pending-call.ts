@@ -155,7 +155,7 @@ function refusalErrorOf(
     case "Backlogged":
       return new Overloaded(
         `${describeCallee(callee)}: ${detail}`,
-        "The command was not executed; retry later, and run `lockstep channels` to see what waits",
+        "The command was not executed; retry later, and run `lockstep channels` and `lockstep dead-letters` to see what waits",
       )
     case "Forbidden":
       return new Forbidden(describeCallee(callee), detail)

@@ -88,11 +88,9 @@ export function createInMemoryClient(
           if (thrown !== undefined && error instanceof Error) error.cause = thrown
           reject(error)
         }
-        const [decoded] = decodeOutcomes(outcome, 1)
+        const decoded = decodeOutcomes(outcome, 1)[0] as Outcome // exactly one was decoded
         const made = { parent: ROOT_CONTEXT, turn: undefined, place: 0 }
-        new PendingCall([callee, given, undefined], { resolve, reject: refuse }, made).settle(
-          decoded as Outcome,
-        ) // exactly one was decoded
+        new PendingCall([callee, given, undefined], { resolve, reject: refuse }, made).settle(decoded)
       })
     const { number: own, result } = engine.call(callee, args, mode)
     const answer = result.then(settle)
