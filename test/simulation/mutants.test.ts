@@ -21,6 +21,6 @@ describe("the list of mutants", () => {
     const files = globSync("*mutants.ts", { cwd: import.meta.dirname })
     const text = files.map((file) => readFileSync(join(import.meta.dirname, file), "utf8")).join("\n")
     const written = [...text.matchAll(/^ +name: "(.+)",$/gm)]
-    expect(written.map(([, name]) => name).toSorted()).toEqual(names.toSorted())
+    expect(written.map(([, name = ""]) => name).toSorted()).toEqual(names.toSorted())
   })
 })

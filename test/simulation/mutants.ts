@@ -2,6 +2,7 @@ import { BUILD_MUTANTS } from "./build-mutants.ts"
 import { CHECKPOINT_MUTANTS } from "./checkpoint-mutants.ts"
 import { LEADERLESS_MUTANTS } from "./leaderless-mutants.ts"
 import { MEMBERSHIP_MUTANTS } from "./membership-mutants.ts"
+import { MESSAGING_MUTANTS } from "./messaging-mutants.ts"
 import type { Mutant } from "./mutant-list.ts"
 import { MULTI_MASTER_MUTANTS } from "./multi-master-mutants.ts"
 import { PRIMARY_BACKUP_MUTANTS } from "./primary-backup-mutants.ts"
@@ -28,6 +29,7 @@ const CONTEXT = "actor/src/context.ts"
 export const MUTANTS: ReadonlyArray<Mutant> = [
   ...CHECKPOINT_MUTANTS,
   ...MEMBERSHIP_MUTANTS,
+  ...MESSAGING_MUTANTS,
   ...UPGRADE_MUTANTS,
   ...RATE_LIMIT_MUTANTS,
   ...BUILD_MUTANTS,
@@ -211,9 +213,8 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     name: "chance-differs",
     bug: "replicas generate different random numbers",
     file: CONTEXT,
-    find: "new RandomStream(`${log}/${seq}/${index}`)",
-    replace:
-      "new RandomStream(`${log}/${seq}/${index}/${(globalThis.chance = (globalThis.chance ?? 0) + 1)}`)",
+    find: "`${log}/${seq}/${index}`",
+    replace: "`${log}/${seq}/${index}/${(globalThis.chance = (globalThis.chance ?? 0) + 1)}`",
     seed: 2,
     seedsMax: 50,
   },

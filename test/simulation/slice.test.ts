@@ -7,6 +7,7 @@ describe.each([
   { ...SLICES["primary-backup"].quick, answers: 8000, purposes: 3 },
   { ...SLICES["multi-master"].quick, answers: 1500, purposes: 1 },
   { ...SLICES.leaderless.quick, answers: 1500, purposes: 1 },
+  { ...SLICES["linked-groups"].quick, answers: 200, purposes: 1 },
 ])("the $limits.mode mode in $count simulated worlds", ({ answers, purposes, ...slice }) => {
   it("breaks no rule, and is deterministic", { timeout: 600_000 }, () => {
     const done = runJob(slice)

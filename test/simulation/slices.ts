@@ -21,6 +21,10 @@ export const SLICES = {
     quick: { from: 0, count: 40, limits: { mode: "leaderless" } },
     long: { from: 40, count: 460, limits: { mode: "leaderless" } },
   },
+  "linked-groups": {
+    quick: { from: 0, count: 12, limits: { mode: "linked-groups" } },
+    long: { from: 12, count: 100, limits: { mode: "linked-groups" } },
+  },
 } as const satisfies Record<string, { readonly quick: Job; readonly long: Job }>
 
 /** Returns the commands that reproduce each failure. */

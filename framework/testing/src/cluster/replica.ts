@@ -248,13 +248,10 @@ export class SimulatedReplica {
       case "Trim":
         this.#options.disk.journal.trim(output.below)
         return this.#options.disk.release(output.below)
-      case "Execute": {
-        const protocol = this.#protocol
-        return this.#options.hooks.execute?.(output.execution, (executed) => {
-          if (protocol === this.#protocol)
-            this.#receive("an outcome", () => this.#step({ _tag: "Executed", executed }))
-        })
-      }
+      case "Execute":
+        return this.#execute(output)
+      case "Compacted": // no simulated operator waits for this
+        return
       case "Continue":
         return this.#process.defer("the rest", () => this.#step({ _tag: "Continue" }))
       case "Persist":
@@ -309,6 +306,14 @@ export class SimulatedReplica {
         return schedule.note(`${this.replica} waits: ${event.detail}`)
       default: // other events are not traced
     }
+  }
+
+  #execute({ execution }: ReplicaOutput & { readonly _tag: "Execute" }): void {
+    const protocol = this.#protocol
+    this.#options.hooks.execute?.(execution, (executed) => {
+      if (protocol === this.#protocol)
+        this.#receive("an outcome", () => this.#step({ _tag: "Executed", executed }))
+    })
   }
 
   #persist(changes: CheckpointChanges): void {

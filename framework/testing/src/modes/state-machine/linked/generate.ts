@@ -91,7 +91,7 @@ function generatePartition(
   }
   if (together > 0 || random.chance(0.35))
     return withRollout(withMembershipChanges(scenario, replicas), replicas)
-  const quiet = liars.map((liar) => ({ ...liar, lies: [], damageRate: 0 }))
+  const quiet = liars.map(({ replica, rate }) => ({ replica, rate, lies: [], damageRate: 0 }))
   if (random.chance(0.4)) return { ...scenario, liars: quiet, liarsReform: true }
   return withHeir({ ...scenario, liars: quiet }, replicas, random)
 }
