@@ -135,14 +135,11 @@ async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promi
     checkSigningKey(connection.key, group, `replica-${replica}`)
     checkMayHost(group, options)
     checkRoomForMessages(options.actors, group, connection)
-    const contract = contractOf(
-      options.actors.map((one) => [defineActor(one), validatedReplicationModeOf(one, group)]),
-    )
+    const modeOf = (one: HostOptions["actors"][number]) => validatedReplicationModeOf(one, group)
+    const contract = contractOf(options.actors.map((one) => [defineActor(one), modeOf(one)]))
+    const hasJournal = options.actors.some((one) => modeOf(one).uses.includes("journal"))
     const all = { connection, group, replica, options, ahead, ...(await loadCode(options, onEvent)) }
     const shapes = await ClassShapeHistory.check(all)
-    const hasJournal = options.actors.some((one) =>
-      validatedReplicationModeOf(one, group).uses.includes("journal"),
-    )
     const seeds = await installSeeds(all)
     const disks = hasJournal && !needsLog(options) ? await openDiskMarkers(all, seeds) : []
     serveReplicaContract(connection, { group: group.group, replica }, contract)

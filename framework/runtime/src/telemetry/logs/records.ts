@@ -239,7 +239,7 @@ function messagingRecordOf(
     return {
       eventName: EVENTS.deadLetter,
       severityNumber: WARN,
-      body: `A message from ${event.sender} to ${event.target} has failed, and is kept as dead letter ${event.letter}. Use \`lockstep channels\` to retry or drop it`,
+      body: `A message from ${event.sender} to ${event.target} has failed, and is kept as dead letter ${event.letter}. Use \`lockstep dead-letters\` to retry or drop it`,
       attributes: {
         [ATTRIBUTES.deadLetter]: event.letter,
         [ATTRIBUTES.messageSender]: event.sender,
