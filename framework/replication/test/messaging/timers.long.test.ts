@@ -1,5 +1,5 @@
 import { expect, it } from "vitest"
-import { World } from "./world.ts"
+import { R0, World } from "./world.ts"
 
 it("fires each of 100,000 timers that are due together once, with callers' commands in between", () => {
   const world = new World()
@@ -12,7 +12,7 @@ it("fires each of 100,000 timers that are due together once, with callers' comma
     expect(near.outbox.timers.size).toBe(100_000 - 1000 * i)
   }
   near.arrive()
-  const { messaging, actors } = near.replica(near.names[0]).status
+  const { messaging, actors } = near.replica(R0).status
   expect([messaging?.().executed, actors, near.outbox.timers.size]).toEqual([100_000, 100_002, 0])
   expect(near.texts("caller")).toHaveLength(10)
 })

@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest"
 import { Brief, type Step } from "./agent.ts"
-import { World } from "./world.ts"
+import { R0, World } from "./world.ts"
 
 const [SECOND, MINUTE, HOUR, DAY] = [1000, 60_000, 3_600_000, 86_400_000]
 
@@ -111,7 +111,7 @@ describe("a timer", () => {
   it("runs with the same arguments when the replica that ticks first is gone", () => {
     const world = new World()
     world.near.do("a", { send: [{ note: "the argument" }], far: true, options: { after: "5s" } })
-    world.near.stop(world.near.names[0])
+    world.near.stop(R0)
     world.advance(6 * SECOND)
     expect(world.far.texts("a")).toEqual(["the argument"])
   })
@@ -277,7 +277,7 @@ describe("expiresAfter", () => {
     world.advance(50 * SECOND)
     expect(near.texts("a")).toEqual(["one", "two"])
     world.advance(10 * SECOND)
-    expect([near.outbox.timers.size, near.replica(near.names[0]).status.actors]).toEqual([0, 0])
+    expect([near.outbox.timers.size, near.replica(R0).status.actors]).toEqual([0, 0])
     expect(near.texts("a")).toEqual([])
   })
 })

@@ -1,5 +1,5 @@
 import { type ActorClass, defineActor } from "@lockstep/actor"
-import { GroupName, OPERATOR_SOURCE, type ReplicaId } from "@lockstep/core"
+import { GroupName, OPERATOR_SOURCE, ReplicaId } from "@lockstep/core"
 import {
   decodeAuthenticatedEnvelope,
   DEFAULT_MESSAGING_LIMITS,
@@ -14,6 +14,8 @@ import { type Call, value } from "../harness/call.ts"
 import { Cluster } from "../harness/cluster.ts"
 import type { Node } from "../harness/node.ts"
 import { Agent, Far, mode, type Note, type Step } from "./agent.ts"
+
+export const R0 = ReplicaId("r0")
 
 /** A channel packet on its way. */
 export interface Sent {
