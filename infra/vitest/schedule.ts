@@ -1,12 +1,13 @@
 // The order of the test files. More files run at once than the machine has cores, because most tests spend much
 // of their time waiting. The order mixes files that wait with files that compute, and starts long files early.
 
-/** The longest files that keep processes busy, longest first. */
+/** The longest files that keep processes busy. The two upgrade files are apart, because each needs a core. */
 export const BUSY = [
-  "framework/cli/test/upgrade.long.test.ts",
   "framework/cli/test/upgrade-project.long.test.ts",
   "framework/cli/test/backup.long.test.ts",
   "test/integration/checkpoints.long.test.ts",
+  "framework/cli/test/signed.long.test.ts",
+  "framework/cli/test/upgrade.long.test.ts",
   "framework/cli/test/deploy.long.test.ts",
   "framework/cli/test/existing-cluster.long.test.ts",
   "test/integration/rolling-restart.long.test.ts",

@@ -30,7 +30,7 @@ export const actors = [${Object.keys(modes).join(", ")}]
 `
 }
 
-describe("a project with a group of each mode, under load", { timeout: 240_000 }, () => {
+describe("a project with a group of each mode, under load", { timeout: 480_000 }, () => {
   const deployed = new Deployed(source())
   const { project, supervisor } = deployed
   const resources = new AsyncDisposableStack()

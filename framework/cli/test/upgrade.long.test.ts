@@ -7,7 +7,7 @@ import { writeManifest } from "./supervisor.ts"
 
 const refused = (text: string | RegExp) => ({ code: 3, stderr: expect.stringMatching(text) })
 
-describe("a state-machine group", { timeout: 180_000 }, () => {
+describe("a state-machine group", { timeout: 480_000 }, () => {
   const group = new Deployed()
   const { project, supervisor } = group
   const BONUS = counter({ add: "return (this.value += amount + 1)" })
@@ -159,7 +159,7 @@ describe("a state-machine group", { timeout: 180_000 }, () => {
 
 it(
   "reports that primary-backup has no upgrade gate, and restarts the primary last",
-  { timeout: 180_000 },
+  { timeout: 480_000 },
   async () => {
     const mode = 'primaryBackup({ replication: "synchronous" })'
     await using group = new Deployed(counter({ mode }))
