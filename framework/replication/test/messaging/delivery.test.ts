@@ -230,6 +230,25 @@ describe("a dead letter", () => {
   })
 })
 
+describe("a timer whose link was removed", () => {
+  it("becomes a dead letter, which a retry delivers once the link is back", () => {
+    const world = new World()
+    const { near } = world
+    near.do("a", { send: [{ note: "late" }], far: true, options: { after: "1s" } })
+    near.change({ _tag: "Link", links: [] })
+    world.advance(2000)
+    const letters = [...near.outbox.deadLetters()]
+    expect(letters).toMatchObject([{ code: "Unlinked" }])
+    near.change({
+      _tag: "Link",
+      links: [{ group: world.far.name, partitions: 1, quorum: 2, classes: ["Far"] }],
+    })
+    near.change({ _tag: "Retry", letters: letters.map(({ delivery }) => delivery.number) })
+    world.advance(2000)
+    expect([world.far.texts("a"), near.outbox.deadLetterCount]).toEqual([["late"], 0])
+  })
+})
+
 describe("a backlog at its limit", () => {
   it("refuses the class's commands before they execute, answers queries, and loses nothing", () => {
     const world = new World()

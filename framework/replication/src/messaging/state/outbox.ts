@@ -467,11 +467,20 @@ export class TransactionalOutbox {
         for (const number of change.letters) {
           const delivery = this.#deadLetters.get(number)?.delivery
           this.#deadLetters.delete(number)
-          if (delivery !== undefined && change._tag === "Retry")
-            this.#enqueue({ ...delivery, number: ++this.#counter, message: { ...delivery.message, hops: 0 } })
+          if (delivery !== undefined && change._tag === "Retry") this.#retry(delivery)
         }
         return {}
     }
+  }
+
+  #retry(delivery: Delivery): void {
+    const message = { ...delivery.message, hops: 0 }
+    // A timer that fired after its link was removed has never left its sender.
+    const isUnsent =
+      delivery.senderGroup === this.address.group && !this.#options.definitions.has(message.type)
+    const group = isUnsent ? this.#routes.groupOf({ type: message.type }) : undefined
+    if (group === undefined) this.#enqueue({ ...delivery, number: ++this.#counter, message })
+    else this.#route(group, message, 0)
   }
 
   /** A waiting message counts against its sender, so that the callers who cause the backlog are refused. */
