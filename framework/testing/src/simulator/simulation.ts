@@ -115,14 +115,15 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
     schedule.run(scenario.durationMs)
     for (const world of worlds) world.heal()
     if (modeRun.settle !== undefined) {
-      for (const world of worlds) world.stop()
+      for (const caller of worlds.flatMap((world) => world.callers)) caller.stop()
       return modeRun.settle()
     }
     for (const caller of callers) caller.finishAfter(CALLS_AFTER_HEALING)
     const isDone = (): boolean => callers.every((caller) => caller.isDone)
     schedule.run(this.healedAtMs + HEALING_MS, isDone)
     schedule.run(schedule.nowMs + (this.modeRun.graceMs ?? 0), isDone)
-    this.stop()
+    for (const caller of callers) caller.stop()
+    this.isOver = true
     schedule.run(schedule.nowMs + (this.modeRun.quietMs ?? QUIET_MS))
     modeRun.finish?.()
   }
@@ -135,11 +136,6 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
   heal(): void {
     this.#nemesis.heal()
     this.healedAtMs = this.schedule.nowMs
-  }
-
-  stop(): void {
-    for (const caller of this.callers) caller.stop()
-    this.isOver = true
   }
 
   count(kind: string): void {

@@ -55,8 +55,6 @@ export interface PhasedWorld extends World {
   begin(): void
   /** Ends the faults. */
   heal(): void
-  /** Stops the callers, and lets no further restart begin. */
-  stop(): void
 }
 
 export interface BrokenLogSnapshot {

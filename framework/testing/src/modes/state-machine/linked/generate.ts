@@ -96,7 +96,7 @@ function generatePartition(
   return withHeir({ ...scenario, liars: quiet }, replicas, random)
 }
 
-/** May add a rolling restart with new builds. It starts early, and loses no replica, because it may stay unfinished. */
+/** May add a rolling restart with new builds. It starts early, so that it overlaps the calls, and loses no replica. */
 function withRollout(scenario: PartitionScenario, replicas: number): PartitionScenario {
   const { rollout, events } = maybeAddRollingRestart(scenario, replicas)
   if (rollout === undefined) return scenario
