@@ -61,7 +61,9 @@ function account(group, mode, liar) {
   Replicated({ name: group, version: 1, group, mode, messaging: ${messaging} })(Account)
   return (classes[group] = Account)
 }
-export const actors = [${Object.entries(MODES).map(([group, mode]) => `account("${group}", ${mode}, ${JSON.stringify(LIARS[group])})`)}]
+export const actors = [${Object.entries(MODES)
+    .map(([group, mode]) => `account("${group}", ${mode}, ${JSON.stringify(LIARS[group])})`)
+    .join(", ")}]
 `
 }
 

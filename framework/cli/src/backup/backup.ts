@@ -35,9 +35,11 @@ export async function backUp(options: {
   )
   const selected = all.filter(({ manifest }) => names.includes(manifest.group))
   const pause = new ChannelPause(selected)
-  await writeArchive(file, withProgress("Copied", recordsOf(selected, pause, without))).finally(() =>
-    pause.end(),
-  )
+  try {
+    await writeArchive(file, withProgress("Copied", recordsOf(selected, pause, without)))
+  } finally {
+    await pause.end()
+  }
   const { bytes, digest } = await verifyArchive(file)
   print(`${file}: ${names.join(", ")}; ${formatSize(bytes)}; digest ${digest}`)
   if (pause.mayRemain)
