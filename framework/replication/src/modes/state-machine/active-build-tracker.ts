@@ -232,6 +232,22 @@ export class ActiveBuildTracker {
     return this.#isImmediate ? undefined : this.#settle(seq, timeNs)
   }
 
+  /**
+   * Handles a checkpoint that is taken before the first build is active. Such a checkpoint holds no
+   * announcements, so a replica that restarts from it would miss an activation that rests on earlier ones. The
+   * voters must therefore confirm again. This applies only to builds with messaging, because earlier releases
+   * have activated other builds without it. Returns true if a confirmation was withdrawn.
+   */
+  withdrawConfirmations(): boolean {
+    if (this.#stated !== undefined) return false
+    const confirmed = [...this.#announcements].filter(
+      ([, { knowsAll, build }]) => knowsAll && build.classes.has(OUTBOX_CLASS.type),
+    )
+    for (const [replica, announcement] of confirmed)
+      this.#announcements.set(replica, { ...announcement, knowsAll: false })
+    return confirmed.length > 0
+  }
+
   /** Switches to a new roster. */
   reconfigured(roster: Roster, seq: number, timeNs: bigint): void {
     this.#roster = roster

@@ -187,6 +187,11 @@ export class BuildCutover {
     this.#stated.reconfigured(roster, seq, timeNs)
   }
 
+  /** Handles a checkpoint at the last entry read. */
+  checkpointed(): void {
+    if (this.#stated.withdrawConfirmations()) this.#lastAnnounced = ""
+  }
+
   /** Updates the build state after an operator has declared new class versions in the log. */
   upgraded(schema: Schema): void {
     this.#stated.upgraded(schema)

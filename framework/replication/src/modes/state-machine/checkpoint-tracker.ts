@@ -191,6 +191,11 @@ export class CheckpointTracker {
     sessions.trackChanges()
   }
 
+  /** Position of the last checkpoint that this replica has begun. */
+  get markedAt(): number {
+    return this.#markedAt
+  }
+
   /** Position of the latest checkpoint that f+1 replicas agree on; 0 before the first. */
   get stable(): number {
     return this.#stability.stable?.seq ?? 0

@@ -379,6 +379,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     if (this.#cutover.isMarked(seq)) this.#persist(this.#checkpoints.takeAtMark(this.#isReplaying), outputs)
     else if (!this.#cutover.takesOver)
       this.#persist(this.#checkpoints.read(entry, envelope, this.#isReplaying, messages), outputs)
+    if (this.#checkpoints.markedAt === seq) this.#cutover.checkpointed()
   }
 
   /**
