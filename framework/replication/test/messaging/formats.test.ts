@@ -26,7 +26,7 @@ it("keeps the bytes of the outbox's rows, its entries and its packets", () => {
     packets: digestOf(packets),
   }).toEqual({
     rows: ["7c9f647bb6de92c4", "128624afacca8b6d"],
-    entries: "e3bd9154744301a9",
+    entries: "385101a58b041fba",
     packets: "caa15ed634b5b489",
   })
 })

@@ -10,6 +10,8 @@ export interface ChannelPort extends CommitProgress {
   readonly nowMs: number
   /** The voters of the other end, as far as they are known, and how many of them must agree. */
   readonly peers: { readonly voters: ReadonlyArray<ReplicaId>; readonly quorum: number }
+  /** Set if the voters before this one in the own roster make a quorum. Asks for another poll after a delay. */
+  readonly wakeSpare: ((afterMs: number) => void) | undefined
   publishCopies(batches: ReadonlyArray<MessageBatch>): void
   publishCursor(cursor: ChannelPosition): void
   /** Submits an entry to the own partition. It may be lost or duplicated. */

@@ -15,6 +15,12 @@ import { CommitGate } from "./commit-gate.ts"
 /** With this many `Inbound` entries on their way, further batches gather for a larger entry. */
 const SMALL_ENTRIES_MAX = 2
 
+/** A spare voter appends a batch only if the cursor stands still for this long, which saves the log its copy. */
+const SPARE_DELAY_MS = 20
+
+/** A spare voter that was needed appends without a delay for this long. */
+const SPARE_NEEDED_MS = 5000
+
 /**
  * One voter's receiving end of a channel. It waits for enough equal copies of each batch, proposes them to its
  * own partition, and publishes the committed cursor. Its state is not replicated.
@@ -36,6 +42,9 @@ export class ChannelReceiver {
   #bytesSincePublished = 0
   /** Whether a sender has repeated a batch or asked for the cursor. */
   #isAsked = false
+  /** The time since which this spare voter has held back the next batch. */
+  #heldSinceMs: number | undefined
+  #neededUntilMs = Number.NEGATIVE_INFINITY
 
   constructor(outbox: TransactionalOutbox, from: PartitionAddress) {
     this.#outbox = outbox
@@ -73,6 +82,7 @@ export class ChannelReceiver {
     const isReset = cursor.timeUs === this.#cursor.timeUs
     this.#proposed = isReset ? [] : this.#proposed.filter(({ number }) => number > cursor.number)
     this.#cursor = cursor
+    this.#heldSinceMs = undefined
     this.#repeats = 0
     this.#repeatAtMs = nowMs + repeatDelayMs(0)
     for (const [number, copies] of this.#copies) {
@@ -96,10 +106,20 @@ export class ChannelReceiver {
       last = next
     }
     if (batches.length === 0 || (!isFull && this.#proposed.length >= SMALL_ENTRIES_MAX)) return false
+    if (this.#leavesToOthers(port)) return false
     this.#proposed.push(last)
     this.#bytesSincePublished += size
     port.propose({ _tag: "Inbound", from: this.#from, batches })
     return isFull
+  }
+
+  /** Whether to wait a little, because the other voters' entries will probably suffice. */
+  #leavesToOthers({ wakeSpare, nowMs }: ChannelPort): boolean {
+    if (wakeSpare === undefined || nowMs < this.#neededUntilMs) return false
+    const leftMs = (this.#heldSinceMs ??= nowMs) + SPARE_DELAY_MS - nowMs
+    if (leftMs > 0) wakeSpare(leftMs)
+    else this.#neededUntilMs = nowMs + SPARE_NEEDED_MS
+    return leftMs > 0
   }
 
   /** Returns the batch that continues `position`, if a quorum of the sender's voters has sent it. */

@@ -18,6 +18,8 @@ export interface RelayHost extends CommitProgress {
   readonly nowMs: number
   /** The epoch of the own partition's roster. */
   readonly epoch: number
+  /** Set if the voters before this one in the own roster make a quorum. Asks for another poll after a delay. */
+  readonly wakeSpare?: ((afterMs: number) => void) | undefined
   emit(output: ChannelOutput | { readonly _tag: "Report"; readonly event: ReplicaEvent }): void
   /** Submits an entry to the own outbox. It must not change the outbox before the poll has ended. */
   propose(entry: MessagingEntry): void
@@ -105,6 +107,7 @@ export class Relay {
       position,
       committed,
       peers: link === undefined ? NO_PEERS : { voters: this.#rosters.votersOf(other), quorum: link.quorum },
+      wakeSpare: host.wakeSpare,
       publishCopies: (batches) =>
         publish({ _tag: "Copies", epoch, batches: batches.map(({ bytes }) => bytes) }),
       publishCursor: (cursor) => publish({ _tag: "Cursor", epoch, cursor }),

@@ -5,6 +5,7 @@ import { type Message, messageCodec } from "../message.ts"
 import type { Backlog } from "./backlog.ts"
 import { MinHeap } from "./min-heap.ts"
 import type { RowStore, RowTable } from "./row-store.ts"
+import { SlotMap } from "./slot-map.ts"
 
 /** A delayed message. */
 export interface Timer {
@@ -41,8 +42,8 @@ export class Timers {
     (a, b) => a.dueMs < b.dueMs || (a.dueMs === b.dueMs && a.number < b.number),
   )
   /** Most actors have one timer, which needs no map of its own. */
-  readonly #byOwner = new Map<string, Timer | Map<number, Timer>>()
-  readonly #byName = new Map<string, Timer>()
+  readonly #byOwner = new SlotMap<Timer | Map<number, Timer>>()
+  readonly #byName = new SlotMap<Timer>()
   #firing = 0
 
   constructor(store: RowStore, backlog: Backlog) {

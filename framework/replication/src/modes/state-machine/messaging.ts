@@ -138,7 +138,9 @@ export class StateMachineMessaging {
     this.#polledSeq = cursor.seq
     this.#committed = voter.mayVote ? committed : undefined
     if (this.#committed === undefined) return
+    const rank = voter.roster.voters.indexOf(this.#options.replica)
     this.#relay.poll({
+      wakeSpare: rank < voter.quorum ? undefined : (afterMs) => this.#wake(afterMs, outputs),
       nowMs: this.#nowMs,
       epoch: voter.roster.epoch,
       position: this.#entry.seq,
@@ -146,18 +148,15 @@ export class StateMachineMessaging {
       emit: (output) => void outputs.push(output),
       propose: (entry) => void outputs.push({ _tag: "Attest", bytes: encodeMessagingEntry(entry) }),
     })
-    this.#scheduleTick(outputs)
-  }
-
-  #scheduleTick(outputs: Array<ReplicaOutput>): void {
     const { dueMs } = this.outbox
     if (dueMs === undefined) return
-    const afterMs = this.#ticks.takeDelayMs(
-      dueMs,
-      this.#parts.voter.roster.voters.indexOf(this.#options.replica),
-    )
-    if (afterMs === 0)
-      return void outputs.push({ _tag: "Attest", bytes: encodeMessagingEntry({ _tag: "Tick" }) })
+    const afterMs = this.#ticks.takeDelayMs(dueMs, rank)
+    if (afterMs > 0) this.#wake(afterMs, outputs)
+    else outputs.push({ _tag: "Attest", bytes: encodeMessagingEntry({ _tag: "Tick" }) })
+  }
+
+  /** Makes sure that another input arrives within the delay. */
+  #wake(afterMs: number, outputs: Array<ReplicaOutput>): void {
     const atMs = this.#nowMs + afterMs
     const isCovered = this.#wakeAtMs > this.#nowMs + 1 && this.#wakeAtMs <= atMs
     if (afterMs > WAKE_MS_MAX || isCovered) return
