@@ -21,7 +21,7 @@ import type {
 import type { CrdtAdapter } from "./crdt-adapter.ts"
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 import { answersInTombstone, isDeletedRow, isTombstone, rowOfDeletedActor } from "./deletion.ts"
-import { isDeleting } from "./effect-context.ts"
+import { isDeleting, NO_EFFECTS } from "./effect-context.ts"
 import { determinismGuard } from "./guard.ts"
 import { IdempotencyCache, argumentsOf, type IdempotentCall, idempotencyKeyOwnerOf } from "./idempotency.ts"
 import { answerKeysCall, KEYS_METHOD } from "./key-listing.ts"
@@ -205,9 +205,18 @@ export class Executor {
     if (admitted === undefined) return undefined
     const { definition, actor, member, args, keyed, restore } = admitted
     const { message } = command
-    const location = { execution, target, index, keyed, definition, member, message }
-    const context = new SingleReplicaActorContext(this.#options, location)
-    if (needsContextArgument(member, args)) args.push(context)
+    const context = needsContextArgument(member, args)
+      ? new SingleReplicaActorContext(this.#options, {
+          execution,
+          target,
+          index,
+          keyed,
+          definition,
+          member,
+          message,
+        })
+      : undefined
+    if (context !== undefined) args.push(context)
     const observation = this.#observe(command, target, execution.kind)
     const lap = this.#options.stopwatch?.start()
     const { type } = target
@@ -249,7 +258,7 @@ export class Executor {
   }
 
   #succeed(running: RunningCommand, value: unknown): void {
-    running.context.end()
+    running.context?.end()
     try {
       // Nobody reads the result of a message, so a result that is not data must not fail it.
       running.outcomes.returned(running.job.execution.commands[running.index]?.message ? undefined : value)
@@ -261,7 +270,7 @@ export class Executor {
 
   #fail(running: RunningCommand, error: unknown): void {
     const { context, outcomes, type, member } = running
-    context.end()
+    context?.end()
     if (outcomes.threw(error) === "uncaught")
       this.#options.onUncaught({ target: `${type}/${member.name}`, seq: 0, error })
     this.#settle(running)
@@ -274,7 +283,7 @@ export class Executor {
    */
   #settle(running: RunningCommand): void {
     const { type, member, loaded, keyed, restore, outcomes, observation, lap } = running
-    const effects = running.context.takeEffects()
+    const effects = running.context?.takeEffects() ?? NO_EFFECTS
     if (restore === undefined || isSuccessOutcome(outcomes.last)) {
       if (loaded.actor !== undefined) this.#options.state?.endCall?.(loaded.actor, member.kind)
       loaded.hasRun = true
@@ -436,7 +445,7 @@ interface RunningCommand {
   readonly keyed: IdempotentCall | undefined
   /** Restores the actor's state from before this command. Set only if the class has `onError: "rollback"`. */
   readonly restore: RestoreActor | undefined
-  readonly context: SingleReplicaActorContext
+  readonly context: SingleReplicaActorContext | undefined
   readonly outcomes: OutcomeBuffer
   readonly observation: CommandTraceHandle | undefined
   readonly lap: FinishTiming | undefined
