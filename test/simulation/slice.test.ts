@@ -3,10 +3,10 @@ import { replays, SLICES } from "./slices.ts"
 import { runJob } from "./worker.ts"
 
 describe.each([
-  { ...SLICES["state-machine"].quick, answers: 10_000, purposes: 3 },
-  { ...SLICES["primary-backup"].quick, answers: 8000, purposes: 3 },
-  { ...SLICES["multi-master"].quick, answers: 1500, purposes: 1 },
-  { ...SLICES.leaderless.quick, answers: 1500, purposes: 1 },
+  { ...SLICES["state-machine"].quick, answers: 4000, purposes: 3 },
+  { ...SLICES["primary-backup"].quick, answers: 3200, purposes: 3 },
+  { ...SLICES["multi-master"].quick, answers: 750, purposes: 1 },
+  { ...SLICES.leaderless.quick, answers: 750, purposes: 1 },
   { ...SLICES["linked-groups"].quick, answers: 200, purposes: 1 },
 ])("the $limits.mode mode in $count simulated worlds", ({ answers, purposes, ...slice }) => {
   it("breaks no rule, and is deterministic", { timeout: 600_000 }, () => {

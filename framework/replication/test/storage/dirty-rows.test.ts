@@ -83,12 +83,12 @@ describe("dirty rows", () => {
     )
   })
 
-  it("report whether a change is a row's first", () => {
+  it("return the committed value that a change replaces", () => {
     const rows = new DirtyRows()
     rows.setUncommitted("a", Uint8Array.of(1), 1)
-    expect(rows.change("a", Uint8Array.of(1), 1)).toBe(true)
-    expect(rows.change("a", Uint8Array.of(2), 2)).toBe(false)
-    expect(rows.change("a", undefined, 3)).toBe(false)
+    expect(rows.change("a", Uint8Array.of(1), 1)).toBeUndefined()
+    expect(rows.change("a", Uint8Array.of(2), 2)).toEqual(Uint8Array.of(1))
+    expect(rows.change("a", undefined, 3)).toEqual(Uint8Array.of(2))
     expect(rows.get("a", "all")).toBeUndefined()
     expect(rows.changed).toMatchObject([{ id: "a", bytes: undefined }])
   })

@@ -6,6 +6,7 @@ import type { EventLink, EventSource } from "./event-source.ts"
 export interface ReceivedEvent<Event = unknown> {
   /** The key of the actor that has emitted the event. */
   readonly key: string
+  /** The value that the command passed to `context.emit()`. */
   readonly event: Event
   /** Pass it as `after` to resume exactly after this event. Store it together with the event's effects. */
   readonly cursor: string
