@@ -111,7 +111,7 @@ export const NO_EFFECTS: ReadonlyArray<CommandEffect> = []
 
 /** Whether a command has called `context.delete()`. */
 export function isDeleting(effects: ReadonlyArray<CommandEffect>): boolean {
-  return effects.length > 0 && effects.some(({ _tag }) => _tag === "Delete")
+  return effects !== NO_EFFECTS && effects.some(({ _tag }) => _tag === "Delete")
 }
 
 const SENDER_USED_LATE =

@@ -164,7 +164,9 @@ describe("the executor", () => {
 
   it("writes tombstones in a pinned format, which earlier releases read as a frozen actor", () => {
     const { row = new Uint8Array() } = run(undefined, ["close", keyed("k", "")])
-    expect(Buffer.from(row).toString("hex")).toMatchInlineSnapshot(`"000114746865206163746f722069732064656c65746564c0c0b1a8bd31016b10396266386464663235306131626537340300040080d095ffbc31"`)
+    expect(Buffer.from(row).toString("hex")).toMatchInlineSnapshot(
+      `"000114746865206163746f722069732064656c65746564c0c0b1a8bd31016b10396266386464663235306131626537340300040080d095ffbc31"`,
+    )
     const { actor } = new EncodedActor(row).activate(definitions.get("Notes")!, { runs: 1 })
     expect(actor).toEqual(new FrozenActor("the actor is deleted", { row }))
   })

@@ -30,7 +30,7 @@ class Wallet {
   }
 
   @Command()
-  keep(_: unknown): void {}
+  keep(_value: unknown): void {}
 
   @Query()
   read(): void {}

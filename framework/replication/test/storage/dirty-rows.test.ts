@@ -1,3 +1,4 @@
+import { DELETED_ROW } from "@lockstep/actor"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { DirtyRows } from "../../src/storage/dirty-rows.ts"
@@ -89,7 +90,7 @@ describe("dirty rows", () => {
     expect(rows.change("a", Uint8Array.of(1), 1)).toBeUndefined()
     expect(rows.change("a", Uint8Array.of(2), 2)).toEqual(Uint8Array.of(1))
     expect(rows.change("a", undefined, 3)).toEqual(Uint8Array.of(2))
-    expect(rows.get("a", "all")).toBeUndefined()
-    expect(rows.changed).toMatchObject([{ id: "a", bytes: undefined }])
+    expect(rows.get("a", "all")).toBe(DELETED_ROW)
+    expect(rows.changed).toMatchObject([{ id: "a", bytes: DELETED_ROW }])
   })
 })

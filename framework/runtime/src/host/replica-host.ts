@@ -309,27 +309,18 @@ export class ReplicaHost {
       case "LookUpRosters":
         return requirePart(this.#channels).lookUpRosters(output.group)
       case "Wake":
-        clearTimeout(this.#wakeTimer)
-        this.#wakeTimer = setTimeout(() => this.#step({ _tag: "Wake" }), Math.ceil(output.afterMs)).unref()
-        return
+        return this.#wakeAfter(output.afterMs)
       case "Continue":
         return scheduleNextSlice(() => this.#step({ _tag: "Continue" }))
-      case "Execute": {
-        const protocol = this.#protocol
-        return requirePart(this.#parts.executor).run(output.execution, (executed) =>
-          this.#step({ _tag: "Executed", executed }, protocol),
-        )
-      }
+      case "Execute":
+        return this.#execute(output)
       case "Journal":
         return requirePart(this.#parts.journal).write(output)
       case "Trim":
         requirePart(this.#parts.journal).trim(output.below)
         return this.#parts.checkpoints?.release(output.below)
-      case "Recovered": {
-        const { acceptsDataLoss } = requirePart(this.#disk)
-        requirePart(this.#disk).markRecovered()
-        return this.#onEvent({ event: "recovered", partition, acceptsDataLoss })
-      }
+      case "Recovered":
+        return this.#markRecovered()
       case "Persist":
         return requirePart(this.#parts.checkpoints).persist(output.changes)
       case "Compacted":
@@ -362,6 +353,25 @@ export class ReplicaHost {
         this.#onEvent({ event: "halted", partition, ...output.report })
         return this.#log?.stopReading()
     }
+  }
+
+  #wakeAfter(ms: number): void {
+    clearTimeout(this.#wakeTimer)
+    this.#wakeTimer = setTimeout(() => this.#step({ _tag: "Wake" }), Math.ceil(ms)).unref()
+  }
+
+  #execute({ execution }: ReplicaOutput & { readonly _tag: "Execute" }): void {
+    const protocol = this.#protocol
+    requirePart(this.#parts.executor).run(execution, (executed) =>
+      this.#step({ _tag: "Executed", executed }, protocol),
+    )
+  }
+
+  #markRecovered(): void {
+    const disk = requirePart(this.#disk)
+    const { acceptsDataLoss } = disk
+    disk.markRecovered()
+    this.#onEvent({ event: "recovered", partition: this.#place.partition, acceptsDataLoss })
   }
 
   /** Replaces the protocol with one that starts from a checkpoint fetched from peers. */

@@ -113,7 +113,7 @@ export class Timers {
     if (timer.firing === 0) this.#waiting.push(timer)
     else this.#firing++
     const owned = this.#byOwner.get(timer.owner)
-    if (owned === undefined) return void this.#byOwner.set(timer.owner, timer)
+    if (owned === undefined) return this.#byOwner.set(timer.owner, timer)
     const all = owned instanceof Map ? owned : new Map<number, Timer>()
     this.#byOwner.set(timer.owner, all)
     for (const one of owned instanceof Map ? [timer] : [owned, timer]) {
