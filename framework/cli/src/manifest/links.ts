@@ -26,7 +26,7 @@ export function resolveLinks(
     hasMessaging(classes) ? name : [],
   )
   const resolved = links.map((names) => (names.includes(group) ? [...new Set([...names, ...family])] : names))
-  return [...resolved, family]
+  return family.length > 1 ? [...resolved, family] : resolved
 }
 
 /** Yields an error message for each linked group that has no class, or none with `messaging: true`. */
