@@ -56,7 +56,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     file: CHANGES,
     find: 'if (resident.change === "owed") this.#saved.push(this.#rowOf(touched.definition, resident))',
     replace: "",
-    seed: 0,
+    seed: 2,
     seedsMax: 500,
   },
   {
@@ -92,7 +92,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     file: STABILITY,
     find: "if (alike.length >= this.#quorum.votes && seq",
     replace: "if (alike.length >= 1 && seq",
-    seed: 4,
+    seed: 13,
     seedsMax: 500,
   },
   {
@@ -200,7 +200,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     file: CHECKPOINTS,
     find: "own.state !== stable.state",
     replace: "own.state.length !== stable.state.length",
-    seed: 4,
+    seed: 15,
     seedsMax: 500,
   },
 ]

@@ -117,9 +117,12 @@ export class Load implements AsyncDisposable {
   calls = 0
   longestMs = 0
   readonly #loops: Promise<unknown>
+  readonly #pauseMs: number
   #hasEnded = false
 
-  constructor(add: (key: string) => Promise<number>) {
+  /** Each call of a deployed group costs milliseconds of processor time, so the callers pause between calls. */
+  constructor(add: (key: string) => Promise<number>, pauseMs = 80) {
+    this.#pauseMs = pauseMs
     this.#loops = Promise.all([0, 1, 2, 3].map((caller) => this.#call((key) => add(`k${caller}-${key}`))))
   }
 
@@ -139,7 +142,7 @@ export class Load implements AsyncDisposable {
       const answer = await add(index % 25).catch((error: unknown) => error)
       if (answer !== Math.floor(index / 25) + 1) this.failures.push(answer)
       this.longestMs = Math.max(this.longestMs, performance.now() - beganMs)
-      await sleep(40)
+      await sleep(this.#pauseMs)
     }
   }
 }

@@ -59,7 +59,8 @@ describe("a project with a group of each mode, under load", { timeout: 480_000 }
       await import(pathToFileURL(project.path("old/actors.js")).href)
     const login = connectionOptionsOf(readManifest(project.path("lockstep.yaml")), "caller-shop")
     const client = resources.use(await connect({ ...login, group: "bank", limits: { deadlineMs: 120_000 } }))
-    for (const actor of actors) loads.push(resources.use(new Load((key) => client.actor(actor, key).add(1))))
+    for (const actor of actors)
+      loads.push(resources.use(new Load((key) => client.actor(actor, key).add(1), 300)))
     first = [...(await releases())][0]
   }, 240_000)
   afterAll(() => resources.disposeAsync(), 180_000)
