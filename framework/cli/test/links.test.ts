@@ -1,10 +1,12 @@
 import { type ActorClass, primaryBackup, Query, Replicated, stateMachine } from "lockstep"
 import { describe, expect, it } from "vitest"
+import { generateMissingKeys } from "../src/keys/keys.ts"
 import { natsPermissionsOf } from "../src/keys/permissions.ts"
 import { linkedGroupsOf, messagingLimitsOf } from "../src/manifest/links.ts"
 import { manifestOfGroup } from "../src/manifest/manifest.ts"
 import { projectOf } from "../src/manifest/project.ts"
 import { readManifest } from "../src/manifest/read.ts"
+import { operatorFiles, truncationFiles } from "../src/render/credentials.ts"
 import { Project } from "./program.ts"
 
 const BASE = `group: shop
@@ -65,6 +67,24 @@ describe("the links of a manifest", () => {
   ])("are rejected with line and column in %j", (text, expected) => {
     expect(() => load(text)).toThrow(`lockstep.yaml:${expected}`)
   })
+
+  it.each(["", "links: [shop, bank]\nmessaging: { eventRetentionMs: 2 days }"])(
+    "stay the same in the manifest that is rendered from %j, and are left out of the truncation service's",
+    async (text) => {
+      using project = new Project({ "lockstep.yaml": BASE + text })
+      const actors = text === "" ? ACTORS.slice(2) : ACTORS
+      const { manifest } = projectOf(readManifest(project.path("lockstep.yaml")), actors)
+      await generateMissingKeys(manifest)
+      const [operator, truncation] = [operatorFiles, truncationFiles].map(
+        (files) => files(manifest, "a.js")[0]?.text,
+      )
+      expect(truncation).not.toMatch(/links|messaging/)
+      project.write("rendered.yaml", operator ?? "")
+      const rendered = projectOf(readManifest(project.path("rendered.yaml")), actors).manifest
+      expect(linkedGroupsOf(rendered, "bank")).toEqual(linkedGroupsOf(manifest, "bank"))
+      expect(rendered.messaging).toEqual(manifest.messaging)
+    },
+  )
 
   it("let a replica publish only under its own group and name, and read only its own groups' channels", () => {
     const manifest = load("links: [[bank, post]]\ngroups: { bank: { replicas: [r1] } }")

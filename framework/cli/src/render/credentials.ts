@@ -99,11 +99,12 @@ export function operatorFiles(manifest: Manifest, actors: string): ReadonlyArray
  * whose classes do not know every group.
  */
 export function truncationFiles(manifest: Manifest, actors: string): ReadonlyArray<RenderedFile> {
-  return commandFiles({ ...manifest, groups: {} }, actors)
+  return commandFiles({ ...manifest, groups: {}, links: [], messaging: undefined }, actors)
 }
 
 function commandFiles(manifest: Manifest, actors: string): ReadonlyArray<RenderedFile> {
-  const { folder: _folder, placeOf: _placeOf, guests: _guests, tls, ...settings } = manifest
+  const { folder: _folder, placeOf: _placeOf, guests: _guests, tls, links, ...rest } = manifest
+  const settings = links.length === 0 ? rest : { ...rest, links } // an earlier release refuses the key
   const certified = tls === undefined || !managesServers(manifest) ? [] : manifest.log.servers
   return [
     yamlFile("lockstep.yaml", { ...settings, actors, keys: ".", tls: tls && { ca: CA_FILE_NAME } }),
