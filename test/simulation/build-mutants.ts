@@ -20,7 +20,7 @@ export const BUILD_MUTANTS: ReadonlyArray<Mutant> = [
     file: STATED,
     find: "this.#stated === undefined || this.#isImmediate) return Number",
     replace: "true) return Number",
-    seed: 1,
+    seed: 213,
     seedsMax: 1500,
   },
   {
@@ -47,7 +47,7 @@ export const BUILD_MUTANTS: ReadonlyArray<Mutant> = [
     file: STATED,
     find: "    this.#certificates.read(reader)\n    reader.end()",
     replace: "",
-    seed: 304,
+    seed: 574,
     seedsMax: 3000,
   },
 ]

@@ -119,7 +119,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     file: SHARDS,
     find: "if (rows !== undefined && bucketDigest(rows) === wanted) return rows",
     replace: "if (rows !== undefined) return rows",
-    seed: 267,
+    seed: 1231,
     seedsMax: 2000,
   },
   {

@@ -80,7 +80,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
     file: "replication/src/modes/leaderless/replica-state.ts",
     find: "this.options.acceptsDataLoss === true && this.peers.isAway(peer)",
     replace: "this.isLost && !this.isDiscovering && !this.peers.isPresent(peer)",
-    seed: 56,
+    seed: 206,
     seedsMax: 1500,
     mode: "leaderless",
   },

@@ -206,7 +206,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     file: PAST,
     find: "this.#timeNs = entry.timeNs > this.#timeNs ? entry.timeNs : this.#timeNs + 1n",
     replace: "this.#timeNs = entry.timeNs",
-    seed: 2,
+    seed: 31,
     seedsMax: 300,
   },
   {
@@ -242,7 +242,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     file: VOTER,
     find: ": digest(outcomes),",
     replace: ": digest(spans === undefined ? outcomes : [...spans].join()),",
-    seed: 0,
+    seed: 1,
     seedsMax: 50,
   },
   {
