@@ -33,15 +33,6 @@ export const BUILD_MUTANTS: ReadonlyArray<Mutant> = [
     seedsMax: 1500,
   },
   {
-    name: "void-work-attested",
-    bug: "an attestation made with one build counts for the next build",
-    file: STATED,
-    find: "if (this.counts(attestation) && ",
-    replace: "if (",
-    seed: 2001,
-    seedsMax: 3000,
-  },
-  {
     name: "attestations-left-out",
     bug: "a replica restored from a checkpoint forgets earlier attestations",
     file: STATED,

@@ -137,7 +137,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
     name: "row-persisted-too-early",
     bug: "a row that changed after a checkpoint began is read from that checkpoint once it is persisted",
     file: ROWS,
-    find: "row.bytes !== undefined && row.position <= position",
+    find: "row.bytes !== undefined && row.position <= position && !row.isChanged",
     replace: "row.bytes !== undefined",
     seed: 0,
     seedsMax: 300,
