@@ -251,6 +251,11 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
     return Math.max(this.#newest?.seq ?? 0, this.journal.last)
   }
 
+  /** The header of the newest checkpoint, if there is one. */
+  get lastHeader(): Uint8Array | undefined {
+    return this.#newest?.header
+  }
+
   get #newest(): StoredCheckpoint | undefined {
     return this.#checkpoints.at(-1)
   }

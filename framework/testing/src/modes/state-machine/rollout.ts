@@ -7,7 +7,11 @@ import {
   rosterRejectionReason,
   SURGE_REPLICA,
 } from "@lockstep/core"
-import { decodeAuthenticatedEnvelope, ActiveBuildTracker } from "@lockstep/replication"
+import {
+  decodeAuthenticatedEnvelope,
+  ActiveBuildTracker,
+  decodeCheckpointHeader,
+} from "@lockstep/replication"
 import { stopGracefully } from "../../cluster/graceful-stop.ts"
 import { isReplicaFault } from "../../simulator/membership.ts"
 import { Random } from "../../simulator/random.ts"
@@ -120,7 +124,11 @@ export class SimulatedRollout {
    */
   #begin(): void {
     const voters = this.#replicas().filter(({ replica }) => replica !== SURGE_REPLICA)
-    if (voters.every(({ protocol }) => protocol?.status.build !== undefined)) return this.#next()
+    const isReady = ({ protocol, disk: { lastHeader } }: SimulatedReplica): boolean =>
+      protocol?.status.build !== undefined &&
+      (this.#rolling.awaitsStoredBuild !== true ||
+        (lastHeader !== undefined && decodeCheckpointHeader(lastHeader).builds !== undefined))
+    if (voters.every(isReady)) return this.#next()
     this.#schedule.after(POLL_INTERVAL_MS, "a supervisor waits", () => this.#begin())
   }
 

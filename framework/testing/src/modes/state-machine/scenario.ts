@@ -92,6 +92,8 @@ export interface PlannedRestart {
 /** A plan for restarting the replicas one at a time with new code. */
 export interface RollingRestart {
   readonly fromMs: number
+  /** If true, the first restart also waits until every voter has stored a checkpoint that names the first build. */
+  readonly awaitsStoredBuild?: boolean
   readonly restarts: ReadonlyArray<PlannedRestart>
   readonly surge?: SurgePlan | undefined
 }
