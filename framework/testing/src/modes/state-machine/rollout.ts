@@ -124,10 +124,10 @@ export class SimulatedRollout {
    */
   #begin(): void {
     const voters = this.#replicas().filter(({ replica }) => replica !== SURGE_REPLICA)
-    const isReady = ({ protocol, disk: { lastHeader } }: SimulatedReplica): boolean =>
+    const isReady = ({ protocol, storedHeader }: SimulatedReplica): boolean =>
       protocol?.status.build !== undefined &&
       (this.#rolling.awaitsStoredBuild !== true ||
-        (lastHeader !== undefined && decodeCheckpointHeader(lastHeader).builds !== undefined))
+        (storedHeader !== undefined && decodeCheckpointHeader(storedHeader).builds !== undefined))
     if (voters.every(isReady)) return this.#next()
     this.#schedule.after(POLL_INTERVAL_MS, "a supervisor waits", () => this.#begin())
   }
