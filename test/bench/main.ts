@@ -65,7 +65,7 @@ Compare ratios between machines, not absolute figures.
 
   Subjects (default: all): ${Object.keys(SUBJECTS).join(", ")}
 
-A full run takes about 45 minutes on two cores. See docs/operating/performance.md.
+A full run takes about 50 minutes on two cores. See docs/operating/performance.md.
 `
 
 async function run(): Promise<void> {
