@@ -30,7 +30,7 @@ export interface OutcomeDifference {
   }
 }
 
-/** What both builds have executed at one log entry. Votes do not cover it, so the running build must be at hand. */
+/** The work of both builds at one log entry. Votes do not cover it, so the running build must be at hand. */
 export interface BothExecutions {
   readonly voted: RecordedExecutions
   readonly own: RecordedExecutions
