@@ -18,6 +18,9 @@ export const STALLED_AFTER_MS = 30_000
 /** Interval at which an idle channel asks for the receiver's cursor. */
 const PROBE_INTERVAL_MS = 10_000
 
+/** Acknowledged batches that stay in the outbox for this long are sent again. */
+const UNTRIMMED_MS_MAX = 8000
+
 /**
  * One voter's sending end of a channel. It publishes committed batches, repeats them until the receiver's voters
  * acknowledge them, and proposes `Ack` entries. Its state is not replicated: a restart only repeats batches.
@@ -41,6 +44,8 @@ export class ChannelSender {
   /** The time since which the channel has waited without progress. Undefined if both ends agree. */
   #waitingSinceMs: number | undefined
   #isStalled = false
+  /** The channel's trimmed number, and the time since which it has been behind `#acknowledged`. */
+  #untrimmed = { number: -1, sinceMs: 0 }
 
   constructor(outbox: TransactionalOutbox, to: PartitionAddress, replica: ReplicaId) {
     this.#outbox = outbox
@@ -57,11 +62,26 @@ export class ChannelSender {
   }
 
   poll(channel: OutboundChannel, port: ChannelPort): void {
+    this.#forgetUnconfirmed(channel, port)
     const last = this.#gate.pass(channel.last.number, port) ?? 0
     this.#advance(Math.max(channel.trimmed.number, this.#agreedNumber(channel, port)), port)
     this.#publish(last, port)
     this.#proposeAck(channel, port)
     this.#watchProgress(channel, port)
+  }
+
+  /**
+   * Forgets acknowledgements that too few other voters have appended. The receiver may have been restored since,
+   * and those voters cannot deliver the batches without this one's copies.
+   */
+  #forgetUnconfirmed({ trimmed: { number } }: OutboundChannel, { nowMs }: ChannelPort): void {
+    if (this.#acknowledged > number && this.#untrimmed.number === number) {
+      if (nowMs - this.#untrimmed.sinceMs < UNTRIMMED_MS_MAX) return
+      this.#acknowledged = this.#sent = number
+      this.#inFlightBytes = 0
+      this.#cursors.clear()
+    }
+    this.#untrimmed = { number, sinceMs: nowMs }
   }
 
   /** Returns the highest number that a quorum has reached. A cursor counts only if its hash is in the outbox. */
