@@ -20,3 +20,8 @@ it("conserves money between two simulated groups with liars, roster changes and 
   ]
   expect(expected.filter((kind) => (faults[kind] ?? 0) < 3)).toEqual([])
 }, 600_000)
+
+it("delivers to a restored receiver although a sending voter has seen its old cursor", () => {
+  const { limits } = SLICES["linked-groups"].long
+  for (const from of [1832, 2757]) expect(runJob({ from, count: 1, limits }).failed).toEqual([])
+})
