@@ -24,6 +24,7 @@ it("keeps no published copy that is beyond the window", () => {
     position: 0,
     committed: 0,
     peers: { voters: [voter], quorum: 1 },
+    wakeSpare: undefined,
     publishCopies: () => undefined,
     publishCursor: () => undefined,
     propose: (entry) => proposed.push(entry),
