@@ -382,11 +382,13 @@ export class CheckpointTracker {
     const { epoch } = position.roster
     const { state } = changes
     const isKept = this.#shards === 0 || slot >= 0
+    // Withheld batches may wait for this checkpoint, and in an idle group no call would bring another.
+    const mayReleaseBatches = this.#outbox !== undefined && position.builds !== undefined
     this.#taken.set(seq, {
       chain,
       state,
       isReplayed,
-      isAwaited: isAwaited || since === seq,
+      isAwaited: isAwaited || since === seq || mayReleaseBatches,
       epoch,
       isKept,
       durable: false,
