@@ -57,7 +57,8 @@ describe("the eviction queue", () => {
   })
 
   it("stays within the byte limit once all checkpoints are on disk", () => {
-    const kept = fc.array(fc.tuple(fc.constantFrom("a", "b", "c", "d", "e", "f"), fc.nat(2000)), {
+    const rowBytes = fc.integer({ min: 1, max: 2000 }) // 0 marks a deleted actor
+    const kept = fc.array(fc.tuple(fc.constantFrom("a", "b", "c", "d", "e", "f"), rowBytes), {
       maxLength: 40,
     })
     fc.assert(
