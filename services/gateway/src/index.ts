@@ -1,0 +1,1 @@
+export const OPENAPI_VERSION = "3.1.0"
