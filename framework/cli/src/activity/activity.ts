@@ -1,0 +1,102 @@
+// The data that the console shows about calls. All of it is plain JSON. Times are Unix epoch milliseconds.
+
+/** Supplies recent calls, errors and figures: from the replicas of a deployment, or from `lockstep dev`. */
+export interface ActivitySource {
+  /** Returns the current activity. A deployment's replicas record calls only while somebody keeps asking. */
+  look(): Promise<Activity>
+  /** Returns a stored trace. Only `lockstep dev` stores traces, and it discards the oldest. */
+  trace(traceId: string): Trace | undefined
+}
+
+export interface Activity {
+  /** Newest first, with one row for each call however many replicas executed it. */
+  readonly calls: ReadonlyArray<RecentCall>
+  /** Unexpected exceptions, newest first. */
+  readonly errors: ReadonlyArray<RecentError>
+  readonly series: ReadonlyArray<GroupSeries>
+  /** Whether {@link ActivitySource.trace} can open the calls' traces. */
+  readonly hasTraces: boolean
+  /** Sentences for the reader about missing data, such as calls left out under load. */
+  readonly notes: ReadonlyArray<string>
+}
+
+/** Identifies one execution of a method. */
+export interface CallIdentity {
+  /** Unique within an {@link Activity}, and the same in later ones. */
+  readonly id: string
+  readonly timeMs: number
+  readonly group: string
+  /** The actor's class. */
+  readonly type: string
+  readonly key: string
+  readonly method: string
+  /** The caller's name in the manifest, or else its client id. For a message or a timer: the sending actor. */
+  readonly caller: string
+  readonly traceId?: string | undefined
+}
+
+export interface RecentCall extends CallIdentity {
+  readonly kind: "command" | "query" | "message" | "timer"
+  /** The time that a replica took to execute the call. */
+  readonly durationMs: number
+  /** `threw` is an ActorError, and `failed` any other exception. `refused` is a refusal by Lockstep. */
+  readonly outcome: "returned" | "threw" | "failed" | "refused"
+  /** The ActorError's code, the exception's name, or the reason of the refusal. */
+  readonly code?: string | undefined
+}
+
+export interface RecentError extends CallIdentity {
+  /** The exception's name and message, followed by its stack. */
+  readonly stack: string
+  /** The replicas that have reported the exception. */
+  readonly replicas: ReadonlyArray<string>
+}
+
+export interface GroupSeries {
+  readonly group: string
+  /** Oldest first, about one for each second of the last five minutes in which somebody looked. */
+  readonly points: ReadonlyArray<SeriesPoint>
+}
+
+export interface SeriesPoint {
+  /** The end of the interval. */
+  readonly timeMs: number
+  readonly callsPerSecond: number
+  /** Calls that did not return: those that threw, failed or were refused. */
+  readonly errorsPerSecond: number
+  /** Percentiles of the time from a call's arrival to its result, on the replicas. Absent without calls. */
+  readonly latencyMs?: { readonly p50: number; readonly p95: number; readonly p99: number } | undefined
+}
+
+export interface Trace {
+  readonly traceId: string
+  /** In the order of a waterfall: each span is followed by its descendants, and siblings are ordered by start. */
+  readonly spans: ReadonlyArray<TraceSpan>
+  /** The number of spans that were left out because the trace is too long. */
+  readonly droppedSpans: number
+}
+
+export interface TraceSpan {
+  readonly spanId: string
+  /** The number of the span's ancestors in {@link Trace.spans}. */
+  readonly depth: number
+  readonly name: string
+  /** The replica's name, or the service name of another program. */
+  readonly source: string
+  /** Has a fraction. */
+  readonly startMs: number
+  readonly durationMs: number
+  /** The message of the span's status, if the status is an error. */
+  readonly error?: string | undefined
+  readonly attributes: SpanAttributes
+  /** Exceptions (named `exception`, with `exception.stacktrace`) and the lines of `context.log` (named `log`). */
+  readonly events: ReadonlyArray<SpanEvent>
+}
+
+export interface SpanEvent {
+  readonly name: string
+  readonly timeMs: number
+  readonly attributes: SpanAttributes
+}
+
+export type SpanAttributes = Readonly<Record<string, string | number | boolean>>
