@@ -5,6 +5,7 @@ import { Failure, errorMessageOf } from "../failure.ts"
 import type { GroupOverview } from "../status/observer.ts"
 import { PAGE_SCRIPT, PAGE_STYLE } from "./assets.ts"
 import { renderStatusPage } from "./document.ts"
+import type { ConsoleOptions } from "./options.ts"
 
 const HEADERS = {
   "content-security-policy":
@@ -83,4 +84,12 @@ async function handleRequest(
     default:
       return [404, "text/plain", "Not found. Use / or /status.json."]
   }
+}
+
+/** Serves the console on loopback. */
+export async function serveConsole(
+  options: ConsoleOptions,
+): Promise<AsyncDisposable & { readonly url: string }> {
+  const page = await serveStatusPage(options.observer, options.port)
+  return { url: page.url, [Symbol.asyncDispose]: async () => page[Symbol.dispose]() }
 }
