@@ -1,0 +1,152 @@
+import type { ActorError, CommandEffect, InvalidArgument, LockstepError } from "@lockstep/core"
+
+/** The body of an HTTP response for a failed call: a problem as defined by RFC 9457. */
+export interface HttpProblem {
+  /** Identifies the kind of problem, such as `"urn:lockstep:problem:ActorError"`. */
+  readonly type: string
+  /** A summary that depends only on `type`. */
+  readonly title: string
+  /** The HTTP status. */
+  readonly status: number
+  /** What happened and what to do. Names no replica, server or file. */
+  readonly detail: string
+  /** The code of an ActorError that the class threw, or else the last part of `type`. */
+  readonly code: string
+  /** Whether the command changed the actor. */
+  readonly tookEffect: CommandEffect
+  /** The data of an ActorError that the class threw. May contain values that JSON lacks, such as a bigint. */
+  readonly data?: unknown
+  /** The value for the header `Retry-After`, in seconds. Absent unless a later attempt may succeed. */
+  readonly retryAfter?: number
+}
+
+/**
+ * Returns the HTTP status and body for an error of a call, as the gateway and `lockstep/nest` send them. Returns
+ * undefined if the error is not from Lockstep. The result is safe to show to the HTTP caller.
+ *
+ * @example
+ * ```ts
+ * import { httpProblemOf } from "lockstep"
+ *
+ * export function responseFor(error: unknown): Response {
+ *   const problem = httpProblemOf(error)
+ *   if (problem === undefined) throw error
+ *   return new Response(problem.detail, { status: problem.status })
+ * }
+ * ```
+ */
+export function httpProblemOf(error: unknown): HttpProblem | undefined {
+  if (!(error instanceof Error) || !("_tag" in error) || typeof error._tag !== "string") return undefined
+  const name = problemNameOf(error, error._tag)
+  if (!Object.hasOwn(KINDS, name)) return undefined
+  const { status, title, detail = error.message, retryAfter } = KINDS[name] as ProblemKind // checked above
+  const { tookEffect = "no" }: Partial<LockstepError> = error as LockstepError // other errors precede the call
+  const { code, data } = name === "ActorError" ? (error as ActorError) : { code: name, data: undefined } // by its tag
+  return {
+    type: `urn:lockstep:problem:${name}`,
+    title,
+    status,
+    detail: name === "ActorError" ? `The actor refused the call: ${code}.` : detail,
+    code,
+    tookEffect,
+    ...(data !== undefined && { data }),
+    ...(retryAfter !== undefined && { retryAfter }),
+  }
+}
+
+interface ProblemKind {
+  readonly status: number
+  readonly title: string
+  /** Replaces a message that names replicas or servers, or that advises a TypeScript caller. */
+  readonly detail?: string
+  readonly retryAfter?: number
+}
+
+const REPEAT =
+  "Repeat the request with the same Idempotency-Key. Without a key, check the actor's state first."
+
+const UNAVAILABLE: ProblemKind = {
+  status: 503,
+  title: "The service is unavailable",
+  detail: "The actor's group cannot be reached. Nothing was executed; try again later.",
+  retryAfter: 1,
+}
+
+const KINDS: Readonly<Record<string, ProblemKind>> = {
+  InvalidArgument: { status: 400, title: "The call is invalid" },
+  Forbidden: { status: 403, title: "The caller is not allowed" },
+  ActorError: { status: 409, title: "The actor refused the call" },
+  IdempotencyKeyReused: { status: 409, title: "The idempotency key belongs to another call" },
+  CursorDiverged: {
+    status: 409,
+    title: "The cursor is not part of the events' history",
+    detail: "The group was restored or created again, or the cursor is from another group. Start over.",
+  },
+  CursorExpired: {
+    status: 410,
+    title: "The events after the cursor are gone",
+    detail: 'Events after the cursor have been trimmed. Rebuild your data, or read on from "oldest".',
+  },
+  Overloaded: {
+    status: 429,
+    title: "A limit was reached",
+    detail:
+      "A rate or capacity limit of the actor's group was reached. Nothing was executed; try again later.",
+    retryAfter: 1,
+  },
+  ActorFailed: {
+    status: 500,
+    title: "The actor failed",
+    detail: "The method failed unexpectedly. The service's logs have the cause.",
+  },
+  Diverged: {
+    status: 502,
+    title: "The replicas disagree",
+    detail: "The replicas returned different results, and none can be trusted. An operator must investigate.",
+  },
+  NotEnoughReplicas: { ...UNAVAILABLE, title: "Too few replicas are up" },
+  NoQuorum: {
+    status: 503,
+    title: "Too few replicas replied",
+    detail: `Too few replicas replied in time. ${REPEAT}`,
+    retryAfter: 1,
+  },
+  LogUnavailable: UNAVAILABLE,
+  UnknownGroup: UNAVAILABLE,
+  GroupMismatch: UNAVAILABLE,
+  OutcomeUnknown: {
+    status: 504,
+    title: "The outcome is unknown",
+    detail: `The call was sent, but not confirmed in time. ${REPEAT}`,
+    retryAfter: 1,
+  },
+  SessionExpired: {
+    status: 504,
+    title: "The outcome is no longer known",
+    detail: `The replicas no longer know whether the command was executed. ${REPEAT}`,
+    retryAfter: 1,
+  },
+}
+
+/** The codes with which Lockstep reports a defect of the class. Their data is a string. */
+const DEFECT_CODES: ReadonlySet<string> = new Set([
+  "Nondeterminism",
+  "AsyncCommand",
+  "ResultTooLarge",
+  "ResultUnsupported",
+  "StateUnsupported",
+  "QueryChangedState",
+])
+
+function problemNameOf(error: Error, tag: string): string {
+  if (tag === "ActorError") {
+    const { code, data } = error as ActorError // by its tag
+    // An unexpected exception arrives as its name, with null as data.
+    const isException = data === null && /(?:Error|Exception|^Unsupported)$/.test(code)
+    return isException || DEFECT_CODES.has(code) ? "ActorFailed" : tag
+  }
+  // Replicas vote on this text, so it never changes. The outcome has no other mark.
+  const isReuse =
+    tag === "InvalidArgument" && (error as InvalidArgument).detail.startsWith('the idempotency key "') // by its tag
+  return isReuse ? "IdempotencyKeyReused" : tag
+}

@@ -1,0 +1,84 @@
+import type { ConnectOptions } from "lockstep"
+
+/** Options for {@link createGateway}. */
+export interface GatewayOptions {
+  /** The connection options that all callers share, as for `connect()`. */
+  readonly connect: Omit<ConnectOptions, "session" | "callerName">
+  /**
+   * The callers that the gateway accepts. `"open"` is for development: it asks for no token, serves only
+   * requests whose `Host` is a loopback name, and takes the caller's name from the header `Lockstep-Caller`.
+   */
+  readonly callers: ReadonlyArray<GatewayCaller> | "open"
+  /** The path under which the handler is mounted, such as `"/api"`. Default: the root. */
+  readonly basePath?: string
+  /** Overrides for the default limits. */
+  readonly limits?: Partial<GatewayLimits>
+  /** Receives the cause of each response with a status of 500 or more. Default: a line on stderr. */
+  readonly onError?: (error: unknown, request: FailedRequest) => void
+}
+
+/** A caller that may use the gateway. Each caller has its own connection. */
+export interface GatewayCaller {
+  /** The caller's name, as in `allow` lists. A group that requires signed messages takes it from the key. */
+  readonly name: string
+  /** The results of {@link hashToken} for the caller's bearer tokens. Give two while a token is rotated. */
+  readonly tokenHashes: ReadonlyArray<string>
+  /** The caller's own login, such as `{ keyFile }`. Overrides the gateway's `connect` options. */
+  readonly connect?: Partial<Omit<ConnectOptions, "session" | "callerName">>
+  /** Overrides `limits.requestsPerSecond` for this caller. */
+  readonly requestsPerSecond?: number
+}
+
+/** The limits of one gateway. Each must be at least 1. */
+export interface GatewayLimits {
+  /** The size of a request's body, before and after decompression. Default: 1,048,576. */
+  readonly bodyBytesMax: number
+  /** The nesting of arrays and objects in a request. Default: 32. */
+  readonly depthMax: number
+  /** The requests of each caller per second, and the size of a burst. Default: 1,000, or no limit if open. */
+  readonly requestsPerSecond: number
+  /** The open event streams of each caller. Default: 100. */
+  readonly streamsMax: number
+  /** The interval between the heartbeats of an event stream. Default: 15,000. */
+  readonly heartbeatMs: number
+}
+
+/** The request that `onError` reports. Holds no key, argument or token. */
+export interface FailedRequest {
+  /** The HTTP status of the response. */
+  readonly status: number
+  /** The caller's name, if it is known. */
+  readonly caller: string | undefined
+  /** The class and method, such as `"Cart.add"`, if they are known. */
+  readonly target: string | undefined
+}
+
+/** Options for {@link serveGateway}. */
+export interface ServeOptions extends GatewayOptions {
+  /** The address to listen on. Default: `"127.0.0.1"`. Off loopback, `tls` or `behindProxy` is required. */
+  readonly host?: string
+  /** The port to listen on; 0 chooses a free one. Default: 8080. */
+  readonly port?: number
+  /** The paths of the server's certificate chain and private key, in PEM format. */
+  readonly tls?: { readonly certFile: string; readonly keyFile: string }
+  /** Declares that a proxy terminates TLS, and that callers can reach the gateway only through it. */
+  readonly behindProxy?: boolean
+}
+
+/** The HTTP API of a project, as a fetch handler. */
+export interface Gateway extends AsyncDisposable {
+  /** Answers one request. Never rejects, and needs no `this`. */
+  readonly fetch: (request: Request) => Promise<Response>
+  /** Refuses new requests, ends the event streams, waits for the calls in progress, and disconnects. */
+  close(): Promise<void>
+}
+
+/** A gateway that listens on a port. */
+export interface GatewayServer extends AsyncDisposable {
+  /** The base URL without a trailing slash, such as `"http://127.0.0.1:8080"`. */
+  readonly url: string
+  /** The port that the server listens on. */
+  readonly port: number
+  /** Stops listening, answers the calls in progress, and disconnects. */
+  close(): Promise<void>
+}
