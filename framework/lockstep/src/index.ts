@@ -144,6 +144,8 @@ export {
   upgradeSchema,
 } from "@lockstep/runtime"
 
+export { type HttpProblem, httpProblemOf } from "./http-problem.ts"
+
 // Makes `instanceof` work across copies of the package for errors defined outside core.
 enableInstanceofAcrossPackageCopies({
   CursorDiverged,

@@ -62,6 +62,7 @@ const VALUES = {
     "guardProcess",
     "handOver",
     "host",
+    "httpProblemOf",
     "lastWriteWins",
     "leaderless",
     "linkGroups",
