@@ -1,0 +1,31 @@
+/** A client that calls actors by name, the description of a project, and the JSON form of values. */
+import "./node-version.ts"
+import { enableInstanceofAcrossPackageCopies } from "@lockstep/core"
+import { InvalidJson, UnknownTarget } from "@lockstep/runtime/dynamic"
+
+export {
+  type Api,
+  type ApiClass,
+  type ApiGroup,
+  type ApiMethod,
+  type ApiParameter,
+  argumentsFromJson,
+  type CallOptions,
+  type CallResult,
+  connectDynamic,
+  type DynamicClient,
+  type DynamicConnectOptions,
+  fromJson,
+  InvalidJson,
+  type Json,
+  jsonFromText,
+  type JsonSchema,
+  type KeyPage,
+  type KeyPageOptions,
+  parseJson,
+  toJson,
+  type ToJsonOptions,
+  UnknownTarget,
+} from "@lockstep/runtime/dynamic"
+
+enableInstanceofAcrossPackageCopies({ InvalidJson, UnknownTarget })

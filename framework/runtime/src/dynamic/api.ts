@@ -1,0 +1,80 @@
+import type { ModeContract } from "@lockstep/replication"
+import type { Json } from "./json.ts"
+
+/**
+ * The description of a project's groups and classes, as their replicas report it. Plain data.
+ *
+ * @example
+ * ```ts
+ * import { type Api, connectDynamic } from "lockstep/dynamic"
+ *
+ * await using client = await connectDynamic({ servers: "nats://127.0.0.1:4222" })
+ * const api: Api = await client.describe()
+ * console.log(api.classes.map(({ name }) => name))
+ * ```
+ */
+export interface Api {
+  /** The groups, sorted by name. */
+  readonly groups: ReadonlyArray<ApiGroup>
+  /** The classes of all groups, sorted by name. */
+  readonly classes: ReadonlyArray<ApiClass>
+}
+
+/** One replica group of an {@link Api}. */
+export interface ApiGroup {
+  readonly name: string
+  readonly partitions: number
+  /** The voting replicas. */
+  readonly replicas: ReadonlyArray<string>
+  /** Why the group's classes are unknown. Absent once enough replicas have described them. */
+  readonly problem?: string
+}
+
+/** One actor class of an {@link Api}. */
+export interface ApiClass {
+  /** The `name` in `@Replicated`, such as `"shop/Wallet"`. It may contain `/`. */
+  readonly name: string
+  /** The group that hosts the class. */
+  readonly group: string
+  readonly version: number
+  /** The replication mode: its `kind`, its options (`rules`), and the `reads` that queries may request. */
+  readonly mode: ModeContract
+  /** Whether the class has `messaging: true`, and so can have events. */
+  readonly messaging: boolean
+  readonly methods: ReadonlyArray<ApiMethod>
+}
+
+/** One command or query of an {@link ApiClass}. */
+export interface ApiMethod {
+  readonly name: string
+  /** The class's name and the method's, such as `"shop/Wallet/deposit"`. */
+  readonly target: string
+  readonly kind: "command" | "query"
+  /** The callers that may call the method. Absent if every caller may. */
+  readonly allow?: ReadonlyArray<string>
+  /**
+   * The parameters in order, without the context. Absent if the replicas run a release that does not describe
+   * them. The arguments are then an array, or an object with the names `arg0`, `arg1` and so on.
+   */
+  readonly parameters?: ReadonlyArray<ApiParameter>
+  /** The schema of the result's JSON form. `{}` if the method declares none. */
+  readonly result: JsonSchema
+}
+
+/** One parameter of an {@link ApiMethod}. */
+export interface ApiParameter {
+  /** The name in the method's source, or `arg0`, `arg1` and so on if the source has none. */
+  readonly name: string
+  /** The schema of the argument's JSON form. `{}` if nothing is known. */
+  readonly schema: JsonSchema
+  /** Whether a call may leave the argument out. */
+  readonly isOptional: boolean
+}
+
+/**
+ * A JSON Schema, draft 2020-12, without `$schema` and `$id`. A recursive schema has `$defs` at its root, and
+ * each `$ref` in it has the form `#/$defs/NAME`.
+ */
+export interface JsonSchema {
+  readonly [keyword: string]: Json
+}
