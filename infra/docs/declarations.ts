@@ -110,6 +110,8 @@ export class Module {
 
   #imported(specifier: string): Module | undefined {
     if (specifier.startsWith(".")) return Module.at(posix.join(posix.dirname(this.path), specifier))
+    const [, entryPoint] = /^lockstep(?:$|\/)(.*)$/.exec(specifier) ?? []
+    if (entryPoint !== undefined) return Module.at(`framework/lockstep/src/${entryPoint || "index"}.ts`)
     const [, workspace, folder = ""] = /^@lockstep\/([^/]+)(.*)$/.exec(specifier) ?? []
     return workspace === undefined ? undefined : Module.at(`framework/${workspace}/src${folder}/index.ts`)
   }

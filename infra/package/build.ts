@@ -2,7 +2,7 @@
 // workspaces' type declarations, and the licences of the bundled libraries.
 import { spawnSync } from "node:child_process"
 import { existsSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
-import { dirname, join, relative } from "node:path"
+import { basename, dirname, join, relative } from "node:path"
 import type { OutputChunk } from "rolldown"
 
 const root = join(import.meta.dirname, "../..")
@@ -22,6 +22,7 @@ interface Manifest {
   readonly name: string
   readonly version: string
   readonly license?: string
+  readonly exports: Readonly<Record<string, string | { "@lockstep/source": string; default: string }>>
   readonly dependencies: Readonly<Record<string, string>>
   readonly peerDependencies: Readonly<Record<string, string>>
 }
@@ -46,11 +47,10 @@ function compile(): void {
 
 async function bundle(): Promise<ReadonlyArray<OutputChunk>> {
   const { rolldown } = await import("rolldown")
-  const entryPoints = ["index", "effect", "develop", "testing", "replica", "yjs"]
   const build = await rolldown({
     cwd: root,
     input: {
-      ...Object.fromEntries(entryPoints.map((entry) => [entry, `framework/lockstep/src/${entry}.ts`])),
+      ...Object.fromEntries(entryPoints().map(({ name, source }) => [name, source])),
       main: "services/replica/src/main.ts",
       cli: "framework/cli/src/main.ts",
     },
@@ -77,6 +77,13 @@ async function bundle(): Promise<ReadonlyArray<OutputChunk>> {
   return output.filter((file) => file.type === "chunk")
 }
 
+/** Returns the entry points that package.json exports, each with the name of its file in dist/. */
+function entryPoints(): ReadonlyArray<{ readonly name: string; readonly source: string }> {
+  return Object.values(manifest.exports)
+    .filter((target) => typeof target !== "string")
+    .map((target) => ({ name: basename(target.default, ".js"), source: target["@lockstep/source"] }))
+}
+
 /**
  * Returns the chunk for a module: one per workspace. Code of the entry points and the CLI is not split off.
  */
@@ -100,11 +107,11 @@ function isExternal(id: string, importer: string | undefined): boolean {
  * declaration maps at the sources in the package.
  */
 function writeDeclarations(): void {
-  for (const path of globSync("framework/*/dist/**/*.d.{ts,mts}", {
+  for (const path of globSync("{framework/*,services/gateway}/dist/**/*.d.{ts,mts}", {
     cwd: root,
     exclude: ["framework/cli/**"],
   })) {
-    const [, workspace = "", file = ""] = /^framework\/([^/]+)\/dist\/(.+)$/.exec(path) ?? []
+    const [, workspace = "", file = ""] = /^[^/]+\/([^/]+)\/dist\/(.+)$/.exec(path) ?? []
     const target = join(dist, "types", workspace, file)
     const toTypes = relative(dirname(target), join(dist, "types"))
     const text = readFileSync(join(root, path), "utf8")
