@@ -13,6 +13,7 @@ import { DevGroupsObserver } from "./groups-observer.ts"
 import type { GroupRequirements } from "./probe.ts"
 import { LAST_WORKING_BUNDLE_FILE, CANDIDATE_BUNDLE_FILE, Reloader } from "./reloader.ts"
 import { type DevGroup, DevReplicas } from "./replicas.ts"
+import { RUNNING_FILE, type RunningDev } from "./running.ts"
 
 interface DevOptions {
   readonly file: string
@@ -72,7 +73,19 @@ async function serve(options: DevOptions, signal: AbortSignal): Promise<never> {
       `fix the error, or delete the saved state: lockstep dev ${file} --fresh`,
     )
   })
-  await observer.follow(namesOf(replicas.groups))
+  const announce = async (): Promise<void> => {
+    const groups = namesOf(replicas.groups)
+    await observer.follow(groups)
+    const running: RunningDev = {
+      pid: process.pid,
+      file: resolve(file),
+      servers: server.url,
+      groups,
+      page: page.url,
+    }
+    folder.write(RUNNING_FILE, JSON.stringify(running))
+  }
+  await announce()
   print(formatBanner({ servers: server.url, page: page.url, folder, needs, groups: formatGroups(replicas) }))
   printStderr(`Ready in ${process.uptime().toFixed(1)} s. Watching ${file}; press Ctrl-C to stop.`)
   for (let waitedMs = WATCH_INTERVAL_MS; ; waitedMs += WATCH_INTERVAL_MS) {
@@ -80,7 +93,7 @@ async function serve(options: DevOptions, signal: AbortSignal): Promise<never> {
     const before = replicas.groups
     await reloader.reload(replicas)
     if (replicas.groups !== before && namesOf(replicas.groups).join() !== namesOf(before).join()) {
-      await observer.follow(namesOf(replicas.groups))
+      await announce()
       print(formatGroups(replicas))
     }
     if (waitedMs % RESTART_INTERVAL_MS !== 0) continue

@@ -1,6 +1,7 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs"
 import { dirname, join, relative } from "node:path"
 import { Failure } from "../failure.ts"
+import { isOtherLiveProcess, RUNNING_FILE } from "./running.ts"
 
 /**
  * The folder in which `lockstep dev` stores its state for one actors module, locked by one process at a time.
@@ -48,7 +49,7 @@ export class DevStateFolder implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    rmSync(this.path(LOCK_FILE), { force: true })
+    for (const name of [RUNNING_FILE, LOCK_FILE]) rmSync(this.path(name), { force: true })
   }
 }
 
@@ -62,12 +63,4 @@ const LOCK_FILE = "pid"
 function findProjectRoot(folder: string): string | undefined {
   if (existsSync(join(folder, "package.json"))) return folder
   return dirname(folder) === folder ? undefined : findProjectRoot(dirname(folder))
-}
-
-function isOtherLiveProcess(pid: number): boolean {
-  try {
-    return pid > 0 && pid !== process.pid && process.kill(pid, 0)
-  } catch {
-    return false
-  }
 }
