@@ -1,4 +1,5 @@
 import type { ActorClass } from "./actor-class.ts"
+import type { InjectionToken } from "./dependency.ts"
 import type { SendOptions } from "./send-options.ts"
 
 /**
@@ -66,6 +67,11 @@ export interface ActorContext<Event = unknown> {
    * delivered. The next command finds a new actor.
    */
   delete(): void
+  /**
+   * Returns this replica's value of a dependency, such as an HTTP client or a pool: see `dependency()`. Throws
+   * TypeError if there is none, and in a `stateMachine`, whose commands do no I/O.
+   */
+  inject<Value>(token: InjectionToken<Value>): Value
 }
 
 /** The result of `context.send()`: the commands of an actor, without their context parameters and results. */

@@ -79,6 +79,7 @@ const DISTINCT_MEMBERS: ReadonlySet<string> = new Set([
   "cancel()",
   "emit()",
   "delete()",
+  "inject()",
 ])
 const COMMON_MEMBERS: ReadonlySet<string> = new Set(["id", "key"])
 const HELPER_DEPTH_MAX = 4

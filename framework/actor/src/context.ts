@@ -1,6 +1,7 @@
 import { createHash } from "node:crypto"
 import { callerNameOf, type CallerIdentityMode } from "./access.ts"
 import type { ActorContext } from "./actor-context.ts"
+import type { InjectionToken } from "./dependency.ts"
 import { type CommandScope, EffectContext } from "./effect-context.ts"
 import { type MessageRoutes, type ReceivedMessage, senderIdOf, senderNameOf } from "./messaging.ts"
 
@@ -105,6 +106,12 @@ export class CommandContext extends EffectContext implements ActorContext {
     const hex = [0, 1, 2, 3].map(() => stream.next().toString(16).padStart(8, "0")).join("")
     const variant = ((Number.parseInt(hex.charAt(16), 16) & 0x3) | 0x8).toString(16)
     return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-4${hex.slice(13, 16)}-${variant}${hex.slice(17, 20)}-${hex.slice(20)}`
+  }
+
+  inject<Value>(_token: InjectionToken<Value>): Value {
+    throw new TypeError(
+      "context.inject() is not available in a stateMachine, because every replica executes the command. Pass the results of I/O as arguments, or send a message to a primaryBackup class that does the I/O.",
+    )
   }
 
   protected scope(): CommandScope {

@@ -2,6 +2,7 @@ import "reflect-metadata"
 import type { Mode } from "@lockstep/core"
 import type { StandardSchemaV1 } from "@standard-schema/spec"
 import type { Duration } from "./duration.ts"
+import { type MethodMetadata, recordMethod, type StandardDecoratorContext } from "./method-metadata.ts"
 import type { Migrations } from "./migration.ts"
 import type { ParametersWithoutContext } from "./actor-context.ts"
 import type { MergedOverloadParameters } from "./signature.ts"
@@ -103,10 +104,14 @@ export function Replicated(
   options: Omit<ReplicatedOptions, "mode"> & { readonly mode?: undefined },
 ): <Class extends (new () => object) & { readonly mode: Mode }>(
   actorClass: Class & CheckedClass<Class["mode"], InstanceType<Class>>,
+  context?: { readonly kind: "class" },
 ) => void
 export function Replicated<ClassMode extends Mode>(
   options: ReplicatedOptions<ClassMode>,
-): <Class extends new () => object>(actorClass: Class & CheckedClass<ClassMode, InstanceType<Class>>) => void
+): <Class extends new () => object>(
+  actorClass: Class & CheckedClass<ClassMode, InstanceType<Class>>,
+  context?: { readonly kind: "class" },
+) => void
 export function Replicated(options: ClassMetadata): (actorClass: new () => object) => void {
   return (actorClass) => Reflect.defineMetadata(CLASS_METADATA_KEY, options, actorClass)
 }
@@ -168,35 +173,34 @@ export function Query<
 /** The options that `@Replicated` stores on a class for `defineActor` to read. */
 export type ClassMetadata = Omit<ReplicatedOptions, "mode"> & { readonly mode?: Mode | undefined }
 
-export interface MethodMetadata {
-  readonly kind: "command" | "query"
-  readonly options: MethodOptions
-}
-
 export const CLASS_METADATA_KEY = "lockstep:replicated"
-export const METHOD_METADATA_KEY = "lockstep:method"
 
 interface DecoratorOptions<Args, Returns> extends Pick<MethodOptions, "allow"> {
   readonly args?: Args
   readonly returns?: Returns
 }
 
-type MethodDecorator<Args, Returns> = <Method extends (...args: Array<never>) => unknown>(
-  target: object,
-  member: string,
-  descriptor: TypedPropertyDescriptor<Method> & CheckedMethod<Method, Args, Returns>,
-) => void
+/** Has the signature of a standard decorator, and that of an experimental one. */
+interface MethodDecorator<Args, Returns> {
+  <Method extends (...args: Array<never>) => unknown>(
+    method: Method & CheckedMethod<Method, Args, Returns>,
+    context: {
+      readonly kind: "method"
+      readonly name: string
+      readonly static: false
+      readonly private: false
+    },
+  ): void
+  <Method extends (...args: Array<never>) => unknown>(
+    target: object,
+    member: string,
+    descriptor: TypedPropertyDescriptor<Method> & CheckedMethod<Method, Args, Returns>,
+  ): void
+}
 
 function methodDecorator(kind: MethodMetadata["kind"], options: MethodOptions | undefined) {
-  return (target: object, member: string | { readonly name?: unknown }): void => {
-    // A standard (TC39) decorator receives only the function, not its class.
-    if (typeof member !== "string")
-      throw new TypeError(
-        `The decorator on ${String(member.name)} was compiled as a standard decorator, but Lockstep needs TypeScript's experimental decorators. Set "experimentalDecorators" and "emitDecoratorMetadata" to true in the tsconfig.json that covers this file.`,
-      )
-    const recorded: MethodMetadata = { kind, options: options ?? {} }
-    Reflect.defineMetadata(METHOD_METADATA_KEY, recorded, target, member)
-  }
+  return (target: object, member: string | StandardDecoratorContext): void =>
+    recordMethod(target, member, { kind, options: options ?? {} })
 }
 
 /**

@@ -1,17 +1,12 @@
 import "reflect-metadata"
 import { encodeState, type Mode, Unsupported } from "@lockstep/core"
 import type { ActorClass, ActorDefinition, ActorMethod } from "./actor-class.ts"
-import {
-  METHOD_METADATA_KEY,
-  type ClassMetadata,
-  type MethodMetadata,
-  CLASS_METADATA_KEY,
-  type ReplicatedOptions,
-} from "./decorators.ts"
+import { type ClassMetadata, CLASS_METADATA_KEY, type ReplicatedOptions } from "./decorators.ts"
 import { classifyContextParameter } from "./context-parameter.ts"
 import { crdtAdapterOf } from "./crdt-adapter.ts"
 import { DURATION_HINT, millisecondsOf } from "./duration.ts"
 import { determinismGuard } from "./guard.ts"
+import { inheritsDecorator, type MethodMetadata, ownMethodMetadata } from "./method-metadata.ts"
 import { readMigrations } from "./migration.ts"
 import { OUTBOX_CLASS } from "./outbox-class.ts"
 import { findPrivateField } from "./private-field.ts"
@@ -213,20 +208,26 @@ function readMethods(
     for (const [name, descriptor] of Object.entries(Object.getOwnPropertyDescriptors(at))) {
       if (seen.has(name)) continue
       seen.add(name)
-      const isDecorated = Reflect.hasOwnMetadata(METHOD_METADATA_KEY, at, name)
+      const recorded = ownMethodMetadata(at, name)
       if (typeof descriptor.value !== "function") {
-        if (isDecorated) failMember(actorClass, name, ...NO_METHOD)
-      } else if (isDecorated)
+        if (recorded !== undefined) failMember(actorClass, name, ...NO_METHOD)
+      } else if (recorded !== undefined)
         members.set(
           name,
-          readMember(actorClass, at, name, { implementation: descriptor.value, type, mode, messaging }),
+          readMember(actorClass, at, name, {
+            implementation: descriptor.value,
+            recorded,
+            type,
+            mode,
+            messaging,
+          }),
         )
-      else if (Reflect.hasMetadata(METHOD_METADATA_KEY, at, name)) failMember(actorClass, name, ...OVERRIDE)
+      else if (inheritsDecorator(at, name)) failMember(actorClass, name, ...OVERRIDE)
       else helpers.add(name)
     }
   }
   for (const name of Object.getOwnPropertyNames(actorClass))
-    if (Reflect.hasOwnMetadata(METHOD_METADATA_KEY, actorClass, name)) failMember(actorClass, name, ...STATIC)
+    if (ownMethodMetadata(actorClass, name) !== undefined) failMember(actorClass, name, ...STATIC)
   if (members.size === 0)
     throw new DefinitionError({
       actorClass: actorClass.name,
@@ -264,14 +265,14 @@ function readMember(
   name: string,
   how: {
     readonly implementation: ActorMethod["implementation"]
+    readonly recorded: MethodMetadata
     readonly type: string
     readonly mode: Mode
     readonly messaging: boolean
   },
 ): ActorMethod {
-  const { implementation, type, mode, messaging } = how
+  const { implementation, recorded, type, mode, messaging } = how
   const fail = (problem: string, remedy: string): never => failMember(actorClass, name, problem, remedy)
-  const recorded: MethodMetadata = Reflect.getOwnMetadata(METHOD_METADATA_KEY, at, name)
   const returned: unknown = Reflect.getOwnMetadata("design:returntype", at, name)
   const kind = implementation.constructor.name
   const isAsynchronous = returned === Promise || kind === "AsyncFunction"

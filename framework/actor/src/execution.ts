@@ -2,6 +2,7 @@ import type { RateLimitShare } from "@lockstep/core"
 import type { CallerIdentityMode } from "./access.ts"
 import type { ActorDefinition } from "./actor-class.ts"
 import type { CrdtAdapter } from "./crdt-adapter.ts"
+import type { Injector } from "./injector.ts"
 import type { UncaughtError } from "./invoker.ts"
 import type { BucketKeys } from "./key-listing.ts"
 import type { CommandEffect, MessageRoutes, ReceivedMessage } from "./messaging.ts"
@@ -102,6 +103,8 @@ export interface ExecutorOptions {
    * exceeds it. The executor then refuses the call.
    */
   readonly throttle?: ((client: string) => RateLimitShare | undefined) | undefined
+  /** The source of `context.inject()`. Undefined in a simulation. */
+  readonly injector?: Injector | undefined
   readonly observer?: CommandObserver
   readonly stopwatch?: Stopwatch
   /**

@@ -1,6 +1,7 @@
 import { digest, encode } from "@lockstep/core"
 import { callerNameOf } from "./access.ts"
 import type { ActorContext } from "./actor-context.ts"
+import type { InjectionToken } from "./dependency.ts"
 import { type CommandScope, EffectContext } from "./effect-context.ts"
 import type { ActorToExecute, ExecutionRequest, ExecutorOptions } from "./execution.ts"
 import type { IdempotentCall } from "./idempotency.ts"
@@ -78,6 +79,14 @@ export class SingleReplicaActorContext extends EffectContext implements ActorCon
 
   uuid(): string {
     return this.#live().uuid()
+  }
+
+  inject<Value>(token: InjectionToken<Value>): Value {
+    const { injector } = this.#live()
+    if (injector !== undefined) return injector.get(token)
+    throw new TypeError(
+      "context.inject() is not available in a simulation, which has no I/O. Test this method with develop() or createTestContext().",
+    )
   }
 
   protected scope(): CommandScope {

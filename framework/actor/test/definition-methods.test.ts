@@ -6,13 +6,6 @@ import { mode } from "./stage.ts"
 import { asActor, definitionErrorOf, only } from "./unchecked.ts"
 
 describe("a method is rejected, with its class name and a remedy,", () => {
-  it("when its decorator was compiled as a standard decorator", () => {
-    const decorate = Command() as unknown as (method: () => void, context: object) => void // the standard decorator signature
-    expect(() => decorate(() => undefined, { kind: "method", name: "add" })).toThrow(
-      /^The decorator on add was compiled as a standard decorator, .*\. Set "experimentalDecorators"/,
-    )
-  })
-
   it("when it overrides a command and has no decorator of its own", () => {
     class Base {
       @Command()

@@ -185,7 +185,7 @@ export class Lockstep extends Context.Service<Lockstep, EffectClient>()("lockste
    */
   static readonly layerTest = (
     actors: ReadonlyArray<ActorClass>,
-    options: Pick<runtime.InMemoryOptions, "isUndecided"> = {},
+    options: Pick<runtime.InMemoryOptions, "isUndecided" | "dependencies"> = {},
   ): Layer.Layer<Lockstep> =>
     Layer.effect(
       Lockstep,

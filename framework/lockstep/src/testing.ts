@@ -1,4 +1,4 @@
-/** The deterministic simulator and the history checkers, for testing your own actor classes. */
+/** A context for unit tests, the deterministic simulator and the history checkers, for testing your own actor classes. */
 import "./node-version.ts"
 import { guardProcess } from "@lockstep/actor"
 import { enableInstanceofAcrossPackageCopies } from "@lockstep/core"
@@ -10,14 +10,18 @@ export {
   checkLogOrder,
   checkTail,
   classModel,
+  createTestContext,
   MalformedHistory,
   type Operation,
   Random,
   readHistory,
+  type SentMessage,
   type SequentialModel,
   simulate,
   type SimulateOptions,
   SimulationFailed,
+  type TestContext,
+  type TestContextOptions,
   type Totals,
   writeHistory,
 } from "@lockstep/testing"

@@ -111,7 +111,7 @@ describe("a user's class", () => {
     }
     const standard = { version: 1, vendor: "test", validate: (value: unknown) => ({ value }) } as const
     // Apply the decorator by hand, without design:paramtypes, as esbuild does.
-    const decorate = Command({ args: [{ "~standard": standard }] }) as (
+    const decorate = Command({ args: [{ "~standard": standard }] }) as unknown as (
       prototype: Timer,
       name: string,
     ) => void // the decorator only records the name

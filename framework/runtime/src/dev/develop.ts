@@ -1,4 +1,4 @@
-import { type ActorClass, defineActor } from "@lockstep/actor"
+import { type ActorClass, defineActor, type Provider } from "@lockstep/actor"
 import { type Server, startServer, startSiteCluster } from "@lockstep/nats"
 import { linkGroups } from "../admin/link-groups.ts"
 import type { HostEvent } from "../host/events.ts"
@@ -11,6 +11,8 @@ import { waitUntilSettled } from "./settlement.ts"
 export interface DevelopOptions {
   /** The default group, for classes that name none. Default: `"main"`. */
   readonly group?: string
+  /** Values for `context.inject()`, from `provide()`. Default: each dependency creates its own value. */
+  readonly dependencies?: ReadonlyArray<Provider>
   /** Number of replicas. Default: as many as the classes' modes require, or 3 for `developSites`. */
   readonly replicas?: number
   /** Number of partitions in each group. Not available for `developSites`. Default: 1. */
@@ -111,6 +113,7 @@ export async function develop(
           {
             servers: server.url,
             actors,
+            dependencies: options.dependencies ?? [],
             group: options.group ?? "main",
             replica,
             environment: "development",
@@ -164,7 +167,12 @@ export interface DevelopedSites extends AsyncDisposable {
  */
 export async function developSites(
   actors: ReadonlyArray<ActorClass>,
-  { group = "main", replicas: count = 3, onEvent: listener }: Omit<DevelopOptions, "partitions"> = {},
+  {
+    group = "main",
+    replicas: count = 3,
+    dependencies = [],
+    onEvent: listener,
+  }: Omit<DevelopOptions, "partitions"> = {},
 ): Promise<DevelopedSites> {
   const stack = new AsyncDisposableStack()
   const close = (): Promise<void> => stack.disposeAsync()
@@ -180,6 +188,7 @@ export async function developSites(
           servers,
           group,
           actors,
+          dependencies,
           replica,
           environment: "development",
           accept: ["unverified-callers"],

@@ -11,6 +11,7 @@ import {
   KeyIndex,
   type MessageRoutes,
   type ReceivedMessage,
+  type Injector,
 } from "@lockstep/actor"
 import { ByteReader, ByteWriter, SEMANTICS_VERSION, writeRefusedOutcome } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
@@ -88,12 +89,14 @@ export class StateMachineRunner implements InMemoryRunner {
 export class SingleReplicaRunner implements InMemoryRunner {
   readonly #definitions: ReadonlyMap<string, ActorDefinition>
   readonly #clock: () => number
+  readonly #injector: Injector
   readonly #rows = new Map<string, Uint8Array>()
   readonly #writer = new SingleCrdtWriter()
   /** For each busy actor, a promise that resolves when its most recently queued call has finished. */
   readonly #last = new Map<string, Promise<unknown>>()
 
-  constructor(definitions: ReadonlyMap<string, ActorDefinition>, clock: () => number) {
+  constructor(definitions: ReadonlyMap<string, ActorDefinition>, clock: () => number, injector: Injector) {
+    this.#injector = injector
     this.#definitions = definitions
     this.#clock = clock
   }
@@ -123,6 +126,7 @@ export class SingleReplicaRunner implements InMemoryRunner {
       clock: this.#clock,
       random: Math.random,
       uuid: randomUUID,
+      injector: this.#injector,
       ...(state && { state }),
       onUncaught: ({ error }) => {
         thrown = error

@@ -4,6 +4,8 @@ import {
   type ActorCallTarget,
   defineActors,
   usesMessaging,
+  Injector,
+  type Provider,
 } from "@lockstep/actor"
 import {
   bytesOf,
@@ -52,6 +54,8 @@ export interface InMemoryOptions {
    * against it. Default: none.
    */
   readonly callerName?: string
+  /** Values for `context.inject()`, from `provide()`. Default: each dependency creates its own value. */
+  readonly dependencies?: ReadonlyArray<Provider>
   /**
    * Injects timeouts. If this returns true, the attempt fails with NoQuorum (`stateMachine`) or
    * OutcomeUnknown (other modes). The command is still executed exactly once, and a retry makes the next
@@ -79,7 +83,8 @@ export function createInMemoryClient(
   const group = groupOf(definitions)
   for (const actorClass of actors) replicationModeOf(actorClass)
   const groups = splitClasses(actors, group.group, new Map()) // rejects what a host rejects
-  const engine = new InMemoryEngine({ definitions, groups, client, clock })
+  const injector = new Injector(options.dependencies)
+  const engine = new InMemoryEngine({ definitions, groups, client, clock, injector })
   const invoke = (callee: ActorCallTarget, given: ByteSlice, mode: ReplicationMode): Promise<unknown> => {
     const args = Buffer.from(bytesOf(given)) // copied: the next call reuses the buffer
     const settle = ({ outcome, thrown }: InMemoryResult): Promise<unknown> =>
@@ -109,7 +114,11 @@ export function createInMemoryClient(
   const callTo = (_: unknown, mode: ReplicationMode) => (callee: ActorCallTarget, args: ByteSlice) =>
     invoke(callee, args, mode)
   const backend = backendOf({ group, callTo, events: engine.messaging?.events }, definitions)
-  return createClient({ ...backend, close: async () => engine.messaging?.close() })
+  const close = async (): Promise<void> => {
+    engine.messaging?.close()
+    await injector.close()
+  }
+  return createClient({ ...backend, close })
 }
 
 /** Executes each call and each message with the runner of its class's mode. */
@@ -128,12 +137,13 @@ class InMemoryEngine {
     readonly groups: GroupAssignment
     readonly client: string
     readonly clock: () => number
+    readonly injector: Injector
   }) {
     const { definitions, clock } = options
     this.#client = options.client
     this.#clock = clock
     this.#stateMachine = new StateMachineRunner(definitions)
-    this.#singleReplica = new SingleReplicaRunner(definitions, clock)
+    this.#singleReplica = new SingleReplicaRunner(definitions, clock, options.injector)
     if (!usesMessaging(definitions)) return
     this.messaging = new InMemoryMessaging({
       ...options,

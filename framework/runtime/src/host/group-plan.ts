@@ -1,4 +1,4 @@
-import { DefinitionError } from "@lockstep/actor"
+import { DefinitionError, type Injector } from "@lockstep/actor"
 import { GroupName } from "@lockstep/core"
 import { type Connection, type GroupDescriptor, LogUnavailable, openConnection } from "@lockstep/nats"
 import {
@@ -21,6 +21,8 @@ export interface GroupHostOptions extends HostOptions {
   readonly groupCount: number
   /** True if the replica has seen its log gone, and so must not start from its cached descriptor. */
   readonly isCacheStale?: boolean
+  /** The dependencies that all groups of the replica share. Set when the replica joins the group. */
+  readonly injector?: Injector
 }
 
 /** The groups that a replica hosts. */

@@ -1,4 +1,4 @@
-import type { ActorClass, Determinism } from "@lockstep/actor"
+import type { ActorClass, Determinism, Provider } from "@lockstep/actor"
 import type { AcceptedRisk, ConnectionOptions, Environment, LogSettings } from "@lockstep/nats"
 import type { HostEvent } from "./events.ts"
 
@@ -6,6 +6,8 @@ import type { HostEvent } from "./events.ts"
 export interface HostOptions extends Omit<ConnectionOptions, "name"> {
   /** The actor classes, of any modes. Pass the same classes to every replica. */
   readonly actors: ReadonlyArray<ActorClass>
+  /** Values for `context.inject()`, from `provide()`. Default: each dependency creates its own value. */
+  readonly dependencies?: ReadonlyArray<Provider>
   /** Name of this replica. Must be known to the group, unless `standby` is set. */
   readonly replica: string
   /**

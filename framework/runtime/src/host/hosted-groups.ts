@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises"
+import { Injector } from "@lockstep/actor"
 import { ReplicaId } from "@lockstep/core"
 import { IncompleteGroup, LogUnavailable, UnknownGroup } from "@lockstep/nats"
 import { readStoredFacts } from "../group/group-facts.ts"
@@ -37,6 +38,7 @@ export class HostedGroups {
   /** The names of the groups in the order of the latest plan. */
   #order: ReadonlyArray<string> = []
   readonly #waits = new Map<string, Wait>()
+  readonly #injector: Injector
   readonly #stored = new StoredStateServer()
   /** The latest `group-waits` event of each group that has not been joined since. */
   readonly #reported = new Map<string, { readonly name: string; readonly atMs: number }>()
@@ -50,6 +52,7 @@ export class HostedGroups {
     this.#options = options
     this.#defaultGroup = options.group ?? "main"
     this.#operations = operations
+    this.#injector = new Injector(options.dependencies)
   }
 
   /** Resolves once the replica hosts at least one group. Rejects with the errors of `host()`. */
@@ -135,6 +138,7 @@ export class HostedGroups {
     const isOnlyGroup = groupCount === 1 && group === this.#defaultGroup
     const running = await this.#operations.host({
       ...options,
+      injector: this.#injector,
       isCacheStale: this.#retired.has(group) || this.#stored.serves(group),
       onEvent: (event) => {
         if (event.event === "retired" && options.wait !== undefined) this.#retire(group, event.detail)
@@ -184,6 +188,7 @@ export class HostedGroups {
   async #drain(options?: Parameters<Host["drain"]>[0]): Promise<void> {
     this.#draining.abort()
     await Promise.all([this.#stored.close(), ...this.#hosts.map((one) => one.drain(options))])
+    await this.#injector.close()
   }
 
   #asHost(first: GroupHost): Host {

@@ -19,6 +19,7 @@ import {
 import { ReplicaCheckpoints } from "./checkpoints.ts"
 import type { DiskLossMarker } from "../storage/disk-marker.ts"
 import { hostEventOf, type HostEvent } from "./events.ts"
+import type { GroupHostOptions } from "./group-plan.ts"
 import type { HostOptions } from "./host-options.ts"
 import { ExecutorRateLimiter } from "./executor-rate-limiter.ts"
 import { quorumSizesOf } from "../group/hosting.ts"
@@ -38,7 +39,7 @@ export interface ReplicaSetup {
   readonly replica: ReplicaId
   readonly partition: Partition
   readonly definitions: ReadonlyMap<string, ActorDefinition>
-  readonly options: HostOptions
+  readonly options: HostOptions & Pick<GroupHostOptions, "injector">
   readonly determinism: Determinism
   readonly build: Build
   readonly environment: Environment
@@ -217,6 +218,7 @@ export class ReplicaComponents {
       clock: this.#setup.ahead?.now ?? Date.now,
       random: Math.random,
       uuid: randomUUID,
+      injector: this.#setup.options.injector,
       onUncaught: (uncaught) => onEvent(hostEventOf({ event: "actor-threw", ...uncaught }, partition)),
       observer,
       ...(times && { stopwatch: times }),

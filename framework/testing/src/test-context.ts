@@ -1,0 +1,181 @@
+import {
+  type ActorContext,
+  CommandContext,
+  type CommandEffect,
+  type CommandScope,
+  type Duration,
+  type InjectionToken,
+  Injector,
+  millisecondsOf,
+  type Provider,
+  type SendEffect,
+} from "@lockstep/actor"
+import { decode, GroupName } from "@lockstep/core"
+
+/** Options for {@link createTestContext}. */
+export interface TestContextOptions {
+  /** The actor's key. Default: `"test"`. */
+  readonly key?: string
+  /** The time, as a date or in milliseconds since the Unix epoch. Default: 2030-01-01T00:00:00Z. */
+  readonly now?: number | Date
+  /** The caller's id. Default: `"test"`. */
+  readonly caller?: string
+  /** The caller's authenticated name. Default: none. */
+  readonly callerName?: string
+  /** The command's id. It also seeds `random()` and `uuid()`. Default: `"test"`. */
+  readonly id?: string
+  /** The periods that a recurring timer has missed. Default: 0. */
+  readonly missed?: number
+  /** Values for `context.inject()`, from `provide()`. A unit test never calls a dependency's own `create`. */
+  readonly dependencies?: ReadonlyArray<Provider>
+}
+
+/** An `ActorContext` that records the effects of methods instead of performing them. */
+export interface TestContext<Event = unknown> extends ActorContext<Event> {
+  /** The messages and timers, in the order of sending. */
+  readonly sent: ReadonlyArray<SentMessage>
+  /** The emitted events, as a subscriber would decode them. */
+  readonly events: ReadonlyArray<Event>
+  /** The names of the cancelled timers. */
+  readonly cancelled: ReadonlyArray<string>
+  /** Whether a method has called `delete()`. */
+  readonly isDeleted: boolean
+  /** Moves `now` forward. No timer fires: call its method yourself. */
+  advance(duration: Duration): void
+}
+
+/** A message or timer that a {@link TestContext} has recorded. */
+export interface SentMessage {
+  /** The receiving class's name in `@Replicated`. */
+  readonly type: string
+  /** The receiving actor's key. */
+  readonly key: string
+  /** The method's name. */
+  readonly method: string
+  /** The arguments, as the receiver would decode them. */
+  readonly args: ReadonlyArray<unknown>
+  /** For a timer: when it is due, in milliseconds since the Unix epoch. */
+  readonly dueMs?: number
+  /** For a recurring timer: its period. */
+  readonly everyMs?: number
+  /** For a named timer: its name. */
+  readonly name?: string
+}
+
+/**
+ * Creates a context for calling an actor's methods directly, without a server. Its time stands still, and its
+ * random numbers are the same in every run. Messages and events are validated as in production, and recorded.
+ *
+ * @example
+ * ```ts
+ * import type { ActorContext } from "lockstep"
+ * import { createTestContext } from "lockstep/testing"
+ *
+ * class Door {
+ *   open(context: ActorContext<string>): void {
+ *     context.emit(`${context.key} opened`)
+ *   }
+ * }
+ *
+ * const context = createTestContext<string>({ key: "front" })
+ * new Door().open(context)
+ * console.log(context.events) // [ 'front opened' ]
+ * ```
+ */
+export function createTestContext<Event = unknown>(options: TestContextOptions = {}): TestContext<Event> {
+  return new RecordingContext<Event>(options)
+}
+
+const GROUP = GroupName("test")
+
+/** The context does not know the method that uses it, so it permits everything that a command may do. */
+const ANY_COMMAND = { definition: { messaging: true }, member: { kind: "command" } } as CommandScope // only these fields are read
+
+class RecordingContext<Event> extends CommandContext implements TestContext<Event> {
+  readonly #options: TestContextOptions
+  readonly #injector: Injector
+  readonly #recorded: Array<CommandEffect> = []
+  #nowMs: number
+
+  constructor(options: TestContextOptions) {
+    super()
+    const { key = "test", caller = "test", id = "test", now = Date.UTC(2030, 0, 1) } = options
+    this.#options = options
+    this.#injector = new Injector(options.dependencies)
+    this.#nowMs = Number(now)
+    if (!Number.isFinite(this.#nowMs))
+      throw new TypeError(`now must be a valid Date or a number of milliseconds; got ${String(now)}.`)
+    const routes = { own: GROUP, groupOf: () => GROUP }
+    this.begin(
+      { log: id, seq: 0, index: 0, nowMs: 0, caller, session: 0, number: 0, routes },
+      { key },
+      ANY_COMMAND,
+    )
+  }
+
+  override get now(): number {
+    return this.#nowMs
+  }
+
+  override get id(): string {
+    return this.#options.id ?? "test"
+  }
+
+  override get callerName(): string | undefined {
+    return this.#options.callerName
+  }
+
+  override get missed(): number {
+    return this.#options.missed ?? 0
+  }
+
+  override inject<Value>(token: InjectionToken<Value>): Value {
+    if (this.#options.dependencies?.some((provider) => provider.token === token) === true)
+      return this.#injector.get(token)
+    throw new TypeError(
+      `The dependency ${token.name} has no value. Pass \`dependencies: [provide(…)]\` to createTestContext().`,
+    )
+  }
+
+  advance(duration: Duration): void {
+    const ms = millisecondsOf(duration)
+    if (ms === undefined || ms < 0)
+      throw new TypeError(
+        `advance() needs a duration such as 500 or "2 hours"; got ${JSON.stringify(duration)}.`,
+      )
+    this.#nowMs += ms
+  }
+
+  get sent(): ReadonlyArray<SentMessage> {
+    return this.#effects.flatMap((effect) => (effect._tag === "Send" ? sentMessageOf(effect) : []))
+  }
+
+  get events(): ReadonlyArray<Event> {
+    return this.#effects.flatMap((effect) => (effect._tag === "Emit" ? [decode(effect.event) as Event] : [])) // emit() took an Event
+  }
+
+  get cancelled(): ReadonlyArray<string> {
+    return this.#effects.flatMap((effect) => (effect._tag === "Cancel" ? effect.name : []))
+  }
+
+  get isDeleted(): boolean {
+    return this.#effects.some(({ _tag }) => _tag === "Delete")
+  }
+
+  get #effects(): ReadonlyArray<CommandEffect> {
+    this.#recorded.push(...this.takeEffects())
+    return this.#recorded
+  }
+}
+
+function sentMessageOf({ type, key, member, args, timer }: SendEffect): SentMessage {
+  return {
+    type,
+    key,
+    method: member,
+    args: decode(args) as ReadonlyArray<unknown>, // send() encoded an array
+    ...(timer && { dueMs: timer.dueMs }),
+    ...(timer && timer.everyMs > 0 && { everyMs: timer.everyMs }),
+    ...(timer && timer.name !== "" && { name: timer.name }),
+  }
+}
