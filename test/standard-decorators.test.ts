@@ -41,7 +41,7 @@ class Primary extends Base {
 @L.Replicated({ name: "Sites", version: 1, mode: L.multiMaster({ conflicts: L.crdt() }) })
 class Sites {
   likes = new L.PNCounter()
-  @L.Command() like(): number { this.likes.increment(); return this.likes.value }
+  @L.Command() like(): number { this.likes.add(1); return this.likes.value }
 }
 
 @L.Replicated({ name: "Quorums", version: 1, mode: L.leaderless({ n: 3, r: 2, w: 2, conflicts: L.lastWriteWins() }) })

@@ -1,4 +1,5 @@
 import { Injector } from "@lockstep/actor"
+import type { Mode } from "@lockstep/core"
 import {
   type ActorContext,
   Command,
@@ -11,7 +12,6 @@ import {
   provide,
   Query,
   Replicated,
-  type ReplicatedOptions,
   stateMachine,
 } from "lockstep"
 import { develop } from "lockstep/develop"
@@ -29,7 +29,7 @@ class Mailer {
   readonly from = "shop"
 }
 
-function classOf(name: string, mode: ReplicatedOptions["mode"]) {
+function classOf(name: string, mode: Mode) {
   @Replicated({ name, version: 1, mode })
   class Report {
     text = ""
@@ -112,7 +112,7 @@ describe("dependencies", () => {
   it("are never created in a simulation", () => {
     const before = pools.opened
     expect(() => simulate(Primary, { commands: [(report) => report.pool()], seeds: 1 })).toThrow(
-      /not available in a simulation/,
+      /calls context.inject\(\), but a simulation has no I\/O/,
     )
     expect(pools.opened).toBe(before)
   })

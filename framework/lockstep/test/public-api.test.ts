@@ -111,6 +111,7 @@ const TYPES = {
     "Conflicts",
     "ConnectOptions",
     "CreateGroupOptions",
+    "Dependency",
     "Determinism",
     "Dissent",
     "Duration",
@@ -122,6 +123,7 @@ const TYPES = {
     "HostEvent",
     "HostOptions",
     "HostStatus",
+    "InjectionToken",
     "LeaderlessMode",
     "LeaderlessOptions",
     "LinkGroupsOptions",
@@ -130,6 +132,7 @@ const TYPES = {
     "MultiMasterOptions",
     "PrimaryBackupMode",
     "PrimaryBackupOptions",
+    "Provider",
     "Reads",
     "ReceivedEvent",
     "ReignReport",
@@ -144,7 +147,15 @@ const TYPES = {
     "UpgradeOptions",
   ],
   develop: ["DevelopedSites", "Development", "DevelopOptions", "Server"],
-  testing: ["Operation", "SequentialModel", "SimulateOptions", "Totals"],
+  testing: [
+    "Operation",
+    "SentMessage",
+    "SequentialModel",
+    "SimulateOptions",
+    "TestContext",
+    "TestContextOptions",
+    "Totals",
+  ],
 }
 
 const root = new URL("../", import.meta.url)

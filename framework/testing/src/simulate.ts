@@ -213,6 +213,10 @@ function modeConstraintsOf(workload: Workload): Pick<ScenarioConstraints, "mode"
         throw new TypeError(
           `${actorClass.name}.${name} is asynchronous, but simulate() supports only synchronous methods. Move the I/O out of the method, pass the I/O results as arguments, and test the I/O separately.`,
         )
+      else if (/(context|ctx)\.inject\(/i.test(implementation.toString()))
+        throw new TypeError(
+          `${actorClass.name}.${name} calls context.inject(), but a simulation has no I/O. Test this class with develop() or createTestContext().`,
+        )
   const { rules } = mode as ReplicationMode // true of all simulated modes
   return { mode: mode.kind, rules }
 }
