@@ -1,9 +1,9 @@
-// Builds dist/, the published package: one bundle with shared chunks for all entry points and programs, the
-// workspaces' type declarations, and the licences of the bundled libraries.
+// Builds dist/, the published package: one bundle with shared chunks for all entry points and programs, a
+// CommonJS copy of the entry points, the workspaces' type declarations, and the licences of the bundled libraries.
 import { spawnSync } from "node:child_process"
 import { existsSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { basename, dirname, join, relative } from "node:path"
-import type { OutputChunk } from "rolldown"
+import type { OutputChunk, OutputOptions } from "rolldown"
 
 const root = join(import.meta.dirname, "../..")
 const dist = join(root, "dist")
@@ -13,7 +13,8 @@ const manifest = readJson(join(root, "package.json")) as Manifest // this reposi
 if (!existsSync(join(root, "node_modules/typescript"))) process.exit()
 compile()
 rmSync(dist, { recursive: true, force: true })
-writeLicences(await bundle())
+const [modules] = await Promise.all([writeModules(), writeCommonJs()])
+writeLicences(modules)
 writeDeclarations()
 await writeManifestSchema()
 separateScratch()
@@ -22,9 +23,17 @@ interface Manifest {
   readonly name: string
   readonly version: string
   readonly license?: string
-  readonly exports: Readonly<Record<string, string | { "@lockstep/source": string; default: string }>>
+  readonly exports: Readonly<Record<string, string | ExportTarget>>
   readonly dependencies: Readonly<Record<string, string>>
   readonly peerDependencies: Readonly<Record<string, string>>
+}
+
+/** The conditions of one entry point in `exports`. An entry point without `require` has no CommonJS copy. */
+interface ExportTarget {
+  readonly "@lockstep/source": string
+  readonly require?: string
+  readonly types: string
+  readonly default: string
 }
 
 /**
@@ -45,24 +54,54 @@ function compile(): void {
   if (status !== 0) process.exit(1)
 }
 
-async function bundle(): Promise<ReadonlyArray<OutputChunk>> {
+function writeModules(): Promise<ReadonlyArray<OutputChunk>> {
+  const programs = { main: "services/replica/src/main.ts", cli: "framework/cli/src/main.ts" }
+  return bundle(
+    { ...inputOf(entryPoints()), ...programs },
+    { dir: dist, format: "esm", chunkFileNames: "chunks/[name].js", sourcemap: true },
+  )
+}
+
+/**
+ * Writes the copy for loaders that cannot require an ES module, such as Jest's. Node itself takes the
+ * `module-sync` condition, and so loads one copy for `import` and `require`.
+ */
+async function writeCommonJs(): Promise<void> {
+  const targets = entryPoints().filter((target) => target.require !== undefined)
+  const dir = join(dist, "cjs")
+  await bundle(inputOf(targets), {
+    dir,
+    format: "cjs",
+    entryFileNames: "[name].cjs",
+    chunkFileNames: "[name].chunk.cjs", // beside the entry points, so that the replica program is at ../main.js
+    dynamicImportInCjs: false, // Jest supports import() only with --experimental-vm-modules
+    strict: true,
+  })
+  // Both formats share one set of declarations. Under `module: node16`, TypeScript resolves this export but objects.
+  for (const target of targets)
+    writeFileSync(
+      join(dir, `${nameOf(target)}.d.cts`),
+      `// @ts-ignore\nexport * from "${target.types.replace("./dist/", "../").replace(".d.ts", ".js")}"\n`,
+    )
+}
+
+async function bundle(
+  input: Record<string, string>,
+  options: OutputOptions,
+): Promise<ReadonlyArray<OutputChunk>> {
   const { rolldown } = await import("rolldown")
   const build = await rolldown({
     cwd: root,
-    input: {
-      ...Object.fromEntries(entryPoints().map(({ name, source }) => [name, source])),
-      main: "services/replica/src/main.ts",
-      cli: "framework/cli/src/main.ts",
-    },
+    input,
     platform: "node",
     resolve: { conditionNames: ["@lockstep/source", "node", "import", "default"] },
     external: isExternal,
     transform: { target: "node22.19" },
+    // These warnings describe output that fails when it runs.
+    onLog: (level, log, report) =>
+      report(/^(UNRESOLVED_IMPORT|EMPTY_IMPORT_META)$/.test(log.code ?? "") ? "error" : level, log),
   })
   const { output } = await build.write({
-    dir: dist,
-    format: "esm",
-    chunkFileNames: "chunks/[name].js",
     codeSplitting: {
       groups: [
         { name: "node-version", test: /node-version/ },
@@ -70,25 +109,31 @@ async function bundle(): Promise<ReadonlyArray<OutputChunk>> {
       ],
     },
     comments: { legal: true, annotation: false, jsdoc: false },
-    sourcemap: true,
     sourcemapExcludeSources: true,
+    ...options,
   })
   await build.close()
   return output.filter((file) => file.type === "chunk")
 }
 
-/** Returns the entry points that package.json exports, each with the name of its file in dist/. */
-function entryPoints(): ReadonlyArray<{ readonly name: string; readonly source: string }> {
-  return Object.values(manifest.exports)
-    .filter((target) => typeof target !== "string")
-    .map((target) => ({ name: basename(target.default, ".js"), source: target["@lockstep/source"] }))
+function entryPoints(): ReadonlyArray<ExportTarget> {
+  return Object.values(manifest.exports).filter((target) => typeof target !== "string")
+}
+
+function inputOf(targets: ReadonlyArray<ExportTarget>): Record<string, string> {
+  return Object.fromEntries(targets.map((target) => [nameOf(target), target["@lockstep/source"]]))
+}
+
+function nameOf(target: ExportTarget): string {
+  return basename(target.default, ".js")
 }
 
 /**
- * Returns the chunk for a module: one per workspace. Code of the entry points and the CLI is not split off.
+ * Returns the chunk for a module: one per workspace. Code of the entry points, the CLI and the dynamic client is
+ * left out, so that `import "lockstep"` does not load it.
  */
 function workspaceOf(id: string): string | undefined {
-  return /\/framework\/(?!lockstep\/|cli\/)([^/]+)\/src\//.exec(id)?.[1]
+  return /[\\/]framework[\\/](?!(?:lockstep|cli|runtime.src.dynamic)[\\/])(\w+)[\\/]src[\\/]/.exec(id)?.[1]
 }
 
 /**
@@ -131,8 +176,8 @@ async function writeManifestSchema(): Promise<void> {
 }
 
 function writeLicences(chunks: ReadonlyArray<OutputChunk>): void {
-  const modules = chunks.flatMap(({ moduleIds }) => moduleIds)
-  const folders = new Set(modules.flatMap((id) => /^.*\/node_modules\/(@[^/]+\/)?[^/]+/.exec(id)?.[0] ?? []))
+  const ids = chunks.flatMap(({ moduleIds }) => moduleIds)
+  const folders = new Set(ids.flatMap((id) => /^.*\/node_modules\/(@[^/]+\/)?[^/]+/.exec(id)?.[0] ?? []))
   const notices = [...folders].toSorted().map((folder) => {
     const { name, version, license } = readJson(join(folder, "package.json")) as Manifest // validated by npm
     const [file] = globSync("{LICENSE,LICENCE,license}*", { cwd: folder })
