@@ -72,6 +72,25 @@ export interface InMemoryOptions {
  *
  * All groups are linked. Timers follow `clock`, and those that are due fire before the next call. Synchronous
  * message handlers have run when the sending call returns. Dead letters are written to stderr.
+ *
+ * @example
+ * ```ts
+ * import { Command, Replicated, stateMachine } from "lockstep"
+ * import { createInMemoryClient } from "lockstep/testing"
+ *
+ * @Replicated({ name: "Counter", version: 1, mode: stateMachine({ faults: 1, faultModel: "crash" }) })
+ * class Counter {
+ *   count = 0
+ *
+ *   @Command()
+ *   increment(): number {
+ *     return ++this.count
+ *   }
+ * }
+ *
+ * await using client = createInMemoryClient([Counter])
+ * console.log(await client.actor(Counter, "visits").increment())
+ * ```
  */
 export function createInMemoryClient(
   actors: ReadonlyArray<ActorClass>,
