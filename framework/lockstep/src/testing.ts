@@ -25,6 +25,7 @@ export {
   type Totals,
   writeHistory,
 } from "@lockstep/testing"
+export { type CallAttempt, createInMemoryClient, type InMemoryOptions } from "@lockstep/runtime"
 
 enableInstanceofAcrossPackageCopies({ MalformedHistory, SimulationFailed })
 

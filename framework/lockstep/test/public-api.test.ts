@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs"
 import * as lockstep from "lockstep"
 import * as develop from "lockstep/develop"
 import * as effect from "lockstep/effect"
+import * as nest from "lockstep/nest"
 import * as replica from "lockstep/replica"
 import * as testing from "lockstep/testing"
 import * as yjs from "lockstep/yjs"
@@ -76,6 +77,7 @@ const VALUES = {
   ],
   "lockstep/develop": ["TcpRelay", "develop", "developSites", "endWithUs", "killOnParentExit", "startServer"],
   "lockstep/effect": ["ConnectError", "Lockstep", "connect", "fromEnvironment"],
+  "lockstep/nest": ["LockstepClient", "LockstepExceptionFilter", "LockstepModule"],
   "lockstep/replica": ["ReplicaProcess"],
   "lockstep/testing": [
     "MalformedHistory",
@@ -86,6 +88,7 @@ const VALUES = {
     "checkLogOrder",
     "checkTail",
     "classModel",
+    "createInMemoryClient",
     "createTestContext",
     "readHistory",
     "simulate",
@@ -148,6 +151,8 @@ const TYPES = {
   ],
   develop: ["DevelopedSites", "Development", "DevelopOptions", "Server"],
   testing: [
+    "CallAttempt",
+    "InMemoryOptions",
     "Operation",
     "SentMessage",
     "SequentialModel",
@@ -167,6 +172,7 @@ describe("the public API", () => {
       lockstep: names(lockstep),
       "lockstep/develop": names(develop),
       "lockstep/effect": names(effect),
+      "lockstep/nest": names(nest),
       "lockstep/replica": names(replica),
       "lockstep/testing": names(testing),
       "lockstep/yjs": names(yjs),
