@@ -2,7 +2,8 @@ import { createHash } from "node:crypto"
 import { hostname } from "node:os"
 import type { ReplicaConfig } from "./config.ts"
 
-type ReplicaIdentity = Pick<ReplicaConfig, "servers" | "group" | "replica">
+/** The process that exports telemetry. A gateway has no `replica`. */
+type ReplicaIdentity = Pick<ReplicaConfig, "servers" | "group"> & { readonly replica?: string }
 
 /** Handle for flushing and stopping the telemetry exporters at exit. */
 export interface Telemetry {
@@ -43,8 +44,8 @@ export function resourceAttributesOf({ servers, group, replica }: ReplicaIdentit
     .update([hostname(), ...servers.toSorted()].join())
     .digest("hex")
   const defaults = {
-    "service.instance.id": `${group}/${replica}/${place.slice(0, 8)}`,
-    "lockstep.replica": replica,
+    "service.instance.id": `${group}/${replica ?? "gateway"}/${place.slice(0, 8)}`,
+    ...(replica !== undefined && { "lockstep.replica": replica }),
   }
   const added = Object.entries(defaults).filter(([name]) => !stated.includes(`${name}=`))
   return [stated, ...added.map((pair) => pair.join("="))].filter(Boolean).join(",")
