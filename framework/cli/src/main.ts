@@ -6,6 +6,7 @@ import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import { CliConfig, CliError, Command, GlobalFlag } from "effect/cli"
+import { splitInspectFlags } from "./dev/command.ts"
 import { EXIT_CODES, Failure, errorMessageOf } from "./failure.ts"
 import { print, printStderr } from "./subcommand.ts"
 import { SUBCOMMANDS } from "./subcommands.ts"
@@ -41,7 +42,7 @@ async function run(args: ReadonlyArray<string>): Promise<number> {
 
 // the reader closed the pipe, as `head` does
 process.stdout.on("error", () => process.exit(0))
-const code = await run(process.argv.slice(2))
+const code = await run(splitInspectFlags(process.argv.slice(2)))
 await Promise.all(
   [process.stdout, process.stderr].map((stream) => new Promise((done) => stream.write("", done))),
 )

@@ -43,7 +43,7 @@ export async function startDev(project: Project, ...flags: ReadonlyArray<string>
       read = at + text.length
     }, LONG_POLL)
   await waitForOutput("Ready in")
-  const [servers = "", page = ""] = dev.output.stdout.match(/\w+:\/\/\S+/g) ?? []
+  const [servers = "", page = "", gateway = ""] = dev.output.stdout.match(/\w+:\/\/\S+/g) ?? []
   const module = pathToFileURL(project.path(".lockstep/actors/actors.mjs")).href
   const { Counter }: { Counter: CounterClass } = await import(module)
   const client = stack.use(await connect({ servers, limits: { deadlineMs: LONG_POLL.timeout } }))
@@ -53,6 +53,7 @@ export async function startDev(project: Project, ...flags: ReadonlyArray<string>
     ...dev,
     servers,
     page,
+    gateway,
     waitForOutput,
     overview,
     counter: client.actor(Counter, "a"),

@@ -232,24 +232,26 @@ export class ReplicaProcess implements AsyncDisposable {
    * Kills the process with SIGKILL. The replica gets no chance to finish its pending work or to log its exit.
    */
   async kill(): Promise<void> {
-    this.resume()
     await this.#terminate("SIGKILL")
   }
 
-  /** Sends SIGTERM, so that the replica finishes its pending work and exits. Resolves with the exit code. */
+  /**
+   * Sends SIGTERM, so that the replica finishes its pending work and exits. On Windows, closes the channel to the
+   * process instead, with the same effect. Resolves with the exit code.
+   */
   async stop(): Promise<number | null> {
     this.resume()
     return this.#terminate("SIGTERM")
   }
 
-  /** Suspends the process with SIGSTOP. Its connections stay open. */
+  /** Suspends the process with SIGSTOP. Its connections stay open. Throws on Windows. */
   pause(): void {
     this.#child?.kill("SIGSTOP")
   }
 
   /** Resumes a paused process with SIGCONT. */
   resume(): void {
-    this.#child?.kill("SIGCONT")
+    if (process.platform !== "win32") this.#child?.kill("SIGCONT")
   }
 
   /** Fetches the status of each partition from `/status`. */
@@ -267,7 +269,8 @@ export class ReplicaProcess implements AsyncDisposable {
     const child = this.#child
     if (child === undefined || !this.running) return child?.exitCode ?? null
     const exited = new Promise((resolve) => child.once("exit", resolve))
-    child.kill(signal)
+    if (signal === "SIGTERM" && process.platform === "win32" && child.connected) child.disconnect()
+    else child.kill(signal)
     await exited
     return child.exitCode
   }

@@ -1,13 +1,15 @@
 #!/usr/bin/env node
 import { existsSync } from "node:fs"
-import { resolve } from "node:path"
+import { join, resolve } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
+import { inspect } from "node:util"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import { type ActorClass, guardProcess, host, type HostEvent, type HostOptions } from "lockstep"
 import { readConfig, type ReplicaConfig } from "./config.ts"
+import { DevChannel } from "./dev-channel.ts"
 import { serveHealth } from "./health.ts"
 import { loginOptionsOf } from "./login.ts"
 import { JsonLog } from "./json-log.ts"
@@ -29,14 +31,25 @@ const program = Effect.gen(function* () {
   )
   guardProcess() // before loading the classes, so that globals they capture are guarded too
   const actors = yield* Effect.tryPromise({ try: () => loadActors(config.module), catch: asError })
+  yield* Effect.forEach(
+    dev?.replicas ?? [config.replica],
+    (replica) => Effect.scoped(runReplica({ ...config, replica, ...devDataDirOf(config, replica) }, actors)),
+    { concurrency: "unbounded" },
+  )
+})
+
+/** Hosts one replica until its group fails or the effect is interrupted. */
+const runReplica = Effect.fnUntraced(function* (config: ReplicaConfig, actors: ReadonlyArray<ActorClass>) {
+  const write = (event: object): void => log.write(event, config.replica)
   const state = new ReplicaState(config)
   const health = yield* serveHealth(state, { host: config.healthHost, port: config.healthPort })
   const failure = Promise.withResolvers<Error>()
   const onEvent = (event: HostEvent): void => {
     state.handle(event)
     if (event.event === "group-failed") failure.resolve(new Error(event.error))
-    else if (event.event === "group-waits") log.write({ ...event, health })
-    else throttle.handle(event)
+    else if (event.event === "group-waits") write({ ...event, health })
+    else if (dev === undefined) throttle.handle(event)
+    else write(event)
   }
   const replica = yield* Effect.acquireRelease(
     Effect.tryPromise({
@@ -57,7 +70,7 @@ const program = Effect.gen(function* () {
       mode: mode.kind,
       classes: shapes.map(({ type }) => type),
     }))
-  log.write({
+  write({
     event: "started",
     health,
     group: replica.group.group,
@@ -65,11 +78,18 @@ const program = Effect.gen(function* () {
     build: replica.build.digest.slice(0, 8),
     pid: process.pid,
   })
+  const isLogLost = (): boolean => replica.status.some(({ lostLog }) => lostLog !== undefined)
+  void dev?.reportReady(state, config.replica, isLogLost)
   return yield* Effect.flatMap(
     Effect.promise(() => failure.promise),
     Effect.fail,
   )
 })
+
+/** Under `lockstep dev`, the data directory has a folder for each replica. */
+function devDataDirOf({ dataDir }: ReplicaConfig, replica: string): { readonly dataDir?: string } {
+  return dev === undefined || dataDir === undefined ? {} : { dataDir: join(dataDir, replica) }
+}
 
 function hostOptions(config: ReplicaConfig, actors: ReadonlyArray<ActorClass>): HostOptions {
   const { servers, group, replica, standby, accept, dataDir, determinism } = config
@@ -116,6 +136,7 @@ async function load(file: string): Promise<{ readonly actors?: unknown }> {
   try {
     return (await importActorsModule(file)) as { readonly actors?: unknown } // a module is an object
   } catch (cause) {
+    if (dev !== undefined) throw new Error(inspect(cause), { cause })
     throw new Error(`Cannot load module ${file} (LOCKSTEP_MODULE): ${reasonOf(cause)}`, {
       cause,
     })
@@ -153,7 +174,8 @@ async function flushAndExit(code: 0 | 1): Promise<void> {
 
 // All replicas use UTC, regardless of their machine's time zone.
 process.env["TZ"] = "UTC"
-const log = new JsonLog(process.stdout)
+const dev = DevChannel.open(process.env)
+const log: Pick<DevChannel, "write" | "flush"> = dev ?? new JsonLog(process.stdout)
 const throttle = new EventThrottle((event) => log.write(event))
 const fiber = Effect.runFork(Effect.scoped(program))
 for (const signal of ["SIGTERM", "SIGINT"] as const)
@@ -161,6 +183,7 @@ for (const signal of ["SIGTERM", "SIGINT"] as const)
     log.write({ event: "draining", signal })
     Effect.runFork(Fiber.interrupt(fiber))
   })
+dev?.onStop(() => Effect.runFork(Fiber.interrupt(fiber)))
 // Shut down if stdout breaks or the parent process exits. A supervisor, if there is one, restarts the
 // replica.
 let isStdoutBroken = false

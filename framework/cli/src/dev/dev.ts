@@ -1,25 +1,31 @@
-import { once } from "node:events"
-import { statSync } from "node:fs"
-import { type AddressInfo, createServer } from "node:net"
-import { relative, resolve, sep } from "node:path"
+import { resolve } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
+import { serveGateway } from "@lockstep/gateway"
 import { type Server, startServer } from "@lockstep/nats"
 import { Failure, errorMessageOf } from "../failure.ts"
-import { serveStatusPage } from "../page/server.ts"
+import { serveConsole } from "../page/server.ts"
 import type { GroupOverview } from "../status/observer.ts"
 import { shutdownSignal, print, printStderr } from "../subcommand.ts"
+import { findActorsModule } from "./actors-module.ts"
+import { formatBanner, formatGroups } from "./banner.ts"
+import { EnvFiles, removeGroupSettings } from "./environment.ts"
 import { DevStateFolder } from "./folder.ts"
 import { DevGroupsObserver } from "./groups-observer.ts"
-import type { GroupRequirements } from "./probe.ts"
-import { LAST_WORKING_BUNDLE_FILE, CANDIDATE_BUNDLE_FILE, Reloader } from "./reloader.ts"
-import { type DevGroup, DevReplicas } from "./replicas.ts"
+import { PORT_FLAGS, type PortFlag, ReservedPorts } from "./ports.ts"
+import { CANDIDATE_BUNDLE_FILE, Reloader } from "./reloader.ts"
+import { DevReplicas } from "./replicas.ts"
 import { RUNNING_FILE, type RunningDev } from "./running.ts"
 
 interface DevOptions {
-  readonly file: string
+  readonly file: string | undefined
   readonly fresh: boolean
   readonly port: number
   readonly pagePort: number
+  readonly gatewayPort: number
+  readonly envFiles: ReadonlyArray<string>
+  readonly inspect: boolean
+  readonly inspectBrk: boolean
+  readonly inspectPort: number
 }
 
 /**
@@ -29,76 +35,105 @@ interface DevOptions {
 const WATCH_INTERVAL_MS = 100
 const RESTART_INTERVAL_MS = 3000
 const RETRY_ADVICE = "fix the error, then run the same command again"
+/** By default, the server disconnects a client that is paused in a debugger for a few minutes. */
+const SERVER_CONFIG = "server_name: dev\nping_max: 100000"
 
 /** Runs `lockstep dev` until SIGINT or SIGTERM. */
 export async function runDev(options: DevOptions): Promise<void> {
-  if (statSync(options.file, { throwIfNoEntry: false })?.isFile() !== true)
-    throw new Failure(
-      "usage",
-      `file ${options.file} does not exist.`,
-      "create a module that exports `actors` (docs/guides/dev.md)",
-    )
-  // environment settings for a real group must not affect the development group
-  for (const name of Object.keys(process.env))
-    if (/^LOCKSTEP_(?!CACHE_DIR|NATS_|DETERMINISM|TRACE_KEYS)/.test(name))
-      Reflect.deleteProperty(process.env, name)
+  const file = await findActorsModule(options.file)
+  removeGroupSettings(process.env)
   const signal = shutdownSignal()
-  await serve(options, signal).catch((cause: unknown) => {
+  await serve(file, options, signal).catch((cause: unknown) => {
     if (!signal.aborted)
       throw cause instanceof Failure ? cause : new Failure("failed", errorMessageOf(cause), RETRY_ADVICE)
   })
 }
 
-async function serve(options: DevOptions, signal: AbortSignal): Promise<never> {
-  const { file } = options
+async function serve(file: string, options: DevOptions, signal: AbortSignal): Promise<never> {
   using folder = new DevStateFolder(resolve(file))
-  const reloader = new Reloader(resolve(file), folder, signal)
+  const reloader = new Reloader(resolve(file), new EnvFiles(options.envFiles, folder.project), folder, signal)
   const needs = await reloader.prepare().catch((cause: unknown) => {
     throw new Failure("usage", `${file} cannot be loaded: ${errorMessageOf(cause)}`, RETRY_ADVICE)
   })
-  const port = await choosePort(folder, "port", options.port)
-  const pagePort = await choosePort(folder, "page-port", options.pagePort)
-  if (options.fresh) folder.clear(["port", "page-port", CANDIDATE_BUNDLE_FILE])
-  await using server = await startServer({ storeDir: folder.path("log"), port, config: "server_name: dev" })
-  await using observer = new DevGroupsObserver(server.url)
-  using page = await serveStatusPage(
-    { look: async () => (await observer.look()).map((one) => withProblem(one, reloader)) },
-    pagePort,
-  )
-  await using replicas = new DevReplicas(server.url, folder, needs.replicas, signal)
-  await reloader.start(replicas, needs).catch((cause: unknown) => {
-    throw new Failure(
-      "failed",
-      errorMessageOf(cause),
-      `fix the error, or delete the saved state: lockstep dev ${file} --fresh`,
-    )
+  using ports = new ReservedPorts()
+  await ports.reserve(folder, wantedPortsOf(options))
+  if (options.fresh) folder.clear([...PORT_FLAGS, CANDIDATE_BUNDLE_FILE])
+  await using server = await startServer({
+    storeDir: folder.path("log"),
+    port: await ports.take("port"),
+    config: SERVER_CONFIG,
   })
-  const announce = async (): Promise<void> => {
-    const groups = namesOf(replicas.groups)
+  const servers = server.url
+  await using observer = new DevGroupsObserver(servers)
+  await using page = await serveConsole({
+    port: await ports.take("page-port"),
+    observer: { look: async () => (await observer.look()).map((one) => withProblem(one, reloader)) },
+    operator: { servers },
+    caller: { servers },
+  })
+  const debugPort = await ports.take("inspect-port")
+  const debug = debugPort === 0 ? undefined : { port: debugPort, waits: options.inspectBrk }
+  await using replicas = new DevReplicas({ servers, folder, count: needs.replicas, env: {}, debug, signal })
+  await reloader.start(replicas, needs).catch((cause: unknown) => {
+    const next = `fix the error, or delete the saved state: lockstep dev ${file} --fresh`
+    throw new Failure("failed", errorMessageOf(cause), next)
+  })
+  await using gateway = await startGateway(servers, await ports.take("gateway-port"))
+  const addresses = { servers, page: page.url, gateway: gateway.url }
+  const followGroups = async (): Promise<void> => {
+    const groups = namesOf(replicas)
     await observer.follow(groups)
-    const running: RunningDev = {
-      pid: process.pid,
-      file: resolve(file),
-      servers: server.url,
-      groups,
-      page: page.url,
-    }
+    const running: RunningDev = { pid: process.pid, file: resolve(file), groups, ...addresses }
     folder.write(RUNNING_FILE, JSON.stringify(running))
   }
-  await announce()
-  print(formatBanner({ servers: server.url, page: page.url, folder, needs, groups: formatGroups(replicas) }))
+  await followGroups()
+  print(formatBanner({ ...addresses, replicas, debug, folder, needs }))
   printStderr(`Ready in ${process.uptime().toFixed(1)} s. Watching ${file}; press Ctrl-C to stop.`)
+  return await watch({ server, reloader, replicas, followGroups }, signal)
+}
+
+function wantedPortsOf(options: DevOptions): ReadonlyMap<PortFlag, number> {
+  const wanted = new Map<PortFlag, number>([
+    ["port", options.port],
+    ["page-port", options.pagePort],
+    ["gateway-port", options.gatewayPort],
+  ])
+  const isDebugged = options.inspect || options.inspectBrk || options.inspectPort !== 0
+  return isDebugged ? wanted.set("inspect-port", options.inspectPort) : wanted
+}
+
+async function startGateway(
+  servers: string,
+  port: number,
+): Promise<AsyncDisposable & { readonly url: string }> {
+  const gateway = await serveGateway({ connect: { servers }, callers: "open", port })
+  // Ctrl-C has stopped the nats-server too, so calls in progress would wait for their deadlines.
+  return { url: gateway.url, [Symbol.asyncDispose]: () => Promise.race([gateway.close(), sleep(500)]) }
+}
+
+interface Watched {
+  readonly server: Server
+  readonly reloader: Reloader
+  readonly replicas: DevReplicas
+  readonly followGroups: () => Promise<void>
+}
+
+/** Reloads changed code, and restarts processes that have exited. */
+async function watch(
+  { server, reloader, replicas, followGroups }: Watched,
+  signal: AbortSignal,
+): Promise<never> {
   for (let waitedMs = WATCH_INTERVAL_MS; ; waitedMs += WATCH_INTERVAL_MS) {
     await sleep(WATCH_INTERVAL_MS, undefined, { signal })
-    const before = replicas.groups
+    const before = namesOf(replicas).join()
     await reloader.reload(replicas)
-    if (replicas.groups !== before && namesOf(replicas.groups).join() !== namesOf(before).join()) {
-      await announce()
+    if (namesOf(replicas).join() !== before) {
+      await followGroups()
       print(formatGroups(replicas))
     }
     if (waitedMs % RESTART_INTERVAL_MS !== 0) continue
     await restartIfExited(server)
-    await replicas.restartExited(LAST_WORKING_BUNDLE_FILE)
+    replicas.restartExited(reloader.running)
   }
 }
 
@@ -115,68 +150,6 @@ function withProblem(overview: GroupOverview, { problem }: Reloader): GroupOverv
   return problem === undefined ? overview : { ...overview, problems: [problem, ...overview.problems] }
 }
 
-/**
- * Returns the requested port. If none was requested, reuses the previous run's port when it is free, so that
- * clients and an open status page keep working.
- */
-async function choosePort(folder: DevStateFolder, flag: string, wanted: number): Promise<number> {
-  const port = await tryPort(wanted || Number(folder.read(flag) ?? 0)).catch((cause: unknown) => {
-    if (wanted === 0) return tryPort(0)
-    throw new Failure(
-      "refused",
-      `port ${wanted} cannot be used: ${errorMessageOf(cause)}`,
-      `choose another port with --${flag}`,
-    )
-  })
-  folder.write(flag, String(port))
-  return port
-}
-
-async function tryPort(port: number): Promise<number> {
-  const server = createServer().listen(port, "127.0.0.1")
-  await once(server, "listening")
-  const address = server.address() as AddressInfo // a TCP server
-  await once(server.close(), "close")
-  return address.port
-}
-
-function namesOf(groups: ReadonlyArray<DevGroup>): ReadonlyArray<string> {
+function namesOf({ groups }: DevReplicas): ReadonlyArray<string> {
   return groups.map(({ group }) => group)
-}
-
-/** Returns one line for each group. With several groups, each line also lists the classes. */
-function formatGroups({ groups, names }: DevReplicas): string {
-  return groups
-    .map(
-      ({ group, mode, classes }) =>
-        `group    ${group}: ${mode} on ${names.length} replicas${groups.length > 1 ? `, for ${classes.join(", ")}` : ""}`,
-    )
-    .join("\n")
-}
-
-function formatBanner({
-  groups,
-  servers,
-  page,
-  folder,
-  needs,
-}: {
-  readonly groups: string
-  readonly servers: string
-  readonly page: string
-  readonly folder: DevStateFolder
-  readonly needs: GroupRequirements
-}): string {
-  const module = `./${relative(".", folder.path(LAST_WORKING_BUNDLE_FILE)).replaceAll(sep, "/")}`
-  return [
-    groups,
-    `servers  ${servers}`,
-    `page     ${page}`,
-    `state    ${relative(".", folder.root)}`,
-    "",
-    `  import { connect } from "lockstep"`,
-    `  import { ${needs.exported.join(", ") || "actors"} } from ${JSON.stringify(module)}`,
-    `  const client = await connect({ servers: "${servers}" })`,
-    "",
-  ].join("\n")
 }

@@ -9,12 +9,15 @@ import { isOtherLiveProcess, RUNNING_FILE } from "./running.ts"
  */
 export class DevStateFolder implements Disposable {
   readonly root: string
+  /** The folder of the nearest package.json, or else of the module. */
+  readonly project: string
 
   constructor(file: string) {
     const project = findProjectRoot(dirname(file)) ?? dirname(file)
     const name = relative(project, file)
       .replace(/(?<=\w)\.\w+$/, "")
       .replaceAll(/[\\/]/g, "+")
+    this.project = project
     this.root = join(project, ".lockstep", name)
     mkdirSync(this.root, { recursive: true, mode: 0o700 })
     writeFileSync(this.path("../.gitignore"), "*\n")
@@ -45,7 +48,8 @@ export class DevStateFolder implements Disposable {
 
   clear(spared: ReadonlyArray<string>): void {
     for (const name of readdirSync(this.root))
-      if (name !== LOCK_FILE && !spared.includes(name)) rmSync(this.path(name), { recursive: true })
+      if (name !== LOCK_FILE && !spared.includes(name))
+        rmSync(this.path(name), { recursive: true, maxRetries: 10 }) // Windows frees files late
   }
 
   [Symbol.dispose](): void {

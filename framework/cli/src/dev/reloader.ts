@@ -1,9 +1,11 @@
+import { createHash } from "node:crypto"
 import { Failure, errorMessageOf } from "../failure.ts"
 import { printStderr } from "../subcommand.ts"
+import type { EnvFiles } from "./environment.ts"
 import type { DevStateFolder } from "./folder.ts"
 import { linkDevGroups } from "./links.ts"
 import type { GroupRequirements } from "./probe.ts"
-import type { DevReplicas } from "./replicas.ts"
+import type { DevProgram, DevReplicas } from "./replicas.ts"
 import { checkSavedState, recordSavedState } from "./saved-state.ts"
 import { SourceBundler } from "./sources.ts"
 
@@ -22,9 +24,13 @@ export class Reloader {
   /** Why the last reload failed. Undefined while the running code matches the sources. */
   problem: string | undefined
   readonly #sources: SourceBundler
+  readonly #envFiles: EnvFiles
   readonly #folder: DevStateFolder
   readonly #signal: AbortSignal
+  /** The latest compiled code, and the environment that was read with it. */
   #code = ""
+  #env: NodeJS.ProcessEnv = {}
+  #runningEnv: NodeJS.ProcessEnv = {}
   /**
    * The most recent compiled code that made the replicas fail to start, together with the startup error. If a
    * later compilation produces the same code, the reloader does not stop the running replicas to try that
@@ -32,10 +38,16 @@ export class Reloader {
    */
   #refused: { readonly code: string; readonly cause: unknown } | undefined
 
-  constructor(file: string, folder: DevStateFolder, signal: AbortSignal) {
-    this.#sources = new SourceBundler(file)
+  constructor(file: string, envFiles: EnvFiles, folder: DevStateFolder, signal: AbortSignal) {
+    this.#sources = new SourceBundler(file, envFiles.paths)
+    this.#envFiles = envFiles
     this.#folder = folder
     this.#signal = signal
+  }
+
+  /** The code with which the replicas last started successfully. */
+  get running(): DevProgram {
+    return this.#programOf(LAST_WORKING_BUNDLE_FILE, this.#runningEnv)
   }
 
   /** Compiles the module and returns its requirements. Call this before starting any process. */
@@ -51,15 +63,16 @@ export class Reloader {
     // run the old code first so that it takes a checkpoint; otherwise the new code would re-execute completed
     // calls
     if (before !== undefined && before !== this.#code)
-      await replicas.run(LAST_WORKING_BUNDLE_FILE).catch((cause: unknown) => {
-        this.#signal.throwIfAborted()
-        printStderr(
-          `Could not start the code of the previous lockstep dev run to take a checkpoint. The new code will therefore re-execute the calls made since the last checkpoint.${needs.classes.some(({ messaging }) => messaging) ? " If they now send other messages, channels stall until you restart with --fresh." : ""} Cause: ${errorMessageOf(cause)}`,
-        )
-      })
-    await replicas.run(CANDIDATE_BUNDLE_FILE)
-    recordSavedState(this.#folder, needs)
-    this.#folder.write(LAST_WORKING_BUNDLE_FILE, this.#code)
+      await replicas
+        .run({ ...this.#programOf(LAST_WORKING_BUNDLE_FILE, this.#env), isBrief: true })
+        .catch((cause: unknown) => {
+          this.#signal.throwIfAborted()
+          printStderr(
+            `Could not start the code of the previous lockstep dev run to take a checkpoint. The new code will therefore re-execute the calls made since the last checkpoint.${needs.classes.some(({ messaging }) => messaging) ? " If they now send other messages, channels stall until you restart with --fresh." : ""} Cause: ${errorMessageOf(cause)}`,
+          )
+        })
+    await replicas.run(this.#programOf(CANDIDATE_BUNDLE_FILE, this.#env))
+    this.#recordStart(needs)
     await linkDevGroups(replicas, needs, this.#signal)
   }
 
@@ -88,29 +101,50 @@ export class Reloader {
     await replicas.stop()
     printStderr("Reloading: the next call will run the new code.")
     try {
-      await replicas.run(CANDIDATE_BUNDLE_FILE)
+      await replicas.run(this.#programOf(CANDIDATE_BUNDLE_FILE, this.#env))
     } catch (cause) {
       this.#refused = { code: this.#code, cause }
-      await replicas.run(LAST_WORKING_BUNDLE_FILE).catch((rollbackError: unknown) => {
+      await replicas.run(this.running).catch((rollbackError: unknown) => {
         const message = `the new code failed to start (${errorMessageOf(cause)}), and so did the old code (${errorMessageOf(rollbackError)}).`
         throw new Failure("failed", message, "fix the error, then run the same command again")
       })
       throw cause
     }
-    recordSavedState(this.#folder, needs)
-    this.#folder.write(LAST_WORKING_BUNDLE_FILE, this.#code)
+    this.#recordStart(needs)
     this.#refused = undefined
     await linkDevGroups(replicas, needs, this.#signal)
     printStderr(`Reloaded in ${((performance.now() - startMs) / 1000).toFixed(1)} s.`)
   }
 
   async #compile(): Promise<void> {
-    this.#code = await this.#sources.compile(this.#folder.path(LAST_WORKING_BUNDLE_FILE))
+    const code = await this.#sources.compile(this.#folder.path(LAST_WORKING_BUNDLE_FILE))
+    const variables = this.#envFiles.read(process.env)
+    this.#env = { ...variables, ...process.env, NODE_ENV: "development" }
+    // With this comment, a changed variable counts as changed code.
+    this.#code = `${code.trimEnd()}\n// Environment: ${digestOf(JSON.stringify(variables))}\n`
+  }
+
+  #recordStart(needs: GroupRequirements): void {
+    recordSavedState(this.#folder, needs)
+    this.#folder.write(LAST_WORKING_BUNDLE_FILE, this.#code)
+    this.#runningEnv = this.#env
+  }
+
+  /** Names the build after the bundle, so that the replicas need not analyse the packages that it imports. */
+  #programOf(module: string, env: NodeJS.ProcessEnv): DevProgram {
+    return { module, env: { ...env, LOCKSTEP_BUILD: `dev-${digestOf(this.#folder.read(module) ?? "")}` } }
   }
 
   async #probe(): Promise<GroupRequirements> {
     this.#folder.write(CANDIDATE_BUNDLE_FILE, this.#code)
-    const { loadGroupRequirementsInWorker } = await import("./probe.ts")
-    return loadGroupRequirementsInWorker(this.#folder.path(CANDIDATE_BUNDLE_FILE), this.#signal)
+    const { loadGroupRequirements } = await import("./probe.ts")
+    const module = this.#folder.path(CANDIDATE_BUNDLE_FILE)
+    return loadGroupRequirements(module, this.#env, this.#signal).catch((cause: unknown) => {
+      throw new Error(this.#sources.explain(errorMessageOf(cause)), { cause })
+    })
   }
+}
+
+function digestOf(text: string): string {
+  return createHash("sha256").update(text).digest("hex").slice(0, 16)
 }

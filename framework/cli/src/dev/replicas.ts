@@ -1,8 +1,9 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import { MessagingNotices } from "@lockstep/runtime"
-import { type LogLine, ReplicaProcess } from "lockstep/replica"
+import { errorMessageOf } from "../failure.ts"
 import { printStderr } from "../subcommand.ts"
+import { EventPrinter } from "./event-printer.ts"
 import type { DevStateFolder } from "./folder.ts"
+import { DevReplicaProcess } from "./replica-process.ts"
 
 const START_MS_MAX = 60_000
 const STOP_MS_MAX = 10_000
@@ -11,6 +12,8 @@ const STOP_MS_MAX = 10_000
  * short, because nothing depends on a clean stop, and Ctrl-C has already stopped the NATS server.
  */
 const SHUTDOWN_MS_MAX = 1000
+/** How long a reload waits under a debugger before it says why. */
+const PAUSE_NOTICE_MS = 3000
 
 /** A group, as the replica program describes it in its `started` line. */
 export interface DevGroup {
@@ -19,119 +22,137 @@ export interface DevGroup {
   readonly classes: ReadonlyArray<string>
 }
 
-/** Starts and stops the replica processes of `lockstep dev`. */
+/** A compiled actors module in the state folder, and the environment in which it runs. */
+export interface DevProgram {
+  readonly module: string
+  readonly env: NodeJS.ProcessEnv
+  /** True for a run that only takes a checkpoint. A debugger is not offered that code. */
+  readonly isBrief?: boolean
+}
+
+export interface DebuggerSettings {
+  readonly port: number
+  /** Whether each start waits for a debugger to attach. */
+  readonly waits: boolean
+}
+
+interface ReplicasOptions {
+  readonly servers: string
+  readonly folder: DevStateFolder
+  readonly count: number
+  /** Variables for the replica program, in addition to those of the classes. */
+  readonly env: NodeJS.ProcessEnv
+  readonly debug: DebuggerSettings | undefined
+  readonly signal: AbortSignal
+}
+
+/**
+ * Starts and stops the replicas of `lockstep dev`. Each has its own process. Under a debugger they share one, so
+ * that a breakpoint pauses all of them, and none is left to take over.
+ */
 export class DevReplicas implements AsyncDisposable {
   readonly names: ReadonlyArray<string>
+  readonly servers: string
   /** The groups of the code that last started successfully. */
   groups: ReadonlyArray<DevGroup> = []
   #announced: ReadonlyArray<DevGroup> = []
-  readonly servers: string
-  readonly #folder: DevStateFolder
-  readonly #signal: AbortSignal
-  readonly #processes = new Map<string, ReplicaProcess>()
-  /** Recently printed messages, so that a message that every replica logs is printed only once. */
-  #printed: ReadonlyArray<string> = []
-  readonly #notices: MessagingNotices
+  readonly #options: ReplicasOptions
+  readonly #printer: EventPrinter
+  #processes: ReadonlyArray<DevReplicaProcess> = []
 
-  constructor(servers: string, folder: DevStateFolder, count: number, signal: AbortSignal) {
-    this.names = Array.from({ length: count }, (_, i) => `r${i}`)
-    this.servers = servers
-    this.#notices = new MessagingNotices(servers)
-    this.#folder = folder
-    this.#signal = signal
+  constructor(options: ReplicasOptions) {
+    this.names = Array.from({ length: options.count }, (_, i) => `r${i}`)
+    this.servers = options.servers
+    this.#options = options
+    this.#printer = new EventPrinter(options.servers)
   }
 
   /**
-   * Restarts all replicas with `module`. All stop before any starts, so old and new code never run at the
+   * Restarts all replicas with `program`. All stop before any starts, so old and new code never run at the
    * same time.
    */
-  async run(module: string): Promise<void> {
+  async run(program: DevProgram): Promise<void> {
+    const { debug, signal } = this.#options
     await this.stop()
-    this.#signal.throwIfAborted()
-    await Promise.all(this.names.map((name) => this.#start(name, module)))
+    signal.throwIfAborted()
+    const shares = debug === undefined ? this.names.map((name) => [name]) : [this.names]
+    this.#processes = shares.map((replicas) => this.#spawn(replicas, program))
+    const ready = Promise.all(this.#processes.map((one) => one.ready))
+    if (!(await settlesWithin(debug === undefined ? START_MS_MAX : Infinity, ready, signal)))
+      throw new Error(`the replicas did not become ready within ${START_MS_MAX / 1000} s`)
     this.groups = this.#announced
   }
 
   /** Restarts replicas that have exited or were killed. */
-  async restartExited(module: string): Promise<void> {
-    for (const { replica, running } of this.#processes.values()) {
-      if (running) continue
-      printStderr(`Replica ${replica} exited. Restarting it.`)
-      await this.#createProcess(replica, module).spawn()
-    }
-  }
-
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.stop(SHUTDOWN_MS_MAX)
-  }
-
-  async #start(name: string, module: string): Promise<void> {
-    const { promise: halted, reject } = Promise.withResolvers<never>()
-    const settled = new AbortController()
-    const signal = AbortSignal.any([settled.signal, this.#signal])
-    const late = sleep(START_MS_MAX, undefined, { signal }).then(() =>
-      Promise.reject(new Error(`replica ${name} did not become ready within ${START_MS_MAX / 1000} s`)),
-    )
-    await Promise.race([this.#createProcess(name, module, reject).start(), halted, late]).finally(() =>
-      settled.abort(),
-    )
-  }
-
-  #createProcess(replica: string, module: string, onHalt?: (error: Error) => void): ReplicaProcess {
-    const settings = {
-      servers: this.servers,
-      replica,
-      module: this.#folder.path(module),
-      dataDir: this.#folder.path(replica),
-      createReplicas: this.names.join(),
-      drainMs: 2000,
-    }
-    const env = {
-      NODE_ENV: "development",
-      LOCKSTEP_ACCEPT: "unverified-callers",
-      NODE_OPTIONS: `${process.env["NODE_OPTIONS"] ?? ""} --enable-source-maps`,
-    }
-    const made = new ReplicaProcess(settings, env, (line) => {
-      if (line.event === "started") this.#announced = line["groups"] as ReadonlyArray<DevGroup> // our own format
-      if (line.event === "halted") onHalt?.(new Error(String(line["detail"])))
-      // a startup failure is reported by the code that awaits the start
-      if (line.event !== "failed" || onHalt === undefined || made.health !== undefined)
-        this.#handleLogLine(replica, line)
-      made.log.splice(0, made.log.length - LINES_MAX)
+  restartExited(program: DevProgram): void {
+    this.#processes = this.#processes.map((one) => {
+      if (one.isRunning) return one
+      printStderr(`Replica ${one.replicas.join(", ")} exited. Restarting it.`)
+      const next = this.#spawn(one.replicas, program)
+      next.ready.catch(
+        (cause: unknown) => this.#processes.includes(next) && printStderr(errorMessageOf(cause)),
+      )
+      return next
     })
-    this.#processes.set(replica, made)
-    return made
   }
 
-  #handleLogLine(replica: string, line: LogLine): void {
-    const { event, error, detail, target, seq, group } = line
-    const notice = this.#notices.take(replica, line)
-    if (notice !== undefined) return printStderr(notice)
-    if (error === undefined && !PRINTED_EVENTS.has(event)) return
-    const what = event === "actor-threw" ? `${String(target)} threw at entry ${String(seq)}` : event
-    const text = [group, what, error ?? detail].filter((part) => typeof part === "string").join(": ")
-    if (this.#printed.includes(text)) return
-    this.#printed = [...this.#printed.slice(-LINES_MAX), text]
-    printStderr(`${replica}: ${text}`)
-  }
-
-  async stop(timeoutMs = STOP_MS_MAX): Promise<void> {
-    const all = [...this.#processes.values()]
-    await Promise.race([
-      Promise.all(all.map((one) => one.stop())),
-      sleep(timeoutMs, undefined, { ref: false }),
-    ])
+  /** Stops the replicas. Kills those that take too long, unless a debugger may have paused them. */
+  async stop(): Promise<void> {
+    const { debug, signal } = this.#options
+    const all = this.#processes
+    const stopped = Promise.all(all.map((one) => one.stop()))
+    if (debug === undefined) await settlesWithin(STOP_MS_MAX, stopped, signal)
+    else if (!(await settlesWithin(PAUSE_NOTICE_MS, stopped, signal))) {
+      printStderr("The reload waits for the replicas. If the debugger has paused them, let them continue.")
+      await settlesWithin(Infinity, stopped, signal)
+    }
+    this.#processes = []
     await Promise.all(all.map((one) => one.kill()))
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    const all = this.#processes
+    this.#processes = []
+    await settlesWithin(SHUTDOWN_MS_MAX, Promise.all(all.map((one) => one.stop())))
+    await Promise.all(all.map((one) => one.kill()))
+  }
+
+  #spawn(replicas: ReadonlyArray<string>, program: DevProgram): DevReplicaProcess {
+    const { servers, folder, debug } = this.#options
+    const env = {
+      // The default, "checked", runs each command twice, and so would hit each breakpoint twice.
+      ...(debug && { LOCKSTEP_DETERMINISM: "guarded" }),
+      ...program.env,
+      ...this.#options.env,
+      LOCKSTEP_SERVERS: servers,
+      LOCKSTEP_MODULE: folder.path(program.module),
+      LOCKSTEP_DATA_DIR: folder.root,
+      LOCKSTEP_CREATE_REPLICAS: this.names.join(),
+      LOCKSTEP_DRAIN_MS: "2000",
+      LOCKSTEP_ACCEPT: "unverified-callers",
+    }
+    const isDebugged = debug !== undefined && program.isBrief !== true
+    return new DevReplicaProcess({
+      replicas,
+      env,
+      nodeFlags: isDebugged ? [`--inspect${debug.waits ? "-brk" : ""}=127.0.0.1:${debug.port}`] : [],
+      onEvent: (replica, line) => {
+        if (line.event === "started") this.#announced = line["groups"] as ReadonlyArray<DevGroup> // our own format
+        this.#printer.take(replica, line)
+      },
+    })
   }
 }
 
-const LINES_MAX = 100
-/** Log events that are shown to the developer, in addition to errors. */
-const PRINTED_EVENTS: ReadonlySet<string> = new Set([
-  "halted",
-  "rejoining",
-  "mode-warning",
-  "build-warning",
-  "log-full",
-  "log-refuses",
-])
+/** Waits for `work`. Returns false after `timeoutMs`, and throws if `work` fails or `signal` is aborted. */
+async function settlesWithin(
+  timeoutMs: number,
+  work: Promise<unknown>,
+  signal?: AbortSignal,
+): Promise<boolean> {
+  const settled = new AbortController()
+  const late = sleep(Math.min(timeoutMs, 2 ** 31 - 1), false, {
+    signal: AbortSignal.any([settled.signal, ...(signal === undefined ? [] : [signal])]),
+  })
+  return Promise.race([work.then(() => true), late]).finally(() => settled.abort())
+}

@@ -11,6 +11,8 @@ export interface RunningDev {
   readonly groups: ReadonlyArray<string>
   /** The URL of the page. */
   readonly page: string
+  /** The URL of the HTTP gateway. */
+  readonly gateway: string
 }
 
 export const RUNNING_FILE = "running.json"

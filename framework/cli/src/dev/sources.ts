@@ -1,21 +1,28 @@
 import { statSync } from "node:fs"
-import { dirname, isAbsolute } from "node:path"
+import { dirname, isAbsolute, join, relative } from "node:path"
 import { stripVTControlCharacters } from "node:util"
-import { build, type Plugin } from "rolldown"
+import { build } from "rolldown"
+import { resolveTsconfig, TsconfigCache } from "rolldown/experimental"
 import { ACTORS_OUTPUT_OPTIONS, actorsInputOptions } from "../build/settings.ts"
 import { errorMessageOf } from "../failure.ts"
+import { InstalledPackages } from "./installed-packages.ts"
+import { MODULE_PLACE_PLUGIN } from "./module-place.ts"
 
 /** Bundles an actors module with the project files that it imports, and detects changes to those files. */
 export class SourceBundler {
   readonly #file: string
+  readonly #otherFiles: ReadonlyArray<string>
   /**
    * Inode, size and ctime of each path when it was read. Polling these works with every editor and file
    * system; file notifications do not.
    */
   readonly #stamps = new Map<string, string>()
+  #packages: InstalledPackages | undefined
 
-  constructor(file: string) {
+  /** Changes to `otherFiles` are detected too. */
+  constructor(file: string, otherFiles: ReadonlyArray<string> = []) {
     this.#file = file
+    this.#otherFiles = otherFiles
   }
 
   /** Whether a source file has changed since the last compilation, successful or not. */
@@ -26,43 +33,52 @@ export class SourceBundler {
   /** Returns the bundled code, which the caller writes to `target`. Does not check types. */
   async compile(target: string): Promise<string> {
     this.#stamps.clear()
-    this.#watch(this.#file)
+    const tsconfigs = new TsconfigCache()
+    const packages = (this.#packages = new InstalledPackages(target))
+    // The project's packages may be installed after an import of them has failed.
+    const project = ["package.json", "node_modules"].map((name) => join(target, "../../..", name))
+    for (const path of [...this.#otherFiles, ...project]) this.#watch(path)
+    this.#watchSource(this.#file, tsconfigs)
     try {
       const { output } = await build({
         ...actorsInputOptions(this.#file, [
-          EXTERNAL_PACKAGES_PLUGIN,
-          { name: "stamps", load: (id) => this.#watch(id) },
+          { name: "stamps", load: (id) => this.#watchSource(id, tsconfigs) },
+          packages.plugin,
+          MODULE_PLACE_PLUGIN,
         ]),
         treeshake: false,
         write: false,
         output: { ...ACTORS_OUTPUT_OPTIONS, file: target, sourcemap: "inline" },
       })
-      return output[0].code
+      return `${output[0].code}\n// Packages: ${packages.digest}\n`
     } catch (cause) {
-      throw new Error(stripVTControlCharacters(errorMessageOf(cause)).trim(), { cause })
+      const { errors = [cause] } = cause as { errors?: ReadonlyArray<unknown> } // the bundler collects its errors
+      throw new Error(stripVTControlCharacters(errors.map(errorMessageOf).join("\n")).trim(), { cause })
     }
   }
 
-  /** Tracks a file and its folder, because a missing import may appear in that folder later. */
-  #watch(file: string): undefined {
-    if (!isAbsolute(file)) return
-    for (const path of [file, dirname(file)])
-      if (!this.#stamps.has(path)) this.#stamps.set(path, stampOf(path))
+  /** Adds the importing source files to Node's message about an import, which names only the bundle. */
+  explain(message: string): string {
+    const places = this.#packages?.placesNamedIn(message) ?? []
+    return [message, ...places.map((place) => `    imported at ${relative(".", place)}`)].join("\n")
   }
-}
 
-/**
- * Bundler plugin that keeps installed packages out of the bundle, so that Node loads them at run time. Path
- * aliases and the project's own workspace packages are still bundled.
- */
-const EXTERNAL_PACKAGES_PLUGIN: Plugin = {
-  name: "packages",
-  async resolveId(id, importer, { kind }) {
-    if (/^[.#]|^@oxc-project\/runtime/.test(id) || isAbsolute(id)) return null
-    const found = await this.resolve(id, importer, { kind })
-    const isInstalled = /^lockstep(\/|$)/.test(id) || found === null || found.id.includes("node_modules")
-    return isInstalled ? { id, external: true } : found
-  },
+  /** Tracks a file, its tsconfig files, and its folder, in which a missing import may appear later. */
+  #watchSource(file: string, tsconfigs: InstanceType<typeof TsconfigCache>): undefined {
+    if (!isAbsolute(file)) return
+    for (const path of [file, dirname(file)]) this.#watch(path)
+    try {
+      for (const path of resolveTsconfig(file, tsconfigs)?.tsconfigFilePaths ?? []) this.#watch(path)
+    } catch {
+      // The bundler reports the broken file, which is probably one of these.
+      for (let folder = dirname(file); folder !== dirname(folder); folder = dirname(folder))
+        this.#watch(join(folder, "tsconfig.json"))
+    }
+  }
+
+  #watch(path: string): void {
+    if (!this.#stamps.has(path)) this.#stamps.set(path, stampOf(path))
+  }
 }
 
 function stampOf(path: string): string {
