@@ -7,6 +7,7 @@ import type { DoctorFinding } from "./finding.ts"
 
 /** Reports secret keys, including their rendered copies, that other users can access. */
 export function* checkKeyPermissions({ folder, keys }: Manifest, out: string): Generator<DoctorFinding> {
+  if (process.platform === "win32") return // Node reports no access control lists, and mode 666 for every file
   const secrets = [
     ...SECRET_FILE_PATTERNS.flatMap((pattern) => filesIn(resolve(folder, keys), pattern)),
     ...SECRET_FILE_PATTERNS.flatMap((pattern) => filesIn(out, `**/${pattern}`)),

@@ -26,7 +26,7 @@ const namespace = z
 const line = z.string().regex(/^[^\p{Cc}]+$/u, "must be one line of text")
 /** A path on this machine, where `~/` is the user's home. */
 const localPath = line
-  .overwrite((text) => text.replace(/^~(?=\/|$)/, () => homedir()))
+  .overwrite((text) => text.replace(/^~(?=[\\/]|$)/, () => homedir()))
   .refine((text) => !text.startsWith("~"), "must not name another user's home with ~: write the full path")
 const zone = line.toLowerCase().describe("Failure domain, such as a rack or a building. Default: the host.")
 

@@ -45,7 +45,7 @@ export const renderCommand = Command.make(
     const { manifest } = project
     const result = (await TARGETS[target]()).render(manifest, {
       out: resolve(out),
-      root: resolve(Option.getOrElse(root, () => manifest.folder)),
+      root: Option.getOrElse(root, () => manifest.folder),
       release: await buildRelease(manifest),
       truncationHost: Option.getOrUndefined(truncationHost),
     })

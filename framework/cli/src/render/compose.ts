@@ -78,7 +78,7 @@ export function render(manifest: Manifest, { out, release }: RenderPaths): Rende
     ...imageFiles(release),
     ...all.flatMap(({ name, files: own }) =>
       [...own, ...caCertificateFiles(manifest)].map(({ path, text }) => ({
-        path: join(name, path),
+        path: `${name}/${path}`,
         text,
         owner: OWNER,
       })),

@@ -8,7 +8,7 @@ import {
   statSync,
   writeFileSync,
 } from "node:fs"
-import { dirname, join, relative, resolve } from "node:path"
+import { dirname, join, relative, resolve, sep } from "node:path"
 import { stringify } from "yaml"
 import { type FileSet, makePublicFolder, writeFolderOnce } from "../build/file-set.ts"
 import type { Release } from "../build/release.ts"
@@ -30,6 +30,7 @@ export interface RenderResult {
 
 /** A file for `lockstep render` to write. Keys and archives are made readable only by their owner. */
 export interface RenderedFile {
+  /** A relative path with `/` separators. */
   readonly path: string
   readonly text: string
   /** Contents that are not text. If set, `text` is empty. */
@@ -41,7 +42,7 @@ export interface RenderedFile {
 /** The release and the absolute paths that `lockstep render` works with. */
 export interface RenderPaths {
   readonly out: string
-  /** Path of the manifest's folder on the target hosts. */
+  /** Path of the manifest's folder on the target hosts. A relative path is resolved on this machine. */
   readonly root: string
   readonly release: Release
   /** The host of the truncation service, with systemd. Default: the first replica's host. */
@@ -65,10 +66,15 @@ export function placeFilesInFolder(
   folder: string,
   files: ReadonlyArray<RenderedFile>,
 ): ReadonlyArray<RenderedFile> {
-  const moved = (file: RenderedFile): RenderedFile => ({ ...file, path: join(folder, file.path) })
+  const moved = (file: RenderedFile): RenderedFile => ({ ...file, path: `${folder}/${file.path}` })
   return [...files, { path: ".gitignore", text: [...SECRET_FILE_PATTERNS, "/release/", ""].join("\n") }].map(
     moved,
   )
+}
+
+/** Returns a path of this machine with `/` as its separator, as rendered files write it. */
+export function withSlashes(path: string): string {
+  return path.replaceAll(sep, "/")
 }
 
 /** Returns the permissions of a rendered file. */
@@ -111,7 +117,10 @@ export function writeRenderedFiles(
       `${join(out, foreign)} already exists and was not created by lockstep render. Nothing was changed.`,
       "move that file, or choose another folder with --out",
     )
-  const index = { path: list, text: [MANIFEST_LINE + relative(out, manifestFile), ...paths, ""].join("\n") }
+  const index = {
+    path: list,
+    text: [MANIFEST_LINE + withSlashes(relative(out, manifestFile)), ...paths, ""].join("\n"),
+  }
   try {
     for (const [path, contents] of permanentFolders) writeFolderOnce(join(out, path), contents)
     addToGitignore(out, ignored)

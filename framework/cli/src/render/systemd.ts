@@ -1,4 +1,4 @@
-import { join, relative, resolve } from "node:path"
+import { isAbsolute, posix, relative, resolve } from "node:path"
 import { readFiles, sortedFiles } from "../build/file-set.ts"
 import { Failure } from "../failure.ts"
 import { managesServers } from "../manifest/existing-cluster.ts"
@@ -11,6 +11,7 @@ import {
   type RenderedFile,
   type RenderPaths,
   type RenderResult,
+  withSlashes,
 } from "./files.ts"
 import { activateScript, type HostPlan, installScript } from "./host-scripts.ts"
 import { type HostPaths, replicaUnit, serverUnit, truncationUnit, type Unit, USERS } from "./units.ts"
@@ -28,13 +29,7 @@ export function render(
   manifest: Manifest,
   { out, root, release, truncationHost }: RenderPaths,
 ): RenderResult {
-  const paths = { root, out: resolve(root, relative(manifest.folder, out)), releaseId: release.id }
-  if (/[\p{Cc}\\]/u.test(root + paths.out))
-    throw new Failure(
-      "usage",
-      `the path ${JSON.stringify(paths.out)} cannot be used in a systemd unit. Nothing was changed.`,
-      "use --root or --out to choose a path without control characters and backslashes",
-    )
+  const paths = hostPathsOf(manifest, { out, root, release })
   const hosts = [...unitsByHost(manifest, paths, truncationHost)]
   const [top, releaseFiles] = [`lockstep-${manifest.group}`, readFiles(release.folder)]
   const common = compressEntries([
@@ -62,10 +57,29 @@ Then, on this machine: lockstep apply
 To replace running code instead: lockstep upgrade --restart 'ssh {host} ${top}-activate {replica} {release}'`
   return {
     files: [...unpacked, ...archives],
-    permanentFolders: new Map([[join("releases", release.id), releaseFiles]]),
+    permanentFolders: new Map([[`releases/${release.id}`, releaseFiles]]),
     ignored: ["/*.tar.gz", "/releases/"],
     next,
   }
+}
+
+/** Returns the paths on the hosts, which run Linux even if this machine does not. */
+function hostPathsOf({ folder }: Manifest, { out, root: given, release }: RenderPaths): HostPaths {
+  const [root, below] = [given.startsWith("/") ? posix.resolve(given) : resolve(given), relative(folder, out)]
+  if (!root.startsWith("/") || isAbsolute(below))
+    throw new Failure(
+      "usage",
+      `${isAbsolute(below) ? out : root} is a Windows path, which the Linux hosts cannot have. Nothing was changed.`,
+      "name the hosts' folder, as in --root /opt/bank, and keep --out on the manifest's drive",
+    )
+  const paths = { root, out: posix.resolve(root, withSlashes(below)), releaseId: release.id }
+  if (/[\p{Cc}\\]/u.test(root + paths.out))
+    throw new Failure(
+      "usage",
+      `the path ${JSON.stringify(paths.out)} cannot be used in a systemd unit. Nothing was changed.`,
+      "use --root or --out to choose a path without control characters and backslashes",
+    )
+  return paths
 }
 
 function unitsByHost(

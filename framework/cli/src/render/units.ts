@@ -1,4 +1,4 @@
-import { basename, join, resolve } from "node:path"
+import { basename, join, resolve } from "node:path/posix" // the hosts run Linux
 import { RELEASE_PATHS } from "../build/release.ts"
 import { isSecretFile } from "../keys/login.ts"
 import { serverConfig } from "../keys/server-config.ts"

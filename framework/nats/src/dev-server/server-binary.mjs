@@ -5,11 +5,13 @@ import { homedir } from "node:os"
 import { isAbsolute, join } from "node:path"
 import { describeError, logProgress } from "./command.mjs"
 import {
+  chosenServerPath,
   readVersionOutput,
   findBinaryProblem,
   findVersionProblem,
   SERVER_VERSION_MIN,
   parseServerVersion,
+  serverFileName,
 } from "./server-version.mjs"
 import { SERVER_SOURCES } from "./server-sources.mjs"
 
@@ -50,9 +52,10 @@ export function obtainServerBinary(wanted) {
  * directory.
  */
 export function userCacheDir() {
-  const { LOCKSTEP_CACHE_DIR: own, XDG_CACHE_HOME: xdg } = process.env
+  const { LOCKSTEP_CACHE_DIR: own, XDG_CACHE_HOME: xdg, LOCALAPPDATA: local } = process.env
   if (own) return own
   if (process.platform === "darwin") return join(homedir(), "Library/Caches/lockstep")
+  if (process.platform === "win32") return join(local || join(homedir(), "AppData/Local"), "lockstep")
   return join(xdg && isAbsolute(xdg) ? xdg : join(homedir(), ".cache"), "lockstep")
 }
 
@@ -64,15 +67,15 @@ export function userCacheDir() {
  */
 async function obtain(wanted) {
   const dir = join(wanted.cache, "nats-server")
-  const target = join(dir, "nats-server")
-  const own = process.env["NATS_SERVER"]
+  const target = join(dir, serverFileName())
+  const own = chosenServerPath()
   if (own) {
     const problem = await findBinaryProblem(own)
     if (problem === undefined) return { _tag: "Found", file: own }
     return {
       _tag: "Missing",
       detail:
-        `NATS_SERVER is set to ${own}, but ${problem}.\n` +
+        `NATS_SERVER is set to ${process.env["NATS_SERVER"]}, but ${problem}.\n` +
         `Set it to the path of nats-server ${SERVER_VERSION_MIN} or newer, or unset it to install one into ${dir} automatically.`,
     }
   }
@@ -89,7 +92,7 @@ async function obtain(wanted) {
   try {
     return await installFromFirstSource(SERVER_SOURCES, { wanted, work, target })
   } finally {
-    await rm(work, { recursive: true, force: true })
+    await rm(work, { recursive: true, force: true, maxRetries: 10 })
   }
 }
 
@@ -116,7 +119,10 @@ async function installFromFirstSource(sources, { wanted, work, target }) {
       const problem = findVersionProblem(versionOutput)
       if (problem !== undefined) throw new Error(`the installed binary is unusable: ${problem}`)
       // A rename within one file system is atomic, so other processes never see a partial binary.
-      await rename(file, target)
+      await rename(file, target).catch(async (cause) => {
+        // Windows cannot replace a binary that another process has installed and started meanwhile.
+        if ((await findBinaryProblem(target)) !== undefined) throw cause
+      })
       logProgress(
         `installed ${parseServerVersion(versionOutput)} from ${name} in ${((performance.now() - startedMs) / 1000).toFixed(1)} s: ${target}`,
       )

@@ -6,10 +6,16 @@ import { promisify } from "node:util"
 import { gunzip } from "node:zlib"
 import which from "which"
 import { describeMissingTool, describeError, runCommand, logProgress } from "./command.mjs"
-import { findBinaryProblem, isSupportedServerVersion, SERVER_VERSION_MIN } from "./server-version.mjs"
+import {
+  findBinaryProblem,
+  isSupportedServerVersion,
+  SERVER_VERSION_MIN,
+  serverFileName,
+} from "./server-version.mjs"
+import { readZipEntry } from "./zip.mjs"
 
 /**
- * SHA-256 checksums of the `SERVER_VERSION_MIN` release archives, from the release's SHA256SUMS file. Update
+ * SHA-256 checksums of the `SERVER_VERSION_MIN` release archives, as in the release's SHA256SUMS file. Update
  * them together with the version.
  *
  * @type {Readonly<Record<string, string>>}
@@ -19,8 +25,9 @@ const ARCHIVE_SHA256 = {
   "darwin-arm64": "ed0fe39222ec2e317c4d0e1a9cdc16c63ec523d94f9355d24a902a4db2655ffd",
   "linux-amd64": "bf5edc7b1ce98e885c368cb43a886eb148dc5d0551d99f3cf6141fb5e1954c70",
   "linux-arm64": "e2fbab4cad7d3c76e3052eb959570393c9d73ba756b70bf8e9eea61e9ae6d49c",
+  "windows-amd64": "4f7edfa376750b2720463bd22766ed469a5f13f378a643097866fcd953cbf7e3",
+  "windows-arm64": "888a62b665b3123edde84c2e39751e4d9ced1e0dc7a7a234a40c53f2bba40b6f",
 }
-const PLATFORM = `${process.platform}-${process.arch === "x64" ? "amd64" : process.arch}`
 const RELEASES = "https://github.com/nats-io/nats-server/releases/download"
 const RELEASE_S_MAX = 120
 const RELEASE_BYTES_MAX = 100_000_000
@@ -29,7 +36,7 @@ const RELEASE_BYTES_MAX = 100_000_000
  * Options for installing nats-server.
  *
  * @typedef {object} InstallOptions
- * @property {string} cache Cache directory. The binary is stored as `nats-server/nats-server` in it.
+ * @property {string} cache Cache directory. The binary is stored in its folder `nats-server`.
  * @property {string} [sha256] Expected checksum of the release archive. Default: the official one.
  */
 
@@ -76,8 +83,8 @@ async function fromPath(work) {
   for (const file of files ?? []) {
     const problem = await findBinaryProblem(file)
     if (problem === undefined) {
-      await copyFile(file, join(work, "nats-server"))
-      return join(work, "nats-server")
+      await copyFile(file, join(work, serverFileName()))
+      return join(work, serverFileName())
     }
     faults.push(`${file}: ${problem}`)
   }
@@ -163,10 +170,17 @@ function aptConfiguration(work) {
   ].join("\n")
 }
 
+/** Returns this machine's platform as the releases name it, such as `windows-amd64`. */
+function releasePlatform() {
+  const system = process.platform === "win32" ? "windows" : process.platform
+  return `${system}-${process.arch === "x64" ? "amd64" : process.arch}`
+}
+
 /** @type {NonNullable<ServerSource["hindrance"]>} */
-function releaseSkipReason({ sha256 = ARCHIVE_SHA256[PLATFORM] }) {
+function releaseSkipReason({ sha256 = ARCHIVE_SHA256[releasePlatform()] }) {
   if (process.env["LOCKSTEP_NATS_RELEASES"] === "off") return "disabled by LOCKSTEP_NATS_RELEASES=off"
-  return sha256 === undefined ? `no release checksum is known for ${PLATFORM}` : describeMissingTool("tar")
+  if (sha256 === undefined) return `no release checksum is known for ${releasePlatform()}`
+  return process.platform === "win32" ? undefined : describeMissingTool("tar")
 }
 
 /**
@@ -176,14 +190,20 @@ function releaseSkipReason({ sha256 = ARCHIVE_SHA256[PLATFORM] }) {
  *
  * @type {ServerSource["get"]}
  */
-async function fromRelease(work, { sha256 = ARCHIVE_SHA256[PLATFORM] }) {
+async function fromRelease(work, { sha256 = ARCHIVE_SHA256[releasePlatform()] }) {
   const releases = (process.env["LOCKSTEP_NATS_RELEASES"] || RELEASES).replace(/\/+$/, "")
-  const name = `nats-server-v${SERVER_VERSION_MIN}-${PLATFORM}`
-  const url = `${releases}/v${SERVER_VERSION_MIN}/${name}.tar.gz`
+  const name = `nats-server-v${SERVER_VERSION_MIN}-${releasePlatform()}`
+  const isZip = process.platform === "win32"
+  const url = `${releases}/v${SERVER_VERSION_MIN}/${name}.${isZip ? "zip" : "tar.gz"}`
   const archive = await download(url)
   const found = createHash("sha256").update(archive).digest("hex")
   if (found !== sha256)
     throw new Error(`checksum mismatch for ${url}: expected SHA-256 ${sha256}, got ${found}`)
+  if (isZip) {
+    const file = join(work, serverFileName())
+    await writeFile(file, readZipEntry(archive, `${name}/${serverFileName()}`), { mode: 0o755 })
+    return file
+  }
   await writeFile(join(work, "archive.tar"), await promisify(gunzip)(archive))
   await runCommand("tar", ["-xf", "archive.tar"], 30, { cwd: work })
   return join(work, name, "nats-server")
@@ -216,5 +236,5 @@ async function fromGo(work) {
   await runCommand("go", ["install", `github.com/nats-io/nats-server/v2@v${SERVER_VERSION_MIN}`], 300, {
     env: { ...process.env, GOBIN: work, CGO_ENABLED: "0" },
   })
-  return join(work, "nats-server")
+  return join(work, serverFileName())
 }

@@ -1,8 +1,22 @@
 import { existsSync } from "node:fs"
+import { resolve } from "node:path"
+import which from "which"
 import { runCommand } from "./command.mjs"
 
 /** The oldest supported nats-server version, and the version that is installed automatically. */
 export const SERVER_VERSION_MIN = "2.15.1"
+
+/** Returns the file name of the nats-server binary on this platform. */
+export function serverFileName() {
+  return process.platform === "win32" ? "nats-server.exe" : "nats-server"
+}
+
+/** Returns the path of the binary that `NATS_SERVER` names, by its path or as a command on PATH. */
+export function chosenServerPath() {
+  const given = process.env["NATS_SERVER"]
+  if (!given) return undefined
+  return resolve(existsSync(given) ? given : (which.sync(given, { nothrow: true }) ?? given))
+}
 
 /**
  * Returns why a binary with this `--version` output is unusable, or undefined if it is supported.

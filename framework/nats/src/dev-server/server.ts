@@ -1,5 +1,5 @@
 import { type ChildProcess, spawn, spawnSync } from "node:child_process"
-import { existsSync } from "node:fs"
+import { existsSync, readdirSync, rmSync } from "node:fs"
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises"
 import { tmpdir } from "node:os"
 import { dirname, join } from "node:path"
@@ -9,7 +9,13 @@ import { DEVELOPMENT_CONFIG } from "./development.ts"
 import { killOnParentExit } from "./kill-on-parent-exit.ts"
 import { findFreePorts } from "./free-ports.ts"
 import { obtainServerBinary, userCacheDir } from "./server-binary.mjs"
-import { findBinaryProblem, findVersionProblem, SERVER_VERSION_MIN } from "./server-version.mjs"
+import {
+  chosenServerPath,
+  findBinaryProblem,
+  findVersionProblem,
+  SERVER_VERSION_MIN,
+  serverFileName,
+} from "./server-version.mjs"
 
 /** A nats-server child process for development and tests. */
 export interface Server extends AsyncDisposable {
@@ -19,7 +25,7 @@ export interface Server extends AsyncDisposable {
   readonly pid: number
   /**
    * Sends a signal to the server (default: SIGKILL). Resolves immediately for SIGSTOP and SIGCONT, otherwise
-   * once the process has exited.
+   * once the process has exited. Windows has neither of these two signals, so the call rejects there.
    */
   kill(signal?: NodeJS.Signals): Promise<void>
   /** Restarts the server with the same port and store, killing it first if it is still running. */
@@ -69,7 +75,7 @@ export function findServerBinary(): string {
   const found = candidatePaths().find((file) => existsSync(file) && isSupportedBinary(file))
   if (found !== undefined) return found
   const given = process.env["NATS_SERVER"]
-  const tried = given ? `NATS_SERVER=${given}` : `NATS_SERVER, ${CACHED_BINARY_PATH}, PATH`
+  const tried = given ? `NATS_SERVER=${given}` : `NATS_SERVER, ${CACHE_FOLDER}/${serverFileName()}, PATH`
   throw new NatsServerMissing(
     `nats-server ${SERVER_VERSION_MIN} or newer was not found (tried ${tried}). Install it, for example with "go install github.com/nats-io/nats-server/v2@latest", then put it on PATH or set NATS_SERVER to its path. In the Lockstep repository, run "npm run setup:nats".`,
   )
@@ -87,11 +93,11 @@ async function findOrInstallBinary(): Promise<string> {
 
 /** Paths to search for nats-server, in order. If `NATS_SERVER` is set, it is the only candidate. */
 function candidatePaths(): ReadonlyArray<string> {
-  const given = process.env["NATS_SERVER"]
-  if (given !== undefined && given !== "") return [given]
+  const chosen = chosenServerPath()
+  if (chosen !== undefined) return [chosen]
   const caches = [process.cwd(), import.meta.dirname]
     .flatMap(ancestors)
-    .map((dir) => join(dir, CACHED_BINARY_PATH))
+    .map((dir) => join(dir, CACHE_FOLDER, serverFileName()))
   const onPath = which.sync("nats-server", { all: true, nothrow: true }) ?? []
   return [...caches, ...onPath]
 }
@@ -180,7 +186,7 @@ export async function startCluster(
   return { servers, urls: servers.map((server) => server.url), stop, [Symbol.asyncDispose]: stop }
 }
 
-const CACHED_BINARY_PATH = ".cache/nats-server/nats-server"
+const CACHE_FOLDER = ".cache/nats-server"
 const START_MS_MAX = 15_000
 
 class ServerProcess implements Server {
@@ -219,6 +225,7 @@ class ServerProcess implements Server {
 
   async restart(): Promise<void> {
     await this.kill("SIGKILL")
+    for (const stale of this.#portsFiles()) rmSync(join(this.#directory, stale))
     const file = join(this.#directory, "server.conf")
     await writeFile(file, `${this.#config}\n`)
     const address = ["-a", "127.0.0.1", "-p", String(this.#port), "--ports_file_dir", this.#directory]
@@ -242,9 +249,8 @@ class ServerProcess implements Server {
   }
 
   async stop(): Promise<void> {
-    await this.kill("SIGCONT")
     await this.kill("SIGKILL")
-    await rm(this.#directory, { recursive: true, force: true })
+    await rm(this.#directory, { recursive: true, force: true, maxRetries: 10 }) // Windows frees files late
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -253,13 +259,19 @@ class ServerProcess implements Server {
 
   /** Waits for the ports file, which the server writes once it is listening. */
   async #waitUntilReady(child: ChildProcess): Promise<void> {
-    const portsFile = join(this.#directory, `nats-server_${child.pid}.ports`)
     const deadline = performance.now() + START_MS_MAX
-    while (!existsSync(portsFile)) {
+    while (this.#portsFiles().length === 0) {
       if (child.exitCode !== null || child.signalCode !== null || performance.now() > deadline)
         throw new Error(`nats-server failed to start. Its last log lines:\n${this.#log}`)
       await sleep(10)
     }
+  }
+
+  /** A ports file is named after the binary and its process id. A wrapper script may hide both. */
+  #portsFiles(): ReadonlyArray<string> {
+    return existsSync(this.#directory)
+      ? readdirSync(this.#directory).filter((name) => name.endsWith(".ports"))
+      : []
   }
 }
 

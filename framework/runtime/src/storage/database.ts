@@ -1,6 +1,6 @@
 import { existsSync, renameSync, rmSync, statSync } from "node:fs"
 import type { DatabaseSync } from "node:sqlite"
-import { loadSqlite } from "./sqlite.ts"
+import { openSqlite } from "./sqlite.ts"
 
 /**
  * The typical size of the rows in a checkpoint database, which determines the SQLite page size. A database of
@@ -14,7 +14,7 @@ export type RowSizeCategory = "small" | "large"
  */
 export function openDatabase(file: string, rows: RowSizeCategory): DatabaseSync {
   if (!existsSync(file) || statSync(file).size === 0) createDatabase(file, rows)
-  return new (loadSqlite().DatabaseSync)(file)
+  return openSqlite(file)
 }
 
 /**
@@ -27,7 +27,7 @@ function createDatabase(file: string, rows: RowSizeCategory): void {
   // Remove leftover WAL files, which SQLite would apply to the new database.
   for (const name of [unfinished, file])
     for (const ending of ["-wal", "-shm"]) rmSync(`${name}${ending}`, { force: true })
-  const database = new (loadSqlite().DatabaseSync)(unfinished)
+  const database = openSqlite(unfinished)
   try {
     database.exec(`
       PRAGMA page_size = ${rows === "small" ? 4096 : 16_384};

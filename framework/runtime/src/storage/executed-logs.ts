@@ -3,7 +3,7 @@ import { join } from "node:path"
 import { type Digest, type GroupName, type Partition, type ReplicaId } from "@lockstep/core"
 import type { ReplicaOptions, ReplicaStatus } from "@lockstep/replication"
 import { decodeSegmentHeader } from "./segment.ts"
-import { loadSqlite } from "./sqlite.ts"
+import { openSqlite } from "./sqlite.ts"
 import { replaceFileAtomically } from "./synced.ts"
 
 /**
@@ -159,7 +159,7 @@ export class LogExecutionHistory {
     const file = join(this.#directory, `${this.#name}.sqlite`)
     if (!existsSync(file)) return undefined
     try {
-      const database = new (loadSqlite().DatabaseSync)(file, { readOnly: true })
+      const database = openSqlite(file, { readOnly: true })
       try {
         const newest = "SELECT seq, log AS logId FROM checkpoint ORDER BY seq DESC LIMIT 1"
         return database.prepare(newest).get() as { logId: string; seq: number } | undefined // matches the SQL schema

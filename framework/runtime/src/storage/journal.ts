@@ -9,14 +9,14 @@ import {
   rmSync,
   truncateSync,
 } from "node:fs"
-import { type FileHandle, open, readFile, rm } from "node:fs/promises"
+import { type FileHandle, readFile, rm } from "node:fs/promises"
 import { join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { type GroupName, invariant, type Partition, type ReplicaId } from "@lockstep/core"
 import { swapInDataFilesForLogId } from "./set-aside.ts"
 import { decodeSegmentHeader, encodeFrames, encodeSegmentHeader, framesOf, isTornWrite } from "./segment.ts"
 import { copySegmentTail, isCutFrom } from "./segment-cut.ts"
-import { openForDurableWrites, fsyncPath, writeDurably } from "./synced.ts"
+import { openForDurableWrites, fsyncDirectory, fsyncPath, writeDurably } from "./synced.ts"
 
 /** A write that replaces everything in the journal from position `from` onwards with `records`. */
 export interface JournalWrite {
@@ -388,7 +388,7 @@ export class Journal {
       const file = this.#file(from)
       this.#handle = await openForDurableWrites(file, constants.O_CREAT | constants.O_TRUNC)
       await writeDurably(this.#handle, bytes, 0)
-      await this.#syncDirectory()
+      await fsyncDirectory(this.#directory)
       const end = from + records.length
       this.#segments.push({ file, first: from, end, bytes: bytes.length, chain: frames.chain })
     }
@@ -422,7 +422,7 @@ export class Journal {
       last.bytes = before.end
       last.chain = before.chain
     }
-    await this.#syncDirectory()
+    await fsyncDirectory(this.#directory)
   }
 
   /** Deletes trimmed segments one at a time, oldest first, so a crash never leaves a gap. */
@@ -434,7 +434,7 @@ export class Journal {
         const [first, second] = this.#segments
         if (first === undefined || second === undefined || second.first > below) return
         await rm(first.file, { force: true })
-        await this.#syncDirectory()
+        await fsyncDirectory(this.#directory)
         this.#segments.shift()
       }
     } catch (cause) {
@@ -456,17 +456,17 @@ export class Journal {
         const file = this.#file(first)
         const bytes = await copySegmentTail(old, { file, first, unfinished: this.#unfinishedSegment })
         this.#segments[0] = { ...old, file, first, bytes }
-        await this.#syncDirectory()
+        await fsyncDirectory(this.#directory)
       } else this.#segments.shift()
       await rm(old.file, { force: true })
-      await this.#syncDirectory()
+      await fsyncDirectory(this.#directory)
     }
   }
 
   async #removeAllSegments(resets: number): Promise<void> {
     await this.#closeHandle()
     for (const { file } of this.#files()) await rm(file, { force: true })
-    await this.#syncDirectory()
+    await fsyncDirectory(this.#directory)
     this.#segments = []
     await rm(this.#marker, { force: true })
     this.#resetsDone = resets
@@ -477,15 +477,6 @@ export class Journal {
     this.#handle = undefined
     // A close error is harmless, because this handle is never used again.
     await handle?.close().catch(() => undefined)
-  }
-
-  async #syncDirectory(): Promise<void> {
-    const handle = await open(this.#directory, "r")
-    try {
-      await handle.sync()
-    } finally {
-      await handle.close()
-    }
   }
 }
 

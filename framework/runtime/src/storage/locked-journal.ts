@@ -2,7 +2,7 @@ import { mkdirSync } from "node:fs"
 import { join } from "node:path"
 import type { DatabaseSync } from "node:sqlite"
 import { Journal, type ReplicaJournal, type JournalListener } from "./journal.ts"
-import { loadSqlite } from "./sqlite.ts"
+import { openSqlite } from "./sqlite.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { VolatileJournal } from "./volatile-journal.ts"
 
@@ -50,7 +50,7 @@ const SQLITE_BUSY = 5
  */
 function acquireLock(dataDir: string, name: string): DatabaseSync {
   mkdirSync(dataDir, { recursive: true })
-  const lock = new (loadSqlite().DatabaseSync)(join(dataDir, name))
+  const lock = openSqlite(join(dataDir, name))
   try {
     lock.exec("BEGIN EXCLUSIVE")
     return lock

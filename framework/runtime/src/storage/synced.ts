@@ -1,4 +1,4 @@
-import { closeSync, constants, fsyncSync, openSync, renameSync, writeSync } from "node:fs"
+import { closeSync, constants, fsyncSync, openSync, renameSync, statSync, writeSync } from "node:fs"
 import { type FileHandle, open } from "node:fs/promises"
 import { dirname } from "node:path"
 
@@ -26,17 +26,28 @@ export async function writeDurably(handle: FileHandle, bytes: Buffer, at: number
 }
 
 /**
- * Synchronously fsyncs a file or directory. Syncing a directory makes its entries durable. Does nothing on
- * Windows, where a directory cannot be opened and the file system makes changes to file names durable by
- * itself.
+ * Synchronously fsyncs a file or directory. Syncing a directory makes its entries durable. Windows cannot
+ * sync a directory, and syncs a file only if it is open for writing.
  */
 export function fsyncPath(file: string): void {
-  if (process.platform === "win32") return
-  const descriptor = openSync(file, "r")
+  const isWindows = process.platform === "win32"
+  if (isWindows && statSync(file).isDirectory()) return
+  const descriptor = openSync(file, isWindows ? "r+" : "r")
   try {
     fsyncSync(descriptor)
   } finally {
     closeSync(descriptor)
+  }
+}
+
+/** Makes a directory's entries durable, without blocking. Does nothing on Windows, which has no such call. */
+export async function fsyncDirectory(directory: string): Promise<void> {
+  if (process.platform === "win32") return
+  const handle = await open(directory, "r")
+  try {
+    await handle.sync()
+  } finally {
+    await handle.close()
   }
 }
 

@@ -1,13 +1,14 @@
 import { once } from "node:events"
 import { Worker } from "node:worker_threads"
+import { FULL_FSYNC_SQL } from "./sqlite.ts"
 
 const SCRIPT = `
 const { workerData: { file, copy } } = process.getBuiltinModule("node:worker_threads")
 const { DatabaseSync } = process.getBuiltinModule("node:sqlite")
 const source = new DatabaseSync(file, { readOnly: true })
-try { source.prepare("VACUUM INTO ?").run(copy) } finally { source.close() }
+try { source.exec("${FULL_FSYNC_SQL}"); source.prepare("VACUUM INTO ?").run(copy) } finally { source.close() }
 const target = new DatabaseSync(copy)
-try { target.exec("PRAGMA journal_mode = WAL") } finally { target.close() }
+try { target.exec("${FULL_FSYNC_SQL}; PRAGMA journal_mode = WAL") } finally { target.close() }
 `
 
 /**
