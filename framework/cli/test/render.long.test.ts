@@ -24,6 +24,7 @@ const SETTINGS = {
   log: { servers: three("n") },
   replicas: three("r"),
   kubernetes: { image: "registry.example/bank:1", namespace: "no" },
+  gateway: { hosts: [hostOf(0), "edge"], port: 443, callers: ["shop"] },
 }
 const [systemd, compose, validate] = [
   checker("systemd-analyze"),
@@ -122,7 +123,7 @@ describe("rendered files", () => {
   it("pass systemd-analyze without output, since it exits with 0 even on errors", ({ skip }) => {
     skip(systemd.isMissing, "systemd-analyze is not installed")
     const units = found("deploy/*/*.service")
-    expect(units).toHaveLength(7)
+    expect(units).toHaveLength(9)
     expect(systemd.run(project.folder, "verify", ...units)).toEqual({ code: 0, stdout: "", stderr: "" })
   })
 
@@ -138,7 +139,7 @@ describe("rendered files", () => {
   it("pass Kubernetes' schemas", ({ skip }) => {
     skip(validate.isMissing, "kubernetes-validate is not installed")
     const { code, stdout } = validate.run(project.path("deploy/kubernetes"), "--strict", "group.yaml")
-    expect({ code, stdout }).toEqual({ code: 0, stdout: expect.stringMatching(/^(INFO .+\n){7}$/) })
+    expect({ code, stdout }).toEqual({ code: 0, stdout: expect.stringMatching(/^(INFO .+\n){11}$/) })
   })
 })
 

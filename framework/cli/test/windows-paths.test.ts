@@ -55,6 +55,7 @@ it("Windows renders the same bytes as Linux, and refuses its own paths for the h
     log: { copies: 1, servers: [{ name: "n0", host }] },
     replicas: [{ name: "r0", host }],
     kubernetes: { image: "bank" },
+    gateway: { hosts: ["g"], callers: ["shop"] },
   })
   await generateMissingKeys(readManifest(project.path("lockstep.yaml")))
   const [{ folder }, out] = [project, project.path("out")]

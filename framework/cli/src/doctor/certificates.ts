@@ -5,7 +5,9 @@ import { connect, isIP } from "node:net"
 import { connect as connectTls } from "node:tls"
 import { errorMessageOf } from "../failure.ts"
 import { parseCertificates } from "../keys/certificates.ts"
+import { gatewayCertificatePathsOf } from "../keys/gateway-certificate.ts"
 import { managesServers, tlsModeOf } from "../manifest/existing-cluster.ts"
+import { withGateway } from "../manifest/gateway.ts"
 import { caCertificatePath, keyFilePathOf, type Manifest, type ManifestServer } from "../manifest/manifest.ts"
 import { isCertificateForHost } from "../render/credentials.ts"
 import type { DoctorFinding, DoctorObservation } from "./finding.ts"
@@ -16,6 +18,7 @@ const EXPIRY_WARNING_MS = 30 * DAY_MS
 
 /** Examines the certificates in the project's folder. */
 export function* checkCertificates(manifest: Manifest, nowMs: number): Generator<DoctorFinding> {
+  yield* checkGatewayCertificate(manifest, nowMs)
   const authority = caCertificatePath(manifest)
   if (authority === undefined) return
   const fault = fileProblemOf(authority, nowMs)
@@ -40,6 +43,17 @@ export function* checkCertificates(manifest: Manifest, nowMs: number): Generator
     if (own !== undefined)
       yield { found: `${file} ${own}`, remedy: existsSync(file) ? renewalOf(name) : "lockstep keys" }
   }
+}
+
+function* checkGatewayCertificate(manifest: Manifest, nowMs: number): Generator<DoctorFinding> {
+  if (withGateway(manifest)?.gateway.tls !== true) return
+  const { certFile } = gatewayCertificatePathsOf(manifest)
+  const fault = fileProblemOf(certFile, nowMs)
+  if (fault !== undefined)
+    yield {
+      found: `${certFile} ${fault}`,
+      remedy: "run lockstep keys, or replace a certificate of your own. Then render, and install the files",
+    }
 }
 
 /** Connects to each server, without logging in, and examines the certificate that it presents. */

@@ -150,7 +150,8 @@ async function checkHandshake({ key, pem }: KeyAndCertificate, { trusted }: Auth
   }
 }
 
-function filesOf({ key, pem }: KeyAndCertificate, keyPath: string, pemPath: string): Array<KeyFile> {
+/** Returns the files of a private key and its certificate. */
+export function filesOf({ key, pem }: KeyAndCertificate, keyPath: string, pemPath: string): Array<KeyFile> {
   return [
     { path: keyPath, text: key.export({ format: "pem", type: "pkcs8" }).toString() },
     { path: pemPath, text: `${pem}\n` },

@@ -13,12 +13,20 @@ const retire = Flag.String("retire").pipe(
   ),
   Flag.withDefault(undefined),
 )
+const rotateToken = Flag.String("rotate-token").pipe(
+  Flag.withDescription("Name of a caller to issue a new gateway token for; the old token stays valid"),
+  Flag.withDefault(undefined),
+)
+const retireToken = Flag.String("retire-token").pipe(
+  Flag.withDescription("Name of a caller whose old gateway tokens to revoke, after or with --rotate-token"),
+  Flag.withDefault(undefined),
+)
 
 export const keysCommand = Command.make(
   "keys",
-  { manifest: manifestFlag, rotate, retire },
+  { manifest: manifestFlag, rotate, retire, rotateToken, retireToken },
   toCommandHandler(async (flags) => (await import("./keys.ts")).runKeysCommand(flags)),
-).pipe(Command.withDescription("Generate any missing keys and certificates for the manifest."))
+).pipe(Command.withDescription("Generate any missing keys, tokens and certificates for the manifest."))
 
 const format = Flag.Literals("format", ["text", "conf", "json"]).pipe(
   Flag.withDescription("text (default), conf for a nats-server's accounts block, or json"),

@@ -11,9 +11,9 @@ import {
 import { dirname, resolve } from "node:path"
 import { Failure, errorMessageOf } from "../failure.ts"
 import type { Manifest } from "../manifest/manifest.ts"
-import { SECRET_FILE_PATTERNS } from "./login.ts"
+import { isSecretFile, SECRET_FILE_PATTERNS } from "./login.ts"
 
-/** A key or certificate file to write. Files that end in `.key` are secret. */
+/** A key or certificate file to write. Files that end in `.key` or `.token` are secret. */
 export interface KeyFile {
   readonly path: string
   readonly text: string
@@ -56,7 +56,7 @@ export function writeKeyFiles(manifest: Manifest, files: ReadonlyArray<KeyFile>)
   for (const { path, text } of files) {
     const draft = `${path}.${process.pid}`
     mkdirSync(dirname(path), { recursive: true })
-    writeFileSync(draft, text, { mode: path.endsWith(".key") ? 0o600 : 0o644, flush: true })
+    writeFileSync(draft, text, { mode: isSecretFile(path) ? 0o600 : 0o644, flush: true })
     renameSync(draft, path)
   }
   for (const path of globSync([...SECRET_FILE_PATTERNS], { cwd: folder }).map((name) =>

@@ -7,6 +7,7 @@ import { readManifest } from "../manifest/read.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { planCertificates } from "./certificates.ts"
 import { writeKeyFiles } from "./files.ts"
+import { planGatewayCertificate } from "./gateway-certificate.ts"
 import { loginFilesOf } from "./login.ts"
 import { canIssueKeys, planNkeyFiles } from "./nkeys.ts"
 import {
@@ -16,9 +17,10 @@ import {
   natsPermissionsOf,
   SURGE_HOLDER,
 } from "./permissions.ts"
+import { planTokenFiles, type TokenChanges, tokenStepsOf } from "./tokens.ts"
 
 /** Values of `--rotate` and `--retire`, as the user typed them. */
-interface KeyChanges {
+interface KeyChanges extends TokenChanges {
   readonly rotate?: string | undefined
   readonly retire?: string | undefined
 }
@@ -32,7 +34,9 @@ export async function runKeysCommand({
   const written = await generateMissingKeys(manifest, changes)
   for (const path of written) print(relative(".", path))
   if (written.length === 0) printStderr("All keys already exist. Nothing was changed.")
-  else for (const line of nextStepsOf(manifest, changes, written)) printStderr(line)
+  const forServers = written.filter((path) => !/(\.token|\.hashes|[\\/]gateway(-ca)?\.\w+)$/.test(path))
+  if (forServers.length > 0) for (const line of nextStepsOf(manifest, changes, forServers)) printStderr(line)
+  if (forServers.length < written.length) for (const line of tokenStepsOf(changes, written)) printStderr(line)
   const needed = [...natsPermissionsOf(manifest).keys()].flatMap((holder) =>
     loginFilesOf(manifest, holder).slice(1),
   )
@@ -77,6 +81,8 @@ export async function generateMissingKeys(
   const files = [
     ...planNkeyFiles(manifest, users, { rotate, retire }),
     ...(isCertified ? await planCertificates(manifest, rotate) : []),
+    ...planTokenFiles(manifest, changes),
+    ...(await planGatewayCertificate(manifest)),
   ]
   writeKeyFiles(manifest, files)
   return files.map(({ path }) => path)

@@ -5,6 +5,7 @@ import { type Document, isMap, isNode, isScalar, isSeq, LineCounter, parseDocume
 import type * as z from "zod"
 import { Failure, errorMessageOf } from "../failure.ts"
 import { findClusterInconsistencies, managesServers } from "./existing-cluster.ts"
+import { findGatewayErrors } from "./gateway.ts"
 import type { Manifest } from "./manifest.ts"
 import { findRateLimitErrors } from "./rate-limits.ts"
 import { jsonSchema, ManifestSchema } from "./schema.ts"
@@ -45,6 +46,7 @@ export function readManifest(file: string): Manifest {
     ...findInconsistencies(manifest),
     ...findUnknownReplicas(manifest),
     ...findRateLimitErrors(manifest),
+    ...findGatewayErrors(manifest),
   ])
   return manifest
 }

@@ -1,56 +1,15 @@
-import { homedir } from "node:os"
 import { millisecondsOf } from "@lockstep/actor"
 import * as z from "zod"
 import { RateLimitsSchema } from "./rate-limits.ts"
 import { ExistingClusterSchema } from "./existing-cluster-schema.ts"
+import { GatewaySchema } from "./gateway-schema.ts"
+import { host, line, localPath, name, parseNumber, port, sizeFrom, wholeNumber } from "./values.ts"
 
-// The YAML parser returns every scalar as a string, and the schema converts it. So `no` is a valid zone, and
-// `"4"` is a valid number.
-
-const name = z
-  .string()
-  .regex(
-    /^[A-Za-z0-9][\w-]{0,31}$/,
-    "must be 1 to 32 letters, digits, _ or -, starting with a letter or digit",
-  )
-const host = z
-  .string()
-  .regex(
-    /^[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?$|^[0-9A-Fa-f]*(:[0-9A-Fa-f]*){2,7}$/,
-    "must be a host name or an IP address, without a port",
-  )
-  .toLowerCase()
 const namespace = z
   .string()
   .regex(/^[a-z\d]([a-z\d-]{0,61}[a-z\d])?$/, "must contain only lowercase letters, digits and -")
-const line = z.string().regex(/^[^\p{Cc}]+$/u, "must be one line of text")
-/** A path on this machine, where `~/` is the user's home. */
-const localPath = line
-  .overwrite((text) => text.replace(/^~(?=[\\/]|$)/, () => homedir()))
-  .refine((text) => !text.startsWith("~"), "must not name another user's home with ~: write the full path")
 const zone = line.toLowerCase().describe("Failure domain, such as a rack or a building. Default: the host.")
-
-function wholeNumber(min: number, max: number): z.ZodType<number> {
-  const error = `must be a whole number from ${min} to ${max}`
-  return z.preprocess(parseNumber, z.int(error).min(min, error).max(max, error))
-}
-
-function parseNumber(text: unknown): unknown {
-  return typeof text === "string" && /^\s*\d[\d_]*\s*$/.test(text) ? Number(text.replaceAll("_", "")) : text
-}
-
-const SIZE = /^(\d+(?:\.\d+)?) ?(?:([KMGTkmgt])[Ii]?)?[Bb]?$/
-const SIZE_ERROR = "must be a size of at least 1MiB, such as 50GiB"
-/** A size in bytes with an optional unit. G, GB, Gi and GiB all mean 2^30 bytes. */
-const size = z
-  .union([z.string().regex(SIZE, SIZE_ERROR), z.int()], SIZE_ERROR)
-  .transform((text) => {
-    const [, amount, unit = " "] = SIZE.exec(String(text)) ?? []
-    return Math.round(Number(amount) * 1024 ** " KMGT".indexOf(unit.toUpperCase()))
-  })
-  .refine((bytes) => bytes >= 1024 ** 2 && Number.isSafeInteger(bytes), SIZE_ERROR)
-
-const port = wholeNumber(1, 65_535)
+const size = sizeFrom(1024 ** 2, "must be a size of at least 1MiB, such as 50GiB")
 
 const server = z.strictObject({
   name,
@@ -166,6 +125,7 @@ export const ManifestSchema = z.strictObject({
     .describe("Data directory. Each server and each replica gets a subfolder."),
   callers: z.array(name).default([]).describe("Names of the client applications. Each gets its own key."),
   rateLimits: RateLimitsSchema,
+  gateway: GatewaySchema.optional(),
   keys: localPath.default("keys").describe("Folder that holds the keys and certificates."),
   tls: z
     .strictObject({
@@ -182,10 +142,10 @@ export const ManifestSchema = z.strictObject({
   telemetry: z
     .url({ protocol: /^https?$/, error: "must be an http or https URL" })
     .optional()
-    .describe("OTLP endpoint that replicas export telemetry to."),
+    .describe("OTLP endpoint that replicas and gateways export telemetry to."),
   drainMs: wholeNumber(0, 3_600_000)
     .default(10_000)
-    .describe("How long a stopping replica waits for running commands, in milliseconds."),
+    .describe("How long a stopping replica or gateway waits for running commands, in milliseconds."),
   kubernetes: z
     .strictObject({ image: line, storage: size.prefault("10Gi"), namespace: namespace.optional() })
     .optional(),

@@ -11,7 +11,7 @@ cd "$(dirname "$0")"
 image=${image}
 servers="${named("server-")}"
 replicas="${named("replica-")}"
-${ROLLOUT}`
+${ROLLOUT}${names.includes("gateway") ? "recreate --wait gateway\n" : ""}`
   return { path: "rollout.sh", text }
 }
 

@@ -1,8 +1,9 @@
-import { isIP } from "node:net"
+import { isIP, isIPv6 } from "node:net"
 import { join } from "node:path"
 import { SERVER_VERSION_MIN } from "@lockstep/nats"
 import { serverConfig } from "../keys/server-config.ts"
 import { managesServers } from "../manifest/existing-cluster.ts"
+import { type GatewayManifest, listenAddressOf, withGateway } from "../manifest/gateway.ts"
 import { isLoopback, type Manifest, type ManifestReplica, type ManifestServer } from "../manifest/manifest.ts"
 import { throwIfManifestErrors } from "../manifest/read.ts"
 import { rolloutScript } from "./compose-rollout.ts"
@@ -20,6 +21,7 @@ import {
   type RenderResult,
   yamlFile,
 } from "./files.ts"
+import { containerGatewayOf, GATEWAY_ARGUMENTS, readinessCommandOf } from "./gateway.ts"
 import {
   containerEnvironment,
   imageFiles,
@@ -61,7 +63,12 @@ export function render(manifest: Manifest, { out, release }: RenderPaths): Rende
     ...servers.map((server) => serverService(manifest, server)),
     ...manifest.replicas.map((replica) => replicaService(manifest, replica, image)),
   ]
-  const all = [...members, operatorService(manifest, image)]
+  const served = withGateway(manifest)
+  const all = [
+    ...members,
+    operatorService(manifest, image),
+    ...(served ? [gatewayService(served, image)] : []),
+  ]
   const names = members.map(({ name }) => name)
   const compose = yamlFile("compose.yaml", {
     services: {
@@ -74,7 +81,10 @@ export function render(manifest: Manifest, { out, release }: RenderPaths): Rende
   const files = placeFilesInFolder("compose", [
     { ...compose, text: compose.text.replaceAll("$", "$$$$") }, // escape `$`, which Compose would interpolate
     { path: ".env", text: `COMPOSE_PROJECT_NAME=${project}\n` },
-    rolloutScript(names, image),
+    rolloutScript(
+      all.map(({ name }) => name),
+      image,
+    ),
     ...imageFiles(release),
     ...all.flatMap(({ name, files: own }) =>
       [...own, ...caCertificateFiles(manifest)].map(({ path, text }) => ({
@@ -168,6 +178,34 @@ function operatorService(manifest: Manifest, image: string): Service {
     ...CONFINED,
   }
   return { name: "operator", settings, files: operatorFiles(manifest, CONTAINER_MODULE_PATH) }
+}
+
+/**
+ * Returns the gateway's service, which is published on the machine. Docker bypasses the machine's firewall, so a
+ * port without TLS is published only on loopback, unless the manifest names an address.
+ */
+function gatewayService(manifest: GatewayManifest, image: string): Service {
+  const { files, port } = containerGatewayOf(manifest)
+  const { gateway } = manifest
+  const address = gateway.listen ?? (gateway.tls ? listenAddressOf(gateway) : "127.0.0.1")
+  const published = address === "localhost" ? "127.0.0.1" : isIPv6(address) ? `[${address}]` : address
+  const settings = {
+    image,
+    restart: "unless-stopped",
+    entrypoint: CLI_COMMAND,
+    command: GATEWAY_ARGUMENTS,
+    ports: [`${published}:${gateway.port}:${port}`],
+    volumes: [`./gateway:${CONTAINER_PATHS.keys}:ro`],
+    stop_grace_period: `${gracePeriodSeconds(manifest)}s`,
+    healthcheck: {
+      test: ["CMD", ...readinessCommandOf(manifest, port)],
+      interval: "5s",
+      timeout: "10s",
+      start_period: "1h",
+    },
+    ...CONFINED,
+  }
+  return { name: "gateway", settings, files }
 }
 
 /**

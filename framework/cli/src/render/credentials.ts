@@ -23,7 +23,7 @@ export const CA_FILE_NAME = "ca.pem"
 
 export function caCertificateFiles(manifest: Manifest): ReadonlyArray<RenderedFile> {
   const file = caCertificatePath(manifest)
-  return file === undefined ? [] : [{ ...copy(file), path: CA_FILE_NAME }]
+  return file === undefined ? [] : [{ ...copyOfKeyFile(file), path: CA_FILE_NAME }]
 }
 
 export function renderKeyFileCopy(
@@ -31,13 +31,13 @@ export function renderKeyFileCopy(
   holder: KeyHolder,
   kind: "key" | "pub" | "pem" = "key",
 ): RenderedFile {
-  return copy(keyFilePathOf(manifest, holder, kind))
+  return copyOfKeyFile(keyFilePathOf(manifest, holder, kind))
 }
 
 /** Returns copies of a holder's key, and of the other files with which it logs in. */
 export function loginFiles(manifest: Manifest, holder: KeyHolder): ReadonlyArray<RenderedFile> {
   checkLoginFiles(manifest, holder)
-  return loginFilesOf(manifest, holder).map(copy)
+  return loginFilesOf(manifest, holder).map(copyOfKeyFile)
 }
 
 /** Returns copies of a server's certificate and private key, or an empty list without TLS. */
@@ -47,7 +47,7 @@ export function serverCertificateFiles(
 ): ReadonlyArray<RenderedFile> {
   if (manifest.tls === undefined) return []
   const file = keyFilePathOf(manifest, `server-${name}`, "pem")
-  const certificate = copy(file)
+  const certificate = copyOfKeyFile(file)
   if (!isCertificateForHost(new X509Certificate(certificate.text), host))
     throw new Failure(
       "refused",
@@ -73,7 +73,8 @@ export function tlsPaths({ name }: ManifestServer, folder: string): Record<"ca" 
   }
 }
 
-function copy(file: string): RenderedFile {
+/** Returns a copy of a key or certificate file, under its base name. */
+export function copyOfKeyFile(file: string): RenderedFile {
   try {
     return { path: basename(file), text: readFileSync(file, "utf8") }
   } catch (cause) {
@@ -103,7 +104,16 @@ export function truncationFiles(manifest: Manifest, actors: string): ReadonlyArr
 }
 
 function commandFiles(manifest: Manifest, actors: string): ReadonlyArray<RenderedFile> {
-  const { folder: _folder, placeOf: _placeOf, guests: _guests, tls, links, ...rest } = manifest
+  // An earlier release refuses `gateway`, and the gateways have settings of their own.
+  const {
+    folder: _folder,
+    placeOf: _placeOf,
+    guests: _guests,
+    gateway: _gateway,
+    tls,
+    links,
+    ...rest
+  } = manifest
   const settings = links.length === 0 ? rest : { ...rest, links } // an earlier release refuses the key
   const certified = tls === undefined || !managesServers(manifest) ? [] : manifest.log.servers
   return [

@@ -66,10 +66,9 @@ export function placeFilesInFolder(
   folder: string,
   files: ReadonlyArray<RenderedFile>,
 ): ReadonlyArray<RenderedFile> {
+  const secrets = SECRET_FILE_PATTERNS.filter((pattern) => pattern !== "*.token") // tokens are never rendered
   const moved = (file: RenderedFile): RenderedFile => ({ ...file, path: `${folder}/${file.path}` })
-  return [...files, { path: ".gitignore", text: [...SECRET_FILE_PATTERNS, "/release/", ""].join("\n") }].map(
-    moved,
-  )
+  return [...files, { path: ".gitignore", text: [...secrets, "/release/", ""].join("\n") }].map(moved)
 }
 
 /** Returns a path of this machine with `/` as its separator, as rendered files write it. */

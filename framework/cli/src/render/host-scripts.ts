@@ -2,7 +2,7 @@ import { SERVER_VERSION_MIN } from "@lockstep/nats"
 import type { Release } from "../build/release.ts"
 import { isSecretFile } from "../keys/login.ts"
 import { GENERATED_NOTICE } from "./files.ts"
-import { type Unit, USERS } from "./units.ts"
+import { GATEWAY_USER, type Unit, USERS } from "./units.ts"
 
 /** Everything that one host gets. */
 export interface HostPlan {
@@ -35,7 +35,7 @@ ${iterator(
 
 # Calls $1 with each file's path, its reader, and whether it is secret.
 ${iterator("each_file", files)}
-${INSTALL}`
+${INSTALL}${units.some(({ user }) => user === GATEWAY_USER) ? MAIN_WITH_GATEWAY : MAIN}`
 }
 
 /** Returns the POSIX shell script that switches one of a host's replicas to an installed release. */
@@ -304,7 +304,23 @@ prune_releases() {
   done
 }
 
+`
+
+const MAIN = `main "$@"\n`
+
+const MAIN_WITH_GATEWAY = String.raw`gateway=$(unit_of gateway)
+gateway_state=$(systemctl is-active "$gateway" 2>/dev/null || true)
 main "$@"
+
+# The gateway keeps no key of a caller that it no longer serves, and learns of changed tokens by a restart.
+for file in "$out/$host"/gateway.*; do
+  [ -f "$host/$(basename "$file")" ] || rm -f "$file"
+done
+if [ "$gateway_state" != inactive ]; then
+  systemctl restart "$gateway" ||
+    fail 4 "$gateway could not restart." "read journalctl -u $gateway, fix the cause, and run sh $0 again"
+  say "gateway was restarted."
+fi
 `
 
 const ACTIVATE = String.raw`

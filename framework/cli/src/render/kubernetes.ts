@@ -2,6 +2,7 @@ import { createHash } from "node:crypto"
 import { basename, join } from "node:path"
 import { loginFilesOf } from "../keys/login.ts"
 import { managesServers } from "../manifest/existing-cluster.ts"
+import { type GatewayManifest, withGateway } from "../manifest/gateway.ts"
 import { type Manifest, natsServerUrlOf } from "../manifest/manifest.ts"
 import { natsChartValues } from "./chart-values.ts"
 import {
@@ -18,6 +19,7 @@ import {
   type RenderResult,
   yamlFile,
 } from "./files.ts"
+import { containerGatewayOf, GATEWAY_ARGUMENTS } from "./gateway.ts"
 import {
   containerEnvironment,
   HEALTH_PORT,
@@ -52,7 +54,7 @@ import { gracePeriodSeconds } from "./replica.ts"
 export function render(written: Manifest, { out, release }: RenderPaths): RenderResult {
   const manifest = validateManifestForKubernetes(written)
   const [namespace, image] = [namespaceOf(manifest), podImageOf(manifest, release.id)]
-  const secrets = secretsOf(manifest)
+  const [secrets, served] = [secretsOf(manifest), withGateway(manifest)]
   const objects = [
     ...(namespace === "default"
       ? []
@@ -60,6 +62,7 @@ export function render(written: Manifest, { out, release }: RenderPaths): Render
     ...replicaObjects(manifest, image),
     operatorDeployment(manifest, image),
     ...(managesServers(manifest) ? [serverPolicy(manifest)] : []),
+    ...(served ? gatewayObjects(served, image) : []),
   ]
   const files = placeFilesInFolder("kubernetes", [
     yamlFile("kustomization.yaml", {
@@ -70,9 +73,12 @@ export function render(written: Manifest, { out, release }: RenderPaths): Render
       secretGenerator: secrets.map(({ role, files: own }) => ({
         name: resourceNameOf(manifest, role),
         files: own.map(({ path }) => path),
-        // A hash suffix renames a changed secret, which replaces the operator's pod. The servers reload
-        // instead, and a new replica must find its key under the name that the running pods use.
-        options: { disableNameSuffixHash: role !== "operator", labels: kubernetesLabelsOf(manifest, role) },
+        // A hash suffix renames a changed secret, which replaces the operator's and the gateway's pods.
+        // The servers reload instead, and a new replica must find its key under the name that the running pods use.
+        options: {
+          disableNameSuffixHash: role === "nats" || role === "replica",
+          labels: kubernetesLabelsOf(manifest, role),
+        },
       })),
     }),
     yamlFile("group.yaml", ...objects),
@@ -93,13 +99,14 @@ Then \`sh ${SCRIPT_NAME} apply\` creates or changes the groups, and \`sh ${SCRIP
 
 /** Returns the files of each Kubernetes Secret. */
 function secretsOf(manifest: Manifest): ReadonlyArray<{ role: Role; files: ReadonlyArray<RenderedFile> }> {
-  const ca = caCertificateFiles(manifest)
+  const [ca, served] = [caCertificateFiles(manifest), withGateway(manifest)]
   const servers = (): ReadonlyArray<RenderedFile> =>
     manifest.log.servers.flatMap((server) => serverCertificateFiles(manifest, server))
   return [
     ...(managesServers(manifest) ? [{ role: "nats" as const, files: [...ca, ...servers()] }] : []),
     { role: "replica", files: replicaSecretFiles(manifest) },
     { role: "operator", files: [...ca, ...operatorFiles(manifest, CONTAINER_MODULE_PATH)] },
+    ...(served ? [{ role: "gateway" as const, files: [...ca, ...containerGatewayOf(served).files] }] : []),
   ]
 }
 
@@ -273,6 +280,64 @@ function operatorDeployment(manifest: KubernetesReadyManifest, image: PodImage):
     metadata: { name, labels },
     spec: { selector: { matchLabels: labels }, template: { metadata: { labels }, spec } },
   }
+}
+
+/** Seconds for which a stopping gateway keeps listening, until every node has removed it from the Service. */
+const GATEWAY_LINGER_SECONDS = 5
+
+/** Returns the gateway's Deployment, with one pod for each of its hosts, and the objects around it. */
+function gatewayObjects(manifest: GatewayManifest, image: PodImage): ReadonlyArray<object> {
+  const [name, labels] = [resourceNameOf(manifest, "gateway"), kubernetesLabelsOf(manifest, "gateway")]
+  const [metadata, selector] = [{ name, labels }, { matchLabels: labels }]
+  const [{ gateway }, { port }] = [manifest, containerGatewayOf(manifest)]
+  const scheme = gateway.tls ? "https" : "http"
+  const get = (path: string): object => ({
+    httpGet: { path, port, scheme: scheme.toUpperCase() },
+    timeoutSeconds: 5,
+  })
+  const container = {
+    name: "gateway",
+    image: image.reference,
+    command: CLI_COMMAND,
+    args: GATEWAY_ARGUMENTS,
+    ports: [{ name: scheme, containerPort: port }],
+    livenessProbe: { ...get("/healthz"), periodSeconds: 10, failureThreshold: 6 },
+    readinessProbe: { ...get("/readyz"), periodSeconds: 5 },
+    lifecycle: {
+      preStop: {
+        exec: { command: ["node", "-e", `setTimeout(() => {}, ${GATEWAY_LINGER_SECONDS * 1000})`] },
+      },
+    },
+    resources: { requests: { cpu: "250m", memory: "256Mi" } },
+    volumeMounts: [
+      { name: "tmp", mountPath: "/tmp" },
+      { name: "keys", mountPath: CONTAINER_PATHS.keys },
+    ],
+    ...HARDENED_CONTAINER_SPEC,
+  }
+  const spread = { labelSelector: selector, topologyKey: "kubernetes.io/hostname", maxSkew: 1 }
+  const template = {
+    metadata: { labels: { ...labels, [callerLabel(manifest)]: "true" } },
+    spec: {
+      ...HARDENED_POD_SPEC,
+      topologySpreadConstraints: [{ ...spread, whenUnsatisfiable: "ScheduleAnyway" }],
+      terminationGracePeriodSeconds: gracePeriodSeconds(manifest) + GATEWAY_LINGER_SECONDS,
+      containers: [container],
+      volumes: volumes(name),
+    },
+  }
+  const ports = [{ name: scheme, port: gateway.port, targetPort: port }]
+  return [
+    {
+      apiVersion: "apps/v1",
+      kind: "Deployment",
+      metadata,
+      spec: { replicas: gateway.hosts.length, selector, template },
+    },
+    { apiVersion: "v1", kind: "Service", metadata, spec: { selector: labels, ports } },
+    { apiVersion: "policy/v1", kind: "PodDisruptionBudget", metadata, spec: { selector, maxUnavailable: 1 } },
+    { ...policy(name, labels, [{ ports: [{ port }] }]), metadata },
+  ]
 }
 
 function volumes(secretName: string): ReadonlyArray<object> {

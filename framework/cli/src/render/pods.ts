@@ -6,7 +6,7 @@ import { CONTAINER_USER_ID } from "./image.ts"
 /** A manifest whose servers and replicas can each run as a StatefulSet. */
 export type KubernetesReadyManifest = Manifest & { readonly kubernetes: NonNullable<Manifest["kubernetes"]> }
 
-export type Role = "nats" | "replica" | "operator"
+export type Role = "nats" | "replica" | "operator" | "gateway"
 type Members = ReadonlyArray<{ readonly name: string; readonly zone?: string | undefined }>
 
 /** An image's name, with an optional tag and an optional digest. The tag leaves room for a release id. */

@@ -2,6 +2,7 @@ import { isAbsolute, posix, relative, resolve } from "node:path"
 import { readFiles, sortedFiles } from "../build/file-set.ts"
 import { Failure } from "../failure.ts"
 import { managesServers } from "../manifest/existing-cluster.ts"
+import { withGateway } from "../manifest/gateway.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import { archiveOf, compressEntries } from "./archive.ts"
 import {
@@ -14,12 +15,15 @@ import {
   withSlashes,
 } from "./files.ts"
 import { activateScript, type HostPlan, installScript } from "./host-scripts.ts"
-import { type HostPaths, replicaUnit, serverUnit, truncationUnit, type Unit, USERS } from "./units.ts"
-
-const SYSUSERS = {
-  path: "users.conf",
-  text: [GENERATED_NOTICE, ...Object.values(USERS).map((user) => `u ${user} -`), ""].join("\n"),
-}
+import {
+  gatewayUnit,
+  type HostPaths,
+  replicaUnit,
+  serverUnit,
+  truncationUnit,
+  type Unit,
+  USERS,
+} from "./units.ts"
 
 /**
  * Renders one archive per host, with the release, that host's units and keys, and an install script. Also
@@ -49,7 +53,7 @@ export function render(
     ({ folder }) => folder,
   )
   const unpacked = [...folders].flatMap(([folder, units]) =>
-    placeFilesInFolder(folder, [...units.flatMap(({ files }) => files), SYSUSERS]),
+    placeFilesInFolder(folder, [...units.flatMap(({ files }) => files), usersFile(units)]),
   )
   const next = `Release ${release.id} will be installed in ${paths.out} on the hosts. The archives contain secret keys.
 Next, copy each host's archive to that host, and run there as root: tar -xzf <archive> && sh ${top}/install
@@ -96,21 +100,32 @@ function unitsByHost(
       `--truncation-host ${truncationHost} runs no server or replica of the manifest. Nothing was changed.`,
       `choose one of ${[...hosts].join(", ")}`,
     )
+  const served = withGateway(manifest)
   const unitsOn = (host: string): ReadonlyArray<Unit> => [
     ...servers.filter((one) => one.host === host).map((one) => serverUnit(manifest, one, paths)),
     ...manifest.replicas.filter((one) => one.host === host).map((one) => replicaUnit(manifest, one, paths)),
     ...(host === trusted ? [truncationUnit(manifest, paths)] : []),
+    ...(served?.gateway.hosts.includes(host) ? [gatewayUnit(served, host, paths)] : []),
   ]
-  return new Map([...hosts].map((host) => [host, unitsOn(host)]))
+  return new Map([...hosts, ...(served?.gateway.hosts ?? [])].map((host) => [host, unitsOn(host)]))
+}
+
+function usersFile(units: ReadonlyArray<Unit>): RenderedFile {
+  const users = new Set([...Object.values(USERS), ...units.map(({ user }) => user)])
+  return {
+    path: "users.conf",
+    text: [GENERATED_NOTICE, ...[...users].map((user) => `u ${user} -`), ""].join("\n"),
+  }
 }
 
 /** The install script comes last, so that a truncated archive lacks it. */
 function compressHostFiles(top: string, plan: HostPlan): Buffer {
+  const users = usersFile(plan.units)
   const texts = new Map([
     ...plan.units.flatMap(({ folder, files }) =>
       files.map(({ path, text }) => [`${folder}/${path}`, text] as const),
     ),
-    [SYSUSERS.path, SYSUSERS.text],
+    [users.path, users.text],
     ["activate", activateScript(plan)],
     ["install", installScript(plan)],
   ])

@@ -3,6 +3,7 @@ import { RELEASE_PATHS } from "../build/release.ts"
 import { isSecretFile } from "../keys/login.ts"
 import { serverConfig } from "../keys/server-config.ts"
 import { managesServers } from "../manifest/existing-cluster.ts"
+import { type GatewayManifest, listenAddressOf } from "../manifest/gateway.ts"
 import type { Manifest, ManifestReplica, ManifestServer } from "../manifest/manifest.ts"
 import {
   CA_FILE_NAME,
@@ -13,10 +14,13 @@ import {
   truncationFiles,
 } from "./credentials.ts"
 import { GENERATED_NOTICE, type RenderedFile } from "./files.ts"
+import { gatewayFiles, GATEWAY_SETTINGS_NAME } from "./gateway.ts"
 import { gracePeriodSeconds, replicaEnvironment } from "./replica.ts"
 
 /** One system user per role, so that a replica can access neither the log's files nor another role's key. */
 export const USERS = { server: "lockstep-server", replica: "lockstep-replica", operator: "lockstep-operator" }
+/** Exists only on the hosts of a project that has a gateway. */
+export const GATEWAY_USER = "lockstep-gateway"
 
 /** A systemd service, with the files that it reads. */
 export interface Unit {
@@ -89,6 +93,24 @@ export function truncationUnit(manifest: Manifest, paths: HostPaths): Unit {
   ])
 }
 
+/**
+ * Returns the gateway's unit on one host. The gateway loads no classes, so it needs no gate: the unit has no
+ * release comment, and the install script therefore moves it to each new release.
+ */
+export function gatewayUnit(manifest: GatewayManifest, host: string, paths: HostPaths): Unit {
+  const [folder, { port }] = [join(paths.out, host), manifest.gateway]
+  const files = gatewayFiles(manifest, { folder, host: listenAddressOf(manifest.gateway), port })
+  const lines = [
+    ...releaseLines(paths).slice(1),
+    "Environment=NODE_ENV=production",
+    `ExecStart=${command("node", RELEASE_PATHS.cliProgram, "gateway", "--settings", join(folder, GATEWAY_SETTINGS_NAME))}`,
+    `TimeoutStopSec=${gracePeriodSeconds(manifest)}`,
+    "LimitNOFILE=65536",
+    ...(port < 1024 ? ["AmbientCapabilities=CAP_NET_BIND_SERVICE"] : []),
+  ]
+  return unit(manifest, { name: "gateway", user: GATEWAY_USER, folder, files }, lines)
+}
+
 /** The lines that tie a unit to a release. The hosts' scripts read the comment, and replace the id everywhere. */
 function releaseLines({ out, releaseId }: HostPaths): ReadonlyArray<string> {
   return [
@@ -128,6 +150,7 @@ function unit(
   // It ignores the units that a host does not have.
   const servers = user === USERS.server || !managesServers(manifest) ? [] : manifest.log.servers
   const after = servers.map((server) => ` lockstep-${manifest.group}-server-${server.name}.service`).join("")
+  const capabilities = lines.flatMap((line) => /^AmbientCapabilities=(.+)/.exec(line)?.[1] ?? [])
   const text = `${GENERATED_NOTICE}
 [Unit]
 Description=Lockstep group ${manifest.group}, ${name}
@@ -144,7 +167,7 @@ Restart=always
 RestartSec=2
 UMask=0077
 NoNewPrivileges=yes
-CapabilityBoundingSet=
+CapabilityBoundingSet=${capabilities.join(" ")}
 PrivateDevices=yes
 ProtectSystem=strict
 ReadWritePaths=/tmp

@@ -1,0 +1,86 @@
+import { readFileSync } from "node:fs"
+import type { GatewayCaller, ServeOptions } from "@lockstep/gateway"
+import { errorMessageOf, Failure } from "../failure.ts"
+import { missingKeyFailure } from "../keys/files.ts"
+import { checkGatewayCertificate, gatewayCertificatePathsOf } from "../keys/gateway-certificate.ts"
+import { loginOf } from "../keys/login.ts"
+import { checkLoginFiles } from "../keys/operator.ts"
+import { tokenHashesOf, tokenPathOf } from "../keys/tokens.ts"
+import { findExposureErrors, type GatewayManifest } from "../manifest/gateway.ts"
+import { caCertificatePath, keyFilePathOf, natsServerUrlOf } from "../manifest/manifest.ts"
+import { throwIfManifestErrors } from "../manifest/read.ts"
+
+/**
+ * Everything that a gateway process knows: the paths of its secrets, and the hashes of the tokens. `lockstep
+ * render` writes it as JSON, for the release that it renders at the same time.
+ */
+export interface GatewaySettings {
+  readonly serve: Omit<ServeOptions, "onError" | "callers"> & {
+    readonly callers: ReadonlyArray<GatewayCaller>
+  }
+  readonly drainMs: number
+  /** The OTLP endpoint. */
+  readonly telemetry?: string | undefined
+}
+
+/** The address of one gateway process, and the places of its files. */
+export interface GatewayPlace {
+  readonly host: string
+  readonly port: number
+  /** Maps the path of a key or certificate on this machine to the path at which the process finds it. */
+  readonly pathOf: (file: string) => string
+}
+
+/** Returns a gateway's settings. Throws a `Failure` if a file is missing, or tokens would travel unencrypted. */
+export function gatewaySettingsOf(
+  manifest: GatewayManifest,
+  { host, port, pathOf }: GatewayPlace,
+): GatewaySettings {
+  const { gateway, group, log, drainMs, telemetry } = manifest
+  throwIfManifestErrors([...findExposureErrors(manifest, host)])
+  const callers = gateway.callers.map((name) => callerOf(manifest, name, pathOf))
+  if (gateway.tls) checkGatewayCertificate(manifest)
+  const { certFile, keyFile } = gatewayCertificatePathsOf(manifest)
+  const { bodyBytes, depth, requestsPerSecond, streams } = gateway.limits ?? {}
+  const limits = {
+    ...(bodyBytes !== undefined && { bodyBytesMax: bodyBytes }),
+    ...(depth !== undefined && { depthMax: depth }),
+    ...(requestsPerSecond !== undefined && { requestsPerSecond }),
+    ...(streams !== undefined && { streamsMax: streams }),
+  }
+  const serve = {
+    host,
+    port,
+    ...(gateway.tls && { tls: { certFile: pathOf(certFile), keyFile: pathOf(keyFile) } }),
+    behindProxy: gateway.behindProxy,
+    connect: { servers: log.servers.map(natsServerUrlOf), group },
+    callers,
+    limits,
+  }
+  return { serve, drainMs, telemetry }
+}
+
+function callerOf(manifest: GatewayManifest, name: string, pathOf: GatewayPlace["pathOf"]): GatewayCaller {
+  const holder = `caller-${name}` as const
+  checkLoginFiles(manifest, holder)
+  const tokenHashes = tokenHashesOf(manifest, name)
+  if (tokenHashes.length === 0) throw missingKeyFailure(tokenPathOf(manifest, name, "hashes"))
+  const ca = caCertificatePath(manifest)
+  const paths = { key: pathOf(keyFilePathOf(manifest, holder, "key")), ca: ca && pathOf(ca) }
+  return { name, tokenHashes, connect: loginOf(manifest, holder, paths) }
+}
+
+/** Reads the settings that `lockstep render` wrote. */
+export function readGatewaySettings(file: string): GatewaySettings {
+  try {
+    const settings = JSON.parse(readFileSync(file, "utf8")) as GatewaySettings // `serveGateway` validates them
+    if (Array.isArray(settings.serve?.callers)) return settings
+    throw new TypeError("it does not hold a gateway's settings")
+  } catch (cause) {
+    throw new Failure(
+      "usage",
+      `${file} cannot be used: ${errorMessageOf(cause)}. The gateway was not started.`,
+      "run lockstep render and install its files, or use --manifest",
+    )
+  }
+}
