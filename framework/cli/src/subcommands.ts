@@ -5,6 +5,7 @@ import { channelsCommand, deadLettersCommand } from "./channels/command.ts"
 import { compactCommand } from "./compact/command.ts"
 import { devCommand } from "./dev/command.ts"
 import { doctorCommand } from "./doctor/command.ts"
+import { gatewayCommand } from "./gateway/command.ts"
 import { keysCommand, permissionsCommand } from "./keys/command.ts"
 import { renderCommand, truncateCommand } from "./render/command.ts"
 import { restoreCommand } from "./restore/command.ts"
@@ -22,6 +23,7 @@ export const SUBCOMMANDS = [
   buildCommand,
   renderCommand,
   applyCommand,
+  gatewayCommand,
   upgradeCommand,
   statusCommand,
   doctorCommand,
