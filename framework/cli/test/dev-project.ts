@@ -29,10 +29,10 @@ export const actors = [Counter]`,
 
 type CounterClass = new () => { add(): number; fail(): void }
 
-/** Starts `lockstep dev actors.ts`, waits until it is ready and connects a client. */
+/** Starts `lockstep dev`, which finds actors.ts, waits until it is ready and connects a client. */
 export async function startDev(project: Project, ...flags: ReadonlyArray<string>) {
   await using stack = new AsyncDisposableStack()
-  const dev = project.start("dev", "actors.ts", ...flags)
+  const dev = project.start("dev", ...flags)
   stack.defer(async () => void (dev.child.kill(), await dev.ended))
   let read = 0
   /** Waits for `text` on stderr, after the previous match. */

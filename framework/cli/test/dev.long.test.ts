@@ -37,7 +37,12 @@ it("keeps the old code running after broken edits, and reports the line at which
   await dev.waitForOutput("actors.ts:8:")
   for (const [edit, message] of [
     [`${source}\nconst = 1`, "actors.ts:11:7"],
-    [`${source}\nthrow new Error("while loading")`, "while loading"],
+    [
+      `${source}\nthrow new Error("while loading", { cause: new Error("deep") })`,
+      "actors.ts:11:7)\n  [cause]: Error: deep",
+    ],
+    [`${source}\nconsole.log("last words"); throw 1`, "last words"],
+    [`${source}\nimport { nothing } from "zod"; nothing()`, "imported at actors.ts:11"],
     [`${source}\nprocess.exit(0)`, "the actors module exited while it was being imported"],
     [source.replace(VOTING, WITH_PRIMARY), "--fresh"],
     [source.replace("count = 0", "count = 0; notes = []"), "set the class's version to 2"],

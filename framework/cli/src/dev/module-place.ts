@@ -2,9 +2,12 @@ import { dirname, isAbsolute } from "node:path"
 import { pathToFileURL } from "node:url"
 import type { Plugin } from "rolldown"
 import { type ESTree, parseSync, Visitor } from "rolldown/utils"
+import { applyEdits, type Edit } from "./edits.ts"
 
 /** Matches all code that may depend on its place. Other modules need not be parsed. */
 const SUSPECT = /import\.meta|__dirname|__filename|\brequire\b|\bimport\s*\(/
+/** The replacements. Each is as long as the original, so that columns stay the same. */
+const [REQUIRE, IMPORT_META, IMPORT] = ["__req__", "__imp_meta_", "__imp_"] as const
 
 /**
  * Bundler plugin that keeps each module in its place: `import.meta`, `__dirname`, `__filename`, and imports that
@@ -20,19 +23,14 @@ export const MODULE_PLACE_PLUGIN: Plugin = {
     if (edits.length === 0 && paths.length === 0) return null
     const declarations = [
       ...paths.map((name) => `var ${name} = ${JSON.stringify(name === "__dirname" ? dirname(file) : file)};`),
-      ...(edits.length > 0 ? [declarationsFor(file)] : []),
+      ...Object.entries(declarationsFor(file)).flatMap(([name, value]) =>
+        edits.some(({ text }) => text === name) ? `var ${name} = ${value};` : [],
+      ),
     ]
     const start = /^\uFEFF?(#!.*\r?\n)?/.exec(source)?.[0].length ?? 0
-    let code = source
-    const all = [...edits, { start, end: start, text: declarations.join(" ") }]
-    for (const edit of all.toSorted((a, b) => b.start - a.start))
-      code = code.slice(0, edit.start) + edit.text + code.slice(edit.end)
+    const code = applyEdits(source, [...edits, { start, end: start, text: declarations.join(" ") }])
     return { code, map: null } // line numbers are unchanged
   },
-}
-
-interface Edit extends ESTree.Span {
-  readonly text: string
 }
 
 /** Returns the replacements for a module, and the CommonJS path variables that it uses without declaring them. */
@@ -42,19 +40,19 @@ function findUses(program: ESTree.Program): { readonly edits: Array<Edit>; reado
   const [used, declared] = [new Set<string>(), new Set(program.body.flatMap(namesDeclaredBy))]
   const replaceRequire = (node: ESTree.Expression): void => {
     if (node.type === "Identifier" && node.name === "require")
-      requires.push({ start: node.start, end: node.end, text: "__req__" })
+      requires.push({ start: node.start, end: node.end, text: REQUIRE })
   }
   new Visitor({
     Identifier: ({ name }) => void used.add(name),
     MetaProperty({ meta, start, end }) {
-      if (meta.name === "import") edits.push({ start, end, text: "__imp_meta_" })
+      if (meta.name === "import") edits.push({ start, end, text: IMPORT_META })
     },
     MemberExpression: ({ object }) => replaceRequire(object),
     CallExpression({ callee, arguments: [first] }) {
       if (first !== undefined && !isConstant(first)) replaceRequire(callee)
     },
     ImportExpression({ source, start }) {
-      if (!isConstant(source)) edits.push({ start, end: start + "import".length, text: "__imp_" })
+      if (!isConstant(source)) edits.push({ start, end: start + "import".length, text: IMPORT })
     },
   }).visit(program)
   return {
@@ -81,21 +79,22 @@ function namesDeclaredBy(statement: ESTree.Program["body"][number]): ReadonlyArr
     .flatMap((id) => (id.type === "Identifier" ? id.name : []))
 }
 
-/** Returns one line that declares the replacements. Each is as long as the original, so that columns stay. */
-function declarationsFor(file: string): string {
+/**
+ * Returns the declaration of each replacement. A package is looked up from the bundle first, because only that lookup has the conditions of `import`.
+ */
+function declarationsFor(file: string): Readonly<Record<string, string>> {
   const [url, filename, folder] = [pathToFileURL(file).href, file, dirname(file)].map((one) =>
     JSON.stringify(one),
   )
   const builtin = "globalThis.process.getBuiltinModule"
-  return `var __req__ = ${builtin}("node:module").createRequire(${url});
-    var __imp_meta_ = { url: ${url}, filename: ${filename}, dirname: ${folder}, main: false, resolve(id) {
-      if (/^([./]|[a-z]+:)/.test(id)) return new globalThis.URL(id, ${url}).href;
-      if (${builtin}("node:module").isBuiltin(id)) return "node:" + id;
-      try { return ${builtin}("node:url").pathToFileURL(__req__.resolve(id)).href }
-      catch { return import.meta.resolve(id) }
-    } };
-    var __imp_ = async (id, options) => import(__imp_meta_.resolve(String(id)), options);`.replaceAll(
-    /\n */g,
-    " ",
-  )
+  const require = `${builtin}("node:module").createRequire(${url})`
+  const absolute = `/^[./]/.test(id) ? new globalThis.URL(id, ${url}).href : id`
+  const fromFile = `${builtin}("node:url").pathToFileURL(${require}.resolve(id)).href`
+  const resolve = `resolve(id) { try { return import.meta.resolve(${absolute}) } catch { return ${fromFile} } }`
+  const retry = `(error) => { if (error.code !== "ERR_MODULE_NOT_FOUND" || !/^[@\\w][^:]*$/.test(id)) throw error; return import(${fromFile}, options) }`
+  return {
+    [REQUIRE]: require,
+    [IMPORT_META]: `{ url: ${url}, filename: ${filename}, dirname: ${folder}, main: false, ${resolve} }`,
+    [IMPORT]: `(id, options) => import(${absolute}, options).catch(${retry})`,
+  }
 }

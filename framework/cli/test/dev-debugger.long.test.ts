@@ -1,0 +1,162 @@
+import { once } from "node:events"
+import { SourceMap } from "node:module"
+import { setTimeout as sleep } from "node:timers/promises"
+import { pathToFileURL } from "node:url"
+import { findFreePorts } from "@lockstep/nats"
+import { connect } from "lockstep"
+import { afterAll, beforeAll, expect, it } from "vitest"
+import type { GroupOverview } from "../src/status/observer.ts"
+import { LONG_POLL, startDev, VOTING } from "./dev-project.ts"
+import { Project } from "./program.ts"
+
+// The tests share one `lockstep dev --inspect`, and run in order.
+
+const MODES = {
+  Counter: VOTING,
+  Payment: 'primaryBackup({ replication: "synchronous" })',
+  Cart: "multiMaster({ conflicts: lastWriteWins() })",
+  Profile: "leaderless({ n: 3, r: 2, w: 2, conflicts: lastWriteWins() })",
+}
+const SOURCE = `import * as L from "lockstep"
+const { lastWriteWins, leaderless, multiMaster, primaryBackup, stateMachine } = L
+const step = Number(process.env.STEP)
+${Object.entries(MODES)
+  .map(
+    ([name, mode]) => `@L.Replicated({ name: "${name}", version: 1, mode: ${mode} })
+export class ${name} {
+  count = 0
+  @L.Command() add(): number {
+    return (this.count += step) // in ${name}
+  }
+  @L.Command() print(): void {
+    console.log(JSON.stringify({ time: "now", event: "halted", detail: "order-placed" }))
+    console.error("<" + "x".repeat(300_000) + ">")
+    process.stdout.write("no end of line")
+  }
+}`,
+  )
+  .join("\n")}
+export const actors = [${Object.keys(MODES).join()}]`
+
+const project = new Project({ "actors.ts": SOURCE, ".env": "STEP=1" })
+const stack = new AsyncDisposableStack()
+let dev: Awaited<ReturnType<typeof startDev>>
+let actorOf: (name: string) => { add(): Promise<number>; print(): Promise<void> }
+let port = 0
+
+beforeAll(async () => {
+  stack.use(project)
+  ;[port = 0] = await findFreePorts(1)
+  dev = stack.use(await startDev(project, `--inspect=${port}`))
+  const classes: Record<string, new () => { add(): number; print(): void }> = await import(
+    pathToFileURL(project.path(".lockstep/actors/actors.mjs")).href
+  )
+  const client = stack.use(await connect({ servers: dev.servers, limits: { deadlineMs: LONG_POLL.timeout } }))
+  actorOf = (name) => client.actor(classes[name]!, "a")
+}, 120_000)
+afterAll(() => stack.disposeAsync())
+
+it("holds a breakpoint in each mode for longer than a lease, and nothing fails over", async () => {
+  expect(dev.output.stdout).toContain(`\ndebugger 127.0.0.1:${port}\n`)
+  for (const name of Object.keys(MODES)) expect(await actorOf(name).add()).toBe(1)
+  const before = await termsOf("main-primary-backup")
+  expect(before).toHaveLength(3)
+  const printed = dev.output.stderr.length
+  using session = await attach()
+  for (const name of Object.keys(MODES)) {
+    const breakpoint = await session.breakAt(`// in ${name}`)
+    const result = actorOf(name).add()
+    expect(await session.paused()).toBe("add")
+    const held = sleep(Number(process.env["HOLD"] ?? (name === "Payment" ? 3000 : 1200)), "held")
+    expect(await Promise.race([result, held])).toBe("held")
+    await session.post("Debugger.removeBreakpoint", breakpoint)
+    await session.post("Debugger.resume")
+    expect(await result).toBe(2)
+  }
+  for (const name of Object.keys(MODES)) expect(await actorOf(name).add()).toBe(3)
+  expect(await termsOf("main-primary-backup")).toEqual(before)
+  for (const [, group = ""] of dev.output.stdout.matchAll(/^group +(\S+):/gm))
+    await expect.poll(() => overviewOf(group), LONG_POLL).toMatchObject({ health: "healthy", problems: [] })
+  expect(dev.output.stderr.slice(printed).trim()).toBe("Debugger attached.")
+})
+
+it("shows every line that a command prints", async () => {
+  await actorOf("Payment").print()
+  const lines = [
+    '{"time":"now","event":"halted","detail":"order-placed"}',
+    `<${"x".repeat(300_000)}>`,
+    "no end of line",
+  ]
+  await expect
+    .poll(() => lines.every((line) => dev.output.stderr.includes(`\n${line}\n`)), LONG_POLL)
+    .toBe(true)
+})
+
+it("reloads a changed .env once the debugger continues, and keeps the debugger's port", async () => {
+  using first = await attach()
+  await first.breakAt("// in Payment")
+  const result = actorOf("Payment").add()
+  await first.paused()
+  project.write(".env", "STEP=10")
+  await dev.waitForOutput("If the debugger has paused them")
+  await first.post("Debugger.resume")
+  expect(await result).toBe(4)
+  await dev.waitForOutput("Reloaded")
+  using second = await attach()
+  await second.breakAt("// in Payment")
+  const next = actorOf("Payment").add()
+  await second.paused()
+  await second.post("Debugger.resume")
+  expect(await next).toBe(14)
+})
+
+async function overviewOf(group: string): Promise<GroupOverview> {
+  return (await (await fetch(`${dev.page}status.json?group=${group}`)).json()) as GroupOverview // served by the code under test
+}
+
+async function termsOf(group: string) {
+  const { replicas } = await overviewOf(group)
+  return replicas.flatMap(({ partitions }) =>
+    partitions.map(({ term }) => [term?.term, term?.primary, term?.inSync]),
+  )
+}
+
+/** Attaches to the debugger port as an editor does. */
+async function attach() {
+  const [target] = JSON.parse(await (await fetch(`http://127.0.0.1:${port}/json/list`)).text())
+  const socket = new WebSocket(target.webSocketDebuggerUrl)
+  const messages: Array<ReturnType<typeof JSON.parse>> = []
+  socket.addEventListener("message", ({ data }) => messages.push(JSON.parse(data)))
+  await once(socket, "open")
+  const take = async (isWanted: (message: (typeof messages)[number]) => boolean) => {
+    await expect.poll(() => messages.some(isWanted), LONG_POLL).toBe(true)
+    return messages.splice(messages.findIndex(isWanted), 1)[0]
+  }
+  let lastId = 0
+  const post = async (method: string, params: object = {}) => {
+    const id = ++lastId
+    socket.send(JSON.stringify({ id, method, params }))
+    return (await take((message) => message.id === id)).result
+  }
+  await post("Debugger.enable")
+  const { scriptId, endLine, sourceMapURL } = (
+    await take(({ params }) => params?.url?.includes("/.lockstep/"))
+  ).params
+  const map = new SourceMap(JSON.parse(await (await fetch(sourceMapURL)).text()))
+  return {
+    post,
+    /** Sets a breakpoint on the line of actors.ts that contains `text`, through the source map. */
+    async breakAt(text: string): Promise<object> {
+      const line = SOURCE.split("\n").findIndex((one) => one.includes(text))
+      const lineNumber = Array.from({ length: endLine }).findIndex(
+        (_, i) => Reflect.get(map.findEntry(i, 4), "originalLine") === line,
+      )
+      const { breakpointId } = await post("Debugger.setBreakpoint", { location: { scriptId, lineNumber } })
+      return { breakpointId }
+    },
+    /** Waits for a pause, and returns the function's name. */
+    paused: async (): Promise<string> =>
+      (await take(({ method }) => method === "Debugger.paused")).params.callFrames[0].functionName,
+    [Symbol.dispose]: () => socket.close(),
+  }
+}
