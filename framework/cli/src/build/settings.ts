@@ -1,6 +1,8 @@
 import { dirname } from "node:path"
 import type { InputOptions, Plugin } from "rolldown"
+import { commonJsEntryPlugin } from "../dev/commonjs-entry.ts"
 import { TYPE_IMPORT_PLUGIN } from "../dev/elision.ts"
+import { standardDecoratorsPlugin } from "../dev/standard-decorators.ts"
 
 /** The oldest Node version that runs a release. Code is compiled for it, whichever Node builds the release. */
 export const NODE_TARGET = "node22.19"
@@ -16,7 +18,7 @@ export function actorsInputOptions(file: string, plugins: ReadonlyArray<Plugin>)
     platform: "node",
     logLevel: "silent",
     transform: { target: NODE_TARGET, decorator: { legacy: true, emitDecoratorMetadata: true } },
-    plugins: [...plugins, TYPE_IMPORT_PLUGIN],
+    plugins: [commonJsEntryPlugin(file), ...plugins, standardDecoratorsPlugin(), TYPE_IMPORT_PLUGIN],
   }
 }
 
