@@ -2,6 +2,7 @@ import nodeCrypto from "node:crypto"
 import { syncBuiltinESMExports } from "node:module"
 import os from "node:os"
 import timers from "node:timers"
+import { localiseStructuredClone } from "./realm.ts"
 
 // Replicas vote on the `Nondeterminism` messages in this file. Change these texts only with
 // `SEMANTICS_VERSION`.
@@ -40,6 +41,7 @@ export const determinismGuard = {
     if (installed) return
     installed = true
     patchGlobals()
+    localiseStructuredClone()
   },
 
   enter(where: DescribeCommand): void {

@@ -1,5 +1,6 @@
 import type { Runtime, Session } from "node:inspector"
 import type { ActorClass } from "./actor-class.ts"
+import { mainGlobal } from "./realm.ts"
 
 /**
  * Tracks mutable module-level variables that actor classes can reach, such as caches and registries. A
@@ -141,7 +142,7 @@ function scopesOf(actorClass: ActorClass): ReadonlyArray<object> {
   const inspector = process.getBuiltinModule("node:inspector")
   const session: Session = new inspector.Session()
   const found: Array<{ readonly object?: object }> = []
-  Reflect.set(globalThis, GLOBAL_KEY, { actorClass, found })
+  Reflect.set(mainGlobal(), GLOBAL_KEY, { actorClass, found })
   session.connect()
   const propertiesOf = (
     objectId: string | undefined,
@@ -171,7 +172,7 @@ function scopesOf(actorClass: ActorClass): ReadonlyArray<object> {
     )
   } finally {
     session.disconnect()
-    Reflect.deleteProperty(globalThis, GLOBAL_KEY)
+    Reflect.deleteProperty(mainGlobal(), GLOBAL_KEY)
   }
   return found.flatMap(({ object }) => object ?? [])
 }
