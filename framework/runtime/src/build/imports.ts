@@ -1,5 +1,5 @@
-import { createRequire } from "node:module"
 import type * as Parser from "rolldown/utils"
+import { requireNatively } from "./native-require.ts"
 
 /** A run-time import of a module. `kind` selects the conditions that apply to a package's `exports`. */
 export interface ModuleImport {
@@ -16,7 +16,7 @@ export interface FileImports {
 /** Returns the imports of a JavaScript or TypeScript file. Omits type-only imports, which load nothing. */
 export function importsOf(file: string, text: string): FileImports {
   // Required on first use, so that neither callers nor bundlers load the native parser.
-  const { parseSync, Visitor } = createRequire(import.meta.url)("rolldown/utils") as typeof Parser // require() is untyped
+  const { parseSync, Visitor } = requireNatively("rolldown/utils") as typeof Parser // require() is untyped
   const { program, errors } = parseSync(file, text)
   const imports: Array<ModuleImport> = []
   const problems = errors.slice(0, 1).map(({ message }) => `cannot be parsed (${message})`)

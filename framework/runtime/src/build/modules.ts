@@ -1,6 +1,7 @@
 import { statSync } from "node:fs"
 import { Session } from "node:inspector"
 import { fileURLToPath } from "node:url"
+import { mainGlobal } from "@lockstep/actor"
 import { type ModuleDependencies, dependenciesOfFiles } from "./module-graph.ts"
 
 /**
@@ -24,7 +25,7 @@ function locate(classes: ReadonlyArray<object>): void {
   try {
     session.on("Debugger.scriptParsed", ({ params }) => urls.set(params.scriptId, params.url))
     session.post("Debugger.enable")
-    Reflect.set(globalThis, CLASSES_GLOBAL, classes)
+    Reflect.set(mainGlobal(), CLASSES_GLOBAL, classes)
     for (const [index, one] of classes.entries())
       session.post(
         "Runtime.evaluate",
@@ -45,7 +46,7 @@ function locate(classes: ReadonlyArray<object>): void {
         },
       )
   } finally {
-    Reflect.deleteProperty(globalThis, CLASSES_GLOBAL)
+    Reflect.deleteProperty(mainGlobal(), CLASSES_GLOBAL)
     session.disconnect()
   }
 }

@@ -1,8 +1,8 @@
-import { createRequire } from "node:module"
 import { fileURLToPath } from "node:url"
 import { parseArgs } from "node:util"
 import type * as Rolldown from "rolldown/experimental"
 import type { ModuleImport } from "./imports.ts"
+import { requireNatively } from "./native-require.ts"
 
 /**
  * Resolves imports to real paths the way this process does. Caches file system lookups, so use a new instance
@@ -16,7 +16,7 @@ export class ImportResolver {
 
   constructor() {
     // Required on first use, so that neither callers nor bundlers load the native resolver.
-    const rolldown = createRequire(import.meta.url)("rolldown/experimental") as typeof Rolldown // require() is untyped
+    const rolldown = requireNatively("rolldown/experimental") as typeof Rolldown // require() is untyped
     this.#manifests = new rolldown.ResolverFactory({ exportsFields: [] })
     const resolversFor = (kind: ModuleImport["kind"]) => {
       const options = { ...EXTENSIONS, conditionNames: [kind, ...conditions()] }
