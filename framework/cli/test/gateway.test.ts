@@ -2,9 +2,10 @@ import { execFileSync } from "node:child_process"
 import { X509Certificate } from "node:crypto"
 import { globSync, readFileSync, rmSync, statSync } from "node:fs"
 import { hashToken } from "@lockstep/gateway"
-import { describe, expect, it } from "vitest"
+import { describe, expect, it, vi } from "vitest"
 import { parseAllDocuments } from "yaml"
 import { checkCertificates } from "../src/doctor/certificates.ts"
+import { failureLogOf } from "../src/gateway/failure-log.ts"
 import type { GatewaySettings } from "../src/gateway/settings.ts"
 import { generateMissingKeys } from "../src/keys/keys.ts"
 import { listenAddressOf, withGateway } from "../src/manifest/gateway.ts"
@@ -142,6 +143,18 @@ describe("lockstep keys", () => {
     expect(await project.keys()).toEqual([])
     expect(() => project.render()).toThrow(/gateway\.key is not the key of/)
   })
+})
+
+it("the gateway logs ten failures a second, and counts the others", () => {
+  using now = vi.spyOn(performance, "now").mockReturnValue(1000)
+  const lines: Array<object> = []
+  const listener = failureLogOf({ write: (line) => lines.push(line) })
+  const fail = () => listener(new Error("no quorum"), { status: 503, caller: "web", target: "Cart.add" })
+  for (let i = 0; i < 25; i++) fail()
+  now.mockReturnValue(2000)
+  fail()
+  expect(lines).toHaveLength(11)
+  expect(lines.at(-1)).toMatchObject({ event: "request-failed", error: "no quorum", omitted: 15 })
 })
 
 describe("a rendered gateway", () => {

@@ -49,7 +49,7 @@ export async function writeManifest(project: Pick<Project, "write">, changes: ob
 
 /**
  * Runs rendered units as plain processes of the current user, and restarts them when they exit. Units are
- * named `server-n0`, `replica-r0`, `truncation`.
+ * named `server-n0`, `replica-r0`, `truncation`, `gateway`.
  */
 export class Supervisor implements AsyncDisposable {
   /** Output of each unit, across restarts. */
@@ -65,7 +65,7 @@ export class Supervisor implements AsyncDisposable {
   }
 
   /**
-   * Starts the named units, by default all rendered servers and replicas. Skips running units and does not
+   * Starts the named units, by default all but the truncation service. Skips running units and does not
    * wait.
    */
   start(...names: ReadonlyArray<string>): void {
@@ -112,7 +112,7 @@ export class Supervisor implements AsyncDisposable {
     const files = globSync("*/*.service", { cwd: this.#out })
     return new Map(
       files.map((file) => [
-        /-((?:server|replica)-[^/]+|truncation)\.service$/.exec(file)?.[1] ?? file,
+        /-((?:server|replica)-[^/]+|truncation|gateway)\.service$/.exec(file)?.[1] ?? file,
         join(this.#out, file),
       ]),
     )

@@ -7,6 +7,7 @@ import { errorMessageOf, Failure } from "../failure.ts"
 import { listenAddressOf, withGateway } from "../manifest/gateway.ts"
 import { readManifest } from "../manifest/read.ts"
 import { shutdownSignal } from "../subcommand.ts"
+import { failureLogOf } from "./failure-log.ts"
 import { type GatewaySettings, gatewaySettingsOf, readGatewaySettings } from "./settings.ts"
 
 interface GatewayFlags {
@@ -68,13 +69,7 @@ function settingsOf({ manifest: file, settings, listen: host, port }: GatewayFla
 
 async function listen({ serve }: GatewaySettings, log: JsonLog): Promise<GatewayServer> {
   try {
-    return await serveGateway({
-      ...serve,
-      onError(error, request) {
-        const name = error instanceof Error ? error.name : undefined
-        log.write({ event: "request-failed", ...request, name, error: errorMessageOf(error) })
-      },
-    })
+    return await serveGateway({ ...serve, onError: failureLogOf(log) })
   } catch (cause) {
     log.write({ event: "failed", error: errorMessageOf(cause) })
     const isAddress = cause instanceof Error && "syscall" in cause && cause.syscall !== "open"

@@ -1,0 +1,187 @@
+import { once } from "node:events"
+import { readFileSync } from "node:fs"
+import { createServer, type ServerResponse } from "node:http"
+import { request } from "node:https"
+import { text } from "node:stream/consumers"
+import { findFreePorts } from "@lockstep/nats"
+import { afterAll, beforeAll, describe, expect, it, vi } from "vitest"
+import { Deployed } from "./deployed.ts"
+
+const [port = 0, providerPort = 0] = await findFreePorts(2)
+const PROVIDER = `http://127.0.0.1:${providerPort}`
+const POLL = { timeout: 60_000, interval: 100 }
+const REPLICAS = ["replica-r0", "replica-r1", "replica-r2"]
+
+const bank = new Deployed(`import { Command, primaryBackup, Query, Replicated, stateMachine } from "lockstep"
+class Account {
+  cents = 0
+  charge(cents) { return (this.cents += cents) }
+  refund(cents) { return (this.cents -= cents) }
+  charged() { return this.cents }
+}
+class Card {
+  async charge() { return (await fetch("${PROVIDER}/charge")).text() }
+}
+const mark = (decorator, { prototype }, name) => decorator(prototype, name, Object.getOwnPropertyDescriptor(prototype, name))
+mark(Command(), Account, "charge")
+mark(Command({ allow: ["office"] }), Account, "refund")
+mark(Query(), Account, "charged")
+mark(Command(), Card, "charge")
+Replicated({ name: "Account", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })(Account)
+Replicated({ name: "Card", version: 1, group: "cards", mode: primaryBackup({ replication: "synchronous" }) })(Card)
+export const actors = [Account, Card]
+`)
+const { project, supervisor } = bank
+const read = (path: string): string => readFileSync(project.path(path), "utf8").trim()
+const tokenOf = (caller: string): string => read(`keys/caller-${caller}.token`)
+
+/** The charges that have reached the payment provider. The test answers them. The server also collects spans. */
+const charges: Array<ServerResponse> = []
+let spans = ""
+const provider = createServer((incoming, response) => {
+  if (incoming.url === "/charge") return void charges.push(response)
+  incoming
+    .on("data", (bytes) => (spans += incoming.url === "/v1/traces" ? bytes : ""))
+    .on("end", () => response.end())
+})
+
+/** Sends a request over TLS: a POST if it has `args`. */
+async function send(path: string, options: { token?: string; key?: string; args?: Array<unknown> } = {}) {
+  const { token, key, args } = options
+  const headers = {
+    "content-type": "application/json",
+    ...(token !== undefined && { authorization: `Bearer ${token}` }),
+    ...(key !== undefined && { "idempotency-key": key }),
+  }
+  const settings = { method: args ? "POST" : "GET", headers, ca: read("keys/gateway-ca.pem"), agent: false }
+  const [response] = await once(
+    request(`https://localhost:${port}${path}`, settings).end(JSON.stringify(args)),
+    "response",
+  )
+  return { status: response.statusCode, body: JSON.parse((await text(response)) || "null") }
+}
+
+const asWeb = (path: string, args?: Array<unknown>, key?: string) =>
+  send(`/actors/${path}`, { token: tokenOf("web"), ...(args && { args }), ...(key && { key }) })
+const ready = () => expect.poll(() => send("/readyz"), POLL).toMatchObject({ status: 200 })
+
+async function replaceKilledGateway(unanswered: Promise<unknown>): Promise<void> {
+  const broken = expect(unanswered).rejects.toMatchObject({ code: "ECONNRESET" })
+  await supervisor.stop("gateway", "SIGKILL")
+  await broken
+  supervisor.start("gateway")
+}
+
+beforeAll(async () => {
+  await once(provider.listen(providerPort, "127.0.0.1"), "listening")
+  const gateway = {
+    hosts: ["localhost"],
+    port,
+    tls: true,
+    callers: ["web", "office"],
+    limits: { bodyBytes: "1KiB" },
+  }
+  await bank.render({ callers: ["web", "office", "batch"], groups: { cards: { partitions: 2 } }, gateway })
+  supervisor.start()
+  await expect.poll(() => send("/healthz"), POLL).toMatchObject({ status: 200 })
+  expect(await send("/readyz")).toMatchObject({ status: 503 })
+  await bank.succeed("apply")
+  await ready()
+}, 180_000)
+
+afterAll(async () => {
+  vi.unstubAllEnvs()
+  await bank[Symbol.asyncDispose]()
+  provider.close().closeAllConnections()
+})
+
+describe("a rendered gateway of a signed project with two groups, step by step", () => {
+  it("refuses a missing or wrong token, a token's hash, and a large body", async () => {
+    const path = "/actors/Account/ada/charge"
+    expect(await send(path, { args: [1] })).toMatchObject({ status: 401 })
+    for (const token of [`${tokenOf("web")}x`, read("keys/caller-web.hashes")])
+      expect(await send(path, { token, args: [1] })).toMatchObject({ status: 401 })
+    expect(await asWeb("Account/ada/charge", ["x".repeat(2000)])).toMatchObject({ status: 413 })
+    expect(await asWeb("Account/ada/charged")).toEqual({ status: 200, body: 0 })
+  })
+
+  it("applies `allow` to the token's caller", async () => {
+    expect(await asWeb("Account/bob/refund", [5])).toMatchObject({ status: 403, body: { tookEffect: "no" } })
+    const token = tokenOf("office")
+    expect(await send("/actors/Account/bob/refund", { token, args: [5] })).toEqual({ status: 200, body: -5 })
+  })
+
+  it("gives no caller the result of another caller's idempotency key", async () => {
+    expect(await asWeb("Account/cy/charge", [7], "order-1")).toEqual({ status: 200, body: 7 })
+    const other = await send("/actors/Account/cy/charge", {
+      token: tokenOf("office"),
+      key: "order-1",
+      args: [7],
+    })
+    expect(other).toMatchObject({ body: { code: "InvalidArgument", tookEffect: "no" } })
+    expect(await asWeb("Account/cy/charge", [7], "order-1")).toEqual({ status: 200, body: 7 })
+  })
+
+  it("charges once if it is killed while the primary executes the command", async () => {
+    const unanswered = asWeb("Card/visa/charge", [], "order-2")
+    await expect.poll(() => charges.length, POLL).toBe(1)
+    await replaceKilledGateway(unanswered)
+    charges[0]?.end("first receipt")
+    await ready()
+    expect(await asWeb("Card/visa/charge", [], "order-2")).toEqual({ status: 200, body: "first receipt" })
+    expect(charges).toHaveLength(1)
+  })
+
+  it("charges once if it is killed after the log has the command, and before any replica votes", async () => {
+    expect(await asWeb("Account/di/charge", [1])).toEqual({ status: 200, body: 1 })
+    for (const name of REPLICAS) supervisor.process(name).kill("SIGSTOP")
+    const lastSeq = async () => (await bank.survey()).logs[0]?.lastSeq
+    const before = await lastSeq()
+    const unanswered = asWeb("Account/di/charge", [100], "order-3")
+    await expect.poll(lastSeq, POLL).toBeGreaterThan(before ?? Number.NaN)
+    await replaceKilledGateway(unanswered)
+    for (const name of REPLICAS) supervisor.process(name).kill("SIGCONT")
+    await ready()
+    expect(await asWeb("Account/di/charge", [10])).toEqual({ status: 200, body: 111 })
+    expect(await asWeb("Account/di/charge", [100], "order-3")).toEqual({ status: 200, body: 101 })
+    expect(await asWeb("Account/di/charged")).toEqual({ status: 200, body: 111 })
+  })
+
+  it("answers a call in progress after SIGTERM, and has logged only JSON without a token", async () => {
+    const answered = asWeb("Card/visa/charge", [])
+    await expect.poll(() => charges.length, POLL).toBe(2)
+    const stopped = supervisor.stop("gateway")
+    await expect.poll(() => supervisor.output["gateway"], POLL).toContain('"draining"')
+    charges[1]?.end("second receipt")
+    expect([await answered, await stopped]).toEqual([{ status: 200, body: "second receipt" }, 0])
+    const output = supervisor.output["gateway"] ?? ""
+    expect(
+      output
+        .trim()
+        .split("\n")
+        .map((line) => JSON.parse(line).event),
+    ).toContain("started")
+    expect(output).not.toContain(tokenOf("web"))
+  })
+})
+
+it("lockstep gateway runs from the manifest without the classes, revokes a retired token, and exports spans", async () => {
+  project.write("actors.js", "throw new Error('loaded')")
+  const retired = tokenOf("web")
+  const old = tokenOf("office")
+  await bank.succeed("keys", "--rotate-token", "web", "--retire-token", "web")
+  await bank.succeed("keys", "--rotate-token", "office")
+  vi.stubEnv("OTEL_EXPORTER_OTLP_ENDPOINT", PROVIDER)
+  using gateway = project.start("gateway")
+  await ready()
+  const tokens = [retired, tokenOf("web"), old, tokenOf("office")]
+  const answers = await Promise.all(tokens.map((token) => send("/actors/Account/cy/charged", { token })))
+  expect(answers.map(({ status }) => status)).toEqual([401, 200, 200, 200])
+  expect(await project.run("gateway")).toMatchObject({
+    code: 3,
+    stderr: expect.stringContaining("EADDRINUSE"),
+  })
+  gateway.child.kill("SIGTERM")
+  expect(await gateway.ended).toMatchObject({ code: 0, stdout: expect.stringMatching(/"drained"\}\n$/) })
+  expect(spans).toMatch(/lockstep-gateway.*Account\.charged/s)
+})
