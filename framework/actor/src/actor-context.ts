@@ -1,5 +1,6 @@
 import type { ActorClass } from "./actor-class.ts"
 import type { InjectionToken } from "./dependency.ts"
+import type { ActorLogger } from "./logger.ts"
 import type { SendOptions } from "./send-options.ts"
 
 /**
@@ -40,6 +41,11 @@ export interface ActorContext<Event = unknown> {
   random(): number
   /** Returns a version 4 UUID. Every replica computes the same UUID, so do not use it as a secret. */
   uuid(): string
+  /**
+   * Logs a message with fields, such as `context.log.info("paid", { amount })`. Each line carries the class, the
+   * method, the command's id and the trace's ids. In development, a line is printed once for all replicas.
+   */
+  readonly log: ActorLogger
   /** For a recurring timer, the number of periods that have passed without a firing. Otherwise 0. */
   readonly missed: number
   /**

@@ -419,7 +419,7 @@ export class ActorTable {
       if (this.#checked) twin = determinismGuard.silently(() => new definition.actorClass())
     } catch (error) {
       const violation = determinismGuard.leave()
-      if (violation === undefined) this.#invoker.writeError(writer, target, position, error)
+      if (violation === undefined) this.#invoker.writeError(writer, target, key, position, error)
       else writeRefusedOutcome(writer, "Nondeterminism", violation.message)
       return undefined
     }

@@ -28,7 +28,7 @@ export function classifyContextParameter(
   depth = 0,
 ): ContextParameterClassification {
   if (typeof method !== "function" || depth > HELPER_DEPTH_MAX) return "unknown"
-  const tokens = tokensOf(Function.prototype.toString.call(method))
+  const tokens = withLoggersMarked(tokensOf(Function.prototype.toString.call(method)))
   const { items, end } = listAt(tokens, tokens.indexOf("("))
   const parameter = items[index] ?? []
   const [name] = parameter
@@ -80,6 +80,7 @@ const DISTINCT_MEMBERS: ReadonlySet<string> = new Set([
   "emit()",
   "delete()",
   "inject()",
+  "log()",
 ])
 const COMMON_MEMBERS: ReadonlySet<string> = new Set(["id", "key"])
 const HELPER_DEPTH_MAX = 4
@@ -110,6 +111,22 @@ function memberAt(tokens: Tokens, at: number): string {
   const [name = "", open, first] = tokens.slice(at, at + 3)
   const isCalled = open === "(" && (name !== "delete" || first === ")") // a Map's `delete` takes a key
   return isCalled && DISTINCT_MEMBERS.has(`${name}()`) ? `${name}()` : name
+}
+
+/** Renames the property `log` to `log()` where the method calls it like a logger, which plain data is not. */
+function withLoggersMarked(tokens: Tokens): Tokens {
+  const isLogging = (at: number): boolean =>
+    /^\??\.(debug|info|warn|error)\($/.test(tokens.slice(at + 1, at + 4).join(""))
+  const isLogger = (name: string | undefined): boolean =>
+    tokens.some((token, at) => token === name && isVariable(tokens, at) && isLogging(at))
+  return tokens.map((token, at) => {
+    if (token !== "log") return token
+    const [before = "", after = ""] = [tokens[at - 1], tokens[at + 1]]
+    const isAssigned = tokens[at - 3] === "=" && after !== "." && isLogger(tokens[at - 4])
+    if (before.endsWith(".")) return isLogging(at) || isAssigned ? "log()" : token
+    const isDestructured = "{,".includes(before) && ",}:".includes(after)
+    return isDestructured && isLogger(after === ":" ? tokens[at + 2] : token) ? "log()" : token
+  })
 }
 
 /** Whether the token at `at` refers to the variable rather than to a property of the same name. */

@@ -3,7 +3,9 @@ import { callerNameOf, type CallerIdentityMode } from "./access.ts"
 import type { ActorContext } from "./actor-context.ts"
 import type { InjectionToken } from "./dependency.ts"
 import { type CommandScope, EffectContext } from "./effect-context.ts"
+import { type ActorLogger, createLogger } from "./logger.ts"
 import { type MessageRoutes, type ReceivedMessage, senderIdOf, senderNameOf } from "./messaging.ts"
+import type { CommandIdentity, CommandObserver } from "./observer.ts"
 
 // Replicas vote on this file's error messages if a command catches and returns them. Change these texts only
 // with `SEMANTICS_VERSION`.
@@ -23,6 +25,22 @@ export interface CommandPosition {
   readonly routes?: MessageRoutes | undefined
   /** Set if the command handles a message. It then has no client and no session. */
   readonly message?: ReceivedMessage | undefined
+  /** Receives the command's log lines and exceptions. Undefined while the log is replayed. */
+  readonly observer?: CommandObserver | undefined
+}
+
+/** Describes the command at a position to an observer. */
+export function commandIdentityOf(
+  { definition, member }: RunningMethod,
+  key: string,
+  position: CommandPosition,
+): CommandIdentity {
+  const { seq, caller: client, message } = position
+  return { type: definition.type, member: member.name, key, seq, id: idOf(position), client, message }
+}
+
+function idOf({ caller, session, number, message }: CommandPosition): string {
+  return message?.id ?? `${caller}/${session}/${number}`
 }
 
 type RunningMethod = Pick<CommandScope, "definition" | "member">
@@ -86,8 +104,15 @@ export class CommandContext extends EffectContext implements ActorContext {
   }
 
   get id(): string {
-    const { caller, session, number, message } = this.#live()
-    return message?.id ?? `${caller}/${session}/${number}`
+    return idOf(this.#live())
+  }
+
+  get log(): ActorLogger {
+    const position = this.#live()
+    const { observer } = position
+    if (observer === undefined) return createLogger(undefined)
+    const command = commandIdentityOf(this.scope(), this.key, position)
+    return createLogger((line) => observer.log?.(command, line))
   }
 
   get key(): string {

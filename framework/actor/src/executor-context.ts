@@ -3,9 +3,11 @@ import { callerNameOf } from "./access.ts"
 import type { ActorContext } from "./actor-context.ts"
 import type { InjectionToken } from "./dependency.ts"
 import { type CommandScope, EffectContext } from "./effect-context.ts"
-import type { ActorToExecute, ExecutionRequest, ExecutorOptions } from "./execution.ts"
+import type { ActorToExecute, CommandToExecute, ExecutionRequest, ExecutorOptions } from "./execution.ts"
 import type { IdempotentCall } from "./idempotency.ts"
+import { type ActorLogger, createLogger } from "./logger.ts"
 import { senderIdOf, senderNameOf } from "./messaging.ts"
+import type { CommandIdentity, CommandTraceHandle } from "./observer.ts"
 
 /** Locates a command within an `ExecutionRequest`. */
 interface CommandLocation extends Omit<CommandScope, "routes"> {
@@ -15,17 +17,34 @@ interface CommandLocation extends Omit<CommandScope, "routes"> {
   readonly keyed: IdempotentCall | undefined
 }
 
+/** Describes the command at `index` to an observer. */
+export function executedCommandOf(
+  { actors, commands, client, session, number }: ExecutionRequest,
+  index: number,
+  keyed: IdempotentCall | undefined,
+): CommandIdentity {
+  const { actor, member, message } = commands[index] as CommandToExecute // the executor checked the index
+  const { type, key } = actors[actor] as ActorToExecute // likewise
+  // Derive the id from the key: a retry may come from another client, after the primary did external I/O
+  // and crashed.
+  const keyedId = keyed && digest(encode([type, key, keyed.key]))
+  const id = message?.id ?? keyedId ?? `${client}/${session}/${number + index}`
+  return { type, member, key, seq: 0, id, client, message }
+}
+
 /**
  * The `ActorContext` in modes where a single replica executes a command. Uses that replica's clock and
  * randomness.
  */
 export class SingleReplicaActorContext extends EffectContext implements ActorContext {
+  readonly #observation: CommandTraceHandle | undefined
   readonly #options: ExecutorOptions
   readonly #location: CommandLocation
   #hasEnded = false
 
-  constructor(options: ExecutorOptions, of: CommandLocation) {
+  constructor(options: ExecutorOptions, of: CommandLocation, observation?: CommandTraceHandle) {
     super()
+    this.#observation = observation
     this.#options = options
     this.#location = of
   }
@@ -65,12 +84,16 @@ export class SingleReplicaActorContext extends EffectContext implements ActorCon
 
   get id(): string {
     this.#live()
-    const { execution, target, index, keyed, message } = this.#location
-    if (message !== undefined) return message.id
-    // Derive the id from the key: a retry may come from another client, after the primary did external I/O
-    // and crashed.
-    if (keyed !== undefined) return digest(encode([target.type, target.key, keyed.key]))
-    return `${execution.client}/${execution.session}/${execution.number + index}`
+    const { execution, index, keyed } = this.#location
+    return executedCommandOf(execution, index, keyed).id
+  }
+
+  /** Works also after the command has ended, for work that the command has left running. */
+  get log(): ActorLogger {
+    const { execution, index, keyed } = this.#location
+    return createLogger((line) =>
+      this.#options.observer?.log?.(executedCommandOf(execution, index, keyed), line, this.#observation),
+    )
   }
 
   random(): number {

@@ -25,11 +25,12 @@ import { isDeleting, NO_EFFECTS } from "./effect-context.ts"
 import { determinismGuard } from "./guard.ts"
 import { IdempotencyCache, argumentsOf, type IdempotentCall, idempotencyKeyOwnerOf } from "./idempotency.ts"
 import { answerKeysCall, KEYS_METHOD } from "./key-listing.ts"
+import { outlet } from "./logger.ts"
 import type { CommandEffect } from "./messaging.ts"
 import { findMethod } from "./method-lookup.ts"
 import { WrongBuild } from "./migration.ts"
-import { type CommandTraceHandle, isSampled } from "./observer.ts"
-import { SingleReplicaActorContext } from "./executor-context.ts"
+import { type CommandTraceHandle, isObserved } from "./observer.ts"
+import { executedCommandOf, SingleReplicaActorContext } from "./executor-context.ts"
 import { OutcomeBuffer } from "./outcome-buffer.ts"
 import { isThenable } from "./promise.ts"
 import { callMethod } from "./rehydrate.ts"
@@ -202,22 +203,22 @@ export class Executor {
     const target = command && execution.actors[command.actor]
     if (command === undefined || loaded === undefined || target === undefined) return undefined
     const admitted = this.#admit(job, index, loaded)
-    if (admitted === undefined) return undefined
+    if (admitted === undefined) {
+      if (this.#options.observer?.isWatching === true)
+        this.#observe(execution, index, undefined)?.end(outcomes.last)
+      return undefined
+    }
     const { definition, actor, member, args, keyed, restore } = admitted
     const { message } = command
+    const observation = this.#observe(execution, index, keyed)
     const context = needsContextArgument(member, args)
-      ? new SingleReplicaActorContext(this.#options, {
-          execution,
-          target,
-          index,
-          keyed,
-          definition,
-          member,
-          message,
-        })
+      ? new SingleReplicaActorContext(
+          this.#options,
+          { execution, target, index, keyed, definition, member, message },
+          observation,
+        )
       : undefined
     if (context !== undefined) args.push(context)
-    const observation = this.#observe(command, target, execution.kind)
     const lap = this.#options.stopwatch?.start()
     const { type } = target
     const running: RunningCommand = {
@@ -269,10 +270,13 @@ export class Executor {
   }
 
   #fail(running: RunningCommand, error: unknown): void {
-    const { context, outcomes, type, member } = running
+    const { context, outcomes, type, member, job, index, keyed, observation } = running
     context?.end()
-    if (outcomes.threw(error) === "uncaught")
+    if (outcomes.threw(error) === "uncaught") {
       this.#options.onUncaught({ target: `${type}/${member.name}`, seq: 0, error })
+      const command = executedCommandOf(job.execution, index, keyed)
+      outlet.report(() => this.#options.observer?.threw?.(command, error, observation))
+    }
     this.#settle(running)
   }
 
@@ -321,13 +325,15 @@ export class Executor {
   }
 
   #observe(
-    { trace, member, message }: CommandToExecute,
-    { type, key }: ActorToExecute,
-    kind: ExecutionRequest["kind"],
+    execution: ExecutionRequest,
+    index: number,
+    keyed: IdempotentCall | undefined,
   ): CommandTraceHandle | undefined {
     const { observer } = this.#options
-    if (observer === undefined || trace === undefined || !isSampled(trace)) return undefined
-    return observer.begin({ trace, type, member, key, seq: 0, orderedMs: undefined, kind, message })
+    const { trace, member } = execution.commands[index] as CommandToExecute // the caller checked the index
+    if (observer === undefined || !isObserved(observer, member, trace, undefined)) return undefined
+    const command = executedCommandOf(execution, index, keyed)
+    return observer.begin({ ...command, trace: trace ?? "", orderedMs: undefined, kind: execution.kind })
   }
 
   #finish(job: Job): ExecutionResult {

@@ -3,10 +3,11 @@ import type { CallerIdentityMode } from "./access.ts"
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 import { readArguments, needsContextArgument } from "./argument-bytes.ts"
 import type { ActorKeyAndArguments } from "./call.ts"
-import { CommandContext, type CommandPosition } from "./context.ts"
+import { CommandContext, commandIdentityOf, type CommandPosition } from "./context.ts"
 import { NO_EFFECTS } from "./effect-context.ts"
 import { determinismGuard } from "./guard.ts"
 import { argumentsOf } from "./idempotency.ts"
+import { outlet } from "./logger.ts"
 import type { CommandEffect } from "./messaging.ts"
 import {
   RESULT_BYTES_MAX,
@@ -106,8 +107,16 @@ export class ActorMethodInvoker {
     this.#uncaught.length = reported
   }
 
-  writeError(writer: ByteWriter, { member }: InvokedMethod, { seq }: CommandPosition, error: unknown): void {
-    if (writeOutcomeForError(writer, error) === "uncaught") this.report({ target: member.target, seq, error })
+  writeError(
+    writer: ByteWriter,
+    method: InvokedMethod,
+    key: string,
+    position: CommandPosition,
+    error: unknown,
+  ): void {
+    if (writeOutcomeForError(writer, error) !== "uncaught") return
+    this.report({ target: method.member.target, seq: position.seq, error })
+    outlet.report(() => position.observer?.threw?.(commandIdentityOf(method, key, position), error))
   }
 
   report(uncaught: UncaughtError): void {
@@ -146,7 +155,7 @@ export class ActorMethodInvoker {
     this.#context.end()
     this.effects = this.#context.takeEffects()
     if (violation !== undefined) return writeRefusedOutcome(writer, "Nondeterminism", violation.message)
-    if (thrown !== undefined) return this.writeError(writer, method, position, thrown.error)
+    if (thrown !== undefined) return this.writeError(writer, method, resident.key, position, thrown.error)
     try {
       if (isThenable(outcome)) {
         ignoreRejection(outcome)
@@ -161,7 +170,7 @@ export class ActorMethodInvoker {
       writeOutcomeForReturnValue(writer, position.message === undefined ? outcome : undefined)
     } catch (cause) {
       writer.truncate(start)
-      this.writeError(writer, method, position, cause) // a `then` getter is actor code too
+      this.writeError(writer, method, resident.key, position, cause) // a `then` getter is actor code too
     }
   }
 }

@@ -1,17 +1,32 @@
 import { digest } from "@lockstep/core"
+import type { ActorLogLine } from "./logger.ts"
 import type { ReceivedMessage } from "./messaging.ts"
 
-/** Describes a traced command to a `CommandObserver`. */
-export interface TracedCommand {
-  /** Trace context: the sender's W3C traceparent, optionally followed by lines that only the tracer reads. */
-  readonly trace: string
+export { type ActorLogger, type ActorLogLine, createLogger } from "./logger.ts"
+export type { LogFields, LogValue } from "./log-fields.ts"
+
+/** Identifies a running command in logs and reports. */
+export interface CommandIdentity {
   readonly type: string
   readonly member: string
   readonly key: string
-  /**
-   * The command's log position. 0 in modes where one replica executes, because no position is assigned yet.
-   */
+  /** The command's log position. 0 in modes where one replica executes, because no position is assigned yet. */
   readonly seq: number
+  /** The command's `context.id`. */
+  readonly id: string
+  /** The id of the calling client. Meaningless for a message. */
+  readonly client: string
+  /** Set if the command handles a message or a timer. */
+  readonly message?: ReceivedMessage | undefined
+}
+
+/** Describes a traced command to a `CommandObserver`. */
+export interface TracedCommand extends CommandIdentity {
+  /**
+   * Trace context: the sender's W3C traceparent, optionally followed by lines that only the tracer reads. Empty
+   * if the sender sent none.
+   */
+  readonly trace: string
   /**
    * The time at which the log stored the command, in milliseconds since the Unix epoch. Undefined if it
    * bypassed the log.
@@ -22,13 +37,19 @@ export interface TracedCommand {
    * actors, `"query"` if it is read-only.
    */
   readonly kind?: "command" | "query"
-  /** Set if the command handles a message or a timer. */
-  readonly message?: ReceivedMessage | undefined
 }
 
 /** Hooks for tracing commands while they run. An observer never affects outcomes. */
 export interface CommandObserver {
   begin(command: TracedCommand): CommandTraceHandle
+  /** True while the observer counts calls, and wants to see some that are not traced. */
+  readonly isWatching?: boolean
+  /** Counts a call while `isWatching`. Returns true if the observer wants to see it. */
+  count?(member: string, orderedMs: number | undefined): boolean
+  /** Receives a line of `context.log`. `handle` is needed only outside {@link CommandTraceHandle.run}. */
+  log?(command: CommandIdentity, line: ActorLogLine, handle?: CommandTraceHandle): void
+  /** Receives an exception that is not an ActorError. `handle` is as for `log`. */
+  threw?(command: CommandIdentity, error: unknown, handle?: CommandTraceHandle): void
   /**
    * Called before the batch at log position `seq` executes, even if the batch is not traced. `orderedMs` is
    * the time at which the log stored the batch, in milliseconds since the Unix epoch.
@@ -54,6 +75,17 @@ export interface CommandTraceHandle {
   run<Result>(command: () => Result): Result
   /** Ends the observation with the command's encoded outcome. */
   end(outcome: Uint8Array): void
+}
+
+/** Whether `observer.begin` must see a call. Ask exactly once for each call, because the observer may count it. */
+export function isObserved(
+  observer: CommandObserver,
+  member: string,
+  trace: string | undefined,
+  orderedMs: number | undefined,
+): boolean {
+  if (observer.isWatching === true && observer.count?.(member, orderedMs) === true) return true
+  return trace !== undefined && isSampled(trace)
 }
 
 /**

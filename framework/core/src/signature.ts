@@ -30,7 +30,7 @@ export class MessageSigner {
     return this.#sign(`ask.${to}`, payload)
   }
 
-  /** Signs a replica's packet to another partition. `subject` names both ends of the channel and the replica. */
+  /** Signs a message for one NATS subject, such as a replica's packet to another partition. */
   signPacket(subject: string, payload: Uint8Array): Buffer {
     return this.#sign(subject, payload)
   }
@@ -78,6 +78,11 @@ export class MessageVerifier {
 
   verifyPacket(subject: string, replica: ReplicaId, bytes: Uint8Array): Uint8Array {
     return this.#verify(subject, asBuffer(bytes), () => `replica.${replica}`)
+  }
+
+  /** Verifies a message that `signPacket` has signed. `sourceOf` returns the source that must have signed it. */
+  verifyMessage(subject: string, bytes: Uint8Array, sourceOf: (payload: Buffer) => string): Uint8Array {
+    return this.#verify(subject, asBuffer(bytes), sourceOf)
   }
 
   #verify(destination: string, bytes: Buffer, sourceOf: (payload: Buffer) => string): Uint8Array {

@@ -32,6 +32,8 @@ export {
   type ActorClass,
   type ActorClient,
   type ActorContext,
+  type ActorLogger,
+  type ActorLogLine,
   Command,
   DefinitionError,
   dependency,

@@ -103,6 +103,8 @@ const TYPES = {
     "ActorClass",
     "ActorClient",
     "ActorContext",
+    "ActorLogger",
+    "ActorLogLine",
     "ActorOptions",
     "ChangeMembershipOptions",
     "Client",

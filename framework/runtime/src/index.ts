@@ -34,6 +34,10 @@ export {
   type OutboxAnswers,
   type OutboxQuery,
 } from "./host/outbox-query.ts"
+export { ActorLogPrinter } from "./dev/actor-log-printer.ts"
+export * from "./telemetry/activity/activity-report.ts"
+export { encodeActivityQuery } from "./telemetry/activity/activity-server.ts"
+export { DEV_SERVER_NAME } from "./telemetry/traces/dev-server.ts"
 export { MessagingNotices } from "./dev/messaging-notices.ts"
 export * from "./admin/truncate.ts"
 export { needsTruncation } from "./admin/truncation-policy.ts"

@@ -1,8 +1,11 @@
 import {
   type ActorContext,
+  type ActorLogger,
+  type ActorLogLine,
   CommandContext,
   type CommandEffect,
   type CommandScope,
+  createLogger,
   type Duration,
   type InjectionToken,
   Injector,
@@ -38,6 +41,8 @@ export interface TestContext<Event = unknown> extends ActorContext<Event> {
   readonly events: ReadonlyArray<Event>
   /** The names of the cancelled timers. */
   readonly cancelled: ReadonlyArray<string>
+  /** The lines of `log`, which prints nothing. */
+  readonly logs: ReadonlyArray<ActorLogLine>
   /** Whether a method has called `delete()`. */
   readonly isDeleted: boolean
   /** Moves `now` forward. No timer fires: call its method yourself. */
@@ -92,6 +97,7 @@ const GROUP = GroupName("test")
 const ANY_COMMAND = { definition: { messaging: true }, member: { kind: "command" } } as CommandScope // only these fields are read
 
 class RecordingContext<Event> extends CommandContext implements TestContext<Event> {
+  readonly logs: Array<ActorLogLine> = []
   readonly #options: TestContextOptions
   readonly #injector: Injector
   readonly #recorded: Array<CommandEffect> = []
@@ -127,6 +133,10 @@ class RecordingContext<Event> extends CommandContext implements TestContext<Even
 
   override get missed(): number {
     return this.#options.missed ?? 0
+  }
+
+  override get log(): ActorLogger {
+    return createLogger((line) => void this.logs.push(line))
   }
 
   override inject<Value>(token: InjectionToken<Value>): Value {

@@ -16,7 +16,7 @@ import { JsonLog } from "./json-log.ts"
 import { ReplicaState } from "./state.ts"
 import { EventThrottle } from "./event-throttle.ts"
 import { importActorsModule } from "./release.ts"
-import { startTelemetry } from "./telemetry.ts"
+import { startDevTracing, startTelemetry } from "./telemetry.ts"
 
 /**
  * The replica program: runs one replica, and works under any process supervisor. On SIGTERM or SIGINT, the
@@ -31,9 +31,15 @@ const program = Effect.gen(function* () {
   )
   guardProcess() // before loading the classes, so that globals they capture are guarded too
   const actors = yield* Effect.tryPromise({ try: () => loadActors(config.module), catch: asError })
+  const tracing = yield* Effect.acquireRelease(
+    Effect.tryPromise({ try: () => startDevTracing(process.env), catch: asError }),
+    (started) => Effect.promise(async () => started && waitAtMost(EXPORT_TIMEOUT_MS, started.shutdown())),
+  )
+  const traceKeys = config.traceKeys ?? tracing?.isPrivate
   yield* Effect.forEach(
     dev?.replicas ?? [config.replica],
-    (replica) => Effect.scoped(runReplica({ ...config, replica, ...devDataDirOf(config, replica) }, actors)),
+    (replica) =>
+      Effect.scoped(runReplica({ ...config, replica, traceKeys, ...devDataDirOf(config, replica) }, actors)),
     { concurrency: "unbounded" },
   )
 })

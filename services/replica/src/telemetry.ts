@@ -1,6 +1,7 @@
 import { createHash } from "node:crypto"
 import { hostname } from "node:os"
 import type { ReplicaConfig } from "./config.ts"
+import type { DevTracing } from "./dev-tracing.ts"
 
 /** The process that exports telemetry. A gateway has no `replica`. */
 type ReplicaIdentity = Pick<ReplicaConfig, "servers" | "group"> & { readonly replica?: string }
@@ -33,6 +34,20 @@ export async function startTelemetry(
   const sdk = new NodeSDK()
   sdk.start()
   return sdk
+}
+
+/** Follows the calls that clients trace, with room for their messages. */
+const DEV_CALLS_PER_SECOND = 600
+
+/**
+ * Sends spans to `lockstep dev`, if that has started the replica. Call it after the actors' module has loaded,
+ * which may register an SDK of its own.
+ */
+export async function startDevTracing(env: NodeJS.ProcessEnv): Promise<DevTracing | undefined> {
+  const url = env["LOCKSTEP_DEV_TRACES"]
+  if (url === undefined) return undefined
+  const { sendSpansToDev } = await import("./dev-tracing.ts")
+  return sendSpansToDev({ url, service: "lockstep-replica", callsPerSecond: DEV_CALLS_PER_SECOND })
 }
 
 /**

@@ -6,6 +6,8 @@ export interface ActivitySource {
   look(): Promise<Activity>
   /** Returns a stored trace. Only `lockstep dev` stores traces, and it discards the oldest. */
   trace(traceId: string): Trace | undefined
+  /** Puts the calls that `call` makes into a new trace. Absent unless the source stores traces. */
+  traced?<Result>(call: () => Result): { readonly traceId: string; readonly result: Result }
 }
 
 export interface Activity {
@@ -64,7 +66,7 @@ export interface SeriesPoint {
   readonly callsPerSecond: number
   /** Calls that did not return: those that threw, failed or were refused. */
   readonly errorsPerSecond: number
-  /** Percentiles of the time from a call's arrival to its result, on the replicas. Absent without calls. */
+  /** Percentiles of the time that replicas take to execute a call, including its wait in the log. Absent without calls. */
   readonly latencyMs?: { readonly p50: number; readonly p95: number; readonly p99: number } | undefined
 }
 

@@ -9,19 +9,21 @@ interface Banner {
   readonly replicas: DevReplicas
   readonly page: string
   readonly gateway: string
+  readonly traces: string
   readonly debug: DebuggerSettings | undefined
   readonly folder: DevStateFolder
   readonly needs: GroupRequirements
 }
 
 /** Returns the text that `lockstep dev` prints on stdout. Programs parse it, so its lines keep their form. */
-export function formatBanner({ replicas, page, gateway, debug, folder, needs }: Banner): string {
+export function formatBanner({ replicas, page, gateway, traces, debug, folder, needs }: Banner): string {
   const module = `./${relative(".", folder.path(LAST_WORKING_BUNDLE_FILE)).replaceAll(sep, "/")}`
   return [
     formatGroups(replicas),
     `servers  ${replicas.servers}`,
     `page     ${page}`,
     `gateway  ${gateway}`,
+    `traces   ${traces}`,
     ...(debug === undefined ? [] : [`debugger 127.0.0.1:${debug.port}`]),
     `state    ${relative(".", folder.root)}`,
     "",

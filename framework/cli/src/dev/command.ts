@@ -20,6 +20,10 @@ export const devCommand = Command.make(
       "gateway-port",
       "Port of the HTTP gateway (default: the previous port, or a free one)",
     ),
+    tracePort: portFlag(
+      "trace-port",
+      "Port that accepts your own spans (default: the previous port, or a free one)",
+    ),
     envFiles: Flag.String("env-file").pipe(
       Flag.withDescription("File of environment variables for the classes; may be repeated (default: .env)"),
       Flag.atLeast(0),

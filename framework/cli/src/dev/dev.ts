@@ -2,6 +2,8 @@ import { resolve } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { serveGateway } from "@lockstep/gateway"
 import { type Server, startServer } from "@lockstep/nats"
+import { DEV_SERVER_NAME } from "@lockstep/runtime"
+import { startDevActivity } from "../activity/dev-activity.ts"
 import { Failure, errorMessageOf } from "../failure.ts"
 import { serveConsole } from "../page/server.ts"
 import type { GroupOverview } from "../status/observer.ts"
@@ -22,6 +24,7 @@ interface DevOptions {
   readonly port: number
   readonly pagePort: number
   readonly gatewayPort: number
+  readonly tracePort: number
   readonly envFiles: ReadonlyArray<string>
   readonly inspect: boolean
   readonly inspectBrk: boolean
@@ -36,7 +39,7 @@ const WATCH_INTERVAL_MS = 100
 const RESTART_INTERVAL_MS = 3000
 const RETRY_ADVICE = "fix the error, then run the same command again"
 /** By default, the server disconnects a client that is paused in a debugger for a few minutes. */
-const SERVER_CONFIG = "server_name: dev\nping_max: 100000"
+const SERVER_CONFIG = `server_name: ${DEV_SERVER_NAME}\nping_max: 100000`
 
 /** Runs `lockstep dev` until SIGINT or SIGTERM. */
 export async function runDev(options: DevOptions): Promise<void> {
@@ -65,15 +68,24 @@ async function serve(file: string, options: DevOptions, signal: AbortSignal): Pr
   })
   const servers = server.url
   await using observer = new DevGroupsObserver(servers)
+  await using activity = await startDevActivity({ servers, port: await ports.take("trace-port") })
   await using page = await serveConsole({
     port: await ports.take("page-port"),
     observer: { look: async () => (await observer.look()).map((one) => withProblem(one, reloader)) },
     operator: { servers },
     caller: { servers },
+    activity,
   })
   const debugPort = await ports.take("inspect-port")
   const debug = debugPort === 0 ? undefined : { port: debugPort, waits: options.inspectBrk }
-  await using replicas = new DevReplicas({ servers, folder, count: needs.replicas, env: {}, debug, signal })
+  await using replicas = new DevReplicas({
+    servers,
+    folder,
+    count: needs.replicas,
+    env: activity.replicaEnv,
+    debug,
+    signal,
+  })
   await reloader.start(replicas, needs).catch((cause: unknown) => {
     const next = `fix the error, or delete the saved state: lockstep dev ${file} --fresh`
     throw new Failure("failed", errorMessageOf(cause), next)
@@ -82,12 +94,12 @@ async function serve(file: string, options: DevOptions, signal: AbortSignal): Pr
   const addresses = { servers, page: page.url, gateway: gateway.url }
   const followGroups = async (): Promise<void> => {
     const groups = namesOf(replicas)
-    await observer.follow(groups)
+    await Promise.all([observer.follow(groups), activity.follow(groups)])
     const running: RunningDev = { pid: process.pid, file: resolve(file), groups, ...addresses }
     folder.write(RUNNING_FILE, JSON.stringify(running))
   }
   await followGroups()
-  print(formatBanner({ ...addresses, replicas, debug, folder, needs }))
+  print(formatBanner({ ...addresses, traces: activity.url, replicas, debug, folder, needs }))
   printStderr(`Ready in ${process.uptime().toFixed(1)} s. Watching ${file}; press Ctrl-C to stop.`)
   return await watch({ server, reloader, replicas, followGroups }, signal)
 }
@@ -97,6 +109,7 @@ function wantedPortsOf(options: DevOptions): ReadonlyMap<PortFlag, number> {
     ["port", options.port],
     ["page-port", options.pagePort],
     ["gateway-port", options.gatewayPort],
+    ["trace-port", options.tracePort],
   ])
   const isDebugged = options.inspect || options.inspectBrk || options.inspectPort !== 0
   return isDebugged ? wanted.set("inspect-port", options.inspectPort) : wanted

@@ -1,4 +1,4 @@
-import { MessagingNotices } from "@lockstep/runtime"
+import { ActorLogPrinter, MessagingNotices } from "@lockstep/runtime"
 import type { LogLine } from "lockstep/replica"
 import { printStderr } from "../subcommand.ts"
 
@@ -16,6 +16,7 @@ const PRINTED_EVENTS: ReadonlySet<string> = new Set([
 /** Prints the replicas' events that concern a developer. An event that every replica reports is printed once. */
 export class EventPrinter {
   readonly #notices: MessagingNotices
+  readonly #logs = new ActorLogPrinter(printStderr)
   #printed: ReadonlyArray<string> = []
 
   constructor(servers: string) {
@@ -23,6 +24,7 @@ export class EventPrinter {
   }
 
   take(replica: string, line: LogLine): void {
+    if (this.#logs.take(replica, line)) return
     const { event, error, detail, target, seq, group } = line
     const notice = this.#notices.take(replica, line)
     if (notice !== undefined) return printStderr(notice)

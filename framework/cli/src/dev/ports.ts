@@ -4,7 +4,7 @@ import { Failure, errorMessageOf } from "../failure.ts"
 import type { DevStateFolder } from "./folder.ts"
 
 /** The flags that choose ports. The state folder remembers each port in a file of the same name. */
-export const PORT_FLAGS = ["port", "page-port", "gateway-port", "inspect-port"] as const
+export const PORT_FLAGS = ["port", "page-port", "gateway-port", "trace-port", "inspect-port"] as const
 export type PortFlag = (typeof PORT_FLAGS)[number]
 
 /** The port on which debuggers look for Node. */

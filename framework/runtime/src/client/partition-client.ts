@@ -105,6 +105,7 @@ export class PartitionClient {
       replicas: partitionClient.options.roster.voters.length,
       baggage: partitionClient.baggage,
       traceKeys: partitionClient.traceKeys,
+      connection: partitionClient.connection,
       notify: (notice) =>
         partitionClient.connection.publish(retroactiveTraceRequestSubject(group, partition), notice),
     })

@@ -3,6 +3,7 @@ import { type Server, startServer, startSiteCluster } from "@lockstep/nats"
 import { linkGroups } from "../admin/link-groups.ts"
 import type { HostEvent } from "../host/events.ts"
 import { type Host, host, hostWithClockOffsets } from "../host/host.ts"
+import { ActorLogPrinter } from "./actor-log-printer.ts"
 import { ClockOffsets } from "./clock-offsets.ts"
 import { MessagingNotices } from "./messaging-notices.ts"
 import { waitUntilSettled } from "./settlement.ts"
@@ -18,7 +19,7 @@ export interface DevelopOptions {
   /** Number of partitions in each group. Not available for `developSites`. Default: 1. */
   readonly partitions?: number
   /**
-   * Receives the events of all replicas. The default listener writes to stderr: warnings about a class's
+   * Receives the events of all replicas. The default listener writes to stderr: `context.log`, warnings about a class's
    * replication mode, dead letters, stalled channels, and unexpected errors thrown by actors. It prints those
    * errors because the caller receives only the error's name.
    */
@@ -230,6 +231,7 @@ function stderrReporterFor(
   servers: string,
 ): NonNullable<DevelopOptions["onEvent"]> {
   const notices = new MessagingNotices(servers)
+  const logs = new ActorLogPrinter((text) => void process.stderr.write(`${text}\n`))
   const doAllExecute = (target: string): boolean =>
     actors
       .map(defineActor)
@@ -238,6 +240,7 @@ function stderrReporterFor(
           mode.traits.executes === "all" && target.slice(0, target.lastIndexOf("/")) === type,
       )
   return (event) => {
+    if (logs.take(event.replica, event)) return
     const notice = notices.take(event.replica, event)
     if (notice !== undefined) process.stderr.write(`${notice}\n`)
     const isFirst = event.replica === "r0"

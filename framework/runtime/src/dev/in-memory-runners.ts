@@ -16,6 +16,7 @@ import {
 import { ByteReader, ByteWriter, SEMANTICS_VERSION, writeRefusedOutcome } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
 import { CrdtDocument } from "@lockstep/replication/crdt"
+import { PRINTING_OBSERVER } from "./actor-log-printer.ts"
 import { SingleCrdtWriter } from "./single-crdt-writer.ts"
 
 /** A call or a message to execute in memory, with the current time. */
@@ -73,6 +74,7 @@ export class StateMachineRunner implements InMemoryRunner {
       number,
       routes,
       message,
+      observer: PRINTING_OBSERVER,
     }
     const command = { key, readArgs: () => new ByteReader(args) }
     let effects: InMemoryResult["effects"]
@@ -126,6 +128,7 @@ export class SingleReplicaRunner implements InMemoryRunner {
       clock: this.#clock,
       random: Math.random,
       uuid: randomUUID,
+      observer: PRINTING_OBSERVER,
       injector: this.#injector,
       ...(state && { state }),
       onUncaught: ({ error }) => {

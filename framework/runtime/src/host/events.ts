@@ -1,3 +1,4 @@
+import type { ActorLogLine } from "@lockstep/actor"
 import type { Partition } from "@lockstep/core"
 import type { HaltReport, OverwrittenValue, ReplicaEvent, ReplicaRole } from "@lockstep/replication"
 import { type PrimaryReplicaEvent, type TermStartedEvent, withDeprecatedNames } from "./deprecated-names.ts"
@@ -191,6 +192,21 @@ type GroupEvent =
    */
   | { readonly event: "actor-threw"; readonly target: string; readonly seq: number; readonly error: string }
   /**
+   * A method has called `context.log`. `command` is its `context.id`, and `seq` its `context.seq`. The trace's ids
+   * are present if the call is traced, and `key` in development or with `traceKeys`.
+   */
+  | (ActorLogLine & {
+      readonly event: "actor-log"
+      readonly type: string
+      readonly method: string
+      readonly key?: string
+      readonly command: string
+      readonly partition: number
+      readonly seq: number
+      readonly traceId?: string
+      readonly spanId?: string
+    })
+  /**
    * NATS rejected a publish or subscription. Either this replica uses another replica's NATS user, a
    * permission is missing, or a message exceeds `max_payload`. Also reports a reconnect at which the servers
    * reject the login, or at which a key file cannot be read or used.
@@ -250,7 +266,7 @@ const CAUSES_MAX = 5
  * properties, which may be large or secret. Accepts any thrown value, even one that cannot be converted to a
  * string.
  */
-function formatError(error: unknown, causes = CAUSES_MAX): string {
+export function formatError(error: unknown, causes = CAUSES_MAX): string {
   try {
     if (!(error instanceof Error)) return String(error)
     const text = String(error.stack ?? error.message)

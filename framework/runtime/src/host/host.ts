@@ -40,6 +40,7 @@ import { serveStatusRequests, replicaReportOf } from "./replica-report.ts"
 import { ClassShapeHistory } from "../group/shape-history.ts"
 import { checkTruncationMargin } from "../admin/truncate.ts"
 import type { ClockOffsets } from "../dev/clock-offsets.ts"
+import { serveActivity } from "../telemetry/activity/activity-server.ts"
 import { allowTelemetryInCommands } from "../telemetry/traces/in-commands.ts"
 import { FailoverTracer } from "../telemetry/traces/failover-tracer.ts"
 import { ReplayTracer } from "../telemetry/traces/replay-tracer.ts"
@@ -138,7 +139,16 @@ async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promi
     const modeOf = (one: HostOptions["actors"][number]) => validatedReplicationModeOf(one, group)
     const contract = contractOf(options.actors.map((one) => [defineActor(one), modeOf(one)]))
     const hasJournal = options.actors.some((one) => modeOf(one).uses.includes("journal"))
-    const all = { connection, group, replica, options, ahead, ...(await loadCode(options, onEvent)) }
+    const activity = serveActivity(connection, { group, replica, actors: options.actors })
+    const all = {
+      connection,
+      group,
+      replica,
+      options,
+      ahead,
+      activity,
+      ...(await loadCode(options, onEvent)),
+    }
     const shapes = await ClassShapeHistory.check(all)
     const seeds = await installSeeds(all)
     const disks = hasJournal && !needsLog(options) ? await openDiskMarkers(all, seeds) : []

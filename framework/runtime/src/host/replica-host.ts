@@ -1,4 +1,4 @@
-import { usesMessaging } from "@lockstep/actor"
+import { type CallerIdentityMode, usesMessaging } from "@lockstep/actor"
 import { invariant, type ReplicaId, type Roster, splitVote, type MessageVerifier } from "@lockstep/core"
 import { type Connection, logIdentityOf, messageSignerForLog, signatureVerifierForLog } from "@lockstep/nats"
 import type {
@@ -24,6 +24,7 @@ import { ChannelTransport } from "../transport/channel-transport.ts"
 import { PeerChannel } from "../transport/peer-channel.ts"
 import { ReplicaComponents, type ReplicaSetup } from "./replica-parts.ts"
 import { clientRequestSubject, voteSubject } from "../transport/subjects.ts"
+import { ExecutionObserver } from "../telemetry/execution-observer.ts"
 import { ExecutionTracer } from "../telemetry/traces/execution-tracer.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
@@ -84,7 +85,9 @@ export class ReplicaHost {
     const onInput = (input: ReplicaInput): void => this.#step(input)
     const { traceKeys = false, truncateMarginEntries } = options
     const executed = { mode, definitions, build: build.digest, traceKeys, ...place }
-    const observer = new ExecutionTracer(executed, replications)
+    const tracer = new ExecutionTracer(executed, replications)
+    const callers = (): CallerIdentityMode => this.#parts.callers
+    const observer = new ExecutionObserver(tracer, { ...started, place, traceKeys, callers, onEvent })
     this.#parts = new ReplicaComponents(started, { mode, observer, replications }, { onInput, onEvent })
     this.compaction = new ReplicaCompaction({ ...place, dataDir: options.dataDir }, this.#parts, onInput)
     const { protocol, isRestored } = this.#parts.createFirstProtocol()
@@ -117,7 +120,7 @@ export class ReplicaHost {
     this.#events = new ReplicaEvents(started, this.#parts.callers, () =>
       this.#failed ? undefined : this.#protocol.status,
     )
-    this.#stops = this.#listen(mode, observer, signatureVerifierForLog(identity))
+    this.#stops = this.#listen(mode, tracer, signatureVerifierForLog(identity))
     this.#reportCaughtUp() // without a log, it may be caught up already
   }
 

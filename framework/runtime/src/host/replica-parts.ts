@@ -26,7 +26,8 @@ import { quorumSizesOf } from "../group/hosting.ts"
 import type { ReplicaJournal } from "../storage/journal.ts"
 import { LogExecutionHistory, describeLostLog } from "../storage/executed-logs.ts"
 import { openJournal } from "../storage/locked-journal.ts"
-import type { ExecutionTracer } from "../telemetry/traces/execution-tracer.ts"
+import type { ActivityRecorder } from "../telemetry/activity/activity-recorder.ts"
+import type { ExecutionObserver } from "../telemetry/execution-observer.ts"
 import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
 import type { ReplicationTracer } from "../telemetry/traces/replication-tracer.ts"
 import { QuorumTracer } from "../telemetry/traces/quorum-tracer.ts"
@@ -55,6 +56,8 @@ export interface ReplicaSetup {
   readonly disk: DiskLossMarker | undefined
   /** The restored state to start from, if the replica cannot read it from its disk. */
   readonly seed?: Checkpoint | undefined
+  /** Keeps recent calls and errors for the console. */
+  readonly activity: ActivityRecorder
   /** Timing metrics. Undefined if metrics are disabled. */
   readonly times: ReplicaTimings | undefined
 }
@@ -62,7 +65,7 @@ export interface ReplicaSetup {
 /** The replication mode, and the tracing observers for execution and replication. */
 interface ModeAndObservers {
   readonly mode: ReplicationMode
-  readonly observer: ExecutionTracer
+  readonly observer: ExecutionObserver
   readonly replications: ReplicationTracer
 }
 

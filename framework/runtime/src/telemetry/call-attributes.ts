@@ -55,6 +55,14 @@ class MethodAttributes {
   }
 }
 
+/**
+ * Whether an outcome stands for an exception other than an ActorError. The outcome of such an exception has only
+ * its name, and `null` as its data.
+ */
+export function isUnexpected(outcome: Outcome): boolean {
+  return outcome._tag === "Threw" && outcome.data === null && /(Error|Exception)$/.test(outcome.code)
+}
+
 export function errorTypeOf(outcome: Outcome): string | undefined {
   switch (outcome._tag) {
     case "Returned":

@@ -39,6 +39,8 @@ export const ATTRIBUTES = {
   /** The actor's key. May be personal data, so it is recorded only if `traceKeys` is enabled. */
   actorKey: "lockstep.actor.key",
   actorType: "lockstep.actor.type",
+  /** The `context.id` of the command that has logged a line. */
+  commandId: "lockstep.command.id",
   /** The number of matching votes or replies required for a quorum. */
   quorumRequired: "lockstep.quorum.required",
   /**
@@ -222,6 +224,8 @@ export const EVENTS = {
    * replicas are faulty than the group can tolerate, otherwise WARN.
    */
   noQuorum: "lockstep.no_quorum",
+  /** Logged, in the call's trace, for each line of `context.log`. */
+  actorLog: "lockstep.actor.log",
   /** Logged at WARN when a message is refused, or its handler throws. */
   deadLetter: "lockstep.message.dead_letter",
   /** Logged at WARN when a channel has made no progress for 30 s. */

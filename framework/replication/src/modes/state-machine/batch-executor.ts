@@ -1,7 +1,8 @@
 import {
   type ActorTable,
   type CommandEffect,
-  isSampled,
+  commandIdentityOf,
+  isObserved,
   type CommandTraceHandle,
   type CommandObserver,
   type CommandPosition,
@@ -149,7 +150,7 @@ export class BatchExecutor {
     const { client: caller, session, number } = batch
     // One object is reused for all commands: nothing reads it after a command ends.
     const [outbox, log, seq] = [this.#outbox, this.#log, this.#cursor.seq]
-    const position = { log, seq, index: 0, nowMs, caller, session, number, routes: outbox?.routes }
+    const position = { log, seq, index: 0, nowMs, caller, session, number, routes: outbox?.routes, observer }
     observer?.batchBegins?.(this.#cursor.seq, nowMs)
     let spans: Map<number, string> | undefined
     for (let index = 0; index < batch.commands.length; index++) {
@@ -180,13 +181,13 @@ export class BatchExecutor {
       const { definition, member } = target
       const lap = stopwatch?.start()
       const start = writer.length
-      if (observer === undefined || trace === undefined || !isSampled(trace)) {
+      if (observer === undefined || !isObserved(observer, member.name, trace, nowMs)) {
         const effects = this.#actors.execute(writer, target, command, position)
         if (definition.messaging) this.#record(batch, command, target, effects)
         lap?.(definition.type, member, writer.view().subarray(start))
         continue
       }
-      const observation = this.#observe(observer, trace, { batch, target, command, position })
+      const observation = this.#observe(observer, trace ?? "", { batch, target, command, position })
       lap?.(definition.type, member, writer.view().subarray(start))
       observation.end(writer.view().subarray(start))
       if (!isNamed(observation.span)) continue
@@ -215,10 +216,8 @@ export class BatchExecutor {
     },
   ): CommandTraceHandle {
     const { batch, target, command, position } = run
-    const { key } = command
-    const { type } = target.definition
-    const { seq, nowMs: orderedMs } = position
-    const observation = observer.begin({ trace, type, member: target.member.name, key, seq, orderedMs })
+    const identity = commandIdentityOf(target, command.key, position)
+    const observation = observer.begin({ ...identity, trace, orderedMs: position.nowMs })
     const effects = observation.run(() => this.#actors.execute(this.#outcomes, target, command, position))
     if (target.definition.messaging) this.#record(batch, command, target, effects)
     return observation

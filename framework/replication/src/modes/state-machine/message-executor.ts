@@ -3,7 +3,8 @@ import {
   type CommandEffect,
   type CommandObserver,
   type CommandPosition,
-  isSampled,
+  commandIdentityOf,
+  isObserved,
   type Stopwatch,
 } from "@lockstep/actor"
 import { ByteReader, ByteWriter, SEMANTICS_VERSION } from "@lockstep/core"
@@ -51,16 +52,28 @@ export class MessageExecutor {
         failure: { code: target, detail: `this group hosts no ${type}/${member}` },
       }
     const { routes } = this.#outbox
-    const position = { log, seq, index: 0, nowMs, caller: "", session: 0, number: 0, routes, message }
+    const position = {
+      log,
+      seq,
+      index: 0,
+      nowMs,
+      caller: "",
+      session: 0,
+      number: 0,
+      routes,
+      message,
+      observer,
+    }
     const command = { key, readArgs: () => new ByteReader(args) }
     const writer = this.#outcome
     writer.reset()
     const execute = (): ReadonlyArray<CommandEffect> | undefined =>
       this.#actors.execute(writer, target, command, position)
     const lap = stopwatch?.start()
-    const observation = isSampled(trace)
-      ? observer?.begin({ trace, type, member, key, seq, orderedMs: nowMs, message })
-      : undefined
+    const observation =
+      observer !== undefined && isObserved(observer, member, trace, nowMs)
+        ? observer.begin({ ...commandIdentityOf(target, key, position), trace, orderedMs: nowMs })
+        : undefined
     const effects = observation === undefined ? execute() : observation.run(execute)
     const outcome = writer.view()
     lap?.(type, target.member, outcome)

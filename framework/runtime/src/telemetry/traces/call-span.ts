@@ -10,6 +10,7 @@ import {
   type Tracer,
 } from "@opentelemetry/api"
 import { toWallClockMs } from "./clock.ts"
+import { isUnexpected } from "../call-attributes.ts"
 import { ATTRIBUTES } from "../names.ts"
 import { UnfinishedVotingSpan, type UnfinishedVotingSpanBuffer } from "./unsampled/open-vote-spans.ts"
 import type { VoteMismatchLogger } from "../logs/records.ts"
@@ -143,12 +144,13 @@ export function voteAttributesOf({ match, dissent, missing }: Decision): Attribu
 }
 
 /**
- * Records a call's outcome on its span. An error thrown by the actor is a valid result, so it sets only the
- * `error.type` attribute. If Lockstep refused the call, for example because of an invalid argument, the
- * span's status is also set to error.
+ * Records a call's outcome on its span. An ActorError is a valid result, so it sets only the `error.type`
+ * attribute. Any other exception, and a refusal by Lockstep, also set the span's status to error.
  */
 export function setSpanOutcome(call: Span, outcome: Outcome): void {
-  if (outcome._tag === "Threw") call.setAttribute(ATTRIBUTES.errorType, outcome.code)
+  if (outcome._tag === "Threw" && isUnexpected(outcome))
+    fail(call, outcome.code, `The method threw an unexpected ${outcome.code}`)
+  else if (outcome._tag === "Threw") call.setAttribute(ATTRIBUTES.errorType, outcome.code)
   if (outcome._tag === "Refused") fail(call, outcome.reason, outcome.detail)
 }
 

@@ -1,5 +1,6 @@
-import type { ActorCallTarget, ActorMethod } from "@lockstep/actor"
+import { type ActorCallTarget, type ActorMethod, KEYS_METHOD } from "@lockstep/actor"
 import type { ClientId, GroupName, Partition, ReplicaId } from "@lockstep/core"
+import type { Connection } from "@lockstep/nats"
 import type { LateVote, ReplicationMode } from "@lockstep/replication"
 import {
   type Attributes,
@@ -13,6 +14,7 @@ import {
 } from "@opentelemetry/api"
 import { encodeBaggage } from "./baggage.ts"
 import { CallSpan, type TracedMethod, type CallSpanSetup } from "./call-span.ts"
+import { isDevServer, newDevTraceparent } from "./dev-server.ts"
 import { registeredTracer } from "./in-commands.ts"
 import { hasSeenNonOpenTelemetrySpan } from "./foreign-span.ts"
 import { ATTRIBUTES, MESSAGING_SYSTEM, SPANS, RPC_SYSTEM } from "../names.ts"
@@ -81,6 +83,8 @@ export class CallTracer {
   readonly #sending: CallSpanSetup["sending"]
   readonly #baggage: ReadonlyArray<string>
   readonly #traceKeys: boolean
+  /** Whether the server is that of `lockstep dev`, where calls without a trace get one. */
+  readonly #isDev: boolean
   readonly #votes = new UnfinishedVotingSpanBuffer()
   readonly #dissents: VoteMismatchLogger
   /**
@@ -101,6 +105,7 @@ export class CallTracer {
     readonly baggage: ReadonlyArray<string>
     /** Whether spans include the actor's key. */
     readonly traceKeys: boolean
+    readonly connection?: Pick<Connection, "server">
     /**
      * Sends the partition's replicas a request to create spans for unsampled calls on which their votes
      * disagreed.
@@ -110,6 +115,7 @@ export class CallTracer {
     const { mode, group, partition, client, replicas, notify } = partitionClient
     this.#baggage = partitionClient.baggage
     this.#traceKeys = partitionClient.traceKeys
+    this.#isDev = partitionClient.connection !== undefined && isDevServer(partitionClient.connection)
     this.#samplerAttributes = { [ATTRIBUTES.rpcSystem]: RPC_SYSTEM, [ATTRIBUTES.group]: group }
     this.#sampledAttributes = {
       [ATTRIBUTES.mode]: mode.kind,
@@ -138,14 +144,26 @@ export class CallTracer {
       })
   }
 
+  /** Starts tracing the calls that were made in one event loop turn. */
+  begin(calls: ReadonlyArray<OutgoingCall>, turn: TracedTurn): void {
+    this.#follow(calls, turn)
+    if (!this.#isDev) return
+    for (const made of calls) {
+      if (made.span !== undefined || made.callee.member.name === KEYS_METHOD.name) continue
+      const traceparent = newDevTraceparent()
+      if (traceparent === undefined) return
+      made.span = new PropagatedTrace(traceparent)
+    }
+  }
+
   /**
-   * Starts tracing the calls that were made in one event loop turn.
+   * Traces the calls as the application's tracer decides.
    *
    * The calls' parent spans are scattered in memory, so the method first reads them all in a separate loop.
    * With 4,096 concurrent callers, this optimisation reduced the cost per call from about 1 µs to about 0.25
    * µs.
    */
-  begin(calls: ReadonlyArray<OutgoingCall>, turn: TracedTurn): void {
+  #follow(calls: ReadonlyArray<OutgoingCall>, turn: TracedTurn): void {
     const tracer = registeredTracer()
     if (tracer === undefined && !hasSeenNonOpenTelemetrySpan()) return
     this.#isTracing = true

@@ -1,4 +1,4 @@
-import type { ActorDefinition, CommandTraceHandle, CommandObserver, TracedCommand } from "@lockstep/actor"
+import type { ActorDefinition, CommandTraceHandle, TracedCommand } from "@lockstep/actor"
 import { type ClientId, digest } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
 import {
@@ -9,9 +9,14 @@ import {
   ROOT_CONTEXT,
   type Span,
   SpanKind,
+  SpanStatusCode,
   trace,
 } from "@opentelemetry/api"
-import { RetroactiveCommandTracer, type CommandSpans } from "./unsampled/retroactive-spans.ts"
+import {
+  RetroactiveCommandTracer,
+  type CommandSpans,
+  type CommandToTrace,
+} from "./unsampled/retroactive-spans.ts"
 import {
   exemptSpanFromDeterminismGuard,
   exemptTracerFromDeterminismGuard,
@@ -24,7 +29,7 @@ import type { ReplicationTracer } from "./replication-tracer.ts"
 import { decodeTraceContext } from "./traceparent.ts"
 
 /** Creates the `process` and `apply` spans for the traced commands and messages that one replica executes. */
-export class ExecutionTracer implements CommandObserver {
+export class ExecutionTracer {
   readonly #destination: string
   readonly #callAttributes: Attributes
   readonly #attributes: Attributes
@@ -62,7 +67,7 @@ export class ExecutionTracer implements CommandObserver {
     return context.with(UNTRACED_CONTEXT, command)
   }
 
-  begin(command: TracedCommand): CommandTraceHandle {
+  begin(command: TracedCommand): CommandTrace {
     const started = this.#start(command)
     return started === undefined ? UNTRACED_OBSERVATION : new RunningCommand(started, command)
   }
@@ -126,17 +131,19 @@ type ExecutionTracerOptions = ReplicaLocation & {
   readonly traceKeys: boolean
 }
 
-/**
- * The details of a command that are needed to create its spans. `key`, the actor's key, is missing if the
- * spans are created only after the command has finished.
- */
-type CommandToTrace = Omit<TracedCommand, "key"> & Partial<Pick<TracedCommand, "key">>
+/** The spans of one running command. */
+export interface CommandTrace extends CommandTraceHandle {
+  /** The context whose active span is `apply`. */
+  readonly context: Context
+  /** Marks the spans as failed by an unexpected exception. */
+  fail(exception: { readonly name: string; readonly message: string; readonly stack: string }): void
+}
 
-class RunningCommand implements CommandTraceHandle {
+class RunningCommand implements CommandTrace {
+  readonly context: Context
   readonly span: string | undefined
   readonly #process: Span
   readonly #apply: Span
-  readonly #context: Context
   readonly #isHandler: boolean
 
   constructor({ process, apply, inside }: CommandSpans, { message }: TracedCommand) {
@@ -144,11 +151,19 @@ class RunningCommand implements CommandTraceHandle {
     this.span = process.isRecording() ? process.spanContext().spanId : undefined
     this.#process = process
     this.#apply = apply
-    this.#context = inside
+    this.context = inside
   }
 
   run<Result>(command: () => Result): Result {
-    return runInCommandContext(this.#context, command)
+    return runInCommandContext(this.context, command)
+  }
+
+  fail(exception: Parameters<CommandTrace["fail"]>[0]): void {
+    this.#apply.recordException(exception)
+    for (const span of [this.#apply, this.#process]) {
+      span.setAttribute(ATTRIBUTES.errorType, exception.name)
+      span.setStatus({ code: SpanStatusCode.ERROR, message: exception.message })
+    }
   }
 
   end(outcome: Uint8Array): void {
@@ -173,7 +188,9 @@ const UNTRACED_CONTEXT = ROOT_CONTEXT.setValue(
  * A no-op observer for a command whose caller sent no valid trace context. It runs the command with span
  * creation suppressed.
  */
-const UNTRACED_OBSERVATION: CommandTraceHandle = {
+export const UNTRACED_OBSERVATION: CommandTrace = {
+  context: ROOT_CONTEXT,
+  fail: () => undefined,
   span: undefined,
   run: (command) => context.with(UNTRACED_CONTEXT, command),
   end: () => undefined,

@@ -31,6 +31,10 @@ export interface CommandSpans {
   readonly inside: Context
 }
 
+/** The details of a command that its spans need. `key` is missing if the command has already finished. */
+export type CommandToTrace = Omit<TracedCommand, "key" | "id" | "client"> &
+  Partial<Pick<TracedCommand, "key">>
+
 type SendReply = (to: ClientId, bytes: Uint8Array) => void
 
 /**
@@ -40,7 +44,7 @@ type SendReply = (to: ClientId, bytes: Uint8Array) => void
  */
 export class RetroactiveCommandTracer {
   readonly #hostsMethod: (type: string, member: string) => boolean
-  readonly #start: (command: Omit<TracedCommand, "key">, startTime: number) => CommandSpans | undefined
+  readonly #start: (command: CommandToTrace, startTime: number) => CommandSpans | undefined
   readonly #rate = new RateLimiter(TRACE_REQUESTS_PER_SECOND_MAX)
   readonly #earlyNotices = new Map<RetroactiveTraceRequest, SendReply>()
   #recent: RecentExecutions | undefined
@@ -52,7 +56,7 @@ export class RetroactiveCommandTracer {
 
   constructor(
     hostsMethod: (type: string, member: string) => boolean,
-    start: (command: Omit<TracedCommand, "key">, startTime: number) => CommandSpans | undefined,
+    start: (command: CommandToTrace, startTime: number) => CommandSpans | undefined,
   ) {
     this.#hostsMethod = hostsMethod
     this.#start = start

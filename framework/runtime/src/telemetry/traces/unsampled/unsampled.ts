@@ -168,7 +168,10 @@ export class UnsampledCalls {
       const outcome = outcomes[index]
       if (outcome === undefined || outcome._tag === "Returned") continue
       // Spans need only the error code, and the data may be large.
-      unusual.set(index, outcome._tag === "Threw" ? { ...outcome, data: null } : outcome)
+      unusual.set(
+        index,
+        outcome._tag === "Threw" && outcome.data !== null ? { ...outcome, data: undefined } : outcome,
+      )
     }
     this.#batches.set(seq, {
       size: calls.length,

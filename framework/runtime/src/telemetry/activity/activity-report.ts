@@ -1,0 +1,66 @@
+/** @internal An operator's request for the recent calls of a group's replicas. */
+export interface ActivityQuery {
+  /** The reports repeat this id. */
+  readonly query: string
+  /** The `clockMs` of each replica's previous report. The replica leaves out what that report has covered. */
+  readonly activity: Readonly<Record<string, number>>
+  /** `query`, signed with the operator's key, as Base64. Needed for calls and errors in a signed group. */
+  readonly proof?: string | undefined
+}
+
+/** @internal One replica's answer to an {@link ActivityQuery}. Times are on the replica's clock. */
+export interface ActivityReport {
+  readonly query: string
+  readonly clockMs: number
+  /** True if all replicas execute, and so report, the same calls. */
+  readonly isShared: boolean
+  /** True if `calls` and `errors` are withheld, because the query lacks the operator's proof. */
+  readonly isWithheld: boolean
+  readonly calls: ReadonlyArray<ExecutedCall>
+  readonly errors: ReadonlyArray<ThrownError>
+  /** A later report replaces a second that has changed. */
+  readonly seconds: ReadonlyArray<ActivitySecond>
+}
+
+/** @internal Identifies an execution. Replicas that execute the same log entry give it the same `id`. */
+export interface ExecutionIdentity {
+  readonly id: string
+  readonly timeMs: number
+  readonly type: string
+  readonly key: string
+  readonly method: string
+  readonly caller: string
+  readonly traceId?: string | undefined
+}
+
+/** @internal */
+export interface ExecutedCall extends ExecutionIdentity {
+  readonly kind: "command" | "query" | "message" | "timer"
+  readonly durationMs: number
+  readonly outcome: "returned" | "threw" | "failed" | "refused"
+  readonly code?: string | undefined
+}
+
+/** @internal An exception other than an ActorError. */
+export interface ThrownError extends ExecutionIdentity {
+  readonly stack: string
+}
+
+/** @internal The calls of one second. `calls` is exact. The other fields describe the sampled calls. */
+export interface ActivitySecond {
+  /** Seconds since the Unix epoch. */
+  readonly second: number
+  readonly calls: number
+  /** False if the sample holds every call. */
+  readonly isSampled: boolean
+  readonly failed: number
+  /** A histogram. Its counts add up to the number of sampled calls. */
+  readonly latencies: ReadonlyArray<readonly [ms: number, count: number]>
+}
+
+/** @internal The number of seconds that a replica keeps. */
+export const ACTIVITY_SECONDS_MAX = 300
+/** @internal The number of calls that a replica keeps. */
+export const RECENT_CALLS_MAX = 200
+/** @internal The number of errors that a replica keeps. */
+export const RECENT_ERRORS_MAX = 50

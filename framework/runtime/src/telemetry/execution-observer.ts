@@ -1,0 +1,213 @@
+import { randomUUID } from "node:crypto"
+import {
+  type ActorDefinition,
+  type ActorLogLine,
+  type CallerIdentityMode,
+  type CommandIdentity,
+  type CommandObserver,
+  type CommandTraceHandle,
+  EXPIRE_METHOD,
+  isSampled,
+  KEYS_METHOD,
+  senderIdOf,
+  type TracedCommand,
+} from "@lockstep/actor"
+import { callerNameOfClientId, decodeOutcomes, isSuccessOutcome } from "@lockstep/core"
+import type { Connection, Environment } from "@lockstep/nats"
+import { context, type Context, ROOT_CONTEXT, trace, TraceFlags } from "@opentelemetry/api"
+import { formatError, type HostEvent } from "../host/events.ts"
+import type { ActivityRecorder } from "./activity/activity-recorder.ts"
+import type { ExecutedCall, ExecutionIdentity } from "./activity/activity-report.ts"
+import { errorTypeOf } from "./call-attributes.ts"
+import { ActorLogWriter } from "./logs/actor-log.ts"
+import type { ReplicaLocation } from "./replica-location.ts"
+import { derivedTraceparent, isDevServer } from "./traces/dev-server.ts"
+import { type CommandTrace, type ExecutionTracer, UNTRACED_OBSERVATION } from "./traces/execution-tracer.ts"
+
+interface ExecutionObserverOptions {
+  readonly place: ReplicaLocation
+  readonly connection: Pick<Connection, "server">
+  readonly definitions: ReadonlyMap<string, ActorDefinition>
+  readonly environment: Environment
+  readonly traceKeys: boolean
+  readonly activity: ActivityRecorder
+  readonly callers: () => CallerIdentityMode
+  readonly onEvent: (event: HostEvent) => void
+}
+
+const STACK_LENGTH_MAX = 8192
+/** A client chooses the names in a refused call, and a method the code of its error. */
+const NAME_LENGTH_MAX = 256
+
+/** Passes the commands that one replica executes in one partition to its tracer, its log and the console. */
+export class ExecutionObserver implements CommandObserver {
+  readonly #tracer: ExecutionTracer
+  readonly #options: ExecutionObserverOptions
+  readonly #activity: ActivityRecorder
+  readonly #log: ActorLogWriter
+  readonly #isDev: boolean
+
+  constructor(tracer: ExecutionTracer, options: ExecutionObserverOptions) {
+    const { place, traceKeys, environment, onEvent } = options
+    this.#tracer = tracer
+    this.#options = options
+    this.#activity = options.activity
+    this.#isDev = isDevServer(options.connection)
+    const showsKeys = traceKeys || environment === "development"
+    this.#log = new ActorLogWriter({ place, showsKeys, traceKeys, onEvent })
+  }
+
+  get isWatching(): boolean {
+    return this.#activity.isWatched
+  }
+
+  count(member: string, orderedMs: number | undefined): boolean {
+    return !isBuiltIn(member) && this.#activity.count(orderedMs ?? Date.now())
+  }
+
+  begin(command: TracedCommand): CommandTraceHandle {
+    if (!this.isWatching || isBuiltIn(command.member)) return new Execution(this.#tracer.begin(command))
+    const id = this.#executionIdOf(command)
+    const [timeMs, startMs] = [command.orderedMs ?? Date.now(), performance.now()]
+    const waitedMs = Math.max(0, Date.now() - timeMs)
+    const spans = this.#traceWatched(command, id)
+    const identity = this.#identityOf(command, { id, timeMs, context: spans.context })
+    return new Execution(spans, (result) => {
+      const durationMs = performance.now() - startMs
+      const call = { ...identity, kind: this.#kindOf(command), durationMs, ...result }
+      this.#activity.addCall(call, waitedMs + durationMs)
+    })
+  }
+
+  runUntraced<Result>(command: () => Result): Result {
+    return this.#tracer.runUntraced(command)
+  }
+
+  batchBegins(seq: number, orderedMs: number): void {
+    this.#tracer.batchBegins(seq, orderedMs)
+  }
+
+  batchEnds(outcomes: Uint8Array, count: number): void {
+    this.#tracer.batchEnds(outcomes, count)
+  }
+
+  log(command: CommandIdentity, line: ActorLogLine, handle?: CommandTraceHandle): void {
+    const outer = executionOf(handle)?.spans.context ?? ROOT_CONTEXT
+    // The method may have started a span of its own.
+    const inner = context.active()
+    const within = outer !== ROOT_CONTEXT && traceIdOf(inner) === traceIdOf(outer) ? inner : outer
+    if (this.#isDev) {
+      const { level, message, fields } = line
+      const details = Object.keys(fields).length > 0 && { fields: JSON.stringify(fields) }
+      trace.getSpan(within)?.addEvent("log", { level, message, ...details })
+    }
+    this.#log.write(command, line, within)
+  }
+
+  threw(command: CommandIdentity, error: unknown, handle?: CommandTraceHandle): void {
+    const execution = executionOf(handle)
+    const stack = formatError(error).slice(0, STACK_LENGTH_MAX)
+    const found = { id: this.#executionIdOf(command), timeMs: Date.now(), context: execution?.spans.context }
+    this.#activity.addError({ ...this.#identityOf(command, found), stack })
+    const { name, message } = error instanceof Error ? error : { name: "NonError", message: stack }
+    execution?.fail({ name, message, stack })
+  }
+
+  #traceWatched(command: TracedCommand, id: string): CommandTrace {
+    if (isSampled(command.trace)) return this.#tracer.begin(command)
+    if (!this.#isDev) return UNTRACED_OBSERVATION
+    return this.#tracer.begin({ ...command, trace: derivedTraceparent(id) })
+  }
+
+  /** Outside the log, a command's id is not unique: a repeated call has it too. */
+  #executionIdOf({ seq, id }: CommandIdentity): string {
+    const { group, partition } = this.#options.place
+    return seq === 0 ? randomUUID() : `${group}/${partition}/${seq}/${id}`
+  }
+
+  #identityOf(
+    { type, member, key, client, message }: CommandIdentity,
+    found: { readonly id: string; readonly timeMs: number; readonly context: Context | undefined },
+  ): ExecutionIdentity {
+    const name = this.#options.callers() === "named" ? callerNameOfClientId(client) : undefined
+    return {
+      id: found.id,
+      timeMs: found.timeMs,
+      type: type.slice(0, NAME_LENGTH_MAX),
+      key: key.slice(0, 4 * NAME_LENGTH_MAX),
+      method: member.slice(0, NAME_LENGTH_MAX),
+      caller: message === undefined ? (name ?? client) : senderIdOf(message),
+      traceId: found.context && traceIdOf(found.context),
+    }
+  }
+
+  #kindOf({ type, member, message }: TracedCommand): ExecutedCall["kind"] {
+    if (message !== undefined) return message.kind === "message" ? "message" : "timer"
+    return this.#options.definitions.get(type)?.members.get(member)?.kind ?? "command"
+  }
+}
+
+type ExecutionResult = Pick<ExecutedCall, "outcome" | "code">
+
+/** The execution whose synchronous part is running. */
+let running: Execution | undefined
+
+class Execution implements CommandTraceHandle {
+  readonly spans: CommandTrace
+  readonly #onEnd: ((result: ExecutionResult) => void) | undefined
+  #hasFailed = false
+
+  constructor(spans: CommandTrace, onEnd?: (result: ExecutionResult) => void) {
+    this.spans = spans
+    this.#onEnd = onEnd
+  }
+
+  get span(): string | undefined {
+    return this.spans.span
+  }
+
+  run<Result>(command: () => Result): Result {
+    return runAs(this, command)
+  }
+
+  fail(exception: Parameters<CommandTrace["fail"]>[0]): void {
+    this.#hasFailed = true
+    this.spans.fail(exception)
+  }
+
+  end(encoded: Uint8Array): void {
+    this.#onEnd?.(this.#resultOf(encoded))
+    this.spans.end(encoded)
+  }
+
+  #resultOf(encoded: Uint8Array): ExecutionResult {
+    const [failure] = isSuccessOutcome(encoded) ? [] : decodeOutcomes(encoded, 1)
+    if (failure === undefined) return { outcome: "returned" }
+    const code = errorTypeOf(failure)?.slice(0, NAME_LENGTH_MAX)
+    return { outcome: failure._tag === "Refused" ? "refused" : this.#hasFailed ? "failed" : "threw", code }
+  }
+}
+
+function runAs<Result>(execution: Execution, command: () => Result): Result {
+  const before = running
+  running = execution
+  try {
+    return execution.spans.run(command)
+  } finally {
+    running = before
+  }
+}
+
+function executionOf(handle: CommandTraceHandle | undefined): Execution | undefined {
+  return handle instanceof Execution ? handle : running
+}
+
+function isBuiltIn(member: string): boolean {
+  return member === KEYS_METHOD.name || member === EXPIRE_METHOD
+}
+
+/** Returns undefined unless the context belongs to a sampled trace. */
+function traceIdOf(within: Context): string | undefined {
+  const span = trace.getSpanContext(within)
+  return span !== undefined && (span.traceFlags & TraceFlags.SAMPLED) !== 0 ? span.traceId : undefined
+}
