@@ -67,7 +67,7 @@ it("holds a breakpoint in each mode for longer than a lease, and nothing fails o
     const breakpoint = await session.breakAt(`// in ${name}`)
     const result = actorOf(name).add()
     expect(await session.paused()).toBe("add")
-    const held = sleep(Number(process.env["HOLD"] ?? (name === "Payment" ? 3000 : 1200)), "held")
+    const held = sleep(name === "Payment" ? 3000 : 1200, "held")
     expect(await Promise.race([result, held])).toBe("held")
     await session.post("Debugger.removeBreakpoint", breakpoint)
     await session.post("Debugger.resume")
