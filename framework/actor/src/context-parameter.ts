@@ -63,6 +63,21 @@ export function classifyContextParameter(
   return roles.every((role) => role === "unknown") ? "unknown" : "either"
 }
 
+/**
+ * Returns the names of a method's parameters, as its source has them. A destructured or rest parameter has no
+ * name. `isContext` is true for a parameter whose name or destructured fields are those of the context.
+ */
+export function sourceParametersOf(
+  method: (...args: Array<never>) => unknown,
+): ReadonlyArray<{ readonly name: string | undefined; readonly isContext: boolean }> {
+  const tokens = tokensOf(Function.prototype.toString.call(method))
+  return listAt(tokens, tokens.indexOf("(")).items.map((parameter) => {
+    const [name = ""] = parameter
+    if (/^[$_\p{ID_Start}]/u.test(name)) return { name, isContext: CONTEXT_NAME.test(name) }
+    return { name: undefined, isContext: keysAt(parameter, 0).some((key) => DISTINCT_MEMBERS.has(key)) }
+  })
+}
+
 const CONTEXT_NAME = /context|ctx/i
 /**
  * Property names of `ActorContext` that ordinary arguments rarely have. If a method reads one of these

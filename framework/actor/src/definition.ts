@@ -55,6 +55,11 @@ export function defineActor(actorClass: ActorClass): ActorDefinition {
       problem: "expected an actor class",
       remedy: "Pass the decorated class itself, and check that it is imported correctly",
     })
+  const declared: ActorDefinition | undefined = Reflect.getOwnMetadata(DECLARATION_METADATA_KEY, actorClass)
+  if (declared !== undefined) {
+    definitions.set(actorClass, declared)
+    return declared
+  }
   const options = readOptions(actorClass)
   const { members, helpers } = readMethods(actorClass, options)
   const definition: ActorDefinition = Object.freeze({
@@ -91,6 +96,12 @@ export function defineActors(actorClasses: ReadonlyArray<ActorClass>): ReadonlyM
   const all = new Map<string, ActorDefinition>()
   for (const actorClass of actorClasses) {
     const definition = defineActor(actorClass)
+    if (Reflect.hasOwnMetadata(DECLARATION_METADATA_KEY, actorClass))
+      throw new DefinitionError({
+        actorClass: actorClass.name,
+        problem: "the class comes from `lockstep contract`, and has no code to run",
+        remedy: "Host the real class, and use this one only to call it",
+      })
     const other = all.get(definition.type)
     if (other !== undefined && other.actorClass !== actorClass)
       throw new DefinitionError({
@@ -102,6 +113,9 @@ export function defineActors(actorClasses: ReadonlyArray<ActorClass>): ReadonlyM
   }
   return all
 }
+
+/** The metadata of a class that only stands for a remote one: its complete definition. */
+export const DECLARATION_METADATA_KEY = "lockstep:declaration"
 
 const definitions = new WeakMap<ActorClass, ActorDefinition>()
 const NAME = /^[A-Za-z][A-Za-z0-9._/-]{0,127}$/

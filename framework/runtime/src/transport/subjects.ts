@@ -63,6 +63,14 @@ export function replicaContractRequestSubject(group: GroupName, replica: Replica
 }
 
 /**
+ * Subject on which clients ask a replica for the description of its classes, with their schemas. It has the same
+ * form as {@link clientRequestSubject}, so the permissions of earlier releases allow it.
+ */
+export function descriptionRequestSubject(group: GroupName, replica: ReplicaId): string {
+  return `ask.${group}.api.${replica}`
+}
+
+/**
  * NATS subject on which a client asks any replica for a description of the replica group. A replica replies
  * on the subject that it uses to send votes to that client.
  */
