@@ -27,7 +27,7 @@ import { determinismGuard } from "./guard.ts"
 import { IdempotencyCache, argumentsOf, type IdempotentCall, idempotencyKeyOwnerOf } from "./idempotency.ts"
 import { ActorMethodInvoker, type InvokedMethod, type UncaughtError } from "./invoker.ts"
 import type { StoredRowIds } from "./key-index.ts"
-import { answerKeysCall, KEYS_METHOD } from "./key-listing.ts"
+import { answerKeysCall, type BucketKeys, KEYS_METHOD } from "./key-listing.ts"
 import type { CommandEffect, ReceivedMessage } from "./messaging.ts"
 import { findMethod } from "./method-lookup.ts"
 import { WrongBuild } from "./migration.ts"
@@ -309,6 +309,16 @@ export class ActorTable {
   takeUncaught(): ReadonlyArray<UncaughtError> {
     return this.#invoker.takeUncaught()
   }
+
+  /** Returns an actor's current row, and changes nothing. Throws Malformed if its checkpoint row is damaged. */
+  read(type: string, key: string): Uint8Array | Unsupported | undefined {
+    const resident = this.#residents.get(type)?.get(key)
+    if (resident === undefined) return this.#passivation?.rowSource.read(type, key)
+    if (resident.actor instanceof EncodedActor) return resident.actor.bytes
+    return encodeActorRow(this.#definitions.get(type)?.version ?? 0, resident)
+  }
+
+  readonly keysOf = (type: string): BucketKeys => this.#directory.keysOf(type)
 
   /** Number of actors, including those evicted from memory. */
   get size(): number {

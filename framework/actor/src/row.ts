@@ -101,6 +101,21 @@ export function checkRowVersion(definition: ActorDefinition, bytes: Uint8Array):
   )
 }
 
+/** The contents of an existing actor's row: its stored fields, or the reason why it is frozen. */
+export type RowContents =
+  | { readonly version: number; readonly fields: { readonly [field: string]: CanonicalValue } }
+  | { readonly version: number; readonly frozen: string }
+
+/** Decodes a row without constructing or migrating the actor. Throws Malformed. */
+export function rowContentsOf(bytes: Uint8Array): RowContents {
+  const reader = new ByteReader(bytes)
+  const version = reader.varint()
+  if (reader.byte() === FROZEN) return { version, frozen: reader.string() }
+  const fields = decodeState(reader.raw(reader.remaining))
+  IdempotencyCache.takeFrom(fields)
+  return { version, fields }
+}
+
 /** Returns the canonical encoding of an actor's state, or `Unsupported` if it cannot be encoded. */
 export function encodedStateOf(instance: object, visited?: Set<object>): Buffer | Unsupported {
   try {

@@ -1,7 +1,16 @@
 import "./node-version.ts"
-import { Crdt, NodeKind, NODE_REF_SYMBOL, type NodeRef } from "@lockstep/replication/crdt"
+import {
+  Crdt,
+  NodeKind,
+  NODE_REF_SYMBOL,
+  type NodeRef,
+  registerUpdatesReader,
+} from "@lockstep/replication/crdt"
 import type { Doc } from "yjs"
 import { CachedYDoc } from "./yjs/cached-ydoc.ts"
+import { contentsOfUpdates } from "./yjs/contents.ts"
+
+registerUpdatesReader(contentsOfUpdates)
 
 /**
  * A Yjs document as an actor field under `crdt()`, for collaboratively edited text and lists.

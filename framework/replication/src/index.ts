@@ -105,3 +105,6 @@ export { type ChannelPacket, decodeChannelPacket, encodeChannelPacket } from "./
 export { decodeMessagingEntry } from "./messaging/entry.ts"
 export { type DeadLetter, type Delivery, receivedMessageOf } from "./messaging/state/inbox.ts"
 export { TransactionalOutbox } from "./messaging/state/outbox.ts"
+export type * from "./protocol/inspection.ts"
+export { readableFieldsOf } from "./crdt/readable-fields.ts"
+export { type ActorMessaging, actorMessagingOf } from "./messaging/state/actor-messaging.ts"

@@ -48,3 +48,6 @@ export { type NonOpenTelemetrySpan, withNonOpenTelemetryParentSpan } from "./tel
 export type { Dissent } from "@lockstep/replication"
 export type { EventOf, EventOptions } from "./events/subscribe.ts"
 export type { EventSubscription, ReceivedEvent } from "./events/subscription.ts"
+export { askReplicas, type Unanswered } from "./inspection/channel.ts"
+export type { ActorSnapshot, Evidence, InspectionAnswers, InspectionQuestion } from "./inspection/messages.ts"
+export { decodeField } from "./inspection/field-snapshot.ts"

@@ -65,11 +65,14 @@ export interface InspectedTimer {
   readonly method: string
   readonly args: JsonForm
   readonly dueMs: number
+  /** The interval of a recurring timer. */
+  readonly everyMs?: number
 }
 
 export interface InspectedEvent {
-  /** The event's number in its partition. */
+  /** The number of the event's batch, among those of its class and partition. */
   readonly number: number
+  /** The event's `type` or `_tag`, or else empty. */
   readonly name: string
   readonly data: JsonForm
   readonly timeMs: number
@@ -103,8 +106,10 @@ export interface DissentSummary {
   readonly seq: number
   /** `"answers"`: replicas answered a call differently. `"checkpoint"`: their checkpoints differed. */
   readonly kind: "answers" | "checkpoint"
-  /** The time at which the first replica recorded the evidence. */
+  /** The log time of that position. */
   readonly timeMs: number
+  /** False if the replicas' own records show no difference, so that only a caller or one replica claims one. */
+  readonly isConfirmed?: boolean
   /** The call, such as `bank/Account("ada").deposit`. Absent for a checkpoint. */
   readonly call?: string
 }
@@ -132,10 +137,24 @@ export interface DisputedCommand {
   readonly answers: ReadonlyArray<ReplicaValue>
 }
 
+/** Keys of one class, in the order of their UTF-16 code units. */
+export interface InspectedKeys {
+  readonly keys: ReadonlyArray<string>
+  /** Whether more keys follow. Pass the last key as `after` to get them. */
+  readonly hasMore: boolean
+  /** The number of all keys with the prefix. A lower bound if replicas hold different parts of the class. */
+  readonly total: number
+}
+
 /** Reads actors and evidence from one group's replicas. Runs no actor code, and changes nothing. */
 export interface Inspector extends AsyncDisposable {
   /** `type` is the full class name, such as `bank/Account`. Rejects with a `Failure` if access is refused. */
   actor(type: string, key: string): Promise<ActorInspection>
+  /** `limit` is at most 999, and defaults to 100. Rejects with a `Failure` if no replica of a partition answers. */
+  keys(
+    type: string,
+    range?: { readonly prefix?: string; readonly after?: string; readonly limit?: number },
+  ): Promise<InspectedKeys>
   /** The list is empty in modes without votes. */
   dissents(): Promise<DissentList>
   /** Returns undefined if no replica has evidence of that position. */

@@ -10,6 +10,7 @@ import {
 import type { PartitionAddress } from "../messaging/address.ts"
 import type { TransactionalOutbox } from "../messaging/state/outbox.ts"
 import type { HaltReport } from "./halt.ts"
+import type { StoredActors } from "./inspection.ts"
 import type { TermStatus } from "./term.ts"
 import type { QuorumStatus } from "./quorum.ts"
 
@@ -131,6 +132,8 @@ export interface ReplicaStatus extends CommonReplicaStatus, LogStatus, Checkpoin
   readonly rateLimits?: () => ReadonlyArray<RateLimitStatus>
   /** @internal Returns the partition's messages, timers and events. Undefined if no class uses messaging. */
   readonly messaging?: (() => MessagingView) | undefined
+  /** @internal Returns the partition's actors, for an operator to read. */
+  readonly stored?: () => StoredActors
 }
 
 /** @internal A replica's outbox, for reading between two steps. */

@@ -22,6 +22,7 @@ import { ROOT_CONTEXT } from "@opentelemetry/api"
 import type { ReplicaContractPoller } from "./contract-watch.ts"
 import { replicationModeMismatchError } from "../group/hosting.ts"
 import { notifyListener } from "../group/listener.ts"
+import { DissentNotifier } from "../inspection/dissent-notice.ts"
 import { RestoreDetector } from "./restore-detector.ts"
 import { addRefusalToMessage, loginRejectedError } from "./refusal.ts"
 import { rememberFailedCall } from "./retry.ts"
@@ -70,6 +71,7 @@ export class PartitionClient {
   #asker: RequestSender | undefined
   readonly #calls: CallTracer
   readonly #noQuorums: NoQuorumLogger
+  readonly #dissents: DissentNotifier
   /** Records metrics for this client's calls. Undefined if metrics are disabled. */
   readonly #metrics: ClientMetrics | undefined
   readonly #restores: RestoreDetector
@@ -124,6 +126,7 @@ export class PartitionClient {
     this.#contracts = partitionClient.contracts
     this.#signer = partitionClient.signer
     this.#onDissent = partitionClient.onDissent
+    this.#dissents = new DissentNotifier(this.#connection, this.#options, this.#signer)
     this.#protocol = partitionClient.mode.client<PendingCall>(partitionClient.options)
     this.#stops = [
       () => this.#metrics?.close(),
@@ -269,6 +272,7 @@ export class PartitionClient {
   #fail(failed: ClientOutput<PendingCall> & { readonly _tag: "Fail" }): void {
     const { call: waiting, error } = failed
     if (!this.#isClosed) this.#restores.check()
+    this.#dissents.failed(error, failed.calls?.indexOf(waiting) ?? 0)
     this.#noQuorums.failed(error, this.#calls.failed(failed, this.#nowMs))
     if (this.#metrics !== undefined && waiting.sinceMs !== undefined)
       this.#metrics.failed(waiting.callee, error, this.#nowMs - waiting.sinceMs)
@@ -354,6 +358,7 @@ export class PartitionClient {
         return this.#calls.handleLateVote(output)
       case "Dissent":
         this.#calls.handleDissent(output)
+        this.#dissents.dissented(output)
         return notifyListener(this.#onDissent, dissentOf(output))
     }
   }

@@ -71,6 +71,11 @@ export class ReplicaCheckpoints {
     return this.#persister?.headers
   }
 
+  /** Reads the checkpoints on disk. Undefined unless the replica stores whole copies. */
+  get source(): CheckpointPersister["source"] | undefined {
+    return this.#fullCopyPersister?.source
+  }
+
   /**
    * Returns the storage-related options that every new instance of the replica protocol needs, whether or not
    * that instance starts from a checkpoint.

@@ -9,6 +9,7 @@ import type { ReplicaCheckpoints } from "./checkpoints.ts"
 interface PartitionStorage {
   readonly checkpoints: ReplicaCheckpoints | undefined
   readonly journal: ReplicaJournal | undefined
+  readonly inspection: { eraseEvidence(): Promise<void> }
 }
 
 interface Compaction {
@@ -50,6 +51,8 @@ export class ReplicaCompaction {
    */
   poll(request: string, seq: number | undefined): ReadonlyArray<string> | undefined {
     const isNew = this.#current?.request !== request
+    // Without a data directory, no erasure follows. Otherwise that erasure reports a failure.
+    if (isNew) this.#storage.inspection.eraseEvidence().catch(() => undefined)
     if (isNew) this.#current = { request, id: seq ?? ++this.#count, isErasing: false, caveats: undefined }
     const current = this.#current as Compaction // set above
     if (isNew || (seq !== undefined && !current.isErasing)) this.#step({ _tag: "Compact", id: current.id })
@@ -65,6 +68,7 @@ export class ReplicaCompaction {
       // Without the older checkpoints, no start can need the erased records.
       await this.#storage.checkpoints?.eraseBefore(position)
       await this.#storage.journal?.eraseBefore(position + 1)
+      await this.#storage.inspection.eraseEvidence()
       return this.#filesPutAside(dataDir).map(
         (file) => `keeps the file ${file}, which only an operator deletes`,
       )

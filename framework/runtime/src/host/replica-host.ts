@@ -88,7 +88,8 @@ export class ReplicaHost {
     const tracer = new ExecutionTracer(executed, replications)
     const callers = (): CallerIdentityMode => this.#parts.callers
     const observer = new ExecutionObserver(tracer, { ...started, place, traceKeys, callers, onEvent })
-    this.#parts = new ReplicaComponents(started, { mode, observer, replications }, { onInput, onEvent })
+    const listener = { onInput, onEvent, status: this.#currentStatus }
+    this.#parts = new ReplicaComponents(started, { mode, observer, replications }, listener)
     this.compaction = new ReplicaCompaction({ ...place, dataDir: options.dataDir }, this.#parts, onInput)
     const { protocol, isRestored } = this.#parts.createFirstProtocol()
     this.#protocol = protocol
@@ -117,9 +118,7 @@ export class ReplicaHost {
       this.#step({ _tag: "Peer", from, bytes }),
     )
     if (usesMessaging(definitions)) this.#channels = new ChannelTransport(connection, group, place, onInput)
-    this.#events = new ReplicaEvents(started, this.#parts.callers, () =>
-      this.#failed ? undefined : this.#protocol.status,
-    )
+    this.#events = new ReplicaEvents(started, this.#parts.callers, this.#currentStatus)
     this.#stops = this.#listen(mode, tracer, signatureVerifierForLog(identity))
     this.#reportCaughtUp() // without a log, it may be caught up already
   }
@@ -157,6 +156,7 @@ export class ReplicaHost {
       () => this.#peers.close(),
       () => this.#channels?.close(),
       this.#events.close,
+      this.#parts.inspection.listen(),
       () => clearTimeout(this.#wakeTimer),
       ...(this.#channels && this.#ahead ? [this.#ahead.onAdvance(() => this.#step({ _tag: "Wake" }))] : []),
       requests,
@@ -166,6 +166,10 @@ export class ReplicaHost {
       ...(traits.decides === "primary" ? [subscribeToHandOverRequests(connection, place, this)] : []),
     ]
   }
+
+  /** Returns the protocol's status, or undefined once the replica has failed. */
+  readonly #currentStatus = (): ReplicaStatus | undefined =>
+    this.#failed ? undefined : this.#protocol.status
 
   get status(): ReplicaStatus {
     const { limiter } = this.#parts
@@ -353,6 +357,7 @@ export class ReplicaHost {
         return this.#rejoin(output.report)
       case "Halt":
         this.#parts.executedLogs?.recordPosition(this.status)
+        this.#parts.inspection.stateEnds(output.report)
         this.#onEvent({ event: "halted", partition, ...output.report })
         return this.#log?.stopReading()
     }
@@ -409,6 +414,7 @@ export class ReplicaHost {
     this.#parts.checkpoints?.setProbation("open")
     this.#parts.journal?.reset()
     const evidence = this.#parts.checkpoints?.putAside(report.applied)
+    this.#parts.inspection.stateEnds(report, evidence)
     const { partition } = this.#place
     this.#onEvent({ event: "rejoining", partition, ...report, ...(evidence && { evidence }) })
     this.#parts.executedLogs?.discardPosition()

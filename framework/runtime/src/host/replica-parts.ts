@@ -14,9 +14,11 @@ import {
   type ReplicaInput,
   type AnyReplicaOptions,
   type ReplicaProtocol,
+  type ReplicaStatus,
   type ReplicationMode,
 } from "@lockstep/replication"
 import { ReplicaCheckpoints } from "./checkpoints.ts"
+import { ReplicaInspection } from "../inspection/replica-inspection.ts"
 import type { DiskLossMarker } from "../storage/disk-marker.ts"
 import { hostEventOf, type HostEvent } from "./events.ts"
 import type { GroupHostOptions } from "./group-plan.ts"
@@ -76,6 +78,7 @@ interface ModeAndObservers {
 export class ReplicaComponents {
   readonly checkpoints: ReplicaCheckpoints | undefined
   readonly journal: ReplicaJournal | undefined
+  readonly inspection: ReplicaInspection
   /** Runs commands in modes in which one replica executes and the others receive the resulting state. */
   readonly executor: Executor | undefined
   /** Enforces rate limits for the executor. Undefined unless the group authenticates its callers. */
@@ -96,13 +99,18 @@ export class ReplicaComponents {
     listener: {
       readonly onInput: (input: ReplicaInput) => void
       readonly onEvent: (event: HostEvent) => void
+      readonly status: () => ReplicaStatus | undefined
     },
   ) {
     this.#setup = setup
     this.#modeAndObservers = modeAndObservers
     const { mode } = modeAndObservers
     const { partition, options, times } = setup
-    const { onInput, onEvent } = listener
+    const { onInput, onEvent, status } = listener
+    this.inspection = new ReplicaInspection(setup, mode, {
+      status,
+      checkpoints: () => this.checkpoints?.source,
+    })
     const uses = new Set(mode.uses)
     const place = this.#place
     const executedLogs =
@@ -190,6 +198,7 @@ export class ReplicaComponents {
       checkpointEveryBatches: group.checkpointEveryBatches,
       checkpointEveryBytes: group.checkpointEveryBytes,
       incarnation: randomUUID(),
+      witness: this.inspection.witness,
       observer,
       ...(times && { stopwatch: times }),
       ...(mode.traits.executes !== "all" && { shipments: replications }),
@@ -208,6 +217,7 @@ export class ReplicaComponents {
     this.#modeAndObservers.replications.end()
     this.limiter?.close()
     await this.journal?.close()
+    await this.inspection.flush()
     this.checkpoints?.close()
   }
 

@@ -14,6 +14,7 @@ import {
   type ProbationState,
   type ReplicationMode,
   type CheckpointReader,
+  type CheckpointTransferSource,
   type StagedBucket,
   type StagedCheckpoint,
   mergeCheckpointDeltas,
@@ -211,7 +212,7 @@ export class CheckpointPersister {
    * the path of the copy, or undefined if copying failed.
    */
   putAside(seq: number): string | undefined {
-    this.#dropChanges()
+    this.#writeRemainder()
     try {
       const file = this.#store.copy(`diverged-at-${seq}`)
       this.#store.wipe()
@@ -221,6 +222,11 @@ export class CheckpointPersister {
       this.#store.recreate()
       return undefined
     }
+  }
+
+  /** Reads the checkpoints on disk, without protecting them from deletion. */
+  get source(): CheckpointTransferSource {
+    return this.#store
   }
 
   /** The checkpoints on disk, oldest first. */
@@ -294,6 +300,18 @@ export class CheckpointPersister {
     // The checkpoint at position 0 only records the initial build, so it is excluded from metrics.
     const written = changes.seq === 0 ? undefined : this.#times?.startCheckpointWrite(changes)
     return { changes, parts: this.#store.writing(changes, this.#oldestNeededSeq()), written }
+  }
+
+  /** Writes the pending changes at once, if the disk allows. They may be the checkpoint that has diverged. */
+  #writeRemainder(): void {
+    const [begun, pending] = [this.#writing?.changes, this.#pendingChanges]
+    const changes = pending === undefined ? begun : mergeCheckpointDeltas(begun, pending)
+    this.#dropChanges()
+    try {
+      if (changes !== undefined) this.#store.write(changes)
+    } catch (cause) {
+      if (!isSqliteError(cause)) throw cause
+    }
   }
 
   /** Discards pending changes and rolls back any write in progress. */

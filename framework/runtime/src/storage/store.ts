@@ -1,14 +1,7 @@
 import { existsSync, mkdirSync, renameSync, rmSync, statSync } from "node:fs"
 import { dirname, join } from "node:path"
 import type { DatabaseSync } from "node:sqlite"
-import {
-  bucketDigest,
-  STATE_TREE_BUCKET_COUNT,
-  type Digest,
-  type GroupName,
-  type Partition,
-  type ReplicaId,
-} from "@lockstep/core"
+import { type Digest, type GroupName, type Partition, type ReplicaId } from "@lockstep/core"
 import {
   type Checkpoint,
   type CheckpointChanges,
@@ -26,6 +19,7 @@ import {
   keepFromSql,
   PreparedStatements,
 } from "./statements.ts"
+import { StoredCheckpoints } from "./stored-checkpoints.ts"
 import { fsyncPath } from "./synced.ts"
 import { copyWithoutFreePages } from "./vacuum.ts"
 
@@ -161,28 +155,12 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
     return rows.map((row) => decodeRowId(row["name"] as Uint8Array)) // matches the SQL schema
   }
 
-  manifest(
-    seq: number,
-  ): { readonly header: Uint8Array; readonly buckets: ReadonlyArray<Digest> } | undefined {
-    const kept = this.#statements.checkpoint.get(seq) as HeaderRow | undefined // matches the SQL schema
-    if (kept === undefined) return undefined
-    const buckets = Array.from({ length: STATE_TREE_BUCKET_COUNT }, () => EMPTY_BUCKET)
-    for (const row of this.#statements.buckets.iterate(seq)) {
-      const { bucket, digest } = row as { readonly bucket: number; readonly digest: Digest } // matches the SQL schema
-      buckets[bucket] = digest
-    }
-    return { header: kept.header, buckets }
+  manifest(seq: number): ReturnType<CheckpointTransferSource["manifest"]> {
+    return new StoredCheckpoints(this.#statements).manifest(seq)
   }
 
   bucket(seq: number, index: number): ReadonlyMap<string, Uint8Array> {
-    const rows = new Map<string, Uint8Array>()
-    for (const row of this.#statements.bucketRows.iterate(index, seq)) {
-      const { name, bytes } = row as unknown as VersionRow // matches the SQL schema
-      const id = decodeRowId(name)
-      if (bytes === null) rows.delete(id)
-      else rows.set(id, bytes)
-    }
-    return rows
+    return new StoredCheckpoints(this.#statements).bucket(seq, index)
   }
 
   /** Writes a checkpoint synchronously by running {@link writing} to completion. */
@@ -494,5 +472,3 @@ interface ChangeRow extends Pick<Change, "bucket"> {
   readonly seq: number
   readonly gone: number
 }
-
-const EMPTY_BUCKET = bucketDigest(new Map())

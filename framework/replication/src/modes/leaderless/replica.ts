@@ -24,6 +24,7 @@ import { ReplicaRecovery } from "./recovery.ts"
 import { LeaderlessReplicaState } from "./replica-state.ts"
 import { LeaderlessRequest } from "./request.ts"
 import type { QuorumRules } from "./rules.ts"
+import { storedActorsOf } from "./stored-actors.ts"
 import { QuorumWriter } from "./write-rounds.ts"
 import type { LeaderlessReplicaOptions } from "./options.ts"
 
@@ -91,6 +92,7 @@ export class LeaderlessReplica implements ReplicaProtocol {
       durable: store.checkpointed,
       stateDigest: () => digest([...store.tree.ranges()].toSorted(([a], [b]) => a - b).join()),
       documents: (type) => store.documents(type),
+      stored: () => storedActorsOf(this.#state),
       quorums: () => ({
         isFilled,
         stale: counts.stale,

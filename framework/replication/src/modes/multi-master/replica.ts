@@ -134,6 +134,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
       malformed: this.#malformed,
       stateDigest: () => this.#store.digest(),
       documents: (type) => this.#store.documents(type),
+      stored: () => this.#store.stored,
       spread: () => ({
         peers: new Map(this.#peers.members.map((peer) => [peer, this.#lagOf(peer)])),
         repairedBytes: this.#repairedBytes,

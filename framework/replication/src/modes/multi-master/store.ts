@@ -20,6 +20,7 @@ import { mayHaveResets } from "../../crdt/counter-reset.ts"
 import { type ListedKeys, scanBuckets } from "../../replica/listed-keys.ts"
 import { CrdtDocument, type OverwrittenAssignment } from "../../crdt/document.ts"
 import { VersionVector, type WriterId } from "../../crdt/version.ts"
+import type { StoredActors } from "../../protocol/inspection.ts"
 import type { ReplicaOptions, ReplicaOutput } from "../../protocol/mode.ts"
 import {
   actorRowId,
@@ -261,6 +262,15 @@ export class ReplicaStore {
   /** An actor's current document, which the caller must not modify. */
   document(id: string): CrdtDocument {
     return this.#documents.peek(id)
+  }
+
+  get stored(): StoredActors {
+    const read = (type: string, key: string): CrdtDocument => this.document(actorRowId(type, key))
+    const keysOf: StoredActors["keysOf"] = (type) => {
+      const keysIn = this.#rows.keysOf(type)
+      return (bucket) => [...(keysIn(bucket) ?? [])].filter((key) => read(type, key).hasContent)
+    }
+    return { read, keysOf }
   }
 
   /** Collects the keys for the pages that a batch requests. A deleted actor keeps an empty row. */

@@ -1,6 +1,7 @@
 import { type Entry, Malformed, OPERATOR_SOURCE, ReplicaId, StateTree } from "@lockstep/core"
 import { decodeMessagingEntry } from "../../messaging/entry.ts"
 import { CheckpointDownload } from "../../storage/checkpoint-download.ts"
+import { actorRowId } from "../../storage/row.ts"
 import type { HaltReport } from "../../protocol/halt.ts"
 import type { LogConnectedInput } from "../../protocol/log.ts"
 import type {
@@ -142,6 +143,10 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
       malformed: this.#malformed,
       term: termStatus(this.#state, this.#role),
       messaging: outbox && (() => messagingViewOf(this.#state, this.#role, outbox)),
+      stored: () => ({
+        read: (type, key) => this.#store.row(actorRowId(type, key), "committed"),
+        keysOf: this.#store.keysOf,
+      }),
       stateDigest: () => this.#store.digest(),
     }
   }

@@ -1,5 +1,6 @@
 import type { CommandObserver, Stopwatch } from "@lockstep/actor"
 import type { Build } from "@lockstep/core"
+import type { ExecutionWitness } from "../../protocol/inspection.ts"
 import type { QuorumSizes, ReplicaOptions } from "../../protocol/mode.ts"
 
 export interface StateMachineReplicaOptions extends ReplicaOptions {
@@ -44,4 +45,5 @@ export interface StateMachineReplicaOptions extends ReplicaOptions {
   readonly observer?: CommandObserver
   /** Measures how long commands take to execute. */
   readonly stopwatch?: Stopwatch
+  readonly witness?: ExecutionWitness | undefined
 }

@@ -134,6 +134,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       malformed: this.#malformed,
       rateLimits: this.#execution.limiter.status,
       messaging: messaging && (() => messaging.view),
+      stored: () => actors,
       stateDigest: () => (messaging ? digest(actors.digest() + messaging.outbox.digest()) : actors.digest()),
     }
   }
@@ -326,6 +327,7 @@ export class StateMachineReplica implements ReplicaProtocol {
 
   /** Executes the entry if it is the log's next one. Returns false if no further entry may be passed. */
   #follow(entry: Entry, outputs: Array<ReplicaOutput>): boolean {
+    this.#options.witness?.entryArrives(entry)
     const continuation = this.#cursor.follow(entry)
     if (continuation === "again") return true
     if (continuation !== "next") return this.#handleDiscontinuity(continuation, outputs)
@@ -418,6 +420,7 @@ export class StateMachineReplica implements ReplicaProtocol {
         ? execution.open(envelope)
         : execution.admit(envelope, isReplayed, this.#cutover.semantics)
     messaging?.endEntry(isReplayed, outputs)
+    if (answer !== undefined) this.#options.witness?.answered(answer)
     if (answer === undefined || isReplayed || !this.#cutover.mayReply(envelope.client, answer, true)) return
     this.#vote(envelope.client, answer, outputs, "designated")
   }
