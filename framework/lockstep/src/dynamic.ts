@@ -1,9 +1,10 @@
 /** A client that calls actors by name, the description of a project, and the JSON form of values. */
 import "./node-version.ts"
 import { enableInstanceofAcrossPackageCopies } from "@lockstep/core"
-import { InvalidJson, UnknownTarget } from "@lockstep/runtime/dynamic"
+import { InvalidJson, InvalidSession, UnknownTarget } from "@lockstep/runtime/dynamic"
 
 export {
+  type ActorDeclaration,
   type Api,
   type ApiClass,
   type ApiGroup,
@@ -13,10 +14,12 @@ export {
   type CallOptions,
   type CallResult,
   connectDynamic,
+  declareActor,
   type DynamicClient,
   type DynamicConnectOptions,
   fromJson,
   InvalidJson,
+  InvalidSession,
   type Json,
   jsonFromText,
   type JsonSchema,
@@ -28,4 +31,4 @@ export {
   UnknownTarget,
 } from "@lockstep/runtime/dynamic"
 
-enableInstanceofAcrossPackageCopies({ InvalidJson, UnknownTarget })
+enableInstanceofAcrossPackageCopies({ InvalidJson, InvalidSession, UnknownTarget })

@@ -73,6 +73,8 @@ export interface ReplicationMode extends Mode {
   checkReadQuorum?(r: number, reads?: Reads): void
   /** Read consistency of queries that specify none. Default: the strongest that the mode supports. */
   readonly defaultReads?: Reads
+  /** Returns the bucket by which a listing of keys orders an actor's row. Default: its checkpoint bucket. */
+  readonly listingBucketOf?: (rowId: string) => number
   /**
    * Error messages for the features that this mode does not support, keyed by feature. Each message gives the
    * reason and an alternative, in full sentences.
@@ -355,6 +357,12 @@ export interface ClientProtocol<Call> {
    */
   behind?(session: Uint8Array): ReadonlyArray<ReplicaId>
   /**
+   * Makes later calls see at least what another client's token has seen, if the replicas have confirmed that
+   * state to this client. Returns false otherwise, and changes nothing, so a forged token cannot delay other
+   * calls. Throws Malformed if the token is invalid. Defined in the modes that have a `session`.
+   */
+  adopt?(session: Uint8Array): boolean
+  /**
    * Returns how many more voters may fail before the quorum is lost, estimated from the votes on recent
    * batches. Returns undefined until a batch has been decided. Defined only in modes whose replicas vote on
    * results.
@@ -486,7 +494,7 @@ export type ClientInput<Call> =
    * Makes the client ask every replica which writes it has. The replies update the result of
    * `ClientProtocol.behind()`.
    */
-  | { readonly _tag: "Compare"; readonly nowMs: number }
+  | { readonly _tag: "Compare"; readonly nowMs: number; readonly isBeforeCall?: boolean }
   /** Retry the command with this number, whose outcome was unknown. */
   | { readonly _tag: "Retry"; readonly number: number; readonly call: Call; readonly nowMs: number }
   /**

@@ -2,7 +2,7 @@ import { GroupName } from "@lockstep/core"
 import { type ConnectionOptions, openConnection } from "@lockstep/nats"
 import { DEFAULT_CLIENT_LIMITS, type ClientLimits, type Dissent } from "@lockstep/replication"
 import { type Client, createClient } from "./client.ts"
-import { GroupClient } from "./group-client.ts"
+import { GroupClient, type GroupClientOptions } from "./group-client.ts"
 import { GroupRouter } from "./group-router.ts"
 import { InheritedSession } from "./session.ts"
 import { checkBaggageNames } from "../telemetry/traces/baggage.ts"
@@ -67,15 +67,8 @@ export interface ConnectOptions extends Omit<ConnectionOptions, "name"> {
  * ```
  */
 export async function connect(options: ConnectOptions): Promise<Client> {
-  const { name = "lockstep-client", limits, baggage = [] } = options
-  checkBaggageNames(baggage)
-  checkCallerName(options.callerName)
-  const defaultGroup = GroupName(options.group ?? "main")
-  const settings = {
-    ...options,
-    limits: resolveLimits(limits),
-    inherited: new InheritedSession(options.session ?? ""),
-  }
+  const { name = "lockstep-client" } = options
+  const { defaultGroup, ...settings } = clientSettingsOf(options)
   const connection = await openConnection({ ...options, name }, undefined, "messages")
   const router = new GroupRouter(connection, {
     ...settings,
@@ -88,6 +81,20 @@ export async function connect(options: ConnectOptions): Promise<Client> {
   } catch (cause) {
     await router.close()
     throw cause
+  }
+}
+
+/** @internal Checks the options, and fills in their defaults. Throws TypeError. */
+export function clientSettingsOf(
+  options: ConnectOptions,
+): GroupClientOptions & { readonly defaultGroup: GroupName } {
+  checkBaggageNames(options.baggage ?? [])
+  checkCallerName(options.callerName)
+  return {
+    ...options,
+    defaultGroup: GroupName(options.group ?? "main"),
+    limits: resolveLimits(options.limits),
+    inherited: new InheritedSession(options.session ?? ""),
   }
 }
 

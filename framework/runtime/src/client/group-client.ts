@@ -24,7 +24,7 @@ import { PartitionClient } from "./partition-client.ts"
 import { encodeSession, type InheritedSession, type SessionToken } from "./session.ts"
 
 /** The options of `connect()` that apply to each group. */
-interface GroupClientOptions {
+export interface GroupClientOptions {
   readonly callerName?: string
   readonly limits: ClientLimits
   readonly inherited: InheritedSession
@@ -80,9 +80,10 @@ export class GroupClient implements GroupBackend {
   callTo(...[target, mode]: Parameters<GroupBackend["callTo"]>): ReturnType<GroupBackend["callTo"]> {
     let caller: PartitionClient | undefined
     return (...request) =>
-      (caller ??= this.#of(mode, target.partition ?? partitionOf(target, this.group.partitions))).invoke(
-        ...request,
-      )
+      (caller ??= this.partitionClientOf(
+        mode,
+        target.partition ?? partitionOf(target, this.group.partitions),
+      )).invoke(...request)
   }
 
   get events(): NatsEventSource {
@@ -119,7 +120,8 @@ export class GroupClient implements GroupBackend {
     return sumClientCounts([...this.#all.values()].map(({ counts }) => counts))
   }
 
-  #of(mode: ReplicationMode, partition: Partition): PartitionClient {
+  /** Returns the client for one mode and partition, and creates it on first use. */
+  partitionClientOf(mode: ReplicationMode, partition: Partition): PartitionClient {
     const id = `${partition}/${mode.clientKey}`
     const known = this.#all.get(id)
     if (known !== undefined) return known

@@ -47,7 +47,11 @@ export async function* listKeys(
  * Throws if replicas of an earlier release run. A state machine stores every result for a while, so a replica
  * that refused the query would differ from one that answered it. A faulty minority cannot prevent a listing.
  */
-async function checkReplicasList(backend: ListedGroup, type: string, mode: ReplicationMode): Promise<void> {
+export async function checkReplicasList(
+  backend: ListedGroup,
+  type: string,
+  mode: ReplicationMode,
+): Promise<void> {
   const { contracts, group } = backend
   if (contracts === undefined) return
   const needed = mode.traits.decides === "votes" ? mode.quorum : 1

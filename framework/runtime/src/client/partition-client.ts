@@ -44,6 +44,8 @@ import { type CallRequest, type EventLoopTurn, PendingCall } from "./pending-cal
 const TICK_MS = 20
 /** Interval at which `converged()` polls the replicas for their progress. */
 const COMPARE_MS = 50
+/** The least time between two requests of `compare()`. */
+const COMPARE_GAP_MS = 2
 
 /**
  * Sends one client's calls to one partition, for all actor classes that share a replication mode. Performs
@@ -83,6 +85,7 @@ export class PartitionClient {
   /** Monotonic time, in milliseconds, of the latest event that was passed to the client protocol. */
   #nowMs = 0
   #timer: NodeJS.Timeout | undefined
+  #comparedMs = Number.NEGATIVE_INFINITY
   #refreshing = false
   #isClosed = false
 
@@ -176,6 +179,19 @@ export class PartitionClient {
       if (behind.length === 0 || nowMs >= untilMs || this.#isClosed) return behind
       this.#step({ _tag: "Compare", nowMs })
     }
+  }
+
+  /** See `ClientProtocol.adopt`. A mode without sessions accepts every token. */
+  adopt(session: Uint8Array): boolean {
+    return this.#protocol.adopt?.(session) ?? true
+  }
+
+  /** Asks the replicas which writes they have, so that `adopt` may succeed. Calls in quick succession share a request. */
+  compare(): void {
+    const nowMs = performance.now()
+    if (this.#isClosed || nowMs < this.#comparedMs + COMPARE_GAP_MS) return
+    this.#comparedMs = nowMs
+    this.#step({ _tag: "Compare", nowMs, isBeforeCall: true })
   }
 
   /** Sends one call. Calls made in the same event loop turn share one message and one start time. */

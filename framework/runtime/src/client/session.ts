@@ -65,6 +65,31 @@ export class InheritedSession {
   }
 }
 
+/** The session token of a single call, of which the call replaces the part for its own partition. */
+export class CallSession {
+  readonly #groups: Map<string, SessionToken>
+
+  /** Throws Malformed if the token is invalid. */
+  constructor(text: string) {
+    this.#groups = new Map(splitSession(text).slice(0, INHERITED_GROUPS_MAX).map(readGroupPart))
+  }
+
+  partOf({ logIds }: Pick<GroupDescriptor, "logIds">, partition: Partition): Uint8Array | undefined {
+    return this.#groups.get(groupTagOf(logIds))?.get(partition)
+  }
+
+  /** Returns the token with one part replaced. */
+  with({ logIds }: Pick<GroupDescriptor, "logIds">, partition: Partition, part: Uint8Array): string {
+    const tag = groupTagOf(logIds)
+    const own = new Map(this.#groups.get(tag)).set(partition, part)
+    const others = [...this.#groups].filter(([other]) => other !== tag)
+    // The newest part comes first, so that the limit drops the group that was used least recently.
+    return joinSessions(
+      [[tag, own] as const, ...others].map(([id, token]) => encodeSession(token, { logIds: [id] })),
+    )
+  }
+}
+
 /** A part whose group was deleted is never taken. The limit keeps such parts from piling up. */
 const INHERITED_GROUPS_MAX = 64
 

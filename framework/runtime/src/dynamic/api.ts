@@ -39,7 +39,10 @@ export interface ApiClass {
   readonly version: number
   /** The replication mode: its `kind`, its options (`rules`), and the `reads` that queries may request. */
   readonly mode: ModeContract
-  /** Whether the class has `messaging: true`, and so can have events. */
+  /**
+   * Whether the class has `messaging: true`, and so can have events. Replicas of an earlier release do not say,
+   * so their classes count if the mode has messaging.
+   */
   readonly messaging: boolean
   readonly methods: ReadonlyArray<ApiMethod>
 }
@@ -50,6 +53,7 @@ export interface ApiMethod {
   /** The class's name and the method's, such as `"shop/Wallet/deposit"`. */
   readonly target: string
   readonly kind: "command" | "query"
+  readonly isAsynchronous: boolean
   /** The callers that may call the method. Absent if every caller may. */
   readonly allow?: ReadonlyArray<string>
   /**
@@ -57,6 +61,11 @@ export interface ApiMethod {
    * them. The arguments are then an array, or an object with the names `arg0`, `arg1` and so on.
    */
   readonly parameters?: ReadonlyArray<ApiParameter>
+  /**
+   * Present if the method has `args`. Lists the indexes of the parameters whose schemas transform their input.
+   * A caller without the class's code cannot run a transform, so it asks the replicas to do so.
+   */
+  readonly transforms?: ReadonlyArray<number>
   /** The schema of the result's JSON form. `{}` if the method declares none. */
   readonly result: JsonSchema
 }

@@ -1,22 +1,131 @@
-import type { ApiMethod, ApiParameter } from "./api.ts"
-import { fromJson, InvalidJson, isJsonArray, isJsonObject, type Json, parseJson } from "./json.ts"
+import type { ApiMethod, ApiParameter, JsonSchema } from "./api.ts"
+import {
+  fromJson,
+  InvalidJson,
+  isJsonArray,
+  isJsonObject,
+  type Json,
+  nestedError,
+  parseJson,
+  pathOf,
+} from "./json.ts"
+import { alternativesOf, isAny } from "./schema/forms.ts"
+import type { Validator } from "./schema/validator.ts"
 
 /**
  * Checks the JSON form of a call's arguments against the method's schemas, and returns the arguments. `body` is
- * an object by parameter name, an array in the parameters' order, or undefined for no arguments. Rejects with
- * {@link InvalidJson}, which names the path of the first problem.
+ * an object by parameter name, an array in the parameters' order, or undefined for no arguments. Read it with
+ * {@link parseJson}. Rejects with {@link InvalidJson}, which names the path of the first problem.
+ *
+ * @example
+ * ```ts
+ * import { argumentsFromJson, connectDynamic, parseJson } from "lockstep/dynamic"
+ *
+ * await using client = await connectDynamic({ servers: "nats://127.0.0.1:4222" })
+ * const method = await client.methodOf("Wallet", "deposit")
+ * const args = await argumentsFromJson(method, parseJson('{ "amount": { "$bigint": "5" } }'))
+ * await client.call("Wallet", "ada", "deposit", args)
+ * ```
  */
 export async function argumentsFromJson(method: ApiMethod, body: Json | undefined): Promise<Array<unknown>> {
-  if (body === undefined) return []
-  if (isJsonArray(body)) return body.map(fromJson)
-  if (isJsonObject(body)) return (method.parameters ?? []).map(({ name }) => fromJson(body[name] ?? null))
-  throw new InvalidJson({ target: method.target, path: "" }, "must be an object or an array")
+  const validators = VALIDATORS.get(method) ?? (await compile(method))
+  try {
+    const given = positionalOf(method, body === undefined ? [] : body)
+    const args = (method.parameters ?? given.map(() => undefined)).map((parameter, i) => {
+      try {
+        return argumentOf(parameter, given[i], validators[i])
+      } catch (cause) {
+        throw nestedError(cause, parameter?.name ?? `arg${i}`)
+      }
+    })
+    return args.length > given.length ? args.slice(0, given.length) : args
+  } catch (cause) {
+    if (!(cause instanceof InvalidJson)) throw cause
+    throw new InvalidJson({ target: method.target, path: cause.path }, cause.problem)
+  }
 }
 
 /**
- * Returns the JSON form of an argument that was given as text, in a query string or on a command line. The text
- * is a string if the parameter takes strings, and JSON otherwise.
+ * Returns the JSON form of an argument that was given as text, in a query string or on a command line. For a
+ * parameter that takes strings, the text is the string. Otherwise it is JSON. For a parameter without a schema,
+ * text that does not start like JSON is a string. Throws {@link InvalidJson}.
+ *
+ * @example
+ * ```ts
+ * import { jsonFromText } from "lockstep/dynamic"
+ *
+ * console.log(jsonFromText({ name: "zip", schema: { type: "string" }, isOptional: false }, "10115")) // "10115"
+ * ```
  */
 export function jsonFromText(parameter: ApiParameter | undefined, text: string): Json {
-  return parameter?.schema["type"] === "string" ? text : parseJson(text)
+  const schema = parameter?.schema ?? {}
+  const members = alternativesOf(schema) ?? [schema]
+  if (members.every(isString) || (text !== "null" && members.some(isString) && members.every(isStringOrNull)))
+    return text
+  if ((isAny(schema) || members.some(isString)) && !LIKE_JSON.test(text)) return text
+  try {
+    return parseJson(text)
+  } catch (cause) {
+    throw parameter === undefined ? cause : nestedError(cause, parameter.name)
+  }
+}
+
+const LIKE_JSON = /^(["[{].*|true|false|null|-?(0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?)$/s
+const isString = ({ type }: JsonSchema): boolean => type === "string"
+const isStringOrNull = ({ type }: JsonSchema): boolean => type === "string" || type === "null"
+
+const VALIDATORS = new WeakMap<ApiMethod, ReadonlyArray<Validator | undefined>>()
+
+async function compile(method: ApiMethod): Promise<ReadonlyArray<Validator | undefined>> {
+  const schemas = (method.parameters ?? []).map(({ schema }) => schema)
+  // Ajv is slow to load, and many programs never need it.
+  const loaded = schemas.every(isAny) ? undefined : await import("./schema/validator.ts")
+  const validators =
+    VALIDATORS.get(method) ??
+    schemas.map((schema) => (isAny(schema) ? undefined : loaded?.validatorOf(schema)))
+  VALIDATORS.set(method, validators)
+  return validators
+}
+
+/** Returns the JSON of each argument, up to the last one that the body has. */
+function positionalOf({ parameters }: ApiMethod, body: Json): ReadonlyArray<Json | undefined> {
+  if (isJsonArray(body)) {
+    if (parameters === undefined || body.length <= parameters.length) return body
+    throw new InvalidJson(
+      { path: `[${parameters.length}]` },
+      `is one argument too many; ${takes(parameters)}`,
+    )
+  }
+  if (!isJsonObject(body))
+    throw new InvalidJson({ path: "" }, "must be an object of arguments by name, or an array of arguments")
+  const given: Array<Json | undefined> = []
+  for (const name of Object.keys(body)) {
+    const index =
+      parameters?.findIndex((one) => one.name === name) ?? Number(/^arg(0|[1-9]\d?)$/.exec(name)?.[1] ?? -1)
+    if (index < 0)
+      throw new InvalidJson({ path: pathOf("", name) }, `is not a parameter; ${takes(parameters)}`)
+    while (given.length < index) given.push(undefined)
+    given[index] = body[name]
+  }
+  return given
+}
+
+function argumentOf(
+  parameter: ApiParameter | undefined,
+  json: Json | undefined,
+  validate: Validator | undefined,
+): unknown {
+  if (json === undefined) {
+    if (parameter?.isOptional === false) throw new InvalidJson({ path: "" }, "is missing")
+    return undefined
+  }
+  const value = fromJson(json) // first, because it limits the nesting
+  if (value !== undefined || parameter?.isOptional === false) validate?.(json)
+  return value
+}
+
+function takes(parameters: ApiMethod["parameters"]): string {
+  if (parameters === undefined)
+    return "the replicas run a release that names no parameters, so use arg0, arg1 and so on"
+  return `the method takes ${parameters.map(({ name }) => name).join(", ") || "no arguments"}`
 }

@@ -1,13 +1,19 @@
 export type { Api, ApiClass, ApiGroup, ApiMethod, ApiParameter, JsonSchema } from "./api.ts"
 export { argumentsFromJson, jsonFromText } from "./arguments.ts"
+export { connectDynamic, type DynamicClient, type DynamicConnectOptions, UnknownTarget } from "./client.ts"
+export { type ActorDeclaration, apiClassOf, declarationOf, declareActor } from "./declaration.ts"
+export { describeClasses } from "./description.ts"
 export {
-  type CallOptions,
-  type CallResult,
-  connectDynamic,
-  type DynamicClient,
-  type DynamicConnectOptions,
-  type KeyPage,
-  type KeyPageOptions,
-  UnknownTarget,
-} from "./client.ts"
-export { fromJson, InvalidJson, type Json, parseJson, toJson, type ToJsonOptions } from "./json.ts"
+  fromJson,
+  InvalidJson,
+  isJsonArray,
+  isJsonObject,
+  type Json,
+  parseJson,
+  toJson,
+  type ToJsonOptions,
+} from "./json.ts"
+export type { KeyPage, KeyPageOptions } from "./key-page.ts"
+export { isFoundByName } from "./project-watch.ts"
+export { type CallOptions, type CallResult, InvalidSession } from "./remote-class.ts"
+export { alternativesOf, tagOf } from "./schema/forms.ts"

@@ -26,10 +26,10 @@ export class InvalidJson extends InvalidArgument {
 /** Options for {@link toJson}. */
 export interface ToJsonOptions {
   /**
-   * `"omit"` leaves out an object's fields that are undefined, as the schemas of an API assume. `"keep"` writes
-   * them as `{ "$undefined": true }`. Default: `"omit"`.
+   * If true, keeps an object's undefined fields and the sign of -0, which matter when states are compared. The
+   * schemas of an API describe the form without them. Default: false.
    */
-  readonly undefinedFields?: "omit" | "keep"
+  readonly exact?: boolean
 }
 
 /**
@@ -45,7 +45,7 @@ export interface ToJsonOptions {
  * ```
  */
 export function toJson(value: unknown, options?: ToJsonOptions): Json {
-  return write(value, options?.undefinedFields ?? "omit", 0)
+  return write(value, options ?? PLAIN, 0)
 }
 
 /**
@@ -123,46 +123,46 @@ export function isJsonObject(json: Json | undefined): json is { readonly [key: s
   return typeof json === "object" && json !== null && !Array.isArray(json)
 }
 
-type UndefinedFields = NonNullable<ToJsonOptions["undefinedFields"]>
+const PLAIN: ToJsonOptions = {}
 
-function write(value: unknown, fields: UndefinedFields, depth: number): Json {
+function write(value: unknown, options: ToJsonOptions, depth: number): Json {
   switch (typeof value) {
     case "string":
     case "boolean":
       return value
     case "number":
-      if (Object.is(value, -0)) return { $number: "-0" }
+      if (Object.is(value, -0)) return options.exact === true ? { $number: "-0" } : 0
       return Number.isFinite(value) ? value : { $number: String(value) }
     case "bigint":
       return { $bigint: String(value) }
     case "undefined":
       return { $undefined: true }
     case "object":
-      return value === null ? null : writeContainer(value, fields, depth + 1)
+      return value === null ? null : writeContainer(value, options, depth + 1)
     default:
       throw new TypeError(`A ${typeof value} has no JSON form.`)
   }
 }
 
-function writeContainer(value: object, fields: UndefinedFields, depth: number): Json {
+function writeContainer(value: object, options: ToJsonOptions, depth: number): Json {
   // The margin leaves room for a report that holds a value of the greatest depth.
   if (depth > 2 * NESTING_DEPTH_MAX)
     throw new TypeError("A cyclic or too deeply nested value has no JSON form.")
-  if (Array.isArray(value)) return Array.from(value, (item) => write(item, fields, depth))
+  if (Array.isArray(value)) return Array.from(value, (item) => write(item, options, depth))
   if (value instanceof Date) return { $date: Number.isNaN(value.getTime()) ? null : value.toISOString() }
   if (value instanceof Uint8Array)
     return { $bytes: Buffer.from(value.buffer, value.byteOffset, value.length).toString("base64") }
-  if (value instanceof Set) return { $set: Array.from(value, (item) => write(item, fields, depth)) }
+  if (value instanceof Set) return { $set: Array.from(value, (item) => write(item, options, depth)) }
   if (value instanceof Map)
     return {
-      $map: Array.from(value, ([key, item]) => [write(key, fields, depth), write(item, fields, depth)]),
+      $map: Array.from(value, ([key, item]) => [write(key, options, depth), write(item, options, depth)]),
     }
   const object: Record<string, Json> = {}
   let [count, last] = [0, ""]
   for (const key of Object.keys(value)) {
     const field: unknown = Reflect.get(value, key)
-    if (field === undefined && fields === "omit") continue
-    setField(object, key, write(field, fields, depth))
+    if (field === undefined && options.exact !== true) continue
+    setField(object, key, write(field, options, depth))
     count++
     last = key
   }

@@ -1,6 +1,7 @@
 import { crdtFieldsAdapter, lastWriteWinsFieldsAdapter } from "../../crdt/state.ts"
 import type { ClientOptions, Reads, ReplicationMode, SubmittedCall } from "../../protocol/mode.ts"
 import { LeaderlessClient } from "./client.ts"
+import { hashBucketOfActor } from "./placement-ring.ts"
 import { rebalancingRulesOf } from "./rebalancing.ts"
 import { LeaderlessReplica } from "./replica.ts"
 import { leaderlessRestoreOf } from "./restore.ts"
@@ -63,6 +64,7 @@ export function leaderless<const Options extends LeaderlessOptions>(
         )
     },
     defaultReads: "eventual",
+    listingBucketOf: hashBucketOfActor,
     lacks: {
       converged: `A client waits for only ${w} of an actor's ${n} replicas to store a write, so the client cannot tell when every replica has the write. To query all ${n} replicas, pass { r: ${n} }`,
       ...(!supportsLinearizableReads(rules) && {

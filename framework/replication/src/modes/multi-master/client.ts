@@ -85,6 +85,17 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
     return this.#selector.voters.filter((voter) => this.#durable.get(voter)?.covers(sessionHistory) !== true)
   }
 
+  adopt(session: Uint8Array): boolean {
+    const wanted = decodeSessionHistory(session)
+    if (this.#seen.covers(wanted)) return true
+    // Writes that only another replica has would hold up every call, for as long as that replica is cut off.
+    const { place } = this.#selector
+    const durable = place && this.#durable.get(place.replica)
+    if (durable?.covers(wanted) !== true) return false
+    this.#seen.merge(durable.sessionAt(wanted.vector))
+    return true
+  }
+
   step(input: ClientInput<Call>): ReadonlyArray<ClientOutput<Call>> {
     switch (input._tag) {
       case "Submit":
@@ -107,6 +118,7 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
         if (this.#selector.updateRoster(input.roster)) this.#dispatch(input.nowMs)
         break
       case "Compare":
+        if (input.isBeforeCall === true) this.#locate(input.nowMs) // selects a replica, or replaces a dead one
         this.#survey(input.nowMs)
         break
       case "Retry":

@@ -70,6 +70,10 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
     return writer.take()
   }
 
+  adopt(session: Uint8Array): boolean {
+    return new ByteReader(session).varint() <= this.#lastSeenPosition
+  }
+
   get busy(): boolean {
     return this.#session.busy
   }

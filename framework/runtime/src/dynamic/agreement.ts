@@ -1,0 +1,135 @@
+import type { ReplicaId } from "@lockstep/core"
+import type { GroupDescriptor } from "@lockstep/nats"
+import { decodeContract } from "@lockstep/replication"
+import type { ClassDescription } from "./description.ts"
+
+/** The facts about a group that decide how many replicas must agree. They come from the log's metadata. */
+export type Electorate = Pick<GroupDescriptor, "replicas" | "rosters" | "createdFor">
+
+/**
+ * Derives a group's classes from its replicas' descriptions, in a way that is safe even if some replicas lie.
+ *
+ * A reader has no class that declares a fault model. In a state machine it therefore needs as many equal
+ * descriptions as the largest quorum (f+1) that a group of this size can have. One of them is then from a correct
+ * replica. The other modes tolerate no lies, so the most common description counts.
+ *
+ * Each class is decided alone, and stays as it is until enough replicas agree on a change. A rolling upgrade
+ * therefore never leaves a reader without a description.
+ */
+export class DescriptionAgreement {
+  /** For each replica, its classes as JSON text by name. */
+  readonly #stated = new Map<ReplicaId, ReadonlyMap<string, string>>()
+  /** The replicas for which the NATS server has found no subscriber. */
+  readonly #absent = new Set<ReplicaId>()
+  readonly #agreed = new Map<string, { readonly text: string; readonly description: ClassDescription }>()
+
+  /** The agreed classes. A class is the same object for as long as its description is the same. */
+  get classes(): ReadonlyArray<ClassDescription> {
+    return Array.from(this.#agreed.values(), ({ description }) => description)
+  }
+
+  /** Records a replica's description or contract. Returns false if the bytes are malformed. */
+  state(replica: ReplicaId, bytes: Uint8Array): boolean {
+    const classes = decodeContract(bytes)?.classes
+    if (classes === undefined) return false
+    try {
+      this.#stated.set(replica, new Map(classes.map((one) => [one.name, JSON.stringify(one)])))
+    } catch {
+      return false // nested too deeply
+    }
+    this.#absent.delete(replica)
+    return true
+  }
+
+  /** Forgets the description of a replica that has stopped, because it may come back with another. */
+  markAbsent(replica: ReplicaId): void {
+    this.#stated.delete(replica)
+    this.#absent.add(replica)
+  }
+
+  /** Whether a majority of the voters have sent equal descriptions, so that the others cannot change the result. */
+  isSettled(group: Electorate, replied: ReadonlySet<ReplicaId>): boolean {
+    const voters = votersOf(group)
+    const texts = voters.flatMap((voter) => (replied.has(voter) && this.#stated.get(voter)) || [])
+    const [most] = tally(texts.map((classes) => [...classes.values()].join()))
+    return (most?.count ?? 0) >= Math.max(neededIn(group), Math.floor(voters.length / 2) + 1)
+  }
+
+  /** Updates the agreed classes. Returns why there are none, or undefined. */
+  decide(group: Electorate): string | undefined {
+    const [voters, needed] = [votersOf(group), neededIn(group)]
+    const stated = voters.map((voter) => this.#stated.get(voter)).filter((classes) => classes !== undefined)
+    const isComplete = voters.every((voter) => this.#stated.has(voter) || this.#absent.has(voter))
+    for (const name of new Set([
+      ...this.#agreed.keys(),
+      ...stated.flatMap((classes) => [...classes.keys()]),
+    ])) {
+      const [texts, current = NO_CLASS] = [
+        stated.map((classes) => classes.get(name) ?? NO_CLASS),
+        this.#agreed.get(name)?.text,
+      ]
+      // Replicas of two releases agree only on the fields that both know.
+      const text =
+        winnerOf(texts, { current, needed }) ??
+        (isComplete && current === NO_CLASS
+          ? winnerOf(texts.map(withoutDetails), { current, needed })
+          : undefined)
+      if (text === NO_CLASS) this.#agreed.delete(name)
+      else if (text !== undefined && text !== current)
+        this.#agreed.set(name, { text, description: JSON.parse(text) })
+    }
+    if (this.#agreed.size > 0) return undefined
+    const missing = voters.filter((voter) => !this.#stated.has(voter))
+    const cause =
+      missing.length === 0
+        ? "their descriptions differ"
+        : `${missing.join(", ")} ${missing.length === 1 ? "is down, or runs" : "are down, or run"} an earlier release of Lockstep`
+    return `${needed} of its replicas must describe the classes${needed > 1 ? " alike" : ""}, but ${cause}`
+  }
+}
+
+/** Returns the replicas that vote in any partition. */
+export function votersOf({ rosters }: Pick<Electorate, "rosters">): ReadonlyArray<ReplicaId> {
+  return [...new Set(rosters.flatMap(({ voters }) => voters))]
+}
+
+/** The statement of a replica that does not host a class. */
+const NO_CLASS = ""
+
+function neededIn(group: Electorate): number {
+  const [voters, kind = "state-machine"] = [votersOf(group).length, group.createdFor?.mode]
+  return kind === "state-machine"
+    ? Math.min(voters, Math.ceil(Math.max(group.replicas.length, voters) / 2))
+    : 1
+}
+
+/** Returns the most common text, if it has enough support. In a tie, the current one wins, and then a class. */
+function winnerOf(
+  texts: ReadonlyArray<string>,
+  { current, needed }: { readonly current: string; readonly needed: number },
+): string | undefined {
+  const counts = tally(texts)
+  const tied = counts
+    .filter(({ count }) => count >= needed && count === counts[0]?.count)
+    .map(({ text }) => text)
+  return (
+    tied.find((text) => text === current && text !== NO_CLASS) ??
+    tied.find((text) => text !== NO_CLASS) ??
+    tied[0]
+  )
+}
+
+function tally(
+  texts: ReadonlyArray<string>,
+): ReadonlyArray<{ readonly text: string; readonly count: number }> {
+  return Array.from(Map.groupBy(texts, String), ([text, { length }]) => ({ text, count: length })).toSorted(
+    (a, b) => b.count - a.count,
+  )
+}
+
+function withoutDetails(text: string): string {
+  if (text === NO_CLASS) return text
+  const { name, version, mode, methods }: ClassDescription = JSON.parse(text)
+  const plain = methods.map((one) => ({ name: one.name, kind: one.kind, isAsynchronous: one.isAsynchronous }))
+  return JSON.stringify({ name, version, mode, methods: plain })
+}

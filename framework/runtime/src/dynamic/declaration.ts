@@ -1,0 +1,173 @@
+import {
+  type ActorClass,
+  type ActorDefinition,
+  type ActorMethod,
+  DECLARATION_METADATA_KEY,
+  DefinitionError,
+} from "@lockstep/actor"
+import {
+  leaderless,
+  type ModeContract,
+  multiMaster,
+  primaryBackup,
+  type ReplicationMode,
+  stateMachine,
+} from "@lockstep/replication"
+import type { ApiClass } from "./api.ts"
+import type { ClassDescription } from "./description.ts"
+
+/** The facts about a class that a client needs to call it. `lockstep contract` writes them. */
+export interface ActorDeclaration {
+  readonly name: string
+  readonly version: number
+  /** The group that the class names, if any. */
+  readonly group?: string
+  readonly mode: Pick<ModeContract, "kind" | "rules">
+  readonly messaging: boolean
+  readonly methods: ReadonlyArray<{
+    readonly name: string
+    readonly kind: "command" | "query"
+    readonly isAsynchronous?: boolean
+    /** The number of parameters. Absent if it is unknown. */
+    readonly parameters?: number
+    /** See {@link ApiMethod.transforms}. */
+    readonly transforms?: ReadonlyArray<number>
+  }>
+}
+
+/**
+ * Returns a class that stands for a remote one, for `client.actor()`, `client.events()` and `client.keys()`. It
+ * has no code, so it cannot be hosted. `lockstep contract` writes these calls. Throws DefinitionError for a mode
+ * that this release lacks.
+ *
+ * @example
+ * ```ts
+ * import type { StateMachineMode } from "lockstep"
+ * import { declareActor } from "lockstep/dynamic"
+ *
+ * export interface Counter {
+ *   add(amount: number): number
+ * }
+ * export const Counter = declareActor<Counter, StateMachineMode>({
+ *   name: "Counter",
+ *   version: 1,
+ *   mode: { kind: "state-machine", rules: { faults: 1, faultModel: "byzantine" } },
+ *   messaging: false,
+ *   methods: [{ name: "add", kind: "command", parameters: 1 }],
+ * })
+ * ```
+ */
+export function declareActor<Instance extends object, ClassMode = unknown>(
+  declaration: ActorDeclaration,
+): ActorClass<Instance> & { readonly mode: ClassMode } {
+  const { name: type, version, group, messaging } = declaration
+  const mode = modeOf(declaration.mode)
+  if (mode === undefined)
+    throw new DefinitionError({
+      actorClass: type,
+      problem: `this version of Lockstep does not support the mode ${JSON.stringify(declaration.mode.kind)}`,
+      remedy: "Upgrade Lockstep, or call the class with its own code",
+    })
+  // oxlint-disable-next-line no-extraneous-class -- the class only carries its definition
+  const actorClass = Object.defineProperties(class {}, { name: { value: type }, mode: { value: mode } })
+  const definition: ActorDefinition = {
+    ...{ type, version, mode, actorClass, messaging, ...(group !== undefined && { group }) },
+    ...{ onError: "keep", idempotencyKeys: "per-caller", expiresAfterMs: undefined, mayBeLegacy: false },
+    migrations: new Map(),
+    members: new Map(declaration.methods.map((method) => [method.name, memberOf(type, method)])),
+    helpers: new Set(),
+  }
+  Reflect.defineMetadata(DECLARATION_METADATA_KEY, definition, actorClass)
+  return actorClass as ActorClass<Instance> & { readonly mode: ClassMode } // the caller states the types
+}
+
+/** Returns the declaration of a class, without its group. */
+export function declarationOf({ name, version, mode, messaging, methods }: ApiClass): ActorDeclaration {
+  return {
+    name,
+    version,
+    mode: { kind: mode.kind, rules: mode.rules },
+    messaging,
+    methods: methods.map((method) => ({
+      name: method.name,
+      kind: method.kind,
+      ...(method.isAsynchronous && { isAsynchronous: true }),
+      ...(method.parameters && { parameters: method.parameters.length }),
+      ...(method.transforms && { transforms: method.transforms }),
+    })),
+  }
+}
+
+/** Completes a replica's description of a class, which lacks some fields if the replica runs an earlier release. */
+export function apiClassOf(
+  { name, version, mode, messaging, methods }: ClassDescription,
+  group: string,
+): ApiClass {
+  return {
+    name,
+    group,
+    version,
+    mode,
+    messaging: messaging ?? "quorum" in (modeOf(mode)?.messaging ?? {}),
+    methods: methods.map((method) => ({
+      ...method,
+      target: `${name}/${method.name}`,
+      result: method.result ?? {},
+    })),
+  }
+}
+
+/** Returns the number of replicas that a command needs. */
+export function writeQuorumOf(contract: ModeContract): number {
+  const mode = modeOf(contract)
+  return mode?.traits.decides === "quorum" ? mode.holders : contract.quorum
+}
+
+/** Rebuilds a mode from its rules, as far as a client needs it. Returns undefined for an unknown kind. */
+function modeOf({ kind, rules }: ActorDeclaration["mode"]): ReplicationMode | undefined {
+  // JSON has turned the `acknowledgements` of a synchronous mode from Infinity into null, which is never read.
+  const options = { ...rules, conflicts: { kind: rules["conflicts"], clockErrorMs: rules["clockErrorMs"] } }
+  return MODES.get(kind)?.(options as never) // each mode's rules are its options, and it checks them
+}
+
+const MODES = new Map<string, (options: never) => ReplicationMode>([
+  ["state-machine", stateMachine],
+  ["primary-backup", primaryBackup],
+  // The rules lack the number of replicas, which only limits where the class can be hosted.
+  ["multi-master", (options: Parameters<typeof multiMaster>[0]) => multiMaster({ ...options, replicas: 1 })],
+  ["leaderless", leaderless],
+])
+
+function memberOf(type: string, method: ActorDeclaration["methods"][number]): ActorMethod {
+  const { name, kind, isAsynchronous = false, parameters = PARAMETERS_MAX, transforms } = method
+  const target = `${type}/${name}`
+  return {
+    ...{ name, kind, target, isAsynchronous, parameters, argumentsMin: 0, hints: [] },
+    args: transforms && schemasOf(parameters, transforms),
+    returns: undefined,
+    allow: undefined,
+    lastParameter: "argument",
+    implementation: () => undefined,
+  }
+}
+
+/**
+ * Returns schemas that encode a call as the real class's would: with one value for each parameter, and then the
+ * indexes of the arguments on which the replicas run the whole schema. See `rehydrate.ts` in `@lockstep/actor`.
+ */
+function schemasOf(parameters: number, transforms: ReadonlyArray<number>): ActorMethod["args"] {
+  const schemas = Array.from({ length: parameters }, () => PASSING)
+  if (transforms.length === 0) return schemas
+  const surplus = { issues: [{ message: `the method has only ${parameters} parameters` }] }
+  return [...schemas, schemaOf((value) => (value === undefined ? { value: transforms } : surplus))]
+}
+
+type StandardSchema = NonNullable<ActorMethod["returns"]>
+
+function schemaOf(validate: StandardSchema["~standard"]["validate"]): StandardSchema {
+  return { "~standard": { version: 1, vendor: "lockstep", validate } }
+}
+
+const PASSING = schemaOf((value) => ({ value }))
+/** The limit for a method whose replicas do not say how many parameters it has. */
+const PARAMETERS_MAX = 255

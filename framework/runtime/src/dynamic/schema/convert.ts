@@ -1,0 +1,91 @@
+import type { ActorMethod } from "@lockstep/actor"
+import type { JsonSchema } from "../api.ts"
+import { type EffectNode, fromEffect } from "./effect.ts"
+import * as forms from "./forms.ts"
+import { fromValibot, type ValibotNode } from "./valibot.ts"
+import { SchemaWalk } from "./walk.ts"
+import { fromZod, type ZodSchema } from "./zod.ts"
+
+type StandardSchema = NonNullable<ActorMethod["returns"]>
+
+export interface ArgumentSchema {
+  readonly schema: JsonSchema
+  readonly isOptional: boolean
+  /** Whether the replicas must run the whole schema on a value that no typed client has validated. */
+  readonly needsWholeSchema: boolean
+}
+
+/**
+ * Describes the input of an argument's schema. A typed client runs the schema and sends its output. Any other
+ * caller sends the input, and asks the replicas to run the schema if they could not check the value otherwise.
+ */
+export function argumentSchemaOf(standard: StandardSchema): ArgumentSchema {
+  const walk = new SchemaWalk("closed")
+  const schema = convert(standard, walk)
+  // Replicas cannot wait for a transform, and the method must not receive a value that has missed it.
+  if (walk.hasTransform && walk.isAsynchronous)
+    return { schema: TYPED_ONLY, isOptional: false, needsWholeSchema: true }
+  return {
+    schema: walk.finish(forms.withoutUndefined(schema)),
+    isOptional: forms.admitsUndefined(schema),
+    needsWholeSchema: walk.needsWholeSchema && !walk.isAsynchronous,
+  }
+}
+
+/** Describes the input of a `returns` schema, which is the result as replicas send it. */
+export function resultSchemaOf(standard: StandardSchema): JsonSchema {
+  const walk = new SchemaWalk("open")
+  return walk.finish(convert(standard, walk))
+}
+
+/** Describes a type that the compiler has recorded in decorator metadata. */
+export function schemaOfDesignType(type: unknown): JsonSchema {
+  return (typeof type === "function" && DESIGN_TYPES.get(type)) || forms.ANY
+}
+
+function convert(standard: StandardSchema, walk: SchemaWalk): JsonSchema {
+  const { vendor } = standard["~standard"]
+  try {
+    if ("_zod" in standard) return fromZod(standard as unknown as ZodSchema, walk) // only Zod 4 has this field
+    if (vendor === "effect" && "ast" in standard) return fromEffect(standard.ast as EffectNode, walk) // by its vendor
+    if (vendor === "valibot") return fromValibot(standard as unknown as ValibotNode, walk) // by its vendor
+    return fromOtherLibrary(standard, walk)
+  } catch {
+    // The library's internals differ from the known ones, or its converter refuses the schema.
+    walk.needsWholeSchema = true
+    return forms.ANY
+  }
+}
+
+/** Uses Standard JSON Schema, if the library implements it. */
+function fromOtherLibrary({ "~standard": standard }: StandardSchema, walk: SchemaWalk): JsonSchema {
+  walk.needsWholeSchema = true
+  const probe = standard.validate(undefined)
+  if (probe instanceof Promise) {
+    walk.isAsynchronous = true
+    probe.catch(() => undefined)
+  }
+  const { jsonSchema }: ZodSchema["~standard"] = standard as object // the field is optional
+  const text = JSON.stringify(jsonSchema?.input({ target: "draft-2020-12" }) ?? {})
+  // References are relative to a root that the description does not keep.
+  if (text.includes('"$ref":')) return forms.ANY
+  const { $schema: _, $id: __, ...schema }: JsonSchema = JSON.parse(text)
+  return probe instanceof Promise || probe.issues !== undefined ? schema : forms.optional(schema)
+}
+
+const TYPED_ONLY: JsonSchema = {
+  ...forms.NEVER,
+  description: "has an asynchronous transform, which only a client with the class's code can run",
+}
+
+const DESIGN_TYPES: ReadonlyMap<unknown, JsonSchema> = new Map<unknown, JsonSchema>([
+  [Number, { type: "number" }],
+  [String, { type: "string" }],
+  [Boolean, { type: "boolean" }],
+  [BigInt, forms.BIGINT],
+  [Date, forms.DATE],
+  [Uint8Array, forms.BYTES],
+  [Array, { type: "array" }],
+  [Set, forms.setOf(forms.ANY)],
+  [Map, forms.mapOf(forms.ANY, forms.ANY)],
+])

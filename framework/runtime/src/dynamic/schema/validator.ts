@@ -1,0 +1,106 @@
+import { Ajv2020, type ErrorObject } from "ajv/dist/2020.js"
+import type { JsonSchema } from "../api.ts"
+import { InvalidJson, isJsonArray, isJsonObject, type Json, pathOf } from "../json.ts"
+import { alternativesOf, NATURAL_PATTERN, POSITIVE_PATTERN, tagOf } from "./forms.ts"
+
+/** Throws {@link InvalidJson} if the value does not match. */
+export type Validator = (json: Json) => void
+
+/** Compiles a schema. Returns undefined if Ajv cannot, which leaves the check to the replicas. */
+export function validatorOf(schema: JsonSchema): Validator | undefined {
+  let validate: ReturnType<Ajv2020["compile"]>
+  try {
+    // An instance keeps every schema that it has compiled, so each schema gets its own.
+    validate = new Ajv2020(OPTIONS).compile(schema)
+  } catch {
+    return undefined
+  }
+  return (json) => {
+    if (!validate(json)) throw errorOf(validate.errors ?? [], json)
+  }
+}
+
+const OPTIONS = {
+  meta: false,
+  validateSchema: false,
+  strict: false,
+  logger: false,
+  validateFormats: false,
+  ownProperties: true,
+  verbose: true,
+  multipleOfPrecision: 7,
+  code: { regExp: Object.assign(compilePattern, { code: "compilePattern" }) },
+} as const
+
+/** A pattern comes from a regular expression that may not be valid in Unicode mode. */
+function compilePattern(source: string): RegExp {
+  try {
+    return new RegExp(source, "u")
+  } catch {
+    return new RegExp(source)
+  }
+}
+
+function errorOf(errors: ReadonlyArray<ErrorObject>, json: Json): InvalidJson {
+  // A union reports each of its members. The member that got furthest is probably the intended one.
+  const error = errors.reduce((best, other) => (progressOf(other) > progressOf(best) ? other : best))
+  const [path, { keyword, params, message = "is invalid" }] = [pathAt(json, error.instancePath), error]
+  const schema: JsonSchema = error.parentSchema ?? {}
+  if (keyword === "not" && typeof schema["description"] === "string")
+    return new InvalidJson({ path }, schema["description"])
+  if (keyword === "enum" || isShapeError(error))
+    return new InvalidJson({ path }, `must be ${expectationOf(schema)}`)
+  if (keyword === "required")
+    return new InvalidJson({ path: pathOf(path, params["missingProperty"]) }, "is missing")
+  if (keyword === "additionalProperties")
+    return new InvalidJson({ path: pathOf(path, params["additionalProperty"]) }, "is not a known field")
+  return new InvalidJson({ path }, SIGNS.get(params["pattern"]) ?? message)
+}
+
+function progressOf(error: ErrorObject): number {
+  const depth = error.instancePath.split("/").length
+  // A wrong discriminant shows that the member is not the intended one.
+  if (error.keyword === "enum" && error.schemaPath.includes("/anyOf/")) return depth - 1 + 0.1
+  if (error.keyword === "anyOf") return depth + 0.2
+  return isShapeError(error) ? depth : depth + 0.3
+}
+
+/** Whether the value is of another kind altogether. */
+function isShapeError({ keyword, parentSchema = {} }: ErrorObject): boolean {
+  return keyword === "type" || keyword === "anyOf" || tagOf(parentSchema) !== undefined
+}
+
+function expectationOf(schema: JsonSchema): string {
+  const [members, { enum: values, type }] = [alternativesOf(schema), schema]
+  if (members !== undefined) return [...new Set(members.map(expectationOf))].join(", or ")
+  if (isJsonArray(values)) return values.map((value) => JSON.stringify(value)).join(" or ")
+  if (typeof type !== "string") return "a value that matches the schema"
+  return (
+    EXAMPLES.get(tagOf(schema)) ?? (type === "null" ? type : `${/^[aeiou]/.test(type) ? "an" : "a"} ${type}`)
+  )
+}
+
+/** Converts a JSON Pointer into a path. */
+function pathAt(root: Json, pointer: string): string {
+  let [path, at]: [string, Json | undefined] = ["", root]
+  for (const token of pointer.split("/").slice(1)) {
+    const key = token.replaceAll("~1", "/").replaceAll("~0", "~")
+    path = pathOf(path, isJsonArray(at) ? Number(key) : key)
+    at = isJsonArray(at) ? at[Number(key)] : isJsonObject(at) ? at[key] : undefined
+  }
+  return path
+}
+
+const EXAMPLES: ReadonlyMap<string | undefined, string> = new Map([
+  ["$bigint", 'a bigint, such as {"$bigint":"12"}'],
+  ["$date", 'a Date, such as {"$date":"2030-01-31T12:00:00Z"}'],
+  ["$bytes", 'bytes, such as {"$bytes":"AQI="}'],
+  ["$set", 'a Set, such as {"$set":[1,2]}'],
+  ["$map", 'a Map, such as {"$map":[["a",1]]}'],
+  ["$undefined", 'undefined, written {"$undefined":true}'],
+])
+
+const SIGNS: ReadonlyMap<unknown, string> = new Map([
+  [POSITIVE_PATTERN, "must be > 0"],
+  [NATURAL_PATTERN, "must be >= 0"],
+])
