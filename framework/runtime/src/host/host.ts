@@ -14,6 +14,7 @@ import {
 } from "@lockstep/nats"
 import { DEFAULT_CLIENT_LIMITS, contractOf } from "@lockstep/replication"
 import { serveReplicaContract } from "../client/contract-watch.ts"
+import { serveDescription } from "../client/description-requests.ts"
 import { CHECKPOINT_EVERY_BATCHES, parseReplicaIds } from "../admin/create.ts"
 import { RunningState } from "../backup/running-state.ts"
 import { installSeeds, type SeedResult } from "../backup/seed-install.ts"
@@ -153,6 +154,7 @@ async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promi
     const seeds = await installSeeds(all)
     const disks = hasJournal && !needsLog(options) ? await openDiskMarkers(all, seeds) : []
     serveReplicaContract(connection, { group: group.group, replica }, contract)
+    serveDescription(connection, { group: group.group, replica }, options.actors)
     for (let index = 0; index < group.partitions; index++)
       hosted.push(
         hostPartition(
