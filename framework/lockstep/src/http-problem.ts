@@ -8,7 +8,7 @@ export interface HttpProblem {
   readonly title: string
   /** The HTTP status. */
   readonly status: number
-  /** What happened and what to do. Names no replica, server or file. */
+  /** What happened and what to do. */
   readonly detail: string
   /** The code of an ActorError that the class threw, or else the last part of `type`. */
   readonly code: string
@@ -36,17 +36,17 @@ export interface HttpProblem {
  * ```
  */
 export function httpProblemOf(error: unknown): HttpProblem | undefined {
-  if (!(error instanceof Error) || !("_tag" in error) || typeof error._tag !== "string") return undefined
+  if (!isTaggedError(error)) return undefined
   const name = problemNameOf(error, error._tag)
   if (!Object.hasOwn(KINDS, name)) return undefined
-  const { status, title, detail = error.message, retryAfter } = KINDS[name] as ProblemKind // checked above
+  const { status, title, detail, retryAfter } = KINDS[name] as ProblemKind // checked above
   const { tookEffect = "no" }: Partial<LockstepError> = error as LockstepError // other errors precede the call
   const { code, data } = name === "ActorError" ? (error as ActorError) : { code: name, data: undefined } // by its tag
   return {
     type: `urn:lockstep:problem:${name}`,
     title,
     status,
-    detail: name === "ActorError" ? `The actor refused the call: ${code}.` : detail,
+    detail: detail ?? detailOf(error, name),
     code,
     tookEffect,
     ...(data !== undefined && { data }),
@@ -57,7 +57,7 @@ export function httpProblemOf(error: unknown): HttpProblem | undefined {
 interface ProblemKind {
   readonly status: number
   readonly title: string
-  /** Replaces a message that names replicas or servers, or that advises a TypeScript caller. */
+  /** Replaces the error's message, which may name replicas, servers or files. Default: {@link detailOf}. */
   readonly detail?: string
   readonly retryAfter?: number
 }
@@ -74,7 +74,12 @@ const UNAVAILABLE: ProblemKind = {
 
 const KINDS: Readonly<Record<string, ProblemKind>> = {
   InvalidArgument: { status: 400, title: "The call is invalid" },
-  Forbidden: { status: 403, title: "The caller is not allowed" },
+  Forbidden: {
+    status: 403,
+    title: "The caller is not allowed",
+    detail:
+      "The caller is not in the method's allow list, or the group does not accept its identity. Nothing was executed.",
+  },
   ActorError: { status: 409, title: "The actor refused the call" },
   IdempotencyKeyReused: { status: 409, title: "The idempotency key belongs to another call" },
   CursorDiverged: {
@@ -87,11 +92,10 @@ const KINDS: Readonly<Record<string, ProblemKind>> = {
     title: "The events after the cursor are gone",
     detail: 'Events after the cursor have been trimmed. Rebuild your data, or read on from "oldest".',
   },
-  Overloaded: {
+  RateLimited: {
     status: 429,
-    title: "A limit was reached",
-    detail:
-      "A rate or capacity limit of the actor's group was reached. Nothing was executed; try again later.",
+    title: "The caller has reached a limit",
+    detail: "The caller has exceeded its rate limit. Nothing was executed; call less often.",
     retryAfter: 1,
   },
   ActorFailed: {
@@ -103,6 +107,11 @@ const KINDS: Readonly<Record<string, ProblemKind>> = {
     status: 502,
     title: "The replicas disagree",
     detail: "The replicas returned different results, and none can be trusted. An operator must investigate.",
+  },
+  Overloaded: {
+    ...UNAVAILABLE,
+    title: "The service cannot take the call now",
+    detail: "The actor's group is busy or unavailable. Nothing was executed; try again later.",
   },
   NotEnoughReplicas: { ...UNAVAILABLE, title: "Too few replicas are up" },
   NoQuorum: {
@@ -138,7 +147,25 @@ const DEFECT_CODES: ReadonlySet<string> = new Set([
   "QueryChangedState",
 ])
 
+/** Avoids `instanceof`, because Jest gives its tests another `Error` than Node's own modules have. */
+function isTaggedError(error: unknown): error is Error & { readonly _tag: string } {
+  return (
+    typeof error === "object" &&
+    error !== null &&
+    "message" in error &&
+    "_tag" in error &&
+    typeof error._tag === "string"
+  )
+}
+
+function detailOf(error: Error, name: string): string {
+  if (name === "ActorError") return `The actor refused the call: ${(error as ActorError).code}.` // by its name
+  const { target, detail } = error as InvalidArgument // the only other kind without a fixed text
+  return `${target}: ${detail}. Nothing was executed.`
+}
+
 function problemNameOf(error: Error, tag: string): string {
+  if (tag === "Overloaded") return "callsPerSecond" in error ? "RateLimited" : tag
   if (tag === "ActorError") {
     const { code, data } = error as ActorError // by its tag
     // An unexpected exception arrives as its name, with null as data.

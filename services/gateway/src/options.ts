@@ -1,9 +1,9 @@
-import type { ConnectOptions } from "lockstep"
+import type { DynamicConnectOptions } from "lockstep/dynamic"
 
 /** Options for {@link createGateway}. */
 export interface GatewayOptions {
-  /** The connection options that all callers share, as for `connect()`. */
-  readonly connect: Omit<ConnectOptions, "session" | "callerName">
+  /** The connection options that all callers share, as for `connectDynamic()`. */
+  readonly connect: Omit<DynamicConnectOptions, "callerName">
   /**
    * The callers that the gateway accepts. `"open"` is for development: it asks for no token, serves only
    * requests whose `Host` is a loopback name, and takes the caller's name from the header `Lockstep-Caller`.
@@ -24,7 +24,7 @@ export interface GatewayCaller {
   /** The results of {@link hashToken} for the caller's bearer tokens. Give two while a token is rotated. */
   readonly tokenHashes: ReadonlyArray<string>
   /** The caller's own login, such as `{ keyFile }`. Overrides the gateway's `connect` options. */
-  readonly connect?: Partial<Omit<ConnectOptions, "session" | "callerName">>
+  readonly connect?: Partial<Omit<DynamicConnectOptions, "callerName">>
   /** Overrides `limits.requestsPerSecond` for this caller. */
   readonly requestsPerSecond?: number
 }

@@ -1,20 +1,138 @@
 import { once } from "node:events"
-import { createServer as createHttpServer } from "node:http"
-import { type AddressInfo } from "node:net"
+import { readFileSync } from "node:fs"
+import { createServer as createHttpServer, type Server, STATUS_CODES } from "node:http"
+import { createServer as createHttpsServer } from "node:https"
+import type { AddressInfo } from "node:net"
+import type { Duplex } from "node:stream"
 import { getRequestListener } from "@hono/node-server"
 import { createGateway } from "./gateway.ts"
-import type { GatewayServer, ServeOptions } from "./options.ts"
+import { isLoopback } from "./loopback.ts"
+import type { Gateway, GatewayServer, ServeOptions } from "./options.ts"
+import { PROBLEM_TYPE, problemOf, problemResponse, Refusal } from "./problem.ts"
+import { escapeDotSegments, normalizeBasePath } from "./url.ts"
 
-/** Serves the gateway on a port. */
+/**
+ * Serves the gateway over HTTP or HTTPS. Resolves once it listens; `/readyz` tells when it can serve calls.
+ * Like every Hono server on Node, it replaces the global `Request` and `Response` with faster equivalents.
+ *
+ * Rejects with TypeError for invalid options, and with Node's error, such as `EADDRINUSE`, if it cannot listen.
+ *
+ * @example
+ * ```ts
+ * import { serveGateway } from "lockstep/gateway"
+ *
+ * await using server = await serveGateway({ connect: { servers: "nats://127.0.0.1:4222" }, callers: "open" })
+ * console.log(`${server.url}/openapi.json`)
+ * ```
+ */
 export async function serveGateway(options: ServeOptions): Promise<GatewayServer> {
+  const { host = "127.0.0.1", tls } = options
+  checkExposure(host, options)
+  const server = createServer(tls).on("clientError", answerClientError)
   const gateway = createGateway(options)
-  const server = createHttpServer(getRequestListener(gateway.fetch))
-  await once(server.listen(options.port ?? 8080, options.host ?? "127.0.0.1"), "listening")
-  const { port } = server.address() as AddressInfo // a TCP server
-  const close = async (): Promise<void> => {
-    server.close()
+  const listener = getRequestListener(gateway.fetch, { errorHandler: answerInvalidUrl })
+  server.on("request", (incoming, outgoing) => {
+    incoming.url = escapeDotSegments(incoming.url ?? "/")
+    void listener(incoming, outgoing)
+  })
+  try {
+    await once(server.listen(options.port ?? 8080, host.replaceAll(/[[\]]/g, "")), "listening")
+  } catch (cause) {
     await gateway.close()
-    server.closeAllConnections()
+    throw cause
   }
-  return { url: `http://127.0.0.1:${port}`, port, close, [Symbol.asyncDispose]: close }
+  const { port } = server.address() as AddressInfo // a TCP server
+  const authority = `${/^[^[]*:/.test(host) ? `[${host}]` : host}:${port}`
+  const url = `${tls === undefined ? "http" : "https"}://${authority}${normalizeBasePath(options.basePath)}`
+  let closing: Promise<void> | undefined
+  const close = (): Promise<void> => (closing ??= shutDown(server, gateway))
+  return { url, port, close, [Symbol.asyncDispose]: close }
+}
+
+function checkExposure(host: string, { callers, tls, behindProxy }: ServeOptions): void {
+  if (callers === "open" && (!isLoopback(host) || behindProxy === true))
+    throw new TypeError(
+      "An open gateway asks for no token, so it listens only on loopback, and not behind a proxy. Give it callers with tokens.",
+    )
+  if (!isLoopback(host) && tls === undefined && behindProxy !== true)
+    throw new TypeError(
+      `The gateway does not listen on ${JSON.stringify(host)} without TLS, because tokens would cross the network in clear text. Set tls, or behindProxy if a proxy terminates TLS.`,
+    )
+}
+
+/** The keep-alive time exceeds the minute for which common load balancers reuse an idle connection. */
+const TIMEOUTS = {
+  headersTimeout: 10_000,
+  requestTimeout: 30_000,
+  connectionsCheckingInterval: 2000,
+  keepAliveTimeout: 75_000,
+}
+
+function createServer(tls: ServeOptions["tls"]): Server {
+  if (tls === undefined) return createHttpServer(TIMEOUTS)
+  try {
+    return createHttpsServer({
+      ...TIMEOUTS,
+      cert: readFileSync(tls.certFile),
+      key: readFileSync(tls.keyFile),
+    })
+  } catch (cause) {
+    throw new TypeError(
+      `The gateway cannot use the certificate ${tls.certFile} with the key ${tls.keyFile} (${cause instanceof Error ? cause.message : String(cause)}). Give a matching pair in PEM format.`,
+      { cause },
+    )
+  }
+}
+
+function answerInvalidUrl(): Response {
+  const detail =
+    "The URL or the Host header is malformed. Percent-encode each key, such as a backslash as %5C."
+  return problemResponse(problemOf(new Refusal("InvalidRequest", detail), "no"))
+}
+
+/** Replaces Node's empty responses to a request that cannot be parsed. */
+function answerClientError({ code }: NodeJS.ErrnoException, socket: Duplex): void {
+  // With pipelining, the caller would take the problem for the answer to an earlier call, which may take effect.
+  const earlier: { readonly req?: { readonly complete: boolean }; readonly headersSent?: boolean } =
+    Reflect.get(socket, "_httpMessage") ?? {}
+  if (
+    !socket.writable ||
+    code === "ECONNRESET" ||
+    earlier.req?.complete === true ||
+    earlier.headersSent === true
+  )
+    return void socket.destroy()
+  const problem = problemOf(clientRefusalOf(code), "no")
+  const body = JSON.stringify(problem)
+  const head = [
+    `HTTP/1.1 ${problem.status} ${STATUS_CODES[problem.status]}`,
+    `Content-Type: ${PROBLEM_TYPE}`,
+    `Content-Length: ${Buffer.byteLength(body)}`,
+    "Connection: close",
+  ]
+  socket.end(`${head.join("\r\n")}\r\n\r\n${body}`, () => socket.destroy())
+}
+
+function clientRefusalOf(code: string | undefined): Refusal {
+  if (code === "HPE_HEADER_OVERFLOW")
+    return new Refusal("HeadersTooLarge", "Send long arguments in the body of a POST.")
+  if (code === "ERR_HTTP_REQUEST_TIMEOUT")
+    return new Refusal("RequestTimeout", "The headers must arrive within 10 s, and the body within 30 s.")
+  return new Refusal(
+    "InvalidRequest",
+    "The request is not valid HTTP/1.1. Percent-encode spaces and other special characters in the URL.",
+  )
+}
+
+/** The time that callers have to read their last responses. */
+const FLUSH_MS = 2000
+
+async function shutDown(server: Server, gateway: Gateway): Promise<void> {
+  const closed = new Promise((resolve) => server.close(resolve))
+  await gateway.close()
+  const sweep = setInterval(() => server.closeIdleConnections(), 10)
+  const cutOff = setTimeout(() => server.closeAllConnections(), FLUSH_MS)
+  await closed
+  clearInterval(sweep)
+  clearTimeout(cutOff)
 }

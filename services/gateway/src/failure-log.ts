@@ -1,0 +1,32 @@
+import { inspect } from "node:util"
+import type { FailedRequest, GatewayOptions } from "./options.ts"
+import { Refusal } from "./problem.ts"
+
+export type FailureListener = (error: unknown, request: FailedRequest) => void
+
+/** Returns `onError` or its default. The result never throws, and reports a Refusal's cause in its place. */
+export function failureListenerOf({ onError = logFailures() }: GatewayOptions): FailureListener {
+  return (error, request) => {
+    try {
+      onError(error instanceof Refusal ? (error.cause ?? error) : error, request)
+    } catch (cause) {
+      process.emitWarning(`The gateway's onError threw: ${inspect(cause)}`)
+    }
+  }
+}
+
+const LINES_PER_SECOND_MAX = 10
+
+/** Writes to stderr. An outage fails every request, so the number of lines has a limit. */
+function logFailures(): FailureListener {
+  let [second, count] = [0, 0]
+  return (error, { status, caller, target }) => {
+    const now = Math.floor(performance.now() / 1000)
+    count = now === second ? count + 1 : 1
+    second = now
+    if (count > LINES_PER_SECOND_MAX) return
+    const isExpected = error instanceof Error && (status !== 500 || "_tag" in error)
+    const subject = [status, target, caller && `for ${caller}`].filter(Boolean).join(" ")
+    process.stderr.write(`lockstep gateway: ${subject}: ${isExpected ? error.message : inspect(error)}\n`)
+  }
+}

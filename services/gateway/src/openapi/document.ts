@@ -1,0 +1,84 @@
+import { hash } from "node:crypto"
+import type { Api, ApiClass, ApiMethod, Json } from "lockstep/dynamic"
+import { COMMON_COMPONENTS } from "./common.ts"
+import { Names } from "./names.ts"
+import { callOperationsOf, eventsOperationOf, keysOperationOf } from "./operations.ts"
+import { Schemas } from "./schemas.ts"
+
+export interface DocumentOptions {
+  readonly basePath: string
+  readonly isOpen: boolean
+}
+
+/** Builds the OpenAPI document once for each description. */
+export class DocumentCache {
+  readonly #options: DocumentOptions
+  readonly #texts = new WeakMap<Api, string>()
+
+  constructor(options: DocumentOptions) {
+    this.#options = options
+  }
+
+  textOf(api: Api): string {
+    const text = this.#texts.get(api) ?? JSON.stringify(documentOf(api, this.#options), undefined, 2)
+    this.#texts.set(api, text)
+    return text
+  }
+}
+
+/** Returns the OpenAPI 3.1 document of a project. */
+export function documentOf(api: Api, { basePath, isOpen }: DocumentOptions): Json {
+  const schemas = new Schemas(COMMON_COMPONENTS.schemas)
+  const names = new Names(api.classes.map(({ name }) => name))
+  const paths: Record<string, Json> = {}
+  for (const actorClass of api.classes) {
+    const scope = { actorClass, names, schemas }
+    const path = pathOfClass(actorClass.name, api)
+    for (const method of actorClass.methods.filter(isForCallers))
+      paths[`/actors/${path}/{key}/${encodeURIComponent(method.name)}`] = callOperationsOf(method, scope)
+    paths[`/actors/${path}`] = { get: keysOperationOf(scope) }
+    if (actorClass.messaging) paths[`/events/${path}`] = { get: eventsOperationOf(scope) }
+  }
+  const bearer = { securitySchemes: { token: { type: "http", scheme: "bearer" } } }
+  const components = { ...COMMON_COMPONENTS, schemas: schemas.all, ...(!isOpen && bearer) }
+  return {
+    openapi: "3.1.0",
+    info: {
+      title: "Lockstep actors",
+      version: `0.0.0+${hash("sha256", JSON.stringify([paths, schemas.all])).slice(0, 12)}`,
+      description: describe(api, isOpen),
+    },
+    servers: [{ url: basePath === "" ? "/" : basePath }],
+    security: isOpen ? [] : [{ token: [] }],
+    tags: api.classes.map((one) => ({ name: names.ofClass(one.name), description: describeClass(one) })),
+    paths,
+    components,
+  }
+}
+
+/** A name in `allow` with a colon stands for an actor class. No HTTP caller can have such a name. */
+function isForCallers({ allow }: ApiMethod): boolean {
+  return allow === undefined || allow.some((name) => !name.includes(":"))
+}
+
+/** Keeps the slashes of a name, unless a URL parser would change it, or it could be read as another class's path. */
+function pathOfClass(name: string, { classes }: Api): string {
+  const isAmbiguous =
+    /\/\.{0,2}(?:\/|$)/.test(name) || classes.some((other) => name.startsWith(`${other.name}/`))
+  return isAmbiguous ? encodeURIComponent(name) : name
+}
+
+function describe({ groups }: Api, isOpen: boolean): string {
+  const missing = groups.filter(({ problem }) => problem !== undefined).map(({ name }) => name)
+  return [
+    "Each actor has a class and a key, and is created on first use.",
+    'A value that JSON lacks is an object with one key, such as `{"$bigint":"5"}`: `$bigint`, `$date`, `$map`, `$set`, `$bytes`, `$number` or `$undefined`.',
+    "Every error is a problem (RFC 9457). Its `tookEffect` says whether the command changed the actor.",
+    ...(isOpen ? ["This gateway asks for no token. The header `Lockstep-Caller` names the caller."] : []),
+    ...(missing.length > 0 ? [`**Incomplete:** these groups are unavailable: ${missing.join(", ")}.`] : []),
+  ].join("\n\n")
+}
+
+function describeClass({ name, version, mode, group }: ApiClass): string {
+  return `The class ${name}, version ${version}, in group ${group} (${mode.kind}).`
+}

@@ -1,0 +1,76 @@
+import { quote, Refusal } from "./problem.ts"
+
+/** Returns a URL's path, still percent-encoded, and without `basePath` if it begins with that. */
+export function pathOf(url: string, basePath: string): string {
+  const query = url.indexOf("?")
+  const path = url.slice(url.indexOf("/", url.indexOf("//") + 2), query === -1 ? undefined : query)
+  // Some frameworks remove the base path before they call a mounted handler.
+  return basePath !== "" && `${path}/`.startsWith(`${basePath}/`) ? path.slice(basePath.length) || "/" : path
+}
+
+/** Returns the base path with a leading slash and no trailing one, or `""`. Throws TypeError. */
+export function normalizeBasePath(basePath = ""): string {
+  const path = `/${basePath}`.replaceAll(/\/+/g, "/").replace(/\/$/, "")
+  if (!/^(?:\/(?!\.\.?(?:\/|$))[\w.~-]+)*$/.test(path))
+    throw new TypeError(`basePath must be a path such as "/api/v1"; got ${JSON.stringify(basePath)}.`)
+  return path
+}
+
+/** Splits and decodes a path. URL parsers remove the segments `.` and `..`, so `=.` and `=..` stand for them. */
+export function segmentsOf(path: string): Array<string> {
+  const segments = path.split("/")
+  if (!/[%=]/.test(path)) return segments
+  return segments.map((segment) => (/^=\.\.?$/.test(segment) ? segment.slice(1) : decode(segment)))
+}
+
+/** Escapes the dot segments of a request's target, before a URL parser can remove them. */
+export function escapeDotSegments(target: string): string {
+  if (!/\/(?:\.|%2e)/i.test(target)) return target
+  return target.replace(/^[^?]*/, (path) =>
+    path.replaceAll(/(?<=\/)(?:\.|%2e){1,2}(?=\/|$)/gi, (dots) => `=${decodeURIComponent(dots)}`),
+  )
+}
+
+/** Returns a URL's query parameters. Unlike `URLSearchParams`, refuses malformed text and repeated names. */
+export function queryOf(url: string): ReadonlyMap<string, string> {
+  const start = url.indexOf("?")
+  if (start === -1) return NO_PARAMETERS
+  const parameters = new Map<string, string>()
+  for (const pair of url
+    .slice(start + 1)
+    .replaceAll("+", " ")
+    .split("&")) {
+    if (pair === "") continue
+    const [name = "", ...value] = pair.split("=").map(decode)
+    if (parameters.has(name))
+      throw new Refusal(
+        "InvalidRequest",
+        `The query parameter ${quote(name)} is repeated. Give an array as JSON, such as [1,2].`,
+      )
+    parameters.set(name, value.join("="))
+  }
+  return parameters
+}
+
+/** Throws if the query has a parameter that is not in `known`. */
+export function checkQueryNames(query: ReadonlyMap<string, string>, known: ReadonlyArray<string>): void {
+  const unknown = [...query.keys()].find((name) => !known.includes(name))
+  if (unknown !== undefined)
+    throw new Refusal(
+      "InvalidRequest",
+      `The query parameter ${quote(unknown)} is unknown. Choose from: ${known.join(", ")}.`,
+    )
+}
+
+const NO_PARAMETERS: ReadonlyMap<string, string> = new Map()
+
+function decode(text: string): string {
+  try {
+    return decodeURIComponent(text)
+  } catch {
+    throw new Refusal(
+      "InvalidRequest",
+      `${quote(text)} in the URL is not percent-encoded UTF-8. Write a percent sign as %25.`,
+    )
+  }
+}

@@ -1,0 +1,67 @@
+import type { ApiClass, ApiMethod } from "lockstep/dynamic"
+import { expect, it } from "vitest"
+import { documentOf } from "../src/openapi/document.ts"
+
+const NOTHING = { type: "object", properties: { $undefined: { const: true } } }
+
+function methodOf(name: string, more: Partial<ApiMethod> = {}): ApiMethod {
+  return { name, target: name, kind: "command", parameters: [], result: {}, ...more }
+}
+
+function documentFor(classes: Readonly<Record<string, ReadonlyArray<ApiMethod>>>) {
+  const mode = { kind: "state-machine", reads: ["linearizable"] } as unknown as ApiClass["mode"]
+  const common = { group: "main", version: 1, mode, messaging: false }
+  const api = {
+    groups: [],
+    classes: Object.entries(classes).map(([name, methods]) => ({ ...common, name, methods })),
+  }
+  return JSON.parse(JSON.stringify(documentOf(api, { basePath: "", isOpen: true })))
+}
+
+it("names operations after the shortest part of the class's name that is its own", () => {
+  const { paths } = documentFor({
+    "shop/Wallet": [
+      methodOf("topUp"),
+      methodOf("top_up"),
+      methodOf("credit", { allow: ["shop:shop/Order"] }),
+    ],
+    "a/Cart": [methodOf("add")],
+    "b/Cart": [methodOf("add")],
+  })
+  expect(JSON.stringify(paths).match(/(?<="operationId":")\w+/g)).toEqual([
+    "walletTopUp",
+    "walletTopUp2",
+    "listWalletKeys",
+    "aCartAdd",
+    "listACartKeys",
+    "bCartAdd",
+    "listBCartKeys",
+  ])
+})
+
+it("encodes a class's name only if its slashes would mislead", () => {
+  const { paths } = documentFor({ a: [], "a/b/c": [], "x/../y": [], "x/y": [] })
+  expect(Object.keys(paths)).toEqual(["/actors/a", "/actors/a%2Fb%2Fc", "/actors/x%2F..%2Fy", "/actors/x/y"])
+})
+
+it("documents an undefined result as 204", () => {
+  const results = [NOTHING, { anyOf: [{ type: "string" }, NOTHING] }, { type: "string" }, {}]
+  const { paths } = documentFor({ A: results.map((result, index) => methodOf(`m${index}`, { result })) })
+  const statuses = results.map((_, index) =>
+    Object.keys(paths[`/actors/A/{key}/m${index}`].post.responses).filter((status) => status < "300"),
+  )
+  expect(statuses).toEqual([["204"], ["200", "204"], ["200"], ["200", "204"]])
+})
+
+it("moves the definitions of a recursive schema into the components", () => {
+  const tree = { $ref: "#/$defs/node", $defs: { node: { type: "array", items: { $ref: "#/$defs/node" } } } }
+  const document = documentFor({
+    A: [methodOf("m", { parameters: [{ name: "x", schema: tree, isOptional: false }] })],
+  })
+  const reference = { $ref: "#/components/schemas/AMNode" }
+  expect(document.components.schemas).toMatchObject({
+    AMNode: { items: reference },
+    AMArguments: { properties: { x: reference } },
+  })
+  expect(JSON.stringify(document)).not.toContain("$defs")
+})
