@@ -1,5 +1,6 @@
 import { type ActorContext, ActorError, Command, Query, Replicated, stateMachine } from "lockstep"
-import type { Items } from "./cart.ts"
+import { z } from "zod"
+import { Cents, Count, Items, Key, Nothing, Total } from "./schemas.ts"
 
 // These classes send messages to each other, so they share a module. Every message executes exactly once, and
 // is kept or undone together with its sender's state. No class needs code for retries or duplicates.
@@ -10,7 +11,8 @@ const voted = { version: 1, mode, messaging: true, onError: "rollback" } as cons
 /** How long an unpaid order holds its products. A real shop would allow some minutes. */
 const HOLD_MS = 5000
 
-export type OrderStatus = "reserving" | "held" | "paying" | "declined" | "paid" | "expired" | "sold out"
+const OrderStatus = z.enum(["reserving", "held", "paying", "declined", "paid", "expired", "sold out"])
+export type OrderStatus = z.infer<typeof OrderStatus>
 
 export interface OrderEvent {
   readonly status: OrderStatus
@@ -31,7 +33,7 @@ export class Order {
   cents = 0
   heldUntilMs = 0
 
-  @Command()
+  @Command({ args: [Key, Items], returns: Nothing })
   place(owner: string, items: Items, context: OrderContext): void {
     const entries = Object.entries(items)
     if (this.status !== undefined) throw new ActorError("AlreadyPlaced")
@@ -58,7 +60,7 @@ export class Order {
   }
 
   /** The hold cannot expire while the wallet decides, because its timer is cancelled in the same step. */
-  @Command()
+  @Command({ returns: Nothing })
   pay(context: OrderContext): void {
     if (this.status !== "held" && this.status !== "declined") throw new ActorError("NotPayable", this.status)
     context.cancel("hold")
@@ -82,7 +84,7 @@ export class Order {
     this.release("expired", context)
   }
 
-  @Query()
+  @Query({ returns: OrderStatus.optional() })
   getStatus(): OrderStatus | undefined {
     return this.status
   }
@@ -112,7 +114,7 @@ export class Stock {
   /** Held pieces by order. */
   holds = new Map<string, number>()
 
-  @Command()
+  @Command({ args: [Count, Cents], returns: Nothing })
   restock(count: number, priceCents: number): void {
     this.available += count
     this.priceCents = priceCents
@@ -138,7 +140,7 @@ export class Stock {
     this.holds.delete(order)
   }
 
-  @Query()
+  @Query({ returns: z.object({ available: Total, sold: Total }) })
   count(): { readonly available: number; readonly sold: number } {
     return { available: this.available, sold: this.sold }
   }
@@ -161,7 +163,7 @@ export class Wallet {
     context.send(Order, order).charged()
   }
 
-  @Query()
+  @Query({ returns: Total })
   balance(): number {
     return this.cents
   }

@@ -1,8 +1,9 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import type { ActorClient, Client } from "lockstep"
-import { Cart, type Items } from "./cart.ts"
+import { Cart } from "./cart.ts"
 import { Order, type OrderStatus, Stock, Wallet } from "./checkout.ts"
 import { Payment } from "./payment.ts"
+import type { Items } from "./schemas.ts"
 
 /** The calls that a web shop would make. One client reaches all four groups. */
 export class Shop {

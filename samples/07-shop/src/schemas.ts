@@ -1,0 +1,15 @@
+import { z } from "zod"
+
+// Callers and replicas check each call against these schemas, and the HTTP gateway publishes them.
+
+/** The key of a product, a shopper or an order. */
+export const Key = z.string().min(1).max(128)
+export const Count = z.int().min(1).max(1_000_000)
+export const Cents = z.int().min(0).max(100_000_000)
+/** A sum of counts or of cents. */
+export const Total = z.int().min(0)
+export const Nothing = z.void()
+
+/** Quantity by product. */
+export const Items = z.record(Key, Total)
+export type Items = Readonly<z.infer<typeof Items>>
