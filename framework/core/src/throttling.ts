@@ -49,8 +49,10 @@ export function exceededLimitOf(outcome: Outcome | undefined): RateLimitShare | 
 /** Returns the error for a call of `client` that was refused because of its caller's rate limit. */
 export function rateLimitError(client: string, { perSecond, partitions }: RateLimitShare): Overloaded {
   const split = partitions > 1 ? `, of which each of the ${partitions} partitions allows an equal share` : ""
-  return new Overloaded(
+  const error = new Overloaded(
     `Caller ${JSON.stringify(callerNameOfClientId(client))} has exceeded its rate limit of ${perSecond} calls per second${split}`,
     "The command was not executed; call less often, or raise the limit under `rateLimits` in the manifest",
   )
+  // `httpProblemOf` tells a rate limit from an outage by this property.
+  return Object.defineProperty(error, "callsPerSecond", { value: perSecond })
 }
