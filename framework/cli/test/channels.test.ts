@@ -25,7 +25,7 @@ import { describeReset } from "../src/channels/reset.ts"
 import { type Target, withTarget } from "../src/channels/target.ts"
 import { toDoctorCheckResult } from "../src/doctor/finding.ts"
 import { checkBacklog, checkChannels, checkDeadLetters, checkLinks } from "../src/doctor/messaging.ts"
-import { renderStatusPage } from "../src/page/document.ts"
+import { renderOverview } from "../src/page/views/overview.ts"
 import { observeGroup } from "../src/status/observer.ts"
 import { survey } from "../src/status/survey.ts"
 import { formatOverview } from "../src/status/terminal.ts"
@@ -160,7 +160,7 @@ describe("a development server with dead letters", () => {
     expect(formatOverview(full)).toMatch(
       /^bank: degraded\n {2}the backlog of Till in partition 0 is .* of 16 KiB, so callers' commands are refused/,
     )
-    expect(renderStatusPage(full, [full])).toContain('<span class="badge bad">620</span>')
+    expect(renderOverview(full, []).source).toContain('<span class="badge bad">620</span>')
     await expect(client.actor(Till, "till").add(1)).rejects.toMatchObject({ name: "Overloaded" })
     const drop = { action: "Drop", ids: [], all: true } as const
     expect(await outputOf((target) => settleDeadLetters(target, { ...drop, dryRun: true }))).toContain(

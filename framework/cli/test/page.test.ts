@@ -2,7 +2,7 @@ import { get } from "node:http"
 import { Command, connect, host, Replicated, stateMachine } from "lockstep"
 import { startServer } from "lockstep/develop"
 import { expect, it } from "vitest"
-import { serveStatusPage } from "../src/page/server.ts"
+import { serveConsole } from "../src/page/server.ts"
 import { observeGroup } from "../src/status/observer.ts"
 import { formatOverview } from "../src/status/terminal.ts"
 import { LONG_POLL } from "./dev-project.ts"
@@ -24,7 +24,8 @@ it("shows the call with differing results, escapes it, and serves only loopback 
   for (const replica of replicas)
     stack.use(await host({ servers, replica, actors: [echoOn(replica)], create: { replicas } }))
   await using observer = await observeGroup({ servers, group: "main" })
-  using page = await serveStatusPage(observer, 0)
+  const options = { port: 0, observer, operator: { servers } }
+  await using page = await serveConsole(options)
   await using client = await connect({ servers })
   const Echo = echoOn("caller")
   await observer.look()
@@ -52,5 +53,7 @@ it("shows the call with differing results, escapes it, and serves only loopback 
     200, 403, 403,
   ])
   expect((await fetch(page.url, { method: "POST" })).status).toBe(405)
-  await expect(serveStatusPage(observer, Number(new URL(page.url).port))).rejects.toThrow("EADDRINUSE")
+  await expect(serveConsole({ ...options, port: Number(new URL(page.url).port) })).rejects.toThrow(
+    "EADDRINUSE",
+  )
 })

@@ -29,7 +29,7 @@ interface SettleOptions extends LetterFilter {
   readonly dryRun: boolean
 }
 
-interface FoundLetter {
+export interface FoundLetter {
   readonly id: LetterId
   readonly letter: DeadLetterReport
 }
@@ -111,8 +111,9 @@ async function findNamed(
   return found.filter(({ letter }) => matches(letter)).toSorted((a, b) => a.id.number - b.id.number)
 }
 
-async function* findLetters(
-  { selected }: Target,
+/** Yields the matching letters by group, partition and number. */
+export async function* findLetters(
+  { selected }: Pick<Target, "selected">,
   filter: LetterFilter,
   after?: LetterId,
 ): AsyncGenerator<FoundLetter> {
@@ -161,7 +162,7 @@ function jsonOf({ id, letter }: FoundLetter): object {
 }
 
 /** JSON has no form for a bigint, a Map or bytes, so the arguments are written as JavaScript. */
-function argumentsOf({ args }: DeadLetterReport): string {
+export function argumentsOf({ args }: DeadLetterReport): string {
   const all = Number.POSITIVE_INFINITY
   try {
     const value = decode(Buffer.from(args, "base64"))

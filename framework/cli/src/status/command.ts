@@ -17,10 +17,16 @@ export const statusCommand = Command.make(
       Flag.withDefault(false),
     ),
     page: Flag.Boolean("page").pipe(
-      Flag.withDescription("Serve a status page on loopback and print its URL"),
+      Flag.withDescription("Serve the console on loopback and print its URL"),
       Flag.withDefault(false),
     ),
-    pagePort: portFlag("page-port", "Port of the status page (default: a free port)"),
+    pagePort: portFlag("page-port", "Port of the console (default: a free port)"),
+    pageCaller: Flag.String("page-caller").pipe(
+      Flag.withDescription(
+        "Let the console run commands and queries as this caller of the manifest (default: read-only)",
+      ),
+      Flag.withDefault(undefined),
+    ),
   },
   toCommandHandler(async ({ group, ...options }) =>
     (await import("./status.ts")).showStatus({ ...options, group: Option.getOrUndefined(group) }),

@@ -1,14 +1,17 @@
 import { once } from "node:events"
 import { setTimeout as sleep } from "node:timers/promises"
 import { UnknownGroup } from "@lockstep/nats"
+import { observeActivity } from "../activity/replica-activity.ts"
 import { describeMissingGroup } from "../apply/missing-group.ts"
 import { Failure } from "../failure.ts"
-import { operatorConnectionOptionsOf } from "../keys/operator.ts"
+import { connectionOptionsOf, operatorConnectionOptionsOf } from "../keys/operator.ts"
+import type { Manifest } from "../manifest/manifest.ts"
 import { readManifest } from "../manifest/read.ts"
-import { serveStatusPage } from "../page/server.ts"
+import type { ConsoleOptions } from "../page/options.ts"
 import { shutdownSignal, print, printStderr } from "../subcommand.ts"
-import { observeGroups, type GroupsObserver, type GroupOverview } from "./observer.ts"
+import { observeGroups, type GroupOverview } from "./observer.ts"
 import { selectGroups } from "./selection.ts"
+import type { GroupStatusQueryOptions } from "./survey.ts"
 import { formatOverview } from "./terminal.ts"
 
 interface StatusOptions {
@@ -18,6 +21,7 @@ interface StatusOptions {
   readonly json: boolean
   readonly page: boolean
   readonly pagePort: number
+  readonly pageCaller: string | undefined
 }
 
 /** Interval between polls, during which calls are counted and votes are collected. */
@@ -25,28 +29,35 @@ const POLL_INTERVAL_MS = 1000
 const CLEAR_SCREEN = "\u001B[H\u001B[2J"
 
 export async function showStatus(options: StatusOptions): Promise<void> {
-  const { watch, json, page, pagePort } = options
-  if (page ? watch || json : pagePort !== 0)
+  const { watch, json, page, pagePort, pageCaller } = options
+  if (page ? watch || json : pagePort !== 0 || pageCaller !== undefined)
     throw new Failure(
       "usage",
-      "--page-port requires --page, and --page cannot be combined with --watch or --json.",
+      "--page-port and --page-caller require --page, and --page cannot be combined with --watch or --json.",
       "lockstep status --page",
     )
-  const groups = await selectGroups(readManifest(options.manifest), options.group)
-  await using observer = await observeGroups(
-    groups.map((one) => ({
-      ...operatorConnectionOptionsOf(one),
-      group: one.group,
-      expected: one.replicas.map(({ name }) => name),
-    })),
-  )
+  const manifest = readManifest(options.manifest)
+  const caller = pageCaller === undefined ? undefined : callerOf(manifest, pageCaller)
+  const groups = await selectGroups(manifest, options.group)
+  const queries = groups.map((one) => ({
+    ...operatorConnectionOptionsOf(one),
+    group: one.group,
+    expected: one.replicas.map(({ name }) => name),
+  }))
+  await using observer = await observeGroups(queries)
   let overviews = await observer.look().catch((cause: unknown) => {
     const missing = groups.find(({ group }) => cause instanceof UnknownGroup && group === cause.group)
     if (missing === undefined) throw cause
     const { message, next } = describeMissingGroup(missing)
     throw new Failure("failed", message, next)
   })
-  if (page) return await showPage(observer, pagePort)
+  if (page)
+    return await showPage(queries, {
+      port: pagePort,
+      observer,
+      operator: operatorConnectionOptionsOf(manifest),
+      caller,
+    })
   const signal = watch ? shutdownSignal() : undefined
   while (await sleep(POLL_INTERVAL_MS, true, { signal }).catch(() => false)) {
     overviews = await observer.look()
@@ -60,11 +71,27 @@ export async function showStatus(options: StatusOptions): Promise<void> {
   throwIfUnhealthy(overviews)
 }
 
-async function showPage(observer: GroupsObserver, port: number): Promise<void> {
-  using page = await serveStatusPage(observer, port)
+function callerOf(manifest: Manifest, name: string): ConsoleOptions["caller"] {
+  if (manifest.callers.includes(name))
+    return { ...connectionOptionsOf(manifest, `caller-${name}`), group: manifest.group, callerName: name }
+  throw new Failure(
+    "usage",
+    `the manifest has no caller ${JSON.stringify(name)}.`,
+    `pass one of its callers to --page-caller: ${manifest.callers.join(", ")}`,
+  )
+}
+
+async function showPage(
+  groups: ReadonlyArray<GroupStatusQueryOptions>,
+  options: ConsoleOptions,
+): Promise<void> {
+  const { serveConsole } = await import("../page/server.ts")
+  await using activity = await observeActivity(groups)
+  await using page = await serveConsole({ ...options, activity })
   const signal = shutdownSignal()
   print(page.url)
-  printStderr("Serving the status page. Press Ctrl-C to stop.")
+  const access = options.caller === undefined ? "read-only" : `calling as ${options.caller.callerName}`
+  printStderr(`Serving the console, ${access}. Press Ctrl-C to stop.`)
   await once(signal, "abort")
 }
 

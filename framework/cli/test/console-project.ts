@@ -1,0 +1,80 @@
+/** A small shop for the console's tests. On r2, a wallet rounds its fee differently. */
+export const SHOP = `
+import { type ActorContext, ActorError, Command, crdt, multiMaster, PNCounter, Query, Replicated, stateMachine } from "lockstep"
+import * as z from "zod"
+
+const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
+const round = process.env.LOCKSTEP_REPLICA === "r2" ? Math.ceil : Math.floor
+
+@Replicated({ name: "shop/Wallet", version: 1, mode, messaging: true, onError: "rollback" })
+export class Wallet {
+  cents = 0
+  points = 0n
+  payments = new Map<string, { cents: number; fee: number; at: Date }>()
+  tags = new Set(["new"])
+
+  @Command({ args: z.tuple([z.int().positive(), z.string().optional()]) })
+  deposit(cents: number, note: string | undefined, context: ActorContext): number {
+    context.log.info("deposited", { cents, note })
+    context.emit({ deposited: cents, note })
+    context.send(Wallet, context.key, { after: "30 days", name: "expiry" }).expire("unused")
+    return (this.cents += cents)
+  }
+
+  @Command()
+  pay(order: string, cents: number, context: ActorContext): { fee: number; left: number } {
+    if (cents > this.cents) throw new ActorError("InsufficientFunds", { missing: cents - this.cents })
+    const fee = round(cents * 0.015)
+    this.cents -= cents + fee
+    this.payments.set(order, { cents, fee, at: new Date(context.now) })
+    return { fee, left: this.cents }
+  }
+
+  @Command({ args: z.tuple([z.bigint(), z.enum(["gold", "silver"]), z.object({ reason: z.string() })]), allow: ["support"] })
+  reward(points: bigint, tier: string, details: { reason: string }): bigint {
+    this.tags.add(tier).add(details.reason)
+    return (this.points += points)
+  }
+
+  @Command()
+  expire(reason: string): void {
+    throw new RangeError("cannot expire: " + reason)
+  }
+
+  @Query()
+  balance(): number {
+    return this.cents
+  }
+}
+
+@Replicated({ name: "shop/Order", version: 1, mode, messaging: true })
+export class Order {
+  @Command()
+  place(owner: string, cents: number, context: ActorContext): void {
+    context.send(Wallet, owner).pay(context.key, cents)
+  }
+}
+
+@Replicated({ name: "shop/Visitor", version: 1, mode })
+export class Visitor {
+  visits = 0
+
+  @Command()
+  visit(): number {
+    return ++this.visits
+  }
+}
+
+@Replicated({ name: "shop/Likes", version: 1, onError: "rollback", mode: multiMaster({ conflicts: crdt() }) })
+export class Likes {
+  count = new PNCounter()
+
+  @Command()
+  like(): number {
+    this.count.add(1)
+    return this.count.value
+  }
+}
+
+export const actors = [Wallet, Order, Visitor, Likes]
+`
