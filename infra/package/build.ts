@@ -14,6 +14,7 @@ if (!existsSync(join(root, "node_modules/typescript"))) process.exit()
 compile()
 rmSync(dist, { recursive: true, force: true })
 const [modules] = await Promise.all([writeModules(), writeCommonJs()])
+await writeYjsForRequire()
 writeLicences(modules)
 writeDeclarations()
 await writeManifestSchema()
@@ -83,6 +84,20 @@ async function writeCommonJs(): Promise<void> {
       join(dir, `${nameOf(target)}.d.cts`),
       `// @ts-ignore\nexport * from "${target.types.replace("./dist/", "../").replace(".d.ts", ".js")}"\n`,
     )
+}
+
+/**
+ * Converts lockstep/yjs alone to CommonJS. Yjs has one copy for `import` and one for `require`, and a document
+ * accepts only the types of its own copy. The rest of Lockstep is still loaded once.
+ */
+async function writeYjsForRequire(): Promise<void> {
+  const { build } = await import("rolldown")
+  await build({
+    input: join(dist, "yjs.js"),
+    platform: "node",
+    external: (_, importer) => importer !== undefined,
+    output: { file: join(dist, "yjs.cjs"), format: "cjs", strict: true },
+  })
 }
 
 async function bundle(

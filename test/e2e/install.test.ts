@@ -1,11 +1,15 @@
 import { existsSync, globSync, readFileSync, writeFileSync } from "node:fs"
 import { dirname, join } from "node:path"
 import { describe, expect, it } from "vitest"
-import { manifest, run, TSC, useInstallation } from "./installation.ts"
+import { type ExportTarget, manifest, run, TSC, useInstallation } from "./installation.ts"
 
 // Optional peer dependencies are left out, so these tests also show that the package works without them.
 const folder = useInstallation(["@types/node"])
 const installed = join(folder, "node_modules/lockstep")
+/** The entry points that need no optional peer dependency. */
+const entryPoints = Object.keys(manifest.exports).flatMap((path) =>
+  /\.json$|\.conf$|\*|effect|nest|yjs/.test(path) ? [] : [`lockstep${path.slice(1)}`],
+)
 
 describe("the installed package", () => {
   it("compiles and runs the README's example with the README's tsconfig.json", () => {
@@ -21,15 +25,26 @@ describe("the installed package", () => {
   })
 
   it("returns the same module from require() as from import()", () => {
-    const entryPoints = Object.keys(manifest.exports).flatMap((path) =>
-      /\.json$|\.conf$|\*|effect|yjs/.test(path) ? [] : [`lockstep${path.slice(1)}`],
-    )
     const program = `(async () => {
       for (const entryPoint of ${JSON.stringify(entryPoints)})
         console.log(entryPoint, Object.keys(require(entryPoint)).length > 0 && require(entryPoint) === (await import(entryPoint)))
     })()`
     const printed = run(folder, process.execPath, "--no-warnings", "-e", program)
     expect(printed).toBe(entryPoints.map((entryPoint) => `${entryPoint} true\n`).join(""))
+  })
+
+  it("has a CommonJS copy with the same exports and errors, for loaders that cannot require an ES module", () => {
+    const program = `(async () => {
+      const names = (module) => Object.keys(module).sort().join()
+      for (const entryPoint of ${JSON.stringify(entryPoints)})
+        console.log(entryPoint, names(require(entryPoint)) === names(await import(entryPoint)))
+      const [required, imported] = [require("lockstep").ActorError, (await import("lockstep")).ActorError]
+      console.log(required !== imported, new required("A") instanceof imported, new imported("A") instanceof required)
+    })()`
+    const printed = run(folder, process.execPath, "--no-experimental-require-module", "-e", program)
+    expect(printed).toBe(
+      `${entryPoints.map((entryPoint) => `${entryPoint} true\n`).join("")}true true true\n`,
+    )
   })
 
   it("imports exactly the dependencies that package.json declares", () => {
@@ -48,9 +63,7 @@ describe("the installed package", () => {
   })
 
   it("contains every exported file, and every source that a declaration map points to", () => {
-    const named = Object.values(manifest.exports).flatMap((target) =>
-      typeof target === "string" ? [target.replace("*", "lockstep.json")] : Object.values(target),
-    )
+    const named = filesOf(manifest.exports)
     const sources = globSync("dist/types/**/*.map", { cwd: installed }).flatMap((file) => {
       const map: { readonly sources: ReadonlyArray<string> } = JSON.parse(
         readFileSync(join(installed, file), "utf8"),
@@ -62,3 +75,9 @@ describe("the installed package", () => {
     expect(missing).toEqual([])
   })
 })
+
+function filesOf(target: ExportTarget): ReadonlyArray<string> {
+  return typeof target === "string"
+    ? [target.replace("*", "lockstep.json")]
+    : Object.values(target).flatMap(filesOf)
+}

@@ -8,9 +8,12 @@ import { findServerBinary } from "@lockstep/nats"
 import { afterAll, beforeAll } from "vitest"
 import { root } from "../source.ts"
 
+/** A file, or targets by condition. */
+export type ExportTarget = string | { readonly [condition: string]: ExportTarget }
+
 interface Manifest {
   readonly files: ReadonlyArray<string>
-  readonly exports: Readonly<Record<string, string | Readonly<Record<string, string>>>>
+  readonly exports: Readonly<Record<string, ExportTarget>>
   readonly dependencies: Readonly<Record<string, string>>
   readonly peerDependencies: Readonly<Record<string, string>>
   readonly devDependencies: Readonly<Record<string, string>>
