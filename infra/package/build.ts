@@ -179,6 +179,8 @@ function writeDeclarations(): void {
       .replaceAll(/(?<=\bfrom |\bimport\(|^import )"(\.[^"]+)\.ts"/gm, '"$1.js"')
     const map = readJson(join(root, `${path}.map`)) as { sources: ReadonlyArray<string> } // written by tsc
     const sources = map.sources.map((source) => relative(dirname(target), join(root, dirname(path), source)))
+    // tsc keeps the output of a source that was deleted.
+    if (!sources.every((source) => existsSync(join(dirname(target), source)))) continue
     mkdirSync(dirname(target), { recursive: true })
     writeFileSync(target, text)
     writeFileSync(`${target}.map`, JSON.stringify({ ...map, sources }))

@@ -1,5 +1,7 @@
 import { existsSync, globSync, readFileSync, writeFileSync } from "node:fs"
+import { isBuiltin } from "node:module"
 import { dirname, join } from "node:path"
+import { parseSync } from "rolldown/utils"
 import { describe, expect, it } from "vitest"
 import { type ExportTarget, manifest, run, TSC, useInstallation } from "./installation.ts"
 
@@ -48,17 +50,14 @@ describe("the installed package", () => {
   })
 
   it("imports exactly the dependencies that package.json declares", () => {
-    const files = globSync("dist/**/*.{js,ts,mts}", { cwd: installed })
-    const imports: ReadonlyArray<string> = files.flatMap((file) =>
-      [
-        ...readFileSync(join(installed, file), "utf8").matchAll(
-          /(?:^(?:import|export)\b[^"';=]*\bfrom |^import |\bimport\()"((?:@[^/"]+\/)?[^./"][^/":]*)[^"]*"/gm,
-        ),
-      ].map(([, name = ""]) => name),
+    const found = new Set(
+      globSync("dist/**/*.{js,ts,mts}", { cwd: installed })
+        .flatMap((file) => importsOf(file, readFileSync(join(installed, file), "utf8")))
+        .filter((specifier) => !isBuiltin(specifier))
+        .flatMap((specifier) => /^(@[^/]+\/)?[^./][^/]*/.exec(specifier)?.[0] ?? [])
+        .filter((name) => name !== "lockstep"), // the gateway's declarations import the package itself
     )
     const declared = Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies })
-    // `lockstep build` holds the text of a program that imports the package itself.
-    const found = new Set(imports.filter((name) => name !== "node" && name !== "lockstep"))
     expect([...found].toSorted()).toEqual(declared.toSorted())
   })
 
@@ -80,4 +79,18 @@ function filesOf(target: ExportTarget): ReadonlyArray<string> {
   return typeof target === "string"
     ? [target.replace("*", "lockstep.json")]
     : Object.values(target).flatMap(filesOf)
+}
+
+/** Parses programs, because the command holds the text of programs that it writes for users. */
+function importsOf(file: string, text: string): ReadonlyArray<string> {
+  if (!file.endsWith(".js"))
+    return text.match(/(?<=(?:^(?:import|export)\b[^"';=]*\bfrom |^import |\bimport\()")[^"]+/gm) ?? []
+  const { staticImports, staticExports, dynamicImports } = parseSync(file, text).module
+  return [
+    ...staticImports.map(({ moduleRequest }) => moduleRequest.value),
+    ...staticExports.flatMap(({ entries }) => entries.flatMap((one) => one.moduleRequest?.value ?? [])),
+    ...dynamicImports.flatMap(
+      ({ moduleRequest: { start, end } }) => /^"(.+)"$/.exec(text.slice(start, end))?.[1] ?? [],
+    ),
+  ]
 }

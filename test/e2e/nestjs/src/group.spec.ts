@@ -10,7 +10,12 @@ import * as Y from "yjs"
 import { AppModule, Settings } from "./app.module"
 import { Seats } from "./seats"
 
-@Replicated({ name: "Visits", version: 1, group: "visits", mode: primaryBackup({ backups: 2 }) })
+@Replicated({
+  name: "Visits",
+  version: 1,
+  group: "visits",
+  mode: primaryBackup({ replication: "synchronous" }),
+})
 class Visits {
   count = 0
 
