@@ -6,6 +6,7 @@ import { compactCommand } from "./compact/command.ts"
 import { devCommand } from "./dev/command.ts"
 import { doctorCommand } from "./doctor/command.ts"
 import { gatewayCommand } from "./gateway/command.ts"
+import { initCommand } from "./init/command.ts"
 import { keysCommand, permissionsCommand } from "./keys/command.ts"
 import { renderCommand, truncateCommand } from "./render/command.ts"
 import { restoreCommand } from "./restore/command.ts"
@@ -17,6 +18,7 @@ import { upgradeCommand } from "./upgrade/command.ts"
  * folder.
  */
 export const SUBCOMMANDS = [
+  initCommand,
   devCommand,
   keysCommand,
   permissionsCommand,
