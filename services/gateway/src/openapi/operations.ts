@@ -17,11 +17,9 @@ export function callOperationsOf(method: ApiMethod, { actorClass, names, schemas
   const id = names.newOperation(tag, method.name)
   const parameters = method.parameters?.map((one) => ({ ...one, schema: schemas.embed(id, one.schema) }))
   const results = resultResponsesOf(id, method, schemas)
-  const kindHeader =
-    method.kind === "command" ? referenceTo("parameters", "IdempotencyKey") : readsOf(actorClass)
   const shared = [
     referenceTo("parameters", "Key"),
-    kindHeader,
+    ...kindHeadersOf(method, actorClass),
     referenceTo("parameters", "Session"),
     referenceTo("parameters", "Traceparent"),
   ]
@@ -96,13 +94,15 @@ export function eventsOperationOf({ actorClass, names }: Scope): Json {
   }
 }
 
-function readsOf({ mode }: ApiClass): Json {
-  return {
-    name: "Lockstep-Reads",
-    in: "header",
-    description: "The consistency of the query.",
-    schema: { type: "string", enum: mode.reads },
-  }
+/** The modes in which any replica may execute a command. They refuse idempotency keys. */
+const CONCURRENT_MODES: ReadonlySet<string> = new Set(["multi-master", "leaderless"])
+
+/** Returns the headers that only commands take, or only queries. */
+function kindHeadersOf({ kind }: ApiMethod, { mode }: ApiClass): ReadonlyArray<Json> {
+  if (kind === "command")
+    return CONCURRENT_MODES.has(mode.kind) ? [] : [referenceTo("parameters", "IdempotencyKey")]
+  const schema = { type: "string", enum: mode.reads }
+  return [{ name: "Lockstep-Reads", in: "header", description: "The consistency of the query.", schema }]
 }
 
 function resultResponsesOf(id: string, { result }: ApiMethod, schemas: Schemas): Record<string, Json> {

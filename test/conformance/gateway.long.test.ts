@@ -1,0 +1,117 @@
+import { setTimeout as sleep } from "node:timers/promises"
+import { createGateway, type Gateway, serveGateway } from "@lockstep/gateway"
+import type { ReplicationMode } from "@lockstep/replication"
+import { ActorError, Command, primaryBackup, Query, Replicated } from "lockstep"
+import { type Development, develop } from "lockstep/develop"
+import { afterAll, beforeAll, describe, expect, it } from "vitest"
+import { FOUR_MODES, guaranteesOf } from "./modes.ts"
+
+function counterOf(name: string, mode: ReplicationMode) {
+  @Replicated({ name: `http/${name}`, version: 1, mode })
+  class Counter {
+    value = 0
+
+    @Command()
+    add(amount: number): number {
+      this.value += amount
+      if (this.value > 100) throw new ActorError("TooMuch")
+      return this.value
+    }
+
+    @Query()
+    read(): number {
+      return this.value
+    }
+  }
+  return Counter
+}
+
+let entered = Promise.withResolvers<void>()
+let released = Promise.withResolvers<void>()
+
+@Replicated({ name: "http/Gate", version: 1, mode: primaryBackup({ replication: "synchronous" }) })
+class Gate {
+  @Command()
+  async pass(): Promise<string> {
+    entered.resolve()
+    await released.promise
+    return "passed"
+  }
+}
+
+let development: Development
+let gateways: readonly [Gateway, Gateway]
+
+beforeAll(async () => {
+  const actors = [...FOUR_MODES.map(([name, mode]) => counterOf(name, mode)), Gate]
+  development = await develop(actors, { partitions: 2, onEvent: () => undefined })
+  const options = { connect: { servers: development.servers }, callers: "open" } as const
+  gateways = [createGateway(options), createGateway(options)]
+})
+
+afterAll(async () => {
+  await Promise.all(gateways.map((gateway) => gateway.close()))
+  await development.close()
+})
+
+async function send({ fetch }: Gateway, method: string, path: string, headers = {}) {
+  const response = await fetch(new Request(`http://localhost${path}`, { method, headers }))
+  const session = response.headers.get("lockstep-session") ?? ""
+  return { status: response.status, body: JSON.parse(await response.text()), session }
+}
+
+describe.each(FOUR_MODES)("the gateway of a %s class", (name, mode) => {
+  const actors = `/actors/http/${name}`
+
+  it("shows a write to another gateway that gets the session token", async () => {
+    const { body, session } = await send(gateways[0], "POST", `${actors}/a%2Fb/add?amount=5`)
+    const read = await send(gateways[1], "GET", `${actors}/a%2Fb/read`, { "lockstep-session": session })
+    expect([body, read.body]).toEqual([5, 5])
+    expect(session !== "" || name !== "multiMaster").toBe(true)
+    await expect.poll(async () => (await send(gateways[1], "GET", actors)).body).toEqual({ keys: ["a/b"] })
+  })
+
+  it("executes a repeated command once, or refuses and does not document its key", async () => {
+    const [path, headers] = [`${actors}/once/add?amount=5`, { "idempotency-key": "k" }]
+    const hasKeys = guaranteesOf(mode)["idempotency keys"] === true
+    for (const gateway of gateways)
+      expect(await send(gateway, "POST", path, headers)).toMatchObject(
+        hasKeys ? { status: 200, body: 5 } : { status: 400, body: { tookEffect: "no" } },
+      )
+    const { body } = await send(gateways[0], "GET", "/openapi.json")
+    expect(JSON.stringify(body.paths[`${actors}/{key}/add`]).includes("IdempotencyKey")).toBe(hasKeys)
+  })
+
+  it("says that a refused command kept its changes", async () => {
+    const { body } = await send(gateways[0], "POST", `${actors}/full/add?amount=101`)
+    expect(body).toMatchObject({ status: 409, code: "TooMuch", tookEffect: "yes" })
+  })
+})
+
+it("answers the calls in progress when it shuts down, and no new ones", async () => {
+  const server = await serveGateway({ connect: { servers: development.servers }, callers: "open", port: 0 })
+  const pending = fetch(`${server.url}/actors/http/Gate/a/pass`, { method: "POST" })
+  await entered.promise
+  const closed = server.close()
+  await expect(fetch(`${server.url}/readyz`)).rejects.toThrow("fetch failed")
+  expect(await Promise.race([closed, sleep(50, "waiting")])).toBe("waiting")
+  released.resolve()
+  expect(await (await pending).json()).toBe("passed")
+  await closed
+})
+
+it("says that an unconfirmed command may take effect, and is not ready without replicas", async () => {
+  ;[entered, released] = [Promise.withResolvers(), Promise.withResolvers()]
+  const connect = { servers: development.servers, limits: { deadlineMs: 1500 } }
+  await using gateway = createGateway({ connect, callers: "open", onError: () => undefined })
+  const statusOf = async (path: string) => (await send(gateway, "GET", path)).status
+  await expect.poll(() => statusOf("/readyz")).toBe(200)
+  const { body } = await send(gateway, "POST", "/actors/http/Gate/b/pass")
+  released.resolve()
+  expect(body).toMatchObject({ status: 504, tookEffect: "unknown", retryAfter: 1 })
+  expect(JSON.stringify(body)).not.toMatch(/client\.retry|\br\d\b/)
+
+  await Promise.all(development.hosts.map((host) => host[Symbol.asyncDispose]()))
+  await expect.poll(() => statusOf("/readyz")).toBe(503)
+  expect(await statusOf("/healthz")).toBe(200)
+})
