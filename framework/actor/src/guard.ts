@@ -2,7 +2,7 @@ import nodeCrypto from "node:crypto"
 import { syncBuiltinESMExports } from "node:module"
 import os from "node:os"
 import timers from "node:timers"
-import { localiseStructuredClone } from "./realm.ts"
+import { localiseStructuredClone, patchProperty, undoPatchesOfEarlierRealm } from "./realm.ts"
 
 // Replicas vote on the `Nondeterminism` messages in this file. Change these texts only with
 // `SEMANTICS_VERSION`.
@@ -40,6 +40,7 @@ export const determinismGuard = {
   install(): void {
     if (installed) return
     installed = true
+    undoPatchesOfEarlierRealm()
     patchGlobals()
     localiseStructuredClone()
   },
@@ -418,7 +419,7 @@ function forbidReading(owner: object, name: string, members: ReadonlyArray<strin
     const [holder, descriptor] = find(owner, member)
     if (holder === undefined || descriptor === undefined) continue
     const original: object = Object.defineProperty({}, member, descriptor)
-    Object.defineProperty(holder, member, {
+    patchProperty(holder, member, {
       enumerable: descriptor.enumerable ?? false,
       configurable: true,
       get(): unknown {
@@ -487,7 +488,7 @@ function replace(
   for (const key of Reflect.ownKeys(original))
     if (key !== "length")
       Object.defineProperty(wrapped, key, Object.getOwnPropertyDescriptor(original, key) ?? {})
-  Object.defineProperty(holder, member, { ...descriptor, value: wrapped })
+  patchProperty(holder, member, { ...descriptor, value: wrapped })
   return wrapped
 }
 

@@ -38,3 +38,33 @@ export function localiseStructuredClone(): void {
     return clone
   }
 }
+
+/** The properties that a test's realm has replaced. Kept in Node's own realm, which outlives the test. */
+interface RealmPatches {
+  readonly realm: object
+  readonly replaced: Array<readonly [holder: object, member: string, original: PropertyDescriptor]>
+}
+
+const PATCHES = Symbol.for("lockstep/realm-patches")
+let patches: RealmPatches | undefined
+
+/**
+ * Removes the patches of the previous test file. Realms share modules such as `node:os`, so a wrapper there would
+ * keep each finished test in memory. Changes nothing in Node's own realm.
+ */
+export function undoPatchesOfEarlierRealm(): void {
+  const main = mainGlobal()
+  if (main === globalThis) return
+  patches = Reflect.get(main, PATCHES)
+  if (patches?.realm === globalThis) return // another copy of Lockstep in the same test
+  for (const [holder, member, original] of patches?.replaced.toReversed() ?? [])
+    Reflect.defineProperty(holder, member, original)
+  patches = { realm: globalThis, replaced: [] }
+  Reflect.set(main, PATCHES, patches)
+}
+
+/** Replaces an own property, so that {@link undoPatchesOfEarlierRealm} can restore it. */
+export function patchProperty(holder: object, member: string, descriptor: PropertyDescriptor): void {
+  patches?.replaced.push([holder, member, Object.getOwnPropertyDescriptor(holder, member) ?? {}])
+  Object.defineProperty(holder, member, descriptor)
+}
