@@ -66,9 +66,9 @@ const asWeb = (path: string, args?: Array<unknown>, key?: string) =>
 const ready = () => expect.poll(() => send("/readyz"), POLL).toMatchObject({ status: 200 })
 
 async function replaceKilledGateway(unanswered: Promise<unknown>): Promise<void> {
-  const broken = expect(unanswered).rejects.toMatchObject({ code: "ECONNRESET" })
+  const broken = unanswered.catch((error: unknown) => error)
   await supervisor.stop("gateway", "SIGKILL")
-  await broken
+  expect(await broken).toMatchObject({ code: "ECONNRESET" })
   supervisor.start("gateway")
 }
 

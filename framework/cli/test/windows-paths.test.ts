@@ -21,7 +21,7 @@ vi.mock("node:path", async (original) => {
 
 vi.mock("node:fs", async (original) => {
   const local = (path: unknown): unknown =>
-    typeof path === "string" && /^C:\\/.test(path) ? path.slice(2).replaceAll("\\", "/") : path
+    typeof path === "string" && path.startsWith("C:\\") ? path.slice(2).replaceAll("\\", "/") : path
   const fs = await original<typeof import("node:fs")>()
   const mapped = Object.entries(fs)
     .filter(([name]) => name.endsWith("Sync"))
