@@ -4,7 +4,7 @@ import { createServer, type ServerResponse } from "node:http"
 import { request } from "node:https"
 import { text } from "node:stream/consumers"
 import { findFreePorts } from "@lockstep/nats"
-import { afterAll, beforeAll, describe, expect, it, vi } from "vitest"
+import { afterAll, describe, expect, it, vi } from "vitest"
 import { Deployed } from "./deployed.ts"
 
 const [port = 0, providerPort = 0] = await findFreePorts(2)
@@ -72,23 +72,6 @@ async function replaceKilledGateway(unanswered: Promise<unknown>): Promise<void>
   supervisor.start("gateway")
 }
 
-beforeAll(async () => {
-  await once(provider.listen(providerPort, "127.0.0.1"), "listening")
-  const gateway = {
-    hosts: ["localhost"],
-    port,
-    tls: true,
-    callers: ["web", "office"],
-    limits: { bodyBytes: "1KiB" },
-  }
-  await bank.render({ callers: ["web", "office", "batch"], groups: { cards: { partitions: 2 } }, gateway })
-  supervisor.start()
-  await expect.poll(() => send("/healthz"), POLL).toMatchObject({ status: 200 })
-  expect(await send("/readyz")).toMatchObject({ status: 503 })
-  await bank.succeed("apply")
-  await ready()
-}, 180_000)
-
 afterAll(async () => {
   vi.unstubAllEnvs()
   await bank[Symbol.asyncDispose]()
@@ -96,6 +79,23 @@ afterAll(async () => {
 })
 
 describe("a rendered gateway of a signed project with two groups, step by step", () => {
+  it("starts before the groups exist, and is ready once they do", async () => {
+    await once(provider.listen(providerPort, "127.0.0.1"), "listening")
+    const gateway = {
+      hosts: ["localhost"],
+      port,
+      tls: true,
+      callers: ["web", "office"],
+      limits: { bodyBytes: "1KiB" },
+    }
+    await bank.render({ callers: ["web", "office", "batch"], groups: { cards: { partitions: 2 } }, gateway })
+    supervisor.start()
+    await expect.poll(() => send("/healthz"), POLL).toMatchObject({ status: 200 })
+    expect(await send("/readyz")).toMatchObject({ status: 503 })
+    await bank.succeed("apply")
+    await ready()
+  }, 180_000)
+
   it("refuses a missing or wrong token, a token's hash, and a large body", async () => {
     const path = "/actors/Account/ada/charge"
     expect(await send(path, { args: [1] })).toMatchObject({ status: 401 })
