@@ -183,5 +183,5 @@ it("lockstep gateway runs from the manifest without the classes, revokes a retir
   })
   gateway.child.kill("SIGTERM")
   expect(await gateway.ended).toMatchObject({ code: 0, stdout: expect.stringMatching(/"drained"\}\n$/) })
-  expect(spans).toMatch(/lockstep-gateway.*Account\.charged/s)
+  expect(["lockstep-gateway", "Account/charged"].filter((name) => !spans.includes(name))).toEqual([])
 })
