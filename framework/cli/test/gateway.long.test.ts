@@ -5,6 +5,8 @@ import { request } from "node:https"
 import { text } from "node:stream/consumers"
 import { findFreePorts } from "@lockstep/nats"
 import { afterAll, describe, expect, it, vi } from "vitest"
+import { generateMissingKeys } from "../src/keys/keys.ts"
+import { readManifest } from "../src/manifest/read.ts"
 import { Deployed } from "./deployed.ts"
 
 const [port = 0, providerPort = 0] = await findFreePorts(2)
@@ -118,7 +120,7 @@ describe("a rendered gateway of a signed project with two groups, step by step",
       key: "order-1",
       args: [7],
     })
-    expect(other).toMatchObject({ body: { code: "InvalidArgument", tookEffect: "no" } })
+    expect(other).toMatchObject({ status: 409, body: { code: "IdempotencyKeyReused", tookEffect: "no" } })
     expect(await asWeb("Account/cy/charge", [7], "order-1")).toEqual({ status: 200, body: 7 })
   })
 
@@ -170,7 +172,7 @@ it("lockstep gateway runs from the manifest without the classes, revokes a retir
   const retired = tokenOf("web")
   const old = tokenOf("office")
   await bank.succeed("keys", "--rotate-token", "web", "--retire-token", "web")
-  await bank.succeed("keys", "--rotate-token", "office")
+  await generateMissingKeys(readManifest(project.path("lockstep.yaml")), { rotateToken: "office" })
   vi.stubEnv("OTEL_EXPORTER_OTLP_ENDPOINT", PROVIDER)
   using gateway = project.start("gateway")
   await ready()
