@@ -4,6 +4,7 @@ import { fork } from "node:child_process"
 import { fileURLToPath, pathToFileURL } from "node:url"
 import { inspect } from "node:util"
 import { type ActorClass, defineActor } from "@lockstep/actor"
+import { killOnParentExit } from "@lockstep/nats"
 import { errorMessageOf } from "../failure.ts"
 import { type ExampleCall, exampleCallOf } from "./example-call.ts"
 
@@ -46,6 +47,7 @@ export async function loadGroupRequirements(
     timeout: LOAD_MS_MAX,
     killSignal: "SIGKILL",
   })
+  killOnParentExit(child)
   let output = ""
   for (const stream of [child.stdout, child.stderr])
     stream?.setEncoding("utf8").on("data", (text: string) => (output += text))
