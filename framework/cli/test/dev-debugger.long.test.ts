@@ -1,3 +1,4 @@
+import { execSync } from "node:child_process"
 import { once } from "node:events"
 import { SourceMap } from "node:module"
 import { setTimeout as sleep } from "node:timers/promises"
@@ -5,6 +6,7 @@ import { pathToFileURL } from "node:url"
 import { findFreePorts } from "@lockstep/nats"
 import { connect } from "lockstep"
 import { afterAll, beforeAll, expect, it } from "vitest"
+import { findRunningDevs } from "../src/dev/running.ts"
 import type { GroupOverview } from "../src/status/observer.ts"
 import { LONG_POLL, startDev, VOTING } from "./dev-project.ts"
 import { Project } from "./program.ts"
@@ -55,6 +57,13 @@ beforeAll(async () => {
   actorOf = (name) => client.actor(classes[name]!, "a")
 }, 120_000)
 afterAll(() => stack.disposeAsync())
+
+it("prints a curl command that works, and records its addresses in the project", () => {
+  const [curl = ""] = /curl .*/.exec(dev.output.stdout) ?? []
+  expect(execSync(`${curl} --silent --noproxy "*"`, { encoding: "utf8" })).toBe("1")
+  const { servers, gateway, page } = dev
+  expect(findRunningDevs(project.path("src/deep"))).toMatchObject([{ servers, gateway, page }])
+})
 
 it("holds a breakpoint in each mode for longer than a lease, and nothing fails over", async () => {
   expect(dev.output.stdout).toContain(`\ndebugger 127.0.0.1:${port}\n`)

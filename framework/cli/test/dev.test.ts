@@ -2,14 +2,19 @@ import { expect, it } from "vitest"
 import { SourceBundler } from "../src/dev/sources.ts"
 import { Project } from "./program.ts"
 
+const MANIFEST = `actors: lib/actors.ts
+log: { servers: [{ name: n0, host: 127.0.0.1 }] }
+replicas: [{ name: r0, host: 127.0.0.1 }]`
+
 it.each([
   ["file other.ts does not exist", "", ["other.ts"]],
+  ["file lib/actors.ts, which lockstep.yaml names, does not exist", "", []],
   ["a port from 0 to 65535", "", ["actors.ts", "--port", "70000"]],
   ["actors.ts:1:7", "const = 1", ["actors.ts"]],
   ["export const actors = [YourClass]", "export const actor = 1", ["actors.ts"]],
   ["@Replicated", "export const actors = [class Plain {}]", ["actors.ts"]],
 ])("dev refuses to start and prints: %s", async (said, source, args) => {
-  using project = new Project({ "actors.ts": source })
+  using project = new Project({ "actors.ts": source, "lockstep.yaml": MANIFEST })
   expect(await project.run("dev", ...args)).toEqual({
     code: 2,
     stdout: "",
