@@ -54,7 +54,7 @@ beforeAll(async () => {
     pathToFileURL(project.path(".lockstep/actors/actors.mjs")).href
   )
   const client = stack.use(await connect({ servers: dev.servers, limits: { deadlineMs: LONG_POLL.timeout } }))
-  actorOf = (name) => client.actor(classes[name]!, "a")
+  actorOf = (name) => client.actor(classes[name], "a")
 }, 120_000)
 afterAll(() => stack.disposeAsync())
 

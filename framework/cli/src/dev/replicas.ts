@@ -88,11 +88,11 @@ export class DevReplicas implements AsyncDisposable {
     this.#processes = this.#processes.map((one) => {
       if (one.isRunning) return one
       printStderr(`Replica ${one.replicas.join(", ")} exited. Restarting it.`)
-      const next = this.#spawn(one.replicas, program)
-      next.ready.catch(
-        (cause: unknown) => this.#processes.includes(next) && printStderr(errorMessageOf(cause)),
-      )
-      return next
+      const started = this.#spawn(one.replicas, program)
+      started.ready.catch((cause: unknown) => {
+        if (this.#processes.includes(started)) printStderr(errorMessageOf(cause))
+      })
+      return started
     })
   }
 
