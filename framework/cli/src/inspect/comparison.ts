@@ -50,7 +50,7 @@ export function divergedCopiesOf(
 }
 
 export function jsonFormOf(value: unknown): JsonForm {
-  return toJson(value, { undefinedFields: "keep" })
+  return toJson(value, { exact: true })
 }
 
 function areEqual(copies: ReadonlyArray<ActorSnapshot>): boolean {
