@@ -1,0 +1,136 @@
+import { inspect } from "node:util"
+import { ActorError, LockstepError, NoQuorum, OutcomeUnknown } from "@lockstep/core"
+import type { Reads } from "@lockstep/replication"
+import {
+  alternativesOf,
+  type ApiMethod,
+  type ApiParameter,
+  argumentsFromJson,
+  InvalidJson,
+  type Json,
+  jsonFromText,
+  parseJson,
+  tagOf,
+  toJson,
+} from "@lockstep/runtime/dynamic"
+import { signatureOf } from "../contract/types.ts"
+import { Failure } from "../failure.ts"
+import { print, printStderr } from "../subcommand.ts"
+import { type AddressFlags, resolveAddress } from "./address.ts"
+import { findClass, withProject } from "./project.ts"
+import { printable, printableJson, printableLines } from "./text.ts"
+
+interface CallFlags extends AddressFlags {
+  readonly type: string
+  readonly key: string
+  readonly method: string
+  readonly values: ReadonlyArray<string>
+  readonly body: string | undefined
+  readonly idempotencyKey: string | undefined
+  readonly reads: string | undefined
+  readonly session: string | undefined
+  readonly json: boolean
+}
+
+/** Implements `lockstep call`. */
+export async function runCall(flags: CallFlags): Promise<void> {
+  if (flags.body !== undefined && flags.values.length > 0)
+    throw new Failure(
+      "usage",
+      "the arguments are given twice.",
+      "pass them after the method or in --args, not both",
+    )
+  const { key, idempotencyKey, session } = flags
+  const options = { idempotencyKey, session, reads: readsOf(flags.reads) }
+  await withProject(resolveAddress(flags, "caller"), async (client) => {
+    let method: ApiMethod | undefined
+    try {
+      const { name } = await findClass(client, flags.type)
+      method = await client.methodOf(name, flags.method)
+      const args = await argumentsFromJson(method, bodyOf(method, flags))
+      const called = await client.call(name, key, method.name, args, options)
+      if (flags.json) print(printableJson({ result: toJson(called.result), session: called.session }))
+      else if (called.result === undefined) printStderr("Done. The method returned nothing.")
+      else print(textOf(called.result))
+    } catch (cause) {
+      if (!(cause instanceof LockstepError)) throw cause
+      if (flags.json) print(printableJson({ error: jsonOfError(cause) }))
+      throw (method && failureOf(cause, method, flags)) ?? cause
+    }
+  })
+}
+
+function readsOf(text: string | undefined): Reads | undefined {
+  if (text === undefined || text === "linearizable" || text === "eventual") return text
+  if (/^\d+(ms)?$/.test(text)) return { maxStalenessMs: Number.parseInt(text, 10) }
+  throw new Failure(
+    "usage",
+    `${printableJson(text)} is not a read consistency.`,
+    "pass linearizable, eventual, or a staleness such as 500ms",
+  )
+}
+
+function bodyOf({ parameters }: ApiMethod, { body, values }: CallFlags): Json {
+  return body === undefined ? values.map((text, i) => jsonOfArgument(parameters?.[i], text)) : parseJson(body)
+}
+
+/** Like `jsonFromText`, but a bigint or a date needs no tag if the parameter takes nothing else. */
+function jsonOfArgument(parameter: ApiParameter | undefined, text: string): Json {
+  const schema = parameter?.schema ?? {}
+  const [only, ...others] = (alternativesOf(schema) ?? [schema]).filter(({ type }) => type !== "null")
+  const tag = only === undefined || others.length > 0 ? undefined : tagOf(only)
+  if (tag === "$bigint" && /^-?\d+n?$/.test(text)) return { $bigint: String(BigInt(text.replace("n", ""))) }
+  if (tag === "$date" && /^\d{4}-/.test(text))
+    return { $date: /^[\d-]+$/.test(text) ? `${text}T00:00:00Z` : text }
+  return jsonFromText(parameter, text)
+}
+
+function textOf(value: unknown): string {
+  const unlimited = { depth: null, maxArrayLength: null, maxStringLength: null }
+  return printableLines(inspect(value, unlimited))
+}
+
+function jsonOfError(error: LockstepError): Json {
+  const { _tag: name, message, tookEffect } = error
+  return {
+    ...{ name, message, tookEffect },
+    ...(error instanceof ActorError && {
+      code: error.code,
+      ...(error.data !== undefined && { data: toJson(error.data) }),
+    }),
+    ...(error instanceof InvalidJson && { path: error.path }),
+  }
+}
+
+/** Returns the failure for an error whose own message suits a program better than a terminal. */
+function failureOf(
+  error: LockstepError,
+  method: ApiMethod,
+  { idempotencyKey }: CallFlags,
+): Failure | undefined {
+  const isCommand = method.kind === "command"
+  if (error instanceof InvalidJson)
+    return new Failure(
+      "usage",
+      printable(`${error.detail}. Nothing was sent.`),
+      printable(`pass the arguments of ${signatureOf(method)}`),
+    )
+  if (error instanceof ActorError) {
+    const effect =
+      error.tookEffect === "yes" ? " Changes that it made before were kept." : " Nothing was changed."
+    const data = error.data === undefined ? "" : ` ${textOf(error.data)}`
+    return new Failure(
+      "failed",
+      `${printable(`${method.target} threw ${error.code}`)}${data}.${isCommand ? effect : ""}`,
+      "see the method's code, or the replicas' log for an unexpected error",
+    )
+  }
+  if (!(error instanceof NoQuorum || error instanceof OutcomeUnknown)) return undefined
+  const problem = `${printable(method.target)} got too few replies in time${error.missing.length > 0 ? `, and none from ${error.missing.join(", ")}` : ""}.`
+  if (!isCommand || error.tookEffect === "no")
+    return new Failure("refused", `${problem} Nothing was changed.`, "lockstep status")
+  const message = `${problem} The command may still take effect.`
+  return idempotencyKey === undefined
+    ? new Failure("failed", message, "check the actor's state before you repeat the command")
+    : new Failure("unfinished", message, "run the same command again: its idempotency key makes that safe")
+}

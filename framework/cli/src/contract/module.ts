@@ -1,0 +1,115 @@
+import { type ApiClass, type ApiMethod, declarationOf, isFoundByName } from "@lockstep/runtime/dynamic"
+import { printable, printableJson } from "../call/text.ts"
+import { propertyNameOf, TypeWriter } from "./types.ts"
+
+/** The first line of a generated module. */
+export const MODULE_HEADER = "// Written by `lockstep contract`."
+
+/**
+ * Returns a TypeScript module that declares the classes for `client.actor()`, `client.events()` and
+ * `client.keys()`. All text from a description becomes a string literal or a comment, and never code.
+ */
+export function moduleOf(classes: ReadonlyArray<ApiClass>, defaultGroup: string): string {
+  const names = exportNamesOf(classes)
+  return [
+    `${MODULE_HEADER} Do not edit it; run the command again when the classes change.`,
+    ...(classes.some((one) => modeTypeOf(one) !== "unknown")
+      ? ['import type * as lockstep from "lockstep"']
+      : []),
+    'import { declareActor } from "lockstep/dynamic"',
+    ...classes.flatMap((one, i) => ["", ...linesOfClass(one, { name: names[i] ?? "", defaultGroup })]),
+  ].join("\n")
+}
+
+function linesOfClass(
+  api: ApiClass,
+  { name, defaultGroup }: { readonly name: string; readonly defaultGroup: string },
+): ReadonlyArray<string> {
+  const types = new TypeWriter(name)
+  const methods = api.methods.flatMap((method) => [
+    `  ${commentOf(notesOf(method))}`,
+    `  ${propertyNameOf(method.name)}(${types.parametersOf(method)}): Promise<${types.resultOf(method)}>`,
+  ])
+  const { methods: declared, ...facts } = declarationOf(api)
+  const fields = Object.entries({
+    ...facts,
+    ...(!isFoundByName(api.group, defaultGroup) && { group: api.group }),
+  })
+  return [
+    commentOf(`The methods of ${api.name}, version ${api.version}.`),
+    `export interface ${name} {`,
+    ...methods,
+    "}",
+    ...types.aliases,
+    "",
+    `export const ${name} = declareActor<${name}, ${modeTypeOf(api)}>({`,
+    ...fields.map(([field, value]) => `  ${field}: ${printableJson(value)},`),
+    "  methods: [",
+    ...declared.map((method) => `    ${printableJson(method)},`),
+    "  ],",
+    "})",
+  ]
+}
+
+function notesOf({ kind, allow, parameters = [] }: ApiMethod): string {
+  const described = parameters.flatMap(({ name, schema: { description } }) =>
+    typeof description === "string" ? `@param ${name} ${description}` : [],
+  )
+  return [`A ${kind}.`, ...(allow ? [`Only for ${allow.join(", ") || "nobody"}.`] : []), ...described].join(
+    " ",
+  )
+}
+
+function commentOf(text: string): string {
+  return `/** ${printable(text.replaceAll(/\s+/g, " ")).replaceAll("*/", "*\\/")} */`
+}
+
+/** The type decides which `reads` and `r` compile. */
+function modeTypeOf({ mode: { kind, rules } }: ApiClass): string {
+  if (kind !== "leaderless") return MODE_TYPES.get(kind) ?? "unknown"
+  const sizes = ["n", "r", "w"].map((size) => `${size}: ${Number(rules[size])}`).join("; ")
+  return `lockstep.LeaderlessMode<{ ${sizes}; sloppy: ${rules["sloppy"] === true}; conflicts: lockstep.Conflicts }>`
+}
+
+const MODE_TYPES: ReadonlyMap<string, string> = new Map([
+  ["state-machine", "lockstep.StateMachineMode"],
+  ["primary-backup", "lockstep.PrimaryBackupMode"],
+  ["multi-master", "lockstep.MultiMasterMode"],
+])
+
+/** The global types that a module uses, which a class must not hide. */
+const GLOBALS = [
+  "Array",
+  "Date",
+  "Map",
+  "Promise",
+  "ReadonlyArray",
+  "ReadonlyMap",
+  "ReadonlySet",
+  "Set",
+  "Uint8Array",
+  "Object",
+]
+
+/** Returns `Wallet` for `shop/Wallet`, or `ShopWallet` if another class ends with the same name. */
+function exportNamesOf(classes: ReadonlyArray<ApiClass>): ReadonlyArray<string> {
+  const short = classes.map(({ name }) => identifierOf(name.slice(name.lastIndexOf("/") + 1)))
+  const taken = new Set(GLOBALS)
+  return classes.map(({ name }, i) => {
+    const own = short[i] ?? ""
+    const wanted = short.filter((other) => other === own).length === 1 ? own : identifierOf(name)
+    let chosen = GLOBALS.includes(wanted) ? `${wanted}Actor` : wanted
+    for (let count = 2; taken.has(chosen); count++) chosen = `${wanted}${count}`
+    taken.add(chosen)
+    return chosen
+  })
+}
+
+/** A capital first letter rules out every reserved word. */
+function identifierOf(name: string): string {
+  const joined = name
+    .split(/[^A-Za-z0-9]+/)
+    .map((word) => word.charAt(0).toUpperCase() + word.slice(1))
+    .join("")
+  return /^[A-Z]/.test(joined) ? joined : `Actor${joined}`
+}
