@@ -1,8 +1,11 @@
+import { actorsCommand } from "./actors/command.ts"
 import { applyCommand } from "./apply/command.ts"
 import { backupCommand } from "./backup/command.ts"
 import { buildCommand } from "./build/command.ts"
+import { callCommand } from "./call/command.ts"
 import { channelsCommand, deadLettersCommand } from "./channels/command.ts"
 import { compactCommand } from "./compact/command.ts"
+import { contractCommand } from "./contract/command.ts"
 import { devCommand } from "./dev/command.ts"
 import { doctorCommand } from "./doctor/command.ts"
 import { gatewayCommand } from "./gateway/command.ts"
@@ -20,6 +23,9 @@ import { upgradeCommand } from "./upgrade/command.ts"
 export const SUBCOMMANDS = [
   initCommand,
   devCommand,
+  callCommand,
+  actorsCommand,
+  contractCommand,
   keysCommand,
   permissionsCommand,
   buildCommand,
