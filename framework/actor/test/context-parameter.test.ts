@@ -22,6 +22,14 @@ it.each([
   ["m(a, { code }) {}", "argument"],
   ["m(a, context) { return context?.locale }", "argument"],
   ["m(a, coupon) { this.use(coupon) } use(c) { return c.code }", "argument"],
+  ["m(a, context) { context.log.info(`${a}`) }", "context"],
+  ["m(a, context) { const { log } = context; log.warn(a) }", "context"],
+  ["m(a, context) { const out = context.log; out.debug(a) }", "context"],
+  ["m(a, { log: out }) { out.error(a) }", "either"],
+  ["m(a, context) { this.lines = context.log }", "argument"],
+  ["m(a, context) { return context.log.error }", "argument"],
+  ["m(a, entry) { log.info(entry.log) }", "argument"],
+  ["m(a, { log }) { this.log.info(log) }", "argument"],
 ])("classifies the second parameter of %s as %s", (source, role) => {
   const { prototype } = runInNewContext(`(class { ${source} })`)
   expect(classifyContextParameter(prototype.m, 1, { prototype, messaging: false })).toBe(role)

@@ -1,4 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises"
+import { openConnection } from "@lockstep/nats"
+import { encodeActivityQuery, subscribeToStatusReports } from "@lockstep/runtime"
 import {
   type ActorContext,
   ActorError,
@@ -96,7 +98,8 @@ describe("the activity of a signed deployment in all modes", () => {
       for (const key of ["a", "b", "c"]) await client.actor(Till, key).add(1)
       const till = client.actor(Till, "a")
       for (const call of [till.decline, till.crash, till.read]) await expect(call()).rejects.toThrow(/./)
-      for await (const key of client.keys(Till)) expect(key).toBeTypeOf("string") // no call of the application
+      const keys = client.keys(Till)[Symbol.asyncIterator]() // a built-in query, which is not listed
+      await expect(keys.next()).rejects.toThrow("allow")
     }
     await sleep(1100) // the last second must end
     await expect.poll(async () => (await activity.look()).errors, POLL).toHaveLength(2 * GROUPS.length)
@@ -137,5 +140,17 @@ describe("the activity of a signed deployment in all modes", () => {
       errors: [],
       notes: [expect.stringContaining("operator's key")],
     })
+    // The right to publish is not enough.
+    await using connection = await openConnection(as("operator"))
+    const unsigned = new Promise((resolve) =>
+      subscribeToStatusReports(connection, "main", (_, bytes) =>
+        resolve(JSON.parse(Buffer.from(bytes).toString())),
+      ),
+    )
+    connection.publish(
+      "status.main",
+      encodeActivityQuery({ query: "q", activity: {} }, connection, undefined),
+    )
+    expect(await unsigned).toMatchObject({ query: "q", isWithheld: true, calls: [], errors: [] })
   }, 120_000)
 })

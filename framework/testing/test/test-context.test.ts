@@ -38,6 +38,12 @@ describe("a test context", () => {
     expect(context).toMatchObject({ events: [{ amount: 5n }], cancelled: ["remind"], isDeleted: true })
   })
 
+  it("records log lines", () => {
+    const context = createTestContext()
+    context.log.warn("late", { days: 2n })
+    expect(context.logs).toEqual([{ level: "warn", message: "late", fields: { days: "2" } }])
+  })
+
   it("refuses what production refuses", () => {
     const context = createTestContext()
     expect(() => context.emit(() => 1)).toThrow(/context\.emit\(\)/)

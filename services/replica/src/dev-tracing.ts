@@ -134,15 +134,17 @@ class SpanSender implements SpanProcessor {
 
   forceFlush(): Promise<void> {
     clearTimeout(this.#timer)
-    return (this.#sending = this.#sending.then(async () => {
-      while (this.#queue.length > 0) await this.#post(this.#queue.splice(0, SENT_SPANS_MAX))
-      this.#timer = undefined
-    }))
+    return (this.#sending = this.#sending.then(() => this.#sendQueued()))
   }
 
   shutdown(): Promise<void> {
     this.#isShutDown = true
     return this.forceFlush()
+  }
+
+  async #sendQueued(): Promise<void> {
+    while (this.#queue.length > 0) await this.#post(this.#queue.splice(0, SENT_SPANS_MAX))
+    this.#timer = undefined
   }
 
   #post(spans: ReadonlyArray<ReadableSpan>): Promise<void> {

@@ -21,6 +21,8 @@ export const ATTRIBUTES = {
   messagingTemplate: "messaging.destination.template",
   messagingDestination: "messaging.destination.name",
   messagingId: "messaging.message.id",
+  /** The `context.id` of the command that has logged a line. */
+  commandId: "lockstep.command.id",
   /** The sender of a message or a timer, as `<group>:<class>`. */
   messageSender: "lockstep.message.sender",
   /** The number of a recurring timer's periods that have passed without a firing. */
@@ -39,8 +41,6 @@ export const ATTRIBUTES = {
   /** The actor's key. May be personal data, so it is recorded only if `traceKeys` is enabled. */
   actorKey: "lockstep.actor.key",
   actorType: "lockstep.actor.type",
-  /** The `context.id` of the command that has logged a line. */
-  commandId: "lockstep.command.id",
   /** The number of matching votes or replies required for a quorum. */
   quorumRequired: "lockstep.quorum.required",
   /**

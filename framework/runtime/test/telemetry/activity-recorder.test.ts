@@ -1,0 +1,43 @@
+import { afterEach, beforeEach, describe, expect, it, vi } from "vitest"
+import { ActivityRecorder, WATCH_MS } from "../../src/telemetry/activity/activity-recorder.ts"
+
+const CALL = {
+  id: "",
+  type: "T",
+  key: "k",
+  method: "m",
+  caller: "c",
+  kind: "command",
+  durationMs: 1,
+} as const
+
+beforeEach(() => void vi.useFakeTimers({ now: 1_000_000 }))
+afterEach(() => void vi.useRealTimers())
+
+describe("the recorder of a replica's activity", () => {
+  it("is watched from a query until nobody has asked for a while", () => {
+    const recorder = new ActivityRecorder({ isAlwaysWatched: false, isShared: false })
+    expect(recorder.isWatched).toBe(false)
+    recorder.report(0)
+    vi.advanceTimersByTime(WATCH_MS - 1)
+    expect(recorder.isWatched).toBe(true)
+    vi.advanceTimersByTime(1)
+    expect(recorder.isWatched).toBe(false)
+    vi.advanceTimersByTime(60_000)
+    expect(recorder.report(0).seconds).toEqual([]) // no figures for the time in which nobody watched
+  })
+
+  it("counts a burst exactly, keeps a bounded sample, and reports it once", () => {
+    const recorder = new ActivityRecorder({ isAlwaysWatched: true, isShared: false })
+    const timeMs = Date.now()
+    for (let i = 0; i < 20_000; i++)
+      if (recorder.count(timeMs)) recorder.addCall({ ...CALL, timeMs, outcome: "returned" }, 2)
+    vi.advanceTimersByTime(1)
+    const { calls, seconds, clockMs } = recorder.report(0)
+    expect(calls).toHaveLength(200)
+    expect(seconds).toEqual([
+      { second: 1000, calls: 20_000, isSampled: true, failed: 0, latencies: [[2, 1000]] },
+    ])
+    expect(recorder.report(clockMs)).toMatchObject({ calls: [], seconds: [] })
+  })
+})
