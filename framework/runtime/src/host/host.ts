@@ -140,16 +140,7 @@ async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promi
     const modeOf = (one: HostOptions["actors"][number]) => validatedReplicationModeOf(one, group)
     const contract = contractOf(options.actors.map((one) => [defineActor(one), modeOf(one)]))
     const hasJournal = options.actors.some((one) => modeOf(one).uses.includes("journal"))
-    const activity = serveActivity(connection, { group, replica, actors: options.actors })
-    const all = {
-      connection,
-      group,
-      replica,
-      options,
-      ahead,
-      activity,
-      ...(await loadCode(options, onEvent)),
-    }
+    const all = await completeSetup({ connection, group, replica, options, ahead }, onEvent)
     const shapes = await ClassShapeHistory.check(all)
     const seeds = await installSeeds(all)
     const disks = hasJournal && !needsLog(options) ? await openDiskMarkers(all, seeds) : []
@@ -179,6 +170,16 @@ async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promi
     await drain()
     throw cause
   }
+}
+
+/** Adds the parts of a replica's setup that all partitions of the group share. */
+async function completeSetup(
+  joined: Pick<GroupSetup, "connection" | "group" | "replica" | "options" | "ahead">,
+  onEvent: (event: HostEvent) => void,
+): Promise<Omit<GroupSetup, "partition" | "disk" | "seed">> {
+  const { connection, group, replica, options } = joined
+  const activity = serveActivity(connection, { group, replica, actors: options.actors })
+  return { ...joined, activity, ...(await loadCode(options, onEvent)) }
 }
 
 /** Describes the code that a group's classes run, and how it is checked. */
