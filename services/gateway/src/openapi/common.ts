@@ -66,6 +66,18 @@ const KEY_PAGE_SCHEMA = {
   },
 }
 
+/** OpenAPI 3.1 cannot describe a sequence. By convention, a stream's schema describes one of its events. */
+const EVENT_SCHEMA = {
+  type: "object",
+  required: ["data"],
+  properties: {
+    event: { type: "string", description: "`started` or `problem`. Absent for the events of actors." },
+    id: { type: "string", description: "The cursor." },
+    data: { type: "string", contentMediaType: "application/json" },
+    retry: { type: "integer" },
+  },
+}
+
 const PARAMETERS = {
   Key: {
     name: "key",
@@ -110,6 +122,7 @@ export const COMMON_COMPONENTS = {
       description: "Whether the command changed the actor. With `unknown`, it may still do so.",
     },
     KeyPage: KEY_PAGE_SCHEMA,
+    ServerSentEvent: EVENT_SCHEMA,
   },
   parameters: PARAMETERS,
   headers: {

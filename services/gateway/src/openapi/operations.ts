@@ -88,7 +88,10 @@ export function eventsOperationOf({ actorClass, names }: Scope): Json {
       { name: "Last-Event-ID", in: "header", description: "Overrides `after`.", schema: text },
     ],
     responses: {
-      200: { description: "The stream.", content: { "text/event-stream": { schema: text } } },
+      200: {
+        description: "The stream.",
+        content: { "text/event-stream": { schema: referenceTo("schemas", "ServerSentEvent") } },
+      },
       ...problemResponsesOf(410),
     },
   }
