@@ -13,7 +13,7 @@ export class Wallet {
   payments = new Map<string, { cents: number; fee: number; at: Date }>()
   tags = new Set(["new"])
 
-  @Command({ args: z.tuple([z.int().positive(), z.string().optional()]) })
+  @Command({ args: [z.int().positive(), z.string().optional()] })
   deposit(cents: number, note: string | undefined, context: ActorContext): number {
     context.log.info("deposited", { cents, note })
     context.emit({ deposited: cents, note })
@@ -30,7 +30,7 @@ export class Wallet {
     return { fee, left: this.cents }
   }
 
-  @Command({ args: z.tuple([z.bigint(), z.enum(["gold", "silver"]), z.object({ reason: z.string() })]), allow: ["support"] })
+  @Command({ args: [z.bigint(), z.enum(["gold", "silver"]), z.object({ reason: z.string() })], allow: ["support"] })
   reward(points: bigint, tier: string, details: { reason: string }): bigint {
     this.tags.add(tier).add(details.reason)
     return (this.points += points)

@@ -38,7 +38,8 @@ describe.skipIf(BROWSER === undefined)("the console of lockstep dev", () => {
     const browser = stack.use(
       await chromium.launch({ executablePath: BROWSER ?? "", args: ["--disable-gpu", "--disable-quic"] }),
     )
-    await vi.waitFor(() => expect(dev.output.stderr).toContain("Ready in"), LONG_POLL)
+    await vi.waitFor(() => expect(dev.output.stderr).toMatch(/Ready in|Next:/), LONG_POLL)
+    expect(dev.output.stderr).toContain("Ready in")
     const [servers = "", address = ""] = dev.output.stdout.match(/\w+:\/\/\S+/g) ?? []
     url = address
     client = stack.use(
@@ -63,6 +64,7 @@ describe.skipIf(BROWSER === undefined)("the console of lockstep dev", () => {
   it("shows an earlier dissent: the command, each replica's answer and the differing fields", async () => {
     await page.goto(`${url}dissents`)
     await page.getByRole("link", { name: 'shop/Wallet("ada").pay' }).waitFor()
+    expect(await page.getByRole("status").innerText()).toBe("diverged")
     await expectAccessible("dissents")
     await follow('shop/Wallet("ada").pay')
     await expectText("Command", '["order-1042", 4250]')

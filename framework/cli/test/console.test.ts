@@ -45,7 +45,7 @@ describe("a console whose replicas are starting", () => {
 
   it("lets its own form through, unless it is read-only", async () => {
     const own = { origin: `http://${host}`, "sec-fetch-site": "same-origin" }
-    expect((await request("/call", "POST", own, { servers: "" })).status).toBe(503)
+    expect((await request("/call", "POST", own, { servers: "" })).status).toBe(303)
     expect(await (await request("/call", "POST", own)).text()).toContain("read-only. Nothing was called")
   })
 

@@ -1,5 +1,14 @@
 import { findFreePorts, startServer } from "@lockstep/nats"
-import { Command, connect, createGroup, host, Replicated, stateMachine } from "lockstep"
+import {
+  type ActorContext,
+  Command,
+  connect,
+  createGroup,
+  host,
+  Query,
+  Replicated,
+  stateMachine,
+} from "lockstep"
 import { expect, it } from "vitest"
 import { operatorConnectionOptionsOf } from "../src/keys/operator.ts"
 import { serverConfig } from "../src/keys/server-config.ts"
@@ -14,6 +23,9 @@ function counterBy(step: number) {
     count = 0
     @Command() add(): number {
       return (this.count += step)
+    }
+    @Query() read(context: ActorContext): string {
+      return `${this.count} for ${context.callerName}`
     }
   }
   return Counter
@@ -79,8 +91,23 @@ it("reports the status of a signed group from before its creation until it is do
   using page = project.start("status", "--page")
   await expect.poll(() => page.output.stdout, LONG_POLL).toMatch(/^http:\/\/127\.0\.0\.1:\d+\/\n$/)
   expect(await (await fetch(page.output.stdout)).text()).toContain("<title>bank: healthy")
+  const view = async ({ output }: typeof page, path: string, method = "GET") => {
+    const url = new URL(path, output.stdout)
+    return (await fetch(url, { method, headers: { origin: url.origin } })).text()
+  }
+  const call = "call?class=Counter&key=a&method=read"
+  expect(await view(page, "classes")).toContain("/actors?class=Counter")
+  expect(await view(page, "actor?class=Counter&key=a")).toMatch(/does not exist.*read-only/s)
+  expect(await view(page, call, "POST")).toContain("read-only. Nothing was called")
   page.child.kill("SIGINT")
   expect((await page.ended).code).toBe(0)
+  expect(await project.run("status", "--page", "--page-caller", "r0")).toMatchObject({
+    code: 2,
+    stderr: containing("--page-caller: shop"),
+  })
+  using calling = project.start("status", "--page", "--page-caller", "shop")
+  await expect.poll(() => calling.output.stderr, LONG_POLL).toContain("calling as shop")
+  expect(await view(calling, call, "POST")).toContain("&#34;0 for shop&#34;")
 
   using watch = project.start("status", "--watch", "--json")
   const overviews = () =>
@@ -109,6 +136,9 @@ it("reports the status of a signed group from before its creation until it is do
   await expect
     .poll(() => overviews().at(-1).dissents.at(-1), LONG_POLL)
     .toMatchObject({ call: 'Counter("a").add', answers })
+
+  expect(await view(calling, "actors?class=Counter")).toContain("1 actor")
+  expect(await view(calling, "dissents")).toContain("Counter(&#34;a&#34;).add")
 
   await wrong.drain()
   expect(await project.run("status")).toEqual({

@@ -100,7 +100,8 @@ async function connectTo({ manifest: file, servers }: TargetOptions): Promise<{
   }
 }
 
-function flagsOf({ manifest, servers }: TargetOptions): string {
+/** Returns the flags that a suggested command needs to reach the same deployment, with a leading space. */
+export function flagsOf({ manifest, servers }: Pick<TargetOptions, "manifest" | "servers">): string {
   if (servers !== undefined) return ` --servers ${quote(servers)}`
   return manifest === "lockstep.yaml" ? "" : ` --manifest ${quote(manifest)}`
 }

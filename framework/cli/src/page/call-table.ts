@@ -1,7 +1,7 @@
 import type { RecentCall } from "../activity/activity.ts"
 import { actorLink, badge, code, formatDuration, link, quiet, table, time, type Tone } from "./components.ts"
 import { linkToTrace } from "./links.ts"
-import type { Markup } from "./markup.ts"
+import { type Markup, markup } from "./markup.ts"
 
 const TONES: Readonly<Record<RecentCall["outcome"], Tone>> = {
   returned: "good",
@@ -32,7 +32,7 @@ export function callTable(
       [code(call.method), call.kind !== "command" && [" ", quiet(call.kind)]],
       [badge(call.outcome, TONES[call.outcome]), call.code !== undefined && [" ", code(call.code)]],
       formatDuration(call.durationMs),
-      quiet(call.caller),
+      markup`<span class="quiet clipped" title="${call.caller}">${call.caller}</span>`,
       ...(hasTraces ? [call.traceId === undefined ? "–" : link(linkToTrace(call.traceId), "Open")] : []),
     ],
   }))

@@ -1,9 +1,10 @@
 import type { SeriesPoint } from "../activity/activity.ts"
-import { card, clockTimeOf, formatDuration, table } from "./components.ts"
+import { card, clockTimeOf, formatDuration, remark, table } from "./components.ts"
 import { type Markup, markup } from "./markup.ts"
 
 interface Chart {
   readonly title: string
+  readonly meaning: string
   readonly lines: ReadonlyArray<Line>
   readonly format: (value: number) => string
 }
@@ -17,6 +18,7 @@ interface Line {
 const CHARTS: ReadonlyArray<Chart> = [
   {
     title: "Rate",
+    meaning: "Errors are the calls that threw, failed or were refused.",
     format: (value) => `${value.toLocaleString("en", { maximumFractionDigits: value < 10 ? 1 : 0 })}/s`,
     lines: [
       { name: "Calls", colour: "first", valueOf: (point) => point.callsPerSecond },
@@ -25,6 +27,7 @@ const CHARTS: ReadonlyArray<Chart> = [
   },
   {
     title: "Latency",
+    meaning: "Time in the log and on the replica, without the network to the caller.",
     format: formatDuration,
     lines: [
       { name: "p50", colour: "first", valueOf: (point) => point.latencyMs?.p50 },
@@ -71,7 +74,7 @@ function chartOf(chart: Chart, points: ReadonlyArray<SeriesPoint>, period: Perio
     <div class="y-axis" aria-hidden="true">${[top, top / 2, 0].map((value) => markup`<span>${format(value)}</span>`)}</div>
     <svg viewBox="0 0 ${WIDTH} ${HEIGHT}" preserveAspectRatio="none" role="img" aria-label="${title} in the last ${period.minutes} min. ${summaries.join(" ")}"><path class="grid" d="M0 0H${WIDTH}M0 ${HEIGHT / 2}H${WIDTH}M0 ${HEIGHT}H${WIDTH}"/>${paths}</svg>
     <div class="x-axis" aria-hidden="true"><span>${period.minutes} min ago</span><span>now</span></div>
-  </div><details class="numbers"><summary>Latest values</summary>${tableOf(chart, points)}</details>`
+  </div><details class="numbers"><summary>Latest values</summary>${remark(chart.meaning)}${tableOf(chart, points)}</details>`
   return card(title, body, legend)
 }
 

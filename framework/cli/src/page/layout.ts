@@ -1,6 +1,6 @@
 import type { GroupOverview } from "../status/observer.ts"
 import { formatCount } from "../status/figures.ts"
-import { badge } from "./components.ts"
+import { badge, link, live, notice } from "./components.ts"
 import { icon, type IconName } from "./icons.ts"
 import { linkTo } from "./links.ts"
 import { type Content, type Markup, markup } from "./markup.ts"
@@ -60,12 +60,12 @@ export function renderPage(view: View, around: Surroundings): string {
   <script type="module" src="/page.js"></script>
 </head>
 <body${view.isWaiting === true && " data-waiting"}>
-  <header class="sidebar">
+  <header><div class="sidebar">
     <a class="skip" href="#view">Skip to the content</a>
     <a class="brand" href="/">${icon("steps")}Lockstep</a>
     <div id="navigation" data-live>${sectionsOf(view, around)}${groupsOf(view, around)}</div>
     <p class="access">${around.access}</p>
-  </header>
+  </div></header>
   <main id="view">
     <div class="heading">
       <div>
@@ -76,10 +76,19 @@ export function renderPage(view: View, around: Surroundings): string {
       <p id="health" role="status" data-live>${badge(health ?? "connecting", health ?? "plain")}</p>
       <label class="switch"><input id="live" type="checkbox" checked> Live updates</label>
     </div>
+    ${view.section !== "Overview" && live("trouble", troubleOf(shown))}
     ${view.body}
   </main>
 </body>
 </html>`.source
+}
+
+/** Shows the first problem, such as code that `lockstep dev` cannot load. The overview lists them all. */
+function troubleOf(groups: Surroundings["groups"]): Content {
+  const troubled = groups.find(({ problems }) => problems.length > 0)
+  if (troubled === undefined) return undefined
+  const { group, problems } = troubled
+  return notice("warn", [link(linkTo("/", { group }), `Group ${group}`), ": ", problems[0]])
 }
 
 function sectionsOf({ section }: View, { counts }: Surroundings): Markup {
@@ -94,7 +103,7 @@ function sectionsOf({ section }: View, { counts }: Surroundings): Markup {
 function groupsOf(view: View, { groups }: Surroundings): Content {
   const links = groups.map(
     ({ group, health }) =>
-      markup`<a href="${linkTo("/", { group })}" aria-current="${String(groups.length > 1 && group === view.group)}"><span class="dot ${health}"></span><span class="name">${group}</span> <small>${health}</small></a>`,
+      markup`<a href="${linkTo("/", { group })}" aria-current="${String(groups.length > 1 && view.section === "Overview" && group === view.group)}"><span class="dot ${health}"></span><span class="name">${group}</span> <small>${health}</small></a>`,
   )
   return groups.length > 0 && markup`<nav class="groups" aria-label="Groups"><p>Groups</p>${links}</nav>`
 }

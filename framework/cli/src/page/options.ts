@@ -13,5 +13,7 @@ export interface ConsoleOptions {
   readonly operator: Omit<ConnectionOptions, "name">
   /** The login for the calls of the console's form. Without it, the console is read-only. */
   readonly caller?: ConnectOptions | undefined
+  /** The path of the manifest, for suggested commands. Without it, they name the servers. */
+  readonly manifest?: string
   readonly activity?: ActivitySource | undefined
 }

@@ -45,7 +45,7 @@ async function refresh() {
   if (isWaiting && response.ok) return location.reload()
   if (!isWaiting && response.status >= 500) return markStale()
   const next = new DOMParser().parseFromString(await response.text(), "text/html")
-  document.title = next.title
+  if (response.ok) document.title = next.title
   for (const region of document.querySelectorAll("[data-live]")) {
     const fresh = next.getElementById(region.id)
     if (fresh) update(region, fresh)

@@ -1,6 +1,7 @@
 import { type Connection, openConnection } from "@lockstep/nats"
 import { type Api, type ApiClass, type ApiMethod, connectDynamic, type DynamicClient } from "lockstep/dynamic"
 import type { Activity, Trace } from "../activity/activity.ts"
+import { flagsOf } from "../channels/target.ts"
 import { openInspector } from "../inspect/inspector.ts"
 import type { DissentList, Inspector } from "../inspect/report.ts"
 import type { GroupOverview } from "../status/observer.ts"
@@ -50,8 +51,11 @@ export class Sources implements AsyncDisposable {
 
   /** The flags with which a suggested command reaches the same groups, with a leading space. */
   get flags(): string {
-    const { keyFile, servers } = this.#options.operator
-    return keyFile === undefined ? ` --servers ${[servers].flat().join()}` : ""
+    const { manifest, operator } = this.#options
+    return flagsOf({
+      manifest: manifest ?? "",
+      servers: manifest === undefined ? [operator.servers].flat().join() : undefined,
+    })
   }
 
   trace(id: string): Trace | undefined {

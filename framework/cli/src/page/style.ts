@@ -25,7 +25,7 @@ const BASE = `
 * { box-sizing: border-box; }
 body, h1, h2, h3, p, dl, dd, ul, ol, pre { margin: 0; }
 h1 { font-size: 1.65rem; font-weight: 650; line-height: 1.25; letter-spacing: -0.02em; overflow-wrap: anywhere; }
-h1 code { font-size: 0.9em; letter-spacing: -0.03em; }
+h1 code { font-size: 0.92em; font-weight: 700; line-height: inherit; letter-spacing: -0.03em; }
 h2, h3 { font-size: 1rem; font-weight: 600; overflow-wrap: anywhere; }
 a { color: var(--accent); text-decoration: none; }
 a:hover, p > a { text-decoration: underline; text-underline-offset: 0.2em; }
@@ -39,8 +39,9 @@ summary::marker { color: var(--quiet); }
 
 const LAYOUT = `
 body { display: grid; grid-template-columns: 15.5rem minmax(0, 1fr); min-height: 100vh; }
-.sidebar { position: sticky; top: 0; display: flex; flex-direction: column; gap: 1.25rem; height: 100vh; padding: 1.5rem 0.85rem 1rem; overflow-y: auto; border-right: 1px solid var(--line); background: var(--card); }
-.skip:not(:focus) { position: absolute; clip-path: inset(50%); }
+body > header { border-right: 1px solid var(--line); background: var(--card); }
+.sidebar { position: sticky; top: 0; display: flex; flex-direction: column; gap: 1.25rem; height: 100vh; padding: 1.5rem 0.85rem 1rem; overflow-y: auto; }
+.skip:not(:focus), .dot.healthy ~ small { position: absolute; clip-path: inset(50%); }
 .brand { display: flex; align-items: center; gap: 0.65rem; padding: 0 0.5rem; color: inherit; font-size: 1.2rem; font-weight: 650; letter-spacing: -0.02em; }
 .brand .icon { width: 1.9rem; height: 1.9rem; padding: 0.35rem; border-radius: 0.5rem; color: #fff; background: var(--solid); stroke-width: 2.2; }
 .sidebar a:hover { text-decoration: none; }
@@ -60,6 +61,7 @@ body { display: grid; grid-template-columns: 15.5rem minmax(0, 1fr); min-height:
 main { width: 100%; max-width: 92rem; margin: 0 auto; padding: 1.6rem 2.25rem 3rem; }
 main, .stack { display: flex; flex-direction: column; gap: 1.15rem; min-width: 0; }
 .stack:empty { display: none; }
+#trouble .notice { max-height: 14rem; overflow: clip; }
 .heading { display: flex; flex-wrap: wrap; align-items: baseline; gap: 0.5rem 1.15rem; margin-bottom: 0.25rem; }
 .heading > div { flex: 1 1 20rem; min-width: 0; }
 .lead { margin-top: 0.3rem; color: var(--quiet); overflow-wrap: anywhere; }
@@ -77,8 +79,8 @@ body:has(.stale) [data-live]:not(#health) { filter: grayscale(1); }
 const COMPONENTS = `
 .card, .figures div, main > .empty, .stack > .empty { border: 1px solid var(--line); border-radius: 0.75rem; background: var(--card); box-shadow: 0 1px 2px #0000000a; }
 .card { position: relative; overflow-x: auto; }
-.card-head { position: sticky; left: 0; display: flex; flex-wrap: wrap; align-items: center; justify-content: space-between; gap: 0.25rem 1rem; padding: 0.85rem 1.25rem; }
-.aside { display: flex; flex-wrap: wrap; align-items: center; gap: 0.25rem 1rem; color: var(--quiet); font-size: 0.93rem; }
+.card-head { position: sticky; left: 0; display: flex; flex-wrap: wrap; align-items: baseline; justify-content: space-between; gap: 0.25rem 1rem; padding: 0.85rem 1.25rem; }
+.aside { display: flex; flex-wrap: wrap; align-items: baseline; gap: 0.25rem 1rem; color: var(--quiet); font-size: 0.93rem; }
 .padded, .remark { padding: 0 1.25rem 1.1rem; }
 .remark { color: var(--quiet); overflow-wrap: anywhere; }
 table + .remark, .foot { padding: 0.75rem 1.25rem; border-top: 1px solid var(--line); }
@@ -89,7 +91,12 @@ th, td { padding: 0.6rem 0 0.6rem 1.25rem; border-top: 1px solid var(--line); fo
 thead th { padding-block: 0.4rem; color: var(--quiet); background: var(--page); font-size: 0.86rem; font-weight: 500; }
 tbody th { font-weight: 500; }
 time, .figures dd, .legend strong, .y-axis { font-variant-numeric: tabular-nums; }
-:is(th, td) code { display: inline-block; width: max-content; max-width: 26rem; vertical-align: top; }
+:is(th, td) code { display: inline-grid; width: max-content; max-width: 22rem; }
+:is(th, td) > * + :is(code, .badge, .quiet) { margin-left: 0.25rem; }
+.clipped { display: inline-block; max-width: 8rem; overflow: clip; text-overflow: ellipsis; }
+#classes thead th { width: 35%; }
+#classes thead th:nth-child(2) { width: 10%; }
+#result, #id-Call-card { scroll-margin-top: 50vh; }
 .badge { display: inline-block; padding: 0.08em 0.6em; border-radius: 0.4rem; font: 550 0.86rem/1.6 Inter, system-ui, sans-serif; letter-spacing: 0; white-space: nowrap; }
 #health .badge { padding: 0.2em 0.8em; border-radius: 1em; font-size: 0.93rem; }
 .notice { padding: 0.7rem 1.25rem; border-radius: 0.75rem; white-space: pre-wrap; overflow-wrap: anywhere; }
@@ -152,6 +159,7 @@ const DATA = `
 .chart .first .area { fill: var(--stroke); opacity: 0.1; }
 .y-axis { display: flex; flex-direction: column; justify-content: space-between; margin: -0.5em 0; line-height: 1; text-align: right; }
 .x-axis { display: flex; grid-column: 2; justify-content: space-between; }
+.numbers .remark { padding-bottom: 0.7rem; }
 .numbers summary { padding: 0.25rem 1.25rem 0.7rem; color: var(--quiet); font-size: 0.86rem; }
 .keys { display: grid; grid-template-columns: repeat(auto-fill, minmax(min(16rem, 100%), 1fr)); padding: 0 0.6rem 0.6rem; list-style: none; }
 .keys a { display: block; padding: 0.35rem 0.65rem; border-radius: 0.4rem; }
@@ -165,7 +173,8 @@ td .tree { width: max-content; max-width: 26rem; }
 .entry { border-top: 1px solid var(--line); }
 .entry > summary { padding: 0.7rem 1.25rem; overflow-wrap: anywhere; }
 .entry > summary:hover, .span > summary:hover { background: var(--page); }
-.entry > summary .quiet { margin-left: 0.5rem; }
+.entry > summary strong { margin-right: 0.35rem; font-weight: 600; }
+.entry > summary .quiet { display: block; margin-left: 1.05em; font-size: 0.93rem; }
 mark { display: inline-block; margin-left: -0.45rem; padding: 0.1rem 0.45rem; border-radius: 0.35rem; color: var(--bad); background: var(--bad-soft); font-weight: 700; }
 mark code { font-weight: inherit; }
 .span { border-top: 1px solid var(--line); }
@@ -189,7 +198,8 @@ const NARROW = `
 }
 @media (max-width: 48rem) {
   body { display: block; }
-  .sidebar { position: static; gap: 0.75rem; height: auto; padding: 0.85rem 0.6rem 0.6rem; border-right: 0; border-bottom: 1px solid var(--line); }
+  body > header { border-right: 0; border-bottom: 1px solid var(--line); }
+  .sidebar { position: static; gap: 0.75rem; height: auto; padding: 0.85rem 0.6rem 0.6rem; }
   .sidebar nav { flex-flow: row wrap; }
   .sidebar nav a { gap: 0.4rem; padding: 0.4rem 0.55rem; }
   .groups { margin-top: 0.25rem; }

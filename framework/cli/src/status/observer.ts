@@ -11,7 +11,7 @@ import {
 import { type MessagingSummary, messagingProblemsOf, summariseMessaging } from "./messaging.ts"
 import { type HealthProblem, type HealthAssessment, assessHealth } from "./health.ts"
 
-/** The data shown by `lockstep status` and the status page. */
+/** The data shown by `lockstep status` and the console. */
 export interface GroupOverview extends GroupStatusSnapshot, HealthAssessment {
   readonly timeMs: number
   /** Rate of executed calls since the previous poll. */

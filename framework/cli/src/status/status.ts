@@ -1,4 +1,3 @@
-import { once } from "node:events"
 import { setTimeout as sleep } from "node:timers/promises"
 import { UnknownGroup } from "@lockstep/nats"
 import { observeActivity } from "../activity/replica-activity.ts"
@@ -26,6 +25,7 @@ interface StatusOptions {
 
 /** Interval between polls, during which calls are counted and votes are collected. */
 const POLL_INTERVAL_MS = 1000
+const ACTIVITY_INTERVAL_MS = 5000
 const CLEAR_SCREEN = "\u001B[H\u001B[2J"
 
 export async function showStatus(options: StatusOptions): Promise<void> {
@@ -54,6 +54,7 @@ export async function showStatus(options: StatusOptions): Promise<void> {
   if (page)
     return await showPage(queries, {
       port: pagePort,
+      manifest: options.manifest,
       observer,
       operator: operatorConnectionOptionsOf(manifest),
       caller,
@@ -92,7 +93,9 @@ async function showPage(
   print(page.url)
   const access = options.caller === undefined ? "read-only" : `calling as ${options.caller.callerName}`
   printStderr(`Serving the console, ${access}. Press Ctrl-C to stop.`)
-  await once(signal, "abort")
+  // Replicas record calls only while somebody asks, and a hidden browser tab does not.
+  do await activity.look()
+  while (await sleep(ACTIVITY_INTERVAL_MS, true, { signal }).catch(() => false))
 }
 
 function throwIfUnhealthy(overviews: ReadonlyArray<GroupOverview>): void {

@@ -6,7 +6,7 @@ import { formatBytes, formatCount, UNKNOWN_CELL } from "./figures.ts"
 import { fullLimitsOf } from "./messaging.ts"
 import { rateLimitRowsOf } from "./rate-limit-rows.ts"
 
-/** A table that both the terminal output and the status page display. */
+/** A table that both the terminal output and the console display. */
 export interface StatusTable {
   readonly title: string
   readonly columns: ReadonlyArray<string>

@@ -10,6 +10,7 @@ import {
   emptyState,
   facts,
   formatDuration,
+  idOf,
   link,
   live,
   notice,
@@ -53,14 +54,21 @@ export function callPanel(sources: Sources, { described, key, query, activity }:
   if (method === undefined) return card("Call", remark("The class has no commands or queries."))
   const tabs = methods.map(
     ({ name }) =>
-      markup`<a href="${linkToActor({ type, key }, { method: name })}" aria-current="${String(name === method.name)}">${name}</a>`,
+      markup`<a href="${linkToActor({ type, key }, { method: name })}#${idOf("Call")}-card" aria-current="${String(name === method.name)}">${name}</a>`,
   )
+  const typed = call?.method === method.name ? call.form : undefined
+  const options = method.kind === "command" && optionsOf(typed)
   const form = markup`<nav class="tabs padded" aria-label="Methods">${tabs}</nav>
     <form class="call" method="post" action="${linkTo("/call", { class: type, key, method: method.name })}">
-      ${fieldsOf(method, call?.form)}${controlsOf(sources, method, call?.form)}
+      ${fieldsOf(method, typed)}${options}${controlsOf(sources, method, typed)}
     </form>`
   const isForgotten = call === undefined && query["result"] !== undefined
   return markup`<div class="stack">${card("Call", form)}${call && live("result", resultOf(sources, call, activity))}${isForgotten && notice("plain", "The console no longer has the result of that call.")}</div>`
+}
+
+function optionsOf(form: URLSearchParams | undefined): Markup {
+  const key = form?.get("idempotency-key") ?? ""
+  return markup`<details${key !== "" && " open"}><summary>Options</summary><label for="idempotency-key">Idempotency key ${quiet("optional")}</label><input id="idempotency-key" name="idempotency-key" value="${key}" autocomplete="off"></details>`
 }
 
 function controlsOf(sources: Sources, method: ApiMethod, form: URLSearchParams | undefined): Content {
@@ -69,12 +77,11 @@ function controlsOf(sources: Sources, method: ApiMethod, form: URLSearchParams |
   const callers = choices.map(
     (one) => markup`<option${one === form?.get("caller") && " selected"}>${one}</option>`,
   )
-  const idempotencyKey = form?.get("idempotency-key") ?? ""
+
   return [
     mayChoose &&
       markup`<div><label for="caller">Call as</label><select id="caller" name="caller">${callers}</select></div>`,
-    kind === "command" &&
-      markup`<details${idempotencyKey !== "" && " open"}><summary>Options</summary><label for="idempotency-key">Idempotency key ${quiet("optional")}</label><input id="idempotency-key" name="idempotency-key" value="${idempotencyKey}" autocomplete="off"></details>`,
+
     markup`<div class="submit"><button class="primary">Call ${name}</button><small>${kind === "command" ? "A command" : "A query"}${!mayChoose && `, as ${sources.callerName}`}</small></div>`,
   ]
 }
@@ -85,7 +92,7 @@ function resultOf(sources: Sources, call: FormCall, activity: Activity | undefin
     outcome._tag === "Returned"
       ? badge("returned", "good")
       : badge(outcome.cause instanceof ActorError ? "threw" : "failed", "bad"),
-    quiet(formatDuration(endMs - startMs)),
+    endMs > startMs && quiet(formatDuration(endMs - startMs)),
     traceId !== undefined &&
       sources.trace(traceId) !== undefined &&
       link(linkToTrace(traceId), "Open trace →"),

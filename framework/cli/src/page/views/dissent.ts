@@ -1,3 +1,4 @@
+import { callerNameOfClientId } from "@lockstep/core"
 import type { ActorInspection, DisputedCommand } from "../../inspect/report.ts"
 import { formatCount } from "../../status/figures.ts"
 import { differenceTable, isMajority, unreadNotices } from "../comparison.ts"
@@ -40,7 +41,7 @@ function commandOf(command: DisputedCommand): Content {
     ["Actor", actorLink(command)],
     ["Method", code(command.method)],
     ["Arguments", jsonTree(command.args)],
-    ["Caller", command.caller],
+    ["Caller", callerNameOfClientId(command.caller) ?? command.caller],
   ])
 }
 

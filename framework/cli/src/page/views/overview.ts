@@ -1,4 +1,5 @@
 import type { SeriesPoint } from "../../activity/activity.ts"
+import { formatCountOf } from "../../status/figures.ts"
 import type { GroupOverview } from "../../status/observer.ts"
 import { type StatusTable, statusTablesOf, summaryFiguresOf, type TableCell } from "../../status/tables.ts"
 import { renderCharts } from "../chart.ts"
@@ -8,15 +9,13 @@ import type { Query } from "../links.ts"
 import { type Content, type Markup, markup } from "../markup.ts"
 import { selectGroup, type Sources } from "../sources.ts"
 
-/** The views that say more about a table. */
-const DETAILS: Readonly<Record<string, Markup>> = {
-  Messages: link("/dead-letters", "Dead letters →"),
-  Dissents: link("/dissents", "Inspect dissents →"),
-}
-
 /** Shows one group's health, charts and tables: the first group, or the one that `?group=` names. */
 export async function overviewView(sources: Sources, query: Query): Promise<View> {
-  const [groups, activity] = await Promise.all([sources.groups.fresh(), sources.activity.peek()])
+  const [groups, activity, evidence] = await Promise.all([
+    sources.groups.fresh(),
+    sources.activity.peek(),
+    sources.dissents.peek(),
+  ])
   const overview = selectGroup(groups, query["group"])
   const { group, health } = overview
   const points = activity?.series.find((series) => series.group === group)?.points ?? []
@@ -26,25 +25,34 @@ export async function overviewView(sources: Sources, query: Query): Promise<View
     heading: group,
     lead: "Replica group",
     group,
-    body: renderOverview(overview, points),
+    body: renderOverview(overview, points, evidence?.find((list) => list.group === group)?.dissents.length),
   }
 }
 
-export function renderOverview(overview: GroupOverview, points: ReadonlyArray<SeriesPoint>): Markup {
+/** `kept` is the number of dissents of which the replicas have evidence. */
+export function renderOverview(
+  overview: GroupOverview,
+  points: ReadonlyArray<SeriesPoint>,
+  kept = 0,
+): Markup {
   const { problems, health, timeMs } = overview
   const items = problems.map((problem) => markup`<li>${problem}</li>`)
+  const details: Readonly<Record<string, Content>> = {
+    Messages: link("/dead-letters", "Dead letters →"),
+    Dissents: kept > 0 && link("/dissents", `Inspect ${formatCountOf(kept, "recorded dissent")} →`),
+  }
   const tone = health === "healthy" ? "warn" : health
   return live("overview", [
     items.length > 0 && markup`<ul id="problems" class="notice ${tone}" aria-label="Problems">${items}</ul>`,
     facts(summaryFiguresOf(overview), "figures"),
     renderCharts(points, timeMs),
-    statusTablesOf(overview).map(cardOf),
+    statusTablesOf(overview).map((one) => cardOf(one, details[one.title])),
   ])
 }
 
-function cardOf({ title, columns, rows, empty }: StatusTable): Markup {
+function cardOf({ title, columns, rows, empty }: StatusTable, aside: Content): Markup {
   const cells = rows.map((row) => ({ cells: row.map(cellOf) }))
-  return card(title, rows.length === 0 ? remark(empty) : table(title, columns, cells), DETAILS[title])
+  return card(title, rows.length === 0 ? remark(empty) : table(title, columns, cells), aside)
 }
 
 function cellOf(cell: TableCell): Content {

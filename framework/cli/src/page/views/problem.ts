@@ -1,4 +1,4 @@
-import { describeFailure, emptyState, link } from "../components.ts"
+import { describeFailure, emptyState, link, live } from "../components.ts"
 import type { View } from "../layout.ts"
 import { NotFound } from "../sources.ts"
 
@@ -13,6 +13,6 @@ export function problemView(cause: unknown): View {
   return {
     section: undefined,
     title: "Not available",
-    body: emptyState("warning", "The console cannot read this now", describeFailure(cause)),
+    body: live("problem", emptyState("warning", "The console cannot read this now", describeFailure(cause))),
   }
 }

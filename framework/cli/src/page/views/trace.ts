@@ -10,7 +10,6 @@ import {
   idOf,
   live,
   notice,
-  quiet,
   stackTrace,
   time,
 } from "../components.ts"
@@ -35,7 +34,8 @@ export async function traceView(sources: Sources, { id = "" }: Query): Promise<V
   const call = (await sources.activity.peek())?.calls.findLast(({ traceId }) => traceId === id)
   return {
     section: "Calls",
-    title: root.name,
+    // The first span of a caller without tracing is named after a subject.
+    title: call === undefined ? root.name : `${call.type}.${call.method}`,
     trail: [["Calls", "/calls"]],
     lead: [call && [actorLink(call), " · "], time(root.startMs), " · trace ", code(trace.traceId)],
     body: live("trace", waterfallOf(trace)),
@@ -78,7 +78,7 @@ function spanOf(span: TraceSpan, whole: Extent): Markup {
     ),
   ])
   const logs = events.filter((event) => event.name === "log").length
-  return markup`<details id="${idOf(`span ${spanId}`)}" class="span"><summary><span class="span-name">${indent}<span>${name} ${quiet(source)} ${error !== undefined && badge("error", "bad")} ${logs > 0 && badge(formatCountOf(logs, "log line"), "plain")}</span></span>${bar}<span>${formatDuration(durationMs)}</span></summary>${error !== undefined && error !== "" && notice("bad", error)}${details}</details>`
+  return markup`<details id="${idOf(`span ${spanId}`)}" class="span"><summary><span class="span-name">${indent}<span>${name} ${badge(source, "plain")} ${error !== undefined && badge("error", "bad")} ${logs > 0 && badge(formatCountOf(logs, "log line"), "accent")}</span></span>${bar}<span>${formatDuration(durationMs)}</span></summary>${error !== undefined && error !== "" && notice("bad", error)}${details}</details>`
 }
 
 function eventOf({ attributes }: SpanEvent): Markup {
