@@ -2,7 +2,7 @@
 // CommonJS copy of the entry points, the workspaces' type declarations, and the licences of the bundled libraries.
 import { spawnSync } from "node:child_process"
 import { existsSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
-import { basename, dirname, join, relative } from "node:path"
+import { basename, dirname, join, relative, sep } from "node:path"
 import type { OutputChunk, OutputOptions } from "rolldown"
 
 const root = join(import.meta.dirname, "../..")
@@ -171,11 +171,14 @@ function writeDeclarations(): void {
     cwd: root,
     exclude: ["framework/cli/**"],
   })) {
-    const [, workspace = "", file = ""] = /^[^/]+\/([^/]+)\/dist\/(.+)$/.exec(path) ?? []
+    const [, workspace = "", file = ""] = /^[^/]+\/([^/]+)\/dist\/(.+)$/.exec(path.replaceAll(sep, "/")) ?? []
     const target = join(dist, "types", workspace, file)
-    const toTypes = relative(dirname(target), join(dist, "types"))
+    const toTypes = relative(dirname(target), join(dist, "types")).replaceAll(sep, "/")
     const text = readFileSync(join(root, path), "utf8")
-      .replaceAll(/(?<=\bfrom |\bimport\(|^import )"@lockstep\/([^"]+)"/gm, `"${toTypes}/$1/index.js"`)
+      .replaceAll(
+        /(?<=\bfrom |\bimport\(|^import )"(@lockstep\/[^"]+)"/gm,
+        (_, specifier: string) => `"${toTypes}/${declarationsOf(specifier)}"`,
+      )
       .replaceAll(/(?<=\bfrom |\bimport\(|^import )"(\.[^"]+)\.ts"/gm, '"$1.js"')
     const map = readJson(join(root, `${path}.map`)) as { sources: ReadonlyArray<string> } // written by tsc
     const sources = map.sources.map((source) => relative(dirname(target), join(root, dirname(path), source)))
@@ -185,6 +188,14 @@ function writeDeclarations(): void {
     writeFileSync(target, text)
     writeFileSync(`${target}.map`, JSON.stringify({ ...map, sources }))
   }
+}
+
+/** Returns the import path in dist/types for a workspace's entry point, such as `@lockstep/replication/crdt`. */
+function declarationsOf(specifier: string): string {
+  const [, path] = /\/framework\/(\w+\/dist\/.+)$/.exec(import.meta.resolve(specifier)) ?? []
+  if (path === undefined)
+    throw new Error(`A declaration imports ${specifier}, which the package does not contain.`)
+  return path.replace("/dist/", "/")
 }
 
 async function writeManifestSchema(): Promise<void> {

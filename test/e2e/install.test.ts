@@ -58,7 +58,7 @@ describe("the installed package", () => {
         .filter((name) => name !== "lockstep"), // the gateway's declarations import the package itself
     )
     const declared = Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies })
-    expect([...found].toSorted()).toEqual(declared.toSorted())
+    expect(found).toEqual(new Set(declared))
   })
 
   it("contains every exported file, and every source that a declaration map points to", () => {

@@ -65,11 +65,11 @@ describe("a NestJS 11 project", () => {
   })
 
   it.each([
-    ["node16", "node16"],
-    ["bundler", "preserve"],
-    ["node10", "commonjs"],
+    ["node16", "node16"], // the strictest, so it also checks the declarations themselves
+    ["bundler", "preserve --skipLibCheck"],
+    ["node10", "commonjs --skipLibCheck"],
   ])("finds the types of each entry point with moduleResolution %s", async (resolution, module) => {
-    const options = `--noEmit --strict --skipLibCheck --target es2023 --types node --module ${module}`
+    const options = `--noEmit --strict --target es2023 --types node --module ${module}`
     const command = `node_modules/.bin/tsc ${options} --moduleResolution ${resolution} src/entry-points.ts`
     expect(await shell(nest, command)).toBe("")
   })

@@ -46,14 +46,16 @@ function withFailure<Result>(kind: Failure["kind"], effect: string, run: () => R
 }
 
 function formatNextSteps({ kept, advice, steps, calls }: InitPlan, folder: string | undefined): string {
-  const section = (heading: string, lines: ReadonlyArray<string>): ReadonlyArray<string> =>
-    lines.length === 0 ? [] : ["", heading, "", ...lines.map((line) => `  ${line}`)]
   return [
     ...kept.map((path) => `kept     ${path}`),
     ...section("Change by hand:", advice),
     ...section("Next:", [...(folder === undefined ? [] : [`cd ${quotePath(folder)}`]), ...steps]),
     ...section("Then, in a second terminal:", calls),
   ].join("\n")
+}
+
+function section(heading: string, lines: ReadonlyArray<string>): ReadonlyArray<string> {
+  return lines.length === 0 ? [] : ["", heading, "", ...lines.map((line) => `  ${line}`)]
 }
 
 function quotePath(given: string): string {

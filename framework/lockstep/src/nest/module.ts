@@ -24,8 +24,8 @@ import { LockstepExceptionFilter } from "./exception-filter.ts"
  * }
  * ```
  */
-// oxlint-disable-next-line typescript/no-extraneous-class, typescript/no-unsafe-declaration-merging -- an injection token
-export abstract class LockstepClient {}
+export abstract class LockstepClient {} // oxlint-disable-line typescript/no-extraneous-class, typescript/no-unsafe-declaration-merging -- an injection token
+/** The provider has all members of a {@link Client}. */
 export interface LockstepClient extends Client {}
 
 /** Options for `LockstepModule.forRoot()`. */
