@@ -49,9 +49,11 @@ export class VoteDisagreementMonitor {
 
   constructor(connection: Connection, { group, signed }: GroupStatusSnapshot) {
     this.#connection = connection
-    connection.subscribe(`${signed === true ? "answer" : "vote"}.${group}.>`, (subject, bytes) => {
-      unlessMalformed(() => this.#handleVote(subject, bytes))
-    })
+    // Replies to a caller with a name use `answer`, also in a group without keys.
+    for (const prefix of signed === true ? ["answer"] : ["answer", "vote"])
+      connection.subscribe(`${prefix}.${group}.>`, (subject, bytes) => {
+        unlessMalformed(() => this.#handleVote(subject, bytes))
+      })
   }
 
   /** Returns the recent calls for which replicas returned different results, newest first. */
