@@ -2,7 +2,7 @@ import { inspect } from "node:util"
 import { fromJson, type Json } from "lockstep/dynamic"
 import type { ActorCopy, ActorInspection, DissentInspection, JsonForm, ReplicaValue } from "./report.ts"
 
-// The lines hold users' text, so print them with `printEscaped`.
+// The lines hold users' text, so pass them through `printable`.
 
 /** Returns the lines that show an actor. Replicas with equal copies share one section. */
 export function formatActor(inspection: ActorInspection): ReadonlyArray<string> {

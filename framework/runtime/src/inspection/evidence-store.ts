@@ -111,6 +111,6 @@ export class EvidenceStore {
 }
 
 /** Returns the contents of a record's file. */
-export function encodeEvidence(logId: string, evidence: Evidence): Buffer {
+function encodeEvidence(logId: string, evidence: Evidence): Buffer {
   return encode({ format: FORMAT, logId, evidence })
 }
