@@ -10,6 +10,7 @@ import { devCommand } from "./dev/command.ts"
 import { doctorCommand } from "./doctor/command.ts"
 import { gatewayCommand } from "./gateway/command.ts"
 import { initCommand } from "./init/command.ts"
+import { inspectCommand } from "./inspect/command.ts"
 import { keysCommand, permissionsCommand } from "./keys/command.ts"
 import { renderCommand, truncateCommand } from "./render/command.ts"
 import { restoreCommand } from "./restore/command.ts"
@@ -34,6 +35,7 @@ export const SUBCOMMANDS = [
   gatewayCommand,
   upgradeCommand,
   statusCommand,
+  inspectCommand,
   doctorCommand,
   channelsCommand,
   deadLettersCommand,
