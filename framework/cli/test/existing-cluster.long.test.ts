@@ -73,8 +73,8 @@ describe("an existing cluster that grants exactly the printed permissions", { ti
   it("runs two groups with JWTs, TLS first, a domain and hidden settings, through every command", async () => {
     await using deployed = new Deployed(TWO_MODES)
     const { project, supervisor } = deployed
-    const [administrator, tls, ports] = [new JwtOperator(), await setUpTls(project), await findFreePorts(6)]
-    const routes = ports.slice(3).map((port) => `"nats://127.0.0.1:${port}"`)
+    const [administrator, tls, ports] = [new JwtOperator(), await setUpTls(project), await findFreePorts(7)]
+    const routes = ports.slice(3, 6).map((port) => `"nats://127.0.0.1:${port}"`)
     await using servers = new AsyncDisposableStack()
     for (const i of [0, 1, 2]) {
       const config = `server_name: company-${i}, client_advertise: "localhost:${ports[i]}", max_control_line: 8KB
@@ -89,6 +89,7 @@ describe("an existing cluster that grants exactly the printed permissions", { ti
         log: { maxBytes: "64MiB", servers: [{ name: "entry", host, port: ports[0] }] },
         existingCluster: { login: "creds", tls: "handshake-first", domain: "hub", accept },
         kubernetes: { image: "bank" },
+        gateway: { hosts: ["localhost"], port: ports[6], callers: ["shop"], behindProxy: true },
       })
     await enterAt("nats.example") // only rendered: containers cannot use a loopback address
     expect((await project.run("keys")).stderr).toContain("keys/replica-r0.creds")
@@ -130,6 +131,17 @@ describe("an existing cluster that grants exactly the printed permissions", { ti
     const { code, stdout, stderr } = await upgrade.ended
     expect([code, stdout + stderr]).toEqual([0, expect.stringContaining("surge")])
     expect([await addToBoth(), new Set(deployed.restarts)]).toEqual([[3, 3], new Set(REPLICAS)])
+    const token = readFileSync(project.path("keys/caller-shop.token"), "utf8").trim()
+    const headers = { authorization: `Bearer ${token}`, "content-type": "application/json" }
+    const overHttp = async (type: string) =>
+      (
+        await fetch(`http://127.0.0.1:${ports[6]}/actors/${type}/a/add`, {
+          method: "POST",
+          headers,
+          body: "[1]",
+        })
+      ).json()
+    expect([await overHttp("Ledger"), await overHttp("Cart")]).toEqual([4, 4])
     expect(Object.values(supervisor.output).join("")).not.toContain('"forbidden"')
   })
 

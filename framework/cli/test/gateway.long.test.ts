@@ -1,3 +1,4 @@
+import { spawn } from "node:child_process"
 import { once } from "node:events"
 import { readFileSync } from "node:fs"
 import { createServer, type ServerResponse } from "node:http"
@@ -7,6 +8,7 @@ import { findFreePorts } from "@lockstep/nats"
 import { afterAll, describe, expect, it, vi } from "vitest"
 import { generateMissingKeys } from "../src/keys/keys.ts"
 import { readManifest } from "../src/manifest/read.ts"
+import { readinessCommandOf } from "../src/render/gateway.ts"
 import { Deployed } from "./deployed.ts"
 
 const [port = 0, providerPort = 0] = await findFreePorts(2)
@@ -93,9 +95,12 @@ describe("a rendered gateway of a signed project with two groups, step by step",
     await bank.render({ callers: ["web", "office", "batch"], groups: { cards: { partitions: 2 } }, gateway })
     supervisor.start()
     await expect.poll(() => send("/healthz"), POLL).toMatchObject({ status: 200 })
-    expect(await send("/readyz")).toMatchObject({ status: 503 })
+    const probe = async () =>
+      (await once(spawn(process.execPath, readinessCommandOf("https", port).slice(1)), "exit"))[0]
+    expect(await probe()).toBe(1)
     await bank.succeed("apply")
     await ready()
+    expect(await probe()).toBe(0)
   }, 180_000)
 
   it("refuses a missing or wrong token, a token's hash, and a large body", async () => {

@@ -198,7 +198,7 @@ function gatewayService(manifest: GatewayManifest, image: string): Service {
     volumes: [`./gateway:${CONTAINER_PATHS.keys}:ro`],
     stop_grace_period: `${gracePeriodSeconds(manifest)}s`,
     healthcheck: {
-      test: ["CMD", ...readinessCommandOf(manifest, port)],
+      test: ["CMD", ...readinessCommandOf(gateway.tls ? "https" : "http", port)],
       interval: "5s",
       timeout: "10s",
       start_period: "1h",

@@ -43,9 +43,8 @@ export function containerGatewayOf(manifest: GatewayManifest): {
   return { port, files: gatewayFiles(manifest, { folder: CONTAINER_PATHS.keys, host: "0.0.0.0", port }) }
 }
 
-/** Returns a command that succeeds if the gateway on this machine is ready. It sends no secret, so it trusts any certificate. */
-export function readinessCommandOf({ gateway }: GatewayManifest, port: number): ReadonlyArray<string> {
-  const scheme = gateway.tls ? "https" : "http"
+/** Returns a container's readiness probe. The probe sends no secret, so it accepts any certificate. */
+export function readinessCommandOf(scheme: "http" | "https", port: number): ReadonlyArray<string> {
   const request = `'${scheme}://127.0.0.1:${port}/readyz', { rejectUnauthorized: false }`
   return [
     "node",
