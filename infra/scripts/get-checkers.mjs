@@ -1,6 +1,6 @@
-// Installs missing external programs that tests use: validators for rendered deployment files, and a browser.
-// Debian packages need root; kubernetes-validate goes into .cache/checkers. Failures are reported on stderr,
-// but the exit code is 0, and the tests that need the program are skipped. Runs on Node 20.
+// Installs missing external programs that tests use: validators for rendered deployment files, a browser, and
+// two users of OpenAPI documents. Debian packages need root; Python packages go into .cache. Failures are reported
+// on stderr, but the exit code is 0, and the tests that need the program are skipped. Runs on Node 20.
 import { spawnSync } from "node:child_process"
 import { join } from "node:path"
 import { fileURLToPath } from "node:url"
@@ -11,20 +11,26 @@ const PACKAGES = {
   chromium: "chromium",
   wget: "wget",
 }
-const VALIDATOR = "kubernetes-validate==1.37.0"
-const venv = fileURLToPath(new URL("../../.cache/checkers", import.meta.url))
+/** The Python packages of each virtual environment. Each package has a program of its own name. */
+const ENVIRONMENTS = {
+  checkers: ["kubernetes-validate==1.37.0"],
+  "http-checkers": ["schemathesis==4.32.5", "openapi-python-client==0.29.1"],
+}
 
 const missing = Object.entries(PACKAGES).filter(([program]) => !succeeds(program, "--version"))
 const mayInstall = missing.length > 0 && process.getuid?.() === 0 && succeeds("apt-get", "update")
 for (const [program, name] of missing)
   report(program, mayInstall && succeeds("apt-get", "install", "-y", "--no-install-recommends", name))
 
-if (!succeeds(join(venv, "bin/kubernetes-validate"), "--help"))
+for (const [folder, packages] of Object.entries(ENVIRONMENTS)) {
+  const venv = fileURLToPath(new URL(`../../.cache/${folder}`, import.meta.url))
+  if (packages.every((pinned) => succeeds(join(venv, "bin", pinned.split("==")[0]), "--help"))) continue
   report(
-    VALIDATOR,
+    packages.join(" "),
     succeeds("python3", "-m", "venv", "--clear", venv) &&
-      succeeds(join(venv, "bin/pip"), "install", VALIDATOR),
+      succeeds(join(venv, "bin/pip"), "install", ...packages),
   )
+}
 
 function succeeds(program, ...args) {
   const env = { ...process.env, DEBIAN_FRONTEND: "noninteractive" }

@@ -82,6 +82,10 @@ export class BenchGroup implements AsyncDisposable {
     return new BenchGroup(processes, options)
   }
 
+  get servers(): ReadonlyArray<string> {
+    return this.#processes.servers
+  }
+
   get names(): ReadonlyArray<string> {
     return this.#processes.names
   }

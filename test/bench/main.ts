@@ -10,6 +10,7 @@ import { measureCommands } from "./commands.ts"
 import { measureComparison } from "./comparison.ts"
 import { measureDeployed } from "./deployed.ts"
 import { measureFaults } from "./faults.ts"
+import { measureGateway } from "./gateway.ts"
 import { measureIdleActors } from "./idle-actors.ts"
 import { measureLogLength } from "./log-length.ts"
 import { measureMerging } from "./merging.ts"
@@ -32,6 +33,7 @@ const SUBJECTS: Readonly<Record<string, (scale: Scale) => Promise<Table>>> = {
   deployed: measureDeployed,
   comparison: measureComparison,
   peers: measurePeers,
+  gateway: measureGateway,
   variants: measureVariants,
   commands: measureCommands,
   faults: measureFaults,

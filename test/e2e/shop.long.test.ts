@@ -1,32 +1,70 @@
 import { spawn } from "node:child_process"
 import { once } from "node:events"
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs"
-import { join } from "node:path"
-import { expect, it, onTestFinished, vi } from "vitest"
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs"
+import { delimiter, join } from "node:path"
+import { afterAll, beforeAll, expect, it, vi } from "vitest"
 import { root } from "../source.ts"
 import { run } from "./sample.ts"
 
 const sample = join(root, "samples/07-shop")
+const tools = join(root, ".cache/http-checkers/bin")
+const itWithTools = it.skipIf(!existsSync(join(tools, "schemathesis"))) // from get-checkers.mjs
 
-it("07-shop runs on one `lockstep dev`, and prints what its README shows", async () => {
+const stack = new AsyncDisposableStack()
+let folder = ""
+let output = ""
+const gateway = (): string => /gateway +(http:\S+)/.exec(output)?.[1] ?? ""
+
+beforeAll(async () => {
   // A copy, because `dev` keeps its state beside the project.
   mkdirSync(join(root, ".cache"), { recursive: true })
-  const folder = mkdtempSync(join(root, ".cache", "shop-"))
+  folder = mkdtempSync(join(root, ".cache", "shop-"))
   cpSync(join(sample, "src"), folder, { recursive: true })
   const dev = spawn(process.execPath, [join(root, "dist/cli.js"), "dev", "actors.ts"], { cwd: folder })
   const closed = once(dev, "close")
-  onTestFinished(async () => {
+  stack.defer(async () => {
     dev.kill("SIGINT")
     await closed
     rmSync(folder, { recursive: true })
   })
-  let output = ""
   for (const stream of [dev.stdout, dev.stderr]) stream.on("data", (text) => (output += text))
   await vi.waitFor(() => expect(output).toContain("Ready"), { timeout: 90_000, interval: 100 })
+})
 
+afterAll(() => stack.disposeAsync())
+
+it("07-shop runs on one `lockstep dev`, and prints what its README shows", async () => {
   const { code, out, errors } = await run("07-shop", /nats:\/\/[\d.:]+/.exec(output)?.[0] ?? "")
   expect({ code, errors }).toEqual({ code: 0, errors: "" })
   const shown = /```text\n(.*?)```/s.exec(readFileSync(join(sample, "README.md"), "utf8"))?.[1]
   expect(out.trim()).toBe(shown?.trim())
   expect(output).not.toMatch(/dead letter|threw/i)
 })
+
+itWithTools("a generated Python client buys", async () => {
+  const source = ["--url", `${gateway()}/openapi.json`, "--output-path", "shop_client"]
+  await runTool("openapi-python-client", "generate", ...source, "--meta", "none", "--fail-on-warning")
+  expect(
+    (await runTool("python", join(import.meta.dirname, "shop-purchase.py"), gateway())).split("\n"),
+  ).toEqual(["wallet 1200", "products ['python/teapot']", "paying again 409 NotPayable paid no", ""])
+})
+
+itWithTools("Schemathesis finds no failure", async () => {
+  // An event stream has no end. Without this setting, each one is read until the request times out.
+  writeFileSync(join(folder, "schemathesis.toml"), "max-stream-events = 1\n")
+  const examples = process.env["SCHEMATHESIS_EXAMPLES"] ?? "3"
+  const report = await runTool("schemathesis", "run", `${gateway()}/openapi.json`, "--max-examples", examples)
+  expect(report).toMatch(/\d+ generated, \d+ passed/)
+  expect(output).not.toMatch(/dead letter|threw/i)
+})
+
+/** Returns the output of a program of the Python environment, which must succeed. */
+async function runTool(program: string, ...args: ReadonlyArray<string>): Promise<string> {
+  const env = { ...process.env, PATH: tools + delimiter + process.env["PATH"], PYTHONPATH: folder }
+  const child = spawn(join(tools, program), args, { cwd: folder, env })
+  let text = ""
+  for (const stream of [child.stdout, child.stderr]) stream.on("data", (chunk) => (text += chunk))
+  const [code] = await once(child, "close")
+  expect(code, text).toBe(0)
+  return text
+}

@@ -214,7 +214,7 @@ describe("an event stream", () => {
     await second.next()
     expect((await second.next()).value).toEqual({ "": "heartbeat" })
     await gateway.close()
-    expect((await Array.fromAsync(second)).filter((event) => !("" in event))).toEqual([])
+    for await (const event of second) expect(event).toEqual({ "": "heartbeat" })
   })
 })
 

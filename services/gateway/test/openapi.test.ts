@@ -5,7 +5,7 @@ import { documentOf } from "../src/openapi/document.ts"
 const NOTHING = { type: "object", properties: { $undefined: { const: true } } }
 
 function methodOf(name: string, more: Partial<ApiMethod> = {}): ApiMethod {
-  return { name, target: name, kind: "command", parameters: [], result: {}, ...more }
+  return { name, target: name, kind: "command", isAsynchronous: false, parameters: [], result: {}, ...more }
 }
 
 function documentFor(classes: Readonly<Record<string, ReadonlyArray<ApiMethod>>>) {

@@ -109,7 +109,7 @@ export async function startProgram(options: ProgramOptions): Promise<AsyncDispos
 export async function startScript(
   file: string,
   args: ReadonlyArray<string>,
-): Promise<AsyncDisposable & { readonly line: string }> {
+): Promise<AsyncDisposable & { readonly line: string; readonly pid: number }> {
   const child = spawn(process.execPath, [...process.execArgv, join(import.meta.dirname, file), ...args], {
     stdio: ["ignore", "pipe", "inherit"],
   })
@@ -118,7 +118,7 @@ export async function startScript(
     child.stdout.once("data", (chunk: Buffer) => resolve(chunk.toString().trim()))
     child.once("exit", () => reject(new Error(`${file} exited before it was ready.`)))
   })
-  return { line, [Symbol.asyncDispose]: () => end(child, "SIGKILL") }
+  return { line, pid: child.pid ?? 0, [Symbol.asyncDispose]: () => end(child, "SIGKILL") }
 }
 
 const START_MS_MAX = 60_000

@@ -26,6 +26,8 @@ export async function startRestate(folder: string): Promise<Peer> {
 export interface RestateService extends AsyncDisposable {
   /** The version and the settings. */
   readonly about: string
+  /** The port of the ingress, on loopback. */
+  readonly port: number
   /** Calls a handler through the ingress, and resolves with its numeric result. */
   call(path: string, input: unknown): Promise<number>
 }
@@ -69,6 +71,7 @@ export async function startRestateService(
     let next = 0
     return {
       about: `server ${versionOf(command, /^restate-server (\S+)/)}, its defaults (one node, 24 partitions, its log synced); HTTP/2, ${SESSIONS} connections`,
+      port: ingress ?? 0,
       call: (path, input) => post(sessions[next++ % SESSIONS], path, input),
       [Symbol.asyncDispose]: () => stack.disposeAsync(),
     }
