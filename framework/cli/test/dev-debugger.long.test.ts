@@ -2,12 +2,9 @@ import { execSync } from "node:child_process"
 import { once } from "node:events"
 import { SourceMap } from "node:module"
 import { setTimeout as sleep } from "node:timers/promises"
-import { pathToFileURL } from "node:url"
 import { findFreePorts } from "@lockstep/nats"
-import { connect } from "lockstep"
 import { afterAll, beforeAll, expect, it } from "vitest"
 import { findRunningDevs } from "../src/dev/running.ts"
-import type { GroupOverview } from "../src/status/observer.ts"
 import { LONG_POLL, startDev, VOTING } from "./dev-project.ts"
 import { Project } from "./program.ts"
 
@@ -43,18 +40,12 @@ export const actors = [${Object.keys(MODES).join()}]`
 const project = new Project({ "actors.ts": SOURCE, ".env": "STEP=1" })
 const stack = new AsyncDisposableStack()
 let dev: Awaited<ReturnType<typeof startDev>>
-let actorOf: (name: string) => { add(): Promise<number>; print(): Promise<void> }
 let port = 0
 
 beforeAll(async () => {
   stack.use(project)
   ;[port = 0] = await findFreePorts(1)
   dev = stack.use(await startDev(project, `--inspect=${port}`))
-  const classes: Record<string, new () => { add(): number; print(): void }> = await import(
-    pathToFileURL(project.path(".lockstep/actors/actors.mjs")).href
-  )
-  const client = stack.use(await connect({ servers: dev.servers, limits: { deadlineMs: LONG_POLL.timeout } }))
-  actorOf = (name) => client.actor(classes[name], "a")
 }, 120_000)
 afterAll(() => stack.disposeAsync())
 
@@ -67,14 +58,14 @@ it("prints a curl command that works, and records its addresses in the project",
 
 it("holds a breakpoint in each mode for longer than a lease, and nothing fails over", async () => {
   expect(dev.output.stdout).toContain(`\ndebugger 127.0.0.1:${port}\n`)
-  for (const name of Object.keys(MODES)) expect(await actorOf(name).add()).toBe(1)
+  for (const name of Object.keys(MODES)) expect(await dev.actorOf(name).add()).toBe(1)
   const before = await termsOf("main-primary-backup")
   expect(before).toHaveLength(3)
   const printed = dev.output.stderr.length
   using session = await attach()
   for (const name of Object.keys(MODES)) {
     const breakpoint = await session.breakAt(`// in ${name}`)
-    const result = actorOf(name).add()
+    const result = dev.actorOf(name).add()
     expect(await session.paused()).toBe("add")
     const held = sleep(name === "Payment" ? 3000 : 1200, "held")
     expect(await Promise.race([result, held])).toBe("held")
@@ -82,15 +73,15 @@ it("holds a breakpoint in each mode for longer than a lease, and nothing fails o
     await session.post("Debugger.resume")
     expect(await result).toBe(2)
   }
-  for (const name of Object.keys(MODES)) expect(await actorOf(name).add()).toBe(3)
+  for (const name of Object.keys(MODES)) expect(await dev.actorOf(name).add()).toBe(3)
   expect(await termsOf("main-primary-backup")).toEqual(before)
   for (const [, group = ""] of dev.output.stdout.matchAll(/^group +(\S+):/gm))
-    await expect.poll(() => overviewOf(group), LONG_POLL).toMatchObject({ health: "healthy", problems: [] })
+    await expect.poll(() => dev.overview(group), LONG_POLL).toMatchObject({ health: "healthy", problems: [] })
   expect(dev.output.stderr.slice(printed).trim()).toBe("Debugger attached.")
 })
 
 it("shows every line that a command prints", async () => {
-  await actorOf("Payment").print()
+  await dev.actorOf("Payment").print()
   const lines = [
     '{"time":"now","event":"halted","detail":"order-placed"}',
     `<${"x".repeat(300_000)}>`,
@@ -104,7 +95,7 @@ it("shows every line that a command prints", async () => {
 it("reloads a changed .env once the debugger continues, and keeps the debugger's port", async () => {
   using first = await attach()
   await first.breakAt("// in Payment")
-  const result = actorOf("Payment").add()
+  const result = dev.actorOf("Payment").add()
   await first.paused()
   project.write(".env", "STEP=10")
   await dev.waitForOutput("If the debugger has paused them")
@@ -113,18 +104,14 @@ it("reloads a changed .env once the debugger continues, and keeps the debugger's
   await dev.waitForOutput("Reloaded")
   using second = await attach()
   await second.breakAt("// in Payment")
-  const next = actorOf("Payment").add()
+  const next = dev.actorOf("Payment").add()
   await second.paused()
   await second.post("Debugger.resume")
   expect(await next).toBe(14)
 })
 
-async function overviewOf(group: string): Promise<GroupOverview> {
-  return (await (await fetch(`${dev.page}status.json?group=${group}`)).json()) as GroupOverview // served by the code under test
-}
-
 async function termsOf(group: string) {
-  const { replicas } = await overviewOf(group)
+  const { replicas } = await dev.overview(group)
   return replicas.flatMap(({ partitions }) =>
     partitions.map(({ term }) => [term?.term, term?.primary, term?.inSync]),
   )

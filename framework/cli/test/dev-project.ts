@@ -27,7 +27,7 @@ export const actors = [Counter]`,
   }
 }
 
-type CounterClass = new () => { add(): number; fail(): void }
+type CounterClass = new () => { add(): number; fail(): void; print(): void }
 
 /** Starts `lockstep dev`, which finds actors.ts, waits until it is ready and connects a client. */
 export async function startDev(project: Project, ...flags: ReadonlyArray<string>) {
@@ -45,9 +45,12 @@ export async function startDev(project: Project, ...flags: ReadonlyArray<string>
   await waitForOutput("Ready in")
   const [servers = "", page = "", gateway = ""] = dev.output.stdout.match(/\w+:\/\/\S+/g) ?? []
   const module = pathToFileURL(project.path(".lockstep/actors/actors.mjs")).href
-  const { Counter }: { Counter: CounterClass } = await import(module)
+  const classes: Record<string, CounterClass> = await import(module)
   const client = stack.use(await connect({ servers, limits: { deadlineMs: LONG_POLL.timeout } }))
-  const overview = async () => (await (await fetch(`${page}status.json`)).json()) as GroupOverview // served by the code under test
+  const overview = async (group?: string) =>
+    (await (
+      await fetch(`${page}status.json${group === undefined ? "" : `?group=${group}`}`)
+    ).json()) as GroupOverview // served by the code under test
   const kept = stack.move()
   return {
     ...dev,
@@ -56,7 +59,8 @@ export async function startDev(project: Project, ...flags: ReadonlyArray<string>
     gateway,
     waitForOutput,
     overview,
-    counter: client.actor(Counter, "a"),
+    counter: client.actor(classes["Counter"], "a"),
+    actorOf: (name: string) => client.actor(classes[name], "a"),
     [Symbol.asyncDispose]: () => kept.disposeAsync(),
   }
 }

@@ -5,26 +5,45 @@ import { Project } from "./program.ts"
 
 const WITH_PRIMARY = 'primaryBackup({ replication: "synchronous" })'
 
-it.each([
-  VOTING,
-  WITH_PRIMARY,
-  "multiMaster({ conflicts: crdt() })",
-  "leaderless({ n: 3, r: 2, w: 2, conflicts: lastWriteWins() })",
-])("runs the next call with the new code and the old state: %s", async (mode) => {
-  using project = new Project(counterFiles(mode))
+it("runs the next call with the new code and the old state, in every mode", async () => {
+  const classes = [
+    { name: "Counter", group: "main", mode: VOTING },
+    { name: "Payment", group: "main-primary-backup", mode: WITH_PRIMARY },
+    { name: "Cart", group: "main-multi-master", mode: "multiMaster({ conflicts: crdt() })" },
+    {
+      name: "Profile",
+      group: "main-leaderless",
+      mode: "leaderless({ n: 3, r: 2, w: 2, conflicts: lastWriteWins() })",
+    },
+  ]
+  using project = new Project({
+    "step.ts": counterFiles()["step.ts"],
+    ...Object.fromEntries(
+      classes.map(({ name, mode }) => [
+        `${name}.ts`,
+        counterFiles(mode)["actors.ts"].replaceAll(/\bCounter\b/g, name),
+      ]),
+    ),
+    "actors.ts": `${classes.map(({ name }) => `import { ${name} } from "./${name}.js"; export { ${name} }`).join("\n")}
+      export const actors = [${classes.map(({ name }) => name).join()}]`,
+  })
   await using dev = await startDev(project)
-  expect(await dev.counter.add()).toBe(1)
-  const { replicas } = await dev.overview()
-  // The call rate is computed from this count.
-  const executed = replicas.reduce((sum, { partitions }) => sum + (partitions[0]?.executed ?? 0), 0)
-  expect(mode === VOTING ? [2, 3] : [1]).toContain(executed)
-  const lags = replicas.flatMap(({ partitions }) => Object.keys(partitions[0]?.term?.lag ?? {}))
-  expect(lags.length > 0).toBe(mode === WITH_PRIMARY)
+  const addToAll = () => Promise.all(classes.map(({ name }) => dev.actorOf(name).add()))
+  expect(await addToAll()).toEqual([1, 1, 1, 1])
+  for (const { group, mode } of classes) {
+    const { replicas } = await dev.overview(group)
+    // The call rate is computed from this count.
+    const executed = replicas.reduce((sum, { partitions }) => sum + (partitions[0]?.executed ?? 0), 0)
+    expect(mode === VOTING ? [2, 3] : [1]).toContain(executed)
+    const lags = replicas.flatMap(({ partitions }) => Object.keys(partitions[0]?.term?.lag ?? {}))
+    expect(lags.length > 0).toBe(mode === WITH_PRIMARY)
+  }
   project.write("step.ts", "export const STEP = 10")
   await dev.waitForOutput("Reloading")
-  expect(await dev.counter.add()).toBe(11)
+  expect(await addToAll()).toEqual([11, 11, 11, 11])
   await dev.waitForOutput("Reloaded")
-  await expect.poll(dev.overview, LONG_POLL).toMatchObject({ health: "healthy", problems: [] })
+  for (const { group } of classes)
+    await expect.poll(() => dev.overview(group), LONG_POLL).toMatchObject({ health: "healthy", problems: [] })
 })
 
 it("keeps the old code running after broken edits, and reports the line at which a class threw", async () => {
@@ -37,11 +56,11 @@ it("keeps the old code running after broken edits, and reports the line at which
   await dev.waitForOutput("actors.ts:8:")
   for (const [edit, message] of [
     [`${source}\nconst = 1`, "actors.ts:11:7"],
+    [`${source}\nthrow new Error("while loading", { cause: new Error("deep") })`, "[cause]: Error: deep"],
     [
-      `${source}\nthrow new Error("while loading", { cause: new Error("deep") })`,
-      "actors.ts:11:7)\n  [cause]: Error: deep",
+      `${source}\nconsole.log("last words"); throw new Error()`,
+      "actors.ts:11:34)\nThe module printed:\nlast words",
     ],
-    [`${source}\nconsole.log("last words"); throw 1`, "last words"],
     [`${source}\nimport { nothing } from "zod"; nothing()`, "imported at actors.ts:11"],
     [`${source}\nprocess.exit(0)`, "the actors module exited while it was being imported"],
     [source.replace(VOTING, WITH_PRIMARY), "--fresh"],

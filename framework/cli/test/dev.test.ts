@@ -2,7 +2,8 @@ import { expect, it } from "vitest"
 import { SourceBundler } from "../src/dev/sources.ts"
 import { Project } from "./program.ts"
 
-const MANIFEST = `actors: lib/actors.ts
+const MANIFEST = `group: shop
+actors: lib/actors.ts
 log: { servers: [{ name: n0, host: 127.0.0.1 }] }
 replicas: [{ name: r0, host: 127.0.0.1 }]`
 

@@ -81,10 +81,10 @@ async function probe(module: string): Promise<Outcome> {
   }
 }
 
-/** Formats an error with its stack, properties and causes, but without the frames of Node's loader. */
+/** Formats an error with its stack, properties and causes, but without the frames that load the module. */
 function describeError(cause: unknown): string {
   return inspect(cause, { depth: 6, maxStringLength: null }).replaceAll(
-    /\n +at .*\bnode:internal\/[^\s]*/g,
+    /\n +at (.*\bnode:internal\/|async probe \()\S*/g,
     "",
   )
 }
