@@ -37,7 +37,7 @@ export class ${name} {
   .join("\n")}
 export const actors = [${Object.keys(MODES).join()}]`
 
-const project = new Project({ "actors.ts": SOURCE, ".env": "STEP=1" })
+const project = new Project({ "actors.ts": SOURCE, "local.env": "STEP=1" })
 const stack = new AsyncDisposableStack()
 let dev: Awaited<ReturnType<typeof startDev>>
 let port = 0
@@ -45,7 +45,7 @@ let port = 0
 beforeAll(async () => {
   stack.use(project)
   ;[port = 0] = await findFreePorts(1)
-  dev = stack.use(await startDev(project, `--inspect=${port}`))
+  dev = stack.use(await startDev(project, `--inspect=${port}`, "--env-file", "local.env"))
 }, 120_000)
 afterAll(() => stack.disposeAsync())
 
@@ -92,12 +92,12 @@ it("shows every line that a command prints", async () => {
     .toBe(true)
 })
 
-it("reloads a changed .env once the debugger continues, and keeps the debugger's port", async () => {
+it("reloads a changed env file once the debugger continues, and keeps the debugger's port", async () => {
   using first = await attach()
   await first.breakAt("// in Payment")
   const result = dev.actorOf("Payment").add()
   await first.paused()
-  project.write(".env", "STEP=10")
+  project.write("local.env", "STEP=10")
   await dev.waitForOutput("If the debugger has paused them")
   await first.post("Debugger.resume")
   expect(await result).toBe(4)

@@ -4,7 +4,7 @@ import { Project } from "./program.ts"
 
 const MANIFEST = `group: shop
 actors: lib/actors.ts
-log: { servers: [{ name: n0, host: 127.0.0.1 }] }
+log: { copies: 1, servers: [{ name: n0, host: 127.0.0.1 }] }
 replicas: [{ name: r0, host: 127.0.0.1 }]`
 
 it.each([
