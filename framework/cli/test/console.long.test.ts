@@ -64,7 +64,7 @@ describe.skipIf(BROWSER === undefined)("the console of lockstep dev", () => {
   it("shows an earlier dissent: the command, each replica's answer and the differing fields", async () => {
     await page.goto(`${url}dissents`)
     await page.getByRole("link", { name: 'shop/Wallet("ada").pay' }).waitFor()
-    expect(await page.getByRole("status").innerText()).toBe("diverged")
+    await expect.poll(() => page.getByRole("status").innerText(), LONG_POLL).toBe("diverged")
     await expectAccessible("dissents")
     await follow('shop/Wallet("ada").pay')
     await expectText("Command", '["order-1042", 4250]')

@@ -210,6 +210,7 @@ const NARROW = `
   .span > summary, .ruler { grid-template-columns: minmax(0, 1fr) 4.5rem; }
   .span-name { grid-column: 1 / -1; }
   .ruler > span { display: none; }
+  .span .facts { grid-template-columns: minmax(0, 1fr); row-gap: 0.1rem; }
 }
 `
 
