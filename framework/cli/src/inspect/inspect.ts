@@ -4,7 +4,7 @@ import { printable } from "../call/text.ts"
 import { Failure } from "../failure.ts"
 import { print } from "../subcommand.ts"
 import { openInspector } from "./inspector.ts"
-import type { DissentInspection } from "./report.ts"
+import type { ActorInspection, DissentInspection } from "./report.ts"
 import { formatActor, formatDissent } from "./terminal.ts"
 
 interface InspectOptions extends AddressFlags {
@@ -25,15 +25,40 @@ export async function inspect(options: InspectOptions): Promise<void> {
       "name either an actor, by its class and key, or --dissents.",
       "lockstep inspect Class key, or lockstep inspect --dissents",
     )
-  const address = resolveAddress(options, "operator")
-  const found = await withProject(address, (client) => findClass(client, type))
-  await using inspector = await openInspector({ ...address.options, group: found.group })
-  const actor = await inspector.actor(found.name, key)
+  const actor = await inspectActor(resolveAddress(options, "operator"), { type, key })
   printLines(options.json ? [JSON.stringify(actor)] : formatActor(actor))
   if (actor.verdict === "unknown")
     throw new Failure("failed", "no replica has shown the actor.", "lockstep status")
   if (actor.verdict === "diverged")
     throw new Failure("diverged", "the actor's copies have diverged.", "lockstep inspect --dissents")
+}
+
+/**
+ * Reads an actor in the group of its class. A description of the classes needs a quorum, which a broken group
+ * lacks, so the groups without one are asked for the class by its full name.
+ */
+function inspectActor(
+  address: Address,
+  { type, key }: { readonly type: string; readonly key: string },
+): Promise<ActorInspection> {
+  const read = async ({
+    group,
+    name,
+  }: {
+    readonly group: string
+    readonly name: string
+  }): Promise<ActorInspection> => {
+    await using inspector = await openInspector({ ...address.options, group })
+    return await inspector.actor(name, key)
+  }
+  return withProject(address, async (client) => {
+    const { classes, groups } = client.api
+    const isListed = classes.some(({ name }) => name === type || name.endsWith(`/${type}`))
+    const undescribed = isListed ? [] : groups.filter(({ problem }) => problem !== undefined)
+    const tried = await Promise.all(undescribed.map(({ name: group }) => read({ group, name: type })))
+    const shown = tried.find(({ verdict }) => verdict !== "unknown" || groups.length === 1)
+    return shown ?? (await read(await findClass(client, type)))
+  })
 }
 
 async function showDissents(address: Address, { last, json }: InspectOptions): Promise<void> {
