@@ -45,6 +45,12 @@ it("shows the call with differing results, escapes it, and serves only loopback 
   expect(html).toContain("&#60;B&#62;")
   expect(html).not.toMatch(/<[bi]>/i)
 
+  await using latecomer = await observeGroup({ servers, group: "main" })
+  await using later = await serveConsole({ ...options, observer: latecomer })
+  await expect
+    .poll(async () => (await fetch(later.url)).text(), LONG_POLL)
+    .toContain('href="/dissent?group=main')
+
   const statusAs = (name: string) =>
     new Promise(
       (resolve) => void get(page.url, { headers: { host: name } }, (got) => resolve(got.resume().statusCode)),

@@ -32,6 +32,14 @@ export async function dissentsView(sources: Sources): Promise<View> {
 }
 
 function cardOf({ group, dissents, unread }: DissentList): Content {
+  return card(`Group ${group}`, [
+    unreadNotices(unread),
+    dissents.length > 0 && evidenceTable(group, dissents),
+  ])
+}
+
+/** Lists recorded dissents, each with a link to its evidence. */
+export function evidenceTable(group: string, dissents: DissentList["dissents"]): Content {
   const rows = dissents.map((dissent) => ({
     id: `dissent ${group} ${dissent.partition} ${dissent.seq}`,
     cells: [
@@ -43,8 +51,5 @@ function cardOf({ group, dissents, unread }: DissentList): Content {
       time(dissent.timeMs),
     ],
   }))
-  return card(`Group ${group}`, [
-    unreadNotices(unread),
-    rows.length > 0 && table(`Dissents of ${group}`, ["Call", "Difference", "Entry", "Time"], rows),
-  ])
+  return table(`Dissents of ${group}`, ["Call", "Difference", "Entry", "Time"], rows)
 }

@@ -1,4 +1,5 @@
 import type { SeriesPoint } from "../../activity/activity.ts"
+import type { DissentList } from "../../inspect/report.ts"
 import { formatCountOf } from "../../status/figures.ts"
 import type { GroupOverview } from "../../status/observer.ts"
 import { type StatusTable, statusTablesOf, summaryFiguresOf, type TableCell } from "../../status/tables.ts"
@@ -8,6 +9,9 @@ import type { View } from "../layout.ts"
 import type { Query } from "../links.ts"
 import { type Content, type Markup, markup } from "../markup.ts"
 import { selectGroup, type Sources } from "../sources.ts"
+import { evidenceTable } from "./dissents.ts"
+
+const KEPT_DISSENTS_MAX = 5
 
 /** Shows one group's health, charts and tables: the first group, or the one that `?group=` names. */
 export async function overviewView(sources: Sources, query: Query): Promise<View> {
@@ -25,28 +29,34 @@ export async function overviewView(sources: Sources, query: Query): Promise<View
     heading: group,
     lead: "Replica group",
     group,
-    body: renderOverview(overview, points, evidence?.find((list) => list.group === group)?.dissents.length),
+    body: renderOverview(overview, points, evidence?.find((list) => list.group === group)?.dissents),
   }
 }
 
-/** `kept` is the number of dissents of which the replicas have evidence. */
+/** `kept` lists the dissents of which the replicas have evidence. */
 export function renderOverview(
   overview: GroupOverview,
   points: ReadonlyArray<SeriesPoint>,
-  kept = 0,
+  kept: DissentList["dissents"] = [],
 ): Markup {
   const { problems, health, timeMs } = overview
   const items = problems.map((problem) => markup`<li>${problem}</li>`)
   const details: Readonly<Record<string, Content>> = {
     Messages: link("/dead-letters", "Dead letters →"),
-    Dissents: kept > 0 && link("/dissents", `Inspect ${formatCountOf(kept, "recorded dissent")} →`),
+    Dissents:
+      kept.length > 0 && link("/dissents", `Inspect ${formatCountOf(kept.length, "recorded dissent")} →`),
   }
   const tone = health === "healthy" ? "warn" : health
   return live("overview", [
     items.length > 0 && markup`<ul id="problems" class="notice ${tone}" aria-label="Problems">${items}</ul>`,
     facts(summaryFiguresOf(overview), "figures"),
     renderCharts(points, timeMs),
-    statusTablesOf(overview).map((one) => cardOf(one, details[one.title])),
+    statusTablesOf(overview).map((one) =>
+      // The table has only the votes that this process has seen.
+      one.title === "Dissents" && one.rows.length === 0 && kept.length > 0
+        ? card(one.title, evidenceTable(overview.group, kept.slice(0, KEPT_DISSENTS_MAX)), details[one.title])
+        : cardOf(one, details[one.title]),
+    ),
   ])
 }
 
