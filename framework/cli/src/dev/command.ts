@@ -15,7 +15,7 @@ export const devCommand = Command.make(
     ),
     fresh: switchFlag("fresh", "Start empty: delete the actor state saved by earlier runs of lockstep dev"),
     port: portFlag("port", "Port that clients connect to (default: the previous port, or a free one)"),
-    pagePort: portFlag("page-port", "Port of the status page (default: the previous port, or a free one)"),
+    pagePort: portFlag("page-port", "Port of the console (default: the previous port, or a free one)"),
     gatewayPort: portFlag(
       "gateway-port",
       "Port of the HTTP gateway (default: the previous port, or a free one)",
