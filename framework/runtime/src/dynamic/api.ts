@@ -22,7 +22,9 @@ export interface Api {
 
 /** One replica group of an {@link Api}. */
 export interface ApiGroup {
+  /** The group's name. */
   readonly name: string
+  /** The number of partitions. */
   readonly partitions: number
   /** The voting replicas. */
   readonly replicas: ReadonlyArray<string>
@@ -36,6 +38,7 @@ export interface ApiClass {
   readonly name: string
   /** The group that hosts the class. */
   readonly group: string
+  /** The `version` in `@Replicated`. */
   readonly version: number
   /** The replication mode: its `kind`, its options (`rules`), and the `reads` that queries may request. */
   readonly mode: ModeContract
@@ -44,15 +47,19 @@ export interface ApiClass {
    * so their classes count if the mode has messaging.
    */
   readonly messaging: boolean
+  /** The commands and queries, in the order of the class's source. */
   readonly methods: ReadonlyArray<ApiMethod>
 }
 
 /** One command or query of an {@link ApiClass}. */
 export interface ApiMethod {
+  /** The method's name. */
   readonly name: string
   /** The class's name and the method's, such as `"shop/Wallet/deposit"`. */
   readonly target: string
+  /** Whether the method has `@Command()` or `@Query()`. */
   readonly kind: "command" | "query"
+  /** Whether the method returns a promise. */
   readonly isAsynchronous: boolean
   /** The callers that may call the method. Absent if every caller may. */
   readonly allow?: ReadonlyArray<string>

@@ -18,12 +18,17 @@ import type { ClassDescription } from "./description.ts"
 
 /** The facts about a class that a client needs to call it. `lockstep contract` writes them. */
 export interface ActorDeclaration {
+  /** The `name` in `@Replicated`. */
   readonly name: string
+  /** The `version` in `@Replicated`. */
   readonly version: number
   /** The group that the class names, if any. */
   readonly group?: string
+  /** The kind of replication mode, and its options. */
   readonly mode: Pick<ModeContract, "kind" | "rules">
+  /** Whether the class has `messaging: true`. */
   readonly messaging: boolean
+  /** The commands and queries. */
   readonly methods: ReadonlyArray<{
     readonly name: string
     readonly kind: "command" | "query"

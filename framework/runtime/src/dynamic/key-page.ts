@@ -23,6 +23,7 @@ export interface KeyPageOptions {
 
 /** One page of a class's keys. */
 export interface KeyPage {
+  /** The keys, unsorted. */
   readonly keys: ReadonlyArray<string>
   /** Continues the listing. Absent on the last page. A page with a cursor may have fewer keys than the limit. */
   readonly cursor?: string

@@ -6,7 +6,7 @@ import {
   Overloaded,
   Partition,
 } from "@lockstep/core"
-import { UnknownGroup } from "@lockstep/nats"
+import { openConnection, UnknownGroup } from "@lockstep/nats"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { connect } from "../../src/client/connect.ts"
 import { encodeSession } from "../../src/client/session.ts"
@@ -125,6 +125,17 @@ describe("a call", () => {
     if (!(error instanceof OutcomeUnknown)) throw error
     await expect.poll(async () => (await client.call("Till", "slow", "total")).result).toBe(2)
     expect(await hasty.retry(error)).toEqual({ result: 2, session: expect.stringMatching(/./) })
+  })
+
+  it("carries its traceparent to the replicas without an SDK, and ignores an invalid one", async () => {
+    await using connection = await openConnection({ servers: dev.servers, name: "test" })
+    let sent = ""
+    connection.subscribe("cmd.main.>", (_, bytes) => (sent += Buffer.from(bytes).toString("latin1")))
+    await connection.flush()
+    const traceparent = `00-${"ab".repeat(16)}-${"cd".repeat(8)}-01`
+    await client.call("shop/Wallet", "traced", "add", [1], { traceparent })
+    await client.call("shop/Wallet", "traced", "add", [1], { traceparent: "nonsense" })
+    await expect.poll(() => sent).toContain(traceparent)
   })
 
   it("is rejected once the client is closed", async () => {

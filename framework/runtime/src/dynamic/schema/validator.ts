@@ -43,11 +43,19 @@ function compilePattern(source: string): RegExp {
 
 function errorOf(errors: ReadonlyArray<ErrorObject>, json: Json): InvalidJson {
   // A union reports each of its members. The member that got furthest is probably the intended one.
-  const error = errors.reduce((best, other) => (progressOf(other) > progressOf(best) ? other : best))
+  const error = withoutOtherMembers(errors).reduce((best, other) =>
+    progressOf(other) > progressOf(best) ? other : best,
+  )
   const [path, { keyword, params, message = "is invalid" }] = [pathAt(json, error.instancePath), error]
   const schema: JsonSchema = error.parentSchema ?? {}
   if (keyword === "not" && typeof schema["description"] === "string")
     return new InvalidJson({ path }, schema["description"])
+  const literals = (alternativesOf(schema) ?? []).map((member) => wrongLiteralOf(member, error.data))
+  const [[discriminant] = []] = literals
+  if (discriminant !== undefined && literals.every((literal) => literal?.[0] === discriminant)) {
+    const anyOf = literals.map((literal) => literal?.[1] ?? {})
+    return new InvalidJson({ path: pathOf(path, discriminant) }, `must be ${expectationOf({ anyOf })}`)
+  }
   if (keyword === "enum" || isShapeError(error))
     return new InvalidJson({ path }, `must be ${expectationOf(schema)}`)
   if (keyword === "required")
@@ -57,10 +65,32 @@ function errorOf(errors: ReadonlyArray<ErrorObject>, json: Json): InvalidJson {
   return new InvalidJson({ path }, SIGNS.get(params["pattern"]) ?? message)
 }
 
+/** Drops the errors of the union members that a literal field, such as `kind`, rules out. */
+function withoutOtherMembers(errors: ReadonlyArray<ErrorObject>): ReadonlyArray<ErrorObject> {
+  const others = errors.flatMap(({ keyword, schemaPath, parentSchema = {}, data }) =>
+    (keyword === "anyOf" ? (alternativesOf(parentSchema) ?? []) : []).flatMap((member, i) =>
+      wrongLiteralOf(member, data) === undefined ? [] : `${schemaPath}/${i}/`,
+    ),
+  )
+  const kept = errors.filter(({ schemaPath }) => !others.some((other) => schemaPath.startsWith(other)))
+  return kept.length > 0 ? kept : errors
+}
+
+/** Returns a field of the value that has none of the values that the schema lists for it. */
+function wrongLiteralOf(
+  { properties }: JsonSchema,
+  data: unknown,
+): readonly [string, JsonSchema] | undefined {
+  if (typeof data !== "object" || data === null || !isJsonObject(properties)) return undefined
+  for (const [name, field] of Object.entries(properties)) {
+    if (!isJsonObject(field) || !isJsonArray(field["enum"]) || !Object.hasOwn(data, name)) continue
+    if (!field["enum"].includes(Reflect.get(data, name))) return [name, field]
+  }
+  return undefined
+}
+
 function progressOf(error: ErrorObject): number {
   const depth = error.instancePath.split("/").length
-  // A wrong discriminant shows that the member is not the intended one.
-  if (error.keyword === "enum" && error.schemaPath.includes("/anyOf/")) return depth - 1 + 0.1
   if (error.keyword === "anyOf") return depth + 0.2
   return isShapeError(error) ? depth : depth + 0.3
 }

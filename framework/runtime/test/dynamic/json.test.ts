@@ -1,0 +1,75 @@
+import fc from "fast-check"
+import { describe, expect, it } from "vitest"
+import { fromJson, InvalidJson, parseJson, toJson } from "../../src/dynamic/json.ts"
+
+describe("the JSON form", () => {
+  it.each([
+    [-5n, '{"$bigint":"-5"}'],
+    [new Date(0), '{"$date":"1970-01-01T00:00:00.000Z"}'],
+    [new Date(Number.NaN), '{"$date":null}'],
+    [new Map([[1n, "a"]]), '{"$map":[[{"$bigint":"1"},"a"]]}'],
+    [new Set([1]), '{"$set":[1]}'],
+    [new Uint8Array([1, 2]), '{"$bytes":"AQI="}'],
+    [[undefined, Number.NaN], '[{"$undefined":true},{"$number":"NaN"}]'],
+    [{ $set: 1 }, '{"$object":{"$set":1}}'],
+    [{ $set: 1, b: 2 }, '{"$set":1,"b":2}'],
+    [{ $ref: 1 }, '{"$ref":1}'],
+  ])("of %o is %s", (value, text) => {
+    expect(JSON.stringify(toJson(value))).toBe(text)
+    expect(fromJson(parseJson(text))).toStrictEqual(value)
+  })
+
+  it("leaves out undefined fields and the sign of zero, unless it is exact", () => {
+    expect(toJson({ a: undefined, $set: -0 })).toStrictEqual({ $object: { $set: 0 } })
+    expect(toJson({ a: undefined, b: -0 }, { exact: true })).toEqual({
+      a: { $undefined: true },
+      b: { $number: "-0" },
+    })
+  })
+
+  it("gives every value back through JSON text", () => {
+    const key = fc.oneof(fc.string(), fc.constantFrom("$map", "$object", "$undefined", "__proto__"))
+    const values = [
+      fc.bigInt(),
+      fc.double(),
+      fc.date(),
+      fc.uint8Array(),
+      fc.string(),
+      fc.constantFrom(null, undefined, true),
+    ]
+    fc.assert(
+      fc.property(fc.anything({ key, values, withMap: true, withSet: true, maxDepth: 3 }), (value) => {
+        expect(fromJson(parseJson(JSON.stringify(toJson(value, { exact: true }))))).toEqual(value)
+      }),
+    )
+  })
+
+  it("keeps __proto__ as a field", () => {
+    const value = fromJson(parseJson('{"__proto__":{"isAdmin":true}}'))
+    expect([Object.getPrototypeOf(value), Object.keys(value ?? {})]).toEqual([
+      Object.prototype,
+      ["__proto__"],
+    ])
+  })
+
+  it.each([
+    ['{"a":[1,{"$bigint":5}]}', "a[1].$bigint"],
+    ['{"a b":{"$date":"2030-02-30T00:00:00Z"}}', '["a b"].$date'],
+    ['{"$date":"2030-01-01T00:00:00"}', "$date"],
+    ['{"$map":[[1,{"$bytes":"A"}]]}', "$map[0][1].$bytes"],
+    ['{"$map":[[1]]}', "$map[0]"],
+    [`${"[".repeat(50_000)}${"]".repeat(50_000)}`, "[0]".repeat(64)],
+    ["{a:1}", ""],
+    ['{"a":"\\"","id":9007199254740993}', ""],
+    ["[1e999]", ""],
+  ])("refuses malformed text %#, and names the path", (text, path) => {
+    expect(() => fromJson(parseJson(text))).toThrow(
+      expect.objectContaining({ path, constructor: InvalidJson }),
+    )
+  })
+
+  it("accepts long digits in strings, and long numbers that are exact", () => {
+    const text = '["9007199254740993",9007199254740992,0.12345678901234567,1152921504606847000]'
+    expect(parseJson(text)).toEqual(JSON.parse(text))
+  })
+})
