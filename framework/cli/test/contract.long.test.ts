@@ -201,7 +201,7 @@ it("in a signed group, the operator's key describes, a caller's key calls, and o
   }
   await using stack = new AsyncDisposableStack()
   const { as, project } = stack.use(await startClosed())
-  const log = { copies: 1, maxBytes: 2 ** 30, maxEntryBytes: 2 ** 20 }
+  const log = { copies: 1, maxBytes: 2 ** 30, maxEntryBytes: 2 ** 20 } as const
   await createGroup({ ...as("operator"), replicas: REPLICAS, log, environment: "development", signed: true })
   for (const replica of REPLICAS)
     stack.use(await host({ ...as(`replica-${replica}`), replica, actors: [Vault] }))

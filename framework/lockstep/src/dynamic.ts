@@ -15,6 +15,7 @@ export {
   type CallResult,
   connectDynamic,
   declareActor,
+  type DeclaredClass,
   type DynamicClient,
   type DynamicConnectOptions,
   fromJson,

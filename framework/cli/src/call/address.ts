@@ -56,9 +56,6 @@ export function resolveAddress(flags: AddressFlags, role: "operator" | "caller")
 }
 
 function checkFlags({ manifest, servers, group, keyFile, caFile, caller }: AddressFlags): void {
-  const fail = (problem: string, next: string): never => {
-    throw new Failure("usage", problem, next)
-  }
   if (manifest !== undefined && servers !== undefined)
     fail("--manifest and --servers both say where to connect.", "pass only one of them")
   if (servers === undefined && (group ?? keyFile ?? caFile) !== undefined)
@@ -70,6 +67,10 @@ function checkFlags({ manifest, servers, group, keyFile, caFile, caller }: Addre
   const missing = [keyFile, caFile].find((file) => file !== undefined && !existsSync(file))
   if (missing !== undefined)
     fail(`${missing} does not exist.`, "pass the path of a file that lockstep keys made")
+}
+
+function fail(problem: string, next: string): never {
+  throw new Failure("usage", problem, next)
 }
 
 function findDevServers(): string | undefined {

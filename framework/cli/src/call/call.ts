@@ -13,7 +13,7 @@ import {
   tagOf,
   toJson,
 } from "@lockstep/runtime/dynamic"
-import { signatureOf } from "../contract/types.ts"
+import { signatureOf } from "../contract/type-writer.ts"
 import { Failure } from "../failure.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { type AddressFlags, resolveAddress } from "./address.ts"
@@ -93,7 +93,9 @@ function textOf(value: unknown): string {
 function jsonOfError(error: LockstepError): Json {
   const { _tag: name, message, tookEffect } = error
   return {
-    ...{ name, message, tookEffect },
+    name,
+    message,
+    tookEffect,
     ...(error instanceof ActorError && {
       code: error.code,
       ...(error.data !== undefined && { data: toJson(error.data) }),

@@ -102,7 +102,6 @@ async function readCode(file: string): Promise<Contract> {
 }
 
 function select(classes: ReadonlyArray<ApiClass>, types: ReadonlyArray<string>): ReadonlyArray<ApiClass> {
-  const isNamed = ({ name }: ApiClass, type: string): boolean => name === type || name.endsWith(`/${type}`)
   const unknown = types.find((type) => !classes.some((one) => isNamed(one, type)))
   if (unknown !== undefined)
     throw new Failure(
@@ -111,4 +110,8 @@ function select(classes: ReadonlyArray<ApiClass>, types: ReadonlyArray<string>):
       printable(`pass one of ${classes.map(({ name }) => name).join(", ")}`),
     )
   return types.length === 0 ? classes : classes.filter((one) => types.some((type) => isNamed(one, type)))
+}
+
+function isNamed({ name }: ApiClass, type: string): boolean {
+  return name === type || name.endsWith(`/${type}`)
 }

@@ -79,7 +79,7 @@ export interface DynamicClient extends AsyncDisposable {
    * Subscribes to a class's events, like `Client.events`. Rejects with InvalidArgument if the class has no
    * events, and with the errors of `classOf`.
    */
-  events(type: string, options?: EventOptions): Promise<EventSubscription<unknown>>
+  events(type: string, options?: EventOptions): Promise<EventSubscription>
   /** Rejects all pending calls and disconnects. */
   close(): Promise<void>
 }
@@ -231,7 +231,7 @@ class ProjectClient implements DynamicClient {
     return readKeyPage(remote.client, remote, options)
   }
 
-  async events(type: string, options?: EventOptions): Promise<EventSubscription<unknown>> {
+  async events(type: string, options?: EventOptions): Promise<EventSubscription> {
     const { client, definition } = this.#remoteOf(this.#classes.get(type) ?? (await this.#find(type)))
     if (!definition.messaging)
       throw new InvalidArgument(

@@ -1,5 +1,4 @@
 import {
-  type ActorClass,
   type ActorDefinition,
   type ActorMethod,
   DECLARATION_METADATA_KEY,
@@ -40,6 +39,13 @@ export interface ActorDeclaration {
   }>
 }
 
+/** A class that {@link declareActor} has made. The type of its mode decides which read options compile. */
+export interface DeclaredClass<Instance extends object, ClassMode = unknown> {
+  new (): Instance
+  /** The class's replication mode. */
+  readonly mode: ClassMode
+}
+
 /**
  * Returns a class that stands for a remote one, for `client.actor()`, `client.events()` and `client.keys()`. It
  * has no code, so it cannot be hosted. `lockstep contract` writes these calls. Throws DefinitionError for a mode
@@ -64,7 +70,7 @@ export interface ActorDeclaration {
  */
 export function declareActor<Instance extends object, ClassMode = unknown>(
   declaration: ActorDeclaration,
-): ActorClass<Instance> & { readonly mode: ClassMode } {
+): DeclaredClass<Instance, ClassMode> {
   const { name: type, version, group, messaging } = declaration
   const mode = modeOf(declaration.mode)
   if (mode === undefined)
@@ -76,14 +82,22 @@ export function declareActor<Instance extends object, ClassMode = unknown>(
   // oxlint-disable-next-line no-extraneous-class -- the class only carries its definition
   const actorClass = Object.defineProperties(class {}, { name: { value: type }, mode: { value: mode } })
   const definition: ActorDefinition = {
-    ...{ type, version, mode, actorClass, messaging, ...(group !== undefined && { group }) },
-    ...{ onError: "keep", idempotencyKeys: "per-caller", expiresAfterMs: undefined, mayBeLegacy: false },
+    type,
+    version,
+    mode,
+    actorClass,
+    messaging,
+    ...(group !== undefined && { group }),
+    onError: "keep",
+    idempotencyKeys: "per-caller",
+    expiresAfterMs: undefined,
+    mayBeLegacy: false,
     migrations: new Map(),
     members: new Map(declaration.methods.map((method) => [method.name, memberOf(type, method)])),
     helpers: new Set(),
   }
   Reflect.defineMetadata(DECLARATION_METADATA_KEY, definition, actorClass)
-  return actorClass as ActorClass<Instance> & { readonly mode: ClassMode } // the caller states the types
+  return actorClass as DeclaredClass<Instance, ClassMode> // the caller states the types
 }
 
 /** Returns the declaration of a class, without its group. */
@@ -147,7 +161,13 @@ function memberOf(type: string, method: ActorDeclaration["methods"][number]): Ac
   const { name, kind, isAsynchronous = false, parameters = PARAMETERS_MAX, transforms } = method
   const target = `${type}/${name}`
   return {
-    ...{ name, kind, target, isAsynchronous, parameters, argumentsMin: 0, hints: [] },
+    name,
+    kind,
+    target,
+    isAsynchronous,
+    parameters,
+    argumentsMin: 0,
+    hints: [],
     args: transforms && schemasOf(parameters, transforms),
     returns: undefined,
     allow: undefined,

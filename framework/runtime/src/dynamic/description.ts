@@ -1,5 +1,6 @@
 import {
   type ActorClass,
+  type ActorDefinition,
   type ActorMethod,
   defineActor,
   defineActors,
@@ -27,17 +28,18 @@ export function encodeDescription(actors: ReadonlyArray<ActorClass>): Buffer {
 export function describeClasses(actors: ReadonlyArray<ActorClass>): ReadonlyArray<ClassDescription> {
   const definitions = defineActors(actors)
   const { classes } = contractOf(actors.map((one) => [defineActor(one), replicationModeOf(one)]))
-  return classes.flatMap((contract) => {
-    const definition = definitions.get(contract.name)
-    if (definition === undefined) return []
-    const methods = [...definition.members.values()].map((member) => ({
-      name: member.name,
-      kind: member.kind,
-      isAsynchronous: member.isAsynchronous,
-      ...detailsOf(member, definition.actorClass.prototype),
-    }))
-    return { ...contract, messaging: definition.messaging, methods }
-  })
+  return classes.flatMap((contract) => describeClass(contract, definitions.get(contract.name)) ?? [])
+}
+
+function describeClass(contract: ClassContract, definition?: ActorDefinition): ClassDescription | undefined {
+  if (definition === undefined) return undefined
+  const methods = Array.from(definition.members.values(), (member) => ({
+    name: member.name,
+    kind: member.kind,
+    isAsynchronous: member.isAsynchronous,
+    ...detailsOf(member, definition.actorClass.prototype),
+  }))
+  return { ...contract, messaging: definition.messaging, methods }
 }
 
 function detailsOf(member: ActorMethod, prototype: object): MethodDetails {

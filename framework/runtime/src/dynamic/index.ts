@@ -1,7 +1,13 @@
 export type { Api, ApiClass, ApiGroup, ApiMethod, ApiParameter, JsonSchema } from "./api.ts"
 export { argumentsFromJson, jsonFromText } from "./arguments.ts"
 export { connectDynamic, type DynamicClient, type DynamicConnectOptions, UnknownTarget } from "./client.ts"
-export { type ActorDeclaration, apiClassOf, declarationOf, declareActor } from "./declaration.ts"
+export {
+  type ActorDeclaration,
+  apiClassOf,
+  declarationOf,
+  declareActor,
+  type DeclaredClass,
+} from "./declaration.ts"
 export { describeClasses } from "./description.ts"
 export {
   fromJson,

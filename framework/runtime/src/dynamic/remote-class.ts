@@ -98,15 +98,15 @@ export class RemoteClass {
     const session = text === "" ? NO_SESSION : readSession(member, text, () => new CallSession(text))
     const part = session.partOf(client.group, partition)
     const isAdopted = part === undefined || readSession(member, text, () => sender.adopt(part))
-    const next = (): string => {
+    const nextSession = (): string => {
       const own = isAdopted || sender.adopt(part) ? sender.session : undefined
       return own === undefined ? text : session.with(client.group, partition, own)
     }
     const send = (consistency: Reads | undefined): Promise<CallResult> =>
       sender.invoke({ definition, member, key }, bytes, consistency).then(
-        (result) => ({ result, session: next() }),
+        (result) => ({ result, session: nextSession() }),
         (cause: unknown) => {
-          if (cause instanceof LockstepError) SESSIONS_AFTER.set(cause, next)
+          if (cause instanceof LockstepError) SESSIONS_AFTER.set(cause, nextSession)
           throw cause
         },
       )

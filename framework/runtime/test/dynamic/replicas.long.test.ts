@@ -23,13 +23,13 @@ function noteClass(version: number, description = ""): ActorClass {
 }
 
 it("follows replicas from an earlier release through an upgrade, beyond max_payload, and ignores one that lies", async () => {
-  await using server = await startServer({ config: "max_payload: 8192" })
+  await using server = await startServer({ config: "max_payload: 16384" })
   const options = { servers: server.url, group: "main", name: "test" }
   await createGroup({
     ...options,
     replicas: ["r0", "r1", "r2"],
     environment: "development",
-    log: { copies: 1, maxBytes: 2 ** 26, maxEntryBytes: 4096 },
+    log: { copies: 1, maxBytes: 2 ** 26, maxEntryBytes: 8192 },
   })
   await using stack = new AsyncDisposableStack()
   /** Starts the part of a replica that describes it. An earlier release has only the contract. */
@@ -80,11 +80,9 @@ it("makes only the call with a token from a site that is cut off wait, and serve
   await Promise.all([writer, reader].map((client) => client.call("Likes", "a", "total")))
   sites.cut()
   const { session } = await writer.call("Likes", "a", "add", [3])
-  const refused = expect(reader.call("Likes", "a", "total", [], { session })).rejects.toThrow(
-    /does not have the writes/,
-  )
+  const waiting = reader.call("Likes", "a", "total", [], { session }).catch(String)
   expect((await reader.call("Likes", "a", "total")).result).toBe(0)
-  await refused
+  expect(await waiting).toContain("does not have the writes")
   sites.join()
   const read = () => reader.call("Likes", "a", "total", [], { session }).catch(() => "refused")
   let first = await read()

@@ -56,8 +56,7 @@ function errorOf(errors: ReadonlyArray<ErrorObject>, json: Json): InvalidJson {
     const anyOf = literals.map((literal) => literal?.[1] ?? {})
     return new InvalidJson({ path: pathOf(path, discriminant) }, `must be ${expectationOf({ anyOf })}`)
   }
-  if (keyword === "enum" || isShapeError(error))
-    return new InvalidJson({ path }, `must be ${expectationOf(schema)}`)
+  if (isShapeError(error)) return new InvalidJson({ path }, `must be ${expectationOf(schema)}`)
   if (keyword === "required")
     return new InvalidJson({ path: pathOf(path, params["missingProperty"]) }, "is missing")
   if (keyword === "additionalProperties")
@@ -97,7 +96,7 @@ function progressOf(error: ErrorObject): number {
 
 /** Whether the value is of another kind altogether. */
 function isShapeError({ keyword, parentSchema = {} }: ErrorObject): boolean {
-  return keyword === "type" || keyword === "anyOf" || tagOf(parentSchema) !== undefined
+  return ["type", "enum", "anyOf"].includes(keyword) || tagOf(parentSchema) !== undefined
 }
 
 function expectationOf(schema: JsonSchema): string {
