@@ -39,6 +39,7 @@ export async function answerCall(
   const args = await argumentsFromJson(method, argumentsOf(exchange, method, body))
   caller.beginCall()
   try {
+    await endOfTurn()
     if (isCommand) exchange.worstEffect = "unknown"
     const { result, session } = await client.call(type, key, method.name, args, options)
     return jsonResponse(result === undefined ? undefined : JSON.stringify(toJson(result)), session)
@@ -91,4 +92,19 @@ function argumentOf(method: ApiMethod, name: string, text: string, depthMax: num
       ? new InvalidJson({ target: method.target, path: name }, cause.problem)
       : cause
   }
+}
+
+let turn: Promise<void> | undefined
+
+/**
+ * Resolves once the event loop has read all sockets that are ready. The client batches only the calls of one
+ * task, and each request arrives in a task of its own. Without this wait, nearly every call is a log entry.
+ */
+function endOfTurn(): Promise<void> {
+  return (turn ??= new Promise((resolve) => {
+    setImmediate(() => {
+      turn = undefined
+      resolve()
+    })
+  }))
 }
