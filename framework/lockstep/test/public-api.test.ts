@@ -2,6 +2,7 @@ import { execFileSync } from "node:child_process"
 import { readFileSync } from "node:fs"
 import * as lockstep from "lockstep"
 import * as develop from "lockstep/develop"
+import * as dynamic from "lockstep/dynamic"
 import * as effect from "lockstep/effect"
 import * as nest from "lockstep/nest"
 import * as replica from "lockstep/replica"
@@ -76,6 +77,18 @@ const VALUES = {
     "upgradeSchema",
   ],
   "lockstep/develop": ["TcpRelay", "develop", "developSites", "endWithUs", "killOnParentExit", "startServer"],
+  "lockstep/dynamic": [
+    "InvalidJson",
+    "InvalidSession",
+    "UnknownTarget",
+    "argumentsFromJson",
+    "connectDynamic",
+    "declareActor",
+    "fromJson",
+    "jsonFromText",
+    "parseJson",
+    "toJson",
+  ],
   "lockstep/effect": ["ConnectError", "Lockstep", "connect", "fromEnvironment"],
   "lockstep/nest": ["LockstepClient", "LockstepExceptionFilter", "LockstepModule"],
   "lockstep/replica": ["ReplicaProcess"],
@@ -173,6 +186,7 @@ describe("the public API", () => {
     expect({
       lockstep: names(lockstep),
       "lockstep/develop": names(develop),
+      "lockstep/dynamic": names(dynamic),
       "lockstep/effect": names(effect),
       "lockstep/nest": names(nest),
       "lockstep/replica": names(replica),
