@@ -8,7 +8,7 @@ import { run } from "./sample.ts"
 
 const sample = join(root, "samples/07-shop")
 const tools = join(root, ".cache/http-checkers/bin")
-const itWithTools = it.skipIf(!existsSync(join(tools, "schemathesis"))) // from get-checkers.mjs
+const lacksTools = !existsSync(join(tools, "schemathesis"))
 
 const stack = new AsyncDisposableStack()
 let folder = ""
@@ -41,7 +41,9 @@ it("07-shop runs on one `lockstep dev`, and prints what its README shows", async
   expect(output).not.toMatch(/dead letter|threw/i)
 })
 
-itWithTools("a generated Python client buys", async () => {
+it.skipIf(
+  lacksTools, // infra/scripts/get-checkers.mjs installs them
+)("a generated Python client buys", async () => {
   const source = ["--url", `${gateway()}/openapi.json`, "--output-path", "shop_client"]
   await runTool("openapi-python-client", "generate", ...source, "--meta", "none", "--fail-on-warning")
   expect(
@@ -49,7 +51,9 @@ itWithTools("a generated Python client buys", async () => {
   ).toEqual(["wallet 1200", "products ['python/teapot']", "paying again 409 NotPayable paid no", ""])
 })
 
-itWithTools("Schemathesis finds no failure", async () => {
+it.skipIf(
+  lacksTools, // infra/scripts/get-checkers.mjs installs them
+)("Schemathesis finds no failure", async () => {
   // An event stream has no end. Without this setting, each one is read until the request times out.
   writeFileSync(join(folder, "schemathesis.toml"), "max-stream-events = 1\n")
   const examples = process.env["SCHEMATHESIS_EXAMPLES"] ?? "3"
@@ -65,6 +69,6 @@ async function runTool(program: string, ...args: ReadonlyArray<string>): Promise
   let text = ""
   for (const stream of [child.stdout, child.stderr]) stream.on("data", (chunk) => (text += chunk))
   const [code] = await once(child, "close")
-  expect(code, text).toBe(0)
+  if (code !== 0) throw new Error(`${program} exited with ${code}:\n${text}`)
   return text
 }

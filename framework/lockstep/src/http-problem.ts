@@ -40,7 +40,7 @@ export function httpProblemOf(error: unknown): HttpProblem | undefined {
   const name = problemNameOf(error, error._tag)
   if (!Object.hasOwn(KINDS, name)) return undefined
   const { status, title, detail, retryAfter } = KINDS[name] as ProblemKind // checked above
-  const { tookEffect = "no" }: Partial<LockstepError> = error as LockstepError // other errors precede the call
+  const { tookEffect = "no" } = error as Partial<LockstepError> // other errors precede the call
   const { code, data } = name === "ActorError" ? (error as ActorError) : { code: name, data: undefined } // by its tag
   return {
     type: `urn:lockstep:problem:${name}`,

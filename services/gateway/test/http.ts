@@ -6,7 +6,7 @@ import { expect } from "vitest"
 export async function problemOf(pending: Response | Promise<Response>): Promise<Record<string, unknown>> {
   const response = await pending
   const text = await response.text()
-  expect(response.headers.get("content-type"), text).toBe("application/problem+json")
+  expect([response.headers.get("content-type"), text]).toEqual(["application/problem+json", text])
   const problem: Record<string, unknown> = JSON.parse(text)
   expect(problem).toMatchObject({ status: response.status, tookEffect: expect.any(String) })
   return problem
@@ -16,7 +16,7 @@ export async function problemOf(pending: Response | Promise<Response>): Promise<
 export async function resultOf(pending: Response | Promise<Response>): Promise<unknown> {
   const response = await pending
   const text = await response.text()
-  expect(response.status, text).toBe(200)
+  expect([response.status, text]).toEqual([200, text])
   return JSON.parse(text)
 }
 

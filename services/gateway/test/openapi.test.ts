@@ -10,10 +10,16 @@ function methodOf(name: string, more: Partial<ApiMethod> = {}): ApiMethod {
 
 function documentFor(classes: Readonly<Record<string, ReadonlyArray<ApiMethod>>>) {
   const mode = { kind: "state-machine", reads: ["linearizable"] } as unknown as ApiClass["mode"]
-  const common = { group: "main", version: 1, mode, messaging: false }
   const api = {
     groups: [],
-    classes: Object.entries(classes).map(([name, methods]) => ({ ...common, name, methods })),
+    classes: Object.entries(classes).map(([name, methods]) => ({
+      group: "main",
+      version: 1,
+      mode,
+      messaging: false,
+      name,
+      methods,
+    })),
   }
   return JSON.parse(JSON.stringify(documentOf(api, { basePath: "", isOpen: true })))
 }

@@ -5,8 +5,6 @@ export class Names {
 
   /** A class is named after its last segment, unless another class has the same. */
   constructor(classNames: ReadonlyArray<string>) {
-    const shortOf = (name: string): string =>
-      pascalCase(/[A-Za-z][^/]*(?=[^A-Za-z]*$)/.exec(name)?.[0] ?? name)
     const byShort = Map.groupBy(classNames, (name) => shortOf(name).toLowerCase())
     const taken = new Set<string>()
     this.#classes = new Map(
@@ -27,6 +25,11 @@ export class Names {
     const name = pascalCase(words.join(" "))
     return claim(name.charAt(0).toLowerCase() + name.slice(1), this.#operations)
   }
+}
+
+/** Returns the last segment of a class's name that has a letter, as an identifier. */
+function shortOf(name: string): string {
+  return pascalCase(/[A-Za-z][^/]*(?=[^A-Za-z]*$)/.exec(name)?.[0] ?? name)
 }
 
 export function pascalCase(text: string): string {
