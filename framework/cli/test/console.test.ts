@@ -80,7 +80,13 @@ describe("values", () => {
 
 describe("the form", () => {
   const parameter = (name: string, schema: JsonSchema, isOptional = false) => ({ name, schema, isOptional })
-  const bare: ApiMethod = { name: "pay", target: "Wallet/pay", kind: "command", result: {} }
+  const bare: ApiMethod = {
+    name: "pay",
+    target: "Wallet/pay",
+    kind: "command",
+    isAsynchronous: false,
+    result: {},
+  }
   const method = {
     ...bare,
     parameters: [

@@ -59,8 +59,8 @@ export async function startDev(project: Project, ...flags: ReadonlyArray<string>
     gateway,
     waitForOutput,
     overview,
-    counter: client.actor(classes["Counter"], "a"),
-    actorOf: (name: string) => client.actor(classes[name], "a"),
+    counter: client.actor(classes["Counter"] as CounterClass, "a"), // every project has this class
+    actorOf: (name: string) => client.actor(classes[name] as CounterClass, "a"), // the test names one of its classes
     [Symbol.asyncDispose]: () => kept.disposeAsync(),
   }
 }

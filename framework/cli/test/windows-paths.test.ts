@@ -25,7 +25,7 @@ vi.mock("node:fs", async (original) => {
   const fs = await original<typeof import("node:fs")>()
   const mapped = Object.entries(fs)
     .filter(([name]) => name.endsWith("Sync"))
-    .map(([name, call]) => [name, (...args: Array<unknown>) => Reflect.apply(call, fs, args.map(local))])
+    .map(([name]) => [name, (...args: Array<unknown>) => Reflect.get(fs, name)(...args.map(local))])
   const readdirSync = (path: string, options: { withFileTypes: true }) =>
     fs
       .readdirSync(String(local(path)), options)

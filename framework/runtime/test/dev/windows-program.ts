@@ -17,7 +17,7 @@ class Voted {
   }
 }
 
-@Replicated({ name: "Journaled", version: 1, mode: primaryBackup({ backups: 1 }) })
+@Replicated({ name: "Journaled", version: 1, mode: primaryBackup({ replication: "synchronous" }) })
 class Journaled {
   value = 0
 
