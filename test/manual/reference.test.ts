@@ -15,7 +15,7 @@ describe("the public API", () => {
     const missed: Array<string> = []
     for (const [subpath, target] of Object.entries(manifest.exports)) {
       if (typeof target === "string") continue
-      const module: object = await import(`../../${target["@lockstep/source"]}`)
+      const module: object = await import(`../../${target["@lockstep/source"] as string}`) // a file, not more conditions
       const labels = Object.keys(module).map((name) => `lockstep${subpath.slice(1)}: ${name}`)
       missed.push(...labels.filter((name) => !found.has(name)))
     }

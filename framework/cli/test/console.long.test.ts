@@ -14,8 +14,9 @@ const HOSTILE = `"><img src=x onerror=alert(1)></textarea><script>alert(2)</scri
 /** The same text, as the console shows it. */
 const SHOWN = HOSTILE.replace("\u202E", String.raw`\u202e`)
 
-describe.skipIf(BROWSER === undefined)("the console of lockstep dev", () => {
-  // skipped without Chromium on PATH
+const describeInBrowser = describe.skipIf(BROWSER === undefined) // needs Chromium on PATH
+
+describeInBrowser("the console of lockstep dev", () => {
   let [client, page, url] = [] as unknown as [DynamicClient, Page, string] // set before the tests
   const complaints: Array<string> = []
 

@@ -2,7 +2,7 @@ import type { ApiClass, ApiMethod } from "@lockstep/runtime/dynamic"
 import { describe, expect, it } from "vitest"
 import { printable, printableJson } from "../src/call/text.ts"
 import { moduleOf } from "../src/contract/module.ts"
-import { signatureOf } from "../src/contract/type-writer.ts"
+import { signatureOf } from "../src/contract/typescript-writer.ts"
 
 const method: ApiMethod = { name: "m", target: "A/m", kind: "command", isAsynchronous: false, result: {} }
 

@@ -45,7 +45,8 @@ export async function startDev(project: Project, ...flags: ReadonlyArray<string>
   await waitForOutput("Ready in")
   const [servers = "", page = "", gateway = ""] = dev.output.stdout.match(/\w+:\/\/\S+/g) ?? []
   const module = pathToFileURL(project.path(".lockstep/actors/actors.mjs")).href
-  const classes: Record<string, CounterClass> = await import(module)
+  const classes = await import(module)
+  const actorOf = (name: string) => client.actor(classes[name] as CounterClass, "a") // the test names one of its classes
   const client = stack.use(await connect({ servers, limits: { deadlineMs: LONG_POLL.timeout } }))
   const overview = async (group?: string) =>
     (await (
@@ -59,8 +60,8 @@ export async function startDev(project: Project, ...flags: ReadonlyArray<string>
     gateway,
     waitForOutput,
     overview,
-    counter: client.actor(classes["Counter"] as CounterClass, "a"), // every project has this class
-    actorOf: (name: string) => client.actor(classes[name] as CounterClass, "a"), // the test names one of its classes
+    counter: actorOf("Counter"),
+    actorOf,
     [Symbol.asyncDispose]: () => kept.disposeAsync(),
   }
 }

@@ -141,6 +141,7 @@ const TYPES = {
     "HostEvent",
     "HostOptions",
     "HostStatus",
+    "HttpProblem",
     "InjectionToken",
     "LeaderlessMode",
     "LeaderlessOptions",

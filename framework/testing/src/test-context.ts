@@ -53,9 +53,9 @@ export interface TestContext<Event = unknown> extends ActorContext<Event> {
 export interface SentMessage {
   /** The receiving class's name in `@Replicated`. */
   readonly type: string
-  /** The receiving actor's key. */
+  /** Identifies the receiving actor within its class. */
   readonly key: string
-  /** The method's name. */
+  /** The command that handles the message. */
   readonly method: string
   /** The arguments, as the receiver would decode them. */
   readonly args: ReadonlyArray<unknown>

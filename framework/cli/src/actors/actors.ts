@@ -4,7 +4,7 @@ import type { ApiClass, DynamicClient, KeyPage, KeyPageOptions } from "@lockstep
 import { type AddressFlags, resolveAddress } from "../call/address.ts"
 import { checkDescribed, findClass, withProject } from "../call/project.ts"
 import { printable, printableJson } from "../call/text.ts"
-import { signatureOf } from "../contract/type-writer.ts"
+import { signatureOf } from "../contract/typescript-writer.ts"
 import { Failure } from "../failure.ts"
 import { print, printStderr } from "../subcommand.ts"
 

@@ -13,7 +13,7 @@ import {
   tagOf,
   toJson,
 } from "@lockstep/runtime/dynamic"
-import { signatureOf } from "../contract/type-writer.ts"
+import { signatureOf } from "../contract/typescript-writer.ts"
 import { Failure } from "../failure.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { type AddressFlags, resolveAddress } from "./address.ts"

@@ -1,6 +1,6 @@
 import { type ApiClass, type ApiMethod, declarationOf, isFoundByName } from "@lockstep/runtime/dynamic"
 import { printable, printableJson } from "../call/text.ts"
-import { propertyNameOf, TypeWriter } from "./type-writer.ts"
+import { propertyNameOf, TypeWriter } from "./typescript-writer.ts"
 
 /** The first line of a generated module. */
 export const MODULE_HEADER = "// Written by `lockstep contract`."

@@ -48,7 +48,7 @@ const FAVICON = `data:image/svg+xml,${encodeURIComponent('<svg xmlns="http://www
 export function renderPage(view: View, around: Surroundings): string {
   const shown = around.groups.filter(({ group }) => (view.group ?? group) === group)
   const health = HEALTH_ORDER.find((one) => shown.some((group) => group.health === one))
-  const trail = view.trail?.map(([name, link]) => markup`<a href="${link}">${name}</a>`)
+  const trail = view.trail?.map(([name, href]) => markup`<a href="${href}">${name}</a>`)
   return markup`<!doctype html>
 <html lang="en">
 <head>

@@ -19,7 +19,8 @@ function sourceOf(content: Content): string {
   if (content instanceof Markup) return content.source
   if (content === false || content === undefined) return ""
   if (Array.isArray(content)) return content.map(sourceOf).join("")
-  return String(content as string | number) // or any other value, from a faulty replica
+  // oxlint-disable-next-line typescript/no-base-to-string -- a faulty replica may send any value
+  return String(content)
     .replaceAll(/(?![\t\n\r])[\p{Cc}\p{Bidi_Control}]/gu, escapeSequenceOf)
     .replaceAll(/[&<>"']/g, (sign) => `&#${sign.codePointAt(0)};`)
 }

@@ -87,7 +87,7 @@ async function showPage(
   options: ConsoleOptions,
 ): Promise<void> {
   const { serveConsole } = await import("../page/server.ts")
-  await using activity = await observeActivity(groups)
+  await using activity = observeActivity(groups)
   await using page = await serveConsole({ ...options, activity })
   const signal = shutdownSignal()
   print(page.url)

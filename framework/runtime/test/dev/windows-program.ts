@@ -27,7 +27,8 @@ class Journaled {
   }
 }
 
-const [folder = "", replicas] = [process.argv[2], ["r0", "r1", "r2"]]
+const folder = process.argv.at(2) ?? ""
+const replicas = ["r0", "r1", "r2"]
 await using server = await startServer()
 const options = { servers: server.url, actors: [Voted, Journaled], accept: ["single-copy-log" as const] }
 const create = { replicas, log: { copies: 1 as const }, checkpointEveryBatches: 1 }

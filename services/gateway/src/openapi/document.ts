@@ -1,6 +1,6 @@
 import { hash } from "node:crypto"
 import type { Api, ApiClass, ApiMethod, Json } from "lockstep/dynamic"
-import { COMMON_COMPONENTS } from "./common.ts"
+import { COMMON_COMPONENTS } from "./components.ts"
 import { Names } from "./names.ts"
 import { callOperationsOf, eventsOperationOf, keysOperationOf } from "./operations.ts"
 import { Schemas } from "./schemas.ts"

@@ -1,6 +1,6 @@
 import type { ApiClass, ApiMethod, ApiParameter, Json, JsonSchema } from "lockstep/dynamic"
 import { PAGE_KEYS_MAX } from "../keys.ts"
-import { KEY_SCHEMA, problemResponsesOf, referenceTo } from "./common.ts"
+import { KEY_SCHEMA, problemResponsesOf, referenceTo } from "./components.ts"
 import type { Names } from "./names.ts"
 import { isUnconstrained, resultFormsOf, type Schemas } from "./schemas.ts"
 

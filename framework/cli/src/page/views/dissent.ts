@@ -17,8 +17,6 @@ export async function dissentView(sources: Sources, query: Query): Promise<View>
   const dissent = isValid ? await (await sources.inspector(group)).dissent(at) : undefined
   if (dissent === undefined) throw new NotFound("No replica has evidence of a dissent at this entry.")
   const { kind, seq, partition, timeMs, commands, actors, notes } = dissent
-  const numbered = (title: string, index: number, { length }: ReadonlyArray<unknown>): string =>
-    length > 1 ? `${title} ${index + 1}` : title
   return {
     section: "Dissents",
     title: kind === "answers" ? "Replicas answered differently" : "Replicas' checkpoints differ",
@@ -62,4 +60,8 @@ function stateOf(actor: ActorInspection): Content {
     unreadNotices(actor.replicas),
     actor.differences.length > 0 && differenceTable(actor),
   ]
+}
+
+function numbered(title: string, index: number, { length }: ReadonlyArray<unknown>): string {
+  return length > 1 ? `${title} ${index + 1}` : title
 }
