@@ -39,7 +39,9 @@ import { PendingCall } from "../client/pending-call.ts"
 export interface CallAttempt {
   /** The class name given to `@Replicated`. */
   readonly type: string
+  /** The actor's key. */
   readonly key: string
+  /** The method's name. */
   readonly method: string
   /** 1 for the original call, incremented by each retry. */
   readonly attempt: number
