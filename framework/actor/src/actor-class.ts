@@ -66,4 +66,14 @@ export interface ActorMethod {
    */
   readonly hints: ReadonlyArray<string | undefined>
   readonly implementation: (this: object, ...args: Array<unknown>) => unknown
+  /** Set for `@Workflow()`. The method is then a command that starts a run, and returns the run's id. */
+  readonly workflow?: WorkflowMethod | undefined
+}
+
+export interface WorkflowMethod {
+  readonly version: number
+  /** The generator method. */
+  readonly body: ActorMethod["implementation"]
+  /** The schema of the run's result. */
+  readonly returns: StandardSchemaV1 | undefined
 }

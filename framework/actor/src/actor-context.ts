@@ -70,7 +70,8 @@ export interface ActorContext<Event = unknown> {
   emit(event: Event): void
   /**
    * Deletes this actor's fields and timers when the command ends. The command's messages and events are still
-   * delivered. The next command finds a new actor.
+   * delivered. The next command finds a new actor. Throws an ActorError with the code `RunsOpen` while a workflow
+   * of the actor has not ended.
    */
   delete(): void
   /**
@@ -111,4 +112,6 @@ type IsContext<Value> = 0 extends 1 & Value // `any` is an ordinary argument
     ? [Value] extends [ActorContext]
       ? true
       : false
-    : false
+    : [Value] extends [{ undo(compensation: never): void; until: unknown; readonly version: number }] // a WorkflowContext
+      ? true
+      : false

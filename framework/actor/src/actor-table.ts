@@ -43,6 +43,7 @@ import {
   FrozenActor,
   encodeFrozenActorRow,
   actorFromState,
+  copyOfActor,
   encodeActorRow,
   encodedStateOf,
 } from "./row.ts"
@@ -305,6 +306,17 @@ export class ActorTable {
     residents.set(resident.key, resident.takeOver(remains))
   }
 
+  /** Returns a copy of an actor, which is new if none is stored. Returns undefined if the actor is frozen. */
+  copyOf(target: ResolvedMethod, key: string, position: Pick<CommandPosition, "seq">): object | undefined {
+    const found = this.#load(target, key, position)
+    return copyOfActor(target.definition, found && remainsOf(found) === undefined ? found.actor : undefined)
+  }
+
+  /** Adds an error to those that `takeUncaught` returns. */
+  report(uncaught: UncaughtError): void {
+    this.#invoker.report(uncaught)
+  }
+
   /** Returns and clears the uncaught actor errors collected since the last call, up to the first 100. */
   takeUncaught(): ReadonlyArray<UncaughtError> {
     return this.#invoker.takeUncaught()
@@ -357,7 +369,11 @@ export class ActorTable {
    * Loads the actor with this key, and records that the next checkpoint must store it. Returns undefined if
    * nothing is stored under the key. The remains of a deleted actor stay encoded.
    */
-  #load(target: ResolvedMethod, key: string, position: CommandPosition): ResidentActor | undefined {
+  #load(
+    target: ResolvedMethod,
+    key: string,
+    position: Pick<CommandPosition, "seq">,
+  ): ResidentActor | undefined {
     const resident = target.residents.get(key) ?? this.#readFromCheckpoint(target, key)
     if (resident === undefined) return undefined
     if (resident.change !== "touched" && target.touched !== undefined)
@@ -378,7 +394,7 @@ export class ActorTable {
     { definition }: ResolvedMethod,
     resident: ResidentActor,
     encodedActor: EncodedActor,
-    position: CommandPosition,
+    position: Pick<CommandPosition, "seq">,
   ): void {
     const { actor: activated, answers } = encodedActor.activate(definition, { runs: this.#checked ? 2 : 1 })
     resident.actor = activated

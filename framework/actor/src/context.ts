@@ -1,4 +1,4 @@
-import { createHash } from "node:crypto"
+import { encode } from "@lockstep/core"
 import { callerNameOf, type CallerIdentityMode } from "./access.ts"
 import type { ActorContext } from "./actor-context.ts"
 import type { InjectionToken } from "./dependency.ts"
@@ -6,6 +6,8 @@ import { type CommandScope, EffectContext } from "./effect-context.ts"
 import { type ActorLogger, createLogger } from "./logger.ts"
 import { type MessageRoutes, type ReceivedMessage, senderIdOf, senderNameOf } from "./messaging.ts"
 import type { CommandIdentity, CommandObserver } from "./observer.ts"
+import { RandomStream } from "./random-stream.ts"
+import { formatRunId } from "./workflow/run-id.ts"
 
 // Replicas vote on this file's error messages if a command catches and returns them. Change these texts only
 // with `SEMANTICS_VERSION`.
@@ -25,6 +27,8 @@ export interface CommandPosition {
   readonly routes?: MessageRoutes | undefined
   /** Set if the command handles a message. It then has no client and no session. */
   readonly message?: ReceivedMessage | undefined
+  /** Whether a workflow of the actor has not ended. Part of the position, so that a rollback replays it. */
+  readonly hasOpenRuns?: boolean
   /** Receives the command's log lines and exceptions. Undefined while the log is replayed. */
   readonly observer?: CommandObserver | undefined
 }
@@ -121,16 +125,25 @@ export class CommandContext extends EffectContext implements ActorContext {
   }
 
   random(): number {
-    // 53 random bits: 27 high and 26 low.
-    const stream = this.#random()
-    return ((stream.next() >>> 5) * 0x4000000 + (stream.next() >>> 6)) / 0x20000000000000
+    return this.#random().real()
   }
 
   uuid(): string {
-    const stream = this.#random()
-    const hex = [0, 1, 2, 3].map(() => stream.next().toString(16).padStart(8, "0")).join("")
-    const variant = ((Number.parseInt(hex.charAt(16), 16) & 0x3) | 0x8).toString(16)
-    return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-4${hex.slice(13, 16)}-${variant}${hex.slice(17, 20)}-${hex.slice(20)}`
+    return this.#random().uuid()
+  }
+
+  /** Starts a run of the workflow that is being called, and returns its id. `args` are the arguments as sent. */
+  startRun(args: ReadonlyArray<unknown>): string {
+    const { definition, member, routes } = this.scope()
+    const token = this.uuid().replaceAll(/-.?/g, "").slice(0, 20) // without the version's and variant's digits
+    this.addEffect({
+      _tag: "Start",
+      token,
+      member: member.name,
+      args: encode(args),
+      callerName: this.callerName,
+    })
+    return formatRunId({ group: routes?.own ?? "main", type: definition.type, key: this.key, token })
   }
 
   inject<Value>(_token: InjectionToken<Value>): Value {
@@ -140,9 +153,9 @@ export class CommandContext extends EffectContext implements ActorContext {
   }
 
   protected scope(): CommandScope {
-    const { routes, message } = this.#live()
+    const { routes, message, hasOpenRuns } = this.#live()
     const { definition, member } = this.#method as RunningMethod // set while the command is live
-    return { definition, member, routes, message }
+    return { definition, member, routes, message, hasOpenRuns }
   }
 
   #random(): RandomStream {
@@ -155,32 +168,5 @@ export class CommandContext extends EffectContext implements ActorContext {
     throw new Error(
       "an actor's context was used after its command had ended: read what you need during the command",
     )
-  }
-}
-
-/** The sfc32 generator (Doty-Humphrey, PractRand), seeded with the SHA-256 of a string. */
-class RandomStream {
-  #a: number
-  #b: number
-  #c: number
-  #counter: number
-
-  constructor(seed: string) {
-    const bytes = createHash("sha256").update(seed).digest()
-    this.#a = bytes.readInt32LE(0)
-    this.#b = bytes.readInt32LE(4)
-    this.#c = bytes.readInt32LE(8)
-    this.#counter = bytes.readInt32LE(12)
-  }
-
-  /** Returns the next 32 bits as an unsigned integer. */
-  next(): number {
-    const sum = (this.#a + this.#b + this.#counter) | 0
-    this.#counter = (this.#counter + 1) | 0
-    this.#a = this.#b ^ (this.#b >>> 9)
-    this.#b = (this.#c + (this.#c << 3)) | 0
-    this.#c = ((this.#c << 21) | (this.#c >>> 11)) + sum
-    this.#c |= 0
-    return sum >>> 0
   }
 }

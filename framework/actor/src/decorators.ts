@@ -170,6 +170,48 @@ export function Query<
   return methodDecorator("query", options)
 }
 
+/** Options for {@link Workflow}. */
+export interface WorkflowOptions<
+  Args extends ReadonlyArray<StandardSchemaV1> | undefined = ReadonlyArray<StandardSchemaV1> | undefined,
+> {
+  /** The value of `context.version` in the runs that start from now on. Raise it when the steps change. Default: 1. */
+  readonly version?: number
+  /** One Standard Schema per argument, as for a command. */
+  readonly args?: Args
+  /** A Standard Schema for the run's result. */
+  readonly returns?: StandardSchemaV1
+  /** The callers that may start the workflow, and may see and cancel its runs. Default: every caller. */
+  readonly allow?: ReadonlyArray<string>
+}
+
+/**
+ * Method decorator for a workflow: a generator method whose steps survive crashes and restarts. A call starts a run,
+ * and returns its handle. A waiting run does not block its actor. The class needs `stateMachine` and
+ * `messaging: true`. The method's last parameter receives a {@link WorkflowContext}.
+ *
+ * @example
+ * ```ts
+ * import { type Steps, Workflow, type WorkflowContext } from "lockstep"
+ *
+ * class Trial {
+ *   isPaid = false
+ *
+ *   @Workflow()
+ *   *follow(context: WorkflowContext): Steps<string> {
+ *     yield* context.sleep("14 days")
+ *     yield* context.run("remind", ({ id }) => console.log("mail", id))
+ *     yield* context.until(() => this.isPaid, "7 days")
+ *     return "paid"
+ *   }
+ * }
+ * ```
+ */
+export function Workflow<const Args extends ReadonlyArray<StandardSchemaV1> | undefined = undefined>(
+  options?: WorkflowOptions<Args>,
+): MethodDecorator<Args, undefined> {
+  return methodDecorator("workflow", options)
+}
+
 /** The options that `@Replicated` stores on a class for `defineActor` to read. */
 export type ClassMetadata = Omit<ReplicatedOptions, "mode"> & { readonly mode?: Mode | undefined }
 
@@ -198,7 +240,7 @@ interface MethodDecorator<Args, Returns> {
   ): void
 }
 
-function methodDecorator(kind: MethodMetadata["kind"], options: MethodOptions | undefined) {
+function methodDecorator(kind: MethodMetadata["kind"], options: MethodMetadata["options"] | undefined) {
   return (target: object, member: string | StandardDecoratorContext): void =>
     recordMethod(target, member, { kind, options: options ?? {} })
 }

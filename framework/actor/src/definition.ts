@@ -12,6 +12,7 @@ import { OUTBOX_CLASS } from "./outbox-class.ts"
 import { findPrivateField } from "./private-field.ts"
 import { findUnserializableClassName } from "./rehydrate.ts"
 import { encodedStateOf } from "./row.ts"
+import { asWorkflow, checkWorkflow } from "./workflow/workflow-method.ts"
 
 /**
  * A class is not a valid actor class, or the group cannot host it. Thrown when the class is first hosted or
@@ -290,12 +291,14 @@ function readMember(
   const returned: unknown = Reflect.getOwnMetadata("design:returntype", at, name)
   const kind = implementation.constructor.name
   const isAsynchronous = returned === Promise || kind === "AsyncFunction"
-  if (mode.traits.executes === "all" && isAsynchronous)
+  const isWorkflow = recorded.kind === "workflow"
+  if (isWorkflow) checkWorkflow(how, fail)
+  else if (mode.traits.executes === "all" && isAsynchronous)
     fail(
       `a ${recorded.kind} cannot be asynchronous in a mode where every replica executes it`,
       "Make the method synchronous and pass the results of any I/O as arguments. Alternatively, choose a mode that executes on one replica, such as primaryBackup({ … })",
     )
-  if (kind === "GeneratorFunction" || kind === "AsyncGeneratorFunction")
+  if (!isWorkflow && kind.endsWith("GeneratorFunction"))
     fail("a command or query cannot be a generator", `Return an array from the ${recorded.kind} instead`)
   if (name === "then")
     fail(
@@ -303,6 +306,31 @@ function readMember(
       "Rename the method",
     )
   const { args, returns, allow } = recorded.options
+  checkMethodOptions(recorded.options, fail)
+  const signature = readParameters(at, name, implementation.length, args?.length, fail)
+  const last = args?.length ?? signature.parameters - 1
+  const isPrimitive = last < 0 || signature.hints[last] !== undefined
+  const member: ActorMethod = {
+    name,
+    target: `${type}/${name}`,
+    kind: recorded.kind === "query" ? "query" : "command",
+    isAsynchronous,
+    args,
+    returns,
+    implementation,
+    allow: allow && new Set(allow),
+    lastParameter: isPrimitive
+      ? "argument"
+      : classifyContextParameter(implementation, last, { prototype: actorClass.prototype, messaging }),
+    ...signature,
+  }
+  return Object.freeze(isWorkflow ? asWorkflow(member, recorded) : member)
+}
+
+function checkMethodOptions(
+  { args, returns, allow }: MethodMetadata["options"],
+  fail: (problem: string, remedy: string) => never,
+): void {
   if (allow !== undefined && !(Array.isArray(allow) && allow.every((caller) => typeof caller === "string")))
     fail(
       "`allow` must be an array of caller names",
@@ -322,23 +350,6 @@ function readMember(
         "Declare the argument as plain data, and construct the instance inside the method. For an Effect Option, use Schema.UndefinedOr(…). For your own class, use Schema.Class or a Zod object with a transform",
       )
   }
-  const signature = readParameters(at, name, implementation.length, args?.length, fail)
-  const last = args?.length ?? signature.parameters - 1
-  const isPrimitive = last < 0 || signature.hints[last] !== undefined
-  return Object.freeze({
-    name,
-    target: `${type}/${name}`,
-    kind: recorded.kind,
-    isAsynchronous,
-    args,
-    returns,
-    implementation,
-    allow: allow && new Set(allow),
-    lastParameter: isPrimitive
-      ? "argument"
-      : classifyContextParameter(implementation, last, { prototype: actorClass.prototype, messaging }),
-    ...signature,
-  })
 }
 
 function readParameters(

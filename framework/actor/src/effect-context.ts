@@ -1,4 +1,4 @@
-import { bytesOf, encode, InvalidArgument, Unsupported } from "@lockstep/core"
+import { ActorError, bytesOf, encode, InvalidArgument, Unsupported } from "@lockstep/core"
 import type { ActorClass, ActorDefinition, ActorMethod } from "./actor-class.ts"
 import type { MessageSender } from "./actor-context.ts"
 import { encodeArguments } from "./arguments.ts"
@@ -24,6 +24,7 @@ export interface CommandScope {
   /** Undefined if the group has no outbox. */
   readonly routes: MessageRoutes | undefined
   readonly message: ReceivedMessage | undefined
+  readonly hasOpenRuns?: boolean | undefined
 }
 
 /** The part of an `ActorContext` that is the same in all modes: it collects a command's effects. */
@@ -77,17 +78,25 @@ export abstract class EffectContext {
   cancel(name: string): void {
     this.#routesFor("cancel")
     checkTimerName("context.cancel()", name)
-    ;(this.#effects ??= []).push({ _tag: "Cancel", name })
+    this.addEffect({ _tag: "Cancel", name })
   }
 
   emit(event: unknown): void {
     this.#routesFor("emit")
-    ;(this.#effects ??= []).push({ _tag: "Emit", event: encodeEvent(event) })
+    this.addEffect({ _tag: "Emit", event: encodeEvent(event) })
   }
 
   delete(): void {
-    this.#commandScopeFor("delete")
-    ;(this.#effects ??= []).push({ _tag: "Delete" })
+    if (this.#commandScopeFor("delete").hasOpenRuns === true)
+      throw new ActorError(
+        "RunsOpen",
+        "the actor has a workflow that has not ended. Cancel it or wait for it, then delete the actor",
+      )
+    this.addEffect({ _tag: "Delete" })
+  }
+
+  protected addEffect(effect: CommandEffect): void {
+    ;(this.#effects ??= []).push(effect)
   }
 
   #routesFor(method: string): MessageRoutes {

@@ -26,7 +26,7 @@ import { determinismGuard } from "./guard.ts"
 import { IdempotencyCache, argumentsOf, type IdempotentCall, idempotencyKeyOwnerOf } from "./idempotency.ts"
 import { answerKeysCall, KEYS_METHOD } from "./key-listing.ts"
 import { outlet } from "./logger.ts"
-import type { CommandEffect } from "./messaging.ts"
+import { type CommandEffect, isResultRead } from "./messaging.ts"
 import { findMethod } from "./method-lookup.ts"
 import { WrongBuild } from "./migration.ts"
 import { type CommandTraceHandle, isObserved } from "./observer.ts"
@@ -261,8 +261,9 @@ export class Executor {
   #succeed(running: RunningCommand, value: unknown): void {
     running.context?.end()
     try {
-      // Nobody reads the result of a message, so a result that is not data must not fail it.
-      running.outcomes.returned(running.job.execution.commands[running.index]?.message ? undefined : value)
+      running.outcomes.returned(
+        isResultRead(running.job.execution.commands[running.index]?.message) ? value : undefined,
+      )
     } catch (error) {
       return this.#fail(running, error) // a getter in the result threw
     }

@@ -8,7 +8,7 @@ import { NO_EFFECTS } from "./effect-context.ts"
 import { determinismGuard } from "./guard.ts"
 import { argumentsOf } from "./idempotency.ts"
 import { outlet } from "./logger.ts"
-import type { CommandEffect } from "./messaging.ts"
+import { type CommandEffect, isResultRead } from "./messaging.ts"
 import {
   RESULT_BYTES_MAX,
   writeOutcomeForReturnValue,
@@ -166,8 +166,7 @@ export class ActorMethodInvoker {
           `${member.name} returned a promise: a ${member.kind} is synchronous`,
         )
       }
-      // Nobody reads the result of a message, so a result that is not data must not fail it.
-      writeOutcomeForReturnValue(writer, position.message === undefined ? outcome : undefined)
+      writeOutcomeForReturnValue(writer, isResultRead(position.message) ? outcome : undefined)
     } catch (cause) {
       writer.truncate(start)
       this.writeError(writer, method, resident.key, position, cause) // a `then` getter is actor code too

@@ -13,6 +13,20 @@ export function usesMessaging(definitions: ReadonlyMap<string, ActorDefinition>)
   return [...definitions.values()].some(({ messaging }) => messaging)
 }
 
+/** Whether one of these classes has a workflow. */
+export function usesWorkflows(definitions: ReadonlyMap<string, ActorDefinition>): boolean {
+  return [...definitions.values()].some(hasWorkflows)
+}
+
+export function hasWorkflows({ members }: ActorDefinition): boolean {
+  return [...members.values()].some(({ workflow }) => workflow !== undefined)
+}
+
+/** Whether anybody reads a method's result. If not, a result that is not data must not fail the method. */
+export function isResultRead(message: ReceivedMessage | undefined): boolean {
+  return message === undefined || message.kind === "request"
+}
+
 /** Returns the version of each class whose rows a group stores, including the outbox. */
 export function classVersionsOf(
   definitions: ReadonlyMap<string, ActorDefinition>,
@@ -29,6 +43,17 @@ export type CommandEffect =
   | { readonly _tag: "Emit"; readonly event: Uint8Array }
   /** Applies after all other effects of the command. */
   | { readonly _tag: "Delete" }
+  | StartEffect
+
+/** Starts a run of one of the actor's workflows. */
+export interface StartEffect {
+  readonly _tag: "Start"
+  readonly token: string
+  readonly member: string
+  /** The argument array in canonical encoding. */
+  readonly args: Uint8Array
+  readonly callerName: string | undefined
+}
 
 export interface SendEffect {
   readonly _tag: "Send"
@@ -62,7 +87,8 @@ export interface ReceivedMessage {
   /** The same at every replica, and on every attempt. */
   readonly id: string
   readonly sender: { readonly group: string; readonly type: string; readonly key: string }
-  readonly kind: "message" | "timer" | "recurring"
+  /** A request is a step of a workflow, which waits for its result. */
+  readonly kind: "message" | "timer" | "recurring" | "request"
   /** The number of earlier periods of a recurring timer that did not fire. */
   readonly missed: number
 }

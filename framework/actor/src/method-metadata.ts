@@ -3,8 +3,9 @@ import "reflect-metadata"
 import type { StandardSchemaV1 } from "@standard-schema/spec"
 
 export interface MethodMetadata {
-  readonly kind: "command" | "query"
+  readonly kind: "command" | "query" | "workflow"
   readonly options: {
+    readonly version?: number | undefined
     readonly args?: ReadonlyArray<StandardSchemaV1> | undefined
     readonly returns?: StandardSchemaV1 | undefined
     readonly allow?: ReadonlyArray<string> | undefined

@@ -59,6 +59,8 @@ export function hasInstanceIndexesArgument(
  */
 export function callMethod(member: ActorMethod, actor: object, args: Array<unknown>): unknown {
   const { args: schemas, returns, implementation } = member
+  // A run stores its arguments as they were sent.
+  if (member.workflow !== undefined) return implementation.apply(actor, args)
   if (schemas !== undefined && args.length > schemas.length && hasInstanceIndexesArgument(schemas, args)) {
     const [indexes] = args.splice(schemas.length, 1) as [ReadonlyArray<number>] // just checked
     for (const index of indexes) {

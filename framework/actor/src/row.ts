@@ -183,3 +183,14 @@ export function actorFromFields(
   for (const name of own) Reflect.deleteProperty(instance, name)
   return Object.defineProperties(instance, Object.getOwnPropertyDescriptors(fields))
 }
+
+/** Returns a deep copy of an actor, or a new actor if `actor` is undefined. Returns undefined if neither works. */
+export function copyOfActor(definition: ActorDefinition, actor: object | undefined): object | undefined {
+  if (actor instanceof FrozenActor) return undefined
+  try {
+    if (actor === undefined) return determinismGuard.silently(() => new definition.actorClass())
+    return actorFromState(definition, encodeState(actor))
+  } catch {
+    return undefined // commands report such an actor
+  }
+}

@@ -49,6 +49,18 @@ export {
   Query,
   Replicated,
   type SendOptions,
+  type ActorSteps,
+  type EffectAttempt,
+  type EffectOptions,
+  type RunHandle,
+  type RunState,
+  type RunStatus,
+  type RunStep,
+  type Step,
+  type Steps,
+  Workflow,
+  type WorkflowContext,
+  type WorkflowOptions,
   WrongBuild,
 } from "@lockstep/actor"
 export {

@@ -229,6 +229,8 @@ function formatEffect(effect: CommandEffect): string {
       return `cancels ${JSON.stringify(effect.name)}`
     case "Emit":
       return `emits ${inspect(decode(effect.event), STYLE)}`
+    case "Start":
+      return `starts a run of ${effect.member}`
     case "Delete":
       return "deletes the actor"
   }

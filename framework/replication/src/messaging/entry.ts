@@ -4,6 +4,7 @@ import { WireFormatByte } from "../wire/formats.ts"
 import { addressCodec } from "./address.ts"
 import { positionCodec } from "./batch.ts"
 import { limitsCodec, linkCodec } from "./settings.ts"
+import { effectReportCodec } from "./workflow/open-effect.ts"
 
 const changeCodec = union(WireFormatByte.MessagingChange, {
   /** Replaces the list of linked groups. */
@@ -15,6 +16,10 @@ const changeCodec = union(WireFormatByte.MessagingChange, {
   /** Executes dead letters again, in this order. */
   Retry: { letters: list(varint) },
   Drop: { letters: list(varint) },
+  /** Lets the partition accept the requests of workflows. Earlier releases cannot read this, or a request. */
+  EnableWorkflows: {},
+  /** Ends a run without its compensations. */
+  Terminate: { token: text },
 })
 
 /** A change that an operator makes to one partition's outbox. */
@@ -29,6 +34,8 @@ const entryCodec = union(WireFormatByte.MessagingEntry, {
   Tick: {},
   /** Takes effect only if `revision` is one more than that of the outbox, so it never takes effect twice. */
   Change: { revision: varint, id: text, change: changeCodec },
+  /** A voter's statements about the outside effects that it runs. */
+  Results: { reports: list(effectReportCodec) },
 })
 
 /** An input to a partition's outbox. The log's record of its writer says which voter or operator it is from. */

@@ -1,9 +1,13 @@
-import type { ReceivedMessage } from "@lockstep/actor"
-import { Malformed } from "@lockstep/core"
+import { limitOutcome, type ReceivedMessage } from "@lockstep/actor"
+import { type GroupName, Malformed } from "@lockstep/core"
 import type { Codec } from "../wire/codec.ts"
 
 /** A call from one actor to another. */
-export interface Message extends Pick<ReceivedMessage, "kind" | "missed"> {
+export interface Message extends Pick<ReceivedMessage, "missed"> {
+  /** A reply carries the outcome of a request in `args`. A cancel message withdraws the request for a child run. */
+  readonly kind: ReceivedMessage["kind"] | "reply" | "cancel"
+  /** The step of a workflow that a request, a reply or a cancel message belongs to. */
+  readonly step?: Pick<StepAddress, "token" | "step"> | undefined
   readonly senderType: string
   readonly senderKey: string
   readonly type: string
@@ -17,16 +21,53 @@ export interface Message extends Pick<ReceivedMessage, "kind" | "missed"> {
   readonly hops: number
 }
 
+/** A step that waits for a reply, with the actor of its run. */
+export interface StepAddress {
+  readonly group: GroupName
+  readonly type: string
+  readonly key: string
+  readonly token: string
+  readonly step: number
+}
+
+export function isSameStep(a: StepAddress, b: StepAddress): boolean {
+  return a.token === b.token && a.step === b.step && a.group === b.group
+}
+
+export function replyOf(
+  { type, key, token, step }: StepAddress,
+  { type: senderType, key: senderKey, member, trace }: Pick<Message, "type" | "key" | "member" | "trace">,
+  outcome: Uint8Array,
+): Message {
+  const args = new Uint8Array(limitOutcome(outcome)) // the executor reuses its buffer
+  return {
+    kind: "reply",
+    step: { token, step },
+    senderType,
+    senderKey,
+    type,
+    key,
+    member,
+    args,
+    trace,
+    hops: 0,
+    missed: 0,
+  }
+}
+
 /** Returns the size with which a message counts towards a backlog: at least its encoded size. */
 export function sizeOfMessage(message: Message): number {
   const { senderType, senderKey, type, key, member, args, trace } = message
-  const names = senderType.length + type.length + member.length + trace.length
+  const names =
+    senderType.length + type.length + member.length + trace.length + (message.step ? STEP_BYTES_MAX : 0)
   return FIXED_BYTES_MAX + names + Buffer.byteLength(senderKey) + Buffer.byteLength(key) + args.length
 }
 
 const FIXED_BYTES_MAX = 32
+const STEP_BYTES_MAX = 24
 
-const KINDS: ReadonlyArray<Message["kind"]> = ["message", "timer", "recurring"]
+const KINDS: ReadonlyArray<Message["kind"]> = ["message", "timer", "recurring", "request", "reply", "cancel"]
+const FIRST_KIND_WITH_STEP = 3
 
 /** Written by hand, because every message passes through it. Decoded arguments are a view of the input. */
 export const messageCodec: Codec<Message> = {
@@ -41,11 +82,15 @@ export const messageCodec: Codec<Message> = {
     to.string(message.trace)
     to.varint(message.hops)
     to.varint(message.missed)
+    if (message.step === undefined) return
+    to.string(message.step.token)
+    to.varint(message.step.step)
   },
   read(from) {
-    const kind = KINDS[from.byte()]
+    const index = from.byte()
+    const kind = KINDS[index]
     if (kind === undefined) throw new Malformed("a message has an unknown kind")
-    return {
+    const message = {
       kind,
       senderType: from.string(),
       senderKey: from.string(),
@@ -57,5 +102,7 @@ export const messageCodec: Codec<Message> = {
       hops: from.varint(),
       missed: from.varint(),
     }
+    if (index < FIRST_KIND_WITH_STEP) return message
+    return { ...message, step: { token: from.string(), step: from.varint() } }
   },
 }

@@ -1,5 +1,6 @@
 import type { GroupName, ReplicaId, Roster } from "@lockstep/core"
 import type { PartitionAddress } from "../messaging/address.ts"
+import type { EffectInput, EffectOutput } from "./effects.ts"
 
 // Inputs and outputs for replicas whose classes have `messaging: true`.
 
@@ -16,6 +17,7 @@ export type ChannelInput =
 
 export type MessagingInput =
   | ChannelInput
+  | EffectInput
   /** The time that a `Wake` output has asked for has come. It may also arrive at any other time. */
   | { readonly _tag: "Wake" }
 
@@ -27,5 +29,6 @@ export type ChannelOutput =
 
 export type MessagingOutput =
   | ChannelOutput
+  | EffectOutput
   /** Send a `Wake` input after this delay, which is shorter than two ticks. Replaces an earlier request. */
   | { readonly _tag: "Wake"; readonly afterMs: number }

@@ -2,7 +2,7 @@ import type { ReceivedMessage } from "@lockstep/actor"
 import type { GroupName } from "@lockstep/core"
 import { type Codec, struct, text, varint } from "../../wire/codec.ts"
 import { groupCodec } from "../address.ts"
-import { type Message, messageCodec } from "../message.ts"
+import { type Message, messageCodec, type StepAddress } from "../message.ts"
 
 /** A message that has reached its receiver's partition, and waits to be executed. */
 export interface Delivery {
@@ -28,7 +28,14 @@ export interface DeadLetter {
 /** Returns what the handler's context shows of a delivery. */
 export function receivedMessageOf({ id, senderGroup, message }: Delivery): ReceivedMessage {
   const { senderType: type, senderKey: key, kind, missed } = message
-  return { id, sender: { group: senderGroup, type, key }, kind, missed }
+  const isCall = kind !== "reply" && kind !== "cancel" // a mode without workflows refuses those as unknown methods
+  return { id, sender: { group: senderGroup, type, key }, kind: isCall ? kind : "message", missed }
+}
+
+/** Returns the step that has sent a request or a cancel message. */
+export function senderStepOf({ senderGroup: group, message }: Delivery): StepAddress | undefined {
+  const { kind, step, senderType: type, senderKey: key } = message
+  return step === undefined || kind === "reply" ? undefined : { group, type, key, ...step }
 }
 
 export const deliveryCodec: Codec<Delivery> = struct({

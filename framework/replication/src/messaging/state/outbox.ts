@@ -3,7 +3,9 @@ import {
   type CommandEffect,
   EXPIRE_METHOD,
   handlerTraceOf,
+  failureOutcome,
   isDeleting,
+  usesWorkflows,
   type SendEffect,
 } from "@lockstep/actor"
 import {
@@ -17,16 +19,23 @@ import {
   partitionOf,
   type ReplicaId,
 } from "@lockstep/core"
-import { varint } from "../../wire/codec.ts"
+import { flag, varint } from "../../wire/codec.ts"
 import type { PartitionAddress } from "../address.ts"
 import { isSamePosition, type MessageBatch, messagesOf, readBatch, WINDOW_BYTES_MAX } from "../batch.ts"
 import type { MessagingEntry, OutboxChange } from "../entry.ts"
-import { type Message, sizeOfMessage } from "../message.ts"
+import { type Message, sizeOfMessage, replyOf, type StepAddress } from "../message.ts"
 import { INITIAL_SETTINGS, type Link, type OutboxSettings, settingsCodecFor } from "../settings.ts"
 import { Backlog } from "./backlog.ts"
 import { EventLog } from "./event-log.ts"
 import { InboundChannels } from "./inbound-channels.ts"
-import { type DeadLetter, deadLetterCodec, type Delivery, deliveryCodec } from "./inbox.ts"
+import {
+  type DeadLetter,
+  deadLetterCodec,
+  type Delivery,
+  deliveryCodec,
+  receivedMessageOf,
+  senderStepOf,
+} from "./inbox.ts"
 import { OutboundChannels } from "./outbound-channels.ts"
 import { Routes } from "./routes.ts"
 import { type OutboxRowChange, RowStore, type RowTable } from "./row-store.ts"
@@ -38,6 +47,10 @@ import {
   type Timer,
   Timers,
 } from "./timers.ts"
+import { Runs } from "../workflow/runs.ts"
+import type { DeliveryResult, EffectOrigin, Failure, WorkflowHooks } from "./outbox-ports.ts"
+
+export type { DeliveryResult, EffectOrigin }
 
 // Replicas vote on the texts in this file, and store them. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -50,24 +63,6 @@ export interface OutboxOptions {
   /** The number of the own group's voters that must say the same. */
   readonly quorum: number
   readonly definitions: ReadonlyMap<string, ActorDefinition>
-}
-
-/** The command whose effects are recorded. */
-export interface EffectOrigin {
-  readonly type: string
-  readonly key: string
-  /** The trace context from the log entry or the message. Only its traceparent is kept. */
-  readonly trace: string | undefined
-  /** The hops of the messages that it sends: 0 for a client's command. */
-  readonly hops: number
-}
-
-/** How a message's handler has ended. */
-export interface DeliveryResult {
-  /** Undefined if the handler's changes were not kept. */
-  readonly effects: ReadonlyArray<CommandEffect> | undefined
-  /** Undefined if the handler has returned. */
-  readonly failure: Pick<DeadLetter, "code" | "detail"> | undefined
 }
 
 /** A delay of at least this length starts a new chain of hops, and takes the timer out of the backlog. */
@@ -89,12 +84,16 @@ export class TransactionalOutbox {
   readonly inbound: InboundChannels
   readonly timers: Timers
   readonly events: EventLog
+  readonly runs: Runs
+  /** Set in a mode that executes workflows. */
+  workflows: WorkflowHooks | undefined
   readonly #options: OutboxOptions
   readonly #store = new RowStore()
   readonly #inbox: RowTable<number, Delivery>
   readonly #deadLetters: RowTable<number, DeadLetter>
   readonly #settingsRow: RowTable<string, OutboxSettings>
   readonly #counterRow: RowTable<string, number>
+  readonly #features: RowTable<string, boolean>
   #settings = INITIAL_SETTINGS
   #routes: Routes
   /** The last number that a timer or a delivery has received. */
@@ -115,6 +114,8 @@ export class TransactionalOutbox {
     this.inbound = new InboundChannels(store)
     this.timers = new Timers(store, backlog)
     this.events = new EventLog(store, logId)
+    this.runs = new Runs(store)
+    this.#features = store.named("f", flag)
     this.#inbox = store.numbered("i", deliveryCodec, {
       added: (delivery) => this.#charge(delivery, 1),
       removed: (delivery) => this.#charge(delivery, -1),
@@ -167,6 +168,14 @@ export class TransactionalOutbox {
     return this.backlog.bytes >= this.#settings.limits.partitionBacklogBytes
   }
 
+  /**
+   * Whether the partition reads the messages and entries of workflows. Until then it treats them as malformed, as an
+   * earlier release does, whose replicas may be among its voters.
+   */
+  get supportsWorkflows(): boolean {
+    return this.#features.get("workflows") === true || usesWorkflows(this.#options.definitions)
+  }
+
   /** Whether an `Inbound` entry counts. */
   get acceptsBatches(): boolean {
     return !this.#settings.isPaused && !this.isFull && this.#receivedBytes < WINDOW_BYTES_MAX
@@ -177,7 +186,8 @@ export class TransactionalOutbox {
     if (this.isFull) return undefined
     if (this.#inbox.size > 0) return 0
     const [timerMs, trimMs] = [this.timers.next?.dueMs, this.events.trimDueMs(this.#settings.limits)]
-    return timerMs === undefined || trimMs === undefined ? (timerMs ?? trimMs) : Math.min(timerMs, trimMs)
+    const dueMs = Math.min(timerMs ?? Infinity, trimMs ?? Infinity, this.runs.dueMs ?? Infinity)
+    return dueMs === Infinity ? undefined : dueMs
   }
 
   /** Returns the reason to refuse clients' commands for a class, or undefined if they may execute. */
@@ -210,9 +220,36 @@ export class TransactionalOutbox {
       else if (effect._tag === "Cancel") this.#cancel(this.timers.named(ownerOf(origin), effect.name))
       else if (effect._tag === "Emit")
         this.events.push({ type, key, event: effect.event, trace: traceparentOf(origin) })
+      else if (effect._tag === "Start" && this.#features.size === 0) this.#features.set("workflows", true)
     }
     if (isDeleting(effects)) for (const timer of this.timers.ownedBy(ownerOf(origin))) this.#cancel(timer)
-    else this.#renewExpiry(origin)
+    else this.renewExpiry(origin)
+    if (this.runs.openCount > 0 || effects.length > 0)
+      this.workflows?.afterCommand({ ...origin, trace: traceparentOf(origin) }, effects)
+  }
+
+  /** Sends a workflow's message. */
+  post(group: GroupName, message: Message): void {
+    this.#route(group, message, 0)
+  }
+
+  /** Sends an outcome to the step that waits for it. */
+  reply(
+    to: StepAddress,
+    from: Pick<Message, "type" | "key" | "member" | "trace">,
+    outcome: Uint8Array,
+  ): void {
+    this.#route(to.group, replyOf(to, from, outcome), 0)
+  }
+
+  /** Makes a dead letter of a compensation that has failed. A retry sends the message to `group`. */
+  buryUnsent(
+    group: GroupName,
+    message: Message,
+    of: { readonly token: string; readonly failure: Failure },
+  ): void {
+    const [number, senderGroup] = [++this.#counter, this.address.group]
+    this.#bury({ number, id: `undo/${group}/${of.token}`, senderGroup, timer: 0, message }, of.failure)
   }
 
   /** Fires the timers that are due, by default up to the limit for one entry. Local ones join the inbox. */
@@ -251,12 +288,15 @@ export class TransactionalOutbox {
   }
 
   /** Records that a message's handler has run. A timer is removed or rescheduled before the handler's effects. */
-  complete(delivery: Delivery, { effects, failure }: DeliveryResult): void {
+  complete(delivery: Delivery, { effects, failure, outcome }: DeliveryResult): void {
     this.#finish(delivery)
     const { type, key, kind, hops } = delivery.message
-    const trace = handlerTraceOf(delivery.message.trace, { kind, id: delivery.id })
+    const trace = handlerTraceOf(delivery.message.trace, receivedMessageOf(delivery))
     if (effects !== undefined) this.record({ type, key, trace, hops: hops + 1 }, effects)
-    if (failure !== undefined) this.#bury(delivery, failure)
+    const step = kind === "request" ? senderStepOf(delivery) : undefined
+    if (step !== undefined && outcome !== undefined) {
+      if (this.workflows?.adopt(delivery, outcome, step) !== true) this.reply(step, delivery.message, outcome)
+    } else if (failure !== undefined) this.#bury(delivery, failure)
   }
 
   /** Applies a current voter's entry. Returns the number of messages that it has added to the inbox. */
@@ -327,7 +367,8 @@ export class TransactionalOutbox {
     this.#setTimer(origin, { ...timer, backlogBytes, payload: encodeTimerPayload(group, message) })
   }
 
-  #renewExpiry(origin: EffectOrigin): void {
+  /** Restarts the time after which an actor expires. */
+  renewExpiry(origin: Pick<EffectOrigin, "type" | "key">): void {
     const { type, key } = origin
     const afterMs = this.#options.definitions.get(type)?.expiresAfterMs
     if (afterMs === undefined) return
@@ -337,7 +378,10 @@ export class TransactionalOutbox {
     this.#setTimer(origin, { dueMs, everyMs: 0, name: EXPIRY_TIMER, backlogBytes: 0, payload })
   }
 
-  #setTimer(origin: EffectOrigin, timer: Omit<Timer, "number" | "setMs" | "owner" | "firing">): void {
+  #setTimer(
+    origin: Pick<EffectOrigin, "type" | "key">,
+    timer: Omit<Timer, "number" | "setMs" | "owner" | "firing">,
+  ): void {
     const { dueMs, everyMs, name, backlogBytes, payload } = timer
     const owner = copyString(ownerOf(origin)) // the key may be a slice that retains a whole log entry
     if (name !== "") this.#cancel(this.timers.named(owner, name))
@@ -364,7 +408,11 @@ export class TransactionalOutbox {
 
   /** Removes or postpones an expiry that an earlier build has set, if the class now lives longer. */
   #isExpired(timer: Timer): boolean {
-    const afterMs = this.#options.definitions.get(decodeTimerPayload(timer).message.type)?.expiresAfterMs
+    const { message } = decodeTimerPayload(timer)
+    // The end of a run sets the timer again.
+    const afterMs = this.runs.hasOpen(message)
+      ? undefined
+      : this.#options.definitions.get(message.type)?.expiresAfterMs
     if (afterMs !== undefined && timer.setMs + afterMs <= this.#nowMs) return true
     if (afterMs === undefined) this.timers.delete(timer)
     else this.timers.set({ ...timer, dueMs: Math.min(timer.setMs + afterMs, Number.MAX_SAFE_INTEGER) })
@@ -405,7 +453,10 @@ export class TransactionalOutbox {
     const rules = { quorum: this.#options.quorum, windowBatches: this.#settings.limits.windowBatches }
     if (!this.inbound.count({ from, voter, batch }, rules)) return
     const prefix = batch.hash.slice(0, 32)
-    for (const [index, message] of messagesOf(batch).entries())
+    const messages = messagesOf(batch)
+    if (messages.some(({ step }) => step !== undefined) && !this.supportsWorkflows)
+      throw new Malformed("workflows are not enabled")
+    for (const [index, message] of messages.entries())
       this.#enqueue({
         number: ++this.#counter,
         id: `${prefix}/${index}`,
@@ -437,7 +488,9 @@ export class TransactionalOutbox {
     else this.timers.set({ ...timer, firing: 0 })
   }
 
-  #bury(delivery: Delivery, { code, detail }: Pick<DeadLetter, "code" | "detail">): void {
+  #bury(delivery: Delivery, { code, detail }: Failure): void {
+    const step = delivery.message.kind === "request" ? senderStepOf(delivery) : undefined
+    if (step !== undefined) return this.reply(step, delivery.message, failureOutcome(code, detail))
     // The arguments may be a view that retains a whole log entry.
     const message = { ...delivery.message, args: new Uint8Array(delivery.message.args) }
     const letter = { delivery: { ...delivery, timer: 0, message }, failedAtMs: this.#nowMs, code, detail }
@@ -462,6 +515,12 @@ export class TransactionalOutbox {
         this.inbound.clearCounts()
         return {}
       }
+      case "EnableWorkflows":
+        this.#features.set("workflows", true)
+        return {}
+      case "Terminate":
+        this.workflows?.terminate(change.token)
+        return {}
       case "Retry":
       case "Drop":
         for (const number of change.letters) {
@@ -478,7 +537,8 @@ export class TransactionalOutbox {
     // A timer that fired after its link was removed has never left its sender.
     const isUnsent =
       delivery.senderGroup === this.address.group && !this.#options.definitions.has(message.type)
-    const group = isUnsent ? this.#routes.groupOf({ type: message.type }) : undefined
+    const undone = this.#routes.linkTo(/^undo\/([^/]+)/.exec(delivery.id)?.[1] ?? "")?.group
+    const group = undone ?? (isUnsent ? this.#routes.groupOf({ type: message.type }) : undefined)
     if (group === undefined) this.#enqueue({ ...delivery, number: ++this.#counter, message })
     else this.#route(group, message, 0)
   }

@@ -2,7 +2,7 @@
  * A map for keys that are deleted and set again many times. A large `Map` keeps each deleted entry in its hash
  * chain until it is rehashed, so such a key makes every lookup slower. This map keeps the slot for a while instead.
  */
-export class SlotMap<Value extends object> {
+export class SlotMap<Value extends object | string> {
   readonly #slots = new Map<string, Value | undefined>()
   /** The number of deletions since empty slots were last removed. */
   #deletions = 0

@@ -223,7 +223,7 @@ export class PrimaryMessaging {
       const failure = outcome && failureOf(outcome)
       if (failure?.code === "Postponed" && effects === undefined) break // the others stay in the inbox
       this.#outbox.begin(startedMs)
-      this.#outbox.complete(delivery, { effects, failure })
+      this.#outbox.complete(delivery, { effects, failure, outcome })
       if (effects !== undefined) this.#prolong({ ...delivery.message, hops: 0 }, effects, startedMs)
       this.#state.handledMessages++
     }

@@ -150,7 +150,18 @@ export class BatchExecutor {
     const { client: caller, session, number } = batch
     // One object is reused for all commands: nothing reads it after a command ends.
     const [outbox, log, seq] = [this.#outbox, this.#log, this.#cursor.seq]
-    const position = { log, seq, index: 0, nowMs, caller, session, number, routes: outbox?.routes, observer }
+    const position = {
+      log,
+      seq,
+      index: 0,
+      nowMs,
+      caller,
+      session,
+      number,
+      routes: outbox?.routes,
+      observer,
+      hasOpenRuns: false,
+    }
     observer?.batchBegins?.(this.#cursor.seq, nowMs)
     let spans: Map<number, string> | undefined
     for (let index = 0; index < batch.commands.length; index++) {
@@ -166,8 +177,7 @@ export class BatchExecutor {
       const command = batch.commands[index] as BatchCommand // the index is in bounds
       const target = targets[command.method] as ResolvedMethod | "UnknownActor" | "UnknownMethod" // the decoder checked the index
       if (typeof target === "string") {
-        const name = batch.methods[command.method]
-        writeRefusedOutcome(writer, target, `this group hosts no ${name?.type}/${name?.member}`)
+        this.#answerUnhosted(batch, command, target)
         continue
       }
       const overload = target.member.kind === "command" ? outbox?.overloadOf(target.definition) : undefined
@@ -176,6 +186,8 @@ export class BatchExecutor {
         continue
       }
       position.index = index
+      position.hasOpenRuns =
+        outbox !== undefined && outbox.runs.hasOpen({ type: target.definition.type, key: command.key })
       position.number = batch.number + index
       const trace = observer && commandTraceOf(batch, command)
       const { definition, member } = target
@@ -221,6 +233,14 @@ export class BatchExecutor {
     const effects = observation.run(() => this.#actors.execute(this.#outcomes, target, command, position))
     if (target.definition.messaging) this.#record(batch, command, target, effects)
     return observation
+  }
+
+  /** Answers a call to a method that no class declares. That may be a built-in method of runs. */
+  #answerUnhosted({ methods, client }: Batch, command: BatchCommand, reason: RefusalReason): void {
+    const { type = "", member = "" } = methods[command.method] ?? {}
+    const call = { type, member, key: command.key, client }
+    if (this.#outbox?.workflows?.answer(this.#outcomes, call, command.readArgs()) !== true)
+      writeRefusedOutcome(this.#outcomes, reason, `this group hosts no ${type}/${member}`)
   }
 
   #record(

@@ -11,6 +11,7 @@ import { ByteReader, ByteWriter, SEMANTICS_VERSION } from "@lockstep/core"
 import { failureOf } from "../../messaging/failure.ts"
 import { type Delivery, receivedMessageOf } from "../../messaging/state/inbox.ts"
 import type { DeliveryResult, TransactionalOutbox } from "../../messaging/state/outbox.ts"
+import type { WorkflowEngine } from "../../messaging/workflow/workflow-engine.ts"
 
 // Replicas store the texts in this file in dead letters. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -20,13 +21,17 @@ export interface MessageEntry extends Pick<CommandPosition, "log" | "seq" | "now
   readonly stopwatch: Stopwatch | undefined
 }
 
+const HANDLED: DeliveryResult = { effects: undefined, failure: undefined }
+
 /** Executes the messages that wait in a partition's inbox. */
 export class MessageExecutor {
   readonly #actors: ActorTable
   readonly #outbox: TransactionalOutbox
+  readonly #workflows: WorkflowEngine
   readonly #outcome = new ByteWriter(1024)
 
-  constructor(actors: ActorTable, outbox: TransactionalOutbox) {
+  constructor(actors: ActorTable, outbox: TransactionalOutbox, workflows: WorkflowEngine) {
+    this.#workflows = workflows
     this.#actors = actors
     this.#outbox = outbox
   }
@@ -36,7 +41,10 @@ export class MessageExecutor {
     let count = 0
     for (const delivery of this.#outbox.ready()) {
       if (count >= countMax) break
-      this.#outbox.complete(delivery, this.#execute(delivery, entry))
+      this.#outbox.complete(
+        delivery,
+        this.#workflows.handle(delivery) ? HANDLED : this.#execute(delivery, entry),
+      )
       count++
     }
     return count
@@ -63,6 +71,7 @@ export class MessageExecutor {
       routes,
       message,
       observer,
+      hasOpenRuns: this.#outbox.runs.hasOpen(delivery.message),
     }
     const command = { key, readArgs: () => new ByteReader(args) }
     const writer = this.#outcome
@@ -78,6 +87,6 @@ export class MessageExecutor {
     const outcome = writer.view()
     lap?.(type, target.member, outcome)
     observation?.end(outcome)
-    return { effects, failure: failureOf(outcome) }
+    return { effects, failure: failureOf(outcome), outcome }
   }
 }

@@ -10,6 +10,8 @@ import type { MessagingView } from "../../protocol/status.ts"
 import type { LogCursor } from "../../replica/log-cursor.ts"
 import { type MessageEntry, MessageExecutor } from "./message-executor.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
+import { EffectScheduler } from "../../messaging/workflow/effect-scheduler.ts"
+import { WorkflowEngine } from "../../messaging/workflow/workflow-engine.ts"
 import { TickScheduler } from "./tick-scheduler.ts"
 import type { Voter } from "./voter.ts"
 
@@ -33,6 +35,8 @@ export class StateMachineMessaging {
   readonly #parts: ReplicaParts
   readonly #relay: Relay
   readonly #executor: MessageExecutor
+  readonly #workflows: WorkflowEngine
+  readonly #effects: EffectScheduler
   readonly #ticks = new TickScheduler()
   #entry: MessageEntry
   #executed = 0
@@ -49,7 +53,10 @@ export class StateMachineMessaging {
     this.#parts = parts
     this.outbox = new TransactionalOutbox({ ...options, partitions, quorum: parts.voter.quorum })
     this.#relay = new Relay(this.outbox, options.replica)
-    this.#executor = new MessageExecutor(parts.actors, this.outbox)
+    const [{ outbox }, { actors, voter }] = [this, parts]
+    this.#workflows = new WorkflowEngine({ ...options, outbox, actors, voters: () => voter.roster.voters })
+    this.#effects = new EffectScheduler(outbox.runs, options, options.replica)
+    this.#executor = new MessageExecutor(actors, outbox, this.#workflows)
     this.#entry = { log, seq: 0, nowMs: 0, observer: undefined, stopwatch: undefined }
   }
 
@@ -84,6 +91,10 @@ export class StateMachineMessaging {
 
   /** Returns false if the input is malformed. */
   handle(input: MessagingInput): boolean {
+    if (input._tag === "EffectEnded") {
+      this.#effects.handle(input)
+      return true
+    }
     // Only a poll discards copies, so a replica that may not vote must not collect any.
     if (input._tag === "Wake" || (input._tag === "Channel" && this.#committed === undefined)) return true
     return this.#relay.handle(input)
@@ -97,6 +108,7 @@ export class StateMachineMessaging {
     this.#entry = { log: this.#entry.log, seq, nowMs, observer, stopwatch }
     this.#ticks.observeStep(nowMs, isOwnTick && !isReplayed)
     this.outbox.begin(nowMs)
+    this.#workflows.begin(this.#entry)
     this.outbox.fireTimers()
     if (this.outbox.timers.firing > 0) this.#run(Math.min(this.outbox.inboxSize, this.#perEntry))
   }
@@ -122,8 +134,13 @@ export class StateMachineMessaging {
     const voter = this.#parts.voter.roster.voters.find((name) => source === `replica.${name}`)
     const entry = decodeMessagingEntry(logged.envelope)
     if (entry === undefined || (voter === undefined && source !== OPERATOR_SOURCE)) return false
+    if (entry._tag === "Results" && !this.outbox.supportsWorkflows) return false
     this.beginEntry(isReplayed, entry._tag === "Tick" && voter === this.#options.replica)
     if (voter === undefined) this.outbox.applyOperatorEntry(entry)
+    else if (entry._tag === "Results") {
+      this.#workflows.applyReports(voter, entry.reports)
+      if (voter === this.#options.replica) this.#effects.reportsApplied(entry.reports)
+    }
     this.endEntry(isReplayed, outputs, voter === undefined ? 0 : this.outbox.applyVoterEntry(entry, voter))
     return true
   }
@@ -148,6 +165,15 @@ export class StateMachineMessaging {
       emit: (output) => void outputs.push(output),
       propose: (entry) => void outputs.push({ _tag: "Attest", bytes: encodeMessagingEntry(entry) }),
     })
+    if (this.outbox.runs.size > 0)
+      this.#effects.poll({
+        nowMs: this.#nowMs,
+        position: this.#entry.seq,
+        committed: this.#committed,
+        emit: (output) => void outputs.push(output),
+        propose: (reports) =>
+          void outputs.push({ _tag: "Attest", bytes: encodeMessagingEntry({ _tag: "Results", reports }) }),
+      })
     const { dueMs } = this.outbox
     if (dueMs === undefined) return
     const afterMs = this.#ticks.takeDelayMs(dueMs, rank)

@@ -217,6 +217,7 @@ export class StateMachineReplica implements ReplicaProtocol {
         return void outputs.push(...this.#checkpoints.compacted(input.id))
       case "Channel":
       case "PeerRosters":
+      case "EffectEnded":
       case "Wake":
         if (this.#messaging?.handle(input) === false) this.#malformed++
         break

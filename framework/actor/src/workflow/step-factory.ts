@@ -1,0 +1,241 @@
+import { bytesOf, InvalidArgument } from "@lockstep/core"
+import type { ActorClass, ActorMethod } from "../actor-class.ts"
+import { encodeArguments } from "../arguments.ts"
+import { checkActorKey } from "../client.ts"
+import { defineActor } from "../definition.ts"
+import { type Duration, DURATION_HINT, millisecondsOf, TIME_MS_MAX } from "../duration.ts"
+import { checkIdempotencyKey, withIdempotencyKey } from "../idempotency.ts"
+import type { ActorLogger } from "../logger.ts"
+import { MESSAGE_BYTES_MAX } from "../messaging.ts"
+import { ignoreRejection } from "../promise.ts"
+import { RandomStream } from "../random-stream.ts"
+import { stepError } from "./step-outcome.ts"
+import {
+  Branch,
+  type EffectPolicy,
+  Parallel,
+  RecordedStep,
+  type StepAction,
+  Task,
+  type TaskHost,
+} from "./task.ts"
+import type {
+  ActorSteps,
+  EffectAttempt,
+  EffectOptions,
+  Step,
+  Steps,
+  WorkflowContext,
+} from "./workflow-context.ts"
+
+// Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
+
+/** The facts of a run that never change. */
+export type RunIdentity = Pick<WorkflowContext, "id" | "key" | "version" | "callerName">
+
+/** The execution that a context belongs to. */
+export interface ContextHost extends TaskHost {
+  readonly nowMs: number
+  readonly log: ActorLogger
+  /** Throws unless the workflow's own code is running, outside conditions and effects. */
+  checkInBody(use: string): void
+  created(task: Task): void
+  addCompensation(task: Task): void
+}
+
+/** The context of one execution of a run. It only creates tasks. */
+export class StepFactory implements WorkflowContext {
+  readonly id: string
+  readonly key: string
+  readonly version: number
+  readonly callerName: string | undefined
+  readonly #host: ContextHost
+  /** A generator that is passed twice is one task. */
+  #branches: WeakMap<object, Task> | undefined
+  #random: RandomStream | undefined
+
+  constructor(host: ContextHost, { id, key, version, callerName }: RunIdentity) {
+    this.#host = host
+    this.id = id
+    this.key = key
+    this.version = version
+    this.callerName = callerName
+  }
+
+  get now(): number {
+    return this.#host.nowMs
+  }
+
+  get log(): ActorLogger {
+    return this.#host.log
+  }
+
+  random(): number {
+    return this.#stream("context.random()").real()
+  }
+
+  uuid(): string {
+    return this.#stream("context.uuid()").uuid()
+  }
+
+  actor<Instance extends object>(
+    actorClass: ActorClass<Instance>,
+    key: string,
+    { idempotencyKey }: { readonly idempotencyKey?: string } = {},
+  ): ActorSteps<Instance> {
+    const definition = defineActor(actorClass)
+    const { type } = definition
+    asStepError(() => checkActorKey(type, key))
+    if (idempotencyKey !== undefined) asStepError(() => checkIdempotencyKey(type, idempotencyKey))
+    if (!definition.messaging)
+      throw invalid(
+        `a workflow can call ${type} only if it has \`messaging: true\`. Otherwise call it in context.run()`,
+      )
+    const methods: Record<string, (...args: Array<unknown>) => unknown> = {}
+    for (const member of definition.members.values())
+      methods[member.name] = (...given) => {
+        const args = asStepError(() => encodeCall(member, given, idempotencyKey))
+        return this.#step({
+          kind: member.workflow === undefined ? "call" : "child",
+          definition,
+          member,
+          key,
+          args,
+        })
+      }
+    return methods as unknown as ActorSteps<Instance> // defineActor() validated these methods
+  }
+
+  sleep(time: Duration | Date): Step<void> {
+    const ms = lengthOf("context.sleep()", time instanceof Date ? time.getTime() : time)
+    const dueMsAt = (nowMs: number): number =>
+      Math.min(Math.max(nowMs, time instanceof Date ? ms : nowMs + ms), TIME_MS_MAX)
+    return this.#step({ kind: "sleep", dueMsAt })
+  }
+
+  until<Result>(condition: () => unknown, timeout?: Duration): Step<Result> {
+    if (typeof condition !== "function")
+      throw invalid("context.until() needs a function, such as () => this.isPaid")
+    const timeoutMs =
+      timeout === undefined ? undefined : Math.max(0, lengthOf("the timeout of context.until()", timeout))
+    return this.#step({ kind: "until", condition, timeoutMs })
+  }
+
+  run<Result>(
+    name: string,
+    effect: (attempt: EffectAttempt) => unknown,
+    options: EffectOptions = {},
+  ): Step<Result> {
+    if (
+      typeof name !== "string" ||
+      !/^.{1,128}$/u.test(name) ||
+      !name.isWellFormed() ||
+      typeof effect !== "function"
+    )
+      throw invalid(
+        'context.run() needs a name of 1 to 128 characters and a function, as in context.run("mail", () => …)',
+      )
+    return this.#step({ kind: "effect", name, effect, policy: policyOf(options) })
+  }
+
+  all<Result>(parts: ReadonlyArray<Step<unknown>>): Step<Result> {
+    return this.#parallel("all", parts)
+  }
+
+  race<Result>(parts: ReadonlyArray<Step<unknown>>): Step<Result> {
+    return this.#parallel("race", parts)
+  }
+
+  undo(compensation: Step<unknown>): void {
+    this.#host.checkInBody("context.undo()")
+    this.#host.addCompensation(this.#taskOf("context.undo()", compensation))
+  }
+
+  #parallel<Result>(kind: "all" | "race", parts: ReadonlyArray<Step<unknown>>): Step<Result> {
+    if (!Array.isArray(parts)) throw invalid(`context.${kind}() needs an array of steps`)
+    if (kind === "race" && parts.length === 0) throw invalid("context.race() needs at least one step")
+    const tasks = parts.map((part: unknown) => this.#taskOf(`context.${kind}()`, part))
+    return this.#register(new Parallel(this.#host, kind, tasks))
+  }
+
+  #step<Result>(action: StepAction): Step<Result> {
+    return this.#register(new RecordedStep(this.#host, action))
+  }
+
+  #register<Result>(task: Task): Step<Result> {
+    this.#host.created(task)
+    return task as Step<Result> // `WorkflowContext` states each step's result
+  }
+
+  #taskOf(user: string, part: unknown): Task {
+    if (part instanceof Task) return Object.assign(part, { isUsed: true })
+    if (!isGenerator(part))
+      throw invalid(
+        `${user} takes steps and generators. Pass them without yield*, and call a generator function first`,
+      )
+    const branch = (this.#branches ??= new WeakMap()).get(part) ?? new Branch(this.#host, part)
+    this.#branches.set(part, branch)
+    return branch
+  }
+
+  #stream(use: string): RandomStream {
+    this.#host.checkInBody(use)
+    return (this.#random ??= new RandomStream(this.id))
+  }
+}
+
+export function isGenerator(value: unknown): value is Steps<unknown> {
+  return Object.prototype.toString.call(value) === "[object Generator]"
+}
+
+function encodeCall(member: ActorMethod, given: ReadonlyArray<unknown>, key: string | undefined): Buffer {
+  const encoded = encodeArguments(member, given)
+  if (encoded instanceof Promise) {
+    ignoreRejection(encoded)
+    throw new InvalidArgument(member.target, "the arguments of a step cannot have an asynchronous schema")
+  }
+  const bytes = bytesOf(
+    key === undefined || member.kind === "query" ? encoded : withIdempotencyKey(member, encoded, key),
+  )
+  if (bytes.length <= MESSAGE_BYTES_MAX) return Buffer.from(bytes) // the encoder reuses its buffer
+  throw new InvalidArgument(
+    member.target,
+    `the arguments have ${bytes.length} bytes, but the limit is ${MESSAGE_BYTES_MAX}. Pass a reference to the data instead`,
+  )
+}
+
+function policyOf({ attempts = 10, timeout = 30_000, backoff = 200 }: EffectOptions): EffectPolicy {
+  const [timeoutMs, backoffMs] = [lengthOf("`timeout`", timeout), lengthOf("`backoff`", backoff)]
+  if (
+    !Number.isSafeInteger(attempts) ||
+    attempts < 1 ||
+    timeoutMs < 1 ||
+    timeoutMs > TIMEOUT_MS_MAX ||
+    backoffMs < 0
+  )
+    throw invalid(
+      "an effect needs at least 1 attempt, a timeout from 1 ms to 24 days, and a backoff of at least 0",
+    )
+  return { attempts, timeoutMs, backoffMs }
+}
+
+const TIMEOUT_MS_MAX = 24 * 86_400_000
+
+function lengthOf(subject: string, value: unknown): number {
+  const ms = millisecondsOf(value)
+  if (ms === undefined) throw invalid(`${subject} must be ${DURATION_HINT}`)
+  return ms
+}
+
+/** An ActorError carries its text to the run's caller, if the workflow does not catch it. */
+function invalid(problem: string): Error {
+  return stepError("InvalidArgument", problem)
+}
+
+function asStepError<Result>(run: () => Result): Result {
+  try {
+    return run()
+  } catch (cause) {
+    throw cause instanceof InvalidArgument ? invalid(`${cause.target}: ${cause.detail}`) : cause
+  }
+}

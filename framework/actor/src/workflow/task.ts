@@ -1,0 +1,214 @@
+import type { ActorDefinition, ActorMethod } from "../actor-class.ts"
+import { type Settled, stepError } from "./step-outcome.ts"
+import type { EffectAttempt, Step, StepRequest, Steps } from "./workflow-context.ts"
+
+// Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
+
+/** The work of a step that the history records. */
+export type StepAction =
+  | {
+      readonly kind: "call" | "child"
+      readonly definition: ActorDefinition
+      readonly member: ActorMethod
+      readonly key: string
+      /** The encoded arguments, with the idempotency key if there is one. */
+      readonly args: Uint8Array
+    }
+  | { readonly kind: "sleep"; readonly dueMsAt: (nowMs: number) => number }
+  | { readonly kind: "until"; readonly condition: () => unknown; readonly timeoutMs: number | undefined }
+  | {
+      readonly kind: "effect"
+      readonly name: string
+      readonly effect: (attempt: EffectAttempt) => unknown
+      readonly policy: EffectPolicy
+    }
+
+export interface EffectPolicy {
+  readonly attempts: number
+  readonly timeoutMs: number
+  readonly backoffMs: number
+}
+
+/** The execution that tasks belong to. */
+export interface TaskHost {
+  /** Queues work, so that a long chain of tasks needs no deep stack. */
+  later(work: () => void): void
+  /** Records that a step begins. Returns the error that ends the run instead, if the history is full. */
+  begin(step: RecordedStep): Settled | undefined
+  /** Asks for the end of a step that has begun. */
+  abort(step: RecordedStep): void
+  /** Resumes a generator under the determinism guard. Returns the task that it waits for next, or its end. */
+  resume(generator: Steps<unknown>, input: Settled): Task | Settled
+  /** True once the run has broken a rule. No `catch` of the workflow sees that failure. */
+  readonly isBroken: boolean
+}
+
+/** A step, an `all`, a `race` or a generator. It starts at most once, and keeps its result. */
+export abstract class Task implements Step<unknown> {
+  /** False until the workflow has yielded the task, or passed it to `all`, `race` or `undo`. */
+  isUsed = false
+  result: Settled | undefined
+  protected readonly host: TaskHost
+  #listeners: Array<(result: Settled) => void> | undefined
+
+  constructor(host: TaskHost) {
+    this.host = host
+  }
+
+  abstract get description(): string
+
+  *[Symbol.iterator](): Steps<unknown> {
+    this.isUsed = true
+    return yield new TaskRequest(this)
+  }
+
+  /** Starts the task unless it has started, and calls the listener once it has ended. */
+  follow(listener: (result: Settled) => void): void {
+    const { result } = this
+    if (result !== undefined) return this.host.later(() => listener(result))
+    const isNew = this.#listeners === undefined
+    ;(this.#listeners ??= []).push(listener)
+    if (isNew) this.start()
+  }
+
+  /** Asks a running task to end. It still ends only once all its steps have. */
+  cancel(): void {
+    if (this.#listeners !== undefined && this.result === undefined) this.stop()
+  }
+
+  settle(result: Settled): void {
+    this.result = result
+    for (const listener of this.#listeners?.splice(0) ?? []) this.host.later(() => listener(result))
+  }
+
+  protected abstract start(): void
+  protected abstract stop(): void
+}
+
+export class TaskRequest implements StepRequest {
+  readonly _tag = "StepRequest"
+  readonly task: Task
+
+  constructor(task: Task) {
+    this.task = task
+  }
+}
+
+export function cancellation(): Settled {
+  return { error: stepError("Cancelled", "the step was cancelled") }
+}
+
+/** A step that the history records. */
+export class RecordedStep extends Task {
+  readonly action: StepAction
+  /** 0 until the step has begun. */
+  number = 0
+  #isAborted = false
+
+  constructor(host: TaskHost, action: StepAction) {
+    super(host)
+    this.action = action
+  }
+
+  /** The actor and method of a call, or the name of an effect. */
+  get target(): string {
+    const { action } = this
+    if (action.kind === "effect") return action.name
+    return "member" in action
+      ? `${action.definition.type}(${JSON.stringify(action.key)}).${action.member.name}`
+      : ""
+  }
+
+  get description(): string {
+    const { kind } = this.action
+    if (kind === "effect") return `context.run(${JSON.stringify(this.target)})`
+    return this.target === "" ? `context.${kind}()` : `${this.target}()`
+  }
+
+  protected start(): void {
+    const refusal = this.host.begin(this)
+    if (refusal !== undefined) this.settle(refusal)
+  }
+
+  protected stop(): void {
+    if (!this.#isAborted) this.host.abort(this)
+    this.#isAborted = true
+  }
+}
+
+/** Runs a generator, one task at a time. */
+export class Branch extends Task {
+  readonly #generator: Steps<unknown>
+  #current: Task | undefined
+  /** True from a cancellation until the generator has been told. */
+  #isCancelling = false
+
+  constructor(host: TaskHost, generator: Steps<unknown>) {
+    super(host)
+    this.#generator = generator
+  }
+
+  get description(): string {
+    return "a generator"
+  }
+
+  protected start(): void {
+    this.#advance({ value: undefined })
+  }
+
+  protected stop(): void {
+    this.#isCancelling = true
+    this.#current?.cancel()
+  }
+
+  /** A step that has succeeded despite a cancellation delivers its result, so that the generator can undo it. */
+  #advance(result: Settled): void {
+    this.#current = undefined
+    if ("error" in result && this.host.isBroken) return this.settle(result)
+    const isToldNow = this.#isCancelling && "error" in result
+    if (isToldNow) this.#isCancelling = false
+    const next = this.host.resume(this.#generator, isToldNow ? cancellation() : result)
+    if (!(next instanceof Task)) return this.settle(next)
+    if (this.#isCancelling) return this.host.later(() => this.#advance(cancellation()))
+    this.#current = next
+    next.follow((ended) => this.#advance(ended))
+  }
+}
+
+/** An `all` or a `race`. Once its result is decided, it cancels the other parts, and waits until they have ended. */
+export class Parallel extends Task {
+  readonly #kind: "all" | "race"
+  readonly #parts: ReadonlyArray<Task>
+  readonly #values: Array<unknown> = []
+  #decided: Settled | undefined
+  #running = 0
+
+  constructor(host: TaskHost, kind: "all" | "race", parts: ReadonlyArray<Task>) {
+    super(host)
+    this.#kind = kind
+    this.#parts = parts
+  }
+
+  get description(): string {
+    return `context.${this.#kind}()`
+  }
+
+  protected start(): void {
+    this.#running = this.#parts.length
+    if (this.#running === 0) return this.settle({ value: [] })
+    for (const [index, part] of this.#parts.entries()) part.follow((result) => this.#partEnded(index, result))
+  }
+
+  protected stop(): void {
+    for (const part of this.#parts) part.cancel()
+  }
+
+  #partEnded(index: number, result: Settled): void {
+    if ("value" in result) this.#values[index] = result.value
+    if (this.#decided === undefined && (this.#kind === "race" || "error" in result)) {
+      this.#decided = result
+      this.stop()
+    }
+    if (--this.#running === 0) this.settle(this.#decided ?? { value: this.#values })
+  }
+}

@@ -1,0 +1,295 @@
+import { ActorError, decode } from "@lockstep/core"
+import type { ActorDefinition, ActorMethod } from "../actor-class.ts"
+import { decodeResult } from "../arguments.ts"
+import { determinismGuard } from "../guard.ts"
+import { type ActorLogger, type ActorLogLine, createLogger } from "../logger.ts"
+import { ignoreRejection, isThenable } from "../promise.ts"
+import { callMethod } from "../rehydrate.ts"
+import { createActorView } from "./actor-view.ts"
+import { type ContextHost, isGenerator, type RunIdentity, StepFactory } from "./step-factory.ts"
+import { decodeSettled, encodeSettled, type Settled, stepError } from "./step-outcome.ts"
+import { Branch, cancellation, type RecordedStep, Task, TaskRequest } from "./task.ts"
+import type { Steps } from "./workflow-context.ts"
+
+// Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
+
+export const HISTORY_STEPS_MAX = 10_000
+export const HISTORY_BYTES_MAX = 4 * 1024 * 1024
+/** The size with which a step counts, besides its target and its result. */
+const STEP_OVERHEAD_BYTES = 40
+
+/** A decision of a workflow's code. A replay must make the same `Begin` and `Abort` decisions. */
+export type ExecutionOutput =
+  | { readonly _tag: "Begin"; readonly step: RecordedStep; readonly isUndo: boolean }
+  /** A sleep or an `until` has ended by this. Any other step still needs its result. */
+  | { readonly _tag: "Abort"; readonly step: RecordedStep }
+  | { readonly _tag: "UndoFailed"; readonly compensation: Task; readonly outcome: Uint8Array }
+  /** The workflow has thrown an error that is probably a bug. */
+  | { readonly _tag: "Threw"; readonly error: unknown }
+  | { readonly _tag: "Log"; readonly line: ActorLogLine }
+
+export interface RunEnding {
+  readonly state: "completed" | "failed" | "cancelled"
+  readonly outcome: Uint8Array
+}
+
+/**
+ * Runs a workflow's generator. Its state depends only on the run's arguments and on the inputs that it was given, so
+ * a replica may drop it at any time and build it again. Each input runs the code until every branch waits.
+ */
+export class WorkflowExecution implements ContextHost {
+  nowMs = 0
+  /** The steps that have begun and not ended, in the order of their numbers. */
+  readonly open = new Map<number, RecordedStep>()
+  /** Set once the run has ended, including its compensations. */
+  ending: RunEnding | undefined
+  readonly #target: string
+  readonly #root: Task
+  readonly #queue: Array<() => void> = []
+  readonly #compensations: Array<Task> = []
+  /** The tasks that the code has created since it was last resumed. */
+  readonly #created: Array<Task> = []
+  #outputs: Array<ExecutionOutput> = []
+  #stepCount = 0
+  #historyBytes = 0
+  #isCancelRequested = false
+  #isInBody = false
+  /** The copy of the actor, while a condition runs. */
+  #actor: object | undefined
+  /** The first violation of a rule. */
+  #fault: Settled | undefined
+  /** The run's end, while its compensations run. */
+  #failure: RunEnding | undefined
+
+  constructor(
+    definition: ActorDefinition,
+    member: ActorMethod,
+    run: RunIdentity & { readonly args: Uint8Array },
+  ) {
+    this.#target = member.target
+    const self = createActorView(
+      definition,
+      () => this.#actor,
+      (problem) => this.#refuse(problem),
+    )
+    const args = [...(decode(run.args) as ReadonlyArray<unknown>), new StepFactory(this, run)] // the start encoded an array
+    this.#root = new Branch(this, bodyOf(member, self, args))
+  }
+
+  get isCompensating(): boolean {
+    return this.#failure !== undefined
+  }
+
+  /** Whether a cancellation would have an effect. */
+  get isCancellable(): boolean {
+    return this.#root.result === undefined
+  }
+
+  start(nowMs: number): ReadonlyArray<ExecutionOutput> {
+    return this.#run(nowMs, () => this.#root.follow((result) => this.#bodyEnded(result)))
+  }
+
+  /** Ends an open step with its encoded outcome. */
+  end(number: number, outcome: Uint8Array, nowMs: number): ReadonlyArray<ExecutionOutput> {
+    const step = this.open.get(number)
+    this.open.delete(number)
+    this.#historyBytes += outcome.length
+    return this.#run(nowMs, () => step?.settle(this.#resultOf(step, outcome)))
+  }
+
+  cancel(nowMs: number): ReadonlyArray<ExecutionOutput> {
+    this.#isCancelRequested = true
+    return this.#run(nowMs, () => this.#root.cancel())
+  }
+
+  /**
+   * Evaluates the condition of an open `until` on a copy of the actor. Returns the step's outcome, or undefined if it
+   * must wait on. A replay evaluates no conditions, so this must leave no trace in the execution.
+   */
+  check({ action }: RecordedStep, actor: object, nowMs: number): Uint8Array | undefined {
+    if (action.kind !== "until") return undefined
+    const before = this.nowMs
+    ;[this.#actor, this.nowMs] = [actor, nowMs]
+    const result = this.#guarded(() => {
+      const value = action.condition()
+      if (!isThenable(value)) return value
+      ignoreRejection(value)
+      return this.#refuse("the condition of context.until() must not be async. Do I/O in context.run()")
+    })
+    ;[this.#actor, this.nowMs] = [undefined, before]
+    return "error" in result || result.value ? encodeSettled(result) : undefined
+  }
+
+  // The members below serve the tasks and the context.
+
+  get isBroken(): boolean {
+    return this.#fault !== undefined
+  }
+
+  get log(): ActorLogger {
+    return createLogger((line) => this.#isInBody && this.#outputs.push({ _tag: "Log", line }))
+  }
+
+  later(work: () => void): void {
+    this.#queue.push(work)
+  }
+
+  checkInBody(use: string): void {
+    if (!this.#isInBody)
+      this.#refuse(`${use} belongs in the workflow's own code, not in a condition or an effect`)
+  }
+
+  created(task: Task): void {
+    this.checkInBody(task.description)
+    this.#created.push(task)
+  }
+
+  addCompensation(task: Task): void {
+    this.#compensations.push(task)
+  }
+
+  begin(step: RecordedStep): Settled | undefined {
+    // Compensations get as much room again.
+    const room = this.isCompensating ? 2 : 1
+    if (this.#stepCount >= room * HISTORY_STEPS_MAX || this.#historyBytes >= room * HISTORY_BYTES_MAX) {
+      const problem = `the history has reached its limit of ${HISTORY_STEPS_MAX} steps or ${HISTORY_BYTES_MAX} bytes. Wait with context.until() instead of polling, or continue in a new run`
+      this.#break({ error: stepError("HistoryLimit", `${this.#target}: ${problem}`) })
+    }
+    if (this.#fault !== undefined) return this.#fault
+    step.number = ++this.#stepCount
+    this.#historyBytes += STEP_OVERHEAD_BYTES + step.target.length
+    this.open.set(step.number, step)
+    this.#outputs.push({ _tag: "Begin", step, isUndo: this.isCompensating })
+    return undefined
+  }
+
+  abort(step: RecordedStep): void {
+    const { kind } = step.action
+    if (kind === "call") return // its outcome decides what to undo
+    this.#outputs.push({ _tag: "Abort", step })
+    if (kind !== "sleep" && kind !== "until") return
+    this.open.delete(step.number)
+    step.settle(cancellation())
+  }
+
+  resume(generator: Steps<unknown>, input: Settled): Task | Settled {
+    this.#isInBody = true
+    const result = this.#guarded(() => {
+      const next = "error" in input ? generator.throw(input.error) : generator.next(input.value)
+      if (next.done !== true && !(next.value instanceof TaskRequest))
+        this.#refuse("write `yield*` before a step, with the star. A promise belongs in context.run()")
+      const unused = this.#created.find(({ isUsed }) => !isUsed)
+      if (unused !== undefined)
+        this.#refuse(
+          `${unused.description} never began. Write \`yield*\` before it, or pass it to all, race or undo`,
+        )
+      return next
+    })
+    this.#isInBody = false
+    this.#created.length = 0
+    if ("error" in result) return result
+    if (this.#fault !== undefined) return this.#fault
+    const { done, value } = result.value
+    return done === true ? { value } : (value as TaskRequest).task // checked above
+  }
+
+  #run(nowMs: number, first: () => void): ReadonlyArray<ExecutionOutput> {
+    this.nowMs = nowMs
+    this.#queue.push(first)
+    for (const work of this.#queue) work()
+    this.#queue.length = 0
+    const outputs = this.#outputs
+    this.#outputs = []
+    return outputs
+  }
+
+  #guarded<Value>(run: () => Value): { readonly value: Value } | { readonly error: unknown } {
+    let result: { readonly value: Value } | { readonly error: unknown }
+    determinismGuard.enter(() => `the workflow ${this.#target}`)
+    try {
+      result = { value: run() }
+    } catch (error) {
+      result = { error }
+    }
+    const violation = determinismGuard.leave()
+    if (violation === undefined) return result
+    const failure = { error: stepError("Nondeterminism", `${violation.message}. Do I/O in context.run()`) }
+    if (this.#isInBody) this.#break(failure)
+    return failure
+  }
+
+  /** Throws for a mistake in the workflow's code. In its body, the mistake also ends the run. */
+  #refuse(problem: string): never {
+    const error = stepError("InvalidWorkflow", `${this.#target}: ${problem}`)
+    if (this.#isInBody) this.#break({ error })
+    throw error
+  }
+
+  #break(fault: Settled): void {
+    if (this.#fault !== undefined) return
+    this.#fault = fault
+    // Other branches may be waiting, even if this one is in a race that it would not decide.
+    this.later(() => [...this.open.values()].forEach((step) => step.cancel()))
+  }
+
+  #resultOf({ action }: RecordedStep, outcome: Uint8Array): Settled {
+    const result = decodeSettled(outcome)
+    if ("error" in result || !("member" in action)) return result
+    const { member } = action
+    const returns = member.workflow === undefined ? member.returns : member.workflow.returns
+    if (returns === undefined) return result
+    return this.#guarded(() => {
+      const value = decodeResult({ ...member, returns }, result.value as never) // a decoded value
+      if (!isThenable(value)) return value
+      ignoreRejection(value)
+      return result.value // a replica cannot wait for a schema
+    })
+  }
+
+  #bodyEnded(settled: Settled): void {
+    const result = this.#fault ?? settled
+    const outcome = encodeSettled(result)
+    const decoded = decodeSettled(outcome)
+    if ("value" in decoded) return void (this.ending = { state: "completed", outcome })
+    this.#reportIfBug(result)
+    const isCancelled = this.#isCancelRequested && decoded.error.code === "Cancelled"
+    const cancelled = (): Uint8Array =>
+      encodeSettled({ error: stepError("Cancelled", "the run was cancelled") })
+    this.#failure = isCancelled ? { state: "cancelled", outcome: cancelled() } : { state: "failed", outcome }
+    this.#compensateNext()
+  }
+
+  #compensateNext(): void {
+    this.#fault = undefined
+    const compensation = this.#compensations.pop()
+    if (compensation === undefined) return void (this.ending = this.#failure)
+    compensation.follow((result) => {
+      this.#reportIfBug(result)
+      if ("error" in result)
+        this.#outputs.push({ _tag: "UndoFailed", compensation, outcome: encodeSettled(result) })
+      this.#compensateNext()
+    })
+  }
+
+  #reportIfBug(result: Settled): void {
+    if (!("error" in result)) return
+    const { error } = result
+    if (!(error instanceof ActorError) || BUG_CODES.has(error.code))
+      this.#outputs.push({ _tag: "Threw", error })
+  }
+}
+
+const BUG_CODES: ReadonlySet<unknown> = new Set(["InvalidWorkflow", "Nondeterminism", "HistoryLimit"])
+
+/** Calls the method only when the generator first runs, so that schemas and default values run under the guard. */
+function* bodyOf(member: ActorMethod, self: object, args: Array<unknown>): Steps<unknown> {
+  const { body, returns } = member.workflow as NonNullable<ActorMethod["workflow"]> // only workflows are executed
+  const generator = callMethod({ ...member, workflow: undefined, implementation: body }, self, args)
+  if (!isGenerator(generator)) throw new TypeError(`${member.target} returned no generator`)
+  const result = yield* generator
+  return callMethod(
+    { ...member, workflow: undefined, args: undefined, returns, implementation: () => result },
+    self,
+    [],
+  )
+}

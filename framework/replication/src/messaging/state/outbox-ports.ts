@@ -1,0 +1,42 @@
+import type { CommandEffect } from "@lockstep/actor"
+import type { ByteReader, ByteWriter } from "@lockstep/core"
+import type { StepAddress } from "../message.ts"
+import type { DeadLetter, Delivery } from "./inbox.ts"
+
+export type Failure = Pick<DeadLetter, "code" | "detail">
+
+/** The command whose effects are recorded. */
+export interface EffectOrigin {
+  readonly type: string
+  readonly key: string
+  /** The trace context from the log entry or the message. Only its traceparent is kept. */
+  readonly trace: string | undefined
+  /** The hops of the messages that it sends: 0 for a client's command. */
+  readonly hops: number
+}
+
+/** How a message's handler has ended. */
+export interface DeliveryResult {
+  /** Undefined if the handler's changes were not kept. */
+  readonly effects: ReadonlyArray<CommandEffect> | undefined
+  /** Undefined if the handler has returned. */
+  readonly failure: Failure | undefined
+  /** The handler's encoded outcome, which a request needs. Without it, a request's reply is made from `failure`. */
+  readonly outcome?: Uint8Array | undefined
+}
+
+/** The part of a replication mode that executes workflows. */
+export interface WorkflowHooks {
+  /** Evaluates the conditions of the actor's runs, and starts the runs that the command has asked for. */
+  afterCommand(origin: EffectOrigin, effects: ReadonlyArray<CommandEffect>): void
+  /** Returns true if a request has started a child run, whose end will send the reply. */
+  adopt(request: Delivery, outcome: Uint8Array, parent: StepAddress): boolean
+  /** Ends a run without its compensations. */
+  terminate(token: string): void
+  /** Answers a client's call to a built-in method of runs. Returns false if it is no such call. */
+  answer(
+    writer: ByteWriter,
+    call: Readonly<Record<"type" | "member" | "key" | "client", string>>,
+    args: ByteReader,
+  ): boolean
+}

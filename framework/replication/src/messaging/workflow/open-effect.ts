@@ -1,0 +1,156 @@
+import { type EffectPolicy, failureOutcome } from "@lockstep/actor"
+import type { ReplicaId } from "@lockstep/core"
+import {
+  bytes,
+  type Codec,
+  type CodecValue,
+  flag,
+  list,
+  replica,
+  struct,
+  text,
+  varint,
+} from "../../wire/codec.ts"
+import { enumCodec } from "./history.ts"
+import { failureOf } from "../failure.ts"
+
+// Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
+
+/** An outside effect that has begun and not ended. Replicated state. */
+export interface OpenEffect {
+  readonly step: number
+  readonly policy: EffectPolicy
+  /** Counts the assignments to a runner. */
+  readonly attempt: number
+  /** Counts the attempts that have failed or timed out. */
+  readonly failures: number
+  /**
+   * - `"assigned"`: the last of `runners` should run the effect. If it says nothing by `dueMs`, it is probably down.
+   * - `"claimed"`: it has said that it is running the effect.
+   * - `"backoff"`: no attempt runs.
+   */
+  readonly phase: "assigned" | "claimed" | "backoff"
+  /** Every voter that has been assigned an attempt, the latest last. Only their reports count. */
+  readonly runners: ReadonlyArray<ReplicaId>
+  readonly assignedMs: number
+  readonly dueMs: number
+  /** True if the workflow no longer needs the effect. No further attempt begins. */
+  readonly isAborted: boolean
+  /** The code of the last failure. */
+  readonly error: string
+}
+
+export const openEffectCodec: Codec<OpenEffect> = struct({
+  step: varint,
+  policy: struct({ attempts: varint, timeoutMs: varint, backoffMs: varint }),
+  attempt: varint,
+  failures: varint,
+  phase: enumCodec(["assigned", "claimed", "backoff"]),
+  runners: list(replica),
+  assignedMs: varint,
+  dueMs: varint,
+  isAborted: flag,
+  error: text,
+})
+
+export const effectReportCodec = struct({
+  token: text,
+  step: varint,
+  attempt: varint,
+  /** `"claim"`: the attempt is still running. `"final"`: a result, or an ActorError. `"retry"`: any other error. */
+  kind: enumCodec(["claim", "final", "retry"]),
+  /** Empty in a claim. */
+  outcome: bytes,
+})
+
+/** A runner's statement about one attempt. */
+export type EffectReport = CodecValue<typeof effectReportCodec>
+
+/** An effect's next state, or the encoded outcome with which its step ends. */
+export type EffectTransition = OpenEffect | Uint8Array
+
+/** The log time, and the voters in the order in which one run tries them. */
+export interface EffectClock {
+  readonly nowMs: number
+  readonly voters: ReadonlyArray<ReplicaId>
+}
+
+/** A runner claims an attempt that has run for this long. */
+export const CLAIM_AFTER_MS = 1000
+/** An unclaimed attempt passes to the next voter after this long. Doubles with each round of all voters. */
+const CLAIM_WINDOW_MS = 3000
+const BACKOFF_MS_MAX = 60_000
+
+export function beginEffect(step: number, policy: EffectPolicy, clock: EffectClock): OpenEffect {
+  const idle = { attempt: 0, failures: 0, phase: "backoff", assignedMs: 0, dueMs: 0 } as const
+  return assign({ step, policy, ...idle, runners: [], isAborted: false, error: "" }, clock)
+}
+
+/** An attempt that is running is awaited, because it may still succeed. */
+export function abortEffect(effect: OpenEffect): EffectTransition {
+  return effect.phase === "backoff" ? cancelled() : { ...effect, isAborted: true }
+}
+
+/** Handles the arrival of `dueMs`. */
+export function wakeEffect(effect: OpenEffect, clock: EffectClock): EffectTransition {
+  const { phase, assignedMs, dueMs, policy } = effect
+  if (effect.isAborted) return cancelled()
+  if (phase === "backoff" || dueMs < assignedMs + policy.timeoutMs) return assign(effect, clock)
+  return fail(
+    effect,
+    failureOutcome("TimedOut", `the effect did not end within ${policy.timeoutMs} ms`),
+    clock,
+  )
+}
+
+/** A final outcome counts from any attempt. A claim or an error counts only from the current one. */
+export function applyReport(
+  effect: OpenEffect,
+  voter: ReplicaId,
+  report: EffectReport,
+  clock: EffectClock,
+): EffectTransition {
+  if (!effect.runners.includes(voter)) return effect
+  if (report.kind === "final") return report.outcome
+  if (!isCurrent(effect, voter, report.attempt)) return effect
+  if (report.kind === "retry") return effect.isAborted ? cancelled() : fail(effect, report.outcome, clock)
+  return { ...effect, phase: "claimed", dueMs: effect.assignedMs + effect.policy.timeoutMs }
+}
+
+/** Whether this attempt should be running at this voter. */
+export function isCurrent(
+  { phase, runners, attempt }: OpenEffect,
+  voter: ReplicaId,
+  number = attempt,
+): boolean {
+  return phase !== "backoff" && runners.at(-1) === voter && attempt === number
+}
+
+function assign(effect: OpenEffect, { nowMs, voters }: EffectClock): OpenEffect {
+  const { step, attempt, failures, policy } = effect
+  const runner = voters[(step + attempt) % voters.length] as ReplicaId // a roster has a voter
+  const windowMs = CLAIM_WINDOW_MS * 2 ** Math.floor((attempt - failures) / voters.length)
+  return {
+    ...effect,
+    attempt: attempt + 1,
+    phase: "assigned",
+    runners: [...effect.runners.filter((other) => other !== runner), runner],
+    assignedMs: nowMs,
+    dueMs: nowMs + Math.min(windowMs, policy.timeoutMs),
+  }
+}
+
+function fail(effect: OpenEffect, outcome: Uint8Array, { nowMs }: EffectClock): EffectTransition {
+  const { failures, policy } = effect
+  if (failures + 1 >= policy.attempts) return outcome
+  const pauseMs = Math.min(
+    policy.backoffMs * 2 ** Math.min(failures, 30),
+    Math.max(policy.backoffMs, BACKOFF_MS_MAX),
+  )
+  const dueMs = Math.min(nowMs + pauseMs, Number.MAX_SAFE_INTEGER)
+  return { ...effect, failures: failures + 1, phase: "backoff", dueMs, error: failureOf(outcome)?.code ?? "" }
+}
+
+function cancelled(): Uint8Array {
+  return failureOutcome("Cancelled", "the step was cancelled")
+}

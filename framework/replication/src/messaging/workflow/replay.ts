@@ -1,0 +1,111 @@
+import {
+  type ActorDefinition,
+  determinismGuard,
+  type ExecutionOutput,
+  formatRunId,
+  type RecordedStep,
+  WorkflowExecution,
+} from "@lockstep/actor"
+import { argumentsDigestOf, type BeginEvent, eventsOf, type HistoryEvent } from "./history.ts"
+import type { Run } from "./runs.ts"
+
+// Replicas store the texts in this file in runs. Change these texts only with `SEMANTICS_VERSION`.
+
+/** A run's generator at the end of its history. */
+export interface LiveRun {
+  readonly execution: WorkflowExecution
+  /** The due times of sleeps and of timeouts, by step. May hold steps that have ended. */
+  readonly deadlines: Map<number, number>
+}
+
+/** The code that runs belong to. */
+export interface WorkflowCode {
+  readonly group: string
+  readonly definitions: ReadonlyMap<string, ActorDefinition>
+}
+
+/** Returns a run's generator before its start, or the reason why this build has none. */
+export function createLiveRun(run: Run, { group, definitions }: WorkflowCode): LiveRun | string {
+  const { type, key, token, version, callerName } = run
+  const definition = definitions.get(type)
+  const member = definition?.members.get(run.member)
+  if (definition === undefined || member?.workflow === undefined)
+    return `the code has no workflow ${type}/${run.member}`
+  const [id, args] = [formatRunId({ group, type, key, token }), Buffer.from(run.args, "latin1")]
+  const execution = new WorkflowExecution(definition, member, { id, key, version, callerName, args })
+  return { execution, deadlines: new Map() }
+}
+
+/**
+ * Rebuilds an open run's generator from its history. Returns a description of the first step at which the code
+ * decides otherwise than the history says. Changes nothing, and logs nothing.
+ */
+export function replayRun(run: Run, code: WorkflowCode): LiveRun | string {
+  const live = createLiveRun(run, code)
+  if (typeof live === "string") return live
+  let mismatch: string | undefined
+  determinismGuard.withoutConsole(() => {
+    mismatch = determinismGuard.silently(() => follow(live, run))
+  })
+  return mismatch ?? live
+}
+
+type Decision = ExecutionOutput & { readonly _tag: "Begin" | "Abort" }
+
+function follow({ execution, deadlines }: LiveRun, run: Run): string | undefined {
+  // Reversed, so that the next decision is last.
+  const decisionsOf = (outputs: ReadonlyArray<ExecutionOutput>): Array<Decision> =>
+    outputs.filter((output) => output._tag === "Begin" || output._tag === "Abort").toReversed()
+  let decisions = decisionsOf(execution.start(run.startedMs))
+  let count = 0
+  for (const event of eventsOf(run.history)) {
+    const decision = decisions.pop()
+    if (event._tag === "End" || event._tag === "Cancel") {
+      if (decision !== undefined) return describeMismatch(count + 1, undefined, decision)
+      const { atMs } = event
+      decisions = decisionsOf(
+        event._tag === "End" ? execution.end(event.step, event.outcome, atMs) : execution.cancel(atMs),
+      )
+      continue
+    }
+    if (!isSameDecision(event, decision)) return describeMismatch(count + 1, event, decision)
+    if (event._tag === "Begin") count++
+    if (event._tag === "Begin" && event.dueMs !== undefined) deadlines.set(count, event.dueMs)
+  }
+  const extra = decisions.pop()
+  return extra && describeMismatch(count + 1, undefined, extra)
+}
+
+function isSameDecision(event: HistoryEvent, decision: Decision | undefined): boolean {
+  if (event._tag === "Abort") return decision?._tag === "Abort" && decision.step.number === event.step
+  if (event._tag !== "Begin" || decision?._tag !== "Begin") return false
+  const { step, isUndo } = decision
+  return isSameTarget(event, step) && event.isUndo === isUndo && event.digest === argumentsDigestOf(step)
+}
+
+function isSameTarget(event: BeginEvent, step: RecordedStep): boolean {
+  return event.kind === step.action.kind && event.target === step.target
+}
+
+function describeMismatch(
+  number: number,
+  event: HistoryEvent | undefined,
+  decision: Decision | undefined,
+): string {
+  const subjectOf = (kind: string, target: string, isUndo: boolean): string =>
+    `${isUndo ? "the compensating" : "the"} ${kind}${target === "" ? "" : ` ${target}`}`
+  const recorded =
+    event?._tag === "Begin"
+      ? `has ${subjectOf(event.kind, event.target, event.isUndo)}`
+      : event?._tag === "Abort"
+        ? `cancels step ${event.step}`
+        : "waits"
+  if (decision === undefined)
+    return `step ${number}: the history ${recorded}, but the code begins nothing there`
+  if (decision._tag === "Abort")
+    return `step ${number}: the history ${recorded}, but the code cancels step ${decision.step.number}`
+  const { step, isUndo } = decision
+  if (event?._tag === "Begin" && isSameTarget(event, step) && event.isUndo === isUndo)
+    return `step ${number}: the history ${recorded}, but the code passes other arguments`
+  return `step ${number}: the history ${recorded}, but the code begins ${subjectOf(step.action.kind, step.target, isUndo)}`
+}

@@ -1,0 +1,65 @@
+import { decodeSettled, formatRunId, type RunStatus, type RunStep } from "@lockstep/actor"
+import { failureOf } from "../failure.ts"
+import { eventsOf } from "./history.ts"
+import { isOpen, type Run } from "./runs.ts"
+
+// Replicas vote on the result of `runStatusOf`. Change it only with `SEMANTICS_VERSION`.
+
+const WAITING_STEPS_MAX = 100
+
+/** Describes a run to its callers. Needs none of the workflow's code. */
+export function runStatusOf(run: Run, group: string): RunStatus {
+  const { member: workflow, version, state, startedMs } = run
+  const steps = stepsOf(run)
+  const status = {
+    id: formatRunId({ ...run, group }),
+    workflow,
+    version,
+    state,
+    startedMs,
+    stepCount: steps.length,
+  }
+  const detail = Buffer.from(run.detail, "latin1")
+  if (isOpen(run)) {
+    const waitsFor = steps.filter(({ endedMs }) => endedMs === undefined).slice(0, WAITING_STEPS_MAX)
+    return { ...status, waitsFor, ...(state === "suspended" && { mismatch: detail.toString() }) }
+  }
+  const ending = decodeSettled(detail)
+  const outcome =
+    "error" in ending
+      ? { error: { code: ending.error.code, data: ending.error.data } }
+      : { result: ending.value }
+  return { ...status, endedMs: run.dueMs ?? 0, waitsFor: [], ...outcome }
+}
+
+/** Returns all steps of a run, in the order in which they began. */
+export function stepsOf(run: Run): ReadonlyArray<RunStep> {
+  const steps: Array<{ -readonly [Field in keyof RunStep]: RunStep[Field] }> = []
+  let nowMs = run.startedMs
+  const end = (number: number, error: string | undefined): void => {
+    const step = steps[number - 1]
+    if (step !== undefined)
+      Object.assign(step, { endedMs: nowMs }, error === undefined ? undefined : { error })
+  }
+  for (const event of eventsOf(run.history + run.pending)) {
+    if ("atMs" in event) nowMs = event.atMs
+    if (event._tag === "Begin") {
+      const { kind, target, isUndo, dueMs } = event
+      steps.push({
+        number: steps.length + 1,
+        kind,
+        target,
+        isUndo,
+        startedMs: nowMs,
+        ...(dueMs !== undefined && { dueMs }),
+      })
+    } else if (event._tag === "End") end(event.step, failureOf(event.outcome)?.code)
+    else if (event._tag === "Abort" && ENDS_AT_ONCE.has(steps[event.step - 1]?.kind))
+      end(event.step, "Cancelled")
+  }
+  for (const { step, attempt, error } of run.effects)
+    Object.assign(steps[step - 1] ?? {}, { attempt }, error === "" ? undefined : { error })
+  return steps
+}
+
+const ENDS_AT_ONCE: ReadonlySet<string | undefined> = new Set(["sleep", "until"])

@@ -1,0 +1,263 @@
+import { encodeSettled, type ExecutionOutput, failureOutcome, RecordedStep } from "@lockstep/actor"
+import type { GroupName, ReplicaId } from "@lockstep/core"
+import { failureOf } from "../failure.ts"
+import type { Message } from "../message.ts"
+import type { TransactionalOutbox } from "../state/outbox.ts"
+import { argumentsDigestOf, encodeEvent, type HistoryEvent } from "./history.ts"
+import {
+  abortEffect,
+  applyReport,
+  beginEffect,
+  type EffectClock,
+  type EffectReport,
+  type EffectTransition,
+  type OpenEffect,
+  wakeEffect,
+} from "./open-effect.ts"
+import type { LiveRun } from "./replay.ts"
+import { NONE, orNone, type Run } from "./runs.ts"
+
+// Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
+
+/** The replica around a run, at one log entry. */
+export interface RunSurroundings {
+  readonly outbox: TransactionalOutbox
+  readonly nowMs: number
+  readonly voters: ReadonlyArray<ReplicaId>
+  /** Returns a copy of the run's actor, or undefined if the actor is frozen. */
+  actorOf(run: Run): object | undefined
+  /** Receives the outputs that change no replicated state. */
+  report(run: Run, output: ExecutionOutput & { readonly _tag: "Log" | "Threw" }): void
+}
+
+/** A run that is older than this starts a new chain of hops. */
+const NEW_CHAIN_AFTER_MS = 1000
+const NO_VALUE = Buffer.from(encodeSettled({ value: undefined }))
+
+/** One change of an open run. Feeds inputs to the generator, records its decisions, and carries them out. */
+export class RunUpdate {
+  readonly #run: Run
+  readonly #live: LiveRun
+  readonly #around: RunSurroundings
+  readonly #clock: EffectClock
+  readonly #effects: Map<number, OpenEffect>
+  /** Work that the generator's decisions have caused. It follows once all of these decisions are recorded. */
+  readonly #followUps: Array<() => void> = []
+  #history: string
+
+  constructor(run: Run, live: LiveRun, around: RunSurroundings) {
+    const { nowMs, voters } = around
+    const first = Number.parseInt(run.token.slice(0, 6), 16) % voters.length
+    this.#run = run
+    this.#live = live
+    this.#around = around
+    this.#clock = { nowMs, voters: [...voters.slice(first), ...voters.slice(0, first)] }
+    this.#effects = new Map(run.effects.map((effect) => [effect.step, effect]))
+    this.#history = run.history
+  }
+
+  start(): void {
+    this.#carryOut(this.#live.execution.start(this.#run.startedMs))
+  }
+
+  /** Ends a step, unless it has ended. */
+  end(step: number, outcome: Uint8Array): void {
+    const { execution } = this.#live
+    if (!execution.open.has(step)) return
+    this.#effects.delete(step)
+    this.#record({ _tag: "End", step, atMs: this.#clock.nowMs, outcome })
+    this.#carryOut(execution.end(step, outcome, this.#clock.nowMs))
+  }
+
+  /** Ends a call with its reply. */
+  reply(step: number, outcome: Uint8Array): void {
+    const action = this.#live.execution.open.get(step)?.action
+    if (action !== undefined && "member" in action) this.end(step, outcome)
+  }
+
+  cancel(): void {
+    const { execution } = this.#live
+    if (!execution.isCancellable) return
+    this.#record({ _tag: "Cancel", atMs: this.#clock.nowMs })
+    this.#carryOut(execution.cancel(this.#clock.nowMs))
+  }
+
+  report(voter: ReplicaId, report: EffectReport): void {
+    const effect = this.#effects.get(report.step)
+    if (effect !== undefined) this.#move(effect, applyReport(effect, voter, report, this.#clock))
+  }
+
+  /** Ends the sleeps and timeouts that are due, earliest first. One that begins meanwhile waits for the next entry. */
+  wake(): void {
+    const { execution, deadlines } = this.#live
+    const { nowMs } = this.#clock
+    const due = [...deadlines]
+      .filter(([, dueMs]) => dueMs <= nowMs)
+      .toSorted(([a, x], [b, y]) => x - y || a - b)
+    const effects = [...this.#effects.values()].filter(({ dueMs }) => dueMs <= nowMs)
+    for (const [step] of due) {
+      const isSleep = execution.open.get(step)?.action.kind === "sleep"
+      this.end(
+        step,
+        isSleep ? NO_VALUE : failureOutcome("TimedOut", "the condition did not come true in time"),
+      )
+    }
+    for (const { step } of effects) {
+      const effect = this.#effects.get(step)
+      if (effect !== undefined) this.#move(effect, wakeEffect(effect, this.#clock))
+    }
+  }
+
+  /** Evaluates the conditions that the run waits for. */
+  checkConditions(): void {
+    const waiting = Array.from(this.#live.execution.open.values())
+    for (const step of waiting) this.#check(step)
+  }
+
+  /** Returns the run's new row. */
+  finish(): Run {
+    for (const work of this.#followUps) work()
+    const { execution, deadlines } = this.#live
+    const { ending, open } = execution
+    const [run, history] = [this.#run, this.#history]
+    if (ending !== undefined) return endedRun({ ...run, history }, ending, this.#clock.nowMs)
+    const effects = orNone([...this.#effects.values()])
+    let dueMs = Infinity
+    for (const [step, ms] of deadlines)
+      if (open.has(step)) dueMs = Math.min(dueMs, ms)
+      else deadlines.delete(step)
+    for (const effect of effects) dueMs = Math.min(dueMs, effect.dueMs)
+    return {
+      ...run,
+      history,
+      pending: "",
+      state: execution.isCompensating ? "compensating" : "running",
+      detail: "",
+      dueMs: dueMs === Infinity ? undefined : dueMs,
+      isWatching: [...open.values()].some(({ action }) => action.kind === "until"),
+      effects,
+    }
+  }
+
+  #carryOut(outputs: ReadonlyArray<ExecutionOutput>): void {
+    for (const output of outputs)
+      if (output._tag === "Begin") this.#begin(output.step, output.isUndo)
+      else if (output._tag === "Abort") this.#abort(output.step)
+      else if (output._tag === "UndoFailed") this.#buryCompensation(output)
+      else this.#around.report(this.#run, output)
+  }
+
+  #begin(step: RecordedStep, isUndo: boolean): void {
+    const { action, number, target } = step
+    const { nowMs } = this.#clock
+    const timeoutMs = action.kind === "until" ? action.timeoutMs : undefined
+    const dueMs =
+      action.kind === "sleep"
+        ? action.dueMsAt(nowMs)
+        : timeoutMs === undefined
+          ? undefined
+          : nowMs + timeoutMs
+    this.#record({ _tag: "Begin", kind: action.kind, target, digest: argumentsDigestOf(step), isUndo, dueMs })
+    if (dueMs !== undefined) this.#live.deadlines.set(number, dueMs)
+    if (action.kind === "until") this.#followUps.push(() => this.#check(step))
+    else if (action.kind === "effect")
+      this.#effects.set(number, beginEffect(number, action.policy, this.#clock))
+    else if ("member" in action && !this.#send(step, "request")) {
+      const problem = `${action.definition.type} is neither in this group nor in a linked one. Add both groups to \`links\` in the manifest, and run \`lockstep apply\``
+      this.#followUps.push(() => this.end(number, failureOutcome("Unlinked", problem)))
+    }
+  }
+
+  #abort(step: RecordedStep): void {
+    const { number } = step
+    this.#record({ _tag: "Abort", step: number })
+    if (step.action.kind === "child") this.#send(step, "cancel")
+    this.#followUps.push(() => {
+      const effect = this.#effects.get(number)
+      if (effect !== undefined) this.#move(effect, abortEffect(effect))
+    })
+  }
+
+  #check(step: RecordedStep): void {
+    const { execution } = this.#live
+    if (step.action.kind !== "until" || !execution.open.has(step.number)) return
+    const actor = this.#around.actorOf(this.#run)
+    const outcome = actor && execution.check(step, actor, this.#clock.nowMs)
+    if (outcome !== undefined) this.end(step.number, outcome)
+  }
+
+  #move({ step }: OpenEffect, next: EffectTransition): void {
+    if (next instanceof Uint8Array) this.end(step, next)
+    else this.#effects.set(step, next)
+  }
+
+  /** Returns false if the step's actor cannot be reached. */
+  #send(step: RecordedStep, kind: "request" | "cancel"): boolean {
+    const sent = this.#messageOf(step)
+    if (sent === undefined) return false
+    const { group, message } = sent
+    const own = { token: this.#run.token, step: step.number }
+    this.#around.outbox.post(group, {
+      ...message,
+      kind,
+      step: own,
+      ...(kind === "cancel" && { args: NO_ARGUMENTS, hops: 0 }),
+    })
+    return true
+  }
+
+  #messageOf({ action }: RecordedStep): { readonly group: GroupName; readonly message: Message } | undefined {
+    if (!("member" in action)) return undefined
+    const { definition, member, key, args } = action
+    const group = this.#around.outbox.routes.groupOf(definition)
+    return (
+      group && { group, message: { ...this.#message, type: definition.type, key, member: member.name, args } }
+    )
+  }
+
+  /** A message from the run to itself. */
+  get #message(): Message {
+    const { type, key, member, trace, hops, startedMs } = this.#run
+    const isOld = this.#clock.nowMs - startedMs >= NEW_CHAIN_AFTER_MS
+    const sender = { senderType: type, senderKey: key, trace, hops: isOld ? 0 : hops }
+    return { kind: "message", ...sender, type, key, member, args: NO_ARGUMENTS, missed: 0 }
+  }
+
+  /** An operator can retry the dead letter of a single call. That of any other compensation only reports it. */
+  #buryCompensation({ compensation, outcome }: ExecutionOutput & { readonly _tag: "UndoFailed" }): void {
+    const { outbox } = this.#around
+    const { token, member } = this.#run
+    const call = compensation instanceof RecordedStep ? this.#messageOf(compensation) : undefined
+    const message = call?.message ?? {
+      ...this.#message,
+      member: `${member}: undo of ${compensation.description}`,
+    }
+    const failure = failureOf(outcome) ?? { code: "", detail: "" }
+    outbox.buryUnsent(call?.group ?? outbox.address.group, message, { token, failure })
+  }
+
+  #record(event: HistoryEvent): void {
+    this.#history += encodeEvent(event)
+  }
+}
+
+const NO_ARGUMENTS = new Uint8Array()
+
+/** Returns the row of a run that has ended. It no longer needs its arguments. */
+export function endedRun(
+  run: Run,
+  ending: { readonly state: Run["state"]; readonly outcome: Uint8Array },
+  nowMs: number,
+): Run {
+  const detail = Buffer.from(ending.outcome).toString("latin1")
+  return {
+    ...run,
+    args: "",
+    pending: "",
+    state: ending.state,
+    detail,
+    dueMs: nowMs,
+    isWatching: false,
+    effects: NONE,
+  }
+}

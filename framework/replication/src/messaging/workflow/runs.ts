@@ -1,0 +1,240 @@
+import type { RunState } from "@lockstep/actor"
+import { asBuffer } from "@lockstep/core"
+import {
+  bytes,
+  type Codec,
+  flag,
+  list,
+  mapCodec,
+  optional,
+  optionalVarint,
+  struct,
+  text,
+  varint,
+} from "../../wire/codec.ts"
+import { groupCodec } from "../address.ts"
+import type { StepAddress } from "../message.ts"
+import { MinHeap } from "../state/min-heap.ts"
+import type { RowStore, RowTable } from "../state/row-store.ts"
+import { SlotMap } from "../state/slot-map.ts"
+import { ownerOf } from "../state/timers.ts"
+import { enumCodec } from "./history.ts"
+import { type OpenEffect, openEffectCodec } from "./open-effect.ts"
+
+/** One run of a workflow. Bytes are Latin-1 strings, which take far less memory than buffers. */
+export interface Run {
+  readonly token: string
+  readonly type: string
+  readonly key: string
+  readonly member: string
+  readonly version: number
+  readonly callerName: string | undefined
+  /** The traceparent of the call that started the run. Empty if it had none. */
+  readonly trace: string
+  /** The hops of the message that started the run. */
+  readonly hops: number
+  readonly startedMs: number
+  readonly args: string
+  readonly history: string
+  /** The inputs that have arrived while the run is suspended, encoded like a history. */
+  readonly pending: string
+  readonly state: RunState
+  /** The outcome of a run that has ended, or the mismatch of a suspended one. */
+  readonly detail: string
+  /** For an open run, the time at which it needs attention. For any other, the time at which it ended. */
+  readonly dueMs: number | undefined
+  /** Whether the run waits in an `until`. */
+  readonly isWatching: boolean
+  readonly effects: ReadonlyArray<OpenEffect>
+  /** The steps of other runs that wait for this run's result. */
+  readonly parents: ReadonlyArray<StepAddress>
+}
+
+export function isOpen({ state }: Pick<Run, "state">): boolean {
+  return state === "running" || state === "compensating" || state === "suspended"
+}
+
+/** A run that has ended is forgotten after this time, or earlier if such runs exceed the size. */
+const RETENTION_MS = 24 * 3_600_000
+const RETAINED_BYTES_MAX = 128 * 1024 * 1024
+const RUN_OVERHEAD_BYTES = 600
+/** A heap is rebuilt when it holds this many more stale runs than the table has rows. */
+const STALE_MIN = 1024
+
+/** The runs of a partition, indexed by due time and by actor. */
+export class Runs {
+  /** The tokens of the runs whose effects may have changed. Not replicated. Undefined while nobody takes them. */
+  effectChanges: Set<string> | undefined
+  readonly #rows: RowTable<string, Run>
+  /** Each may hold runs that have since been replaced. They are skipped. */
+  readonly #due = new MinHeap<Run>(isDueBefore)
+  readonly #ended = new MinHeap<Run>(isDueBefore)
+  /** The tokens of each actor's open runs. Most actors have one, which needs no set. */
+  readonly #open = new SlotMap<string | Set<string>>()
+  #openCount = 0
+  #suspendedCount = 0
+  #endedBytes = 0
+
+  constructor(store: RowStore) {
+    this.#rows = store.named("r", runCodec, {
+      added: (run) => this.#index(run),
+      removed: (run) => this.#unindex(run),
+    })
+  }
+
+  get size(): number {
+    return this.#rows.size
+  }
+
+  get openCount(): number {
+    return this.#openCount
+  }
+
+  get suspendedCount(): number {
+    return this.#suspendedCount
+  }
+
+  /** The time from which a step would have work to do. */
+  get dueMs(): number | undefined {
+    const [due, endedMs] = [this.#firstOf(this.#due), this.#firstOf(this.#ended)?.dueMs]
+    // Forgetting an hour late needs few ticks. Any other entry forgets on time.
+    const dueMs = Math.min(due?.dueMs ?? Infinity, (endedMs ?? Infinity) + RETENTION_MS + 3_600_000)
+    return dueMs === Infinity ? undefined : dueMs
+  }
+
+  get(token: string): Run | undefined {
+    return this.#rows.get(token)
+  }
+
+  /** Iterates in an order that may differ between replicas. */
+  unordered(): Iterable<Run> {
+    return this.#rows.unordered()
+  }
+
+  hasOpen(actor: { readonly type: string; readonly key: string }): boolean {
+    return this.#openCount > 0 && this.#open.get(ownerOf(actor)) !== undefined
+  }
+
+  /** Returns an actor's open runs that pass the test, oldest first. */
+  openOf(
+    actor: { readonly type: string; readonly key: string },
+    test: (run: Run) => boolean,
+  ): ReadonlyArray<Run> {
+    const tokens = this.#open.get(ownerOf(actor)) ?? []
+    return Array.from(typeof tokens === "string" ? [tokens] : tokens, (token) => this.#rows.get(token) as Run) // the index follows the rows
+      .filter(test)
+      .toSorted((a, b) => a.startedMs - b.startedMs || (a.token < b.token ? -1 : 1))
+  }
+
+  set(run: Run): void {
+    this.#rows.set(run.token, run)
+  }
+
+  /** Returns the tokens of up to `countMax` runs that are due, in order. The caller must replace each of these runs. */
+  takeDue(nowMs: number, countMax: number): ReadonlyArray<string> {
+    const tokens: Array<string> = []
+    while (tokens.length < countMax) {
+      const run = this.#firstOf(this.#due)
+      if (run === undefined || (run.dueMs ?? 0) > nowMs) break
+      this.#due.removeFirst()
+      tokens.push(run.token)
+    }
+    return tokens
+  }
+
+  /** Forgets up to `countMax` runs that have ended long ago. */
+  forget(nowMs: number, countMax: number): void {
+    for (let left = countMax; left > 0; left--) {
+      const run = this.#firstOf(this.#ended)
+      if (run === undefined) return
+      if ((run.dueMs ?? 0) + RETENTION_MS > nowMs && this.#endedBytes <= RETAINED_BYTES_MAX) return
+      this.#rows.delete(run.token)
+    }
+  }
+
+  #firstOf(heap: MinHeap<Run>): Run | undefined {
+    for (let first = heap.first; first !== undefined; first = heap.first) {
+      if (this.#rows.get(first.token) === first) return first
+      heap.removeFirst()
+    }
+    return undefined
+  }
+
+  #index(run: Run): void {
+    if (this.#due.size > 2 * this.#openCount + STALE_MIN)
+      this.#due.retain((one) => this.#rows.get(one.token) === one)
+    if (run.dueMs !== undefined) (isOpen(run) ? this.#due : this.#ended).push(run)
+    this.#count(run, 1)
+    if (!isOpen(run)) return
+    const owner = ownerOf(run)
+    const tokens = this.#open.get(owner)
+    if (tokens instanceof Set) tokens.add(run.token)
+    else this.#open.set(owner, tokens === undefined ? run.token : new Set([tokens, run.token]))
+  }
+
+  #unindex(run: Run): void {
+    this.#count(run, -1)
+    if (!isOpen(run)) return
+    const owner = ownerOf(run)
+    const tokens = this.#open.get(owner)
+    if (tokens instanceof Set) tokens.delete(run.token)
+    if (!(tokens instanceof Set) || tokens.size === 0) this.#open.delete(owner)
+  }
+
+  #count(run: Run, sign: number): void {
+    if (run.effects.length > 0) this.effectChanges?.add(run.token)
+    if (run.state === "suspended") this.#suspendedCount += sign
+    if (isOpen(run)) this.#openCount += sign
+    else this.#endedBytes += sign * (RUN_OVERHEAD_BYTES + run.history.length + run.detail.length)
+  }
+}
+
+function isDueBefore({ dueMs: a = 0, token }: Run, { dueMs: b = 0, token: other }: Run): boolean {
+  return a < b || (a === b && token < other)
+}
+
+const latin1: Codec<string> = mapCodec(bytes, {
+  toWire: (value: string) => Buffer.from(value, "latin1"),
+  fromWire: (value) => asBuffer(value).toString("latin1"),
+})
+
+/** Shared by the many runs that have no effects or no parents. */
+export const NONE: ReadonlyArray<never> = []
+
+function sharedIfEmpty<Value>(codec: Codec<Value>): Codec<ReadonlyArray<Value>> {
+  const values = list(codec)
+  return { ...values, read: (from) => orNone(values.read(from)) }
+}
+
+export function orNone<Value>(values: ReadonlyArray<Value>): ReadonlyArray<Value> {
+  return values.length === 0 ? NONE : values
+}
+
+const runCodec: Codec<Run> = struct({
+  token: text,
+  type: text,
+  key: text,
+  member: text,
+  version: varint,
+  callerName: optional(text),
+  trace: text,
+  hops: varint,
+  startedMs: varint,
+  args: latin1,
+  history: latin1,
+  pending: latin1,
+  state: enumCodec<RunState>([
+    "running",
+    "compensating",
+    "suspended",
+    "completed",
+    "failed",
+    "cancelled",
+    "terminated",
+  ]),
+  detail: latin1,
+  dueMs: optionalVarint,
+  isWatching: flag,
+  effects: sharedIfEmpty(openEffectCodec),
+  parents: sharedIfEmpty(struct({ group: groupCodec, type: text, key: text, token: text, step: varint })),
+})

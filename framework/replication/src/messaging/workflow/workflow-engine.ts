@@ -1,0 +1,312 @@
+import {
+  accessDenialReason,
+  type ActorTable,
+  type CallerIdentityMode,
+  type CommandEffect,
+  type CommandObserver,
+  decodeSettled,
+  failureOutcome,
+  hasWorkflows,
+  limitOutcome,
+  outlet,
+  parseRunId,
+  RUN_CANCEL_METHOD,
+  RUN_STATUS_METHOD,
+  type StartEffect,
+} from "@lockstep/actor"
+import {
+  type ByteReader,
+  type ByteWriter,
+  copyString,
+  decodeFrom,
+  Malformed,
+  type ReplicaId,
+  writeRefusedOutcome,
+  writeReturnedOutcome,
+} from "@lockstep/core"
+import { isSameStep, type StepAddress } from "../message.ts"
+import { type Delivery, senderStepOf } from "../state/inbox.ts"
+import type { EffectOrigin, WorkflowHooks } from "../state/outbox-ports.ts"
+import type { TransactionalOutbox } from "../state/outbox.ts"
+import { encodeEvent, eventsOf, type HistoryEvent } from "./history.ts"
+import type { EffectReport } from "./open-effect.ts"
+import { createLiveRun, type LiveRun, replayRun, type WorkflowCode } from "./replay.ts"
+import { runStatusOf } from "./run-status.ts"
+import { endedRun, type RunSurroundings, RunUpdate } from "./run-update.ts"
+import { isOpen, NONE, orNone, type Run } from "./runs.ts"
+
+// Replicas store the texts in this file, and vote on them. Change these texts only with `SEMANTICS_VERSION`.
+
+export interface WorkflowEngineOptions extends WorkflowCode {
+  readonly outbox: TransactionalOutbox
+  readonly actors: ActorTable
+  readonly callers?: CallerIdentityMode | undefined
+  /** `"checked"` replays a short history before every input, so that development finds a workflow that cannot replay. */
+  readonly determinism: "guarded" | "checked"
+  voters(): ReadonlyArray<ReplicaId>
+}
+
+/** The log entry at which runs advance. `observer` is undefined while it is replayed. */
+export interface WorkflowEntry {
+  readonly seq: number
+  readonly nowMs: number
+  readonly observer: CommandObserver | undefined
+}
+
+/** The number of generators that stay in memory. Any other is rebuilt from its history. */
+const LIVE_RUNS_MAX = 2000
+const CHECKED_HISTORY_BYTES_MAX = 4096
+/** A suspended run tries the current code again after this long, and whenever its status is read. */
+const RESUME_INTERVAL_MS = 60_000
+
+/** Advances the runs of one state machine partition. Everything that it changes is in the outbox's rows. */
+export class WorkflowEngine implements WorkflowHooks {
+  readonly #options: WorkflowEngineOptions
+  readonly #outbox: TransactionalOutbox
+  /** Least recently used first. Replicas may hold different ones, because a replay rebuilds the same generator. */
+  readonly #live = new Map<string, LiveRun>()
+  #entry: WorkflowEntry = { seq: 0, nowMs: 0, observer: undefined }
+
+  constructor(options: WorkflowEngineOptions) {
+    this.#options = options
+    this.#outbox = options.outbox
+    options.outbox.workflows = this
+  }
+
+  /** Starts an entry, and wakes the runs that are due. */
+  begin(entry: WorkflowEntry): void {
+    const { runs, settings, isFull } = this.#outbox
+    this.#entry = entry
+    if (runs.size === 0) return
+    runs.forget(entry.nowMs, settings.limits.perEntry)
+    if (isFull) return
+    for (const token of runs.takeDue(entry.nowMs, settings.limits.perEntry))
+      this.#update(token, (update) => update.wake())
+  }
+
+  afterCommand(origin: EffectOrigin, effects: ReadonlyArray<CommandEffect>): void {
+    const { runs } = this.#outbox
+    if (runs.hasOpen(origin)) {
+      const around = this.#surroundings()
+      for (const { token } of runs.openOf(origin, ({ isWatching }) => isWatching))
+        this.#update(token, (update) => update.checkConditions(), undefined, around)
+    }
+    for (const effect of effects) if (effect._tag === "Start") this.#start(origin, effect)
+  }
+
+  adopt({ message }: Delivery, outcome: Uint8Array, parent: StepAddress): boolean {
+    const member = this.#options.definitions.get(message.type)?.members.get(message.member)
+    const started = member?.workflow && decodeSettled(outcome)
+    if (started === undefined || "error" in started) return false
+    // With an idempotency key, the run may be an earlier one.
+    const run = this.#outbox.runs.get(parseRunId(started.value)?.token ?? "")
+    if (run === undefined)
+      this.#outbox.reply(parent, message, failureOutcome("UnknownRun", "the child run has been forgotten"))
+    else this.#store({ ...run, parents: [...run.parents, parent] })
+    return true
+  }
+
+  /** Handles a step's reply, or the cancellation of a child run. Returns false for any other message. */
+  handle(delivery: Delivery): boolean {
+    const { kind, step: address, args: outcome } = delivery.message
+    if (kind === "cancel") this.#cancelChild(delivery)
+    if (kind !== "reply" || address === undefined) return kind === "cancel"
+    const { token, step } = address
+    const input = { _tag: "End", step, atMs: this.#entry.nowMs, outcome } as const
+    if (isOutcome(outcome)) this.#update(token, (update) => update.reply(step, outcome), input)
+    return true
+  }
+
+  /** Applies a voter's statements about the effects that it runs. */
+  applyReports(voter: ReplicaId, reports: ReadonlyArray<EffectReport>): void {
+    for (const report of reports) {
+      const { token, step, kind, outcome } = report
+      const effect = this.#outbox.runs.get(token)?.effects.find((one) => one.step === step)
+      if (effect === undefined || (kind !== "claim" && !isOutcome(outcome))) continue
+      const counts = kind === "final" && effect.runners.includes(voter)
+      const input = counts ? ({ _tag: "End", step, atMs: this.#entry.nowMs, outcome } as const) : undefined
+      this.#update(token, (update) => update.report(voter, report), input)
+    }
+  }
+
+  terminate(token: string): void {
+    const run = this.#outbox.runs.get(token)
+    if (run === undefined || !isOpen(run)) return
+    const outcome = failureOutcome(
+      "Terminated",
+      "an operator has ended the run, and its steps were not undone",
+    )
+    this.#store(endedRun(run, { state: "terminated", outcome }, this.#entry.nowMs))
+  }
+
+  answer(
+    writer: ByteWriter,
+    { type, member, key, client }: Readonly<Record<"type" | "member" | "key" | "client", string>>,
+    args: ByteReader,
+  ): boolean {
+    const { definitions, callers, group } = this.#options
+    const definition = definitions.get(type)
+    const isCancel = member === RUN_CANCEL_METHOD.name
+    if (!(isCancel || member === RUN_STATUS_METHOD.name) || !definition || !hasWorkflows(definition))
+      return false
+    const token = tokenIn(args)
+    const run = this.#outbox.runs.get(token)
+    if (run?.type !== type || run.key !== key) {
+      writeReturnedOutcome(writer, null)
+      return true
+    }
+    const workflow = definition.members.get(run.member)
+    const denied = workflow
+      ? accessDenialReason(workflow, client, callers)
+      : "the code no longer has this workflow"
+    if (denied !== undefined) {
+      writeRefusedOutcome(writer, "Forbidden", denied)
+      return true
+    }
+    if (isCancel) this.#cancel(token)
+    else if (run.state === "suspended") this.#update(token, () => undefined)
+    writeReturnedOutcome(writer, runStatusOf(this.#outbox.runs.get(token) ?? run, group))
+    return true
+  }
+
+  #start({ type, key, trace, hops }: EffectOrigin, { token, member, args, callerName }: StartEffect): void {
+    const version = this.#options.definitions.get(type)?.members.get(member)?.workflow?.version ?? 1
+    const run: Run = {
+      token: copyString(token),
+      type,
+      key: copyString(key), // may be a slice that retains a whole log entry
+      member,
+      version,
+      callerName,
+      trace: copyString(trace ?? ""),
+      hops,
+      startedMs: this.#entry.nowMs,
+      args: Buffer.from(args).toString("latin1"),
+      history: "",
+      pending: "",
+      state: "running",
+      detail: "",
+      dueMs: undefined,
+      isWatching: false,
+      effects: NONE,
+      parents: NONE,
+    }
+    const live = createLiveRun(run, this.#options) as LiveRun // the workflow's method has just been called
+    const update = new RunUpdate(run, live, this.#surroundings())
+    update.start()
+    this.#store(update.finish(), live)
+  }
+
+  #cancel(token: string): void {
+    this.#update(token, (update) => update.cancel(), { _tag: "Cancel", atMs: this.#entry.nowMs })
+  }
+
+  /** A child that other steps still wait for goes on. */
+  #cancelChild(delivery: Delivery): void {
+    const { message } = delivery
+    const parent = senderStepOf(delivery)
+    const isParent = (one: StepAddress): boolean => parent !== undefined && isSameStep(one, parent)
+    const [child] = this.#outbox.runs.openOf(message, ({ parents }) => parents.some(isParent))
+    if (child === undefined || parent === undefined) return
+    if (child.parents.length === 1) return this.#cancel(child.token)
+    this.#store({ ...child, parents: child.parents.filter((one) => !isParent(one)) })
+    this.#outbox.reply(parent, message, failureOutcome("Cancelled", "the step was cancelled"))
+  }
+
+  /** Changes an open run. If the code does not match its history, suspends the run, and keeps `input` for later. */
+  #update(
+    token: string,
+    change: (update: RunUpdate) => void,
+    input?: HistoryEvent,
+    around = this.#surroundings(),
+  ): void {
+    const run = this.#outbox.runs.get(token)
+    if (run === undefined || !isOpen(run)) return
+    const isChecked =
+      this.#options.determinism === "checked" && run.history.length <= CHECKED_HISTORY_BYTES_MAX
+    const live = (isChecked ? undefined : this.#live.get(token)) ?? replayRun(run, this.#options)
+    if (typeof live === "string") return this.#suspend(run, live, input)
+    const update = new RunUpdate(run, live, around)
+    if (run.state === "suspended") {
+      for (const event of eventsOf(run.pending))
+        if (event._tag === "End") update.end(event.step, event.outcome)
+        else update.cancel()
+      update.checkConditions()
+    }
+    change(update)
+    this.#store(update.finish(), live)
+  }
+
+  #suspend(run: Run, mismatch: string, input: HistoryEvent | undefined): void {
+    const isRepeated = input?._tag === "Cancel" && eventsOf(run.pending).some(({ _tag }) => _tag === "Cancel")
+    const ended = input?._tag === "End" ? input.step : undefined
+    this.#live.delete(run.token)
+    this.#outbox.runs.set({
+      ...run,
+      state: "suspended",
+      detail: Buffer.from(mismatch).toString("latin1"),
+      pending: input === undefined || isRepeated ? run.pending : run.pending + encodeEvent(input),
+      dueMs: this.#entry.nowMs + RESUME_INTERVAL_MS,
+      isWatching: false,
+      effects: orNone(run.effects.filter(({ step }) => step !== ended)),
+    })
+  }
+
+  #store(run: Run, live = this.#live.get(run.token)): void {
+    const outbox = this.#outbox
+    this.#live.delete(run.token)
+    if (isOpen(run)) {
+      outbox.runs.set(run)
+      if (live !== undefined) this.#live.set(run.token, live)
+      if (this.#live.size > LIVE_RUNS_MAX) this.#live.delete(this.#live.keys().next().value ?? "")
+      return
+    }
+    outbox.runs.set({ ...run, parents: NONE })
+    for (const parent of run.parents) outbox.reply(parent, run, Buffer.from(run.detail, "latin1"))
+    outbox.renewExpiry(run)
+  }
+
+  /** The result copies an actor at most once, so use it only until the next command. */
+  #surroundings(): RunSurroundings {
+    const { actors } = this.#options
+    const { seq, nowMs, observer } = this.#entry
+    let actor: object | undefined
+    return {
+      outbox: this.#outbox,
+      nowMs,
+      voters: this.#options.voters(),
+      actorOf({ type, key, member }) {
+        const target = actors.find(type, member)
+        return typeof target === "string" ? undefined : (actor ??= actors.copyOf(target, key, { seq }))
+      },
+      report({ type, key, member, token }, output) {
+        const run = { type, member, key, seq, id: token, client: "" }
+        if (output._tag === "Threw") actors.report({ target: `${type}/${member}`, seq, error: output.error })
+        outlet.report(() =>
+          output._tag === "Log" ? observer?.log?.(run, output.line) : observer?.threw?.(run, output.error),
+        )
+      },
+    }
+  }
+}
+
+/** A faulty voter or a crash-model peer may send any bytes. */
+function isOutcome(bytes: Uint8Array): boolean {
+  try {
+    decodeSettled(bytes)
+    return limitOutcome(bytes) === bytes
+  } catch (cause) {
+    if (cause instanceof Malformed) return false
+    throw cause
+  }
+}
+
+function tokenIn(args: ByteReader): string {
+  try {
+    const sent = decodeFrom(args)
+    return Array.isArray(sent) && typeof sent[0] === "string" ? sent[0] : ""
+  } catch (cause) {
+    if (cause instanceof Malformed) return ""
+    throw cause
+  }
+}
