@@ -12,6 +12,7 @@ import type {
 import type { ReplicaCheckpoints } from "./checkpoints.ts"
 import { ReplicaCompaction } from "./compaction.ts"
 import { announceShutdownToPeers, finishRequests } from "./departure.ts"
+import type { EffectRequest } from "./effect-runner.ts"
 import { ReplicaEvents } from "../events/replica-events.ts"
 import type { DiskLossMarker } from "../storage/disk-marker.ts"
 import { hostEventOf, type HostEvent } from "./events.ts"
@@ -236,6 +237,7 @@ export class ReplicaHost {
   }
 
   async #close(drainMs: number): Promise<void> {
+    this.#parts.effects.close() // first, so that the log learns that other voters should take over
     await announceShutdownToPeers({
       drainMs,
       // While the log is unavailable, the departure cannot be announced.
@@ -285,6 +287,7 @@ export class ReplicaHost {
     } catch (cause) {
       this.#failed = true
       this.#onEvent({ event: "failed", partition: this.#place.partition, error: String(cause) })
+      this.#parts.effects.close()
       this.#log?.stopReading()
       return
     }
@@ -321,6 +324,10 @@ export class ReplicaHost {
         return scheduleNextSlice(() => this.#step({ _tag: "Continue" }))
       case "Execute":
         return this.#execute(output)
+      case "RunEffect":
+        return this.#runEffect(output)
+      case "AbortEffect":
+        return this.#parts.effects.abort(output.id)
       case "Journal":
         return requirePart(this.#parts.journal).write(output)
       case "Trim":
@@ -359,6 +366,7 @@ export class ReplicaHost {
         this.#parts.executedLogs?.recordPosition(this.status)
         this.#parts.inspection.stateEnds(output.report)
         this.#onEvent({ event: "halted", partition, ...output.report })
+        this.#parts.effects.abandonAll("the replica has halted")
         return this.#log?.stopReading()
     }
   }
@@ -373,6 +381,11 @@ export class ReplicaHost {
     requirePart(this.#parts.executor).run(execution, (executed) =>
       this.#step({ _tag: "Executed", executed }, protocol),
     )
+  }
+
+  #runEffect(request: EffectRequest): void {
+    const protocol = this.#protocol
+    this.#parts.effects.run(request, (ended) => this.#step(ended, protocol))
   }
 
   #markRecovered(): void {

@@ -1,5 +1,11 @@
 import { randomUUID } from "node:crypto"
-import { type ActorDefinition, type CallerIdentityMode, type Determinism, Executor } from "@lockstep/actor"
+import {
+  type ActorDefinition,
+  type CallerIdentityMode,
+  type Determinism,
+  Executor,
+  Injector,
+} from "@lockstep/actor"
 import {
   type Build,
   initialRoster,
@@ -18,6 +24,7 @@ import {
   type ReplicationMode,
 } from "@lockstep/replication"
 import { ReplicaCheckpoints } from "./checkpoints.ts"
+import { EffectRunner } from "./effect-runner.ts"
 import { ReplicaInspection } from "../inspection/replica-inspection.ts"
 import type { DiskLossMarker } from "../storage/disk-marker.ts"
 import { hostEventOf, type HostEvent } from "./events.ts"
@@ -81,6 +88,8 @@ export class ReplicaComponents {
   readonly inspection: ReplicaInspection
   /** Runs commands in modes in which one replica executes and the others receive the resulting state. */
   readonly executor: Executor | undefined
+  /** Runs the outside effects of workflows. */
+  readonly effects: EffectRunner
   /** Enforces rate limits for the executor. Undefined unless the group authenticates its callers. */
   readonly limiter: ExecutorRateLimiter | undefined
   /** Records which logs this replica has executed. Undefined without a `dataDir`. */
@@ -110,6 +119,10 @@ export class ReplicaComponents {
     this.inspection = new ReplicaInspection(setup, mode, {
       status,
       checkpoints: () => this.checkpoints?.source,
+    })
+    this.effects = new EffectRunner({
+      injector: options.injector ?? new Injector(),
+      observe: (request) => modeAndObservers.observer.beginEffect(request),
     })
     const uses = new Set(mode.uses)
     const place = this.#place
@@ -183,6 +196,7 @@ export class ReplicaComponents {
     const { group, definitions, options, determinism, build, environment, times, disk } = this.#setup
     const { mode, observer, replications } = this.#modeAndObservers
     replications.end()
+    this.effects.abandonAll("the replica is rebuilding its state")
     if (this.#orphaned !== undefined) return this.#orphaned
     return mode.replica({
       ...this.#place,

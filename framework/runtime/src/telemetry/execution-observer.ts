@@ -15,6 +15,7 @@ import {
 import { callerNameOfClientId, decodeOutcomes, isSuccessOutcome } from "@lockstep/core"
 import type { Connection, Environment } from "@lockstep/nats"
 import { context, type Context, ROOT_CONTEXT, trace, TraceFlags } from "@opentelemetry/api"
+import type { AttemptEnding, AttemptObservation, EffectRequest } from "../host/effect-runner.ts"
 import { formatError, type HostEvent } from "../host/events.ts"
 import type { ActivityRecorder } from "./activity/activity-recorder.ts"
 import type { ExecutedCall, ExecutionIdentity } from "./activity/activity-report.ts"
@@ -111,6 +112,30 @@ export class ExecutionObserver implements CommandObserver {
     this.#activity.addError({ ...this.#identityOf(command, found), stack })
     const { name, message } = error instanceof Error ? error : { name: "NonError", message: stack }
     execution?.fail({ name, message, stack })
+  }
+
+  /** Starts the span of an effect's attempt. A failed attempt goes to the log, and to the console's errors. */
+  beginEffect(request: EffectRequest): AttemptObservation {
+    const { id, attempt, name, origin } = request
+    const span = this.#tracer.beginEffect(request)
+    const end = (ending: AttemptEnding): void => {
+      span.end(ending)
+      if (ending.kind !== "failed") return
+      const stack = formatError(ending.error).slice(0, STACK_LENGTH_MAX)
+      const { type, key, member: method } = origin
+      const caller = `effect ${name}, attempt ${attempt}`.slice(0, NAME_LENGTH_MAX)
+      const found = { id: randomUUID(), timeMs: Date.now(), traceId: traceIdOf(span.context) }
+      this.#activity.addError({
+        ...found,
+        type,
+        key: key.slice(0, 4 * NAME_LENGTH_MAX),
+        method,
+        caller,
+        stack,
+      })
+      this.#options.onEvent({ event: "actor-threw", target: `${type}/${method} ${id}`, seq: 0, error: stack })
+    }
+    return { run: span.run, end }
   }
 
   #traceWatched(command: TracedCommand, id: string): CommandTrace {

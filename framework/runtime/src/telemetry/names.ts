@@ -121,6 +121,12 @@ export const ATTRIBUTES = {
   primaryBefore: "lockstep.master.before",
   /** The number of in-sync replicas, including the primary. */
   inSync: "lockstep.in_sync",
+  /** The workflow that an outside effect belongs to, formatted as `class/method`. */
+  workflow: "lockstep.workflow",
+  /** The id of an outside effect, which all its attempts share. */
+  effectId: "lockstep.effect.id",
+  /** The number of an outside effect's attempt, from 1. */
+  effectAttempt: "lockstep.effect.attempt",
 } as const
 
 /** Names of the OpenTelemetry spans that Lockstep creates. */
@@ -141,6 +147,8 @@ export const SPANS = {
   process: (destination: string): string => `process ${destination}`,
   /** Name of the CONSUMER span that covers one replica's handling of a message (`process`) or timer (`fire`). */
   handle: (operation: "process" | "fire", destination: string): string => `${operation} ${destination}`,
+  /** Name of the INTERNAL span that covers one attempt of a workflow's outside effect. */
+  effect: (name: string): string => `run ${name}`,
   /** Name of the INTERNAL root span that covers a replica's replay of the log at startup. */
   replay: "replay",
   /**

@@ -24,6 +24,8 @@ import {
 } from "./in-commands.ts"
 import { ATTRIBUTES, MESSAGING_SYSTEM, INSTRUMENTATION_SCOPE, SPANS } from "../names.ts"
 import { locationAttributes, messagingDestinationOf, type ReplicaLocation } from "../replica-location.ts"
+import type { EffectRequest } from "../../host/effect-runner.ts"
+import { type EffectTrace, startEffectSpan } from "./effect-span.ts"
 import { handlerSpanOf, markFailedHandler } from "./handler-span.ts"
 import type { ReplicationTracer } from "./replication-tracer.ts"
 import { decodeTraceContext } from "./traceparent.ts"
@@ -70,6 +72,11 @@ export class ExecutionTracer {
   begin(command: TracedCommand): CommandTrace {
     const started = this.#start(command)
     return started === undefined ? UNTRACED_OBSERVATION : new RunningCommand(started, command)
+  }
+
+  beginEffect(request: EffectRequest): EffectTrace {
+    const key = this.#traceKeys && { [ATTRIBUTES.actorKey]: request.origin.key }
+    return startEffectSpan(request, { ...this.#attributes, ...key }) ?? UNTRACED_EFFECT
   }
 
   batchBegins(seq: number, orderedMs: number): void {
@@ -195,3 +202,5 @@ export const UNTRACED_OBSERVATION: CommandTrace = {
   run: (command) => context.with(UNTRACED_CONTEXT, command),
   end: () => undefined,
 }
+
+const UNTRACED_EFFECT: EffectTrace = { ...UNTRACED_OBSERVATION, end: () => undefined }

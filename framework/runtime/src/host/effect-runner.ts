@@ -1,0 +1,186 @@
+import {
+  dependency,
+  type EffectAttempt,
+  encodeSettled,
+  failureOutcome,
+  type Injector,
+  type Settled,
+} from "@lockstep/actor"
+import { ActorError } from "@lockstep/core"
+import type { ReplicaInput, ReplicaOutput } from "@lockstep/replication"
+
+export type EffectRequest = Extract<ReplicaOutput, { readonly _tag: "RunEffect" }>
+export type EffectEnded = Extract<ReplicaInput, { readonly _tag: "EffectEnded" }>
+
+/** Functions that take the place of outside effects in a test, by the name that `context.run()` was given. */
+export type EffectReplacements = Readonly<Record<string, (attempt: EffectAttempt) => unknown>>
+
+/** The replacements reach every partition of a replica as its other dependencies do. */
+export const REPLACED_EFFECTS = dependency<EffectReplacements>("replaced effects", () => ({}))
+
+/** The telemetry of one attempt. */
+export interface AttemptObservation {
+  /** Calls `effect` once, synchronously, inside the attempt's span. */
+  run<Result>(effect: () => Result): Result
+  end(ending: AttemptEnding): void
+}
+
+/** `"threw"` is an ActorError. `"aborted"` is any other error after a cancellation, or the end of the replica. */
+export type AttemptEnding =
+  | { readonly kind: "returned" }
+  | { readonly kind: "threw" | "failed" | "aborted"; readonly error: unknown }
+
+interface EffectRunnerOptions {
+  readonly injector: Injector
+  readonly observe: (request: EffectRequest) => AttemptObservation
+}
+
+/** Runs the attempts of outside effects that one partition's protocol asks for. */
+export class EffectRunner {
+  readonly #options: EffectRunnerOptions
+  /** By the id of the effect. A protocol asks for one attempt of an effect at a time. */
+  readonly #running = new Map<string, RunningAttempt>()
+  #isClosed = false
+
+  constructor(options: EffectRunnerOptions) {
+    this.#options = options
+  }
+
+  /** Calls the effect once the caller's synchronous work has ended. Calls `done` once, unless the runner is closed. */
+  run(request: EffectRequest, done: (ended: EffectEnded) => void): void {
+    if (this.#isClosed) return // an attempt that is never claimed passes to the next voter, and is no failure
+    const attempt = new RunningAttempt(request, (ended) => {
+      this.#running.delete(request.id)
+      done(ended)
+    })
+    this.#running.set(request.id, attempt)
+    queueMicrotask(() => attempt.start(this.#options))
+  }
+
+  /** Aborts the attempt's signal. The attempt is still awaited, because it may succeed. */
+  abort(id: string): void {
+    this.#running.get(id)?.abort(namedError("AbortError", "the step was cancelled"))
+  }
+
+  /** Aborts every attempt, and reports its end without waiting for its function. */
+  abandonAll(reason: string): void {
+    // Copied, because a report can make the protocol ask for another attempt.
+    for (const attempt of Array.from(this.#running.values()))
+      attempt.abandon(namedError("AbortError", reason))
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.abandonAll("the replica is stopping")
+  }
+}
+
+/** A longer delay makes `setTimeout` fire at once. */
+const TIMER_MS_MAX = 2 ** 31 - 1
+const NAME_LENGTH_MAX = 256
+const MESSAGE_LENGTH_MAX = 1000
+
+class RunningAttempt {
+  readonly #request: EffectRequest
+  readonly #done: (ended: EffectEnded) => void
+  readonly #controller = new AbortController()
+  #observation: AttemptObservation | undefined
+  #timer: NodeJS.Timeout | undefined
+  #hasEnded = false
+
+  constructor(request: EffectRequest, done: (ended: EffectEnded) => void) {
+    this.#request = request
+    this.#done = done
+  }
+
+  start({ injector, observe }: EffectRunnerOptions): void {
+    const { id, attempt, name, effect, timeoutMs } = this.#request
+    const { signal } = this.#controller
+    if (signal.aborted) return this.#retry("aborted", signal.reason)
+    const replacements = injector.get(REPLACED_EFFECTS)
+    const call = (Object.hasOwn(replacements, name) ? replacements[name] : undefined) ?? effect
+    const observation = (this.#observation = observe(this.#request))
+    const argument: EffectAttempt = { id, attempt, signal, inject: (token) => injector.get(token) }
+    this.#timeOutAfter(timeoutMs)
+    new Promise((resolve) => resolve(observation.run(() => call(argument)))).then(
+      (value) => this.#settle({ value }),
+      (error: unknown) => this.#settle({ error }),
+    )
+  }
+
+  abort(reason: Error): void {
+    this.#controller.abort(reason)
+  }
+
+  abandon(reason: Error): void {
+    this.abort(reason)
+    this.#retry("aborted", reason)
+  }
+
+  #timeOutAfter(leftMs: number): void {
+    const timeOut = (): void => {
+      if (leftMs > TIMER_MS_MAX) return this.#timeOutAfter(leftMs - TIMER_MS_MAX)
+      const error = namedError("TimedOut", `the effect did not end within ${this.#request.timeoutMs} ms`)
+      this.abort(error)
+      this.#retry("failed", error)
+    }
+    this.#timer = setTimeout(timeOut, Math.min(leftMs, TIMER_MS_MAX))
+  }
+
+  #settle(settled: Settled): void {
+    if (this.#hasEnded) return
+    if (!("error" in settled)) return this.#end({ kind: "returned" }, true, encodeResult(settled))
+    const { error } = settled
+    if (isActorError(error)) return this.#end({ kind: "threw", error }, true, encodeResult(settled))
+    this.#retry(this.#controller.signal.aborted ? "aborted" : "failed", error)
+  }
+
+  #retry(kind: "failed" | "aborted", error: unknown): void {
+    const { name, message } = summarizeError(error)
+    this.#end({ kind, error }, false, failureOutcome(name, message))
+  }
+
+  #end(ending: AttemptEnding, isFinal: boolean, outcome: Uint8Array): void {
+    if (this.#hasEnded) return
+    this.#hasEnded = true
+    clearTimeout(this.#timer)
+    this.#observation?.end(ending)
+    this.#done({ _tag: "EffectEnded", id: this.#request.id, isFinal, outcome })
+  }
+}
+
+/** Returns the name and the message of any thrown value, short enough for a history. */
+export function summarizeError(error: unknown): { readonly name: string; readonly message: string } {
+  try {
+    const { name, message }: { readonly name: unknown; readonly message: unknown } =
+      error instanceof Error ? error : { name: "NonError", message: error }
+    return {
+      name: String(name).slice(0, NAME_LENGTH_MAX).toWellFormed(),
+      message: String(message).slice(0, MESSAGE_LENGTH_MAX),
+    }
+  } catch {
+    return { name: "NonError", message: "the thrown value cannot be converted to a string" }
+  }
+}
+
+/** The effect has happened, so a getter that throws in its result must not cause another attempt. */
+function encodeResult(settled: Settled): Uint8Array {
+  try {
+    return encodeSettled(settled)
+  } catch (cause) {
+    const problem = `the result cannot be read (${summarizeError(cause).message}). Return plain data`
+    return failureOutcome("ResultUnsupported", problem)
+  }
+}
+
+/** Checks `_tag` too, because an actor module may have its own copy of Lockstep. */
+function isActorError(error: unknown): boolean {
+  return (
+    error instanceof ActorError || (error instanceof Error && "_tag" in error && error._tag === "ActorError")
+  )
+}
+
+/** The error has no stack, which would show only this file. */
+function namedError(name: string, message: string): Error {
+  return Object.assign(new Error(message), { name, stack: `${name}: ${message}` })
+}
