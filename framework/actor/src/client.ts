@@ -4,10 +4,12 @@ import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 import { checkIdempotencyKey, withIdempotencyKey } from "./idempotency.ts"
 import type { ParametersWithoutContext } from "./actor-context.ts"
 import type { Overloads } from "./signature.ts"
+import type { RunHandle } from "./workflow/run-handle.ts"
+import type { Steps } from "./workflow/workflow-context.ts"
 
 /**
  * The client-side proxy of one actor: a frozen plain object with the actor's methods. Each method omits the
- * context parameter and returns a promise.
+ * context parameter and returns a promise. The promise of a workflow has the handle of the run that it starts.
  */
 export type ActorClient<Instance> = {
   readonly [Name in MethodNames<Instance>]: ClientMethod<Instance[Name]>
@@ -46,7 +48,13 @@ type EachOverload<Signatures> = Signatures extends [
   : unknown
 type RemoteSignature<Args extends ReadonlyArray<unknown>, Result> = (
   ...args: ParametersWithoutContext<Args>
-) => Promise<Awaited<Result>>
+) => Promise<RemoteResult<Result>>
+
+type RemoteResult<Result> = 0 extends 1 & Result // detects `any`
+  ? Result
+  : Result extends Steps<infer Final>
+    ? RunHandle<Final>
+    : Awaited<Result>
 
 export type MethodNames<Instance> = {
   [Name in keyof Instance & string]: Instance[Name] extends (...args: Array<never>) => unknown ? Name : never

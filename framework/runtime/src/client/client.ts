@@ -1,15 +1,19 @@
 import { AsyncResource } from "node:async_hooks"
 import {
+  type ActorCallTarget,
   type ActorClass,
   type ActorClient,
   type ActorDefinition,
   createClientMethods,
   defineActor,
+  type RunAddress,
+  type RunHandle,
 } from "@lockstep/actor"
 import {
   bytesOf,
   clientClosedError,
   type Diverged,
+  encode,
   type NoQuorum,
   type OutcomeUnknown,
   type Partition,
@@ -23,6 +27,7 @@ import {
   type Reads,
   type ReadsOf,
   type ReplicationMode,
+  stateMachine,
 } from "@lockstep/replication"
 import type { AgreedReplicationMode, ReplicaContractPoller } from "./contract-watch.ts"
 import {
@@ -39,7 +44,9 @@ import type { EventSource } from "../events/event-source.ts"
 import { type EventOf, type EventOptions, subscribe } from "../events/subscribe.ts"
 import type { EventSubscription } from "../events/subscription.ts"
 import { listKeys } from "./key-listing.ts"
-import { retry } from "./retry.ts"
+import { failedCalleeOf, retry } from "./retry.ts"
+import { RunHandles, type SendToRun } from "./run-handles.ts"
+import { declareActor } from "../dynamic/declaration.ts"
 import type { CallRequest } from "./pending-call.ts"
 
 /** Options for {@link Client.actor}. They apply to every call made through the returned object. */
@@ -84,6 +91,15 @@ export interface Client extends AsyncDisposable {
     options?: ActorOptions<ReadsOf<ClassMode>, ReadQuorumOf<ClassMode>>,
   ): ActorClient<Instance>
   /**
+   * Returns the handle of a workflow's run, which any client may have started. Sends no message, and needs no class.
+   * Pass the result type explicitly, as in `client.run<number>(id)`. The result is plain data, because the workflow's
+   * `returns` schema is part of the class.
+   *
+   * Throws InvalidArgument if `id` is not the id of a run. The handle's methods reject with Forbidden unless the
+   * caller may start the workflow, and with UnknownGroup if the run's group does not exist.
+   */
+  run<Result = unknown>(id: string): RunHandle<NoInfer<Result>>
+  /**
    * Subscribes to the events that a class's actors emit with `context.emit()`. Each event arrives once, and the
    * events of one actor arrive in order. An event counts only if a quorum of replicas sends it. Await `started`
    * before a call whose events must arrive. A subscription that has started waits while the group is down.
@@ -121,7 +137,8 @@ export interface Client extends AsyncDisposable {
    * to other systems so that they can deduplicate.
    *
    * Rejects with the same kinds of error as the original call, or with `error` itself if the client is
-   * closed. Pass the result type explicitly, as in `client.retry<number>(error)`.
+   * closed. Pass the result type explicitly, as in `client.retry<number>(error)`. The result of a
+   * workflow's start is its handle, as in `client.retry<RunHandle<number>>(error)`.
    */
   retry<Result = unknown>(error: NoQuorum | OutcomeUnknown | Diverged): Promise<NoInfer<Result>>
   // Declared twice on purpose. TypeScript does not compare the type parameters of overloads, so a test double
@@ -159,7 +176,7 @@ export interface GroupBackend {
     mode: ReplicationMode,
   ): SendRequest
   /** Undefined if the backend has no replicas. */
-  readonly contracts?: Pick<ReplicaContractPoller, "supportOf" | "askAgain">
+  readonly contracts?: Pick<ReplicaContractPoller, "supportOf" | "askAgain" | "quorumWithoutClass">
   /**
    * Returns the replication mode that the group's replicas report, or undefined if too few have reported it.
    * `own` is the mode of the caller's class, which determines how many reports are needed.
@@ -190,8 +207,12 @@ export function createClient(backend: ClientBackend): Client {
   let unobservable: ActorClass | undefined
   let isClosed = false
   const closing = new AbortController()
+  const runs = new RunHandles()
+  const handleOf = (start: ActorCallTarget, id: unknown): RunHandle =>
+    runs.handleOf(String(id), runSenderOf(backend, start.definition), start.member)
   const end = (): Promise<void> => {
     isClosed = true
+    runs.close()
     closing.abort()
     return backend.close()
   }
@@ -215,19 +236,22 @@ export function createClient(backend: ClientBackend): Client {
       const methods = createClientMethods(
         definition,
         key,
-        (callee, args) =>
-          isClosed
-            ? Promise.reject(clientClosedError())
-            : call(callee, args, callee.member.kind === "query" ? queryReads : undefined, r),
+        (callee, args) => {
+          if (isClosed) return Promise.reject(clientClosedError())
+          const result = call(callee, args, callee.member.kind === "query" ? queryReads : undefined, r)
+          return callee.member.workflow === undefined ? result : result.then(handleOf.bind(undefined, callee))
+        },
         idempotencyKey,
       )
       return methods as unknown as ActorClient<Instance> // define() validated these methods
     },
+    run: (id) => runs.handleOf(id, classlessRunSenderOf(backend)),
     events: (actorClass, options) => subscribe({ backend, closed: closing.signal }, actorClass, options),
     keys: (actorClass) => ({ [Symbol.asyncIterator]: () => keysOf(backend, actorClass, closing.signal) }),
     async retry(error) {
       if (isClosed) throw error
-      return retry(error)
+      const callee = failedCalleeOf(error)
+      return callee?.member.workflow === undefined ? retry(error) : handleOf(callee, await retry(error))
     },
     get session() {
       return backend.session
@@ -244,6 +268,42 @@ export function createClient(backend: ClientBackend): Client {
   }
 }
 
+function runSenderOf(backend: ClientBackend, definition: ActorDefinition): SendToRun {
+  const mode = replicationModeOf(definition.actorClass)
+  return async (member, { key, token }) => {
+    const send = senderOf(backend, { definition, mode, key, reads: undefined })
+    return send({ definition, member, key }, sliceOf(encode([token])), undefined)
+  }
+}
+
+/** Sends to the group that a run's id names. The group's replicas decide the quorum, anew for each call. */
+function classlessRunSenderOf(backend: ClientBackend): SendToRun {
+  let definition: ActorDefinition | undefined
+  return async (member, address) => {
+    const { type, key, token } = address
+    definition ??= standInFor(address)
+    const group = await groupOf(backend, definition)
+    const votes = group.contracts?.quorumWithoutClass(type) ?? 1
+    const mode = stateMachine({ faults: votes - 1, faultModel: "byzantine" })
+    const kind = group.agreedMode(mode)?.kind ?? group.group.createdFor?.mode ?? mode.kind
+    if (kind !== mode.kind) return null // only a state machine has runs
+    return group.callTo(address, mode)({ definition, member, key }, sliceOf(encode([token])), undefined)
+  }
+}
+
+/** Returns a definition that only names a class and its group. */
+function standInFor({ type: name, group }: RunAddress): ActorDefinition {
+  const mode = { kind: "state-machine", rules: { faults: 0, faultModel: "crash" } }
+  return defineActor(declareActor({ name, group, version: 1, mode, messaging: true, methods: [] }))
+}
+
+async function groupOf(backend: ClientBackend, definition: ActorDefinition): Promise<GroupBackend> {
+  return (
+    backend.groupOf(definition) ??
+    ((await backend.withGroupOf(definition, async (found) => found)) as GroupBackend)
+  ) // the callback's result
+}
+
 async function* keysOf(
   backend: ClientBackend,
   actorClass: ActorClass,
@@ -252,7 +312,7 @@ async function* keysOf(
   if (closed.aborted) throw clientClosedError()
   const [definition, mode] = [defineActor(actorClass), replicationModeOf(actorClass)]
   const known = backend.groupOf(definition)
-  const group = known ?? ((await backend.withGroupOf(definition, async (found) => found)) as GroupBackend) // the callback's result
+  const group = known ?? (await groupOf(backend, definition))
   const recordedKind = known === undefined ? group.group.createdFor?.mode : undefined
   checkGroupCanServe(group, { definition, mode, reads: undefined }, recordedKind)
   yield* listKeys(group, { definition, mode, closed })

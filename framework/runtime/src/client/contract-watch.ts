@@ -56,8 +56,9 @@ export class ReplicaContractPoller {
    * group's membership changes, or a replica reports which classes it hosts.
    */
   readonly #agreed = new Map<string, AgreedReplicationMode>()
-  /** The names of the classes in each replica's latest contract. */
-  readonly #classes = new Map<ReplicaId, ReadonlyArray<string>>()
+  /** The quorum of each class in each replica's latest contract. */
+  readonly #classes = new Map<ReplicaId, ReadonlyMap<string, number>>()
+  readonly #foundersCount: number
   /** The replicas that are known to have no subscriber for contracts. */
   readonly #absent = new Set<ReplicaId>()
   #requestedMs = 0
@@ -65,6 +66,7 @@ export class ReplicaContractPoller {
 
   constructor(connection: Connection, group: GroupDescriptor, client: ClientId, onChange: () => void) {
     this.stated = new ReplicaContracts(group.replicas.length)
+    this.#foundersCount = group.replicas.length
     this.#group = group.group
     this.#rosters = [...group.rosters]
     this.#request = Buffer.from(client)
@@ -84,7 +86,8 @@ export class ReplicaContractPoller {
         if (replica === undefined) return
         this.received(replica)
         this.stated.state(replica, bytes)
-        this.#classes.set(replica, decodeContract(bytes)?.classes.map(({ name }) => name) ?? [])
+        const classes = decodeContract(bytes)?.classes ?? []
+        this.#classes.set(replica, new Map(classes.map(({ name, mode }) => [name, mode.quorum])))
         this.#changed()
       }),
       connection.onReconnect(() => this.#requestAll()),
@@ -116,7 +119,13 @@ export class ReplicaContractPoller {
   /** Whether a majority of the voters list the class, not counting voters that are known to be down. */
   lists(type: string): boolean {
     const present = this.#voters.filter((voter) => this.#classes.has(voter) || !this.#absent.has(voter))
-    return 2 * present.filter((voter) => this.#classes.get(voter)?.includes(type)).length > present.length
+    return 2 * present.filter((voter) => this.#classes.get(voter)?.has(type)).length > present.length
+  }
+
+  /** Returns the number of equal votes that a caller without the class needs: see {@link provenQuorumOf}. */
+  quorumWithoutClass(type: string): number {
+    const stated = this.#voters.map((voter) => this.#classes.get(voter)?.get(type))
+    return provenQuorumOf(stated, this.#foundersCount)
   }
 
   /** Returns what is known about the voters' support for a feature. */
@@ -200,6 +209,19 @@ export class ReplicaContractPoller {
     if (this.#isSettled) this.#settled.resolve()
     this.#onChange()
   }
+}
+
+/**
+ * Returns the largest quorum that a group of this size can have, unless the voters' statements rule it out. A quorum
+ * of q tolerates q−1 liars, so q voters must state a smaller one. The absence of a voter proves nothing here, because
+ * the caller has no class that sets a lower bound.
+ */
+export function provenQuorumOf(stated: ReadonlyArray<number | undefined>, foundersCount: number): number {
+  const isRuledOut = (votes: number): boolean =>
+    stated.filter((quorum) => quorum !== undefined && quorum < votes).length >= votes
+  let votes = Math.min(stated.length, Math.ceil(Math.max(foundersCount, stated.length) / 2))
+  while (votes > 1 && isRuledOut(votes)) votes--
+  return votes
 }
 
 /** The mode that a group's replicas agree on. Undefined until enough replicas have reported it. */

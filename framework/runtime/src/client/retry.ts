@@ -63,6 +63,11 @@ export async function retry(error: LockstepError): Promise<unknown> {
   }
 }
 
+/** Returns the target of the call that failed with `error`. */
+export function failedCalleeOf(error: LockstepError): CallRequest[0] | undefined {
+  return calls.get(error)?.request[0]
+}
+
 /** Whether a retry has since obtained the result of the call that failed with `error`. */
 export function hasRetryObtainedResult(error: LockstepError): boolean {
   const failure = calls.get(error)

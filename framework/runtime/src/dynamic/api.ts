@@ -75,6 +75,11 @@ export interface ApiMethod {
   readonly transforms?: ReadonlyArray<number>
   /** The schema of the result's JSON form. `{}` if the method declares none. */
   readonly result: JsonSchema
+  /**
+   * Present if the method has `@Workflow()`. The method is then a command whose own result is the id of the run that
+   * it starts. `workflow.result` is the schema of the run's result, or `{}`.
+   */
+  readonly workflow?: { readonly result: JsonSchema }
 }
 
 /** One parameter of an {@link ApiMethod}. */

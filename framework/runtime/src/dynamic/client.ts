@@ -1,3 +1,4 @@
+import type { RunHandle } from "@lockstep/actor"
 import {
   clientClosedError,
   type Diverged,
@@ -13,6 +14,7 @@ import { checkSigningKey, type Connection, openConnection } from "@lockstep/nats
 import { clientSettingsOf, type ConnectOptions } from "../client/connect.ts"
 import { GroupClient } from "../client/group-client.ts"
 import { retry } from "../client/retry.ts"
+import { RunHandles } from "../client/run-handles.ts"
 import { type EventOptions, subscribe } from "../events/subscribe.ts"
 import type { EventSubscription } from "../events/subscription.ts"
 import { withNonOpenTelemetryParentSpan } from "../telemetry/traces/foreign-span.ts"
@@ -57,7 +59,8 @@ export interface DynamicClient extends AsyncDisposable {
   methodOf(type: string, method: string): Promise<ApiMethod>
   /**
    * Calls a command or a query. Rejects with the errors of a typed client's call and those of `methodOf`. An
-   * invalid `reads` is an InvalidArgument, and an invalid `session` is an {@link InvalidSession}.
+   * invalid `reads` is an InvalidArgument, and an invalid `session` is an {@link InvalidSession}. The result of a
+   * workflow is the id of its run: see `run`.
    */
   call(
     type: string,
@@ -66,6 +69,8 @@ export interface DynamicClient extends AsyncDisposable {
     args?: ReadonlyArray<unknown>,
     options?: CallOptions,
   ): Promise<CallResult>
+  /** Returns the handle of a workflow's run, like `Client.run`. Throws InvalidArgument if `id` is not the id of a run. */
+  run(id: string): RunHandle
   /** Resumes a call that failed with an unknown outcome, like `Client.retry`. */
   retry(error: NoQuorum | OutcomeUnknown | Diverged): Promise<CallResult>
   /**
@@ -142,6 +147,7 @@ class ProjectClient implements DynamicClient {
   readonly #project: ProjectWatch
   readonly #groups = new Map<string, GroupClient>()
   readonly #closing = new AbortController()
+  readonly #runs = new RunHandles()
   #classes: ReadonlyMap<string, KnownClass> = new Map()
   #miss = { atMs: Number.NEGATIVE_INFINITY, refreshed: Promise.resolve() }
 
@@ -211,6 +217,14 @@ class ProjectClient implements DynamicClient {
     }
   }
 
+  run(id: string): RunHandle {
+    return this.#runs.handleOf(id, async (member, { group, type, key, token }) => {
+      const known = this.#classes.get(type) ?? (await this.#find(type))
+      if (known.api.group !== group || known.api.mode.kind !== "state-machine") return null
+      return (await this.#remoteOf(known).call(key, member, [token], {})).result
+    })
+  }
+
   async retry(error: NoQuorum | OutcomeUnknown | Diverged): Promise<CallResult> {
     const next = SESSIONS_AFTER.get(error)
     if (next === undefined) throw error
@@ -244,6 +258,7 @@ class ProjectClient implements DynamicClient {
 
   close(): Promise<void> {
     this.#closing.abort()
+    this.#runs.close()
     this.#classes = new Map()
     this.#project.close()
     for (const client of this.#groups.values()) client.close()

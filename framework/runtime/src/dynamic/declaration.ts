@@ -32,6 +32,8 @@ export interface ActorDeclaration {
     readonly name: string
     readonly kind: "command" | "query"
     readonly isAsynchronous?: boolean
+    /** Whether the command starts a workflow. */
+    readonly isWorkflow?: boolean
     /** The number of parameters. Absent if it is unknown. */
     readonly parameters?: number
     /** See {@link ApiMethod.transforms}. */
@@ -111,6 +113,7 @@ export function declarationOf({ name, version, mode, messaging, methods }: ApiCl
       name: method.name,
       kind: method.kind,
       ...(method.isAsynchronous && { isAsynchronous: true }),
+      ...(method.workflow && { isWorkflow: true }),
       ...(method.parameters && { parameters: method.parameters.length }),
       ...(method.transforms && { transforms: method.transforms }),
     })),
@@ -173,6 +176,9 @@ function memberOf(type: string, method: ActorDeclaration["methods"][number]): Ac
     allow: undefined,
     lastParameter: "argument",
     implementation: () => undefined,
+    ...(method.isWorkflow === true && {
+      workflow: { version: 1, body: () => undefined, returns: undefined },
+    }),
   }
 }
 

@@ -17,7 +17,7 @@ export interface ClassDescription extends ClassContract {
   readonly methods: ReadonlyArray<MethodContract & Partial<MethodDetails>>
 }
 
-type MethodDetails = Pick<ApiMethod, "allow" | "parameters" | "transforms" | "result">
+type MethodDetails = Pick<ApiMethod, "allow" | "parameters" | "transforms" | "result" | "workflow">
 
 /** Returns a replica's description. It is a contract with more fields, so `decodeContract` reads it. */
 export function encodeDescription(actors: ReadonlyArray<ActorClass>): Buffer {
@@ -43,7 +43,7 @@ function describeClass(contract: ClassContract, definition?: ActorDefinition): C
 }
 
 function detailsOf(member: ActorMethod, prototype: object): MethodDetails {
-  const { allow, args, returns, name } = member
+  const { allow, args, returns, name, workflow } = member
   const names = parameterNamesOf(member)
   const schemas = args?.map(argumentSchemaOf)
   return {
@@ -57,6 +57,10 @@ function detailsOf(member: ActorMethod, prototype: object): MethodDetails {
     result: returns
       ? resultSchemaOf(returns)
       : schemaOfDesignType(designOf(prototype, name, "design:returntype")),
+    ...(workflow && {
+      result: { type: "string" },
+      workflow: { result: workflow.returns ? resultSchemaOf(workflow.returns) : {} },
+    }),
   }
 }
 

@@ -1,0 +1,136 @@
+import {
+  type ActorMethod,
+  checkActorKey,
+  decodeResult,
+  parseRunId,
+  RUN_CANCEL_METHOD,
+  RUN_STATUS_METHOD,
+  type RunAddress,
+  type RunHandle,
+  type RunStatus,
+} from "@lockstep/actor"
+import {
+  ActorError,
+  type CanonicalValue,
+  clientClosedError,
+  GroupName,
+  InvalidArgument,
+  NoQuorum,
+  OutcomeUnknown,
+  Overloaded,
+  SessionExpired,
+} from "@lockstep/core"
+
+/** Calls a built-in method of a run's actor, with the run's token as the argument. */
+export type SendToRun = (member: ActorMethod, address: RunAddress) => Promise<unknown>
+
+/** Creates the run handles of one client, and ends their waits when the client closes. */
+export class RunHandles {
+  /** One function per pending `result()`, which ends it. */
+  readonly #waits = new Set<() => void>()
+  #isClosed = false
+
+  /** `start` is the workflow's method, if the caller has the class. Throws InvalidArgument for an invalid id. */
+  handleOf<Result>(id: string, send: SendToRun, start?: ActorMethod): RunHandle<Result> {
+    const address = addressOf(id)
+    const ask = async (member: ActorMethod): Promise<RunStatus> => {
+      if (this.#isClosed) throw clientClosedError()
+      const status = await send(member, address).catch((cause: unknown) => {
+        if (cause instanceof InvalidArgument) return null // the group has no such class with workflows
+        throw cause
+      })
+      if (status === null) throw unknownRunError(id, address)
+      return status as RunStatus // the result of both built-in methods
+    }
+    const status = (): Promise<RunStatus> => ask(RUN_STATUS_METHOD)
+    const result: RunHandle<Result>["result"] = async ({ signal } = {}) =>
+      resultOf(await this.#awaitEnd(id, status, signal), address, start) as Result // the caller states the type
+    return Object.freeze({ id, result, status, cancel: () => ask(RUN_CANCEL_METHOD) })
+  }
+
+  close(): void {
+    this.#isClosed = true
+    for (const end of this.#waits) end()
+  }
+
+  /** Polls until the run has ended. An abort or a close ends the wait at once, even during a poll. */
+  async #awaitEnd(id: string, status: () => Promise<RunStatus>, signal?: AbortSignal): Promise<RunStatus> {
+    signal?.throwIfAborted()
+    if (this.#isClosed) throw waitClosedError(id)
+    const { promise, resolve, reject } = Promise.withResolvers<RunStatus>()
+    const [onAbort, onClose] = [(): void => reject(signal?.reason), (): void => reject(waitClosedError(id))]
+    const sinceMs = performance.now()
+    let timer: NodeJS.Timeout | undefined
+    const pollLater = (): void => {
+      if (this.#waits.has(onClose)) timer = setTimeout(poll, pollDelayMs(performance.now() - sinceMs))
+    }
+    const poll = (): void =>
+      void status().then(
+        (current) => (current.endedMs === undefined ? pollLater() : resolve(current)),
+        (cause: unknown) => (isTransient(cause) ? pollLater() : reject(cause)),
+      )
+    this.#waits.add(onClose)
+    signal?.addEventListener("abort", onAbort)
+    poll()
+    try {
+      return await promise
+    } finally {
+      clearTimeout(timer)
+      this.#waits.delete(onClose)
+      signal?.removeEventListener("abort", onAbort)
+    }
+  }
+}
+
+/** A fifth of the time waited, so that a result arrives at most a fifth late, and a long wait costs little. */
+export function pollDelayMs(waitedMs: number): number {
+  return Math.min(Math.max(1, Math.round(waitedMs / 5)), 2000)
+}
+
+function isTransient(cause: unknown): boolean {
+  return [NoQuorum, OutcomeUnknown, Overloaded, SessionExpired].some((one) => cause instanceof one)
+}
+
+function addressOf(id: unknown): RunAddress {
+  const address = parseRunId(id)
+  if (address !== undefined && isCallable(address)) return address
+  const given = typeof id === "string" ? JSON.stringify(id.slice(0, 80)) : `a value of type ${typeof id}`
+  throw new InvalidArgument(
+    "the run",
+    `${given} is not the id of a run. Pass the whole \`id\` of its handle, which starts with "run_"`,
+  )
+}
+
+function isCallable({ group, type, key }: RunAddress): boolean {
+  try {
+    GroupName(group)
+    checkActorKey(type, key)
+    return /^[\x21-\x7e]{1,128}$/.test(type)
+  } catch {
+    return false // both checks throw only for an invalid name
+  }
+}
+
+function resultOf(ended: RunStatus, { type, key }: RunAddress, start: ActorMethod | undefined): unknown {
+  const { id, workflow, state, error } = ended
+  if (error !== undefined) {
+    const detail = typeof error.data === "string" ? `: ${error.data}` : ""
+    const ending = state === "failed" ? "failed" : `was ${state}`
+    const run = `The run ${id} of ${type}(${JSON.stringify(key)}).${workflow}`
+    throw new ActorError({ ...error, message: `${run} ${ending}. ${error.code}${detail}` })
+  }
+  const result = ended.result as CanonicalValue // decoded from a vote
+  return start === undefined ? result : decodeResult({ ...start, returns: start.workflow?.returns }, result)
+}
+
+function unknownRunError(id: string, { group }: RunAddress): ActorError {
+  const data = `group ${group} does not know the run ${id}. A run is forgotten at most 24 hours after its end`
+  return new ActorError({ code: "UnknownRun", data, message: `UnknownRun: ${data}.` })
+}
+
+function waitClosedError(id: string): Overloaded {
+  return new Overloaded(
+    `The client was closed while it waited for the run ${id}`,
+    "The run goes on; connect a new client, and call client.run(id).result()",
+  )
+}
