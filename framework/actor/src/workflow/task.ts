@@ -104,6 +104,7 @@ export class RecordedStep extends Task {
   /** 0 until the step has begun. */
   number = 0
   #isAborted = false
+  #target: string | undefined
 
   constructor(host: TaskHost, action: StepAction) {
     super(host)
@@ -115,7 +116,7 @@ export class RecordedStep extends Task {
     const { action } = this
     if (action.kind === "effect") return action.name
     return "member" in action
-      ? `${action.definition.type}(${JSON.stringify(action.key)}).${action.member.name}`
+      ? (this.#target ??= `${action.definition.type}(${JSON.stringify(action.key)}).${action.member.name}`)
       : ""
   }
 

@@ -140,7 +140,7 @@ export class WorkflowExecution implements ContextHost {
   }
 
   created(task: Task): void {
-    this.checkInBody(task.description)
+    if (!this.#isInBody) this.checkInBody(task.description) // the description is built only for the error
     this.#created.push(task)
   }
 

@@ -224,7 +224,7 @@ export class TransactionalOutbox {
     }
     if (isDeleting(effects)) for (const timer of this.timers.ownedBy(ownerOf(origin))) this.#cancel(timer)
     else this.renewExpiry(origin)
-    if (this.runs.openCount > 0 || effects.length > 0)
+    if (effects.length > 0 || this.runs.hasOpen(origin))
       this.workflows?.afterCommand({ ...origin, trace: traceparentOf(origin) }, effects)
   }
 

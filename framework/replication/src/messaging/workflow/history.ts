@@ -60,9 +60,16 @@ const eventCodec: Codec<HistoryEvent> = {
   },
 }
 
-/** Returns an event as Latin-1 text. A history is such texts joined, which grows without copying, and stays small. */
+/** Returns an event as Latin-1 text. A history is such texts joined. */
 export function encodeEvent(event: HistoryEvent): string {
   return encode(eventCodec, event).toString("latin1")
+}
+
+/** Copying a history up to this length is cheap, and saves the 50 bytes that `+` keeps for each part. */
+const COPIED_LENGTH_MAX = 4096
+
+export function appendEvents(history: string, events: ReadonlyArray<string>): string {
+  return history.length <= COPIED_LENGTH_MAX ? [history, ...events].join("") : history + events.join("")
 }
 
 export function eventsOf(history: string): ReadonlyArray<HistoryEvent> {

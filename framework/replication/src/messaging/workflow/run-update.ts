@@ -3,7 +3,7 @@ import type { GroupName, ReplicaId } from "@lockstep/core"
 import { failureOf } from "../failure.ts"
 import type { Message } from "../message.ts"
 import type { TransactionalOutbox } from "../state/outbox.ts"
-import { argumentsDigestOf, encodeEvent, type HistoryEvent } from "./history.ts"
+import { appendEvents, argumentsDigestOf, encodeEvent, type HistoryEvent } from "./history.ts"
 import {
   abortEffect,
   applyReport,
@@ -43,7 +43,7 @@ export class RunUpdate {
   readonly #effects: Map<number, OpenEffect>
   /** Work that the generator's decisions have caused. It follows once all of these decisions are recorded. */
   readonly #followUps: Array<() => void> = []
-  #history: string
+  readonly #events: Array<string> = []
 
   constructor(run: Run, live: LiveRun, around: RunSurroundings) {
     const { nowMs, voters } = around
@@ -53,7 +53,6 @@ export class RunUpdate {
     this.#around = around
     this.#clock = { nowMs, voters: [...voters.slice(first), ...voters.slice(0, first)] }
     this.#effects = new Map(run.effects.map((effect) => [effect.step, effect]))
-    this.#history = run.history
   }
 
   start(): void {
@@ -119,7 +118,7 @@ export class RunUpdate {
     for (const work of this.#followUps) work()
     const { execution, deadlines } = this.#live
     const { ending, open } = execution
-    const [run, history] = [this.#run, this.#history]
+    const [run, history] = [this.#run, appendEvents(this.#run.history, this.#events)]
     if (ending !== undefined) return endedRun({ ...run, history }, ending, this.#clock.nowMs)
     const effects = orNone([...this.#effects.values()])
     let dueMs = Infinity
@@ -237,7 +236,7 @@ export class RunUpdate {
   }
 
   #record(event: HistoryEvent): void {
-    this.#history += encodeEvent(event)
+    this.#events.push(encodeEvent(event))
   }
 }
 

@@ -17,7 +17,6 @@ import type { StepAddress } from "../message.ts"
 import { MinHeap } from "../state/min-heap.ts"
 import type { RowStore, RowTable } from "../state/row-store.ts"
 import { SlotMap } from "../state/slot-map.ts"
-import { ownerOf } from "../state/timers.ts"
 import { enumCodec } from "./history.ts"
 import { type OpenEffect, openEffectCodec } from "./open-effect.ts"
 
@@ -69,8 +68,8 @@ export class Runs {
   /** Each may hold runs that have since been replaced. They are skipped. */
   readonly #due = new MinHeap<Run>(isDueBefore)
   readonly #ended = new MinHeap<Run>(isDueBefore)
-  /** The tokens of each actor's open runs. Most actors have one, which needs no set. */
-  readonly #open = new SlotMap<string | Set<string>>()
+  /** The tokens of each actor's open runs, by type and key. Most actors have one, which needs no set. */
+  readonly #open = new Map<string, SlotMap<string | Set<string>>>()
   #openCount = 0
   #suspendedCount = 0
   #endedBytes = 0
@@ -112,7 +111,7 @@ export class Runs {
   }
 
   hasOpen(actor: { readonly type: string; readonly key: string }): boolean {
-    return this.#openCount > 0 && this.#open.get(ownerOf(actor)) !== undefined
+    return this.#openCount > 0 && this.#open.get(actor.type)?.get(actor.key) !== undefined
   }
 
   /** Returns an actor's open runs that pass the test, oldest first. */
@@ -120,7 +119,7 @@ export class Runs {
     actor: { readonly type: string; readonly key: string },
     test: (run: Run) => boolean,
   ): ReadonlyArray<Run> {
-    const tokens = this.#open.get(ownerOf(actor)) ?? []
+    const tokens = this.#open.get(actor.type)?.get(actor.key) ?? []
     return Array.from(typeof tokens === "string" ? [tokens] : tokens, (token) => this.#rows.get(token) as Run) // the index follows the rows
       .filter(test)
       .toSorted((a, b) => a.startedMs - b.startedMs || (a.token < b.token ? -1 : 1))
@@ -166,19 +165,20 @@ export class Runs {
     if (run.dueMs !== undefined) (isOpen(run) ? this.#due : this.#ended).push(run)
     this.#count(run, 1)
     if (!isOpen(run)) return
-    const owner = ownerOf(run)
-    const tokens = this.#open.get(owner)
+    const byKey = this.#open.get(run.type) ?? new SlotMap()
+    this.#open.set(run.type, byKey)
+    const tokens = byKey.get(run.key)
     if (tokens instanceof Set) tokens.add(run.token)
-    else this.#open.set(owner, tokens === undefined ? run.token : new Set([tokens, run.token]))
+    else byKey.set(run.key, tokens === undefined ? run.token : new Set([tokens, run.token]))
   }
 
   #unindex(run: Run): void {
     this.#count(run, -1)
     if (!isOpen(run)) return
-    const owner = ownerOf(run)
-    const tokens = this.#open.get(owner)
+    const byKey = this.#open.get(run.type)
+    const tokens = byKey?.get(run.key)
     if (tokens instanceof Set) tokens.delete(run.token)
-    if (!(tokens instanceof Set) || tokens.size === 0) this.#open.delete(owner)
+    if (!(tokens instanceof Set) || tokens.size === 0) byKey?.delete(run.key)
   }
 
   #count(run: Run, sign: number): void {
