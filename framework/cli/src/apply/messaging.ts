@@ -1,13 +1,15 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { isDeepStrictEqual } from "node:util"
-import { defineActor } from "@lockstep/actor"
+import { defineActor, hasWorkflows } from "@lockstep/actor"
 import { GroupName } from "@lockstep/core"
 import { GroupMismatch, UnknownGroup } from "@lockstep/nats"
 import { DEFAULT_MESSAGING_LIMITS, type Link, type MessagingLimits } from "@lockstep/replication"
 import {
+  acceptsWorkflows,
   changeOutbox,
   type CommittedOutbox,
   describeLinks,
+  enableWorkflows,
   linkChangeOf,
   MessagingRefused,
   MessagingUnconfirmed,
@@ -49,6 +51,11 @@ export async function planMessaging(
     const text = describeLinkChange(links, removed)
     steps.push({ text, isLast: true, run: () => withAdvice(changeLinks(deployment, links, removed)) })
   }
+  const callers = workflowCallersOf(deployment, all)
+  if (callers.length > 0 && (typeof outboxes === "string" || !outboxes.every(acceptsWorkflows))) {
+    const text = `accept the calls of the workflows of ${callers.join(", ")}`
+    steps.push({ text, isLast: true, run: () => withAdvice(acceptCallers(deployment)) })
+  }
   if (limits !== undefined && (known?.some((one) => !isDeepStrictEqual(one.limits, limits)) ?? true)) {
     const text = `set the messaging limits: ${describeLimits(limits)}`
     steps.push({ text, isLast: true, run: () => withAdvice(changeLimits(deployment, limits)) })
@@ -70,6 +77,44 @@ export async function findOutdatedLinks(all: ReadonlyArray<Deployment>): Promise
     return isOutdated ? [deployment.manifest.group] : []
   })
   return (await Promise.all(found)).flat()
+}
+
+/**
+ * Lets the groups that are linked with a group that has workflows accept their calls. Returns the groups that it has
+ * changed, and the reasons why others still lack the change.
+ */
+export async function acceptWorkflowCalls(
+  all: ReadonlyArray<Deployment>,
+): Promise<Readonly<Record<"changed" | "problems", ReadonlyArray<string>>>> {
+  const [changed, problems]: [Array<string>, Array<string>] = [[], []]
+  for (const deployment of all.filter((one) => workflowCallersOf(one, all).length > 0)) {
+    const { connection, manifest, timeoutMs } = deployment
+    if ((await tryReadOutboxes(deployment)) === "new") continue
+    try {
+      changed.push(...(await enableWorkflows(connection, [manifest.group], timeoutMs)))
+    } catch (cause) {
+      if (!(cause instanceof MessagingRefused || cause instanceof MessagingUnconfirmed)) throw cause
+      problems.push(cause.problem)
+    }
+  }
+  return { changed, problems }
+}
+
+/** Returns the linked groups that have workflows. A group with workflows of its own accepts their calls anyway. */
+function workflowCallersOf(own: Deployment, all: ReadonlyArray<Deployment>): ReadonlyArray<string> {
+  if (!hasMessaging(own.classes.actors) || declaresWorkflows(own)) return []
+  const linked = linkedGroupsOf(own.manifest, own.manifest.group)
+  return all
+    .flatMap((one) => (declaresWorkflows(one) ? one.manifest.group : []))
+    .filter((name) => linked.includes(name))
+}
+
+function declaresWorkflows({ classes }: Deployment): boolean {
+  return classes.actors.map(defineActor).some(hasWorkflows)
+}
+
+async function acceptCallers({ connection, manifest, timeoutMs }: Deployment): Promise<void> {
+  await retryWhileUnavailable(timeoutMs, () => enableWorkflows(connection, [manifest.group], timeoutMs))
 }
 
 function wantedLinksOf({ manifest: own }: Deployment, all: ReadonlyArray<Deployment>): ReadonlyArray<Link> {
@@ -140,7 +185,7 @@ async function changeLinks(
   // Code that is not deployed yet must not lower the number of voters that this group waits for.
   const links = wanted.map((link, index) => ({
     ...link,
-    quorum: running[index + 1]?.quorum ?? link.quorum,
+    quorum: running[index + 1]?.link.quorum ?? link.quorum,
   }))
   const dropped = new Set(removed)
   await change(deployment, ({ settings }) => {
@@ -180,9 +225,11 @@ async function withAdvice(step: Promise<void>): Promise<void> {
     throw new Failure(
       "unfinished",
       `the links and messaging limits are not set yet: ${cause.problem}.`,
-      cause.reason === "no-messaging"
-        ? "deploy the new code with lockstep upgrade, then run the same command again"
-        : "remove that link from the manifest",
+      {
+        "no-messaging": "deploy the new code with lockstep upgrade, then run the same command again",
+        "other-authority": "remove that link from the manifest",
+        "earlier-release": "start those replicas, and move them to this release with lockstep upgrade",
+      }[cause.reason],
     )
   })
 }

@@ -5,12 +5,21 @@ import {
   isSamePosition,
   type PartitionAddress,
 } from "@lockstep/replication"
-import type { MessagingReport } from "@lockstep/runtime"
+import { compareRuns, type MessagingReport, type RunPage } from "@lockstep/runtime"
 
-type Count = "backlogBytes" | "inbox" | "timers" | "deadLetters" | "stalledChannels"
+type Count =
+  | "backlogBytes"
+  | "inbox"
+  | "timers"
+  | "deadLetters"
+  | "stalledChannels"
+  | "openRuns"
+  | "suspendedRuns"
 
 /** The facts about a partition's outbox that a quorum of its replicas supports. */
-export interface AgreedOutbox extends Pick<MessagingReport, Count | "settings" | "classBacklogBytes"> {
+export interface AgreedOutbox extends Required<
+  Pick<MessagingReport, Count | "settings" | "classBacklogBytes" | "acceptsWorkflows">
+> {
   readonly outbound: ReadonlyArray<{
     readonly to: PartitionAddress
     readonly trimmed: AgreedPosition
@@ -42,7 +51,7 @@ export function agreeOnOutbox(
   )
   if (settings === undefined) return undefined
   const reached = (values: ReadonlyArray<number>): number => values.toSorted((a, b) => b - a)[quorum - 1] ?? 0
-  const countOf = (field: Count): number => reached(reports.map((report) => report[field]))
+  const countOf = (field: Count): number => reached(reports.map((report) => report[field] ?? 0))
   const listed = <Item>(
     itemsOf: (report: MessagingReport) => ReadonlyArray<Item>,
     keyOf: (item: Item) => string,
@@ -76,6 +85,9 @@ export function agreeOnOutbox(
     inbox: countOf("inbox"),
     timers: countOf("timers"),
     deadLetters: countOf("deadLetters"),
+    acceptsWorkflows: reports.filter((report) => report.acceptsWorkflows === true).length >= quorum,
+    openRuns: countOf("openRuns"),
+    suspendedRuns: countOf("suspendedRuns"),
     stalledChannels: countOf("stalledChannels"),
     outbound: listed(
       (report) => report.outbound,
@@ -94,6 +106,17 @@ export function agreeOnOutbox(
       cursor: positionOf(same.map(({ cursor }) => cursor)),
     })),
   }
+}
+
+/** Returns the runs that `quorum` pages describe alike, because the pages of a busy partition are never equal. */
+export function agreeOnRuns(pages: ReadonlyArray<RunPage>, quorum: number): RunPage | undefined {
+  // A page that repeats a run counts once.
+  const all = pages.flatMap((page) => [...new Map(page.runs.map((run) => [run.token, run])).values()])
+  const runs = [...Map.groupBy(all, ({ token }) => token).values()]
+    .flatMap((same) => findEqual(same, quorum) ?? [])
+    .toSorted(compareRuns)
+  const isLast = pages.filter((page) => page.isLast).length >= quorum
+  return isLast || runs.length > 0 ? { runs, isLast } : undefined
 }
 
 /** Returns a value that occurs at least `quorum` times. */

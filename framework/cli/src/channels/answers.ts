@@ -22,6 +22,9 @@ export const MessagingReportSchema = z.looseObject({
   inbox: count,
   timers: count,
   deadLetters: count,
+  acceptsWorkflows: z.boolean().optional(),
+  openRuns: count.optional(),
+  suspendedRuns: count.optional(),
   stalledChannels: count,
   outbound: z.array(z.object({ to: address, trimmed: position, last: position, isStalled: z.boolean() })),
   inbound: z.array(z.object({ from: address, cursor: position })),
@@ -39,10 +42,51 @@ const letter = z.object({
   detail: z.string(),
 })
 
+export const RUN_STATES = [
+  "running",
+  "compensating",
+  "suspended",
+  "completed",
+  "failed",
+  "cancelled",
+  "terminated",
+] as const
+
+const time = count.max(8.64e15)
+
+const run = z.object({
+  id: z.string().regex(/^[\w-]+$/),
+  token: z.string().regex(/^[\da-f]{20}$/),
+  type: z.string(),
+  key: z.string(),
+  workflow: z.string(),
+  version: count,
+  state: z.enum(RUN_STATES),
+  startedMs: time,
+  endedMs: time.optional(),
+  mismatch: z.string().optional(),
+})
+
+const step = z.object({
+  number: count,
+  kind: z.enum(["call", "child", "sleep", "until", "effect"]),
+  target: z.string(),
+  isUndo: z.boolean(),
+  startedMs: time,
+  endedMs: time.optional(),
+  dueMs: z.number().optional(),
+  error: z.string().optional(),
+  attempt: count.optional(),
+})
+
 /** The schema of the answer to each question about an outbox. */
 export const ANSWER_SCHEMAS: Readonly<Record<keyof OutboxAnswers, z.ZodType>> = {
   Channels: MessagingReportSchema,
   DeadLetters: z.object({ letters: z.array(letter), isLast: z.boolean() }),
+  Runs: z.object({ runs: z.array(run), isLast: z.boolean() }),
+  Run: run
+    .extend({ trace: z.string(), outcome: z.string().optional(), stepCount: count, steps: z.array(step) })
+    .nullable(),
   Resumption: z.object({
     position,
     trimmed: count,

@@ -16,12 +16,13 @@ import {
   type OutboxChangeSource,
   type OutboxQuery,
   readGroupProfile,
+  type RunPage,
   statusReportSubject,
   statusRequestSubject,
   subscribeToStatusReports,
 } from "@lockstep/runtime"
 import * as z from "zod"
-import { type AgreedOutbox, agreeOnOutbox, findEqual } from "./agreement.ts"
+import { type AgreedOutbox, agreeOnOutbox, agreeOnRuns, findEqual } from "./agreement.ts"
 import { ANSWER_SCHEMAS } from "./answers.ts"
 
 type Question<Tag extends keyof OutboxAnswers> = OutboxQuery["question"] & { readonly _tag: Tag }
@@ -31,9 +32,13 @@ const POLL_INTERVAL_MS = 5
 const RESEND_INTERVAL_MS = 200
 /** Time that the remaining voters get, once a quorum has answered. */
 const GRACE_MS = 50
+/** Time that the replicas get to give equal pages of runs, before each run is believed by itself. */
+const EQUAL_PAGES_WAIT_MS = 500
 
 /** The outboxes of one group, for an operator. No answer is believed unless a quorum, or the primary, gives it. */
 export class GroupOutboxes {
+  /** False if the group's mode or release has no runs, so that its replicas must not be asked for them. */
+  readonly mayHaveRuns: boolean
   readonly #connection: Connection
   readonly #group: GroupDescriptor
   readonly #quorum: number
@@ -46,15 +51,18 @@ export class GroupOutboxes {
     timeoutMs: number,
   ): Promise<GroupOutboxes | undefined> {
     const group = await describeGroup(connection, GroupName(name))
-    const { usesMessaging, quorum } = await readGroupProfile(connection, group, timeoutMs)
-    return usesMessaging ? new GroupOutboxes(connection, group, { quorum, timeoutMs }) : undefined
+    const { usesMessaging, quorum, mayHaveRuns } = await readGroupProfile(connection, group, timeoutMs)
+    return usesMessaging
+      ? new GroupOutboxes(connection, group, { quorum, timeoutMs, mayHaveRuns })
+      : undefined
   }
 
   private constructor(
     connection: Connection,
     group: GroupDescriptor,
-    rules: { readonly quorum: number; readonly timeoutMs: number },
+    rules: { readonly quorum: number; readonly timeoutMs: number; readonly mayHaveRuns: boolean },
   ) {
+    this.mayHaveRuns = rules.mayHaveRuns
     this.#connection = connection
     this.#group = group
     this.#quorum = rules.quorum
@@ -80,6 +88,18 @@ export class GroupOutboxes {
     question: Question<Tag>,
   ): Promise<OutboxAnswers[Tag]> {
     return this.#collect(partition, question, (answers) => findEqual(answers, this.#quorum))
+  }
+
+  /** Returns a page of runs. In a busy partition, it may lack a run that changes at this moment. */
+  readRuns(partition: Partition, question: Omit<Question<"Runs">, "_tag">): Promise<RunPage> {
+    const untilMs = performance.now() + EQUAL_PAGES_WAIT_MS
+    return this.#collect(
+      partition,
+      { _tag: "Runs", ...question },
+      (pages) =>
+        findEqual(pages, this.#quorum) ??
+        (performance.now() < untilMs ? undefined : agreeOnRuns(pages, this.#quorum)),
+    )
   }
 
   /** Changes one partition, or all. Returns those that needed the change. */

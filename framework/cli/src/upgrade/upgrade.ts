@@ -1,4 +1,6 @@
-import { findOutdatedLinks } from "../apply/messaging.ts"
+import { acceptWorkflowCalls, findOutdatedLinks } from "../apply/messaging.ts"
+import type { Deployment } from "../apply/deployment.ts"
+import { Failure } from "../failure.ts"
 import { readManifest } from "../manifest/read.ts"
 import { print, printStderr, shutdownSignal } from "../subcommand.ts"
 import { type GateOptions, runGate } from "./gate.ts"
@@ -55,6 +57,19 @@ export async function upgradeProject(options: UpgradeOptions): Promise<void> {
   if (outdated.length > 0)
     printStderr(
       `The links of ${outdated.join(", ")} do not cover the new code. Run lockstep apply after the upgrade.`,
+    )
+  if (!options.dryRun) await enableCalledGroups(target.groups)
+}
+
+/** Follows the restarts, because a group can accept the calls of workflows only on a release that has them. */
+async function enableCalledGroups(groups: ReadonlyArray<Deployment>): Promise<void> {
+  const { changed, problems } = await acceptWorkflowCalls(groups)
+  for (const name of changed) print(`${name} accepts the calls of workflows`)
+  if (problems.length > 0)
+    throw new Failure(
+      "unfinished",
+      `the new code runs, but calls of its workflows wait: ${problems.join("; ")}.`,
+      "start the replicas (lockstep status), then run lockstep apply",
     )
 }
 

@@ -8,6 +8,7 @@ import {
   openConnection,
 } from "@lockstep/nats"
 import type { Link, OutboxChange } from "@lockstep/replication"
+import { enableWorkflows } from "./enable-workflows.ts"
 import { changeOutbox, MessagingRefused, noMessagingError, readGroupProfile } from "./outbox.ts"
 
 /** Options for {@link linkGroups}. */
@@ -26,13 +27,18 @@ export interface LinkGroupsOptions extends Omit<ConnectionOptions, "name"> {
  * and how many of its replicas must agree. Call this again after a new build has added a class or changed `faults`.
  * It changes only what differs, and keeps the links to other groups.
  *
+ * If one of the groups has workflows, the others begin to accept their calls. All replicas of those groups must then
+ * be running a release with workflows, and cannot return to an earlier one. Call this again after a new build has
+ * added a group's first workflow.
+ *
  * Needs a majority of each group's voters, and operator permissions in each group: publish on
  * `cmd.<group>.*.operator`, `status.<group>`, `$JS.API.STREAM.NAMES` and `$JS.API.STREAM.INFO.*`; subscribe to
  * `status.<group>.*` and `_INBOX.>`.
  *
- * Rejects with MessagingRefused if a group has no class with `messaging: true`, or if the groups are not signed by
- * the same authority. Rejects with MessagingUnconfirmed, LogUnavailable, ServerTooOld or UnknownGroup; some links may
- * then exist in one direction only, and their messages wait until you call it again.
+ * Rejects with MessagingRefused if a group has no class with `messaging: true`, if the groups are not signed by the
+ * same authority, or if a replica does not report support for workflows that it needs. Rejects with
+ * MessagingUnconfirmed, LogUnavailable, ServerTooOld or UnknownGroup; some links may then exist in one direction only,
+ * and their messages wait until you call it again.
  *
  * @example
  * ```ts
@@ -49,7 +55,12 @@ export async function linkGroups(options: LinkGroupsOptions): Promise<void> {
       `\`groups\` must list at least two different groups, such as ["shop", "bank"]; got ${JSON.stringify(groups)}. The partitions of one group need no link.`,
     )
   await using connection = await openConnection({ ...options, name: "lockstep-link-groups" })
-  const links = await describeLinks(connection, names, deadlineMs)
+  const described = await describeLinks(connection, names, deadlineMs)
+  const links = described.map(({ link }) => link)
+  const called = names.filter((name) =>
+    described.some(({ link, hasWorkflows }) => hasWorkflows && link.group !== name),
+  )
+  await enableWorkflows(connection, called, deadlineMs)
   for (const group of names)
     await changeOutbox(connection, {
       group,
@@ -62,20 +73,30 @@ export async function linkGroups(options: LinkGroupsOptions): Promise<void> {
     })
 }
 
+/** The link to a group, and whether that group's workflows may call over it. */
+interface LinkedGroup {
+  readonly link: Link
+  readonly hasWorkflows: boolean
+}
+
 /** Returns the link to each group, from its running replicas. Rejects if the groups cannot be linked. */
 export async function describeLinks(
   connection: Connection,
   names: ReadonlyArray<string>,
   deadlineMs?: number,
-): Promise<ReadonlyArray<Link>> {
+): Promise<ReadonlyArray<LinkedGroup>> {
   const groups = await Promise.all(names.map((name) => describeGroup(connection, GroupName(name))))
   checkSameAuthority(groups)
   return await Promise.all(
-    groups.map(async (descriptor): Promise<Link> => {
+    groups.map(async (descriptor): Promise<LinkedGroup> => {
       const { group, partitions } = descriptor
-      const { usesMessaging, quorum, classes } = await readGroupProfile(connection, descriptor, deadlineMs)
+      const { usesMessaging, quorum, classes, hasWorkflows } = await readGroupProfile(
+        connection,
+        descriptor,
+        deadlineMs,
+      )
       if (!usesMessaging) throw noMessagingError(group)
-      return { group, partitions, quorum, classes }
+      return { link: { group, partitions, quorum, classes }, hasWorkflows }
     }),
   )
 }

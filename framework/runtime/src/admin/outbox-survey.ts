@@ -16,6 +16,9 @@ export interface GroupProfile {
   /** The number of voters that must say the same about a channel. */
   readonly quorum: number
   readonly classes: ReadonlyArray<string>
+  readonly hasWorkflows: boolean
+  /** Whether the mode and the release keep runs. Runs outlive the removal of their workflow. */
+  readonly mayHaveRuns: boolean
 }
 
 const POLL_MS = 5
@@ -79,6 +82,20 @@ export class OutboxSurvey implements Disposable {
       usesMessaging: usesMessaging(majority[0]),
       quorum,
       classes: classes.map(([type]) => type).toSorted(),
+      hasWorkflows: majority.filter(({ hasWorkflows }) => hasWorkflows === true).length >= quorum,
+      mayHaveRuns:
+        majority.filter(({ hasWorkflows, mode }) => hasWorkflows !== undefined && mode.decides === "votes")
+          .length >= quorum,
+    }
+  }
+
+  /** Returns the voters and standbys, of any partition, that have not reported support for workflows. */
+  workflowSupport(): Readonly<Record<"outdated" | "silent", ReadonlyArray<string>>> {
+    const members = new Set(this.#group.rosters.flatMap(({ voters, standbys }) => voters.concat(standbys)))
+    const lacking = [...members].filter((name) => this.#reports.get(name)?.hasWorkflows === undefined)
+    return {
+      outdated: lacking.filter((name) => this.#reports.has(name)),
+      silent: lacking.filter((name) => !this.#reports.has(name)),
     }
   }
 

@@ -44,16 +44,20 @@ export type OutboxChangeSource = OutboxChange | ((outbox: CommittedOutbox) => Ou
 export class MessagingRefused extends Error {
   readonly _tag = "MessagingRefused"
   override readonly name = "MessagingRefused"
-  /** Whether a group has no class with `messaging: true`, or the groups have different authorities. */
-  readonly reason: "no-messaging" | "other-authority"
+  /**
+   * Whether a group has no class with `messaging: true`, the groups have different authorities, or a replica that
+   * workflows would call has not shown that its release supports them.
+   */
+  readonly reason: "no-messaging" | "other-authority" | "earlier-release"
   /** The problem alone, without the effect and the remedy. */
   readonly problem: string
 
   constructor(reason: MessagingRefused["reason"], problem: string) {
-    const remedy =
-      reason === "no-messaging"
-        ? "Set that option on a class of the group, and deploy the new build first"
-        : "Create linked groups from one manifest, so that they share its authority"
+    const remedy = {
+      "no-messaging": "Set that option on a class of the group, and deploy the new build first",
+      "other-authority": "Create linked groups from one manifest, so that they share its authority",
+      "earlier-release": "Run this release on those replicas, or remove them from the group, then try again",
+    }[reason]
     super(`Messaging is not possible: ${problem}. Nothing was changed. ${remedy}.`)
     this.reason = reason
     this.problem = problem

@@ -18,6 +18,12 @@ export interface MessagingReport {
   readonly timers: number
   /** The number of dead letters. */
   readonly deadLetters: number
+  /** Whether the partition accepts the calls of workflows. Absent in reports from earlier releases. */
+  readonly acceptsWorkflows?: boolean
+  /** The number of workflow runs that have not ended. Absent in reports from earlier releases. */
+  readonly openRuns?: number
+  /** The number of open runs whose history the code does not match. Absent in reports from earlier releases. */
+  readonly suspendedRuns?: number
   /** The number of messages and timers that the replica has executed since it started. */
   readonly executed: number
   /** The number of channels on which this partition sends, and that have stalled. */
@@ -67,6 +73,9 @@ export function messagingReportOf(view: MessagingView, channelsMax: number): Mes
     inbox: outbox.inboxSize,
     timers: outbox.timers.size,
     deadLetters: outbox.deadLetterCount,
+    acceptsWorkflows: outbox.supportsWorkflows,
+    openRuns: outbox.runs.openCount,
+    suspendedRuns: outbox.runs.suspendedCount,
     executed,
     stalledChannels: outbound.filter(({ isStalled }) => isStalled).length,
     outbound: outbound.slice(0, channelsMax),

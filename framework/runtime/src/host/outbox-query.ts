@@ -7,6 +7,14 @@ import {
   type ReplicaStatus,
 } from "@lockstep/replication"
 import { type MessagingReport, messagingReportOf } from "./messaging-report.ts"
+import {
+  type RunCursor,
+  type RunFilter,
+  type RunPage,
+  runPageOf,
+  type RunReport,
+  runReportOf,
+} from "./outbox-query-runs.ts"
 
 /** @internal An operator's request for details of one partition's outbox. */
 export interface OutboxQuery {
@@ -23,6 +31,10 @@ type OutboxQuestion =
   | { readonly _tag: "Channels" }
   /** Asks for the dead letters with higher numbers than `after`. */
   | { readonly _tag: "DeadLetters"; readonly after: number }
+  /** Asks for the newest runs that pass the filter, or for those that follow `after`. */
+  | { readonly _tag: "Runs"; readonly filter: RunFilter; readonly after?: RunCursor | undefined }
+  /** Asks for one run, with the steps that have higher numbers than `afterStep`. */
+  | { readonly _tag: "Run"; readonly token: string; readonly afterStep: number }
   /** Asks where a channel can go on, if the timestamp of its receiver's cursor is `timeUs`. */
   | { readonly _tag: "Resumption"; readonly to: PartitionAddress; readonly timeUs: number }
 
@@ -30,6 +42,8 @@ type OutboxQuestion =
 export interface OutboxAnswers {
   readonly Channels: MessagingReport
   readonly DeadLetters: DeadLetterPage
+  readonly Runs: RunPage
+  readonly Run: RunReport | null
   readonly Resumption: ChannelResumption
 }
 
@@ -69,7 +83,7 @@ export interface ChannelResumption {
 /** Status requests are at most this long. Earlier releases ignore a longer request. */
 export const SURVEY_ID_BYTES_MAX = 64
 
-const QUERY_BYTES_MAX = 1024
+const QUERY_BYTES_MAX = 8192
 const PAGE_LETTERS_MAX = 500
 const PAGE_BYTES_MAX = 256 * 1024
 /** Limits the time for which a query keeps the replica from its log. */
@@ -110,8 +124,14 @@ function decodeQuery(bytes: Uint8Array): OutboxQuery | undefined {
 function numbersOf(question: OutboxQuestion): ReadonlyArray<number> {
   if (question._tag === "Channels") return []
   if (question._tag === "DeadLetters") return [question.after]
+  if (question._tag === "Run" && typeof question.token === "string") return [question.afterStep]
+  if (question._tag === "Runs" && isRunsQuestion(question)) return [question.after?.startedMs ?? 0]
   const isResumption = question._tag === "Resumption" && typeof question.to.group === "string"
   return isResumption ? [question.to.partition, question.timeUs] : [Number.NaN]
+}
+
+function isRunsQuestion({ filter, after }: OutboxQuestion & { readonly _tag: "Runs" }): boolean {
+  return Array.isArray(filter.states ?? []) && (after === undefined || typeof after.token === "string")
 }
 
 function answerTo(question: OutboxQuestion, view: MessagingView): OutboxAnswers[keyof OutboxAnswers] {
@@ -120,6 +140,10 @@ function answerTo(question: OutboxQuestion, view: MessagingView): OutboxAnswers[
       return messagingReportOf(view, Number.POSITIVE_INFINITY)
     case "DeadLetters":
       return deadLetterPageOf(view, question.after)
+    case "Runs":
+      return runPageOf(view, question)
+    case "Run":
+      return runReportOf(view, question)
     case "Resumption":
       return resumptionOf(view, question.to, question.timeUs)
   }

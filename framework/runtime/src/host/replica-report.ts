@@ -1,4 +1,4 @@
-import { defineActor } from "@lockstep/actor"
+import { defineActor, hasWorkflows } from "@lockstep/actor"
 import { statfsSync } from "node:fs"
 import type { Build } from "@lockstep/core"
 import type { Connection, GroupDescriptor } from "@lockstep/nats"
@@ -66,6 +66,8 @@ export interface ReplicaReport {
    * changes.
    */
   readonly followsRosters?: true
+  /** Whether one of the replica's classes has a workflow. Absent in releases that do not support workflows. */
+  readonly hasWorkflows?: boolean
   /** Subjects of channels that the servers have forbidden the replica to use since it started. Absent if none. */
   readonly forbiddenChannels?: ReadonlyArray<string>
 }
@@ -154,6 +156,7 @@ export function replicaReportOf(
     release: process.env["LOCKSTEP_RELEASE"],
     shapes: actors.map(defineActor).map(classShapeOf),
     followsRosters: true,
+    hasWorkflows: actors.map(defineActor).some(hasWorkflows),
     ...(forbiddenChannels.length > 0 && { forbiddenChannels }),
     engine: host.build.parts.get("Node"),
     mode: { kind, decides: traits.decides, quorum, usesLog: uses.includes("log") },
