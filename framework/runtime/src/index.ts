@@ -15,6 +15,7 @@ export * from "./admin/hand-over.ts"
 export * from "./host/host.ts"
 export type { HostOptions } from "./host/host-options.ts"
 export { type CallAttempt, createInMemoryClient, type InMemoryOptions } from "./dev/in-memory.ts"
+export * from "./admin/enable-workflows.ts"
 export * from "./admin/link-groups.ts"
 export * from "./admin/outbox.ts"
 export * from "./admin/membership.ts"
@@ -34,6 +35,14 @@ export {
   type OutboxAnswers,
   type OutboxQuery,
 } from "./host/outbox-query.ts"
+export {
+  compareRuns,
+  type RunCursor,
+  type RunFilter,
+  type RunPage,
+  type RunReport,
+  type RunSummary,
+} from "./host/outbox-query-runs.ts"
 export { ActorLogPrinter } from "./dev/actor-log-printer.ts"
 export * from "./telemetry/activity/activity-report.ts"
 export { encodeActivityQuery } from "./telemetry/activity/activity-server.ts"
