@@ -50,6 +50,7 @@ export abstract class Task implements Step<unknown> {
   result: Settled | undefined
   protected readonly host: TaskHost
   #listeners: Array<(result: Settled) => void> | undefined
+  #isCancelled = false
 
   constructor(host: TaskHost) {
     this.host = host
@@ -71,9 +72,11 @@ export abstract class Task implements Step<unknown> {
     if (isNew) this.start()
   }
 
-  /** Asks a running task to end. It still ends only once all its steps have. */
+  /** Asks a running task to end, once, so that nothing interrupts its `finally`. It ends only when its steps have. */
   cancel(): void {
-    if (this.#listeners !== undefined && this.result === undefined) this.stop()
+    if (this.#listeners === undefined || this.result !== undefined || this.#isCancelled) return
+    this.#isCancelled = true
+    this.stop()
   }
 
   settle(result: Settled): void {
@@ -103,7 +106,6 @@ export class RecordedStep extends Task {
   readonly action: StepAction
   /** 0 until the step has begun. */
   number = 0
-  #isAborted = false
   #target: string | undefined
 
   constructor(host: TaskHost, action: StepAction) {
@@ -132,8 +134,7 @@ export class RecordedStep extends Task {
   }
 
   protected stop(): void {
-    if (!this.#isAborted) this.host.abort(this)
-    this.#isAborted = true
+    this.host.abort(this)
   }
 }
 

@@ -17,6 +17,7 @@ export const HISTORY_STEPS_MAX = 10_000
 export const HISTORY_BYTES_MAX = 4 * 1024 * 1024
 /** The size with which a step counts, besides its target and its result. */
 const STEP_OVERHEAD_BYTES = 40
+const REPLAYED_STEPS_MAX = 200
 
 /** A decision of a workflow's code. A replay must make the same `Begin` and `Abort` decisions. */
 export type ExecutionOutput =
@@ -54,6 +55,7 @@ export class WorkflowExecution implements ContextHost {
   #historyBytes = 0
   #isCancelRequested = false
   #isInBody = false
+  #hasRunCondition = false
   /** The copy of the actor, while a condition runs. */
   #actor: object | undefined
   /** The first violation of a rule. */
@@ -80,9 +82,17 @@ export class WorkflowExecution implements ContextHost {
     return this.#failure !== undefined
   }
 
-  /** Whether a cancellation would have an effect. */
+  /** Whether a cancellation would have an effect. A repeated one has none. */
   get isCancellable(): boolean {
-    return this.#root.result === undefined
+    return this.#root.result === undefined && !this.#isCancelRequested
+  }
+
+  /**
+   * False once a condition may have assigned to a variable of the workflow, which a replay would not repeat. Every
+   * replica then replays, so that all see the same. A long history costs too much for that, and is trusted.
+   */
+  get isReusable(): boolean {
+    return !this.#hasRunCondition || this.#stepCount > REPLAYED_STEPS_MAX
   }
 
   start(nowMs: number): ReadonlyArray<ExecutionOutput> {
@@ -109,6 +119,7 @@ export class WorkflowExecution implements ContextHost {
   check({ action }: RecordedStep, actor: object, nowMs: number): Uint8Array | undefined {
     if (action.kind !== "until") return undefined
     const before = this.nowMs
+    this.#hasRunCondition = true
     ;[this.#actor, this.nowMs] = [actor, nowMs]
     const result = this.#guarded(() => {
       const value = action.condition()
@@ -116,8 +127,9 @@ export class WorkflowExecution implements ContextHost {
       ignoreRejection(value)
       return this.#refuse("the condition of context.until() must not be async. Do I/O in context.run()")
     })
+    const outcome = "error" in result || result.value ? this.#encode(result) : undefined
     ;[this.#actor, this.nowMs] = [undefined, before]
-    return "error" in result || result.value ? encodeSettled(result) : undefined
+    return outcome
   }
 
   // The members below serve the tasks and the context.
@@ -218,6 +230,12 @@ export class WorkflowExecution implements ContextHost {
     return failure
   }
 
+  /** Encoding runs the getters of a value, which are the workflow's code too, and may throw. */
+  #encode(settled: Settled): Uint8Array {
+    const encoded = this.#guarded(() => encodeSettled(settled))
+    return "value" in encoded ? encoded.value : encodeSettled(encoded)
+  }
+
   /** Throws for a mistake in the workflow's code. In its body, the mistake also ends the run. */
   #refuse(problem: string): never {
     const error = stepError("InvalidWorkflow", `${this.#target}: ${problem}`)
@@ -248,7 +266,7 @@ export class WorkflowExecution implements ContextHost {
 
   #bodyEnded(settled: Settled): void {
     const result = this.#fault ?? settled
-    const outcome = encodeSettled(result)
+    const outcome = this.#encode(result)
     const decoded = decodeSettled(outcome)
     if ("value" in decoded) return void (this.ending = { state: "completed", outcome })
     this.#reportIfBug(result)
@@ -266,7 +284,7 @@ export class WorkflowExecution implements ContextHost {
     compensation.follow((result) => {
       this.#reportIfBug(result)
       if ("error" in result)
-        this.#outputs.push({ _tag: "UndoFailed", compensation, outcome: encodeSettled(result) })
+        this.#outputs.push({ _tag: "UndoFailed", compensation, outcome: this.#encode(result) })
       this.#compensateNext()
     })
   }

@@ -106,6 +106,7 @@ export class EffectScheduler {
       if (open.has(own.step)) continue
       owned.delete(own.step)
       this.#waiting.delete(own)
+      this.#unclaimed.delete(own)
       this.#setReport(own, undefined)
       this.#abort(own, poll)
     }
@@ -177,7 +178,6 @@ export class EffectScheduler {
   #abort(own: OwnEffect, poll: EffectPoll): void {
     if (own.state === "running" && !own.isAborted) poll.emit({ _tag: "AbortEffect", id: this.#idOf(own) })
     own.isAborted = true
-    this.#unclaimed.delete(own)
   }
 
   #claim(own: OwnEffect): void {

@@ -1,4 +1,10 @@
-import { encodeSettled, type ExecutionOutput, failureOutcome, RecordedStep } from "@lockstep/actor"
+import {
+  encodeSettled,
+  type ExecutionOutput,
+  failureOutcome,
+  HISTORY_BYTES_MAX,
+  RecordedStep,
+} from "@lockstep/actor"
 import type { GroupName, ReplicaId } from "@lockstep/core"
 import { failureOf } from "../failure.ts"
 import type { Message } from "../message.ts"
@@ -32,6 +38,10 @@ export interface RunSurroundings {
 
 /** A run that is older than this starts a new chain of hops. */
 const NEW_CHAIN_AFTER_MS = 1000
+const NO_ROOM = failureOutcome(
+  "HistoryLimit",
+  `the step was executed, but its result does not fit into the history of ${HISTORY_BYTES_MAX} bytes. Return a reference to the data instead`,
+)
 const NO_VALUE = Buffer.from(encodeSettled({ value: undefined }))
 
 /** One change of an open run. Feeds inputs to the generator, records its decisions, and carries them out. */
@@ -60,9 +70,12 @@ export class RunUpdate {
   }
 
   /** Ends a step, unless it has ended. */
-  end(step: number, outcome: Uint8Array): void {
+  end(step: number, result: Uint8Array): void {
     const { execution } = this.#live
     if (!execution.open.has(step)) return
+    // Parallel steps have all begun while the history was short, so their results need a limit of their own.
+    const isOver = result.length > NO_ROOM.length && this.#run.history.length > 2 * HISTORY_BYTES_MAX
+    const outcome = isOver ? NO_ROOM : result
     this.#effects.delete(step)
     this.#record({ _tag: "End", step, atMs: this.#clock.nowMs, outcome })
     this.#carryOut(execution.end(step, outcome, this.#clock.nowMs))

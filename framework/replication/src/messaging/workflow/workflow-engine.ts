@@ -12,6 +12,7 @@ import {
   parseRunId,
   RUN_CANCEL_METHOD,
   RUN_STATUS_METHOD,
+  type RunStatus,
   type StartEffect,
 } from "@lockstep/actor"
 import {
@@ -21,6 +22,7 @@ import {
   decodeFrom,
   Malformed,
   type ReplicaId,
+  Unsupported,
   writeRefusedOutcome,
   writeReturnedOutcome,
 } from "@lockstep/core"
@@ -122,9 +124,9 @@ export class WorkflowEngine implements WorkflowHooks {
     for (const report of reports) {
       const { token, step, kind, outcome } = report
       const effect = this.#outbox.runs.get(token)?.effects.find((one) => one.step === step)
-      if (effect === undefined || (kind !== "claim" && !isOutcome(outcome))) continue
-      const counts = kind === "final" && effect.runners.includes(voter)
-      const input = counts ? ({ _tag: "End", step, atMs: this.#entry.nowMs, outcome } as const) : undefined
+      if (effect?.runners.includes(voter) !== true || (kind !== "claim" && !isOutcome(outcome))) continue
+      const input =
+        kind === "final" ? ({ _tag: "End", step, atMs: this.#entry.nowMs, outcome } as const) : undefined
       this.#update(token, (update) => update.report(voter, report), input)
     }
   }
@@ -165,7 +167,7 @@ export class WorkflowEngine implements WorkflowHooks {
     }
     if (isCancel) this.#cancel(token)
     else if (run.state === "suspended") this.#update(token, () => undefined)
-    writeReturnedOutcome(writer, runStatusOf(this.#outbox.runs.get(token) ?? run, group))
+    writeStatus(writer, runStatusOf(this.#outbox.runs.get(token) ?? run, group))
     return true
   }
 
@@ -257,7 +259,7 @@ export class WorkflowEngine implements WorkflowHooks {
     this.#live.delete(run.token)
     if (isOpen(run)) {
       outbox.runs.set(run)
-      if (live !== undefined) this.#live.set(run.token, live)
+      if (live?.execution.isReusable === true) this.#live.set(run.token, live)
       if (this.#live.size > LIVE_RUNS_MAX) this.#live.delete(this.#live.keys().next().value ?? "")
       return
     }
@@ -287,6 +289,17 @@ export class WorkflowEngine implements WorkflowHooks {
         )
       },
     }
+  }
+}
+
+/** A result that is nested up to the encoder's limit exceeds that limit inside a status. */
+function writeStatus(writer: ByteWriter, status: RunStatus): void {
+  try {
+    writeReturnedOutcome(writer, status)
+  } catch (cause) {
+    if (!(cause instanceof Unsupported)) throw cause
+    const data = "the run has ended, but its result is nested too deeply to be sent"
+    writeReturnedOutcome(writer, { ...status, result: undefined, error: { code: "ResultUnsupported", data } })
   }
 }
 
