@@ -15,6 +15,7 @@ import { callOptionsOf } from "./call-headers.ts"
 import type { Exchange } from "./exchange.ts"
 import { checkMethod, Refusal } from "./problem.ts"
 import { jsonResponse } from "./response.ts"
+import { startedResponse } from "./runs.ts"
 import { queryOf } from "./url.ts"
 
 interface Callee {
@@ -23,7 +24,7 @@ interface Callee {
   readonly method: ApiMethod
 }
 
-/** Calls a method. The call goes on if the HTTP caller disconnects. */
+/** Calls a method, or starts a run of a workflow. The call goes on if the HTTP caller disconnects. */
 export async function answerCall(
   exchange: Exchange,
   client: DynamicClient,
@@ -32,7 +33,8 @@ export async function answerCall(
   const { request, caller, limits } = exchange
   const isCommand = method.kind === "command"
   exchange.target = method.target
-  if (isCommand) checkMethod(request, "POST", "The method is a command. ")
+  if (isCommand)
+    checkMethod(request, "POST", method.workflow ? "The method is a workflow. " : "The method is a command. ")
   else checkMethod(request, "GET, POST")
   const options = callOptionsOf(request.headers, method)
   const body = request.method === "POST" ? await readBody(request, limits.bodyBytesMax) : ""
@@ -42,6 +44,7 @@ export async function answerCall(
     await endOfTurn()
     if (isCommand) exchange.worstEffect = "unknown"
     const { result, session } = await client.call(type, key, method.name, args, options)
+    if (method.workflow !== undefined) return startedResponse(String(result), exchange.basePath, session)
     return jsonResponse(result === undefined ? undefined : JSON.stringify(toJson(result)), session)
   } catch (cause) {
     if (cause instanceof LockstepError) exchange.session = client.sessionAfter(cause) ?? ""

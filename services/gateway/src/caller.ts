@@ -11,7 +11,7 @@ export class Caller {
   readonly name: string | undefined
   /** Undefined until `connect()` has succeeded. */
   client: DynamicClient | undefined
-  /** The open event streams. Aborting one ends it. */
+  /** The open event streams and waits for runs. Aborting one ends it. */
   readonly streams = new Set<AbortController>()
   readonly #options: DynamicConnectOptions
   readonly #bucket: TokenBucket
@@ -30,6 +30,10 @@ export class Caller {
     return this.#callCount === 0 && this.streams.size === 0
   }
 
+  get isClosing(): boolean {
+    return this.#closing !== undefined
+  }
+
   /** Counts a request against the rate limit, or throws. */
   admit(): void {
     this.checkOpen()
@@ -41,7 +45,7 @@ export class Caller {
   }
 
   checkOpen(): void {
-    if (this.#closing !== undefined) throw closingRefusal()
+    if (this.isClosing) throw closingRefusal()
   }
 
   /** Connects, unless an attempt is in progress or has just failed. Rejects with a Refusal. */

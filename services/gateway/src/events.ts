@@ -3,6 +3,7 @@ import { type DynamicClient, toJson } from "lockstep/dynamic"
 import type { Exchange } from "./exchange.ts"
 import { KEY_LENGTH_MAX } from "./keys.ts"
 import { checkMethod, problemOf, Refusal } from "./problem.ts"
+import { reserveStream } from "./stream-slot.ts"
 import { checkQueryNames, queryOf, segmentsOf } from "./url.ts"
 
 const HEADERS = {
@@ -49,22 +50,6 @@ function selectionOf({ url, headers }: Request): Selection {
   if (key !== undefined && (key === "" || key.length > KEY_LENGTH_MAX))
     throw new Refusal("InvalidRequest", `key must have 1 to ${KEY_LENGTH_MAX} characters.`)
   return { key, after: headers.get("last-event-id") || query.get("after") || undefined }
-}
-
-/** Counts a stream against the caller's limit, until the returned controller aborts. */
-function reserveStream({ request, caller, limits }: Exchange): AbortController {
-  caller.checkOpen()
-  if (caller.streams.size >= limits.streamsMax)
-    throw new Refusal(
-      "RateLimited",
-      `This caller may have ${limits.streamsMax} open event streams. Close one first.`,
-    )
-  const ending = new AbortController()
-  caller.streams.add(ending)
-  ending.signal.addEventListener("abort", () => caller.streams.delete(ending))
-  request.signal.addEventListener("abort", () => ending.abort(), { signal: ending.signal })
-  if (request.signal.aborted) ending.abort()
-  return ending
 }
 
 async function subscribe(

@@ -6,6 +6,8 @@ export interface Exchange {
   readonly request: Request
   /** The percent-encoded path, without the base path. */
   readonly path: string
+  /** The path under which the gateway is mounted, or `""`. */
+  readonly basePath: string
   readonly caller: Caller
   readonly limits: GatewayLimits
   /** The class or method, once it is known to exist. */

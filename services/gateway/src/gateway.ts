@@ -11,6 +11,7 @@ import type { Gateway, GatewayLimits, GatewayOptions } from "./options.ts"
 import { checkMethod, problemOf, problemResponse, quote, Refusal } from "./problem.ts"
 import { Readiness } from "./readiness.ts"
 import { jsonResponse } from "./response.ts"
+import { answerRuns } from "./runs.ts"
 import { normalizeBasePath, pathOf } from "./url.ts"
 
 /**
@@ -40,13 +41,14 @@ export function createGateway(options: GatewayOptions): Gateway {
   const onError = failureListenerOf(options)
   const readiness = new Readiness(access.permanent, onError)
   const documents = new DocumentCache({ basePath, isOpen: options.callers === "open" })
-  const shared = { access, limits, onError }
+  const shared = { access, basePath, limits, onError }
 
   // Hono would decode `%25` and `%2F` differently from other escapes, so the routes get the raw path.
   const app = new Hono({ getPath: ({ url }) => pathOf(url, basePath) })
   const route = (path: string, answer: Answer): unknown =>
     app.all(path, ({ req }) => handle(shared, req.raw, req.path, answer))
   route("/actors/*", answerActors)
+  route("/runs/*", answerRuns)
   route("/events/*", answerEvents)
   route("/openapi.json", async ({ request }, client) => {
     checkMethod(request, "GET")
@@ -55,7 +57,13 @@ export function createGateway(options: GatewayOptions): Gateway {
   app.all("/healthz", ({ req }) => probe(req.raw, () => undefined))
   app.all("/readyz", ({ req }) => probe(req.raw, () => readiness.check()))
   app.notFound(({ req }) => {
-    const routes = ["/actors/{class}/{key}/{method}", "/actors/{class}", "/events/{class}", "/openapi.json"]
+    const routes = [
+      "/actors/{class}/{key}/{method}",
+      "/actors/{class}",
+      "/runs/{id}",
+      "/events/{class}",
+      "/openapi.json",
+    ]
     const detail = `${quote(req.path)} is no route. Choose from: ${routes.map((one) => basePath + one).join(", ")}.`
     return problemResponse(problemOf(new Refusal("NotFound", detail), "no"))
   })
@@ -72,17 +80,18 @@ type Answer = (exchange: Exchange, client: DynamicClient) => Promise<Response>
 
 interface Shared {
   readonly access: Access
+  readonly basePath: string
   readonly limits: GatewayLimits
   readonly onError: FailureListener
 }
 
 /** Admits a request, answers it, and turns any error into a problem. */
 async function handle(shared: Shared, request: Request, path: string, answer: Answer): Promise<Response> {
-  const { access, limits, onError } = shared
+  const { access, basePath, limits, onError } = shared
   let exchange: Exchange | undefined
   try {
     const caller = access.identify(request)
-    exchange = { request, path, caller, limits, target: undefined, worstEffect: "no", session: "" }
+    exchange = { request, path, basePath, caller, limits, target: undefined, worstEffect: "no", session: "" }
     caller.admit()
     return await answer(exchange, caller.client ?? (await caller.connect()))
   } catch (error) {

@@ -37,7 +37,7 @@ export interface GatewayLimits {
   readonly depthMax: number
   /** The requests of each caller per second, and the size of a burst. Default: 1,000, or no limit if open. */
   readonly requestsPerSecond: number
-  /** The open event streams of each caller. Default: 100. */
+  /** The open event streams and waits for runs of each caller. Default: 100. */
   readonly streamsMax: number
   /** The interval between the heartbeats of an event stream. Default: 15,000. */
   readonly heartbeatMs: number
@@ -69,7 +69,7 @@ export interface ServeOptions extends GatewayOptions {
 export interface Gateway extends AsyncDisposable {
   /** Answers one request. Never rejects, and needs no `this`. */
   readonly fetch: (request: Request) => Promise<Response>
-  /** Refuses new requests, ends the event streams, waits for the calls in progress, and disconnects. */
+  /** Refuses new requests, ends the event streams and the waits for runs, waits for the calls in progress, and disconnects. */
   close(): Promise<void>
 }
 

@@ -7,6 +7,7 @@ const KINDS = {
   Unauthorized: [401, "The request has no valid token"],
   ForeignOrigin: [403, "The request comes from another origin"],
   NotFound: [404, "There is no such route, class or method"],
+  UnknownRun: [404, "There is no such run"],
   MethodNotAllowed: [405, "The route does not take this HTTP method"],
   RequestTimeout: [408, "The request did not arrive in time"],
   UnknownCursor: [409, "The cursor is not one of this listing or stream"],

@@ -1,4 +1,14 @@
-import { type ActorContext, ActorError, Command, Query, Replicated, stateMachine } from "lockstep"
+import {
+  type ActorContext,
+  ActorError,
+  Command,
+  Query,
+  Replicated,
+  stateMachine,
+  type Steps,
+  Workflow,
+  type WorkflowContext,
+} from "lockstep"
 import { z } from "zod"
 
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
@@ -27,6 +37,13 @@ export class Account {
   @Command()
   crash(): void {
     throw new TypeError("a secret in /srv/bank")
+  }
+
+  @Workflow({ args: [z.int()], returns: z.bigint(), allow: ["web"] })
+  *save(goal: number, context: WorkflowContext): Steps<bigint> {
+    yield* context.until(() => this.cents > 0)
+    yield* context.actor(Account, context.key).withdraw(goal)
+    return BigInt(goal)
   }
 
   @Query({ returns: z.int() })

@@ -218,6 +218,93 @@ describe("an event stream", () => {
   })
 })
 
+describe("a run", () => {
+  const web = { "lockstep-caller": "web" }
+  const start = async (key: string, headers = {}) => {
+    const response = await post(`/${key}/save`, '{"goal":5}', { ...web, ...headers })
+    const started = (await response.json()) as { id: string; statusUrl: string; cancelUrl: string }
+    expect([response.status, response.headers.get("location")]).toEqual([202, started.statusUrl])
+    return started
+  }
+  const send = (method: string, path: string, headers = {}) =>
+    fetch(server.url + path, { method, headers: { ...web, ...headers } })
+  const prefer = { prefer: "respond-async, wait=30" }
+
+  it("starts once for an idempotency key, and its status waits for the result", async () => {
+    const { id, statusUrl } = await start("a%2Fsaver", { "idempotency-key": "k" })
+    expect((await start("a%2Fsaver", { "idempotency-key": "k" })).id).toBe(id)
+    const ended = resultOf(send("GET", statusUrl, prefer))
+    expect(await resultOf(send("GET", statusUrl, { prefer: "wait=0.02" }))).toMatchObject({
+      id,
+      state: "running",
+      waitsFor: [{ kind: "until" }],
+    })
+    await resultOf(post("/a%2Fsaver/deposit", "[7]"))
+    expect(await ended).toMatchObject({ state: "completed", result: { $bigint: "5" } })
+  })
+
+  it("reports a failure and a cancellation in its status", async () => {
+    const [poor, idle] = await Promise.all([start("poor"), start("idle")])
+    await resultOf(post("/poor/deposit", "[1]"))
+    expect(await resultOf(send("GET", poor.statusUrl, prefer))).toMatchObject({
+      state: "failed",
+      error: { code: "InsufficientFunds", data: { missing: { $bigint: "4" } } },
+    })
+    expect(await resultOf(send("POST", idle.cancelUrl))).toMatchObject({ state: "cancelled" })
+    expect(await resultOf(send("POST", poor.cancelUrl))).toMatchObject({ state: "failed" })
+  })
+
+  it("is untouched by requests that are refused", async () => {
+    const { statusUrl, cancelUrl } = await start("guarded")
+    const other = { "lockstep-caller": "auditor" }
+    const forgotten = statusUrl.replace(/run_\w{20}/, `run_${"0".repeat(20)}`)
+    const foreign = `/runs/run_${"0".repeat(20)}_${Buffer.from("main Nothing a").toString("base64url")}`
+    const refusals = [
+      [403, "Forbidden", send("GET", statusUrl, other)],
+      [403, "Forbidden", send("POST", cancelUrl, other)],
+      [404, "UnknownRun", send("GET", forgotten, prefer)],
+      [404, "UnknownRun", send("POST", `${forgotten}/cancel`)],
+      [404, "UnknownRun", send("GET", foreign)],
+      [404, "UnknownRun", send("GET", "/runs/17")],
+      [404, "NotFound", send("GET", "/runs")],
+      [404, "NotFound", send("POST", `${statusUrl}/stop`)],
+      [405, "MethodNotAllowed", send("GET", cancelUrl)],
+      [405, "MethodNotAllowed", send("DELETE", statusUrl)],
+      [400, "InvalidRequest", send("GET", `${statusUrl}?wait=30`)],
+    ] as const
+    for (const [status, code, response] of refusals)
+      expect(await problemOf(response)).toMatchObject({ status, code, tookEffect: "no" })
+    expect(await resultOf(send("GET", statusUrl))).toMatchObject({ state: "running" })
+  })
+
+  it("has URLs under the base path, and a wait ends when its caller leaves or the gateway closes", async () => {
+    await using gateway = createGateway({
+      connect: { servers: development.servers },
+      callers: "open",
+      basePath: "/api",
+      limits: { streamsMax: 1 },
+    })
+    const ask = (path: string, init: RequestInit) =>
+      gateway.fetch(new Request(`http://localhost${path}`, { headers: { ...web, ...prefer }, ...init }))
+    const started = await ask("/api/actors/bank/Account/patient/save", { method: "POST", body: "[1]" })
+    const location = started.headers.get("location") ?? ""
+    expect(location).toMatch(/^\/api\/runs\/run_/)
+    // One of two waits is over the limit. Its refusal shows that the other has begun.
+    const waitTwice = async (init: RequestInit) => {
+      const waits = [ask(location, init), ask(location, init)]
+      expect((await Promise.race(waits)).status).toBe(429)
+      return () => Promise.all(waits).then((all) => all.map(({ status }) => status).toSorted((a, b) => a - b))
+    }
+    const leaving = new AbortController()
+    const left = await waitTwice({ signal: leaving.signal })
+    leaving.abort()
+    await left()
+    const drained = await waitTwice({})
+    await gateway.close()
+    expect(await drained()).toEqual([200, 429])
+  }, 20_000)
+})
+
 describe("an open gateway", () => {
   it("takes the caller's name from a header", async () => {
     expect(await resultOf(post("/a/audit", undefined, { "lockstep-caller": "auditor" }))).toBe("auditor")

@@ -71,3 +71,24 @@ it("moves the definitions of a recursive schema into the components", () => {
   })
   expect(JSON.stringify(document)).not.toContain("$defs")
 })
+
+it("describes runs only if a caller can start one, with links and the results' schemas", () => {
+  const workflowOf = (name: string, result: ApiMethod["result"], more = {}) =>
+    methodOf(name, { workflow: { result }, ...more })
+  const inner = workflowOf("inner", {}, { allow: ["main:A"] })
+  expect(JSON.stringify(documentFor({ A: [inner] }))).not.toMatch(/runs|RunStatus/)
+
+  const { paths, components } = documentFor({
+    A: [workflowOf("buy", { type: "string" }), workflowOf("ship", NOTHING), inner],
+  })
+  const { responses } = paths["/actors/A/{key}/buy"].post
+  expect(Object.keys(responses).filter((status) => status < "300")).toEqual(["202"])
+  expect(responses[202].links).toMatchObject({
+    status: { operationId: paths["/runs/{id}"].get.operationId },
+    cancel: { operationId: paths["/runs/{id}/cancel"].post.operationId },
+  })
+  expect(components.schemas).toMatchObject({
+    ABuyResult: { type: "string" },
+    RunStatus: { properties: { result: { anyOf: [{ $ref: "#/components/schemas/ABuyResult" }] } } },
+  })
+})

@@ -10,7 +10,7 @@ const PROBLEMS = {
   400: ["Invalid", "The request or an argument is invalid."],
   401: ["Unauthorized", "The request has no valid token."],
   403: ["Forbidden", "The caller is not allowed."],
-  404: ["NotFound", "There is no such route, class or method."],
+  404: ["NotFound", "There is no such route, class, method or run."],
   409: [
     "Conflict",
     "The actor refused the call, and `code` and `data` are its own. Or the idempotency key belongs to another call, or a cursor or session token is not recognised.",

@@ -3,6 +3,7 @@ import type { Api, ApiClass, ApiMethod, Json } from "lockstep/dynamic"
 import { COMMON_COMPONENTS } from "./components.ts"
 import { Names } from "./names.ts"
 import { callOperationsOf, eventsOperationOf, keysOperationOf } from "./operations.ts"
+import { RunOperations } from "./runs.ts"
 import { Schemas } from "./schemas.ts"
 
 export interface DocumentOptions {
@@ -30,15 +31,19 @@ export class DocumentCache {
 export function documentOf(api: Api, { basePath, isOpen }: DocumentOptions): Json {
   const schemas = new Schemas(COMMON_COMPONENTS.schemas)
   const names = new Names(api.classes.map(({ name }) => name))
+  const hasRuns = api.classes.some(({ methods }) => methods.some((one) => one.workflow && isForCallers(one)))
+  const runs = hasRuns ? new RunOperations(names, schemas) : undefined
   const paths: Record<string, Json> = {}
   for (const actorClass of api.classes) {
-    const scope = { actorClass, names, schemas }
+    const scope = { actorClass, names, schemas, runs }
     const path = pathOfClass(actorClass.name, api)
     for (const method of actorClass.methods.filter(isForCallers))
       paths[`/actors/${path}/{key}/${encodeURIComponent(method.name)}`] = callOperationsOf(method, scope)
     paths[`/actors/${path}`] = { get: keysOperationOf(scope) }
     if (actorClass.messaging) paths[`/events/${path}`] = { get: eventsOperationOf(scope) }
   }
+  Object.assign(paths, runs?.paths())
+  const tags = api.classes.map((one) => ({ name: names.ofClass(one.name), description: describeClass(one) }))
   const bearer = { securitySchemes: { token: { type: "http", scheme: "bearer" } } }
   const components = { ...COMMON_COMPONENTS, schemas: schemas.all, ...(!isOpen && bearer) }
   return {
@@ -50,7 +55,7 @@ export function documentOf(api: Api, { basePath, isOpen }: DocumentOptions): Jso
     },
     servers: [{ url: basePath === "" ? "/" : basePath }],
     security: isOpen ? [] : [{ token: [] }],
-    tags: api.classes.map((one) => ({ name: names.ofClass(one.name), description: describeClass(one) })),
+    tags: runs === undefined ? tags : [...tags, runs.tag],
     paths,
     components,
   }

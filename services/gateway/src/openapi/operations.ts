@@ -2,6 +2,7 @@ import type { ApiClass, ApiMethod, ApiParameter, Json, JsonSchema } from "lockst
 import { PAGE_KEYS_MAX } from "../keys.ts"
 import { KEY_SCHEMA, problemResponsesOf, referenceTo } from "./components.ts"
 import type { Names } from "./names.ts"
+import type { RunOperations } from "./runs.ts"
 import { isUnconstrained, resultFormsOf, type Schemas } from "./schemas.ts"
 
 /** The class whose operations are built, and the names that the document has used. */
@@ -9,14 +10,19 @@ interface Scope {
   readonly actorClass: ApiClass
   readonly names: Names
   readonly schemas: Schemas
+  /** Undefined unless a caller may start a workflow. */
+  readonly runs: RunOperations | undefined
 }
 
 /** Returns the operations of a method's path: POST, and GET too for a query. */
-export function callOperationsOf(method: ApiMethod, { actorClass, names, schemas }: Scope): Json {
+export function callOperationsOf(method: ApiMethod, { actorClass, names, schemas, runs }: Scope): Json {
   const tag = names.ofClass(actorClass.name)
   const id = names.newOperation(tag, method.name)
   const parameters = method.parameters?.map((one) => ({ ...one, schema: schemas.embed(id, one.schema) }))
-  const results = resultResponsesOf(id, method, schemas)
+  const { workflow } = method
+  const results = workflow
+    ? runs?.startResponsesOf(id, workflow.result)
+    : resultResponsesOf(id, method, schemas)
   const shared = [
     referenceTo("parameters", "Key"),
     ...kindHeadersOf(method, actorClass),
@@ -28,7 +34,7 @@ export function callOperationsOf(method: ApiMethod, { actorClass, names, schemas
     operationId: id,
     tags: [tag],
     summary: `${actorClass.name}: ${method.name}`,
-    description: `A ${method.kind}.${allowed}`,
+    description: `${workflow ? "Starts a run of a workflow" : `A ${method.kind}`}.${allowed}`,
     parameters: shared,
     ...(parameters?.length !== 0 && { requestBody: requestBodyOf(id, parameters, schemas) }),
     responses: { ...results, ...problemResponsesOf(413, 415) },
