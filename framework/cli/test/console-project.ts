@@ -1,6 +1,6 @@
 /** A small shop for the console's tests. On r2, a wallet rounds its fee differently. */
 export const SHOP = `
-import { type ActorContext, ActorError, Command, crdt, multiMaster, PNCounter, Query, Replicated, stateMachine } from "lockstep"
+import { type ActorContext, ActorError, Command, crdt, multiMaster, PNCounter, Query, Replicated, stateMachine, type Steps, Workflow, type WorkflowContext } from "lockstep"
 import * as z from "zod"
 
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
@@ -52,6 +52,21 @@ export class Order {
   @Command()
   place(owner: string, cents: number, context: ActorContext): void {
     context.send(Wallet, owner).pay(context.key, cents)
+  }
+
+  @Workflow({ args: [z.string(), z.int()], allow: ["storefront"] })
+  *subscribe(owner: string, trialMs: number, context: WorkflowContext): Steps<{ fee: number }> {
+    const wallet = context.actor(Wallet, owner)
+    yield* wallet.deposit(500, "trial credit")
+    context.undo(wallet.pay(context.key, 1))
+    try {
+      yield* wallet.pay(context.key, 9900)
+    } catch {}
+    const remind = context.run("remind " + owner, () => {
+      throw new RangeError("no mailbox")
+    }, { backoff: "1 hour" })
+    yield* context.race([context.sleep(trialMs), remind])
+    return { fee: (yield* wallet.pay(context.key, 100)).fee }
   }
 }
 

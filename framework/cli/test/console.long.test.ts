@@ -148,6 +148,47 @@ describeInBrowser("the console of lockstep dev", () => {
     expect(await page.locator("pre").first().innerText()).toMatch(/at Wallet\.expire .*actors\.ts:\d+/)
   })
 
+  it("starts a run, shows its steps and its waits, cancels it, and lists runs by state", async () => {
+    const steps = () => region("Timeline").getByRole("listitem").allInnerTexts()
+    const quick = String(await call("Order", "order-1050", "subscribe", HOSTILE, 20))
+    await page.goto(`${url}actor?class=shop/Order&key=order-1051&method=subscribe`)
+    await page.getByLabel("owner").fill("edsger")
+    await page.getByLabel("trialMs").fill(String(30 * 86_400_000))
+    await press("Start subscribe")
+    await expectText("Runs", "running")
+    await expectAccessible("actor-runs")
+    await follow("Open run")
+    await expectText("Waiting for", "last error: RangeError")
+    expect(await steps()).toEqual([
+      expect.stringContaining('shop/Wallet("edsger").deposit'),
+      expect.stringMatching(/\.pay InsufficientFunds/),
+      expect.stringMatching(/Sleep waiting until \d{4}-/),
+      expect.stringMatching(/Effect remind edsger waiting attempt 1/),
+    ])
+    await page.getByRole("link", { name: "Open trace" }).waitFor()
+    await expectAccessible("run-waiting")
+    await press("Cancel run")
+    await expectText("Error", "Cancelled")
+    expect((await steps()).at(-1)).toMatch(/\.pay undo/)
+    expect(await page.getByRole("button").count()).toBe(0)
+    await expectAccessible("run-cancelled")
+
+    await client.run(quick).result()
+    await follow(/^Runs/)
+    expect(await rows("Runs")).toEqual([
+      expect.stringMatching(/cancelled.*order-1051/s),
+      expect.stringMatching(/completed.*order-1050/s),
+    ])
+    await expectAccessible("runs")
+    await follow("completed")
+    await follow("subscribe")
+    await expectText("Result", "{ fee: 1 }")
+    await expectText("Timeline", `remind ${SHOWN}`)
+    expect(await page.locator("main img, main script").count()).toBe(0)
+    await follow(/^shop\/Wallet/)
+    expect(await page.getByRole("heading", { level: 1 }).innerText()).toBe(SHOWN)
+  })
+
   it("does not let a page of another origin call or read", async () => {
     const target = `${url}call?class=shop/Visitor&key=victim&method=visit`
     const other = createServer((_, response) =>

@@ -6,6 +6,7 @@ import { argumentsOfForm, fieldsOf, signatureOf } from "../src/page/fields.ts"
 import { markup } from "../src/page/markup.ts"
 import { createRoutes } from "../src/page/routes.ts"
 import { Sources } from "../src/page/sources.ts"
+import { timelineOf } from "../src/page/timeline.ts"
 import { jsonTree, valueTree } from "../src/page/value-tree.ts"
 
 const textOf = ({ source }: { source: string }) =>
@@ -40,13 +41,15 @@ describe("a console whose replicas are starting", () => {
       { host: "other.example", origin: "http://other.example", "sec-fetch-site": "same-origin" },
     ],
   ])("refuses a call from %s", async (_, headers) => {
-    expect((await request("/call", "POST", headers, { servers: "" })).status).toBe(403)
+    for (const path of ["/call", "/cancel"])
+      expect((await request(path, "POST", headers, { servers: "" })).status).toBe(403)
   })
 
   it("lets its own form through, unless it is read-only", async () => {
     const own = { origin: `http://${host}`, "sec-fetch-site": "same-origin" }
     expect((await request("/call", "POST", own, { servers: "" })).status).toBe(303)
-    expect(await (await request("/call", "POST", own)).text()).toContain("read-only. Nothing was called")
+    for (const path of ["/call", "/cancel"])
+      expect(await (await request(path, "POST", own)).text()).toContain("read-only. Nothing was called")
   })
 
   it("lets another site link to it, but not load it", async () => {
@@ -131,4 +134,23 @@ it("a chart has a gap where nothing was measured", () => {
   expect(source).toContain('d="M10.0,97.5L20.0,95.0h0M300.0,25.0h0"')
   expect(source).toContain("Calls: latest 30/s, highest 30/s.")
   expect(source).toContain("p50: no data.")
+})
+
+it("a timeline keeps short calls visible beside a month's sleep", () => {
+  const monthMs = 30 * 86_400_000
+  const call = { kind: "call", target: 'Wallet("a\\").b").pay', isUndo: false } as const
+  const timeline = timelineOf(
+    [
+      { ...call, number: 1, startedMs: 0, endedMs: 2 },
+      { number: 2, kind: "sleep", target: "", isUndo: false, startedMs: 2, endedMs: monthMs },
+      { ...call, number: 3, startedMs: monthMs, endedMs: monthMs + 2 },
+      // The log's clock is ahead of the console's.
+      { ...call, number: 4, startedMs: monthMs + 2 },
+    ],
+    0,
+  )
+  const widths = Array.from(timeline.source.matchAll(/width="([\d.]+)%"/g), ([, width]) => Number(width))
+  expect(widths.map(Math.round)).toEqual([5, 91, 5, 1])
+  expect(textOf(timeline)).toMatch(/2 ms.*Sleep.*30 days.*2 ms.*waiting.*0 ms$/)
+  expect(timeline.source).toContain("key=a%22%29.b")
 })

@@ -107,6 +107,8 @@ export function clockTimeOf(timeMs: number): string {
 }
 
 export function formatDuration(ms: number): string {
+  if (ms >= 172_800_000) return `${Number((ms / 86_400_000).toPrecision(3))} days`
+  if (ms >= 7_200_000) return `${Number((ms / 3_600_000).toPrecision(3))} h`
   if (ms >= 120_000) return `${Number((ms / 60_000).toPrecision(4))} min`
   if (ms >= 999.5) return `${Number((ms / 1000).toPrecision(3))} s`
   return ms >= 0.9995 || ms === 0 ? `${Number(ms.toPrecision(3))} ms` : `${Math.round(ms * 1000)} µs`

@@ -17,6 +17,9 @@ const HEADERS = {
  */
 const ALLOWED_HOST = /^(127\.0\.0\.1|localhost|\[::1\])(:\d+)?$/i
 
+/** The addresses to which the console's forms post. */
+const FORM_PATHS: ReadonlySet<string> = new Set(["/call", "/cancel"])
+
 /** Refuses the requests that a page of another origin makes, and sets the security headers of all responses. */
 export const guard: MiddlewareHandler = async (context, next) => {
   for (const [name, value] of Object.entries(HEADERS)) context.header(name, value)
@@ -35,7 +38,7 @@ function refusalOf(request: HonoRequest): string | undefined {
     const isFollowedLink = request.header("sec-fetch-dest") === "document"
     return isForeign && !isFollowedLink ? "Another origin may not read the console." : undefined
   }
-  return isForeign || (origin === undefined && request.path === "/call")
+  return isForeign || (origin === undefined && FORM_PATHS.has(request.path))
     ? "Only the console's own form may call an actor. Nothing was called. Programs use the gateway or lockstep call."
     : undefined
 }

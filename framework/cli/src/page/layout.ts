@@ -9,6 +9,7 @@ import { type Content, type Markup, markup } from "./markup.ts"
 const SECTIONS = {
   Overview: { path: "/", icon: "pulse" },
   Actors: { path: "/classes", icon: "cube" },
+  Runs: { path: "/runs", icon: "flag" },
   Calls: { path: "/calls", icon: "arrows" },
   Errors: { path: "/errors", icon: "warning" },
   "Dead letters": { path: "/dead-letters", icon: "letter" },
@@ -94,7 +95,8 @@ function troubleOf(groups: Surroundings["groups"]): Content {
 function sectionsOf({ section }: View, { counts }: Surroundings): Markup {
   const links = Object.entries(SECTIONS).map(([name, { path, icon: shape }]) => {
     const count = counts[name as Section] ?? 0 // a key of SECTIONS
-    const figure = count > 0 && markup` <span class="count">${formatCount(count)}</span>`
+    const figure =
+      count > 0 && markup` <span class="count">${formatCount(count)}${name === "Runs" && " suspended"}</span>`
     return markup`<a href="${path}" aria-current="${name === section ? "page" : "false"}">${icon(shape)}${name}${figure}</a>`
   })
   return markup`<nav aria-label="Views">${links}</nav>`

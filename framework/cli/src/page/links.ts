@@ -24,6 +24,10 @@ export function linkToActor(
   return linkTo("/actor", { class: type, key, ...query })
 }
 
+export function linkToRun(id: string, query: Readonly<Record<string, string | number>> = {}): string {
+  return linkTo("/run", { id, ...query })
+}
+
 export function linkToTrace(id: string): string {
   return linkTo("/trace", { id })
 }

@@ -3,6 +3,7 @@ import { bodyLimit } from "hono/body-limit"
 import type { ContentfulStatusCode } from "hono/utils/http-status"
 import { errorMessageOf } from "../failure.ts"
 import { submitCall } from "./call.ts"
+import { submitCancel } from "./cancel.ts"
 import { guard } from "./guard.ts"
 import { renderPage, type Surroundings, type View } from "./layout.ts"
 import type { Query } from "./links.ts"
@@ -19,6 +20,8 @@ import { dissentsView } from "./views/dissents.ts"
 import { errorsView } from "./views/errors.ts"
 import { overviewView } from "./views/overview.ts"
 import { problemView } from "./views/problem.ts"
+import { runView } from "./views/run.ts"
+import { runsView } from "./views/runs.ts"
 import { traceView } from "./views/trace.ts"
 
 /** The views by path. None of them changes an actor. */
@@ -27,6 +30,8 @@ const VIEWS: Readonly<Record<string, (sources: Sources, query: Query) => View | 
   "/classes": classesView,
   "/actors": actorsView,
   "/actor": actorView,
+  "/runs": runsView,
+  "/run": runView,
   "/calls": callsView,
   "/errors": errorsView,
   "/trace": traceView,
@@ -34,6 +39,9 @@ const VIEWS: Readonly<Record<string, (sources: Sources, query: Query) => View | 
   "/dissents": dissentsView,
   "/dissent": dissentView,
 }
+
+/** The forms' handlers by path. Each returns the address that shows its outcome. */
+const FORMS = { "/call": submitCall, "/cancel": submitCancel }
 
 const FORM_BYTES_MAX = 4 * 1024 * 1024
 
@@ -58,12 +66,16 @@ export function createRoutes(sources: Sources): Hono {
     maxSize: FORM_BYTES_MAX,
     onError: (context) => context.text("The arguments are larger than 4 MiB. Nothing was called.", 413),
   })
-  app.post("/call", limit, async (context) => {
-    if (sources.callerName === undefined)
-      return context.text("This console is read-only. Nothing was called. Start it with --page-caller.", 403)
-    const form = new URLSearchParams(await context.req.text())
-    return context.redirect(await submitCall(sources, queryOf(context), form), 303)
-  })
+  for (const [path, submit] of Object.entries(FORMS))
+    app.post(path, limit, async (context) => {
+      if (sources.callerName === undefined)
+        return context.text(
+          "This console is read-only. Nothing was called. Start it with --page-caller.",
+          403,
+        )
+      const form = new URLSearchParams(await context.req.text())
+      return context.redirect(await submit(sources, queryOf(context), form), 303)
+    })
   app.get("*", () => {
     throw new NotFound("The console has no page at this address.")
   })
@@ -90,6 +102,7 @@ async function surroundingsOf(sources: Sources): Promise<Surroundings> {
   return {
     groups,
     counts: {
+      Runs: outboxes.reduce((sum, { suspendedRuns }) => sum + suspendedRuns, 0),
       Errors: activity?.errors.length ?? 0,
       "Dead letters": outboxes.reduce((sum, { deadLetters }) => sum + deadLetters, 0),
       Dissents: dissents.flatMap((list) => list.dissents).length,

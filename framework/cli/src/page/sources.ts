@@ -1,6 +1,7 @@
 import { type Connection, openConnection } from "@lockstep/nats"
 import { type Api, type ApiClass, type ApiMethod, connectDynamic, type DynamicClient } from "lockstep/dynamic"
 import type { Activity, Trace } from "../activity/activity.ts"
+import { GroupOutboxes } from "../channels/group-outboxes.ts"
 import { flagsOf } from "../channels/target.ts"
 import { openInspector } from "../inspect/inspector.ts"
 import type { DissentList, Inspector } from "../inspect/report.ts"
@@ -16,6 +17,7 @@ export class NotFound extends Error {
 }
 
 const NO_ACTIVITY: Activity = { calls: [], errors: [], series: [], hasTraces: false, notes: [] }
+const OUTBOX_TIMEOUT_MS = 3000
 /** The caller's name in a group without keys. */
 const DEVELOPMENT_CALLER = "console"
 
@@ -102,6 +104,12 @@ export class Sources implements AsyncDisposable {
   async inspector(group: string): Promise<Inspector> {
     selectGroup(await this.groups.get(), group)
     return this.#open(`inspector ${group}`, () => openInspector({ ...this.#options.operator, group }))
+  }
+
+  /** Returns undefined for a group without messaging. Rejects like `inspector`. */
+  async outboxes(group: string): Promise<GroupOutboxes | undefined> {
+    selectGroup(await this.groups.get(), group)
+    return GroupOutboxes.open(await this.connection(), group, OUTBOX_TIMEOUT_MS)
   }
 
   /** Returns the operator's connection. */

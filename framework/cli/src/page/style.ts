@@ -149,6 +149,8 @@ const DATA = `
 .first { --stroke: light-dark(#4f46e5, #8f97ff); }
 .second { --stroke: light-dark(#0b8a94, #3cc8d2); }
 .alarm { --stroke: light-dark(#dc3640, #ff7b82); }
+.undo { --stroke: light-dark(#b87400, #f0b548); }
+.muted { --stroke: var(--edge); }
 .legend::before { content: ""; display: inline-block; width: 0.7rem; height: 3px; margin-right: 0.4rem; border-radius: 2px; background: var(--stroke); vertical-align: middle; }
 .legend strong { color: var(--text); font-weight: 600; }
 .chart { display: grid; gap: 0.4rem 0.6rem; grid-template-columns: auto minmax(0, 1fr); padding: 0.5rem 1.25rem 0; color: var(--quiet); font-size: 0.8rem; }
@@ -177,17 +179,24 @@ td .tree { width: max-content; max-width: 26rem; }
 .entry > summary .quiet { display: block; margin-left: 1.05em; font-size: 0.93rem; }
 mark { display: inline-block; margin-left: -0.45rem; padding: 0.1rem 0.45rem; border-radius: 0.35rem; color: var(--bad); background: var(--bad-soft); font-weight: 700; }
 mark code { font-weight: inherit; }
-.span { border-top: 1px solid var(--line); }
-.span > summary, .ruler { display: grid; gap: 0.15rem 1rem; grid-template-columns: minmax(0, 5fr) minmax(0, 6fr) 4.5rem; align-items: center; padding: 0.5rem 1.25rem; }
-.span > summary > :last-child { color: var(--quiet); text-align: right; white-space: nowrap; }
+.span, .step { border-top: 1px solid var(--line); }
+.span > summary, .step, .ruler { display: grid; gap: 0.15rem 1rem; grid-template-columns: minmax(0, 5fr) minmax(0, 6fr) 4.5rem; align-items: center; padding: 0.5rem 1.25rem; }
+:is(.span > summary, .step) > :last-child { color: var(--quiet); text-align: right; white-space: nowrap; }
 .span-name { display: flex; align-items: baseline; gap: 0.5rem; overflow-wrap: anywhere; }
 .span-name::before { content: "▸" / ""; color: var(--quiet); }
 .span[open] .span-name::before { content: "▾" / ""; }
 .indent { flex: none; order: -1; width: 0.5rem; }
-.span svg { width: 100%; height: 1rem; overflow: visible; }
-.span rect { fill: var(--stroke); stroke: var(--stroke); }
-.span line { stroke: var(--line); }
+:is(.span, .step) svg { width: 100%; height: 1rem; overflow: visible; }
+:is(.span, .step) rect { fill: var(--stroke); stroke: var(--stroke); }
+:is(.span, .step) line { stroke: var(--line); }
 .span .facts { padding-top: 0.5rem; }
+.figures .badge { font-size: 1.15rem; }
+.steps { padding: 0; list-style: none; }
+.step .open rect { fill-opacity: 0.2; stroke-dasharray: 3 2; }
+.step-name { display: flex; align-items: baseline; gap: 0.6rem; overflow-wrap: anywhere; }
+.step-name > .quiet { flex: none; min-width: 1.1rem; font-variant-numeric: tabular-nums; text-align: right; }
+.step .badge, .waits .badge { white-space: normal; }
+.waits { display: grid; gap: 0.4rem; list-style: none; overflow-wrap: anywhere; }
 .ruler { padding-block: 0.4rem; border-top: 1px solid var(--line); color: var(--quiet); background: var(--page); font-size: 0.86rem; }
 .ruler div { display: flex; justify-content: space-between; }
 `
@@ -207,8 +216,8 @@ const NARROW = `
   main { padding: 1.15rem 0.85rem 2rem; }
   .figures { gap: 0.6rem; }
   .figures dd { font-size: 1.2rem; }
-  .span > summary, .ruler { grid-template-columns: minmax(0, 1fr) 4.5rem; }
-  .span-name { grid-column: 1 / -1; }
+  .span > summary, .step, .ruler { grid-template-columns: minmax(0, 1fr) 4.5rem; }
+  .span-name, .step-name { grid-column: 1 / -1; }
   .ruler > span { display: none; }
   .span .facts { grid-template-columns: minmax(0, 1fr); row-gap: 0.1rem; }
 }

@@ -1,4 +1,4 @@
-import type { RunState, StepKind } from "lockstep"
+import type { RunState, RunStep } from "lockstep"
 import type { Json, JsonSchema } from "lockstep/dynamic"
 import { WAIT_SECONDS_MAX } from "../runs.ts"
 import { problemResponsesOf, referenceTo } from "./components.ts"
@@ -108,7 +108,7 @@ const STARTED = {
 
 const KINDS = {
   type: "string",
-  enum: ["call", "child", "sleep", "until", "effect"] satisfies Array<StepKind>,
+  enum: ["call", "child", "sleep", "until", "effect"] satisfies Array<RunStep["kind"]>,
 }
 
 const STATES = {

@@ -24,20 +24,22 @@ import { type Content, type Markup, markup } from "../markup.ts"
 import { NotFound, type Sources } from "../sources.ts"
 import { fieldsTree, jsonTree } from "../value-tree.ts"
 import { callPanel } from "./call-panel.ts"
+import { actorRunsCard } from "./runs.ts"
 
 const CALLS_MAX = 10
 
-/** Shows an actor's state, timers, events and calls, and the form that calls it. */
+/** Shows an actor's state, timers, events, runs and calls, and the form that calls it. */
 export async function actorView(sources: Sources, query: Query): Promise<View> {
   const { class: type = "", key = "" } = query
   const described = await sources.classOf(type)
   if (key === "") throw new NotFound("The address names no key.")
   const inspection = sources.inspector(described.group).then((inspector) => inspector.actor(type, key))
-  const [state, activity] = await Promise.all([
+  const [state, runs, activity] = await Promise.all([
     orFailure(
       "The state",
       inspection.then((found) => contentsOf(found, described, query["replica"])),
     ),
+    orFailure("The runs", actorRunsCard(sources, described, key)),
     sources.activity.peek(),
   ])
   const calls = activity?.calls.filter((call) => call.type === type && call.key === key) ?? []
@@ -57,6 +59,7 @@ export async function actorView(sources: Sources, query: Query): Promise<View> {
     group: described.group,
     body: [
       markup`<div class="split">${live("state", state)}${callPanel(sources, { described, key, query, activity })}</div>`,
+      live("runs", runs),
       live("calls", card("Recent calls", recent, all)),
     ],
   }

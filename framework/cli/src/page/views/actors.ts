@@ -96,7 +96,7 @@ function methodsOf({ methods }: ApiClass): Markup {
   const rows = methods.map((method) => ({
     cells: [
       code(`${method.name}${signatureOf(method)}`),
-      badge(method.kind, method.kind === "command" ? "accent" : "plain"),
+      badge(method.workflow ? "workflow" : method.kind, method.kind === "command" ? "accent" : "plain"),
       method.allow === undefined ? "all" : method.allow.join(", ") || "none",
     ],
   }))

@@ -19,7 +19,7 @@ import {
   stackTrace,
 } from "../components.ts"
 import { fieldsOf } from "../fields.ts"
-import { linkTo, linkToActor, linkToTrace, type Query } from "../links.ts"
+import { linkTo, linkToActor, linkToRun, linkToTrace, type Query } from "../links.ts"
 import { type Content, type Markup, markup } from "../markup.ts"
 import type { Sources } from "../sources.ts"
 import { valueTree } from "../value-tree.ts"
@@ -63,7 +63,7 @@ export function callPanel(sources: Sources, { described, key, query, activity }:
       ${fieldsOf(method, typed)}${options}${controlsOf(sources, method, typed)}
     </form>`
   const isForgotten = call === undefined && query["result"] !== undefined
-  return markup`<div class="stack">${card("Call", form)}${call && live("result", resultOf(sources, call, activity))}${isForgotten && notice("plain", "The console no longer has the result of that call.")}</div>`
+  return markup`<div class="stack">${card("Call", form)}${call && live("result", resultOf(sources, { call, method, activity }))}${isForgotten && notice("plain", "The console no longer has the result of that call.")}</div>`
 }
 
 function optionsOf(form: URLSearchParams | undefined): Markup {
@@ -72,7 +72,7 @@ function optionsOf(form: URLSearchParams | undefined): Markup {
 }
 
 function controlsOf(sources: Sources, method: ApiMethod, form: URLSearchParams | undefined): Content {
-  const [{ name, kind }, choices] = [method, sources.callerChoicesOf(method)]
+  const [{ name, kind, workflow }, choices] = [method, sources.callerChoicesOf(method)]
   const mayChoose = choices.length > 0
   const callers = choices.map(
     (one) => markup`<option${one === form?.get("caller") && " selected"}>${one}</option>`,
@@ -82,21 +82,33 @@ function controlsOf(sources: Sources, method: ApiMethod, form: URLSearchParams |
     mayChoose &&
       markup`<div><label for="caller">Call as</label><select id="caller" name="caller">${callers}</select></div>`,
 
-    markup`<div class="submit"><button class="primary">Call ${name}</button><small>${kind === "command" ? "A command" : "A query"}${!mayChoose && `, as ${sources.callerName}`}</small></div>`,
+    markup`<div class="submit"><button class="primary">${workflow ? "Start" : "Call"} ${name}</button><small>A ${workflow ? "workflow" : kind}${!mayChoose && `, as ${sources.callerName}`}</small></div>`,
   ]
 }
 
-function resultOf(sources: Sources, call: FormCall, activity: Activity | undefined): Markup {
+interface ShownCall {
+  readonly call: FormCall
+  readonly method: ApiMethod
+  readonly activity: Activity | undefined
+}
+
+function resultOf(sources: Sources, { call, method, activity }: ShownCall): Markup {
   const { outcome, startMs, endMs, traceId } = call
   const aside = [
     outcome._tag === "Returned"
-      ? badge("returned", "good")
+      ? badge(method.workflow ? "started" : "returned", "good")
       : badge(outcome.cause instanceof ActorError ? "threw" : "failed", "bad"),
     endMs > startMs && quiet(formatDuration(endMs - startMs)),
     traceId !== undefined &&
       sources.trace(traceId) !== undefined &&
       link(linkToTrace(traceId), "Open trace →"),
   ]
+  if (outcome._tag === "Returned" && method.workflow && typeof outcome.result === "string")
+    return card(
+      "Result",
+      remark(["The run has started. ", link(linkToRun(outcome.result), "Open run →")]),
+      aside,
+    )
   if (outcome._tag === "Returned")
     return card("Result", markup`<div class="padded">${valueTree(outcome.result)}</div>`, aside)
   const stack = activity?.errors.find((error) => isErrorOf(error, call))?.stack

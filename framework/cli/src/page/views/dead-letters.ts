@@ -1,5 +1,4 @@
 import { argumentsOf, findLetters, type FoundLetter } from "../../channels/dead-letters.ts"
-import { GroupOutboxes } from "../../channels/group-outboxes.ts"
 import { formatLetterId, parseLetterId } from "../../channels/letter-selection.ts"
 import {
   actorLink,
@@ -21,7 +20,6 @@ import type { Sources } from "../sources.ts"
 
 const PAGE_LETTERS = 50
 const TEXT_LENGTH_MAX = 2000
-const TIMEOUT_MS = 3000
 
 /** Lists each group's dead letters, oldest first. `?after=` continues a group's list after the letter with that id. */
 export async function deadLettersView(sources: Sources, { after }: Query): Promise<View> {
@@ -44,7 +42,7 @@ export async function deadLettersView(sources: Sources, { after }: Query): Promi
 }
 
 async function cardOf(sources: Sources, group: string, after: string | undefined): Promise<Content> {
-  const outboxes = await GroupOutboxes.open(await sources.connection(), group, TIMEOUT_MS)
+  const outboxes = await sources.outboxes(group)
   if (outboxes === undefined) return undefined
   const selected = [outboxes]
   const letters: Array<FoundLetter> = []

@@ -1,0 +1,76 @@
+import type { RunStep } from "lockstep"
+import { actorLink, badge, code, formatDuration, idOf, quiet, time } from "./components.ts"
+import { type Content, type Markup, markup } from "./markup.ts"
+import { timeScaleOf } from "./time-scale.ts"
+
+/** Shows steps as bars on one axis. `nowMs` ends the bars of open steps. */
+export function timelineOf(steps: ReadonlyArray<RunStep>, nowMs: number): Markup {
+  // The log's clock may be ahead of this machine's.
+  const lastMs = Math.max(...steps.map(({ startedMs, endedMs }) => endedMs ?? Math.max(startedMs, nowMs)))
+  const firstMs = steps[0]?.startedMs ?? lastMs
+  const scale = timeScaleOf(steps.flatMap(({ startedMs, endedMs }) => [startedMs, endedMs ?? lastMs]))
+  const rows = steps.map((step) => {
+    const { number, startedMs, endedMs = lastMs } = step
+    const [from, to] = [scale(startedMs), scale(endedMs)]
+    const label = `starts after ${formatDuration(startedMs - firstMs)}`
+    const bar = markup`<svg class="${styleOf(step)}" role="img" aria-label="${label}"><title>${label}</title><line x2="100%" y1="50%" y2="50%"/><rect x="${percentOf(from)}" y="15%" width="${percentOf(to - from + BAR_MIN)}" height="70%" rx="2"/></svg>`
+    return markup`<li id="${idOf(`step ${number}`)}" class="step"><span class="step-name">${quiet(number)}<span>${stepNameOf(step)} ${marksOf(step)}</span></span>${bar}<span>${formatDuration(endedMs - startedMs)}</span></li>`
+  })
+  return markup`<div class="ruler" aria-hidden="true"><span>Step</span><div><span>${time(firstMs)}</span><span>+${formatDuration(lastMs - firstMs)}</span></div></div><ol class="steps">${rows}</ol>`
+}
+
+/** Names a step. A call links to its actor. */
+export function stepNameOf({ kind, target }: RunStep): Content {
+  if (kind === "sleep") return "Sleep"
+  if (kind === "until") return "Condition"
+  if (kind === "effect") return ["Effect ", code(target)]
+  const callee = calleeOf(target)
+  return [
+    kind === "child" && "Child run ",
+    callee ? [actorLink(callee), code(`.${callee.method}`)] : code(target),
+  ]
+}
+
+/** Describes the progress of an open step: its deadline, or its attempts. */
+export function progressOf({ kind, dueMs, attempt, error }: RunStep): Content {
+  return [
+    dueMs !== undefined && quiet([kind === "sleep" ? "until " : "times out ", time(dueMs)]),
+    attempt !== undefined && quiet(`attempt ${attempt}`),
+    error !== undefined && [" ", badge(`last error: ${error}`, "warn")],
+  ]
+}
+
+/** The width of a step that takes no time, as a part of the axis. */
+const BAR_MIN = 0.005
+
+function percentOf(part: number): string {
+  return `${((100 * part) / (1 + BAR_MIN)).toFixed(2)}%`
+}
+
+function styleOf({ kind, isUndo, endedMs, error }: RunStep): string {
+  const colour = isUndo ? "undo" : kind === "sleep" || kind === "until" ? "second" : "first"
+  if (endedMs === undefined) return `${colour} open`
+  if (error === undefined) return colour
+  return error === "Cancelled" ? "muted" : "alarm"
+}
+
+function marksOf(step: RunStep): Content {
+  const { isUndo, endedMs, error } = step
+  return [
+    isUndo && [badge("undo", "warn"), " "],
+    endedMs === undefined
+      ? [badge("waiting", "accent"), " ", progressOf(step)]
+      : error !== undefined && badge(error, error === "Cancelled" ? "plain" : "bad"),
+  ]
+}
+
+/** Reads a target of the form `Wallet("ada").charge`. */
+function calleeOf(target: string): { type: string; key: string; method: string } | undefined {
+  const [, type, key, method] = /^([^\s(]+)\(("(?:[^"\\]|\\.)*")\)\.(.+)$/s.exec(target) ?? []
+  if (type === undefined || key === undefined || method === undefined) return undefined
+  try {
+    return { type, key: JSON.parse(key), method }
+  } catch {
+    return undefined // a listing may shorten a target
+  }
+}
