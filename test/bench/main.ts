@@ -26,6 +26,8 @@ import { measureSizes } from "./sizes.ts"
 import { measureTimers } from "./timers.ts"
 import { measureTracing } from "./tracing.ts"
 import { measureVariants } from "./variants.ts"
+import { measureWaitingRuns } from "./waiting-runs.ts"
+import { measureWorkflows } from "./workflows.ts"
 import { bytes, render, type Table } from "./table.ts"
 
 /** One table for each subject, in this order. `merging` also selects `merging/change`. */
@@ -44,6 +46,8 @@ const SUBJECTS: Readonly<Record<string, (scale: Scale) => Promise<Table>>> = {
   "quorums/change": (scale) => measureChangeCost("leaderless", scale),
   messages: measureMessages,
   "messages/timers": measureTimers,
+  workflows: measureWorkflows,
+  "workflows/waiting": measureWaitingRuns,
   tracing: measureTracing,
   sizes: measureSizes,
   recovery: measureRecovery,

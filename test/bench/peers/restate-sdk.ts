@@ -6,11 +6,18 @@ import { pathToFileURL } from "node:url"
  * The part of the SDK that is used here. The SDK is installed with the server, not as a workspace dependency.
  */
 interface Sdk {
-  object(definition: { readonly name: string; readonly handlers: Readonly<Record<string, Handler>> }): object
+  object(definition: Definition): object
+  service(definition: Definition): object
+  readonly TerminalError: new (message: string) => Error
   createEndpointHandler(options: {
     readonly services: ReadonlyArray<object>
   }): (request: Http2ServerRequest, response: Http2ServerResponse) => void
   readonly serde: { readonly json: object }
+}
+
+interface Definition {
+  readonly name: string
+  readonly handlers: Readonly<Record<string, Handler>>
 }
 
 type Handler = (context: Context, input: never) => Promise<number>
@@ -18,6 +25,8 @@ type Handler = (context: Context, input: never) => Promise<number>
 export interface Context {
   get(name: string): Promise<number | null>
   set(name: string, value: number): void
+  objectClient(definition: object, key: string): { add(amount: number): Promise<number> }
+  run(name: string, effect: () => Promise<number>): Promise<number>
   genericSend(call: {
     readonly service: string
     readonly method: string
@@ -41,7 +50,7 @@ export async function add(context: Context, amount: number): Promise<number> {
   return value
 }
 
-/** Serves virtual objects, and prints the port. */
+/** Serves virtual objects and services, and prints the port. */
 export async function serve(services: ReadonlyArray<object>): Promise<void> {
   const server = createServer(restate.createEndpointHandler({ services }))
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve))
