@@ -79,9 +79,9 @@ function untypedParametersOf(member: ActorMethod, types: unknown): ReadonlyArray
   }))
 }
 
-function parameterNamesOf({ implementation }: ActorMethod): (index: number) => string {
+function parameterNamesOf({ implementation, workflow }: ActorMethod): (index: number) => string {
   // A parameter that is named like a fallback must not collide with one.
-  const names = sourceParametersOf(implementation).map(({ name }) =>
+  const names = sourceParametersOf(workflow?.body ?? implementation).map(({ name }) =>
     /^arg\d+$/.test(name ?? "") ? undefined : name,
   )
   return (index) => names[index] ?? `arg${index}`
