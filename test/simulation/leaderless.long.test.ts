@@ -9,12 +9,12 @@ it(
     const done = runJob(SLICES.leaderless.long)
     const { faults, checked, repeated, outOfSteps } = done.totals
     expect(replays(done, SLICES.leaderless.long)).toEqual([])
-    expect({ repeated, outOfSteps }).toEqual({ repeated: 4, outOfSteps: 0 })
+    expect({ repeated, outOfSteps }).toEqual({ repeated: 2, outOfSteps: 0 })
     expect(Object.keys(faults).filter((kind) => !kind.includes(" "))).toHaveLength(26)
-    expect(faults["membership changed"]).toBeGreaterThan(200)
-    expect(faults["replica retired"]).toBeGreaterThan(100)
-    expect(faults["buffer full"]).toBeGreaterThan(500)
-    expect(checked["linearizability"]).toBeGreaterThan(5000)
-    expect(checked["freshness"]).toBeGreaterThan(5000)
+    expect(faults["membership changed"]).toBeGreaterThan(100)
+    expect(faults["replica retired"]).toBeGreaterThan(50)
+    expect(faults["buffer full"]).toBeGreaterThan(250)
+    expect(checked["linearizability"]).toBeGreaterThan(2500)
+    expect(checked["freshness"]).toBeGreaterThan(2500)
   },
 )

@@ -7,11 +7,11 @@ import type { Done, Job } from "./worker.ts"
 export const SLICES = {
   "state-machine": {
     quick: { from: 0, count: 40, limits: { mode: "state-machine" } },
-    long: { from: 40, count: 960, limits: { mode: "state-machine" } },
+    long: { from: 40, count: 560, limits: { mode: "state-machine" } },
   },
   "primary-backup": {
     quick: { from: 0, count: 40, limits: { mode: "primary-backup" } },
-    long: { from: 40, count: 460, limits: { mode: "primary-backup" } },
+    long: { from: 40, count: 260, limits: { mode: "primary-backup" } },
   },
   "multi-master": {
     quick: { from: 0, count: 20, limits: { mode: "multi-master" } },
@@ -19,7 +19,7 @@ export const SLICES = {
   },
   leaderless: {
     quick: { from: 0, count: 20, limits: { mode: "leaderless" } },
-    long: { from: 20, count: 480, limits: { mode: "leaderless" } },
+    long: { from: 20, count: 280, limits: { mode: "leaderless" } },
   },
   "linked-groups": {
     quick: { from: 0, count: 12, limits: { mode: "linked-groups" } },

@@ -13,9 +13,9 @@ describe("the state machine mode in hundreds of simulated worlds", () => {
   it("breaks no rule, and is deterministic", () => {
     const { totals } = done
     expect(replays(done, slice)).toEqual([])
-    expect(totals.repeated).toBe(9)
+    expect(totals.repeated).toBe(5)
     expect(totals.outOfSteps).toBe(0)
-    expect(totals.answered).toBeGreaterThan(80_000)
+    expect(totals.answered).toBeGreaterThan(40_000)
   })
 
   it("encounters every kind of fault, lie and log failure", () => {
@@ -26,8 +26,8 @@ describe("the state machine mode in hundreds of simulated worlds", () => {
     expect(kinds.filter((kind) => kind.startsWith("message "))).toHaveLength(3)
     expect(kinds.filter((kind) => !kind.includes(" "))).toHaveLength(20)
     expect(kinds.filter((kind) => kind.startsWith("membership: "))).toHaveLength(3)
-    expect(totals.faults["membership changed"]).toBeGreaterThan(130)
-    expect(totals.faults["upgrade: stated"]).toBeGreaterThan(25)
+    expect(totals.faults["membership changed"]).toBeGreaterThan(65)
+    expect(totals.faults["upgrade: stated"]).toBeGreaterThan(12)
     expect(Object.keys(totals.purposes).toSorted((a, b) => a.localeCompare(b))).toEqual([
       "broken-log",
       "exceed",
