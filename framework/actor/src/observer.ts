@@ -18,6 +18,8 @@ export interface CommandIdentity {
   readonly client: string
   /** Set if the command handles a message or a timer. */
   readonly message?: ReceivedMessage | undefined
+  /** Set for a workflow's own code, which runs outside any command: its run's traceparent, which may be empty. */
+  readonly runTrace?: string
 }
 
 /** Describes a traced command to a `CommandObserver`. */

@@ -84,6 +84,7 @@ const OVERFLOW_KIND = ""
  */
 function kindOf(event: HostEvent): string | undefined {
   switch (event.event) {
+    case "effect-failed":
     case "actor-threw": // keyed by stack frame, because the message may vary
       return `${event.event} ${event.target} ${/^\s+at .*/m.exec(event.error)?.[0] ?? ""}`
     case "journal-failed":

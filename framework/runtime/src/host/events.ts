@@ -192,6 +192,20 @@ type GroupEvent =
    */
   | { readonly event: "actor-threw"; readonly target: string; readonly seq: number; readonly error: string }
   /**
+   * An attempt of the outside effect `effect` has timed out, or thrown something other than an ActorError. `target` is
+   * its workflow. All attempts of the effect have the same `id`. `traceId` is present if the run is traced.
+   */
+  | {
+      readonly event: "effect-failed"
+      readonly partition: number
+      readonly target: string
+      readonly effect: string
+      readonly id: string
+      readonly attempt: number
+      readonly error: string
+      readonly traceId?: string
+    }
+  /**
    * A method has called `context.log`. `command` is its `context.id`, and `seq` its `context.seq`. The trace's ids
    * are present if the call is traced, and `key` in development or with `traceKeys`.
    */

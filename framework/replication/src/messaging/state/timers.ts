@@ -84,6 +84,11 @@ export class Timers {
     return this.#rows.get(number)
   }
 
+  /** Iterates in an order that may differ between replicas. */
+  unordered(): Iterable<Timer> {
+    return this.#rows.unordered()
+  }
+
   named(owner: string, name: string): Timer | undefined {
     const only = this.#byOwner.get(owner)
     if (only instanceof Map) return this.#byName.get(nameKeyOf({ owner, name }))

@@ -281,8 +281,8 @@ export class WorkflowEngine implements WorkflowHooks {
         const target = actors.find(type, member)
         return typeof target === "string" ? undefined : (actor ??= actors.copyOf(target, key, { seq }))
       },
-      report({ type, key, member, token }, output) {
-        const run = { type, member, key, seq, id: token, client: "" }
+      report({ type, key, member, token, trace }, output) {
+        const run = { type, member, key, seq, id: token, client: "", runTrace: trace }
         if (output._tag === "Threw") actors.report({ target: `${type}/${member}`, seq, error: output.error })
         outlet.report(() =>
           output._tag === "Log" ? observer?.log?.(run, output.line) : observer?.threw?.(run, output.error),

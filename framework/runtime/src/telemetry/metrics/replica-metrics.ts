@@ -244,6 +244,7 @@ export const INITIAL_HOST_EVENT_COUNTS: Readonly<
   "channel-stalled": 0,
   "channel-resumed": 0,
   "actor-threw": 0,
+  "effect-failed": 0,
   "actor-log": 0,
   forbidden: 0,
   "group-differs": 0,
