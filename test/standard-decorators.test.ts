@@ -25,12 +25,18 @@ class Base {
   @L.Query() get(): number { return this.count }
 }
 
-@L.Replicated({ name: "Voted", version: 1, mode })
+@L.Replicated({ name: "Voted", version: 1, mode, messaging: true })
 class Voted extends Base {
   @L.Command({ args: [z.number().positive()], returns: z.string() })
   add(by: number, context: L.ActorContext): string { return context.key + (this.count += by) }
   @doubled @L.Command() addTwice(by: number): number { return (this.count += by) }
+  @L.Workflow({ args: [z.number()] }) *read(ms: number, context: L.WorkflowContext) {
+    return yield* context.all([context.actor(Plain, "k").get(), context.race([context.sleep(ms)])])
+  }
 }
+
+@L.Replicated({ name: "Plain", version: 1, mode, messaging: true })
+class Plain extends Base {}
 
 @L.Replicated({ name: "Primary", version: 1 })
 class Primary extends Base {
@@ -57,18 +63,22 @@ class Hides extends Base {
 export class Mistyped {
   // @ts-expect-error the schema does not match the parameter
   @L.Command({ args: [z.string()] }) add(by: number): number { return by }
+  // @ts-expect-error the same for a workflow
+  @L.Workflow({ args: [z.string()] }) *wait(ms: number, context: L.WorkflowContext) { yield* context.sleep(ms) }
 }
 
 const messageOf = async (action: () => unknown): Promise<string> => {
   try { await action(); return "no error" } catch (error) { return (error as Error).message }
 }
 
-await using group = await develop([Voted, Primary, Sites, Quorums])
+await using group = await develop([Voted, Plain, Primary, Sites, Quorums])
 await using client = await L.connect({ servers: group.servers })
 const [voted, quorums] = [client.actor(Voted, "k"), client.actor(Quorums, "k")]
 await quorums.set(4)
+const run: L.RunHandle<[number, void]> = await voted.read(0)
 console.log(JSON.stringify({
   results: [await voted.add(1), await voted.addTwice(1), await voted.get(), await client.actor(Primary, "k").add(2), await client.actor(Sites, "k").like(), await quorums.get()],
+  run: await run.result(),
   invalid: await messageOf(() => voted.add(-1)),
   hides: await messageOf(() => client.actor(Hides, "k")),
   // @ts-expect-error a static method
@@ -98,6 +108,7 @@ it("standard decorators are type-checked, and run in every mode", async () => {
   const { stdout } = await run(process.execPath, [join(folder, "main.js")])
   expect(JSON.parse(stdout)).toEqual({
     results: ["k1", 3, 3, 2, 1, 4],
+    run: [0, null],
     invalid: expect.stringMatching(/argument 1: Too small/),
     hides: expect.stringMatching(/overrides a command or query but has no decorator/),
     static: expect.stringMatching(/^add cannot be a command\. .* not static/),

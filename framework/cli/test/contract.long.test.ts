@@ -10,7 +10,7 @@ import { Project } from "./program.ts"
 const TSC = join(import.meta.dirname, "../../../node_modules/typescript/bin/tsc")
 
 const ACTORS = `
-import { type ActorContext, ActorError, Command, lastWriteWins, leaderless, multiMaster, primaryBackup, Query, Replicated, stateMachine } from "lockstep"
+import { type ActorContext, ActorError, Command, lastWriteWins, leaderless, multiMaster, primaryBackup, Query, Replicated, stateMachine, Workflow, type WorkflowContext } from "lockstep"
 import { z } from "zod"
 
 const Tree = z.object({ name: z.string(), get children() { return z.array(Tree).optional() } })
@@ -26,6 +26,8 @@ class Wallet {
   }
   @Query({ args: [Tree, z.map(z.enum(["a", "b"]), z.date())], returns: Tree })
   echo(tree: z.infer<typeof Tree>, _dates: Map<"a" | "b", Date>) { return tree }
+  @Workflow({ args: [z.bigint()], returns: z.bigint() })
+  *save(amount: bigint, context: WorkflowContext) { return (yield* context.actor(Wallet, context.key).deposit(amount, "saved")).balance }
 }
 class Text {
   text = ""
@@ -42,7 +44,7 @@ export const actors = [Wallet, Till, Profile, Score]
 `
 
 const CALLER = `
-import { connect } from "lockstep"
+import { connect, type Steps, type WorkflowContext } from "lockstep"
 import { Profile, Score, Till, Wallet } from "./shop.ts"
 
 const client = await connect({ servers: process.argv[2] ?? "" })
@@ -56,8 +58,13 @@ const texts: Array<string> = []
 for (const actor of actors) texts.push(await actor.set("x").then(() => actor.get()))
 for await (const { event } of events) if (texts.push(String(event))) break
 for await (const key of client.keys(Score)) texts.push(key)
-console.log(balance, tree.children?.[0]?.name, texts.join())
+const saved: bigint = await (await wallet.save(2n)).result()
+console.log(balance, saved, tree.children?.[0]?.name, texts.join())
 await client.close()
+
+export function* parent(context: WorkflowContext): Steps<bigint> {
+  return yield* context.actor(Wallet, "child").save(1n)
+}
 
 export function mistakes(): void {
   // @ts-expect-error a number is no bigint
@@ -127,7 +134,7 @@ describe("under lockstep dev", () => {
     })
     expect(await node(other, TSC)).toBe("")
     expect(await node(other, "caller.ts", /nats:\S+/.exec(dev.output.stdout)?.[0] ?? "")).toBe(
-      "5n b x,x,x,padded,typed\n",
+      "5n 7n b x,x,x,padded,typed\n",
     )
   })
 
@@ -166,6 +173,26 @@ describe("under lockstep dev", () => {
       code: "TooMuch",
       data: { limit: { $bigint: "100" } },
       tookEffect: "yes",
+    })
+  })
+
+  it("call prints the id of a run, and with --wait its result or error", async () => {
+    const call = (...args: ReadonlyArray<string>) => project.run("call", "Wallet", ...args)
+    const [started, waited, failed, wrong] = await Promise.all([
+      call("a", "save", "1"),
+      call("b", "save", "2", "--wait"),
+      call("c", "save", "500", "--wait", "--json"),
+      call("d", "deposit", "1", "--wait"),
+    ])
+    expect([started, waited, failed, wrong]).toMatchObject([
+      { code: 0, stdout: expect.stringMatching(/^run_[\w-]+\n$/) },
+      { code: 0, stdout: "2n\n", stderr: expect.stringContaining("Waiting for run_") },
+      { code: 1, stderr: expect.stringContaining("the run ended with TooMuch { limit: 100n }") },
+      { code: 2, stderr: expect.stringContaining("is not a workflow. Nothing was sent") },
+    ])
+    expect(JSON.parse(failed.stdout)).toMatchObject({
+      error: { code: "TooMuch" },
+      run: expect.stringMatching(/^run_/),
     })
   })
 

@@ -1,5 +1,13 @@
 import "./node-version.ts"
-import { type ActorClass, type ActorClient, defineActor, type Overloads } from "@lockstep/actor"
+import {
+  type ActorClass,
+  type ActorClient,
+  defineActor,
+  type Overloads,
+  parseRunId,
+  type RunHandle,
+  type RunStatus,
+} from "@lockstep/actor"
 import {
   type ActorError,
   type Diverged,
@@ -86,7 +94,24 @@ type EffectOverloads<Signatures> = Signatures extends [
   : unknown
 type EffectMethod<Args extends ReadonlyArray<unknown>, Result> = (
   ...args: Args
-) => Effect.Effect<Result, CallError>
+) => Effect.Effect<EffectResult<Result>, CallError>
+type EffectResult<Result> = 0 extends 1 & Result // detects `any`
+  ? Result
+  : Result extends RunHandle<infer Final>
+    ? EffectRunHandle<Final>
+    : Result
+
+/** A run of a workflow, like `RunHandle`. Its methods return Effects. */
+export interface EffectRunHandle<Result = unknown> {
+  /** Identifies the run to any client. */
+  readonly id: string
+  /** Waits for the run's result, or fails with its ActorError. An interruption ends only the wait. */
+  readonly result: () => Effect.Effect<Result, CallError>
+  /** Returns the run's state, and the steps that it waits for. */
+  readonly status: () => Effect.Effect<RunStatus, CallError>
+  /** Asks the run to stop and to undo its steps. Does not wait for that. */
+  readonly cancel: () => Effect.Effect<RunStatus, CallError>
+}
 
 /** A connection to the replica groups of a project, whose calls are Effects. */
 export interface EffectClient {
@@ -99,6 +124,8 @@ export interface EffectClient {
     key: string,
     options?: runtime.ActorOptions<ReadsOf<ClassMode>, ReadQuorumOf<ClassMode>>,
   ) => EffectActorClient<Instance>
+  /** Returns the handle of a run, like `Client.run`. If the id is invalid, its Effects fail with InvalidArgument. */
+  readonly run: <Result = unknown>(id: string) => EffectRunHandle<NoInfer<Result>>
   /**
    * Retries a command whose outcome is unknown, like `Client.retry`. The command keeps its id, so replicas
    * that have already recorded the command do not apply it again.
@@ -106,7 +133,7 @@ export interface EffectClient {
    * In replication modes other than `stateMachine`, the actor's method may still run a second time, with the
    * same `context.id`. The method's external side effects can therefore repeat.
    *
-   * Pass the result type explicitly, as in `retry<number>(error)`.
+   * Pass the result type explicitly, as in `retry<number>(error)` or `retry<EffectRunHandle<number>>(error)`.
    */
   readonly retry: {
     <Result = unknown>(error: NoQuorum | OutcomeUnknown | Diverged): Effect.Effect<NoInfer<Result>, CallError>
@@ -317,7 +344,8 @@ function effectClient(client: runtime.Client): EffectClient {
         Effect.map(eventStreamOf),
       ),
     keys: (actorClass) => Stream.suspend(() => streamOf(client.keys(actorClass), failIfCallError)),
-    retry: (error) => call({ run: () => client.retry(error) }),
+    run: <Result>(id: string) => effectRunOf(id, () => client.run<Result>(id)),
+    retry: (error) => Effect.map(call({ run: () => client.retry(error) }), wrapIfRun),
     actor: <Instance extends object>(
       actorClass: ActorClass<Instance>,
       key: string,
@@ -331,14 +359,40 @@ function effectClient(client: runtime.Client): EffectClient {
           // A query is always resent, because an earlier run's result would be stale.
           if (members.get(name)?.kind === "query") return call({ run: send })
           const { idempotencyKey } = options ?? {}
-          return call(
+          const command = call(
             new CommandRetryTracker({ client, callee: [actorClass, key, name], idempotencyKey, args, send }),
           )
+          return members.get(name)?.workflow === undefined ? command : Effect.map(command, wrapIfRun)
         },
       ])
       return Object.freeze(Object.fromEntries(effects)) as EffectActorClient<Instance> // same methods, wrapped in Effects
     },
   }
+}
+
+/** Results are data, so only a run's handle has both a run's id and a method. */
+function wrapIfRun(result: unknown): unknown {
+  const run: RunHandle = Object(result)
+  const isRun = typeof run.cancel === "function" && parseRunId(run.id) !== undefined
+  return isRun ? effectRunOf(run.id, () => run) : result
+}
+
+function effectRunOf<Result>(id: string, open: () => RunHandle<Result>): EffectRunHandle<Result> {
+  let handle: RunHandle<Result> | undefined
+  const ask = <Value>(send: (run: RunHandle<Result>, signal: AbortSignal) => Promise<Value>) =>
+    Effect.suspend(() => {
+      const wait = new AbortController()
+      return call({
+        run: async () => send((handle ??= open()), wait.signal),
+        interrupted: () => wait.abort(),
+      })
+    })
+  return Object.freeze({
+    id,
+    result: () => ask((run, signal) => run.result({ signal })),
+    status: () => ask((run) => run.status()),
+    cancel: () => ask((run) => run.cancel()),
+  })
 }
 
 function openSubscription<Event>(
@@ -401,8 +455,8 @@ function methodsOf(
 }
 
 /** Performs one actor call on behalf of an Effect. Invoked each time that Effect runs. */
-interface CallRunner {
-  run(retry: RetryMetadata): Promise<unknown>
+interface CallRunner<Value> {
+  run(retry: RetryMetadata): Promise<Value>
   /** Called when the Effect fiber is interrupted while it waits for `run`, the pending result of the call. */
   interrupted?(run: Promise<unknown>): void
 }
@@ -411,11 +465,11 @@ interface CallRunner {
  * Wraps a call in an Effect that joins the current span's trace. A CallError becomes a typed failure; any
  * other rejection is a defect.
  */
-function call(runner: CallRunner): Effect.Effect<unknown, CallError> {
+function call<Value>(runner: CallRunner<Value>): Effect.Effect<Value, CallError> {
   return Effect.contextWith((services: Context.Context<never>) => {
     const span = exportedSpan(services)
-    const run = (): Promise<unknown> => runner.run(Context.get(services, Schedule.CurrentMetadata))
-    return Effect.callback<unknown, CallError>((resume) => {
+    const run = (): Promise<Value> => runner.run(Context.get(services, Schedule.CurrentMetadata))
+    return Effect.callback<Value, CallError>((resume) => {
       const result = span === undefined ? run() : runtime.withNonOpenTelemetryParentSpan(span, run)
       result.then(
         (value) => resume(Effect.succeed(value)),

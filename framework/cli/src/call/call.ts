@@ -6,6 +6,8 @@ import {
   type ApiMethod,
   type ApiParameter,
   argumentsFromJson,
+  type CallResult,
+  type DynamicClient,
   InvalidJson,
   type Json,
   jsonFromText,
@@ -29,6 +31,7 @@ interface CallFlags extends AddressFlags {
   readonly idempotencyKey: string | undefined
   readonly reads: string | undefined
   readonly session: string | undefined
+  readonly wait: boolean
   readonly json: boolean
 }
 
@@ -47,17 +50,53 @@ export async function runCall(flags: CallFlags): Promise<void> {
     try {
       const { name } = await findClass(client, flags.type)
       method = await client.methodOf(name, flags.method)
+      if (flags.wait && method.workflow === undefined)
+        throw new Failure(
+          "usage",
+          printable(`${method.target} is not a workflow. Nothing was sent.`),
+          "leave out --wait",
+        )
       const args = await argumentsFromJson(method, bodyOf(method, flags))
       const called = await client.call(name, key, method.name, args, options)
-      if (flags.json) print(printableJson({ result: toJson(called.result), session: called.session }))
-      else if (called.result === undefined) printStderr("Done. The method returned nothing.")
-      else print(textOf(called.result))
+      if (method.workflow === undefined) printResult(called, flags)
+      else await followRun(client, called, flags)
     } catch (cause) {
       if (!(cause instanceof LockstepError)) throw cause
       if (flags.json) print(printableJson({ error: jsonOfError(cause) }))
       throw (method && failureOf(cause, method, flags)) ?? cause
     }
   })
+}
+
+function printResult(
+  { result, ...others }: CallResult & { readonly run?: string },
+  { json }: CallFlags,
+): void {
+  if (json) print(printableJson({ result: toJson(result), ...others }))
+  else if (result === undefined) printStderr("Done. The method returned nothing.")
+  else print(textOf(result))
+}
+
+/** Prints the id of a run that has started, or with `--wait` its result. */
+async function followRun(client: DynamicClient, started: CallResult, flags: CallFlags): Promise<void> {
+  const handle = client.run(String(started.result))
+  const run = handle.id
+  if (!flags.wait) return flags.json ? printResult({ ...started, run }, flags) : print(run)
+  printStderr(`Waiting for ${run}. Ctrl-C ends only the wait.`)
+  try {
+    printResult({ ...started, result: await handle.result(), run }, flags)
+  } catch (cause) {
+    if (!(cause instanceof LockstepError)) throw cause
+    if (flags.json) print(printableJson({ error: jsonOfError(cause), run }))
+    if (!(cause instanceof ActorError))
+      throw new Failure(
+        "failed",
+        printable(`the run has started, but its result could not be read. ${cause.message}`),
+        "lockstep runs",
+      )
+    const data = cause.data === undefined ? "" : ` ${textOf(cause.data)}`
+    throw new Failure("failed", `the run ended with ${printable(cause.code)}${data}.`, "lockstep runs")
+  }
 }
 
 function readsOf(text: string | undefined): Reads | undefined {

@@ -28,7 +28,7 @@ function linesOfClass(
   const types = new TypeWriter(name)
   const methods = api.methods.flatMap((method) => [
     `  ${commentOf(notesOf(method))}`,
-    `  ${propertyNameOf(method.name)}(${types.parametersOf(method)}): Promise<${types.resultOf(method)}>`,
+    `  ${propertyNameOf(method.name)}(${types.parametersOf(method)}): ${method.workflow ? "lockstep.Steps" : "Promise"}<${types.resultOf(method)}>`,
   ])
   const { methods: declared, ...facts } = declarationOf(api)
   const fields = Object.entries({
@@ -51,13 +51,15 @@ function linesOfClass(
   ]
 }
 
-function notesOf({ kind, allow, parameters = [] }: ApiMethod): string {
+function notesOf({ kind, workflow, allow, parameters = [] }: ApiMethod): string {
   const described = parameters.flatMap(({ name, schema: { description } }) =>
     typeof description === "string" ? `@param ${name} ${description}` : [],
   )
-  return [`A ${kind}.`, ...(allow ? [`Only for ${allow.join(", ") || "nobody"}.`] : []), ...described].join(
-    " ",
-  )
+  return [
+    `A ${workflow ? "workflow" : kind}.`,
+    ...(allow ? [`Only for ${allow.join(", ") || "nobody"}.`] : []),
+    ...described,
+  ].join(" ")
 }
 
 function commentOf(text: string): string {

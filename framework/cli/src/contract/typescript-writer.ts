@@ -57,7 +57,9 @@ export class TypeWriter {
     return all.join(", ")
   }
 
-  resultOf({ result }: ApiMethod): string {
+  /** For a workflow, returns the type of its run's result. */
+  resultOf(method: ApiMethod): string {
+    const { result } = method.workflow ?? method
     return tagOf(result) === "$undefined" ? "void" : this.#rootOf(result, "")
   }
 

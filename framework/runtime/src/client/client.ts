@@ -19,7 +19,7 @@ import {
   type Partition,
   sliceOf,
 } from "@lockstep/core"
-import type { GroupDescriptor } from "@lockstep/nats"
+import { type GroupDescriptor, UnknownGroup } from "@lockstep/nats"
 import {
   DEFAULT_CLIENT_LIMITS,
   type ClientCounts,
@@ -96,7 +96,7 @@ export interface Client extends AsyncDisposable {
    * `returns` schema is part of the class.
    *
    * Throws InvalidArgument if `id` is not the id of a run. The handle's methods reject with Forbidden unless the
-   * caller may start the workflow, and with UnknownGroup if the run's group does not exist.
+   * caller may start the workflow.
    */
   run<Result = unknown>(id: string): RunHandle<NoInfer<Result>>
   /**
@@ -208,8 +208,8 @@ export function createClient(backend: ClientBackend): Client {
   let isClosed = false
   const closing = new AbortController()
   const runs = new RunHandles()
-  const handleOf = (start: ActorCallTarget, id: unknown): RunHandle =>
-    runs.handleOf(String(id), runSenderOf(backend, start.definition), start.member)
+  const handleOf = ({ definition, member }: ActorCallTarget, id: unknown): RunHandle =>
+    runs.handleOfStart(id, runSenderOf(backend, definition), member)
   const end = (): Promise<void> => {
     isClosed = true
     runs.close()
@@ -282,7 +282,10 @@ function classlessRunSenderOf(backend: ClientBackend): SendToRun {
   return async (member, address) => {
     const { type, key, token } = address
     definition ??= standInFor(address)
-    const group = await groupOf(backend, definition)
+    const group = await groupOf(backend, definition).catch((cause: unknown) => {
+      if (!(cause instanceof UnknownGroup)) throw cause
+    })
+    if (group === undefined) return null
     const votes = group.contracts?.quorumWithoutClass(type) ?? 1
     const mode = stateMachine({ faults: votes - 1, faultModel: "byzantine" })
     const kind = group.agreedMode(mode)?.kind ?? group.group.createdFor?.mode ?? mode.kind

@@ -48,6 +48,15 @@ export class RunHandles {
     return Object.freeze({ id, result, status, cancel: () => ask(RUN_CANCEL_METHOD) })
   }
 
+  /** Returns the handle for the result of a workflow's start. Throws TypeError if the result is not a run's id. */
+  handleOfStart(result: unknown, send: SendToRun, start: ActorMethod): RunHandle {
+    if (typeof result === "string" && parseRunId(result) !== undefined)
+      return this.handleOf(result, send, start)
+    throw new TypeError(
+      `${start.target} was executed, but started no run: it is not a workflow in the replicas' code. Use the same version of the class as the replicas.`,
+    )
+  }
+
   close(): void {
     this.#isClosed = true
     for (const end of this.#waits) end()
