@@ -207,6 +207,7 @@ describe("under lockstep dev", () => {
     expect(classes.stdout).toContain(
       "Till  (primary-backup, group tills, version 1)\n  command  set(text: string): unknown\n",
     )
+    expect(classes.stdout).toContain("  workflow  save(amount: bigint): bigint\n")
     expect([keys.stdout, text.stdout]).toEqual(['"odd\\u001b[2J\\u202e"\n', "'odd\\x1B[2J\\u202e'\n"])
   })
 })

@@ -344,7 +344,7 @@ function effectClient(client: runtime.Client): EffectClient {
         Effect.map(eventStreamOf),
       ),
     keys: (actorClass) => Stream.suspend(() => streamOf(client.keys(actorClass), failIfCallError)),
-    run: <Result>(id: string) => effectRunOf(id, () => client.run<Result>(id)),
+    run: (id) => effectRunOf(id, () => client.run<never>(id)), // the caller states the result type
     retry: (error) => Effect.map(call({ run: () => client.retry(error) }), wrapIfRun),
     actor: <Instance extends object>(
       actorClass: ActorClass<Instance>,

@@ -41,9 +41,10 @@ export async function runActors(flags: ActorsFlags): Promise<void> {
 }
 
 function textOfClass({ name, mode, group, version, methods }: ApiClass): string {
+  const width = methods.some(({ workflow }) => workflow) ? "workflow".length : "command".length
   const lines = methods.map(
     (method) =>
-      `  ${method.kind.padEnd(7)}  ${signatureOf(method)}${method.allow ? `  (only for ${method.allow.join(", ") || "nobody"})` : ""}`,
+      `  ${(method.workflow ? "workflow" : method.kind).padEnd(width)}  ${signatureOf(method)}${method.allow ? `  (only for ${method.allow.join(", ") || "nobody"})` : ""}`,
   )
   return [`${name}  (${mode.kind}, group ${group}, version ${version})`, ...lines].map(printable).join("\n")
 }
