@@ -377,13 +377,13 @@ function wrapIfRun(result: unknown): unknown {
   return isRun ? effectRunOf(run.id, () => run) : result
 }
 
-function effectRunOf<Result>(id: string, open: () => RunHandle<Result>): EffectRunHandle<Result> {
+function effectRunOf<Result>(id: string, recover: () => RunHandle<Result>): EffectRunHandle<Result> {
   let handle: RunHandle<Result> | undefined
   const ask = <Value>(send: (run: RunHandle<Result>, signal: AbortSignal) => Promise<Value>) =>
     Effect.suspend(() => {
       const wait = new AbortController()
       return call({
-        run: async () => send((handle ??= open()), wait.signal),
+        run: async () => send((handle ??= recover()), wait.signal),
         interrupted: () => wait.abort(),
       })
     })
