@@ -1,12 +1,19 @@
-import { type ActorClass, defineActor, type Provider } from "@lockstep/actor"
+import {
+  type ActorClass,
+  defineActor,
+  type Duration,
+  type EffectAttempt,
+  hasWorkflows,
+  type Provider,
+} from "@lockstep/actor"
 import { type Server, startServer, startSiteCluster } from "@lockstep/nats"
 import { linkGroups } from "../admin/link-groups.ts"
 import type { HostEvent } from "../host/events.ts"
 import { type Host, host, hostWithClockOffsets } from "../host/host.ts"
 import { ActorLogPrinter } from "./actor-log-printer.ts"
-import { ClockOffsets } from "./clock-offsets.ts"
+import { DevelopmentClock } from "./development-clock.ts"
+import { providersOf } from "./effect-replacements.ts"
 import { MessagingNotices } from "./messaging-notices.ts"
-import { waitUntilSettled } from "./settlement.ts"
 
 /** Options for {@link develop} and {@link developSites}. */
 export interface DevelopOptions {
@@ -14,13 +21,18 @@ export interface DevelopOptions {
   readonly group?: string
   /** Values for `context.inject()`, from `provide()`. Default: each dependency creates its own value. */
   readonly dependencies?: ReadonlyArray<Provider>
+  /**
+   * Functions that replace the outside effects of workflows, by the name given to `context.run()`, such as
+   * `{ mail: () => "sent" }`. Any other effect runs as written. Default: none.
+   */
+  readonly effects?: Readonly<Record<string, (attempt: EffectAttempt) => unknown>>
   /** Number of replicas. Default: as many as the classes' modes require, or 3 for `developSites`. */
   readonly replicas?: number
   /** Number of partitions in each group. Not available for `developSites`. Default: 1. */
   readonly partitions?: number
   /**
    * Receives the events of all replicas. The default listener writes to stderr: `context.log`, warnings about a class's
-   * replication mode, dead letters, stalled channels, and unexpected errors thrown by actors. It prints those
+   * replication mode, dead letters, stalled channels, failed effects, and unexpected errors thrown by actors. It prints those
    * errors because the caller receives only the error's name.
    */
   readonly onEvent?: (event: HostEvent & { readonly replica: string }) => void
@@ -38,15 +50,19 @@ export interface Development extends AsyncDisposable {
   /** The running replicas. Each hosts all groups. */
   readonly hosts: ReadonlyArray<Host>
   /**
-   * Permanently moves `context.now` forward by `ms` milliseconds, so tests can check timers and expiry without
-   * waiting. Timers that become due fire in the background: await `settled()` to see their effects. Affects
-   * `stateMachine` and `primaryBackup` classes. The other modes read the system clock.
+   * Permanently moves `context.now` forward by a number of milliseconds, or by a text such as `"30 days"`, so tests
+   * need not wait. Timers that become due fire in the background. To see their effects, await the result, which is
+   * the same as awaiting `settled()`. Affects `stateMachine` and `primaryBackup` classes. The other modes read the
+   * system clock.
+   *
+   * While a workflow has an open run, the time moves in the background too. It stops wherever a run or a timer without
+   * `every` is due, and waits for running effects. So thirty sleeps of a day all end, and no effect times out.
    */
-  advance(ms: number): void
+  advance(duration: Duration): PromiseLike<void>
   /**
-   * Resolves when no timer is due, and every message has been executed or has become a dead letter. It does not
-   * wait for calls that you have not awaited. After `timeoutMs` milliseconds, rejects with an Error that names the
-   * remaining work. Default: 10,000.
+   * Resolves when no timer or run is due, no effect is running, and every message has been executed or has become a
+   * dead letter. It does not wait for calls that you have not awaited, or for the pause between an effect's attempts.
+   * After `timeoutMs` milliseconds, rejects with an Error that names the remaining work. Default: 10,000.
    */
   settled(options?: { readonly timeoutMs?: number }): Promise<void>
   /** Stops the replicas and the server. */
@@ -89,24 +105,14 @@ export async function develop(
 ): Promise<Development> {
   const count = options.replicas ?? Math.max(1, ...actors.map((actor) => defineActor(actor).mode.replicas))
   const names = Array.from({ length: count }, (_, i) => `r${i}`)
+  const dependencies = providersOf(options)
   const server = await startServer()
   const onEvent = options.onEvent ?? stderrReporterFor(actors, server.url)
   const hosts: Array<Host> = []
-  const offsets = new Map<string, ClockOffsets>()
-  const offsetsOf = (group: string): ClockOffsets => {
-    const known = offsets.get(group) ?? new ClockOffsets()
-    offsets.set(group, known)
-    return known
-  }
-  const advance = (ms: number): void => {
-    if (!(ms >= 0 && Number.isFinite(ms)))
-      throw new TypeError(`advance() requires a non-negative number of milliseconds; got ${ms}.`)
-    for (const one of offsets.values()) one.advance(ms)
-  }
-  const settled: Development["settled"] = ({ timeoutMs = SETTLE_TIMEOUT_MS } = {}) =>
-    waitUntilSettled(hosts, { nowOf: (group) => offsetsOf(group).now(), timeoutMs })
+  const clock = new DevelopmentClock(hosts, { hasWorkflows: actors.map(defineActor).some(hasWorkflows) })
+  const { advance, settled, offsetsOf } = clock
   let closing: Promise<void> | undefined
-  const close = (): Promise<void> => (closing ??= closeAll(hosts, server))
+  const close = (): Promise<void> => (closing ??= closeAll(hosts, server, clock))
   try {
     for (const replica of names)
       hosts.push(
@@ -114,7 +120,7 @@ export async function develop(
           {
             servers: server.url,
             actors,
-            dependencies: options.dependencies ?? [],
+            dependencies,
             group: options.group ?? "main",
             replica,
             environment: "development",
@@ -171,10 +177,11 @@ export async function developSites(
   {
     group = "main",
     replicas: count = 3,
-    dependencies = [],
     onEvent: listener,
+    ...replaced
   }: Omit<DevelopOptions, "partitions"> = {},
 ): Promise<DevelopedSites> {
+  const dependencies = providersOf(replaced)
   const stack = new AsyncDisposableStack()
   const close = (): Promise<void> => stack.disposeAsync()
   try {
@@ -250,12 +257,11 @@ function stderrReporterFor(
   }
 }
 
-const SETTLE_TIMEOUT_MS = 10_000
-
 /** Drain deadline on close. Short, so that unfinished commands do not delay the end of a test. */
 const DRAIN_MS = 1000
 
-async function closeAll(hosts: ReadonlyArray<Host>, server: Server): Promise<void> {
+async function closeAll(hosts: ReadonlyArray<Host>, server: Server, clock: DevelopmentClock): Promise<void> {
+  clock.close()
   try {
     for (const running of hosts.toReversed()) await running.drain({ deadlineMs: DRAIN_MS })
   } finally {

@@ -1,10 +1,20 @@
 import { inspect } from "node:util"
-import { type ActorDefinition, type CommandEffect, defineActor } from "@lockstep/actor"
-import { GroupName, Partition } from "@lockstep/core"
+import {
+  type ActorDefinition,
+  type ActorTable,
+  type CommandEffect,
+  defineActor,
+  type Injector,
+  RUN_CANCEL_METHOD,
+  RUN_STATUS_METHOD,
+  usesWorkflows,
+} from "@lockstep/actor"
+import { ByteReader, ByteWriter, GroupName, Partition } from "@lockstep/core"
 import { type Delivery, failureOf, receivedMessageOf, TransactionalOutbox } from "@lockstep/replication"
 import { InMemoryEventSource } from "../events/in-memory-event-source.ts"
 import type { GroupAssignment } from "../group/class-split.ts"
 import type { InMemoryCall, InMemoryResult } from "./in-memory-runners.ts"
+import { InMemoryWorkflows } from "./in-memory-workflows.ts"
 
 /** The parts of an in-memory client that its messages need. */
 interface MessagingHost {
@@ -12,6 +22,10 @@ interface MessagingHost {
   /** The groups that the classes would have in production. */
   readonly groups: GroupAssignment
   readonly client: string
+  /** The actors of the `stateMachine` classes. */
+  readonly actors: ActorTable
+  readonly injector: Injector
+  readonly clock: () => number
   /** Returns the time, which never goes back. */
   now(): number
   run(
@@ -20,13 +34,17 @@ interface MessagingHost {
   ): void
 }
 
-/** A test's clock can move without notice, so it is read at this interval while a timer is set. */
+/** A test's clock can move without notice, so it is read at this interval while a timer is set or a run is open. */
 const CLOCK_POLL_MS = 10
 
-/** The messages, timers and events of an in-memory client. One outbox serves all classes, as if they were linked. */
+const RUN_METHODS = new Set([RUN_STATUS_METHOD.name, RUN_CANCEL_METHOD.name])
+
+/** The messages, timers, events and runs of an in-memory client. One outbox serves all classes, as if they were linked. */
 export class InMemoryMessaging {
   readonly events: InMemoryEventSource
-  readonly #outbox: TransactionalOutbox
+  readonly outbox: TransactionalOutbox
+  /** Undefined unless a class has a workflow. */
+  readonly workflows: InMemoryWorkflows | undefined
   readonly #host: MessagingHost
   readonly #groupOfClass: ReadonlyMap<string, GroupName>
   /** The deliveries that wait for their actors, or whose asynchronous handlers are running. */
@@ -39,8 +57,10 @@ export class InMemoryMessaging {
     const { definitions, client, groups } = host
     const place = { group: GroupName("main"), partition: Partition(0), partitions: 1, logId: "memory" }
     this.#host = host
-    this.#outbox = new TransactionalOutbox({ ...place, quorum: 1, definitions })
-    this.events = new InMemoryEventSource({ log: this.#outbox.events, definitions, client })
+    this.outbox = new TransactionalOutbox({ ...place, quorum: 1, definitions })
+    this.events = new InMemoryEventSource({ log: this.outbox.events, definitions, client })
+    if (usesWorkflows(definitions))
+      this.workflows = new InMemoryWorkflows({ ...host, outbox: this.outbox, onWork: () => this.deliver() })
     this.#groupOfClass = new Map(
       [...groups].flatMap(([group, classes]) =>
         classes.map((one) => [defineActor(one).type, GroupName(group)]),
@@ -48,13 +68,19 @@ export class InMemoryMessaging {
     )
   }
 
-  get routes(): InMemoryCall["routes"] {
-    return this.#outbox.routes
+  /** Returns the outcome of a call for a run's status or cancellation. Returns undefined for any other call. */
+  answer(call: Pick<InMemoryCall, "type" | "key" | "member" | "args">): Uint8Array | undefined {
+    const { workflows } = this
+    if (workflows === undefined || !RUN_METHODS.has(call.member)) return undefined
+    const [writer, { client }] = [new ByteWriter(), this.#host]
+    this.#step(() => workflows.engine.answer(writer, { ...call, client }, new ByteReader(call.args)))
+    this.deliver()
+    return writer.length > 0 ? writer.take() : undefined
   }
 
   /** Applies the effects of a caller's command, and delivers its messages. */
   record({ type, key }: Pick<InMemoryCall, "type" | "key">, effects: ReadonlyArray<CommandEffect>): void {
-    this.#step(() => this.#outbox.record({ type, key, trace: undefined, hops: 0 }, effects))
+    this.#step(() => this.outbox.record({ type, key, trace: undefined, hops: 0 }, effects))
     this.deliver()
   }
 
@@ -67,7 +93,7 @@ export class InMemoryMessaging {
     } finally {
       this.#isDelivering = false
     }
-    if (this.#outbox.timers.size === 0 || this.#poll !== undefined) return
+    if (this.outbox.timers.size + this.outbox.runs.openCount === 0 || this.#poll !== undefined) return
     this.#poll = setTimeout(() => {
       this.#poll = undefined
       this.deliver()
@@ -77,33 +103,39 @@ export class InMemoryMessaging {
   close(): void {
     this.#isClosed = true
     clearTimeout(this.#poll)
+    this.workflows?.close()
   }
 
-  /** Returns whether a timer was due. */
+  /** Returns whether a timer or a run was due, or an effect has ended. */
   #fireTimers(): boolean {
-    const before = this.#outbox.timers.next
-    this.#step(() => this.#outbox.fireTimers())
-    return this.#outbox.timers.next !== before
+    const { timers } = this.outbox
+    const [timer, number] = [timers.next, this.outbox.lastNumber]
+    const hasMoved = this.#step(() => this.outbox.fireTimers())
+    return hasMoved || timers.next !== timer || this.outbox.lastNumber !== number
   }
 
   /** Returns whether a message has started. */
   #startReady(): boolean {
     let hasStarted = false
-    for (const delivery of this.#outbox.ready()) {
+    for (const delivery of this.outbox.ready()) {
       if (this.#started.has(delivery)) continue
       this.#started.add(delivery)
       hasStarted = true
+      if (this.#handOverToRun(delivery)) continue
       const { type, key, member, args, senderType } = delivery.message
       // The handler and its `allow` list see the sender's real group.
       const message = receivedMessageOf({
         ...delivery,
         senderGroup: this.#groupOfClass.get(senderType) ?? delivery.senderGroup,
       })
-      const isWanted = (): boolean => !this.#isClosed && this.#outbox.isWaiting(delivery)
+      const isWanted = (): boolean => !this.#isClosed && this.outbox.isWaiting(delivery)
       this.#host.run(
         { type, key, member, args: Buffer.from(args), message, isWanted },
         ({ outcome, effects, thrown }) => {
-          this.#step(() => this.#outbox.complete(delivery, { effects, failure: failureOf(outcome) }), thrown)
+          this.#step(
+            () => this.outbox.complete(delivery, { effects, failure: failureOf(outcome), outcome }),
+            thrown,
+          )
           this.deliver()
         },
       )
@@ -111,18 +143,34 @@ export class InMemoryMessaging {
     return hasStarted
   }
 
-  /** No operator looks at the dead letters of a test, so they go to stderr. */
-  #step(change: () => void, thrown?: unknown): void {
-    this.#outbox.begin(this.#host.now())
+  /** Returns false unless the message is a step's reply, or the cancellation of a child run. */
+  #handOverToRun(delivery: Delivery): boolean {
+    const { kind } = delivery.message
+    if (kind !== "reply" && kind !== "cancel") return false
+    this.#step(() => {
+      this.workflows?.engine.handle(delivery)
+      this.outbox.complete(delivery, { effects: undefined, failure: undefined })
+    })
+    return true
+  }
+
+  /** Returns whether a run was due. No operator looks at the dead letters of a test, so they go to stderr. */
+  #step(change: () => void, thrown?: unknown): boolean {
+    const nowMs = Math.floor(this.#host.now())
+    const isRunDue = !this.outbox.isFull && (this.outbox.runs.dueMs ?? Infinity) <= nowMs
+    this.outbox.begin(nowMs)
+    this.workflows?.begin(nowMs)
     change()
+    this.workflows?.end()
     for (const {
       delivery: { message },
       code,
       detail,
-    } of this.#outbox.seal())
+    } of this.outbox.seal())
       process.stderr.write(
         `A message from ${message.senderType} to ${message.type}/${message.member} failed with ${code}, and is now a dead letter. ${thrown === undefined ? detail.replaceAll(/\p{Cc}/gu, " ") : inspect(thrown)}\n`,
       )
     this.events.afterStep()
+    return isRunDue
   }
 }

@@ -9,12 +9,11 @@ import {
   isDeletedRow,
   isTombstone,
   KeyIndex,
-  type MessageRoutes,
   type ReceivedMessage,
   type Injector,
 } from "@lockstep/actor"
 import { ByteReader, ByteWriter, SEMANTICS_VERSION, writeRefusedOutcome } from "@lockstep/core"
-import type { ReplicationMode } from "@lockstep/replication"
+import type { ReplicationMode, TransactionalOutbox } from "@lockstep/replication"
 import { CrdtDocument } from "@lockstep/replication/crdt"
 import { PRINTING_OBSERVER } from "./actor-log-printer.ts"
 import { SingleCrdtWriter } from "./single-crdt-writer.ts"
@@ -32,7 +31,7 @@ export interface InMemoryCall {
   readonly nowMs: number
   readonly state: ReplicationMode["state"]
   /** Undefined if no class uses messaging. */
-  readonly routes: MessageRoutes | undefined
+  readonly outbox: TransactionalOutbox | undefined
   readonly message?: ReceivedMessage
   /** Returns false if a message has been cancelled while it waited for its actor. */
   readonly isWanted?: () => boolean
@@ -54,16 +53,16 @@ export interface InMemoryRunner {
 
 /** Runs `stateMachine` calls with the same executor as a replica. */
 export class StateMachineRunner implements InMemoryRunner {
-  readonly #actors: ActorTable
+  readonly actors: ActorTable
   readonly #writer = new ByteWriter()
 
   constructor(definitions: ReadonlyMap<string, ActorDefinition>) {
-    this.#actors = new ActorTable({ definitions, determinism: "checked", callers: "named" })
+    this.actors = new ActorTable({ definitions, determinism: "checked", callers: "named" })
   }
 
   run(call: InMemoryCall, done: (result: InMemoryResult) => void): void {
-    const { type, key, member, client, args, number, nowMs, routes, message } = call
-    const target = this.#actors.find(type, member, SEMANTICS_VERSION, message)
+    const { type, key, member, client, args, number, nowMs, outbox, message } = call
+    const target = this.actors.find(type, member, SEMANTICS_VERSION, message)
     const position = {
       log: "memory",
       seq: number + 1,
@@ -72,17 +71,18 @@ export class StateMachineRunner implements InMemoryRunner {
       caller: client,
       session: 1,
       number,
-      routes,
+      routes: outbox?.routes,
       message,
       observer: PRINTING_OBSERVER,
+      hasOpenRuns: outbox?.runs.hasOpen(call) === true,
     }
     const command = { key, readArgs: () => new ByteReader(args) }
     let effects: InMemoryResult["effects"]
     this.#writer.reset()
     if (typeof target === "string")
       writeRefusedOutcome(this.#writer, target, `this group does not host ${type}.${member}`)
-    else effects = this.#actors.execute(this.#writer, target, command, position)
-    const [uncaught] = this.#actors.takeUncaught()
+    else effects = this.actors.execute(this.#writer, target, command, position)
+    const [uncaught] = this.actors.takeUncaught()
     done({ outcome: this.#writer.take(), thrown: uncaught?.error, effects })
   }
 }
@@ -120,7 +120,7 @@ export class SingleReplicaRunner implements InMemoryRunner {
   }
 
   #execute(id: string, call: InMemoryCall, done: (result: InMemoryResult) => void): void {
-    const { type, key, member, kind, client, args, number, nowMs, state, routes, message } = call
+    const { type, key, member, kind, client, args, number, nowMs, state, outbox, message } = call
     let thrown: unknown
     const executor = new Executor({
       definitions: this.#definitions,
@@ -145,7 +145,7 @@ export class SingleReplicaRunner implements InMemoryRunner {
       room: Number.POSITIVE_INFINITY,
       kind,
       writer: state && this.#writer.name,
-      routes,
+      routes: outbox?.routes,
       keysOf: () => this.#keysOf(call),
     }
     executor.run(execution, ({ outcomes, rows: [row], effects }) => {

@@ -3,6 +3,7 @@ import {
   type ActorDefinition,
   type ActorCallTarget,
   defineActors,
+  type EffectAttempt,
   usesMessaging,
   Injector,
   type Provider,
@@ -26,6 +27,7 @@ import { type Client, type ClientBackend, createClient, type GroupBackend } from
 import { type GroupAssignment, splitClasses } from "../group/class-split.ts"
 import { replicationModeOf } from "../group/hosting.ts"
 import { rememberFailedCall } from "../client/retry.ts"
+import { providersOf } from "./effect-replacements.ts"
 import { InMemoryMessaging } from "./in-memory-messaging.ts"
 import {
   type InMemoryCall,
@@ -59,6 +61,11 @@ export interface InMemoryOptions {
   /** Values for `context.inject()`, from `provide()`. Default: each dependency creates its own value. */
   readonly dependencies?: ReadonlyArray<Provider>
   /**
+   * Functions that replace the outside effects of workflows, by the name given to `context.run()`, such as
+   * `{ mail: () => "sent" }`. Any other effect runs as written. Default: none.
+   */
+  readonly effects?: Readonly<Record<string, (attempt: EffectAttempt) => unknown>>
+  /**
    * Injects timeouts. If this returns true, the attempt fails with NoQuorum (`stateMachine`) or
    * OutcomeUnknown (other modes). The command is still executed exactly once, and a retry makes the next
    * attempt. Default: no attempt times out.
@@ -74,6 +81,9 @@ export interface InMemoryOptions {
  *
  * All groups are linked. Timers follow `clock`, and those that are due fire before the next call. Synchronous
  * message handlers have run when the sending call returns. Dead letters are written to stderr.
+ *
+ * Workflows run too. If `clock` jumps, open runs follow it from one due time to the next, and running effects do not
+ * time out.
  *
  * @example
  * ```ts
@@ -104,7 +114,7 @@ export function createInMemoryClient(
   const group = groupOf(definitions)
   for (const actorClass of actors) replicationModeOf(actorClass)
   const groups = splitClasses(actors, group.group, new Map()) // rejects what a host rejects
-  const injector = new Injector(options.dependencies)
+  const injector = new Injector(providersOf(options))
   const engine = new InMemoryEngine({ definitions, groups, client, clock, injector })
   const invoke = (callee: ActorCallTarget, given: ByteSlice, mode: ReplicationMode): Promise<unknown> => {
     const args = Buffer.from(bytesOf(given)) // copied: the next call reuses the buffer
@@ -164,10 +174,15 @@ class InMemoryEngine {
     this.#client = options.client
     this.#clock = clock
     this.#stateMachine = new StateMachineRunner(definitions)
-    this.#singleReplica = new SingleReplicaRunner(definitions, clock, options.injector)
+    this.#singleReplica = new SingleReplicaRunner(
+      definitions,
+      () => this.messaging?.workflows?.now() ?? clock(),
+      options.injector,
+    )
     if (!usesMessaging(definitions)) return
     this.messaging = new InMemoryMessaging({
       ...options,
+      actors: this.#stateMachine.actors,
       now: () => this.#now(),
       run: (message, done) => {
         const executes = definitions.get(message.type)?.mode.traits.executes ?? "all"
@@ -184,6 +199,9 @@ class InMemoryEngine {
   ): { readonly number: number; readonly result: Promise<InMemoryResult> } {
     this.messaging?.deliver()
     const number = this.#number
+    const outcome = this.messaging?.answer({ type, key, member: member.name, args })
+    if (outcome !== undefined)
+      return { number, result: Promise.resolve({ outcome, thrown: undefined, effects: undefined }) }
     const result = new Promise<InMemoryResult>((resolve) =>
       this.#run(
         { type, key, member: member.name, kind: member.kind, args, state },
@@ -198,17 +216,17 @@ class InMemoryEngine {
   }
 
   #run(
-    call: Omit<InMemoryCall, "client" | "number" | "nowMs" | "routes">,
+    call: Omit<InMemoryCall, "client" | "number" | "nowMs" | "outbox">,
     executes: ModeTraits["executes"],
     done: (result: InMemoryResult) => void,
   ): void {
     const place = { client: this.#client, number: this.#number++, nowMs: this.#now() }
     const runner = executes === "all" ? this.#stateMachine : this.#singleReplica
-    runner.run({ ...call, ...place, routes: this.messaging?.routes }, done)
+    runner.run({ ...call, ...place, outbox: this.messaging?.outbox }, done)
   }
 
   #now(): number {
-    return (this.#nowMs = Math.max(this.#nowMs, this.#clock()))
+    return (this.#nowMs = Math.max(this.#nowMs, this.messaging?.workflows?.now() ?? this.#clock()))
   }
 }
 

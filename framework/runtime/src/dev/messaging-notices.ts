@@ -1,10 +1,20 @@
 /** The fields of an event, or of its line in a replica's output. */
 type EventFields = { readonly event: string } & { readonly [name in Field]?: unknown }
-type Field = "group" | "letter" | "sender" | "target" | "code" | "to" | "detail"
+type Field =
+  | "group"
+  | "letter"
+  | "sender"
+  | "target"
+  | "code"
+  | "to"
+  | "detail"
+  | "effect"
+  | "attempt"
+  | "error"
 
 const TEXTS_MAX = 1000
 
-/** @internal Describes dead letters and stalls to a developer once, although several replicas report each. */
+/** @internal Describes dead letters, stalls and failed effects to a developer once, whichever replicas report them. */
 export class MessagingNotices {
   readonly #serversFlag: string
   /** How often each replica has reported each recent text. */
@@ -17,6 +27,7 @@ export class MessagingNotices {
 
   /** Returns undefined for another kind of event, and if another replica has reported this one before. */
   take(replica: string, event: EventFields): string | undefined {
+    if (event.event === "effect-failed") return describeFailedAttempt(event) // only its runner reports it
     const text = this.#textOf(event)
     if (text === undefined) return undefined
     const key = `${String(event.group)} ${text}`
@@ -35,4 +46,16 @@ export class MessagingNotices {
       return `The channel to ${String(to)} has stalled. See: lockstep channels ${this.#serversFlag}`
     return event === "channel-resumed" ? `The channel to ${String(to)} delivers again.` : undefined
   }
+}
+
+/** Describes an `effect-failed` event. The error's lines are indented, so that none can pass for another message. */
+export function describeFailedAttempt({
+  target,
+  effect,
+  attempt,
+  error,
+}: Omit<EventFields, "event">): string {
+  return `Attempt ${String(attempt)} of the effect ${JSON.stringify(effect)} in ${String(target)} failed: ${String(error)}`
+    .replaceAll("\n", "\n  ")
+    .replaceAll(/[^\P{Cc}\n]/gu, " ")
 }

@@ -1,13 +1,14 @@
 import { type CallerIdentityMode, usesMessaging } from "@lockstep/actor"
 import { invariant, type ReplicaId, type Roster, splitVote, type MessageVerifier } from "@lockstep/core"
 import { type Connection, logIdentityOf, messageSignerForLog, signatureVerifierForLog } from "@lockstep/nats"
-import type {
-  HaltReport,
-  ReplicaInput,
-  ReplicaOutput,
-  ReplicaProtocol,
-  ReplicaStatus,
-  ReplicationMode,
+import {
+  encodeMessagingEntry,
+  type HaltReport,
+  type ReplicaInput,
+  type ReplicaOutput,
+  type ReplicaProtocol,
+  type ReplicaStatus,
+  type ReplicationMode,
 } from "@lockstep/replication"
 import type { ReplicaCheckpoints } from "./checkpoints.ts"
 import { ReplicaCompaction } from "./compaction.ts"
@@ -159,7 +160,7 @@ export class ReplicaHost {
       this.#events.close,
       this.#parts.inspection.listen(),
       () => clearTimeout(this.#wakeTimer),
-      ...(this.#channels && this.#ahead ? [this.#ahead.onAdvance(() => this.#step({ _tag: "Wake" }))] : []),
+      ...(this.#channels && this.#ahead ? [this.#ahead.onAdvance(() => this.#afterAdvance())] : []),
       requests,
       ...(traits.decides === "votes"
         ? [subscribeToRetroactiveTraceRequests(connection, place, observer)]
@@ -369,6 +370,14 @@ export class ReplicaHost {
         this.#parts.effects.abandonAll("the replica has halted")
         return this.#log?.stopReading()
     }
+  }
+
+  /** The protocol notices only large steps of the clock, and would wait in real time for the many small ones of runs. */
+  #afterAdvance(): void {
+    this.#step({ _tag: "Wake" })
+    const outbox = this.#currentStatus()?.messaging?.().outbox
+    if (outbox !== undefined && outbox.runs.openCount > 0)
+      this.#log?.attest(encodeMessagingEntry({ _tag: "Tick" }))
   }
 
   #wakeAfter(ms: number): void {

@@ -14,7 +14,7 @@ import {
 } from "@lockstep/actor"
 import { callerNameOfClientId, decodeOutcomes, isSuccessOutcome } from "@lockstep/core"
 import type { Connection, Environment } from "@lockstep/nats"
-import { context, type Context, ROOT_CONTEXT, trace, TraceFlags } from "@opentelemetry/api"
+import { type Attributes, context, type Context, ROOT_CONTEXT, trace, TraceFlags } from "@opentelemetry/api"
 import type { AttemptEnding, AttemptObservation, EffectRequest } from "../host/effect-runner.ts"
 import { formatError, type HostEvent } from "../host/events.ts"
 import type { ActivityRecorder } from "./activity/activity-recorder.ts"
@@ -22,8 +22,10 @@ import type { ExecutedCall, ExecutionIdentity } from "./activity/activity-report
 import { errorTypeOf } from "./call-attributes.ts"
 import { ActorLogWriter } from "./logs/actor-log.ts"
 import type { ReplicaLocation } from "./replica-location.ts"
+import { isTimer } from "./traces/handler-span.ts"
 import { derivedTraceparent, isDevServer } from "./traces/dev-server.ts"
 import { type CommandTrace, type ExecutionTracer, UNTRACED_OBSERVATION } from "./traces/execution-tracer.ts"
+import { decodeTraceContext } from "./traces/traceparent.ts"
 
 interface ExecutionObserverOptions {
   readonly place: ReplicaLocation
@@ -93,25 +95,28 @@ export class ExecutionObserver implements CommandObserver {
   }
 
   log(command: CommandIdentity, line: ActorLogLine, handle?: CommandTraceHandle): void {
+    if (command.runTrace !== undefined) return this.#logInRun(command, line)
     const outer = executionOf(handle)?.spans.context ?? ROOT_CONTEXT
     // The method may have started a span of its own.
     const inner = context.active()
     const within = outer !== ROOT_CONTEXT && traceIdOf(inner) === traceIdOf(outer) ? inner : outer
-    if (this.#isDev) {
-      const { level, message, fields } = line
-      const details = Object.keys(fields).length > 0 && { fields: JSON.stringify(fields) }
-      trace.getSpan(within)?.addEvent("log", { level, message, ...details })
-    }
+    if (this.#isDev) trace.getSpan(within)?.addEvent("log", logEventOf(line))
     this.#log.write(command, line, within)
   }
 
   threw(command: CommandIdentity, error: unknown, handle?: CommandTraceHandle): void {
-    const execution = executionOf(handle)
+    const span = command.runTrace === undefined ? undefined : this.#tracer.beginResumption(command)
+    const execution = command.runTrace === undefined ? executionOf(handle) : undefined
     const stack = formatError(error).slice(0, STACK_LENGTH_MAX)
-    const found = { id: this.#executionIdOf(command), timeMs: Date.now(), context: execution?.spans.context }
+    const found = {
+      id: this.#executionIdOf(command),
+      timeMs: Date.now(),
+      context: span?.context ?? execution?.spans.context,
+    }
     this.#activity.addError({ ...this.#identityOf(command, found), stack })
     const { name, message } = error instanceof Error ? error : { name: "NonError", message: stack }
     execution?.fail({ name, message, stack })
+    span?.end({ kind: "failed", error })
   }
 
   /** Starts the span of an effect's attempt. A failed attempt goes to the log, and to the console's errors. */
@@ -133,9 +138,24 @@ export class ExecutionObserver implements CommandObserver {
         caller,
         stack,
       })
-      this.#options.onEvent({ event: "actor-threw", target: `${type}/${method} ${id}`, seq: 0, error: stack })
+      const { partition } = this.#options.place
+      const failed = { target: `${type}/${method}`, effect: name, id, attempt, error: stack }
+      this.#options.onEvent({
+        event: "effect-failed",
+        partition,
+        ...failed,
+        ...(found.traceId && { traceId: found.traceId }),
+      })
     }
     return { run: span.run, end }
+  }
+
+  /** A workflow's own code has no span. Under `lockstep dev` a line gets one, because the page shows only spans. */
+  #logInRun(command: CommandIdentity, line: ActorLogLine): void {
+    const span = this.#isDev ? this.#tracer.beginResumption(command) : undefined
+    if (span !== undefined) trace.getSpan(span.context)?.addEvent("log", logEventOf(line))
+    span?.end({ kind: "returned" })
+    this.#log.write(command, line, decodeTraceContext(command.runTrace ?? "") ?? ROOT_CONTEXT)
   }
 
   #traceWatched(command: TracedCommand, id: string): CommandTrace {
@@ -167,7 +187,7 @@ export class ExecutionObserver implements CommandObserver {
   }
 
   #kindOf({ type, member, message }: TracedCommand): ExecutedCall["kind"] {
-    if (message !== undefined) return message.kind === "message" ? "message" : "timer"
+    if (message !== undefined) return isTimer(message) ? "timer" : "message"
     return this.#options.definitions.get(type)?.members.get(member)?.kind ?? "command"
   }
 }
@@ -225,6 +245,10 @@ function runAs<Result>(execution: Execution, command: () => Result): Result {
 
 function executionOf(handle: CommandTraceHandle | undefined): Execution | undefined {
   return handle instanceof Execution ? handle : running
+}
+
+function logEventOf({ level, message, fields }: ActorLogLine): Attributes {
+  return { level, message, ...(Object.keys(fields).length > 0 && { fields: JSON.stringify(fields) }) }
 }
 
 function isBuiltIn(member: string): boolean {

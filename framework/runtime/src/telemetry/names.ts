@@ -121,7 +121,7 @@ export const ATTRIBUTES = {
   primaryBefore: "lockstep.master.before",
   /** The number of in-sync replicas, including the primary. */
   inSync: "lockstep.in_sync",
-  /** The workflow that an outside effect belongs to, formatted as `class/method`. */
+  /** The workflow that a span belongs to, formatted as `class/method`. */
   workflow: "lockstep.workflow",
   /** The id of an outside effect, which all its attempts share. */
   effectId: "lockstep.effect.id",
@@ -149,6 +149,8 @@ export const SPANS = {
   handle: (operation: "process" | "fire", destination: string): string => `${operation} ${destination}`,
   /** Name of the INTERNAL span that covers one attempt of a workflow's outside effect. */
   effect: (name: string): string => `run ${name}`,
+  /** Name of the INTERNAL span that holds an exception of a workflow's own code, or a log line under `lockstep dev`. */
+  resume: (type: string, member: string): string => `resume ${type}/${member}`,
   /** Name of the INTERNAL root span that covers a replica's replay of the log at startup. */
   replay: "replay",
   /**

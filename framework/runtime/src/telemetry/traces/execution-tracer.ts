@@ -1,4 +1,4 @@
-import type { ActorDefinition, CommandTraceHandle, TracedCommand } from "@lockstep/actor"
+import type { ActorDefinition, CommandIdentity, CommandTraceHandle, TracedCommand } from "@lockstep/actor"
 import { type ClientId, digest } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
 import {
@@ -25,7 +25,7 @@ import {
 import { ATTRIBUTES, MESSAGING_SYSTEM, INSTRUMENTATION_SCOPE, SPANS } from "../names.ts"
 import { locationAttributes, messagingDestinationOf, type ReplicaLocation } from "../replica-location.ts"
 import type { EffectRequest } from "../../host/effect-runner.ts"
-import { type EffectTrace, startEffectSpan } from "./effect-span.ts"
+import { type RunSpan, startRunSpan } from "./run-span.ts"
 import { handlerSpanOf, markFailedHandler } from "./handler-span.ts"
 import type { ReplicationTracer } from "./replication-tracer.ts"
 import { decodeTraceContext } from "./traceparent.ts"
@@ -74,9 +74,15 @@ export class ExecutionTracer {
     return started === undefined ? UNTRACED_OBSERVATION : new RunningCommand(started, command)
   }
 
-  beginEffect(request: EffectRequest): EffectTrace {
-    const key = this.#traceKeys && { [ATTRIBUTES.actorKey]: request.origin.key }
-    return startEffectSpan(request, { ...this.#attributes, ...key }) ?? UNTRACED_EFFECT
+  beginEffect({ id, attempt, name, origin }: EffectRequest): RunSpan {
+    const attributes = { [ATTRIBUTES.effectId]: id, [ATTRIBUTES.effectAttempt]: attempt }
+    return this.#startInRun(SPANS.effect(name), origin, attributes)
+  }
+
+  /** Starts a span for an exception or a log line of a workflow's own code. */
+  beginResumption({ type, member, key, seq, runTrace = "" }: CommandIdentity): RunSpan {
+    const run = { type, member, key, trace: runTrace }
+    return this.#startInRun(SPANS.resume(type, member), run, { [ATTRIBUTES.logSeq]: seq })
   }
 
   batchBegins(seq: number, orderedMs: number): void {
@@ -94,6 +100,18 @@ export class ExecutionTracer {
    */
   handleNotice(notice: Uint8Array, reply: (to: ClientId, bytes: Uint8Array) => void): void {
     this.#retroactiveSpans.handleNotice(notice, reply)
+  }
+
+  #startInRun(name: string, run: Omit<EffectRequest["origin"], "run">, own: Attributes): RunSpan {
+    const parent = decodeTraceContext(run.trace)
+    if (parent === undefined) return UNTRACED_RUN
+    const attributes = {
+      ...this.#attributes,
+      ...own,
+      [ATTRIBUTES.workflow]: SPANS.call(run.type, run.member),
+      ...(this.#traceKeys && { [ATTRIBUTES.actorKey]: run.key }),
+    }
+    return startRunSpan(name, attributes, parent)
   }
 
   /** Starts a command's spans. `startTime` is in Unix epoch milliseconds and defaults to now. */
@@ -151,10 +169,10 @@ class RunningCommand implements CommandTrace {
   readonly span: string | undefined
   readonly #process: Span
   readonly #apply: Span
-  readonly #isHandler: boolean
+  readonly #message: TracedCommand["message"]
 
   constructor({ process, apply, inside }: CommandSpans, { message }: TracedCommand) {
-    this.#isHandler = message !== undefined
+    this.#message = message
     this.span = process.isRecording() ? process.spanContext().spanId : undefined
     this.#process = process
     this.#apply = apply
@@ -176,7 +194,7 @@ class RunningCommand implements CommandTrace {
   end(outcome: Uint8Array): void {
     this.#apply.end()
     this.#process.setAttribute(ATTRIBUTES.outputDigest, digest(outcome))
-    if (this.#isHandler) markFailedHandler(this.#process, outcome)
+    if (this.#message !== undefined) markFailedHandler(this.#process, this.#message, outcome)
     this.#process.end()
   }
 }
@@ -203,4 +221,4 @@ export const UNTRACED_OBSERVATION: CommandTrace = {
   end: () => undefined,
 }
 
-const UNTRACED_EFFECT: EffectTrace = { ...UNTRACED_OBSERVATION, end: () => undefined }
+const UNTRACED_RUN: RunSpan = { ...UNTRACED_OBSERVATION, end: () => undefined }

@@ -19,7 +19,7 @@ export function handlerSpanOf(
   { trace, type, member }: Pick<TracedCommand, "trace" | "type" | "member">,
   message: ReceivedMessage,
 ): HandlerSpan {
-  const operation = message.kind === "message" ? "process" : "fire"
+  const operation = isTimer(message) ? "fire" : "process"
   const [destination, isRecurring] = [SPANS.call(type, member), message.kind === "recurring"]
   const origin = isRecurring ? parseTraceparent(trace) : undefined
   return {
@@ -38,11 +38,16 @@ export function handlerSpanOf(
   }
 }
 
-/** Sets the status `ERROR` if the message becomes a dead letter: unlike a call, it has no caller to react. */
-export function markFailedHandler(span: Span, encoded: Uint8Array): void {
+export function isTimer({ kind }: ReceivedMessage): boolean {
+  return kind === "timer" || kind === "recurring"
+}
+
+/** Sets the status `ERROR` if the message becomes a dead letter. A workflow's request does not: its run can react. */
+export function markFailedHandler(span: Span, { kind }: ReceivedMessage, encoded: Uint8Array): void {
   const [outcome] = isSuccessOutcome(encoded) ? [] : decodeOutcomes(encoded, 1)
   const errorType = outcome && errorTypeOf(outcome)
   if (errorType === undefined) return
   span.setAttribute(ATTRIBUTES.errorType, errorType)
-  span.setStatus({ code: SpanStatusCode.ERROR, message: "The message has become a dead letter" })
+  if (kind !== "request")
+    span.setStatus({ code: SpanStatusCode.ERROR, message: "The message has become a dead letter" })
 }
