@@ -186,6 +186,13 @@ groups:
         annotations:
           summary: "{{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} has {{ $value }} dead letters"
           description: These messages have failed, and stay until an operator retries or drops them. Run `lockstep dead-letters`.
+      - alert: LockstepRunsSuspended
+        expr: max by (lockstep_group, lockstep_partition) (lockstep_messaging_runs_suspended) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} has {{ $value }} suspended runs"
+          description: The code does not match the histories of these runs, so they do not go on. Run `lockstep runs --state suspended`.
       - alert: LockstepChannelsPaused
         expr: max by (lockstep_group) (lockstep_messaging_paused) > 0
         for: 30m

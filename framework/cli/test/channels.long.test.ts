@@ -7,25 +7,39 @@ import { operatorConnectionOptionsOf } from "../src/keys/operator.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { Deployed } from "./deployed.ts"
 
-const SOURCE = `import { ActorError, Command, primaryBackup, Query, Replicated, stateMachine } from "lockstep"
+const SOURCE = `import { ActorError, Command, primaryBackup, Query, Replicated, stateMachine, Workflow } from "lockstep"
 function define(Class, options) {
   for (const name of Object.getOwnPropertyNames(Class.prototype).filter((one) => one !== "constructor"))
-    (name === "read" ? Query : Command)()(Class.prototype, name, Object.getOwnPropertyDescriptor(Class.prototype, name))
+    (name === "read" ? Query : name === "book" ? Workflow : Command)()(Class.prototype, name, Object.getOwnPropertyDescriptor(Class.prototype, name))
   Replicated({ name: Class.name, version: 1, messaging: true, ...options })(Class)
   return Class
 }
 class Till {
   notes = []
   isOpen = false
+  isRefunding = false
   add(note) {
     if (note.startsWith("late") && !this.isOpen) throw new ActorError("Closed", { note })
     this.notes.push(note)
   }
+  refund() {
+    if (!this.isRefunding) throw new ActorError("NoRefunds")
+    this.notes.pop()
+  }
+  allowRefunds() { this.isRefunding = true }
   open() { this.isOpen = true }
   read() { return this.notes }
 }
 class Order {
   pay(note, context) { context.send(Till, "till").add(note) }
+  *book(context) {
+    const till = context.actor(Till, "bookings")
+    yield* till.add("booked")
+    context.undo(till.refund())
+    context.undo(context.run("apologise", () => { throw new ActorError("NoMail") }))
+    yield* context.run("confirm", () => process.env.LOCKSTEP_REPLICA ?? process.exit(9))
+    yield* context.sleep("30 days")
+  }
 }
 export const actors = [
   define(Order, { group: "shop", mode: stateMachine({ faults: 1, faultModel: "byzantine" }) }),
@@ -154,5 +168,66 @@ describe("the channels of two signed groups", () => {
     await caller.order.pay("four")
     await expectNotes("one", "two", "late too", "three", "four")
     expect(await succeed("channels reset shop bank")).toContain("Nothing was changed.")
+  })
+})
+
+describe("the runs of a signed group", () => {
+  const call = (line: string) => succeed(`call ${line} --manifest lockstep.yaml --json`)
+  const book = async (key: string): Promise<string> => JSON.parse(await call(`Order ${key} book`)).result
+  let [first, second] = ["", ""]
+
+  it("call a linked primary, and are listed and shown harmlessly", async () => {
+    ;[first, second] = await Promise.all([book("first"), book("\u001B[2J")])
+    for (const id of [first, second])
+      await expect.poll(() => succeed(`runs show ${id}`), POLL).toContain("waits for  step 3: sleep\n")
+    const [all, one] = await Promise.all([
+      succeed("runs --state open --workflow Order.book"),
+      succeed("runs --key first --json"),
+    ])
+    expect(all).toContain(String.raw`Order("\u001b[2J").book`)
+    expect(JSON.parse(one)).toMatchObject({ id: first, state: "running" })
+  })
+
+  it("block an upgrade that changes a recorded step, but not one that branches on the version", async () => {
+    const [step, other] = ['till.add("booked")', "till.open()"]
+    expect(await bank.upgrade(SOURCE.replace(step, other), "--dry-run").ended).toMatchObject({
+      code: 3,
+      stderr: expect.stringMatching(`${first} .*\n +step 1: the history has the call .*add, but .*open`),
+    })
+    const versioned = SOURCE.replace(step, `(context.version < 2 ? ${step} : ${other})`).replace(
+      "? Workflow",
+      "? () => Workflow({ version: 2 })",
+    )
+    expect(await bank.upgrade(versioned, "--dry-run").ended).toMatchObject({
+      code: 0,
+      stdout: expect.stringContaining("2 open runs replayed, 0 do not match"),
+    })
+    bank.project.write("actors.js", SOURCE)
+  })
+
+  it("are terminated without compensations, and cancelled with them", async () => {
+    const [terminated] = await Promise.all([
+      succeed(`runs terminate ${second}`),
+      succeed(`runs cancel ${first} --manifest lockstep.yaml`),
+    ])
+    expect(terminated).toMatch(/state +terminated\n[^]*sleep +abandoned\n$/)
+    expect(await run(`runs result ${first}`)).toMatchObject({
+      code: 1,
+      stderr: expect.stringContaining("Cancelled"),
+    })
+    const [letters] = await Promise.all([
+      succeed("dead-letters --group shop"),
+      call("Till bookings allowRefunds"),
+    ])
+    expect(letters.match(/\(compensation\)\n +run +\S+/g)).toEqual(
+      Array(2).fill(expect.stringContaining(first)),
+    )
+    expect(await run("dead-letters retry --all --group shop")).toMatchObject({
+      stdout: expect.stringContaining("retried 1 dead letter"),
+      stderr: expect.stringContaining("only a compensation that is a single call"),
+    })
+    await expect
+      .poll(async () => JSON.parse(await call("Till bookings read")).result, POLL)
+      .toEqual(["booked"])
   })
 })

@@ -65,6 +65,9 @@ const run = z.object({
   startedMs: time,
   endedMs: time.optional(),
   mismatch: z.string().optional(),
+  callerName: z.string().optional(),
+  args: z.string().optional(),
+  history: z.string().optional(),
 })
 
 const step = z.object({

@@ -47,7 +47,13 @@ export async function listChannels(
     )
 }
 
-const BROKEN: ReadonlySet<ChannelState> = new Set(["full", "not linked", "stalled", "histories differ"])
+const BROKEN: ReadonlySet<ChannelState> = new Set([
+  "full",
+  "not linked",
+  "workflows not enabled",
+  "stalled",
+  "histories differ",
+])
 
 function jsonOf({ from, to, state, sender, cursor }: ComparedChannel) {
   const isComparable = sender !== undefined && cursor !== undefined && state !== "histories differ"
@@ -74,6 +80,8 @@ function noteOn({ from, to, state, sender, cursor }: ComparedChannel, flags: str
       return `The backlog of ${target} is at its limit. Look for its dead letters, and at the channels that it sends on.`
     case "not linked":
       return `Groups ${from.group} and ${to.group} are not linked on both sides. List them under links in the manifest, and run lockstep apply.`
+    case "workflows not enabled":
+      return `Group ${to.group} does not accept the calls of workflows yet. Move all its replicas to this release, and run lockstep apply.`
     case "stalled":
       return `Both ends of a stalled channel run, but do not hear each other. Check the servers' permissions with lockstep doctor.`
     case "histories differ":

@@ -20,6 +20,7 @@ export type ChannelState =
   | "paused"
   | "full"
   | "not linked"
+  | "workflows not enabled"
   | "stalled"
   | "histories differ"
   | "unknown"
@@ -121,7 +122,8 @@ function stateOf(
       target.settings.links.some(({ group }) => group === from.group))
   if (!isLinked) return "not linked"
   if (target.backlogBytes >= target.settings.limits.partitionBacklogBytes) return "full"
-  return sender.isStalled ? "stalled" : "behind"
+  if (!sender.isStalled) return "behind"
+  return source.openRuns > 0 && !target.acceptsWorkflows ? "workflows not enabled" : "stalled"
 }
 
 function mayDiffer({ sender, cursor }: ComparedChannel): boolean {

@@ -1,4 +1,5 @@
 import { inspect } from "node:util"
+import { formatRunId } from "@lockstep/actor"
 import { decode, Malformed, type Partition } from "@lockstep/core"
 import type { DeadLetterReport } from "@lockstep/runtime"
 import { Failure } from "../failure.ts"
@@ -64,8 +65,20 @@ export async function settleDeadLetters(target: Target, options: SettleOptions):
   const { action, ids, dryRun } = options
   requireMessaging(target)
   const selected: Array<LetterId> = []
-  for await (const { id } of ids.length > 0 ? await findNamed(target, options) : findLetters(target, options))
-    selected.push(id)
+  const unsendable: Array<string> = []
+  for await (const { id, letter } of ids.length > 0
+    ? await findNamed(target, options)
+    : findLetters(target, options))
+    if (action === "Retry" && !hasMessage(letter)) unsendable.push(formatLetterId(id))
+    else selected.push(id)
+  const problem = `only a compensation that is a single call can be retried, and these are not: ${unsendable.join(", ")}.`
+  if (unsendable.length > 0 && (ids.length > 0 || selected.length === 0))
+    throw new Failure(
+      "refused",
+      `${problem} Nothing was changed.`,
+      "undo the step by hand, then drop the dead letter",
+    )
+  if (unsendable.length > 0) printStderr(`Warning: ${problem}`)
   if (selected.length === 0) return printEscaped("No dead letters were found. Nothing was changed.")
   const verb = action === "Retry" ? (dryRun ? "would retry" : "retried") : dryRun ? "would drop" : "dropped"
   for (const group of target.selected)
@@ -147,22 +160,48 @@ function linesOf({ id, letter }: FoundLetter, lengthMax: number): ReadonlyArray<
   const { sender, target, kind, code, detail, failedAtMs } = letter
   const shorten = (text: string): string =>
     text.length > lengthMax ? `${text.slice(0, lengthMax).toWellFormed()}…` : text
+  const run = compensatedRunOf(letter)
+  const note =
+    run !== undefined ? "  (compensation)" : kind === "timer" || kind === "recurring" ? "  (timer)" : ""
   return [
-    `${formatLetterId(id)}  ${new Date(failedAtMs).toISOString()}${kind === "message" ? "" : "  (timer)"}`,
+    `${formatLetterId(id)}  ${new Date(failedAtMs).toISOString()}${note}`,
+    ...(run === undefined ? [] : [`  run        ${run}`]),
     `  from       ${sender.group}:${sender.type}(${shorten(JSON.stringify(sender.key))})`,
-    `  to         ${target.type}(${shorten(JSON.stringify(target.key))}).${target.method}`,
-    `  arguments  ${shorten(argumentsOf(letter))}`,
+    ...(hasMessage(letter)
+      ? [
+          `  to         ${target.type}(${shorten(JSON.stringify(target.key))}).${target.method}`,
+          `  arguments  ${shorten(argumentsOf(letter))}`,
+        ]
+      : [`  step       ${shorten(target.method)}`]),
     `  error      ${shorten(detail === "" ? code : `${code}: ${detail}`)}`,
   ]
 }
 
 function jsonOf({ id, letter }: FoundLetter): object {
   const { number: _, args: encodedArguments, ...fields } = letter
-  return { id: formatLetterId(id), ...fields, arguments: argumentsOf(letter), encodedArguments }
+  return {
+    id: formatLetterId(id),
+    ...fields,
+    arguments: argumentsOf(letter),
+    encodedArguments,
+    run: compensatedRunOf(letter),
+  }
+}
+
+/** Returns the id of the run, if the letter is a compensation that has failed. */
+export function compensatedRunOf({ messageId, sender }: DeadLetterReport): string | undefined {
+  const token = /^undo\/[^/]+\/([\da-f]{20})/.exec(messageId)?.[1]
+  return token === undefined ? undefined : formatRunId({ ...sender, token })
+}
+
+/** The letter of a compensation that is not a single call only reports its failure. */
+function hasMessage(letter: DeadLetterReport): boolean {
+  return letter.args !== "" || compensatedRunOf(letter) === undefined
 }
 
 /** JSON has no form for a bigint, a Map or bytes, so the arguments are written as JavaScript. */
 export function argumentsOf({ args }: DeadLetterReport): string {
+  if (args === "") return "(none)"
   const all = Number.POSITIVE_INFINITY
   try {
     const value = decode(Buffer.from(args, "base64"))

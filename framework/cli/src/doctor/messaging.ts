@@ -34,6 +34,46 @@ export function* checkLinks(
   }
 }
 
+/** Finds the groups that a linked group's workflows may call, but that do not accept such calls. */
+export function* checkWorkflowLinks(surveys: ReadonlyArray<Survey>): Generator<DoctorObservation> {
+  const callers = surveys.filter(hasWorkflows).map(({ group }): string => group)
+  for (const survey of surveys) {
+    const links = summariseMessaging(survey).flatMap((one) =>
+      one.acceptsWorkflows ? [] : one.settings.links,
+    )
+    const caller = links.find(({ group }) => callers.includes(group))?.group
+    if (caller === undefined) continue
+    const outdated = survey.replicas.flatMap(({ replica, workflows }) =>
+      workflows === undefined ? replica : [],
+    )
+    yield {
+      found: `group ${survey.group} does not accept the calls of workflows, so the first one from ${caller} stalls its channel`,
+      remedy:
+        outdated.length > 0
+          ? `move ${outdated.join(", ")} to this release with lockstep upgrade`
+          : "lockstep apply",
+    }
+  }
+}
+
+/** Whether most of a group's replicas host a workflow. */
+export function hasWorkflows({ replicas }: Pick<Survey, "replicas">): boolean {
+  return (
+    replicas.filter(({ workflows }) => Object.keys(workflows ?? {}).length > 0).length > replicas.length / 2
+  )
+}
+
+export function* checkRuns(survey: Survey): Generator<DoctorObservation> {
+  const count = summariseMessaging(survey).reduce((sum, { suspendedRuns }) => sum + suspendedRuns, 0)
+  if (count > 0)
+    yield {
+      found: `${formatCountOf(count, "run")} ${count === 1 ? "is" : "are"} suspended, because the code does not match the history`,
+      remedy:
+        "run lockstep runs --state suspended, then deploy a build that matches, or use lockstep runs terminate",
+      isWarning: true,
+    }
+}
+
 function unreportedLinkOf(group: string, survey: Survey | undefined): DoctorObservation {
   const reports = survey?.replicas.flatMap(({ partitions }) => partitions) ?? []
   return reports.length === 0 || reports.some(({ messaging }) => messaging !== undefined)

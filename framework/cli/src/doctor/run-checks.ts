@@ -14,7 +14,15 @@ import {
 } from "./finding.ts"
 import { checkClockSkew, checkLogCopies, checkShutdownTimeouts } from "./group.ts"
 import { checkAcceptedKeys } from "./keys.ts"
-import { checkBacklog, checkChannels, checkDeadLetters, checkLinks } from "./messaging.ts"
+import {
+  checkBacklog,
+  checkChannels,
+  checkDeadLetters,
+  checkLinks,
+  checkRuns,
+  checkWorkflowLinks,
+  hasWorkflows,
+} from "./messaging.ts"
 import { type DeploymentObservations, findingOf, observeDeployment } from "./observe.ts"
 import { checkBuilds, checkReplicaHealth } from "./replicas.ts"
 import { checkFsync, checkServerVersions } from "./servers.ts"
@@ -74,10 +82,13 @@ function messagingChecksOf(seen: DeploymentObservations): Record<string, Iterabl
   const reports = surveys.flatMap(({ replicas }) => replicas.flatMap(({ partitions }) => partitions))
   if (links.length === 0 && reports.every(({ messaging }) => messaging === undefined)) return {}
   return {
-    links: checkLinks(links, surveys),
+    links: [...checkLinks(links, surveys), ...checkWorkflowLinks(surveys)],
     channels: checkEachGroup(seen, (_, survey) => checkChannels(survey)),
     backlog: checkEachGroup(seen, (_, survey) => checkBacklog(survey)),
     "dead letters": checkEachGroup(seen, (_, survey) => checkDeadLetters(survey)),
+    ...((surveys.some(hasWorkflows) || reports.some(({ messaging }) => (messaging?.openRuns ?? 0) > 0)) && {
+      runs: checkEachGroup(seen, (_, survey) => checkRuns(survey)),
+    }),
   }
 }
 

@@ -1,4 +1,4 @@
-import { decodeSettled, parseRunId, type RunStatus, type RunStep } from "@lockstep/actor"
+import { decodeSettled, parseRunId, type RunState, type RunStatus, type RunStep } from "@lockstep/actor"
 import { type Partition, partitionOf } from "@lockstep/core"
 import {
   compareRuns,
@@ -13,6 +13,8 @@ import type { GroupOutboxes } from "../channels/group-outboxes.ts"
 export interface RunDetails extends Omit<RunReport, "outcome">, Pick<RunStatus, "result" | "error"> {
   readonly partition: Partition
 }
+
+export const OPEN_STATES: ReadonlyArray<RunState> = ["running", "compensating", "suspended"]
 
 /** Yields the matching runs of all the groups, newest first. Rejects with MessagingUnconfirmed. */
 export async function* findRuns(

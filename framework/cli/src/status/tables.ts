@@ -23,6 +23,7 @@ export function statusTablesOf(overview: GroupOverview): ReadonlyArray<StatusTab
     replicaTable(overview),
     logTable(overview),
     ...messageTables(overview),
+    ...runTables(overview),
     ...rateLimitTables(overview),
     ...(doVote ? [dissentTable(overview)] : []),
   ]
@@ -136,6 +137,16 @@ function messageTables({ messaging = [] }: GroupOverview): ReadonlyArray<StatusT
   })
   const columns = ["Partition", "Backlog", "Inbox", "Timers", "Dead letters", "Channels", "Linked groups"]
   return rows.length === 0 ? [] : [{ title: "Messages", columns, rows, empty: "" }]
+}
+
+function runTables({ messaging = [] }: GroupOverview): ReadonlyArray<StatusTable> {
+  if (!messaging.some(({ openRuns }) => openRuns > 0)) return []
+  const rows = messaging.map(({ partition, openRuns, suspendedRuns }): ReadonlyArray<TableCell> => [
+    String(partition),
+    formatCount(openRuns),
+    suspendedRuns > 0 ? { text: formatCount(suspendedRuns), tone: "bad" } : "0",
+  ])
+  return [{ title: "Runs", columns: ["Partition", "Open runs", "Suspended runs"], rows, empty: "" }]
 }
 
 function rateLimitTables({ replicas }: GroupOverview): ReadonlyArray<StatusTable> {

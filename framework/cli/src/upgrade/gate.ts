@@ -10,6 +10,7 @@ import { activeBuildIdsOf, findReplicaReport } from "../apply/readiness.ts"
 import { Failure, errorMessageOf } from "../failure.ts"
 import { hasMessaging } from "../manifest/links.ts"
 import { print, printStderr } from "../subcommand.ts"
+import { replayOpenRuns } from "./open-runs.ts"
 import { type GroupUpgrade, permanentVotersOf, refusal } from "./plan.ts"
 import { loadRunningBuild } from "./running-build.ts"
 
@@ -29,14 +30,16 @@ export interface GateOptions {
 interface BuildComparisonOptions extends GateOptions {
   /** The code that the voters run now, if this machine has it. */
   readonly stated: CandidateBuild | undefined
+  /** That code's version of each workflow. */
+  readonly workflows: Readonly<Record<string, number>> | undefined
 }
 
 const POLL_INTERVAL_MS = 50
 
 /**
  * Tests the new build before an upgrade, in all groups at once: runs it in this process against the live log,
- * and compares its results with those of the running replicas. Throws a `Failure` if the results differ or if
- * too few calls were compared.
+ * and compares its results with those of the running replicas. Throws a `Failure` if an open run does not
+ * replay, if the results differ, or if too few calls were compared.
  */
 export async function runGate(groups: ReadonlyArray<GroupUpgrade>, options: GateOptions): Promise<void> {
   const gated: Array<readonly [GroupUpgrade, CandidateBuild | undefined]> = []
@@ -50,7 +53,11 @@ export async function runGate(groups: ReadonlyArray<GroupUpgrade>, options: Gate
     else if (executing.size !== 1 || !executing.has(group.build))
       gated.push([group, await loadRunningBuild(group, options.old)])
   }
-  const comparisons = gated.map(([group, stated]) => compareBuilds(group, { ...options, stated }))
+  // A run that does not match would also cause different results, which hide the cause.
+  for (const [group] of gated) await replayOpenRuns(group, options.accept)
+  const comparisons = gated.map(([group, stated]) =>
+    compareBuilds(group, { ...options, stated, workflows: runningWorkflowsOf(group) }),
+  )
   await Promise.allSettled(comparisons) // no comparison may outlive the connection
   const compared = sum(await Promise.all(comparisons))
   // each restart takes a checkpoint, so on a resumed upgrade an idle group has no calls left to compare
@@ -62,6 +69,11 @@ export async function runGate(groups: ReadonlyArray<GroupUpgrade>, options: Gate
     `only ${compared} calls could be compared, but --min-calls is ${options.minCalls}`,
     `get more calls to compare: ${past}wait longer for live calls with --watch <seconds>. To upgrade without a minimum, pass --min-calls 0`,
   )
+}
+
+function runningWorkflowsOf({ before }: GroupUpgrade): BuildComparisonOptions["workflows"] {
+  const executing = activeBuildIdsOf(before)
+  return before.replicas.find(({ build }) => executing.has(build))?.workflows
 }
 
 /** Whether a voter already runs a build that its group does not run everywhere. */
@@ -127,6 +139,7 @@ async function runComparison(
         partition: Partition(index),
         from,
         stated: options.stated,
+        workflows: options.workflows,
       }),
   )
   const readStatuses = (): ReadonlyArray<BuildVerifierStatus> => {

@@ -82,9 +82,10 @@ export class OutboxSurvey implements Disposable {
       usesMessaging: usesMessaging(majority[0]),
       quorum,
       classes: classes.map(([type]) => type).toSorted(),
-      hasWorkflows: majority.filter(({ hasWorkflows }) => hasWorkflows === true).length >= quorum,
+      hasWorkflows:
+        majority.filter(({ workflows }) => Object.keys(workflows ?? {}).length > 0).length >= quorum,
       mayHaveRuns:
-        majority.filter(({ hasWorkflows, mode }) => hasWorkflows !== undefined && mode.decides === "votes")
+        majority.filter(({ workflows, mode }) => workflows !== undefined && mode.decides === "votes")
           .length >= quorum,
     }
   }
@@ -92,7 +93,7 @@ export class OutboxSurvey implements Disposable {
   /** Returns the voters and standbys, of any partition, that have not reported support for workflows. */
   workflowSupport(): Readonly<Record<"outdated" | "silent", ReadonlyArray<string>>> {
     const members = new Set(this.#group.rosters.flatMap(({ voters, standbys }) => voters.concat(standbys)))
-    const lacking = [...members].filter((name) => this.#reports.get(name)?.hasWorkflows === undefined)
+    const lacking = [...members].filter((name) => this.#reports.get(name)?.workflows === undefined)
     return {
       outdated: lacking.filter((name) => this.#reports.has(name)),
       silent: lacking.filter((name) => !this.#reports.has(name)),

@@ -68,10 +68,12 @@ export class PreUpgradeCheckRunner implements Disposable {
       readonly partition: Partition
       readonly from: number
       readonly stated: CandidateBuild | undefined
+      /** The running build's version of each workflow, by `Class.method`. */
+      readonly workflows?: Readonly<Record<string, number>> | undefined
     },
   ) {
     allowTelemetryInCommands()
-    const { partition, from, stated } = of
+    const { partition, from, stated, workflows } = of
     const { group, rosters, logIds } = of.group
     const [roster, logId] = [rosters[partition], logIds[partition]]
     invariant(
@@ -92,7 +94,7 @@ export class PreUpgradeCheckRunner implements Disposable {
         definitions: defineActors(actors),
         determinism: "guarded",
       },
-      { votes, holders, from, stated: stated && defineActors(stated.actors) },
+      { votes, holders, from, workflows, stated: stated && defineActors(stated.actors) },
     )
     this.#transfers = new CheckpointTransfers(connection, place, undefined, (peer, answer) =>
       this.#step({ _tag: "Answer", from: peer, answer }),

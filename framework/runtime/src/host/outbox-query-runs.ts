@@ -7,12 +7,14 @@ export interface RunFilter {
   readonly type?: string | undefined
   readonly key?: string | undefined
   readonly workflow?: string | undefined
+  /** Asks for the fields that a replay needs too. */
+  readonly withHistory?: boolean
 }
 
 /** @internal A place in the order of listings, which have the newest run first. */
 export type RunCursor = Pick<Run, "startedMs" | "token">
 
-/** @internal The facts about a run that need no look at its history. */
+/** @internal The facts about a run that need no decoding of its history. */
 export interface RunSummary extends RunCursor {
   readonly id: string
   readonly type: string
@@ -23,6 +25,10 @@ export interface RunSummary extends RunCursor {
   readonly endedMs?: number
   /** The reason why the run is suspended. */
   readonly mismatch?: string
+  /** The caller's name, and the encoded arguments and history as Base64. Only with `withHistory`. */
+  readonly callerName?: string | undefined
+  readonly args?: string
+  readonly history?: string
 }
 
 /** @internal Consecutive runs. Replicas with equal outboxes give equal pages. */
@@ -41,7 +47,8 @@ export interface RunReport extends RunSummary {
   readonly steps: ReadonlyArray<RunStep>
 }
 
-const PAGE_RUNS_MAX = 200
+const PAGE_RUNS_MAX = 500
+const PAGE_BYTES_MAX = 512 * 1024
 const PAGE_STEPS_MAX = 500
 
 /** @internal Orders runs with the newest first. */
@@ -63,11 +70,19 @@ export function runPageOf(
     found = found.toSorted(compareRuns).slice(0, PAGE_RUNS_MAX + 1)
     last = found.at(-1)
   }
-  const runs = found.toSorted(compareRuns).slice(0, PAGE_RUNS_MAX)
-  return {
-    runs: runs.map((run) => summaryOf(run, outbox.address.group)),
-    isLast: found.length <= PAGE_RUNS_MAX,
+  const runs: Array<RunSummary> = []
+  let bytes = 0
+  for (const run of found.toSorted(compareRuns)) {
+    if (runs.length >= PAGE_RUNS_MAX || bytes >= PAGE_BYTES_MAX) return { runs, isLast: false }
+    const summary = summaryOf(run, outbox.address.group)
+    const { callerName, args, history } = run
+    if (filter.withHistory === true) {
+      runs.push({ ...summary, callerName, args: base64Of(args), history: base64Of(history) })
+      bytes += args.length + history.length
+    } else runs.push(summary)
+    bytes += summary.id.length + run.key.length + (summary.mismatch?.length ?? 0)
   }
+  return { runs, isLast: true }
 }
 
 /** Returns null for an unknown run. */
@@ -81,10 +96,14 @@ export function runReportOf(
   return {
     ...summaryOf(run, outbox.address.group),
     trace: run.trace,
-    ...(!isRunOpen(run) && { outcome: Buffer.from(run.detail, "latin1").toString("base64") }),
+    ...(!isRunOpen(run) && { outcome: base64Of(run.detail) }),
     stepCount: steps.length,
     steps: steps.slice(afterStep, afterStep + PAGE_STEPS_MAX),
   }
+}
+
+function base64Of(latin1: string): string {
+  return Buffer.from(latin1, "latin1").toString("base64")
 }
 
 function isSelected(run: Run, { states, type, key, workflow }: RunFilter): boolean {

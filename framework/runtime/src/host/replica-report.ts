@@ -1,4 +1,4 @@
-import { defineActor, hasWorkflows } from "@lockstep/actor"
+import { type ActorDefinition, defineActor } from "@lockstep/actor"
 import { statfsSync } from "node:fs"
 import type { Build } from "@lockstep/core"
 import type { Connection, GroupDescriptor } from "@lockstep/nats"
@@ -66,8 +66,8 @@ export interface ReplicaReport {
    * changes.
    */
   readonly followsRosters?: true
-  /** Whether one of the replica's classes has a workflow. Absent in releases that do not support workflows. */
-  readonly hasWorkflows?: boolean
+  /** The version of each of the replica's workflows, by `Class.method`. Absent in releases without workflows. */
+  readonly workflows?: Readonly<Record<string, number>>
   /** Subjects of channels that the servers have forbidden the replica to use since it started. Absent if none. */
   readonly forbiddenChannels?: ReadonlyArray<string>
 }
@@ -103,7 +103,8 @@ export function statusReportSubject(group: string, replica: string): string {
 }
 
 const ANSWERS_PER_SECOND = 100
-const REPORT_BYTES_MAX = 4 * 1024 * 1024
+/** Holds the longest history of a run, as Base64. */
+const REPORT_BYTES_MAX = 8 * 1024 * 1024
 
 /**
  * Replies to operators' status requests with this replica's status report, until the connection closes.
@@ -156,7 +157,7 @@ export function replicaReportOf(
     release: process.env["LOCKSTEP_RELEASE"],
     shapes: actors.map(defineActor).map(classShapeOf),
     followsRosters: true,
-    hasWorkflows: actors.map(defineActor).some(hasWorkflows),
+    workflows: Object.fromEntries(actors.map(defineActor).flatMap(workflowVersionsOf)),
     ...(forbiddenChannels.length > 0 && { forbiddenChannels }),
     engine: host.build.parts.get("Node"),
     mode: { kind, decides: traits.decides, quorum, usesLog: uses.includes("log") },
@@ -169,6 +170,12 @@ export function replicaReportOf(
       partitionReportOf(status, { partition, partitions: host.group.partitions }, host.logs[partition]),
     ),
   }
+}
+
+function workflowVersionsOf({ type, members }: ActorDefinition): ReadonlyArray<readonly [string, number]> {
+  return [...members.values()].flatMap(({ name, workflow }) =>
+    workflow === undefined ? [] : [[`${type}.${name}`, workflow.version] as const],
+  )
 }
 
 function diskOf(folder: string): ReplicaReport["disk"] {

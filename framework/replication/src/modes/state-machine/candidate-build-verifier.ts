@@ -1,4 +1,4 @@
-import { OUTBOX_CLASS, usesMessaging } from "@lockstep/actor"
+import { type ActorDefinition, type ActorMethod, OUTBOX_CLASS, usesMessaging } from "@lockstep/actor"
 import {
   type StoredBatchResult,
   type Batch,
@@ -83,16 +83,21 @@ export class CandidateBuildVerifier {
    * the verifier executes both builds and compares every entry since the checkpoint. Otherwise the verifier
    * can compare only new entries, because the replicas' past votes are not stored. Votes cover only
    * results, so messages, timers and events are compared only with `stated`.
+   *
+   * `workflows` holds the running build's version of each workflow, by `Class.method`. A run in the log began under
+   * that version and keeps it, so the candidate must begin it under the same one.
    */
   constructor(
     options: StateMachineReplicaOptions,
     {
       from,
       stated,
+      workflows = {},
       ...quorum
     }: CheckpointQuorum & {
       readonly from: number
       readonly stated: StateMachineReplicaOptions["definitions"] | undefined
+      readonly workflows?: Readonly<Record<string, number>> | undefined
     },
   ) {
     this.#options = options
@@ -100,7 +105,10 @@ export class CandidateBuildVerifier {
     const [holding, build] = [{ ...quorum, coding: undefined }, new SchemaTracker(options.definitions)]
     this.#transfer = new StateTransfer({ ...options, from, holding, build, staged: [] })
     this.#cursor = new LogCursor(options)
-    this.#own = new ShadowState(options, this.#cursor, quorum.votes)
+    const definitions = new Map(
+      Array.from(options.definitions, ([type, definition]) => [type, withVersions(definition, workflows)]),
+    )
+    this.#own = new ShadowState({ ...options, definitions }, this.#cursor, quorum.votes)
     this.#stated = stated && new ShadowState({ ...options, definitions: stated }, this.#cursor, quorum.votes)
     this.#comparison = new OutcomeComparator(options, quorum.votes)
   }
@@ -179,6 +187,20 @@ export class CandidateBuildVerifier {
     if (stated === undefined) this.#comparison.executed(own.batch, own.answer, entry.payload.length)
     else this.#comparison.compare(own.batch, own.answer, stated.answer.outcomes, both)
   }
+}
+
+function withVersions(
+  definition: ActorDefinition,
+  versions: Readonly<Record<string, number>>,
+): ActorDefinition {
+  const changed = [...definition.members].flatMap(([name, member]): Array<[string, ActorMethod]> => {
+    const [{ workflow }, version] = [member, versions[`${definition.type}.${name}`]]
+    if (workflow === undefined || version === undefined || version === workflow.version) return []
+    return [[name, { ...member, workflow: { ...workflow, version } }]]
+  })
+  return changed.length === 0
+    ? definition
+    : { ...definition, members: new Map([...definition.members, ...changed]) }
 }
 
 /**

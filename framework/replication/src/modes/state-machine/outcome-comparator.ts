@@ -1,4 +1,4 @@
-import type { CommandEffect } from "@lockstep/actor"
+import { type CommandEffect, RUN_CANCEL_METHOD, RUN_STATUS_METHOD } from "@lockstep/actor"
 import {
   type StoredBatchResult,
   type Batch,
@@ -152,6 +152,8 @@ export class OutcomeComparator {
         name !== undefined && voted !== undefined && mine !== undefined,
         "each compared call must have a method name and a result from both builds",
       )
+      // A run's status is no result of the application, and shows the durations that a new build may change.
+      if (name.member === RUN_STATUS_METHOD.name || name.member === RUN_CANCEL_METHOD.name) continue
       const effects = differingEffectsOf(both?.voted.get(index), both?.own.get(index))
       this.#compareCall({ seq, ...name, key }, { voted, own: mine }, effects)
     }

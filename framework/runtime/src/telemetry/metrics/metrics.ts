@@ -533,6 +533,20 @@ export const METRICS = {
     meaning: "Failed messages that wait for an operator to retry or drop them.",
     attributes: REPLICA,
   },
+  runsOpen: {
+    name: "lockstep.messaging.runs.open",
+    kind: "gauge",
+    unit: "{run}",
+    meaning: "Runs of workflows that have not ended, including suspended ones.",
+    attributes: REPLICA,
+  },
+  runsSuspended: {
+    name: "lockstep.messaging.runs.suspended",
+    kind: "gauge",
+    unit: "{run}",
+    meaning: "Runs whose history the current code does not match.",
+    attributes: REPLICA,
+  },
   channelsStalled: {
     name: "lockstep.messaging.channels.stalled",
     kind: "gauge",

@@ -180,6 +180,8 @@ function collectMessaging(
   report("classBacklogLimit", limits.classBacklogBytes, attributes)
   report("timers", outbox.timers.size, attributes)
   report("deadLetters", outbox.deadLetterCount, attributes)
+  report("runsOpen", outbox.runs.openCount, attributes)
+  report("runsSuspended", outbox.runs.suspendedCount, attributes)
   report("channelsStalled", stalled.length, attributes)
   report("channelsPaused", isPaused ? 1 : 0, attributes)
   // A dead letter may name any class, so the number of series needs a limit.

@@ -1,0 +1,93 @@
+import { defineActors, type RunState } from "@lockstep/actor"
+import { replayRun, type WorkflowCode } from "@lockstep/replication"
+import type { RunSummary } from "@lockstep/runtime"
+import { printable } from "../call/text.ts"
+import { GroupOutboxes } from "../channels/group-outboxes.ts"
+import { errorMessageOf, Failure } from "../failure.ts"
+import { findRuns, OPEN_STATES } from "../runs/run-listing.ts"
+import { formatCount, formatCountOf } from "../status/figures.ts"
+import { print, printStderr } from "../subcommand.ts"
+import { type GroupUpgrade, refusal } from "./plan.ts"
+
+/** A run whose history the new code does not follow. */
+interface Mismatch {
+  readonly id: string
+  readonly state: RunState
+  /** The workflow, as `Type.method`. */
+  readonly method: string
+  readonly key: string
+  readonly reason: string
+}
+
+const LISTED_RUNS_MAX = 5
+
+/**
+ * Replays a group's open runs with the new code. Throws a `Failure` if the upgrade would suspend one, unless `accept`
+ * names its workflow. The histories come from the voters: the gate's own copy of a recent run is the new code's work.
+ */
+export async function replayOpenRuns(group: GroupUpgrade, accept: ReadonlyArray<string>): Promise<void> {
+  const { label, before } = group
+  const reports = before.replicas.flatMap(({ partitions }) => partitions)
+  if (reports.every(({ messaging }) => messaging?.openRuns === undefined)) return
+  const { count, mismatches } = await replayAll(group).catch((cause: unknown) => {
+    throw refusal(
+      `${label}could not replay the open runs: ${errorMessageOf(cause)}`,
+      "check lockstep status, then run the same command again",
+    )
+  })
+  if (count === 0) return
+  print(
+    `${label}new build: ${formatCountOf(count, "open run")} replayed, ${formatCount(mismatches.length)} do not match`,
+  )
+  const { suspended, accepted, refused } = Object.groupBy(mismatches, ({ state, method }) =>
+    state === "suspended" ? "suspended" : accept.includes(method) ? "accepted" : "refused",
+  )
+  if (suspended !== undefined)
+    printStderr(
+      `${label}Warning: these runs are suspended, and stay so with the new build:${listOf(suspended)}`,
+    )
+  if (accepted !== undefined)
+    printStderr(`${label}Warning: the new build will suspend these runs (accepted):${listOf(accepted)}`)
+  if (refused?.[0] !== undefined)
+    throw new Failure(
+      "refused",
+      `${label}the new build does not match the history of ${formatCountOf(refused.length, "open run")}. Nothing was changed.${listOf(refused)}`,
+      `raise the workflow's version, and keep the old steps for runs with a lower context.version. Or wait until these runs have ended. To suspend them instead, add --accept ${refused[0].method}`,
+    )
+}
+
+async function replayAll({
+  deployment: { connection, manifest, timeoutMs },
+  candidate,
+}: GroupUpgrade): Promise<{ readonly count: number; readonly mismatches: ReadonlyArray<Mismatch> }> {
+  const code = { group: manifest.group, definitions: defineActors(candidate.actors) }
+  const outboxes = await GroupOutboxes.open(connection, manifest.group, timeoutMs)
+  const mismatches: Array<Mismatch> = []
+  let count = 0
+  for await (const run of findRuns(outboxes ? [outboxes] : [], { states: OPEN_STATES, withHistory: true })) {
+    const [{ id, state, type, key, workflow }, reason] = [run, mismatchOf(run, code)]
+    if (reason !== undefined) mismatches.push({ id, state, method: `${type}.${workflow}`, key, reason })
+    count++
+  }
+  return { count, mismatches }
+}
+
+function mismatchOf(run: RunSummary, code: WorkflowCode): string | undefined {
+  const latin1Of = (base64 = ""): string => Buffer.from(base64, "base64").toString("latin1")
+  const { workflow: member, callerName } = run
+  const replayed = replayRun(
+    { ...run, member, callerName, args: latin1Of(run.args), history: latin1Of(run.history) },
+    code,
+  )
+  return typeof replayed === "string" ? replayed : undefined
+}
+
+function listOf(mismatches: ReadonlyArray<Mismatch>): string {
+  const lines = mismatches
+    .slice(0, LISTED_RUNS_MAX)
+    .flatMap(({ id, method, key, reason }) => [`${id}  ${method} of ${JSON.stringify(key)}`, `  ${reason}`])
+  const more = mismatches.length - LISTED_RUNS_MAX
+  return [...lines, ...(more > 0 ? [`and ${formatCount(more)} more`] : [])]
+    .map((line) => `\n  ${printable(line)}`)
+    .join("")
+}
