@@ -14,6 +14,7 @@ import { inspectCommand } from "./inspect/command.ts"
 import { keysCommand, permissionsCommand } from "./keys/command.ts"
 import { renderCommand, truncateCommand } from "./render/command.ts"
 import { restoreCommand } from "./restore/command.ts"
+import { runsCommand } from "./runs/command.ts"
 import { statusCommand } from "./status/command.ts"
 import { upgradeCommand } from "./upgrade/command.ts"
 
@@ -26,6 +27,7 @@ export const SUBCOMMANDS = [
   devCommand,
   callCommand,
   actorsCommand,
+  runsCommand,
   contractCommand,
   keysCommand,
   permissionsCommand,

@@ -1,7 +1,7 @@
 export { type EffectPoll, EffectScheduler } from "./effect-scheduler.ts"
 export { eventsOf, type HistoryEvent } from "./history.ts"
 export type { EffectReport, OpenEffect } from "./open-effect.ts"
-export { replayRun } from "./replay.ts"
+export { replayRun, type WorkflowCode } from "./replay.ts"
 export { runStatusOf, stepsOf } from "./run-status.ts"
 export { isOpen as isRunOpen, type Run, type Runs } from "./runs.ts"
 export { WorkflowEngine } from "./workflow-engine.ts"

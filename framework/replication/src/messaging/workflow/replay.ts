@@ -18,6 +18,12 @@ export interface LiveRun {
   readonly deadlines: Map<number, number>
 }
 
+/** The fields of a run that a replay reads. */
+type RecordedRun = Pick<
+  Run,
+  "type" | "key" | "token" | "member" | "version" | "callerName" | "startedMs" | "args" | "history"
+>
+
 /** The code that runs belong to. */
 export interface WorkflowCode {
   readonly group: string
@@ -25,7 +31,7 @@ export interface WorkflowCode {
 }
 
 /** Returns a run's generator before its start, or the reason why this build has none. */
-export function createLiveRun(run: Run, { group, definitions }: WorkflowCode): LiveRun | string {
+export function createLiveRun(run: RecordedRun, { group, definitions }: WorkflowCode): LiveRun | string {
   const { type, key, token, version, callerName } = run
   const definition = definitions.get(type)
   const member = definition?.members.get(run.member)
@@ -40,7 +46,7 @@ export function createLiveRun(run: Run, { group, definitions }: WorkflowCode): L
  * Rebuilds an open run's generator from its history. Returns a description of the first step at which the code
  * decides otherwise than the history says. Changes nothing, and logs nothing.
  */
-export function replayRun(run: Run, code: WorkflowCode): LiveRun | string {
+export function replayRun(run: RecordedRun, code: WorkflowCode): LiveRun | string {
   const live = createLiveRun(run, code)
   if (typeof live === "string") return live
   let mismatch: string | undefined
@@ -52,7 +58,7 @@ export function replayRun(run: Run, code: WorkflowCode): LiveRun | string {
 
 type Decision = ExecutionOutput & { readonly _tag: "Begin" | "Abort" }
 
-function follow({ execution, deadlines }: LiveRun, run: Run): string | undefined {
+function follow({ execution, deadlines }: LiveRun, run: RecordedRun): string | undefined {
   // Reversed, so that the next decision is last.
   const decisionsOf = (outputs: ReadonlyArray<ExecutionOutput>): Array<Decision> =>
     outputs.filter((output) => output._tag === "Begin" || output._tag === "Abort").toReversed()
