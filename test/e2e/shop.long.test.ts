@@ -48,7 +48,13 @@ it.skipIf(
   await runTool("openapi-python-client", "generate", ...source, "--meta", "none", "--fail-on-warning")
   expect(
     (await runTool("python", join(import.meta.dirname, "shop-purchase.py"), gateway())).split("\n"),
-  ).toEqual(["wallet 1200", "products ['python/teapot']", "paying again 409 NotPayable paid no", ""])
+  ).toEqual([
+    "checkout 202 completed 3000 1800",
+    "wallet 0",
+    "products ['python/teapot']",
+    "confirming again 409 NotHeld paid no",
+    "",
+  ])
 })
 
 it.skipIf(

@@ -1,17 +1,21 @@
-import { type ActorContext, ActorError, Command, Query, Replicated, stateMachine } from "lockstep"
+import {
+  type ActorContext,
+  ActorError,
+  Command,
+  Query,
+  Replicated,
+  stateMachine,
+  type Steps,
+  Workflow,
+  type WorkflowContext,
+} from "lockstep"
 import { z } from "zod"
-import { Cents, Count, Items, Key, Nothing, Total } from "./schemas.ts"
+import { Provider } from "./provider.ts"
+import { Items, Key, Nothing, Receipt, Seconds } from "./schemas.ts"
+import { Stock } from "./stock.ts"
+import { Wallet } from "./wallet.ts"
 
-// These classes send messages to each other, so they share a module. Every message executes exactly once, and
-// is kept or undone together with its sender's state. No class needs code for retries or duplicates.
-
-const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
-const voted = { version: 1, mode, messaging: true, onError: "rollback" } as const
-
-/** How long an unpaid order holds its products. A real shop would allow some minutes. */
-const HOLD_MS = 5000
-
-const OrderStatus = z.enum(["reserving", "held", "paying", "declined", "paid", "expired", "sold out"])
+const OrderStatus = z.enum(["placed", "held", "confirmed", "paid", "undone"])
 export type OrderStatus = z.infer<typeof OrderStatus>
 
 export interface OrderEvent {
@@ -22,66 +26,59 @@ export interface OrderEvent {
 
 type OrderContext = ActorContext<OrderEvent>
 
-/** One purchase. It holds its products until it is paid, or until the hold expires. */
-@Replicated({ ...voted, name: "shop/Order", group: "shop", expiresAfter: "90 days" })
+/** One purchase. */
+@Replicated({
+  name: "shop/Order",
+  version: 1,
+  group: "shop",
+  mode: stateMachine({ faults: 1, faultModel: "byzantine" }),
+  messaging: true,
+  onError: "rollback",
+  expiresAfter: "90 days",
+})
 export class Order {
   status: OrderStatus | undefined = undefined
   owner = ""
-  products: Array<string> = []
-  /** The number of products whose stock has not answered yet. */
-  awaited = 0
-  cents = 0
-  heldUntilMs = 0
+  cents = 0;
 
-  @Command({ args: [Key, Items], returns: Nothing })
-  place(owner: string, items: Items, context: OrderContext): void {
-    const entries = Object.entries(items)
-    if (this.status !== undefined) throw new ActorError("AlreadyPlaced")
-    if (entries.length === 0) throw new ActorError("EmptyCart")
-    this.owner = owner
-    this.products = entries.map(([product]) => product)
-    this.awaited = entries.length
-    for (const [product, count] of entries) context.send(Stock, product).hold(context.key, count)
-    this.enter("reserving", context)
+  /** The whole purchase. If a step fails, or the run is cancelled, the `undo` steps run in reverse order. */
+  @Workflow({ args: [Key, Items, Seconds], returns: Receipt })
+  *checkout(owner: string, items: Items, holdSeconds: number, context: WorkflowContext): Steps<Receipt> {
+    const order = context.actor(Order, context.key)
+    const wallet = context.actor(Wallet, owner)
+
+    yield* order.open(owner, items)
+    context.undo(order.abandon())
+
+    const prices = yield* context.all(Object.entries(items).map((item) => hold(...item, context)))
+    const cents = prices.reduce((sum, price) => sum + price, 0)
+
+    const walletCents = yield* wallet.charge(cents)
+    context.undo(wallet.credit(walletCents))
+
+    yield* order.offer(cents)
+    yield* context.until(() => this.status === "confirmed", holdSeconds * 1000)
+
+    const cardCents = cents - walletCents
+    if (cardCents > 0) yield* payByCard(cardCents, context)
+    yield* order.complete(Object.keys(items))
+
+    try {
+      yield* context.run("mail", async (attempt) =>
+        (await attempt.inject(Provider)).mail(owner, cents, attempt),
+      )
+    } catch {
+      // The goods are sold. Neither a lost mail nor a late cancellation may undo the payment.
+      context.log.warn("The receipt may not have been mailed.")
+    }
+    return { walletCents, cardCents }
   }
 
-  @Command({ allow: ["shop:shop/Stock"] })
-  held(cents: number, context: OrderContext): void {
-    if (this.status !== "reserving") return
-    this.cents += cents
-    if (--this.awaited > 0) return
-    this.heldUntilMs = context.now + HOLD_MS
-    this.awaitPayment("held", context)
-  }
-
-  @Command({ allow: ["shop:shop/Stock"] })
-  soldOut(context: OrderContext): void {
-    if (this.status === "reserving") this.release("sold out", context)
-  }
-
-  /** The hold cannot expire while the wallet decides, because its timer is cancelled in the same step. */
+  /** The shopper accepts the price. The waiting run goes on. */
   @Command({ returns: Nothing })
-  pay(context: OrderContext): void {
-    if (this.status !== "held" && this.status !== "declined") throw new ActorError("NotPayable", this.status)
-    context.cancel("hold")
-    context.send(Wallet, this.owner).charge(context.key, this.cents)
-    this.enter("paying", context)
-  }
-
-  @Command({ allow: ["bank:shop/Wallet"] })
-  charged(context: OrderContext): void {
-    for (const product of this.products) context.send(Stock, product).sell(context.key)
-    this.enter("paid", context)
-  }
-
-  @Command({ allow: ["bank:shop/Wallet"] })
-  declined(context: OrderContext): void {
-    this.awaitPayment("declined", context)
-  }
-
-  @Command({ allow: ["shop:shop/Order"] })
-  expire(context: OrderContext): void {
-    this.release("expired", context)
+  confirm(context: OrderContext): void {
+    if (this.status !== "held") throw new ActorError("NotHeld", this.status)
+    this.enter("confirmed", context)
   }
 
   @Query({ returns: OrderStatus.optional() })
@@ -89,14 +86,32 @@ export class Order {
     return this.status
   }
 
-  private awaitPayment(status: OrderStatus, context: OrderContext): void {
-    context.send(Order, context.key, { at: this.heldUntilMs, name: "hold" }).expire()
-    this.enter(status, context)
+  // A workflow changes its actor through commands. Only the workflow may call these.
+
+  @Command({ allow: ["shop:shop/Order"] })
+  open(owner: string, items: Items, context: OrderContext): void {
+    if (this.status !== undefined) throw new ActorError("AlreadyPlaced")
+    if (Object.keys(items).length === 0) throw new ActorError("EmptyCart")
+    this.owner = owner
+    this.enter("placed", context)
   }
 
-  private release(status: OrderStatus, context: OrderContext): void {
-    for (const product of this.products) context.send(Stock, product).release(context.key)
-    this.enter(status, context)
+  @Command({ allow: ["shop:shop/Order"] })
+  offer(cents: number, context: OrderContext): void {
+    this.cents = cents
+    this.enter("held", context)
+  }
+
+  /** One command sells all products, so that a cancellation cannot come between two of them. */
+  @Command({ allow: ["shop:shop/Order"] })
+  complete(products: ReadonlyArray<string>, context: OrderContext): void {
+    for (const product of products) context.send(Stock, product).sell(context.key)
+    this.enter("paid", context)
+  }
+
+  @Command({ allow: ["shop:shop/Order"] })
+  abandon(context: OrderContext): void {
+    this.enter("undone", context)
   }
 
   private enter(status: OrderStatus, context: OrderContext): void {
@@ -105,66 +120,23 @@ export class Order {
   }
 }
 
-/** The pieces of one product. */
-@Replicated({ ...voted, name: "shop/Stock", group: "shop" })
-export class Stock {
-  priceCents = 0
-  available = 0
-  sold = 0
-  /** Held pieces by order. */
-  holds = new Map<string, number>()
-
-  @Command({ args: [Count, Cents], returns: Nothing })
-  restock(count: number, priceCents: number): void {
-    this.available += count
-    this.priceCents = priceCents
-  }
-
-  @Command({ allow: ["shop:shop/Order"] })
-  hold(order: string, count: number, context: ActorContext): void {
-    if (!(count > 0 && count <= this.available)) return context.send(Order, order).soldOut()
-    this.available -= count
-    this.holds.set(order, count)
-    context.send(Order, order).held(count * this.priceCents)
-  }
-
-  @Command({ allow: ["shop:shop/Order"] })
-  sell(order: string): void {
-    this.sold += this.holds.get(order) ?? 0
-    this.holds.delete(order)
-  }
-
-  @Command({ allow: ["shop:shop/Order"] })
-  release(order: string): void {
-    this.available += this.holds.get(order) ?? 0
-    this.holds.delete(order)
-  }
-
-  @Query({ returns: z.object({ available: Total, sold: Total }) })
-  count(): { readonly available: number; readonly sold: number } {
-    return { available: this.available, sold: this.sold }
-  }
+/** Holds the pieces of one product, and returns their price. */
+function* hold(product: string, count: number, context: WorkflowContext): Steps<number> {
+  const stock = context.actor(Stock, product)
+  const cents = yield* stock.hold(context.key, count)
+  context.undo(stock.release(context.key))
+  return cents
 }
 
-/** A shopper's money. It lives in another group than the orders. */
-@Replicated({ ...voted, name: "shop/Wallet", group: "bank" })
-export class Wallet {
-  cents = 0
-
-  @Command({ allow: ["payments:shop/Payment"] })
-  credit(cents: number): void {
-    this.cents += cents
-  }
-
-  @Command({ allow: ["shop:shop/Order"] })
-  charge(order: string, cents: number, context: ActorContext): void {
-    if (cents > this.cents) return context.send(Order, order).declined()
-    this.cents -= cents
-    context.send(Order, order).charged()
-  }
-
-  @Query({ returns: Total })
-  balance(): number {
-    return this.cents
-  }
+/** The refund is registered first, because an attempt that gets no answer may still have charged the card. */
+function* payByCard(cents: number, context: WorkflowContext): Steps<void> {
+  const reference = context.id
+  context.undo(
+    context.run("refund", async (attempt) => (await attempt.inject(Provider)).refund(reference, attempt)),
+  )
+  yield* context.run(
+    "charge",
+    async (attempt) => (await attempt.inject(Provider)).charge(reference, cents, attempt),
+    { timeout: "10 seconds" },
+  )
 }

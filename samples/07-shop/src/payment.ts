@@ -1,9 +1,9 @@
-import { setTimeout as sleep } from "node:timers/promises"
 import { type ActorContext, Command, primaryBackup, Replicated } from "lockstep"
-import { Wallet } from "./checkout.ts"
+import { Provider } from "./provider.ts"
 import { Cents, Nothing } from "./schemas.ts"
+import { Wallet } from "./wallet.ts"
 
-/** A shopper's card payments. Only the primary executes them, so they may call the outside world. */
+/** A shopper's top-ups by card. Only the primary executes them, so they may call the outside world. */
 @Replicated({
   name: "shop/Payment",
   version: 1,
@@ -18,13 +18,9 @@ export class Payment {
   /** The receipt and the wallet's credit are stored in one record, so a failover keeps both or neither. */
   @Command({ args: [Cents], returns: Nothing })
   async topUp(cents: number, context: ActorContext): Promise<void> {
-    this.receipts.push(await chargeCard(context.id, cents))
+    const provider = await context.inject(Provider)
+    await provider.charge(context.id, cents, { id: context.id })
+    this.receipts.push(context.id)
     context.send(Wallet, context.key).credit(cents)
   }
-}
-
-/** Stands in for a card provider. A real one recognises a repeated request by its id. */
-async function chargeCard(id: string, cents: number): Promise<string> {
-  await sleep(5)
-  return `${cents} cents for ${id}`
 }

@@ -13,3 +13,10 @@ export const Nothing = z.void()
 /** Quantity by product. */
 export const Items = z.record(Key, Total)
 export type Items = Readonly<z.infer<typeof Items>>
+
+/** The time for which an unconfirmed order holds its products. */
+export const Seconds = z.int().min(1).max(3600).default(600)
+
+/** The result of a checkout. */
+export const Receipt = z.object({ walletCents: Total, cardCents: Total })
+export type Receipt = Readonly<z.infer<typeof Receipt>>

@@ -1,26 +1,32 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import type { ActorClient, Client } from "lockstep"
+import type { ActorClient, Client, RunHandle } from "lockstep"
 import { Cart } from "./cart.ts"
-import { Order, type OrderStatus, Stock, Wallet } from "./checkout.ts"
+import { Order } from "./checkout.ts"
 import { Payment } from "./payment.ts"
-import type { Items } from "./schemas.ts"
+import type { Items, Receipt } from "./schemas.ts"
+import { Stock } from "./stock.ts"
+import { Wallet } from "./wallet.ts"
+
+/** An order, and the run of its checkout. */
+export interface Purchase {
+  readonly order: ActorClient<Order>
+  readonly run: RunHandle<Receipt>
+}
 
 /** The calls that a web shop would make. One client reaches all four groups. */
 export class Shop {
   readonly #client: Client
-  readonly #run: string
-  /** Each shopper's latest order. */
-  readonly #orders = new Map<string, ActorClient<Order>>()
+  readonly #prefix: string
   #orderCount = 0
 
-  /** `run` goes into every key, because `lockstep dev` keeps the actors of earlier runs. */
-  constructor(client: Client, run: string) {
+  /** `prefix` goes into every key, because `lockstep dev` keeps the actors of earlier visits. */
+  constructor(client: Client, prefix: string) {
     this.#client = client
-    this.#run = run
+    this.#prefix = prefix
   }
 
   keyOf(name: string): string {
-    return `${this.#run}/${name}`
+    return `${this.#prefix}/${name}`
   }
 
   restock(product: string, count: number, priceCents: number): Promise<void> {
@@ -42,38 +48,21 @@ export class Shop {
     await until(async () => (await this.balance(shopper)) > before)
   }
 
-  /** Fills a cart, and turns it into an order. A cart has no single order of commands, so it sends nothing. */
-  async order(shopper: string, items: Items): Promise<OrderStatus> {
+  /** Fills a cart, and starts its checkout. A cart has no single order of commands, so it sends nothing. */
+  async order(shopper: string, items: Items, holdSeconds = 600): Promise<Purchase> {
     const cart = this.#client.actor(Cart, this.keyOf(shopper))
     for (const [product, count] of Object.entries(items)) await cart.add(this.keyOf(product), count)
     const order = this.#client.actor(Order, this.keyOf(`order-${++this.#orderCount}`))
-    this.#orders.set(shopper, order)
-    await order.place(this.keyOf(shopper), await cart.items())
+    const run = await order.checkout(this.keyOf(shopper), await cart.items(), holdSeconds)
     await cart.discard()
-    return this.#statusAfter(shopper, "reserving")
-  }
-
-  async pay(shopper: string): Promise<OrderStatus> {
-    await this.#orders.get(shopper)?.pay()
-    return this.#statusAfter(shopper, "paying")
-  }
-
-  /** Waits until a declined order's timer has fired. */
-  expiry(shopper: string): Promise<OrderStatus> {
-    return this.#statusAfter(shopper, "declined")
+    await until(async () => ![undefined, "placed"].includes(await order.getStatus()))
+    return { order, run }
   }
 
   async countCarts(): Promise<number> {
     let count = 0
-    for await (const key of this.#client.keys(Cart)) if (key.startsWith(this.#run)) count++
+    for await (const key of this.#client.keys(Cart)) if (key.startsWith(this.#prefix)) count++
     return count
-  }
-
-  #statusAfter(shopper: string, current: OrderStatus): Promise<OrderStatus> {
-    return until(async () => {
-      const status = await this.#orders.get(shopper)?.getStatus()
-      return status !== current && status
-    })
   }
 }
 
