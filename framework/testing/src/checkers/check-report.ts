@@ -24,6 +24,14 @@ export interface CheckReport {
     readonly freshness?: number
     /** Number of messages, timers and events that were followed to their receivers. */
     readonly messages?: number
+    /** Number of runs of workflows. */
+    readonly runs?: number
+    /** Number of attempts of outside effects. */
+    readonly attempts?: number
+    /** Number of compensations. */
+    readonly compensations?: number
+    /** Number of runs that a change of the code had to suspend. */
+    readonly suspensions?: number
   }
   /**
    * The number of anomalies that were tolerated instead of being reported as failures. An anomaly is

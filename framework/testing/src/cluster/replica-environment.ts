@@ -15,6 +15,7 @@ import type {
   TransferRequest,
 } from "@lockstep/replication"
 import type { SimulatedDisk } from "./disk.ts"
+import type { SimulatedEffectRunner } from "./effect-runner.ts"
 import type { SimulatedLog } from "./log.ts"
 import type { SimulatedNetwork } from "./network.ts"
 import type { Random } from "../simulator/random.ts"
@@ -96,6 +97,7 @@ export interface SimulatedReplicaOptions extends SimulatedReplicaEnvironment {
     | "sessionLimits"
   >
   readonly disk: SimulatedDisk
+  readonly effects: SimulatedEffectRunner
   readonly random: Random
   /**
    * Returns a random speed for the replica's clock, where 1 is the speed of simulated time. Called each time

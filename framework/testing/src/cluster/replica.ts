@@ -13,6 +13,7 @@ import {
   type TransferReply,
   type TransferRequest,
 } from "@lockstep/replication"
+import type { EffectRequest } from "./effect-runner.ts"
 import type { SimulatedLog } from "./log.ts"
 import { SimulatedProcess } from "./process.ts"
 import type { SimulatedReplicaOptions } from "./replica-environment.ts"
@@ -255,6 +256,10 @@ export class SimulatedReplica {
         return this.#options.disk.release(output.below)
       case "Execute":
         return this.#execute(output)
+      case "RunEffect":
+        return this.#runEffect(output)
+      case "AbortEffect":
+        return this.#options.effects.abort(output.id)
       case "Compacted": // no simulated operator waits for this
         return
       case "Continue":
@@ -319,6 +324,16 @@ export class SimulatedReplica {
       if (protocol === this.#protocol)
         this.#receive("an outcome", () => this.#step({ _tag: "Executed", executed }))
     })
+  }
+
+  /** The result is lost with the protocol instance that has asked for it. */
+  #runEffect(request: EffectRequest): void {
+    const protocol = this.#protocol
+    this.#options.effects.run(request, (ended) =>
+      this.#receive("an effect's result", () => {
+        if (protocol === this.#protocol) this.#step(ended)
+      }),
+    )
   }
 
   #persist(changes: CheckpointChanges): void {

@@ -5,14 +5,16 @@ import { primaryBackupMode } from "./primary-backup/mode.ts"
 import type { Scenario, ScenarioConstraints } from "../simulator/scenario.ts"
 import { linkedGroupsMode } from "./state-machine/linked/mode.ts"
 import { stateMachineMode } from "./state-machine/mode.ts"
+import { workflowsMode } from "./state-machine/workflows/mode.ts"
 
-/** The replication modes that the simulator supports, and the simulation of linked groups. */
+/** The replication modes that the simulator supports, and the simulations of linked groups and workflows. */
 export const SIMULATED_MODES = [
   stateMachineMode,
   primaryBackupMode,
   multiMasterMode,
   leaderlessMode,
   linkedGroupsMode,
+  workflowsMode,
 ] as const satisfies ReadonlyArray<SimulatedMode>
 
 export function simulatedModeOf(kind: string): SimulatedMode {

@@ -8,6 +8,7 @@ import {
 import { SimulatedCaller, type CallRecord } from "../cluster/caller.ts"
 import { SimulatedClient } from "../cluster/client.ts"
 import { SimulatedDisk } from "../cluster/disk.ts"
+import { SimulatedEffectRunner } from "../cluster/effect-runner.ts"
 import { SimulatedLog } from "../cluster/log.ts"
 import type { ModeSpecificRunHooks, SimulatedMode } from "./mode.ts"
 import { stubTracingObserver } from "../cluster/command-trace.ts"
@@ -181,6 +182,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
         }),
       },
       disk,
+      effects: this.#effectRunner(index),
       random: random.fork(replica),
       generateClockRate: (own) => modeRun.generateClockRate(own),
       toClient: (from, to, bytes) => this.#toClient(from, to, bytes),
@@ -188,6 +190,16 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
       onTruncatable: (below) => log.truncate(below - scenario.truncationMargin),
       toPeers: (from, bytes, to) => this.#toPeers(from, bytes, to),
       rosterCopy: () => ({ roster: operator.copy, rosterSince: operator.copySince }),
+    })
+  }
+
+  #effectRunner(index: number): SimulatedEffectRunner {
+    return new SimulatedEffectRunner({
+      schedule: this.schedule,
+      random: new Random(`effects ${this.scenario.seed}/${index}`),
+      effects: this.workload.effects,
+      isHealed: () => this.healedAtMs > 0,
+      count: (fault) => this.count(fault),
     })
   }
 

@@ -9,8 +9,9 @@ import {
 } from "../../../checkers/findings.ts"
 import { type Ledger, OPENING_BALANCE } from "./accounts.ts"
 import { tokenOf } from "./operator.ts"
-import { type Audit, type LinkedRun, plainResultOf } from "./run.ts"
+import type { Audit, LinkedRun } from "./run.ts"
 import { hasRestore } from "./scenario.ts"
+import { plainResultOf } from "./settlement.ts"
 import { ACCOUNTS, addressOf } from "./workload.ts"
 
 /** Runs all checkers on a finished simulation of linked groups. */
@@ -38,7 +39,10 @@ export function checkLinkedRun(run: LinkedRun): CheckReport {
   }
 }
 
-function checkReplicas({ partitions, scenario }: LinkedRun, findings: Findings): void {
+export function checkReplicas(
+  { partitions, scenario }: Pick<LinkedRun, "partitions" | "scenario">,
+  findings: Findings,
+): void {
   for (const [index, partition] of partitions.entries()) {
     const { world, agreement, address } = partition
     const report = (rule: string, details: ReadonlyArray<string>): void =>

@@ -126,7 +126,7 @@ function withHeir(scenario: PartitionScenario, replicas: number, random: Random)
   }
 }
 
-function generateLimits(random: Random): MessagingLimits {
+export function generateLimits(random: Random): MessagingLimits {
   const usual = DEFAULT_MESSAGING_LIMITS
   return {
     ...usual,
@@ -138,7 +138,11 @@ function generateLimits(random: Random): MessagingLimits {
   }
 }
 
-function generateIncidents(random: Random, partitions: number, durationMs: number): ReadonlyArray<Incident> {
+export function generateIncidents(
+  random: Random,
+  partitions: number,
+  durationMs: number,
+): ReadonlyArray<Incident> {
   return Array.from({ length: random.integer(0, 5) }, (): Incident => {
     const when = { atMs: random.integer(0, durationMs), target: random.integer(0, partitions - 1) }
     const kind = random.pick(["limits", "pause", "retry", "drop", "unreachable"] as const)

@@ -12,14 +12,14 @@ export const linkedGroupsMode: SimulatedMode<LinkedScenario, LinkedRun> = {
   kind: LINKED_GROUPS,
   workloads: [transfersAt(BANK_PLACE)],
   generate: generateLinkedScenario,
-  shrinkCandidates: smaller,
+  shrinkCandidates: smallerLinkedScenariosOf,
   replication: replicationOf,
   createRun: (world, random) => new LinkedRun(world, random),
   check: checkLinkedRun,
   explainFailure: () => [],
 }
 
-function* smaller(scenario: LinkedScenario): Generator<LinkedScenario> {
+export function* smallerLinkedScenariosOf(scenario: LinkedScenario): Generator<LinkedScenario> {
   yield* shrinkByRemovingChunks(scenario.incidents, (incidents) => ({ ...scenario, incidents }))
   for (const own of smallerPartitions(scenario)) yield { ...scenario, ...own }
   for (const [i, neighbour] of scenario.neighbours.entries()) {

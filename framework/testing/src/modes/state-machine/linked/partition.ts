@@ -46,7 +46,7 @@ export class LinkedPartition extends StateMachineRun implements ChannelEnd {
   view(): PartitionView | undefined {
     let best: ReplicaStatus | undefined
     for (const [index, { protocol }] of this.world.replicas.entries()) {
-      const status = this.#hasRightState(index) ? protocol?.status : undefined
+      const status = this.hasRightState(index) ? protocol?.status : undefined
       const isCurrent = status?.caughtUp === true && status.build?.executes !== false
       if (isCurrent && status.applied > (best?.applied ?? -1)) best = status
     }
@@ -60,7 +60,7 @@ export class LinkedPartition extends StateMachineRun implements ChannelEnd {
     return {
       ...hooks,
       onStart: (header) => {
-        own = this.#hasRightState(index) ? new ReplicaMonitor(this, monitor) : undefined
+        own = this.hasRightState(index) ? new ReplicaMonitor(this, monitor) : undefined
         return hooks.onStart(header)
       },
       step: (protocol, input, now) => {
@@ -99,7 +99,7 @@ export class LinkedPartition extends StateMachineRun implements ChannelEnd {
   }
 
   /** A liar that only falsifies its outputs still computes the right state. */
-  #hasRightState(index: number): boolean {
+  protected hasRightState(index: number): boolean {
     return this.world.scenario.liars.every(({ replica, damageRate }) => replica !== index || damageRate === 0)
   }
 }

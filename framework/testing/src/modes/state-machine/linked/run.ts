@@ -1,5 +1,4 @@
-import { type CanonicalValue, encodeIntoSharedBuffer } from "@lockstep/core"
-import { formatAddress } from "@lockstep/replication"
+import type { CanonicalValue } from "@lockstep/core"
 import type { ReplicaFinalState } from "../../../checkers/convergence.ts"
 import type { Random } from "../../../simulator/random.ts"
 import { Simulation } from "../../../simulator/simulation.ts"
@@ -13,19 +12,12 @@ import { ChannelNetwork } from "./channel-network.ts"
 import { ChannelOperator } from "./operator.ts"
 import { LinkedPartition } from "./partition.ts"
 import { hasRestore, type LinkedScenario, partitionScenariosOf, type PartitionScenario } from "./scenario.ts"
+import { Settlement } from "./settlement.ts"
 import { SimulatedSubscription } from "./subscription.ts"
-import { ACCOUNTS, type ActorName, addressOf, isHostedAt, SHOP, transfersAt } from "./workload.ts"
-
-const POLL_INTERVAL_MS = 250
-
-/** Virtual time for each phase after the faults. */
-const PHASE_MS_MAX = 120_000
+import { ACCOUNTS, addressOf, isHostedAt, SHOP, transfersAt } from "./workload.ts"
 
 /** Longer than the interval at which idle channels exchange positions. */
 const IDLE_MS = 11_000
-
-/** A log this long grows without end. */
-const ENTRIES_MAX = 10_000
 
 /** The state of the linked groups when all work is done. */
 export interface Audit {
@@ -50,6 +42,7 @@ export class LinkedRun extends LinkedPartition {
   readonly subscriptions: ReadonlyArray<SimulatedSubscription>
   /** Undefined if the groups have not come to rest. */
   audit: Audit | undefined
+  readonly #settlement: Settlement
 
   constructor(world: World<LinkedScenario>, random: Random) {
     const surroundings = { channels: new ChannelNetwork(world), monitor: new ChannelMonitor() }
@@ -68,6 +61,7 @@ export class LinkedRun extends LinkedPartition {
     this.scenario = world.scenario
     this.neighbours = neighbours
     this.partitions = [this, ...neighbours.map(({ modeRun }) => modeRun)]
+    this.#settlement = new Settlement(this, this.partitions)
     this.channelOperator = new ChannelOperator(world.scenario, surroundings)
     const shop = this.partitions.slice(1)
     this.subscriptions = hasRestore(world.scenario)
@@ -99,12 +93,12 @@ export class LinkedRun extends LinkedPartition {
       replicas: finalStatesOf(one),
       lastSeq: one.world.log.entries().length,
     }))
-    const ledgers = this.#callAll(ACCOUNTS.map((account) => [account, "ledger"])) as
+    const ledgers = this.#settlement.callAll(ACCOUNTS.map((account) => [account, "ledger"])) as
       | ReadonlyArray<Ledger>
       | undefined // the query's result
     if (ledgers === undefined) return
     const keys = ledgers.flatMap(({ holds }) => holds)
-    const exists = this.#callAll(keys.map((key) => [{ group: SHOP, type: "Hold", key }, "exists"]))
+    const exists = this.#settlement.callAll(keys.map((key) => [{ group: SHOP, type: "Hold", key }, "exists"]))
     this.audit = {
       ledgers: new Map(ACCOUNTS.map((account, i) => [addressOf(account), ledgers[i] as Ledger])), // one per account
       holds: keys.filter((_, i) => exists?.[i] === true),
@@ -116,7 +110,7 @@ export class LinkedRun extends LinkedPartition {
   /** Waits until the senders have trimmed what the receivers had accepted when the faults ended. */
   #awaitAcknowledgements(): boolean {
     const accepted = channelsAmong(this.partitions)
-    return this.#await("accepted batches are trimmed, also in a full partition", () =>
+    return this.#settlement.until("accepted batches are trimmed, also in a full partition", () =>
       accepted.flatMap(({ sender, receiver, cursor }) => {
         const now = channelBetween(sender, receiver)
         const isTrimmed =
@@ -129,14 +123,16 @@ export class LinkedRun extends LinkedPartition {
   }
 
   #awaitDelivery(): boolean {
-    return this.#await("after the faults, everything is delivered and trimmed", () => this.#unfinishedWork())
+    return this.#settlement.until("after the faults, everything is delivered and trimmed", () =>
+      this.#unfinishedWork(),
+    )
   }
 
   #awaitIdleLogs(): boolean {
     const { partitions, world } = this
     for (const { channelLiars } of partitions) channelLiars.mayAppend = false
     let last = { lengths: "", atMs: 0 }
-    return this.#await("an idle log stops growing", () => {
+    return this.#settlement.until("an idle log stops growing", () => {
       const lengths = partitions.map((one) => one.world.log.entries().length).join(", ")
       if (lengths !== last.lengths) last = { lengths, atMs: world.schedule.nowMs }
       return world.schedule.nowMs < last.atMs + IDLE_MS
@@ -147,75 +143,17 @@ export class LinkedRun extends LinkedPartition {
 
   #unfinishedWork(): ReadonlyArray<string> {
     const broken = hasRestore(this.scenario) ? this.channelOperator.resetBrokenChannels() : []
-    const work = this.partitions.flatMap((partition) => {
-      const [name, outbox] = [formatAddress(partition.address), partition.view()?.outbox]
-      if (outbox === undefined) return `no replica of ${name} executes`
-      if (outbox.inboxSize + outbox.timers.size > 0)
-        return `${name} has ${outbox.inboxSize} waiting messages and ${outbox.timers.size} timers`
-      return [...outbox.outbound.all()]
-        .filter(({ trimmed, last }) => trimmed.number < last.number)
-        .map(
-          ({ to, trimmed, last }) =>
-            `${channelNameOf(partition.address, to)} keeps batches ${trimmed.number + 1} to ${last.number}`,
-        )
-    })
-    return [...work, ...broken]
+    return [...this.#settlement.undeliveredWork(), ...broken]
   }
 
   #payOnEveryChannel(): ReadonlyArray<unknown> | undefined {
     const accounts = this.partitions.flatMap(
       ({ world }) => ACCOUNTS.find((one) => isHostedAt(one, world.scenario.place)) ?? [],
     )
-    return this.#callAll(
+    return this.#settlement.callAll(
       accounts.flatMap((from) =>
         accounts.filter((to) => to !== from).map((to) => [from, "pay", [addressOf(to)], ""] as const),
       ),
     )
   }
-
-  /** Makes the calls, and repeats those that fail. Returns their results, or undefined if some get none. */
-  #callAll(
-    calls: ReadonlyArray<readonly [actor: ActorName, member: string, ...args: Array<unknown>]>,
-  ): ReadonlyArray<unknown> | undefined {
-    const results = new Map<number, unknown>()
-    const pending = new Set<number>()
-    const isAnswered = this.#await("every caller is served after the last fault", () =>
-      calls.flatMap(([actor, member, ...args], i) => {
-        const partition = this.partitions.find(({ world }) => isHostedAt(actor, world.scenario.place))
-        if (results.has(i)) return []
-        if (!pending.has(i)) {
-          pending.add(i)
-          const command = { id: `audit/${i}`, ...actor, member, args: encodeIntoSharedBuffer(args) }
-          partition?.world.clients[0]?.invoke(command, (result) => {
-            pending.delete(i)
-            if (result._tag === "Settled" && result.outcome._tag === "Returned")
-              results.set(i, plainResultOf(partition, result.outcome.value))
-          })
-        }
-        return `${addressOf(actor)}.${member}() has no result`
-      }),
-    )
-    return isAnswered ? calls.map((_, i) => results.get(i)) : undefined
-  }
-
-  /** Runs the clock until no obstacle is left. Reports a violation of `rule`, and returns false, if that fails. */
-  #await(rule: string, findObstacles: () => ReadonlyArray<string>): boolean {
-    const { schedule } = this.world
-    const { monitor } = this.surroundings
-    const isEndless = (): boolean =>
-      this.partitions.some(({ world }) => world.log.entries().length > ENTRIES_MAX)
-    const untilMs = schedule.nowMs + PHASE_MS_MAX
-    while (monitor.findings.failures.length === 0) {
-      const obstacles = findObstacles()
-      if (obstacles.length === 0) return true
-      if (schedule.nowMs >= untilMs || isEndless()) monitor.report(rule, obstacles.join("; "))
-      else schedule.run(schedule.nowMs + POLL_INTERVAL_MS, isEndless)
-    }
-    return false
-  }
-}
-
-/** Removes the build numbers that a result has in a run with new builds. */
-export function plainResultOf({ rollout }: LinkedPartition, result: unknown): unknown {
-  return rollout !== undefined && Array.isArray(result) ? result[2] : result
 }
