@@ -58,7 +58,7 @@ export class Order {
   *subscribe(owner: string, trialMs: number, context: WorkflowContext): Steps<{ fee: number }> {
     const wallet = context.actor(Wallet, owner)
     yield* wallet.deposit(500, "trial credit")
-    context.undo(wallet.pay(context.key, 1))
+    context.undo(wallet.pay(context.key, 0))
     try {
       yield* wallet.pay(context.key, 9900)
     } catch {}
@@ -66,7 +66,7 @@ export class Order {
       throw new RangeError("no mailbox")
     }, { backoff: "1 hour" })
     yield* context.race([context.sleep(trialMs), remind])
-    return { fee: (yield* wallet.pay(context.key, 100)).fee }
+    return { fee: (yield* wallet.pay(context.key, 200)).fee }
   }
 }
 

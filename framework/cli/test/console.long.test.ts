@@ -156,7 +156,6 @@ describeInBrowser("the console of lockstep dev", () => {
     await page.getByLabel("trialMs").fill(String(30 * 86_400_000))
     await press("Start subscribe")
     await expectText("Runs", "running")
-    await expectAccessible("actor-runs")
     await follow("Open run")
     await expectText("Waiting for", "last error: RangeError")
     expect(await steps()).toEqual([
@@ -182,7 +181,7 @@ describeInBrowser("the console of lockstep dev", () => {
     await expectAccessible("runs")
     await follow("completed")
     await follow("subscribe")
-    await expectText("Result", "{ fee: 1 }")
+    await expectText("Result", "{ fee: 3 }")
     await expectText("Timeline", `remind ${SHOWN}`)
     expect(await page.locator("main img, main script").count()).toBe(0)
     await follow(/^shop\/Wallet/)

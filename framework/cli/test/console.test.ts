@@ -150,7 +150,7 @@ it("a timeline keeps short calls visible beside a month's sleep", () => {
     0,
   )
   const widths = Array.from(timeline.source.matchAll(/width="([\d.]+)%"/g), ([, width]) => Number(width))
-  expect(widths.map(Math.round)).toEqual([5, 91, 5, 1])
+  expect(widths.map(Math.round)).toEqual([5, 89, 5, 2])
   expect(textOf(timeline)).toMatch(/2 ms.*Sleep.*30 days.*2 ms.*waiting.*0 ms$/)
   expect(timeline.source).toContain("key=a%22%29.b")
 })

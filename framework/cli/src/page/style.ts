@@ -191,6 +191,8 @@ mark code { font-weight: inherit; }
 :is(.span, .step) line { stroke: var(--line); }
 .span .facts { padding-top: 0.5rem; }
 .figures .badge { font-size: 1.15rem; }
+.steps time, .waits time { white-space: nowrap; }
+.waits li > :first-child { margin-right: 0.5rem; }
 .steps { padding: 0; list-style: none; }
 .step .open rect { fill-opacity: 0.2; stroke-dasharray: 3 2; }
 .step-name { display: flex; align-items: baseline; gap: 0.6rem; overflow-wrap: anywhere; }

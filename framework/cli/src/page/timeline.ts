@@ -1,19 +1,19 @@
 import type { RunStep } from "lockstep"
 import { actorLink, badge, code, formatDuration, idOf, quiet, time } from "./components.ts"
 import { type Content, type Markup, markup } from "./markup.ts"
-import { timeScaleOf } from "./time-scale.ts"
+import { placePeriods } from "./time-scale.ts"
 
 /** Shows steps as bars on one axis. `nowMs` ends the bars of open steps. */
 export function timelineOf(steps: ReadonlyArray<RunStep>, nowMs: number): Markup {
   // The log's clock may be ahead of this machine's.
   const lastMs = Math.max(...steps.map(({ startedMs, endedMs }) => endedMs ?? Math.max(startedMs, nowMs)))
   const firstMs = steps[0]?.startedMs ?? lastMs
-  const scale = timeScaleOf(steps.flatMap(({ startedMs, endedMs }) => [startedMs, endedMs ?? lastMs]))
-  const rows = steps.map((step) => {
+  const extents = placePeriods(steps.map(({ startedMs, endedMs = lastMs }) => ({ startedMs, endedMs })))
+  const rows = steps.map((step, index) => {
     const { number, startedMs, endedMs = lastMs } = step
-    const [from, to] = [scale(startedMs), scale(endedMs)]
+    const { from = 0, to = 0 } = extents[index] ?? {}
     const label = `starts after ${formatDuration(startedMs - firstMs)}`
-    const bar = markup`<svg class="${styleOf(step)}" role="img" aria-label="${label}"><title>${label}</title><line x2="100%" y1="50%" y2="50%"/><rect x="${percentOf(from)}" y="15%" width="${percentOf(to - from + BAR_MIN)}" height="70%" rx="2"/></svg>`
+    const bar = markup`<svg class="${styleOf(step)}" role="img" aria-label="${label}"><title>${label}</title><line x2="100%" y1="50%" y2="50%"/><rect x="${percentOf(from)}" y="15%" width="${percentOf(to - from)}" height="70%" rx="2"/></svg>`
     return markup`<li id="${idOf(`step ${number}`)}" class="step"><span class="step-name">${quiet(number)}<span>${stepNameOf(step)} ${marksOf(step)}</span></span>${bar}<span>${formatDuration(endedMs - startedMs)}</span></li>`
   })
   return markup`<div class="ruler" aria-hidden="true"><span>Step</span><div><span>${time(firstMs)}</span><span>+${formatDuration(lastMs - firstMs)}</span></div></div><ol class="steps">${rows}</ol>`
@@ -40,11 +40,8 @@ export function progressOf({ kind, dueMs, attempt, error }: RunStep): Content {
   ]
 }
 
-/** The width of a step that takes no time, as a part of the axis. */
-const BAR_MIN = 0.005
-
 function percentOf(part: number): string {
-  return `${((100 * part) / (1 + BAR_MIN)).toFixed(2)}%`
+  return `${(100 * part).toFixed(2)}%`
 }
 
 function styleOf({ kind, isUndo, endedMs, error }: RunStep): string {
