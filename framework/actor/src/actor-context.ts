@@ -113,5 +113,7 @@ type IsContext<Value> = 0 extends 1 & Value // `any` is an ordinary argument
       ? true
       : false
     : [Value] extends [{ undo(compensation: never): void; until: unknown; readonly version: number }] // a WorkflowContext
-      ? true
+      ? [Value] extends [never]
+        ? false
+        : true
       : false
