@@ -206,8 +206,7 @@ export function createClient(backend: ClientBackend): Client {
   /** A class that this client has used, and whose mode cannot observe convergence. */
   let unobservable: ActorClass | undefined
   let isClosed = false
-  const closing = new AbortController()
-  const runs = new RunHandles()
+  const [closing, runs] = [new AbortController(), new RunHandles()]
   const handleOf = ({ definition, member }: ActorCallTarget, id: unknown): RunHandle =>
     runs.handleOfStart(id, runSenderOf(backend, definition), member)
   const end = (): Promise<void> => {
@@ -230,9 +229,7 @@ export function createClient(backend: ClientBackend): Client {
       const call = senderOf(backend, { definition, mode, key, reads })
       if (mode.lacks?.converged !== undefined) unobservable = actorClass
       if (r !== undefined) checkReadQuorum(r, reads, actorClass, mode)
-      // Only modes that execute on a single replica route queries differently from commands.
-      const queryReads =
-        mode.traits.executes === "all" ? undefined : (reads ?? defaultReadConsistencyOf(mode))
+      const queryReads = queryReadsOf(mode, reads)
       const methods = createClientMethods(
         definition,
         key,
@@ -266,6 +263,11 @@ export function createClient(backend: ClientBackend): Client {
     close: end,
     [Symbol.asyncDispose]: end,
   }
+}
+
+/** Only modes that execute on a single replica route queries differently from commands. */
+function queryReadsOf(mode: ReplicationMode, reads: Reads | undefined): Reads | undefined {
+  return mode.traits.executes === "all" ? undefined : (reads ?? defaultReadConsistencyOf(mode))
 }
 
 function runSenderOf(backend: ClientBackend, definition: ActorDefinition): SendToRun {
