@@ -202,7 +202,7 @@ export class Lockstep extends Context.Service<Lockstep, EffectClient>()("lockste
    *
    * Arguments, results and state are serialised as in production. Commands that replicas would vote on run
    * twice, to detect nondeterminism. `context.now` comes from the Clock of the Effect that builds the layer,
-   * so `TestClock` controls it.
+   * so `TestClock` controls it, and the sleeps of workflows. `effects` replaces their outside effects by name.
    *
    * Every call gets a result unless `isUndecided` returns true for it. For example, with
    * `({ method, attempt }) => method === "deposit" && attempt < 3`, `deposit` gets its result on the third
@@ -212,7 +212,7 @@ export class Lockstep extends Context.Service<Lockstep, EffectClient>()("lockste
    */
   static readonly layerTest = (
     actors: ReadonlyArray<ActorClass>,
-    options: Pick<runtime.InMemoryOptions, "isUndecided" | "dependencies"> = {},
+    options: Pick<runtime.InMemoryOptions, "isUndecided" | "dependencies" | "effects"> = {},
   ): Layer.Layer<Lockstep> =>
     Layer.effect(
       Lockstep,

@@ -63,6 +63,8 @@ export interface OutboxOptions {
   /** The number of the own group's voters that must say the same. */
   readonly quorum: number
   readonly definitions: ReadonlyMap<string, ActorDefinition>
+  /** Postpones the retention period of an ended run, in tests that move the clock. Must be equal on all replicas. */
+  readonly retainedFromMs?: (endedMs: number) => number
 }
 
 /** A delay of at least this length starts a new chain of hops, and takes the timer out of the backlog. */
@@ -114,7 +116,7 @@ export class TransactionalOutbox {
     this.inbound = new InboundChannels(store)
     this.timers = new Timers(store, backlog)
     this.events = new EventLog(store, logId)
-    this.runs = new Runs(store)
+    this.runs = new Runs(store, options.retainedFromMs)
     this.#features = store.named("f", flag)
     this.#inbox = store.numbered("i", deliveryCodec, {
       added: (delivery) => this.#charge(delivery, 1),

@@ -70,11 +70,13 @@ export class Runs {
   readonly #ended = new MinHeap<Run>(isDueBefore)
   /** The tokens of each actor's open runs, by type and key. Most actors have one, which needs no set. */
   readonly #open = new Map<string, SlotMap<string | Set<string>>>()
+  readonly #retainedFromMs: (endedMs: number) => number
   #openCount = 0
   #suspendedCount = 0
   #endedBytes = 0
 
-  constructor(store: RowStore) {
+  constructor(store: RowStore, retainedFromMs = (endedMs: number): number => endedMs) {
+    this.#retainedFromMs = retainedFromMs
     this.#rows = store.named("r", runCodec, {
       added: (run) => this.#index(run),
       removed: (run) => this.#unindex(run),
@@ -97,7 +99,10 @@ export class Runs {
   get dueMs(): number | undefined {
     const [due, endedMs] = [this.#firstOf(this.#due), this.#firstOf(this.#ended)?.dueMs]
     // Forgetting an hour late needs few ticks. Any other entry forgets on time.
-    const dueMs = Math.min(due?.dueMs ?? Infinity, (endedMs ?? Infinity) + RETENTION_MS + 3_600_000)
+    const dueMs = Math.min(
+      due?.dueMs ?? Infinity,
+      this.#retainedFromMs(endedMs ?? Infinity) + RETENTION_MS + 3_600_000,
+    )
     return dueMs === Infinity ? undefined : dueMs
   }
 
@@ -146,7 +151,11 @@ export class Runs {
     for (let left = countMax; left > 0; left--) {
       const run = this.#firstOf(this.#ended)
       if (run === undefined) return
-      if ((run.dueMs ?? 0) + RETENTION_MS > nowMs && this.#endedBytes <= RETAINED_BYTES_MAX) return
+      if (
+        this.#retainedFromMs(run.dueMs ?? 0) + RETENTION_MS > nowMs &&
+        this.#endedBytes <= RETAINED_BYTES_MAX
+      )
+        return
       this.#rows.delete(run.token)
     }
   }

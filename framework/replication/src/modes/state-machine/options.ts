@@ -45,5 +45,7 @@ export interface StateMachineReplicaOptions extends ReplicaOptions {
   readonly observer?: CommandObserver
   /** Measures how long commands take to execute. */
   readonly stopwatch?: Stopwatch
+  /** See `OutboxOptions`. */
+  readonly retainedFromMs?: (endedMs: number) => number
   readonly witness?: ExecutionWitness | undefined
 }
