@@ -49,7 +49,10 @@ const statements: ReadonlyArray<readonly [statement: string, reported: string]> 
   ["Temporal.Now.instant()", "Temporal.Now.instant"],
   ["f(async () => 1)", "async"],
   ["await f", "async"],
+  ["f.run('a', () => fetch(a))", "fetch()"],
+  ["f(function* () { yield* context.run(Date.now(), () => 1) })", "Date.now"],
   // These must not be reported.
+  ["f(function* () { yield* context.run('a', async () => await fetch(a)) })", ""],
   ["new Date(5)", ""],
   ["new Date(context.now)", ""],
   ["Date.UTC(2020)", ""],

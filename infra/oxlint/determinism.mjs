@@ -6,7 +6,7 @@
 //
 // Both take { decorators: [names] }; the default is Replicated. Only globals and imports from Node's built-in
 // modules are reported, not fields, parameters or locals of the same name. A class declared with
-// `mode: primaryBackup(…)` executes on one replica only, and is exempt.
+// `mode: primaryBackup(…)` executes on one replica only, and is exempt. So is a workflow's outside effect.
 
 /** Banned global functions. Banned constructors follow. */
 const bannedCalls = new Set([
@@ -87,7 +87,7 @@ const noAmbient = {
     return {
       ...visitor,
       MemberExpression(node) {
-        if (!inside()) return
+        if (!inside(node)) return
         // Report only the outermost member of a chain: process.hrtime.bigint is one report.
         if (node.parent?.type === "MemberExpression" && node.parent.object === node) return
         if (node.parent?.type === "CallExpression" && node.parent.callee === node) return
@@ -95,7 +95,7 @@ const noAmbient = {
         if (name !== undefined) report(node, name)
       },
       VariableDeclarator(node) {
-        if (!inside() || node.id.type !== "ObjectPattern" || node.init === null) return
+        if (!inside(node) || node.id.type !== "ObjectPattern" || node.init === null) return
         // const { random } = Math
         const path = pathOf(node.init)
         if (path === undefined || originOf(context, path.root, path.names[0])?.global !== true) return
@@ -107,12 +107,12 @@ const noAmbient = {
         }
       },
       CallExpression(node) {
-        if (!inside()) return
+        if (!inside(node)) return
         const name = named(node.callee, "call")
         if (name !== undefined) report(node, name)
       },
       NewExpression(node) {
-        if (!inside()) return
+        if (!inside(node)) return
         const path = pathOf(node.callee)
         if (path === undefined || originOf(context, path.root, path.names[0])?.global !== true) return
         if (path.names.at(-1) === "Date" && path.names.slice(0, -1).every((name) => holders.has(name))) {
@@ -138,7 +138,7 @@ const noAsync = {
   },
   create(context) {
     const { visitor, inside } = decoratedClasses(context)
-    const report = (node) => void (inside() && context.report({ node, messageId: "async" }))
+    const report = (node) => void (inside(node) && context.report({ node, messageId: "async" }))
     const whenAsync = (node) => void (node.async && report(node))
     return {
       ...visitor,
@@ -189,7 +189,7 @@ function decoratedClasses(context) {
   const enter = (node) => void (marked(node) && depth++)
   const leave = (node) => void (marked(node) && depth--)
   return {
-    inside: () => depth > 0,
+    inside: (node) => depth > 0 && !isInEffect(node),
     visitor: {
       ClassDeclaration: enter,
       "ClassDeclaration:exit": leave,
@@ -197,6 +197,22 @@ function decoratedClasses(context) {
       "ClassExpression:exit": leave,
     },
   }
+}
+
+/** Returns whether the node is part of the function that a generator passes to `context.run(name, effect)`. */
+function isInEffect(node) {
+  let isEffect = false
+  for (let at = node; at.parent; at = at.parent) {
+    if (isEffect && at.generator === true) return true
+    const { parent } = at
+    if (
+      parent.type === "CallExpression" &&
+      parent.arguments[1] === at &&
+      at.type.endsWith("FunctionExpression")
+    )
+      isEffect ||= calleeName(parent) === "run"
+  }
+  return false
 }
 
 /** Modes in which one replica executes a command and the others receive the resulting state. */
