@@ -85,8 +85,9 @@ function methodDigestsOf({
   members,
 }: ActorDefinition): ReadonlyArray<readonly [string, string]> {
   let rest = Function.prototype.toString.call(actorClass)
-  const methods = [...members].map(([name, { implementation }]): readonly [string, string] => {
-    const source = Function.prototype.toString.call(implementation)
+  const methods = [...members].map(([name, { implementation, workflow }]): readonly [string, string] => {
+    // A workflow's implementation is framework code, whose text differs between the bundles of one release.
+    const source = Function.prototype.toString.call(workflow?.body ?? implementation)
     rest = rest.replace(source, "")
     return [`${type}.${name}`, shortDigestOf(source)]
   })
