@@ -1,4 +1,5 @@
 import type { Entry } from "@lockstep/core"
+import { SkippedTime } from "./skipped-time.ts"
 
 /** The time by which one partition's entries are shifted. */
 interface ShiftedLog {
@@ -12,6 +13,7 @@ interface ShiftedLog {
  * has read yet. All replicas that share this object therefore see the same timestamp for an entry.
  */
 export class ClockOffsets {
+  readonly skipped = new SkippedTime()
   readonly #logs = new Map<number, ShiftedLog>()
   readonly #listeners = new Set<() => void>()
   #aheadNs = 0n

@@ -56,7 +56,8 @@ export interface Development extends AsyncDisposable {
    * system clock.
    *
    * While a workflow has an open run, the time moves in the background too. It stops wherever a run or a timer without
-   * `every` is due, and waits for running effects. So thirty sleeps of a day all end, and no effect times out.
+   * `every` is due, and waits for running effects. So thirty sleeps of a day all end, and no effect times out. A run that
+   * ends on the way is remembered as if it had ended last.
    */
   advance(duration: Duration): PromiseLike<void>
   /**

@@ -36,6 +36,8 @@ export class DevelopmentClock {
         `advance() requires a non-negative number of milliseconds, or a text such as "30 days"; got ${duration}.`,
       )
     this.#leftMs += ms
+    // A run that has ended in the current millisecond has ended before this call.
+    for (const one of this.#offsets.values()) one.skipped.add(one.now() + 1, one.now() + this.#leftMs)
     this.#move()
     // No promise, because a caller that does not wait must get no rejection.
     // oxlint-disable-next-line unicorn/no-thenable -- awaiting the result is optional

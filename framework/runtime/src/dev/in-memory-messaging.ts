@@ -15,6 +15,7 @@ import { InMemoryEventSource } from "../events/in-memory-event-source.ts"
 import type { GroupAssignment } from "../group/class-split.ts"
 import type { InMemoryCall, InMemoryResult } from "./in-memory-runners.ts"
 import { InMemoryWorkflows } from "./in-memory-workflows.ts"
+import { SkippedTime } from "./skipped-time.ts"
 
 /** The parts of an in-memory client that its messages need. */
 interface MessagingHost {
@@ -57,10 +58,21 @@ export class InMemoryMessaging {
     const { definitions, client, groups } = host
     const place = { group: GroupName("main"), partition: Partition(0), partitions: 1, logId: "memory" }
     this.#host = host
-    this.outbox = new TransactionalOutbox({ ...place, quorum: 1, definitions })
+    const skipped = new SkippedTime()
+    this.outbox = new TransactionalOutbox({
+      ...place,
+      quorum: 1,
+      definitions,
+      retainedFromMs: skipped.retainedFromMs,
+    })
     this.events = new InMemoryEventSource({ log: this.outbox.events, definitions, client })
     if (usesWorkflows(definitions))
-      this.workflows = new InMemoryWorkflows({ ...host, outbox: this.outbox, onWork: () => this.deliver() })
+      this.workflows = new InMemoryWorkflows({
+        ...host,
+        outbox: this.outbox,
+        skipped,
+        onWork: () => this.deliver(),
+      })
     this.#groupOfClass = new Map(
       [...groups].flatMap(([group, classes]) =>
         classes.map((one) => [defineActor(one).type, GroupName(group)]),

@@ -11,6 +11,7 @@ import { formatError } from "../host/events.ts"
 import { PRINTING_OBSERVER } from "./actor-log-printer.ts"
 import { describeFailedAttempt } from "./messaging-notices.ts"
 import { nextStopMsOf } from "./run-stops.ts"
+import type { SkippedTime } from "./skipped-time.ts"
 
 interface InMemoryWorkflowsOptions {
   readonly outbox: TransactionalOutbox
@@ -18,6 +19,7 @@ interface InMemoryWorkflowsOptions {
   readonly definitions: ReadonlyMap<string, ActorDefinition>
   readonly injector: Injector
   readonly clock: () => number
+  readonly skipped: SkippedTime
   /** Called when an attempt has ended. */
   readonly onWork: () => void
 }
@@ -34,14 +36,14 @@ export class InMemoryWorkflows {
   readonly #runner: EffectRunner
   #runningCount = 0
   #seq = 0
-  #nowMs: number
+  #nowMs = 0
   /** The last reading of the clock, minus the real time of that reading. */
-  #skewMs: number
+  #skewMs = Infinity
   /** True from a jump of the clock until the runs have reached its time. */
   #isBehind = false
 
   constructor(options: InMemoryWorkflowsOptions) {
-    const { outbox, injector, clock } = options
+    const { outbox, injector } = options
     const code = { ...options, group: outbox.address.group }
     this.#options = options
     this.engine = new WorkflowEngine({
@@ -52,8 +54,6 @@ export class InMemoryWorkflows {
     })
     this.#scheduler = new EffectScheduler(outbox.runs, code, REPLICA)
     this.#runner = new EffectRunner({ injector, observe: printingObservationOf })
-    this.#nowMs = clock()
-    this.#skewMs = this.#nowMs - performance.now()
   }
 
   /**
@@ -61,11 +61,14 @@ export class InMemoryWorkflows {
    * stands still while a handler or an effect runs.
    */
   now(): number {
-    const { outbox, clock } = this.#options
-    const clockMs = clock()
-    const skewMs = clockMs - performance.now()
-    this.#isBehind = outbox.runs.openCount > 0 && (this.#isBehind || skewMs > this.#skewMs + JUMP_MS)
-    this.#skewMs = skewMs
+    const { outbox, clock, skipped } = this.#options
+    // The real time is read before and after, so that a pause of this process cannot pass for a jump.
+    const [beforeMs, clockMs, afterMs] = [performance.now(), clock(), performance.now()]
+    const hasJumped = outbox.runs.openCount > 0 && clockMs - afterMs > this.#skewMs + JUMP_MS
+    // The time stands still during an effect, so a run can end within the jump and at its very start.
+    if (hasJumped) skipped.add(this.#nowMs + (this.#runningCount > 0 ? 0 : 1), clockMs)
+    this.#isBehind = hasJumped || (this.#isBehind && outbox.runs.openCount > 0)
+    this.#skewMs = clockMs - beforeMs
     if (this.#isBehind && (this.#runningCount > 0 || outbox.inboxSize > 0)) return this.#nowMs
     const stopMs = this.#isBehind ? nextStopMsOf(outbox) : Infinity
     this.#isBehind = stopMs <= clockMs

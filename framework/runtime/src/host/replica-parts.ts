@@ -215,6 +215,7 @@ export class ReplicaComponents {
       witness: this.inspection.witness,
       observer,
       ...(times && { stopwatch: times }),
+      ...(this.#setup.ahead && { retainedFromMs: this.#setup.ahead.skipped.retainedFromMs }),
       ...(mode.traits.executes !== "all" && { shipments: replications }),
       ...(mode.traits.decides === "quorum" && { quorums: new QuorumTracer(this.#place) }),
       ...(options.actorBytesMax !== undefined && { actorBytesMax: options.actorBytesMax }),
