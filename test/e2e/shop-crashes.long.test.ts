@@ -1,4 +1,4 @@
-import { openConnection } from "@lockstep/nats"
+import { type Connection, openConnection } from "@lockstep/nats"
 import { changeOutbox, linkGroups } from "@lockstep/runtime"
 import type { Client, RunHandle } from "lockstep"
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest"
@@ -21,6 +21,7 @@ const unanswered = new Set<string>()
 let provider: ProviderStub
 let group: ProcessGroup
 let client: Client
+let operator: Connection
 
 beforeAll(async () => {
   provider = stack.use(await ProviderStub.start())
@@ -38,6 +39,7 @@ beforeAll(async () => {
     }),
   )
   await linkGroups({ servers: group.servers, groups: GROUPS })
+  operator = stack.use(await openConnection({ servers: group.servers, name: "test" }))
   client = stack.use(await group.connect())
   await client.actor(Stock, "teapot").restock(5, PRICE_CENTS)
   await client.actor(Payment, "ada").topUp(3000)
@@ -146,8 +148,7 @@ async function stepsOf(run: RunHandle): Promise<ReadonlyArray<string>> {
 
 /** A paused group receives nothing from other groups. */
 async function setPaused(name: string, isPaused: boolean): Promise<void> {
-  await using connection = await openConnection({ servers: group.servers, name: "test" })
-  await changeOutbox(connection, { group: name, change: { _tag: "Pause", isPaused } })
+  await changeOutbox(operator, { group: name, change: { _tag: "Pause", isPaused } })
 }
 
 async function crash(name: string): Promise<void> {
