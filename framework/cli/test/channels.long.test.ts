@@ -200,7 +200,7 @@ describe("the runs of a signed group", () => {
     )
     expect(await bank.upgrade(versioned, "--dry-run").ended).toMatchObject({
       code: 0,
-      stdout: expect.stringContaining("2 open runs replayed, 0 do not match"),
+      stdout: expect.stringMatching(/2 open runs replayed, 0 do not match[^]*Order.book: 0 of 2 differ/),
     })
     bank.project.write("actors.js", SOURCE)
   })

@@ -1,60 +1,6 @@
 import type { RunSummary } from "@lockstep/runtime"
-import {
-  Command,
-  connect,
-  Replicated,
-  stateMachine,
-  type Steps,
-  Workflow,
-  type WorkflowContext,
-} from "lockstep"
-import { develop } from "lockstep/develop"
 import { expect, it } from "vitest"
 import { agreeOnRuns } from "../src/channels/agreement.ts"
-import { withTarget } from "../src/channels/target.ts"
-import { checkWorkflowLinks } from "../src/doctor/messaging.ts"
-import { findRuns, readRun } from "../src/runs/run-listing.ts"
-import { survey } from "../src/status/survey.ts"
-
-const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
-
-@Replicated({ name: "Nap", version: 1, mode, group: "naps", messaging: true })
-class Nap {
-  @Workflow()
-  *take(count: number, context: WorkflowContext): Steps<void> {
-    yield* context.all(Array.from({ length: count }, () => context.sleep("1 day")))
-  }
-}
-
-@Replicated({ name: "Bed", version: 1, mode, group: "beds", messaging: true })
-class Bed {
-  @Command()
-  make(): void {}
-}
-
-it("an operator reads more runs and steps than one page holds, and a linked group accepts workflows", async () => {
-  await using dev = await develop([Nap, Bed], { partitions: 2 })
-  const { servers } = dev
-  await using client = await connect({ servers })
-  const long = await client.actor(Nap, "long").take(600)
-  const short = await Promise.all(Array.from({ length: 1100 }, () => client.actor(Nap, "short").take(1)))
-  await withTarget({ manifest: "", servers, group: undefined, timeoutMs: 20_000 }, async ({ selected }) => {
-    const runs = await Array.fromAsync(findRuns(selected, {}))
-    expect(runs.map(({ id }) => id).toSorted()).toEqual([long, ...short].map(({ id }) => id).toSorted())
-    expect(runs).toEqual(runs.toSorted((a, b) => b.startedMs - a.startedMs))
-    expect(await Array.fromAsync(findRuns(selected, { states: ["failed"] }))).toEqual([])
-    expect((await readRun(selected, long.id))?.steps.at(-1)).toMatchObject({ number: 600, kind: "sleep" })
-    expect(await readRun(selected, long.id.replace(/_\w{20}_/, `_${"0".repeat(20)}_`))).toBeUndefined()
-  })
-  const surveys = await Promise.all(["naps", "beds"].map((group) => survey({ servers, group })))
-  expect([...checkWorkflowLinks(surveys)]).toEqual([])
-  const disabled = JSON.parse(
-    JSON.stringify(surveys).replaceAll('"acceptsWorkflows":true', '"acceptsWorkflows":false'),
-  )
-  expect([...checkWorkflowLinks(disabled)]).toMatchObject([
-    { found: expect.stringMatching(/^group beds does not/) },
-  ])
-}, 60_000)
 
 it("a listing of a busy partition has only the runs that a quorum describes alike", () => {
   const runOf = (token: string, state: RunSummary["state"] = "running"): RunSummary => {

@@ -120,7 +120,7 @@ describe("a primary that a workflow calls", () => {
     const run = start("ask", [["add", 1], ["read"]])
     expect([store.handled.length, run()?.state]).toEqual([1, "running"])
     const old = store.leader
-    store.crash(old)
+    store.stop(old)
     network.losesReplies = false
     advance(8000)
     expect(store.leader).not.toBe(old)
