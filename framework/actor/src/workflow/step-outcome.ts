@@ -3,6 +3,7 @@ import {
   ByteWriter,
   decodeOutcomes,
   isSuccessOutcome,
+  markOutcomeRolledBack,
   type Outcome,
   writeThrownErrorOutcome,
 } from "@lockstep/core"
@@ -41,6 +42,14 @@ export function failureOutcome(code: string, detail: string): Uint8Array {
   return writer.take()
 }
 
+/** Returns the failure of a call that has not executed, so that its error says `tookEffect: "no"`. */
+export function unexecutedOutcome(code: string, detail: string): Uint8Array {
+  const writer = new ByteWriter(128)
+  writer.raw(failureOutcome(code, detail))
+  markOutcomeRolledBack(writer, 0)
+  return writer.take()
+}
+
 /** Decodes an outcome. Every failure becomes an ActorError, so that a replay sees the same. Throws Malformed. */
 export function decodeSettled(
   bytes: Uint8Array,
@@ -49,8 +58,17 @@ export function decodeSettled(
   if (outcome._tag === "Returned") return { value: outcome.value }
   const [code, data] =
     outcome._tag === "Threw" ? [outcome.code, outcome.data] : [outcome.reason, outcome.detail]
-  return { error: stepError(code, data, outcome.isUndone === true ? "no" : "yes") }
+  const isKept = outcome.isUndone !== true && (outcome._tag === "Threw" || KEEPS_CHANGES.has(outcome.reason))
+  return { error: stepError(code, data, isKept ? "yes" : "no") }
 }
+
+/** The refusals that follow an execution, whose changes stay unless the class rolls them back. */
+const KEEPS_CHANGES: ReadonlySet<string> = new Set([
+  "ResultUnsupported",
+  "ResultTooLarge",
+  "Nondeterminism",
+  "AsyncCommand",
+])
 
 export function stepError(code: string, data: unknown, tookEffect: "yes" | "no" = "no"): ActorError {
   return new ActorError({

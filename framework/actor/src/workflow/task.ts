@@ -58,6 +58,10 @@ export abstract class Task implements Step<unknown> {
 
   abstract get description(): string
 
+  get hasStarted(): boolean {
+    return this.#listeners !== undefined
+  }
+
   *[Symbol.iterator](): Steps<unknown> {
     this.isUsed = true
     return yield new TaskRequest(this)
@@ -193,6 +197,12 @@ export class Parallel extends Task {
 
   get description(): string {
     return `context.${this.#kind}()`
+  }
+
+  get hasGenerator(): boolean {
+    return this.#parts.some(
+      (part) => part instanceof Branch || (part instanceof Parallel && part.hasGenerator),
+    )
   }
 
   protected start(): void {

@@ -8,7 +8,7 @@ import { callMethod } from "../rehydrate.ts"
 import { createActorView } from "./actor-view.ts"
 import { type ContextHost, isGenerator, type RunIdentity, StepFactory } from "./step-factory.ts"
 import { decodeSettled, encodeSettled, type Settled, stepError } from "./step-outcome.ts"
-import { Branch, cancellation, type RecordedStep, Task, TaskRequest } from "./task.ts"
+import { Branch, cancellation, Parallel, type RecordedStep, Task, TaskRequest } from "./task.ts"
 import type { Steps } from "./workflow-context.ts"
 
 // Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
@@ -190,11 +190,8 @@ export class WorkflowExecution implements ContextHost {
       const next = "error" in input ? generator.throw(input.error) : generator.next(input.value)
       if (next.done !== true && !(next.value instanceof TaskRequest))
         this.#refuse("write `yield*` before a step, with the star. A promise belongs in context.run()")
-      const unused = this.#created.find(({ isUsed }) => !isUsed)
-      if (unused !== undefined)
-        this.#refuse(
-          `${unused.description} never began. Write \`yield*\` before it, or pass it to all, race or undo`,
-        )
+      if (this.#created.some(isUnused))
+        this.#checkUnused(next.value instanceof TaskRequest ? next.value.task : undefined)
       return next
     })
     this.#isInBody = false
@@ -203,6 +200,19 @@ export class WorkflowExecution implements ContextHost {
     if (this.#fault !== undefined) return this.#fault
     const { done, value } = result.value
     return done === true ? { value } : (value as TaskRequest).task // checked above
+  }
+
+  /** Fails the run for a step that the code has dropped. The generators in `next` may still begin it when they start. */
+  #checkUnused(next: Task | undefined): void {
+    const created = [...this.#created]
+    const check = (): void => {
+      const unused = created.find(isUnused)
+      if (unused === undefined) return
+      const problem = `${unused.description} never began. Write \`yield*\` before it, or pass it to all, race or undo. To begin it later, keep a function that creates it`
+      this.#break({ error: stepError("InvalidWorkflow", `${this.#target}: ${problem}`) })
+    }
+    if (next instanceof Parallel && next.hasGenerator) this.later(() => next.hasStarted && check())
+    else check()
   }
 
   #run(nowMs: number, first: () => void): ReadonlyArray<ExecutionOutput> {
@@ -230,7 +240,7 @@ export class WorkflowExecution implements ContextHost {
     return failure
   }
 
-  /** Encoding runs the getters of a value, which are the workflow's code too, and may throw. */
+  /** Encoding runs the traps of a proxy, which are the workflow's code too. */
   #encode(settled: Settled): Uint8Array {
     const encoded = this.#guarded(() => encodeSettled(settled))
     return "value" in encoded ? encoded.value : encodeSettled(encoded)
@@ -295,6 +305,10 @@ export class WorkflowExecution implements ContextHost {
     if (!(error instanceof ActorError) || BUG_CODES.has(error.code))
       this.#outputs.push({ _tag: "Threw", error })
   }
+}
+
+function isUnused({ isUsed }: Task): boolean {
+  return !isUsed
 }
 
 const BUG_CODES: ReadonlySet<unknown> = new Set(["InvalidWorkflow", "Nondeterminism", "HistoryLimit"])

@@ -3,7 +3,7 @@ import {
   type CommandEffect,
   EXPIRE_METHOD,
   handlerTraceOf,
-  failureOutcome,
+  unexecutedOutcome,
   isDeleting,
   usesWorkflows,
   type SendEffect,
@@ -492,7 +492,7 @@ export class TransactionalOutbox {
 
   #bury(delivery: Delivery, { code, detail }: Failure): void {
     const step = delivery.message.kind === "request" ? senderStepOf(delivery) : undefined
-    if (step !== undefined) return this.reply(step, delivery.message, failureOutcome(code, detail))
+    if (step !== undefined) return this.reply(step, delivery.message, unexecutedOutcome(code, detail))
     // The arguments may be a view that retains a whole log entry.
     const message = { ...delivery.message, args: new Uint8Array(delivery.message.args) }
     const letter = { delivery: { ...delivery, timer: 0, message }, failedAtMs: this.#nowMs, code, detail }

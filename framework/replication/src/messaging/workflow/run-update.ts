@@ -4,6 +4,7 @@ import {
   failureOutcome,
   HISTORY_BYTES_MAX,
   RecordedStep,
+  unexecutedOutcome,
 } from "@lockstep/actor"
 import type { GroupName, ReplicaId } from "@lockstep/core"
 import { failureOf } from "../failure.ts"
@@ -74,7 +75,9 @@ export class RunUpdate {
     const { execution } = this.#live
     if (!execution.open.has(step)) return
     // Parallel steps have all begun while the history was short, so their results need a limit of their own.
-    const isOver = result.length > NO_ROOM.length && this.#run.history.length > 2 * HISTORY_BYTES_MAX
+    // That limit leaves the compensations some of their room.
+    const bytesMax = (execution.isCompensating ? 2 : 1.5) * HISTORY_BYTES_MAX
+    const isOver = result.length > NO_ROOM.length && this.#run.history.length > bytesMax
     const outcome = isOver ? NO_ROOM : result
     this.#effects.delete(step)
     this.#record({ _tag: "End", step, atMs: this.#clock.nowMs, outcome })
@@ -176,7 +179,7 @@ export class RunUpdate {
       this.#effects.set(number, beginEffect(number, action.policy, this.#clock))
     else if ("member" in action && !this.#send(step, "request")) {
       const problem = `${action.definition.type} is neither in this group nor in a linked one. Add both groups to \`links\` in the manifest, and run \`lockstep apply\``
-      this.#followUps.push(() => this.end(number, failureOutcome("Unlinked", problem)))
+      this.#followUps.push(() => this.end(number, unexecutedOutcome("Unlinked", problem)))
     }
   }
 
