@@ -67,10 +67,10 @@ export class Node {
     const restore = fetched ?? (mode.storage === "copies" ? newest : undefined)
     this.protocol = mode.replica({
       ...this.#around.options(this),
+      determinism: "guarded",
       ...this.options,
       replica: this.name,
       definitions,
-      determinism: "guarded",
       journal: this.disk.journal.map(({ bytes }) => bytes),
       ...(restore && { restore }),
       ...(takesOverAt !== undefined && { takesOverAt }),

@@ -1,0 +1,111 @@
+import {
+  type ActorContext,
+  type ActorSteps,
+  Command,
+  type Duration,
+  Query,
+  Replicated,
+  type Steps,
+  Workflow,
+  type WorkflowContext,
+} from "@lockstep/actor"
+import { ActorError } from "@lockstep/core"
+import { Far, mode } from "../messaging/agent.ts"
+
+/** The code of one workflow, which each test states in place. */
+export type Body = (context: WorkflowContext, self: { value: unknown }, argument: unknown) => Steps<unknown>
+
+export interface FlowOptions {
+  readonly version?: number
+  readonly expiresAfter?: Duration
+}
+
+/** Returns a build of the class `Flow`, whose workflow runs the body that its first argument names. */
+export function flowOf(
+  bodies: Readonly<Record<string, Body>>,
+  { version = 1, ...options }: FlowOptions = {},
+) {
+  @Replicated({
+    name: "Flow",
+    version: 1,
+    mode,
+    group: "near",
+    messaging: true,
+    onError: "rollback",
+    ...options,
+  })
+  class Built {
+    value: unknown = null
+    notes: Array<string> = [];
+
+    @Workflow({ version })
+    *go(name: string, argument: unknown, context: WorkflowContext): Steps<unknown> {
+      return yield* (bodies[name] as Body)(context, this, argument)
+    }
+
+    @Command()
+    set(value: unknown): void {
+      this.value = value
+    }
+
+    @Command()
+    note(text: string): string {
+      this.notes.push(text)
+      return text
+    }
+
+    @Command()
+    fail(code: string): void {
+      this.notes.push("rolled back")
+      throw new ActorError(code, { amount: 5n })
+    }
+
+    @Command()
+    remove(context: ActorContext): void {
+      context.delete()
+    }
+
+    /** Notes whether the actor could have been deleted. */
+    @Command()
+    tryRemove(context: ActorContext): void {
+      try {
+        context.delete()
+      } catch (error) {
+        this.notes.push((error as ActorError).code)
+      }
+    }
+
+    @Query()
+    read(): ReadonlyArray<string> {
+      return this.notes
+    }
+
+    @Query()
+    text(length: number): string {
+      return "x".repeat(length)
+    }
+  }
+  return Built
+}
+
+/** Addresses the actors of every build. */
+export const Flow = flowOf({})
+
+/** The steps of an actor in the run's own group. By default, that is the run's actor. */
+export function near(context: WorkflowContext, key = context.key): ActorSteps<InstanceType<typeof Flow>> {
+  return context.actor(Flow, key)
+}
+
+/** A step that adds a note to the actor `x` of the other group. */
+export function farNote(context: WorkflowContext, note: string) {
+  return context.actor(Far, "x").run([{ note }])
+}
+
+/** Runs a step, and has its result, or the code of its error. */
+export function* codeOf(step: { [Symbol.iterator](): Steps<unknown> }): Steps<unknown> {
+  try {
+    return yield* step
+  } catch (error) {
+    return (error as ActorError).code
+  }
+}

@@ -1,0 +1,231 @@
+import { defineActor, Replicated, type Steps, Workflow, type WorkflowContext } from "@lockstep/actor"
+import type { ActorError, Mode } from "@lockstep/core"
+import { primaryBackup } from "@lockstep/replication"
+import { describe, expect, it } from "vitest"
+import { mode } from "../messaging/agent.ts"
+import { FlowWorld } from "./flow-world.ts"
+import { type Body, codeOf, near } from "./flow.ts"
+
+describe("a class is refused with the remedy", () => {
+  function* generator(context: WorkflowContext): Steps<void> {
+    yield* context.sleep(1)
+  }
+
+  it.each<[string, (context: WorkflowContext) => unknown, { mode?: Mode; messaging?: boolean }, RegExp]>([
+    ["is async", async (context) => context.id, {}, /cannot be `async`.*`yield\*` in place of `await`/s],
+    [
+      "is an async generator",
+      async function* (context) {
+        yield context.id
+      },
+      {},
+      /cannot be `async`.*Write `\*`/s,
+    ],
+    ["is a plain method", (context) => context.id, {}, /must be a generator.*Write `\*`/s],
+    [
+      "is in a mode without a log",
+      generator,
+      { mode: primaryBackup({ faults: 1 }) },
+      /Move the workflow to a stateMachine/,
+    ],
+    ["has no messaging", generator, { messaging: false }, /Add `messaging: true`/],
+    [
+      "has no context",
+      function* () {
+        yield 1
+      },
+      {},
+      /Add `context: WorkflowContext`/,
+    ],
+  ])("if its workflow %s", (_, value, options, remedy) => {
+    class Mistaken {
+      count = 0
+    }
+    const descriptor = { value, writable: true, configurable: true }
+    Object.defineProperty(Mistaken.prototype, "go", descriptor)
+    Reflect.apply(Workflow(), undefined, [Mistaken.prototype, "go", descriptor])
+    Replicated({ name: "Mistaken", version: 1, mode, messaging: true, ...options })(Mistaken)
+    expect(() => defineActor(Mistaken)).toThrow(remedy)
+  })
+})
+
+describe("a run fails with the remedy, and compensates", () => {
+  it.each<[string, Body, string, RegExp]>([
+    [
+      "forgets a yield*",
+      function* (context) {
+        near(context).note("forgotten")
+        yield* context.sleep(1)
+      },
+      "InvalidWorkflow",
+      /Flow\("a"\).note\(\) never began. Write `yield\*`/,
+    ],
+    [
+      "forgets the yield* of its last step",
+      function* (context) {
+        yield* context.all([])
+        return context.sleep(1)
+      },
+      "InvalidWorkflow",
+      /context.sleep\(\) never began/,
+    ],
+    [
+      "yields without the star",
+      function* (context) {
+        yield context.sleep(1) as never
+      },
+      "InvalidWorkflow",
+      /with the star/,
+    ],
+    [
+      "reads this outside until, even if it catches the error",
+      function* (context, self) {
+        try {
+          return self.value
+        } catch {
+          return yield* near(context).note("went on")
+        }
+      },
+      "InvalidWorkflow",
+      /read this.value only in context.until.*call a query/,
+    ],
+    [
+      "assigns to this",
+      function* (context, self) {
+        self.value = yield* context.all([])
+      },
+      "InvalidWorkflow",
+      /cannot change this.value. Call a command/,
+    ],
+    [
+      "assigns to this in a condition",
+      function* (context, self) {
+        yield* context.until(() => (self.value = 1))
+      },
+      "InvalidWorkflow",
+      /cannot change this.value/,
+    ],
+    [
+      "has an async condition",
+      function* (context) {
+        yield* context.until(async () => true)
+      },
+      "InvalidWorkflow",
+      /must not be async/,
+    ],
+    [
+      "creates a step in a condition",
+      function* (context) {
+        yield* context.until(() => context.sleep(1))
+      },
+      "InvalidWorkflow",
+      /belongs in the workflow's own code/,
+    ],
+    [
+      "passes a generator function to all",
+      function* (context) {
+        yield* context.all([codeOf as never])
+      },
+      "InvalidArgument",
+      /call a generator function first/,
+    ],
+    [
+      "calls Math.random()",
+      function* (context) {
+        yield* context.sleep(Math.random())
+      },
+      "Nondeterminism",
+      /use context.random\(\)/,
+    ],
+    [
+      "reads the clock in a condition",
+      function* (context) {
+        yield* context.until(() => Date.now())
+      },
+      "Nondeterminism",
+      /use context.now/,
+    ],
+    [
+      "returns a result that is not data",
+      function* (context) {
+        return { all: yield* context.all([]), callback: () => 1 }
+      },
+      "ResultUnsupported",
+      /result.callback.*Return plain data/,
+    ],
+    [
+      "returns this",
+      function* (context, self) {
+        return [yield* context.all([]), self]
+      },
+      "InvalidWorkflow",
+      /only in context.until/,
+    ],
+    [
+      "waits for a call whose result is too large",
+      function* (context) {
+        yield* near(context).text(70_000)
+      },
+      "ResultTooLarge",
+      /limit of 65536 bytes. Return a reference/,
+    ],
+  ])("if it %s", (_, body, code, remedy) => {
+    const world = new FlowWorld({
+      *main(context, self) {
+        context.undo(near(context).note("undone"))
+        return yield* body(context, self, null)
+      },
+    })
+    const error = { code, data: expect.stringMatching(remedy) }
+    expect(world.status(world.start())).toMatchObject({ state: "failed", error })
+    expect(world.notes()).toEqual(["undone"])
+  })
+})
+
+describe("a workflow can catch the error", () => {
+  it("of an argument that is not data, or too large, and nothing is sent", () => {
+    const world = new FlowWorld({
+      *main(context) {
+        const errors: Array<unknown> = []
+        for (const argument of [() => 1, "x".repeat(70_000)])
+          try {
+            yield* near(context).set(argument)
+          } catch (error) {
+            errors.push((error as ActorError).message)
+          }
+        return errors
+      },
+    })
+    expect(world.status(world.start())).toMatchObject({
+      stepCount: 0,
+      result: [
+        expect.stringMatching(/^InvalidArgument: Flow\/set: .*function/),
+        expect.stringMatching(/the limit is 65536/),
+      ],
+    })
+  })
+
+  it("of an effect whose result is too large or not data, which is not attempted again", () => {
+    const world = new FlowWorld({
+      *main(context) {
+        const [large, odd] = [() => "x".repeat(70_000), () => new WeakMap()]
+        return yield* context.all([codeOf(context.run("large", large)), codeOf(context.run("odd", odd))])
+      },
+    })
+    const id = world.start()
+    for (const name of ["large", "odd"]) world.attempt(name).end()
+    expect(world.result(id)).toEqual(["ResultTooLarge", "ResultUnsupported"])
+  })
+})
+
+it("lets a workflow pass steps to the generators of an all, but notices one that none of them begins", () => {
+  const world = new FlowWorld({
+    *main(context, _, isForgetful) {
+      if (isForgetful) near(context).note("forgotten")
+      return yield* context.all([codeOf(near(context).fail("No")), codeOf(context.sleep(0))])
+    },
+  })
+  expect(world.result(world.start())).toEqual(["No", undefined])
+  const error = { code: "InvalidWorkflow", data: expect.stringMatching(/note\(\) never began/) }
+  expect(world.status(world.start("main", "a", true))).toMatchObject({ state: "failed", error })
+})
