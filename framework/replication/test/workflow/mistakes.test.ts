@@ -154,12 +154,14 @@ describe("a run fails with the remedy, and compensates", () => {
       /result.callback.*Return plain data/,
     ],
     [
-      "returns this",
-      function* (context, self) {
-        return [yield* context.all([]), self]
+      "returns a value that reads the clock while it is encoded",
+      function* (context) {
+        return new Proxy(yield* context.all([context.all([])]), {
+          get: (list, name) => (name === "0" ? Date.now() : Reflect.get(list, name)),
+        })
       },
-      "InvalidWorkflow",
-      /only in context.until/,
+      "Nondeterminism",
+      /use context.now/,
     ],
     [
       "waits for a call whose result is too large",

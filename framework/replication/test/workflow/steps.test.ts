@@ -1,7 +1,24 @@
+import { Command, Replicated } from "@lockstep/actor"
+import type { ActorError } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
-import { Far } from "../messaging/agent.ts"
+import { Far, mode } from "../messaging/agent.ts"
 import { FlowWorld, tokenOf } from "./flow-world.ts"
 import { codeOf, farNote, Flow, near } from "./flow.ts"
+
+class Idle {
+  runs = 0
+
+  @Command()
+  run(): void {
+    this.runs++
+  }
+}
+
+@Replicated({ name: "Unhosted", version: 1, mode, group: "far", messaging: true })
+class Unhosted extends Idle {}
+
+@Replicated({ name: "Unlinked", version: 1, mode, group: "nowhere", messaging: true })
+class Unlinked extends Idle {}
 
 describe("a call", () => {
   it("reaches a command of the run's own actor, and has its answer", () => {
@@ -54,6 +71,29 @@ describe("a call", () => {
     expect(world.status(id)).toMatchObject({ state: "failed", error: { code: "Far", data: { amount: 5n } } })
     expect(world.steps(id).map(({ error }) => error)).toEqual(["Near", "Far"])
     expect([world.near.outbox.deadLetterCount, world.far.outbox.deadLetterCount]).toEqual([0, 0])
+  })
+
+  it("tells in its error whether the callee has kept changes", () => {
+    const world = new FlowWorld({
+      *main(context) {
+        const far = context.actor(Far, "x")
+        const steps = [
+          () => far.run([{ fail: "Kept" }]),
+          () => near(context).fail("Undone"),
+          () => context.actor(Unhosted, "x").run(),
+          () => context.actor(Unlinked, "x").run(),
+        ]
+        const effects: Array<string> = []
+        for (const step of steps)
+          try {
+            yield* step()
+          } catch (error) {
+            effects.push(`${(error as ActorError).code} ${(error as ActorError).tookEffect}`)
+          }
+        return effects
+      },
+    })
+    expect(world.result(world.start())).toEqual(["Kept yes", "Undone no", "UnknownActor no", "Unlinked no"])
   })
 
   it("waits until the other group has enabled workflows, and then arrives once", () => {
