@@ -25,7 +25,7 @@ describe("a class is refused with the remedy", () => {
     [
       "is in a mode without a log",
       generator,
-      { mode: primaryBackup({ replicas: 3 }) },
+      { mode: primaryBackup({ replication: "synchronous" }) },
       /Move the workflow to a stateMachine/,
     ],
     ["has no messaging", generator, { messaging: false }, /Add `messaging: true`/],
