@@ -28,6 +28,7 @@ import { z } from "zod"
 vi.setConfig({ testTimeout: 60_000, hookTimeout: 60_000 })
 
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
+const crashMode = stateMachine({ faults: 2, faultModel: "crash" })
 
 @Replicated({ name: "test/Order", version: 1, group: "orders", messaging: true, onError: "rollback", mode })
 class Order {
@@ -56,7 +57,7 @@ const DeclaredOrder = declareActor<{ ship(item: string): Steps<string> }>({
   methods: [{ name: "ship", kind: "command", isWorkflow: true, parameters: 1 }],
 })
 
-@Replicated({ name: "test/Shop", version: 1, messaging: true, onError: "rollback", mode })
+@Replicated({ name: "test/Shop", version: 1, messaging: true, onError: "rollback", mode: crashMode })
 class Shop {
   @Workflow()
   *sell(context: WorkflowContext): Steps<string> {
@@ -183,6 +184,7 @@ describe("with replicas", () => {
   it("one replica is not believed, and a wait outlasts the outage of the others", async () => {
     const { id } = await client.actor(Order, "outage").ship("tea")
     await client.actor(Order, "outage").pay(2)
+    const sale = await client.actor(Shop, "outage").sell()
     for (const running of dev.hosts.slice(1)) await running.drain({ deadlineMs: 200 })
     await using late = await connect({
       servers: dev.servers,
@@ -190,7 +192,11 @@ describe("with replicas", () => {
       limits: { deadlineMs: 1000 },
     })
     const result = late.run(id).result()
-    await expect(late.run(id).status()).rejects.toMatchObject({ _tag: "NoQuorum", needed: 2 })
+    // The last replica states a quorum of 1 for Shop. Without the class, that may be a lie.
+    const refusals = await Promise.allSettled([id, sale.id].map((one) => late.run(one).status()))
+    const refusal = { reason: { _tag: "NoQuorum", needed: 2 } }
+    expect(refusals).toMatchObject([refusal, refusal])
+    expect((await sale.status()).id).toBe(sale.id)
     const options = {
       servers: dev.servers,
       actors,

@@ -207,8 +207,7 @@ export function createClient(backend: ClientBackend): Client {
   let unobservable: ActorClass | undefined
   let isClosed = false
   const [closing, runs] = [new AbortController(), new RunHandles()]
-  const handleOf = ({ definition, member }: ActorCallTarget, id: unknown): RunHandle =>
-    runs.handleOfStart(id, runSenderOf(backend, definition), member)
+  const handleOf = startedRunOf.bind(undefined, backend, runs)
   const end = (): Promise<void> => {
     isClosed = true
     runs.close()
@@ -268,6 +267,15 @@ export function createClient(backend: ClientBackend): Client {
 /** Only modes that execute on a single replica route queries differently from commands. */
 function queryReadsOf(mode: ReplicationMode, reads: Reads | undefined): Reads | undefined {
   return mode.traits.executes === "all" ? undefined : (reads ?? defaultReadConsistencyOf(mode))
+}
+
+function startedRunOf(
+  backend: ClientBackend,
+  runs: RunHandles,
+  start: ActorCallTarget,
+  id: unknown,
+): RunHandle {
+  return runs.handleOfStart(id, runSenderOf(backend, start.definition), start.member)
 }
 
 function runSenderOf(backend: ClientBackend, definition: ActorDefinition): SendToRun {
