@@ -14,9 +14,9 @@ const HOSTILE = `"><img src=x onerror=alert(1)></textarea><script>alert(2)</scri
 /** The same text, as the console shows it. */
 const SHOWN = HOSTILE.replace("\u202E", String.raw`\u202e`)
 
-const describeInBrowser = describe.skipIf(BROWSER === undefined) // needs Chromium on PATH
-
-describeInBrowser("the console of lockstep dev", () => {
+describe.skipIf(
+  BROWSER === undefined, // needs Chromium on PATH
+)("the console of lockstep dev", () => {
   let [client, page, url] = [] as unknown as [DynamicClient, Page, string] // set before the tests
   const complaints: Array<string> = []
 

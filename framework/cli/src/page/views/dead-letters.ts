@@ -1,4 +1,4 @@
-import { argumentsOf, findLetters, type FoundLetter } from "../../channels/dead-letters.ts"
+import { argumentsOf, compensatedRunOf, findLetters, type FoundLetter } from "../../channels/dead-letters.ts"
 import { formatLetterId, parseLetterId } from "../../channels/letter-selection.ts"
 import {
   actorLink,
@@ -8,13 +8,14 @@ import {
   emptyState,
   facts,
   idOf,
+  link,
   live,
   orFailure,
   quiet,
   time,
 } from "../components.ts"
 import type { View } from "../layout.ts"
-import { linkTo, type Query } from "../links.ts"
+import { linkTo, linkToRun, type Query } from "../links.ts"
 import { type Content, type Markup, markup } from "../markup.ts"
 import type { Sources } from "../sources.ts"
 
@@ -68,13 +69,17 @@ function entryOf(
   show: { readonly flags: string; readonly isOpen: boolean },
 ): Markup {
   const { sender, target, kind, detail, failedAtMs } = letter
-  const name = formatLetterId(id)
+  const [name, run] = [formatLetterId(id), compensatedRunOf(letter)]
+  // The letter of a compensation that is not a single call holds no message to retry.
+  const hasMessage = run === undefined || letter.args !== ""
+  const action = hasMessage ? "retry" : "drop"
   const details = facts([
     ["From", actorLink(sender)],
-    ["To", actorLink(target)],
-    ["Arguments", code(shorten(argumentsOf(letter)))],
+    ["Compensation of", run !== undefined && link(linkToRun(run), code(run))],
+    ["To", hasMessage && actorLink(target)],
+    ["Arguments", hasMessage && code(shorten(argumentsOf(letter)))],
     ["Error", code(shorten(detail === "" ? letter.code : `${letter.code}: ${detail}`))],
-    ["To retry", code(`lockstep dead-letters retry ${name}${show.flags}`)],
+    [`To ${action}`, code(`lockstep dead-letters ${action} ${name}${show.flags}`)],
   ])
   return markup`<details id="${idOf(`letter ${name}`)}" class="entry"${show.isOpen && " open"}><summary><strong>${target.type}.${target.method}</strong> ${badge(letter.code.slice(0, 40), "bad")} ${quiet([`${kind} ${name} · `, time(failedAtMs)])}</summary>${details}</details>`
 }

@@ -1,4 +1,5 @@
 import { parseRunId } from "@lockstep/actor"
+import type { RunStep } from "lockstep"
 import { readRun, type RunDetails } from "../../runs/run-listing.ts"
 import { formatCount } from "../../status/figures.ts"
 import { cancellerOf } from "../cancel.ts"
@@ -18,7 +19,7 @@ import {
 } from "../components.ts"
 import type { View } from "../layout.ts"
 import { linkTo, linkToRun, linkToTrace, type Query } from "../links.ts"
-import { type Content, type Markup, markup } from "../markup.ts"
+import { type Markup, markup } from "../markup.ts"
 import { durationOf, RUN_TONES } from "../run-table.ts"
 import { NotFound, type Sources } from "../sources.ts"
 import { progressOf, stepNameOf, timelineOf } from "../timeline.ts"
@@ -88,7 +89,7 @@ async function waitsOf(sources: Sources, run: RunDetails): Promise<Markup> {
   // The form has no input that a live update could disturb, and must disappear when the run ends.
   const form =
     mayCancel &&
-    markup`<form class="foot" method="post" action="${linkTo("/cancel", { id: run.id })}"><span>A cancelled run stops, and undoes its steps.</span><input type="hidden" name="workflow" value="${run.workflow}"><button>Cancel run</button></form>`
+    markup`<form class="foot" method="post" action="${linkTo("/cancel", { id: run.id })}"><span>A cancelled run stops, and undoes its steps${run.state === "suspended" && ", once it has resumed"}.</span><input type="hidden" name="workflow" value="${run.workflow}"><button>Cancel run</button></form>`
   const list =
     open.length === 0 ? remark("No step is open.") : markup`<ul class="waits padded">${items}${rest}</ul>`
   return card("Waiting for", [list, form])
@@ -127,10 +128,8 @@ function stepsOf(
     end - start < steps.length &&
     markup`<nav class="foot" aria-label="Pages"><span>${formatCount(start + 1)}–${formatCount(end)} of ${formatCount(steps.length)}</span><span class="aside">${start > 0 && turn("Earlier", start)}${end < steps.length && turn("Later", end + PAGE_STEPS)}</span></nav>`
   // A terminated run leaves its steps open.
-  const shown = steps
-    .slice(start, end)
-    .map((step) =>
-      endedMs === undefined || step.endedMs !== undefined ? step : { ...step, endedMs, error: "Terminated" },
-    )
+  const close = (step: RunStep): RunStep =>
+    endedMs === undefined || step.endedMs !== undefined ? step : { ...step, endedMs, error: "Terminated" }
+  const shown = steps.slice(start, end).map(close)
   return card("Timeline", [timelineOf(shown, Date.now()), foot], aside)
 }
