@@ -27,7 +27,7 @@ export interface Attempt {
   readonly attempt: number
   isAborted: boolean
   /** Calls the effect's function, or the given one, and tells the replica its outcome. */
-  end(effect?: (attempt: EffectAttempt) => unknown): void
+  readonly end: (effect?: (attempt: EffectAttempt) => unknown) => void
 }
 
 const CHECKED = ReplicaId("r1")

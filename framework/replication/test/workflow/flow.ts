@@ -40,7 +40,9 @@ export function flowOf(
 
     @Workflow({ version })
     *go(name: string, argument: unknown, context: WorkflowContext): Steps<unknown> {
-      return yield* (bodies[name] as Body)(context, this, argument)
+      const body = bodies[name]
+      if (body === undefined) throw new ActorError("NoBody", name)
+      return yield* body(context, this, argument)
     }
 
     @Command()

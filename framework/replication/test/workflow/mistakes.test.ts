@@ -108,7 +108,7 @@ describe("a run fails with the remedy, and compensates", () => {
     [
       "has an async condition",
       function* (context) {
-        yield* context.until(async () => true)
+        return yield* context.until(async () => true)
       },
       "InvalidWorkflow",
       /must not be async/,

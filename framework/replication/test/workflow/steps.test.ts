@@ -1,6 +1,7 @@
 import { Command, Replicated } from "@lockstep/actor"
 import type { ActorError } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
+import { value } from "../harness/call.ts"
 import { Far, mode } from "../messaging/agent.ts"
 import { FlowWorld, tokenOf } from "./flow-world.ts"
 import { codeOf, farNote, Flow, near } from "./flow.ts"
@@ -216,9 +217,7 @@ describe("until", () => {
     client.issue("set", "a", null)
     world.run()
     expect(set.seq).toBe(started.seq)
-    expect(world.result(started.outcome?._tag === "Returned" ? String(started.outcome.value) : "")).toBe(
-      "brief",
-    )
+    expect(world.result(value(started) as string)).toBe("brief")
   })
 
   it("sees the change of the call whose reply lets the run begin to wait", () => {
