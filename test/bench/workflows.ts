@@ -1,4 +1,4 @@
-import { callAll, latencies } from "./callers.ts"
+import { callAll, callFor, latencies } from "./callers.ts"
 import { cpuMs } from "./cpu.ts"
 import { BenchGroup } from "./group.ts"
 import { PeerMissing, startFolder } from "./peers/program.ts"
@@ -9,6 +9,8 @@ import { median, spread } from "./statistics.ts"
 import { count, microseconds, milliseconds, plusMinus, ratio, type Row, type Table } from "./table.ts"
 
 const ROLES = ["stock", "wallet", "courier", "ledger"]
+/** The first round is this many times as long, because the JIT compiler needs thousands of runs. */
+const WARM_UP_FACTOR = 4
 
 /** A system that runs the saga. */
 interface Orchestrator extends AsyncDisposable {
@@ -95,12 +97,12 @@ class Subject {
   async measure(): Promise<void> {
     const { open, forMs, samples } = this.#load
     const usedMs = (): number => this.orchestrator.replicaCpuMs?.() ?? Number.NaN
-    const calls = Math.max(open, Math.ceil(((this.#rounds.at(-1)?.perSecond ?? 0) * forMs) / 1000))
-    const beforeMs = usedMs()
-    const tookMs = await callAll({ calls, open }, () => this.#run())
-    const cpuUs = (1000 * (usedMs() - beforeMs)) / calls
+    const [beforeMs, before] = [usedMs(), this.#started]
+    const length = this.#rounds.length === 0 ? WARM_UP_FACTOR : 1
+    const { perSecond } = await callFor({ forMs: length * forMs, open }, () => this.#run())
+    const cpuUs = (1000 * (usedMs() - beforeMs)) / (this.#started - before)
     const p50Ms = median(await latencies(samples, () => this.#run()))
-    this.#rounds.push({ perSecond: calls / (tookMs / 1000), p50Ms, cpuUs })
+    this.#rounds.push({ perSecond, p50Ms, cpuUs })
   }
 
   /** Throws unless a declined run fails, and each account holds the amounts of the completed runs alone. */
