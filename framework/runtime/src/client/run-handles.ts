@@ -28,6 +28,8 @@ export type SendToRun = (member: ActorMethod, address: RunAddress) => Promise<un
 export class RunHandles {
   /** One function per pending `result()`, which ends it. */
   readonly #waits = new Set<() => void>()
+  /** The polls whose timers have fired in this turn of the event loop. */
+  readonly #due: Array<() => void> = []
   #isClosed = false
 
   /** `start` is the workflow's method, if the caller has the class. Throws InvalidArgument for an invalid id. */
@@ -71,7 +73,8 @@ export class RunHandles {
     const sinceMs = performance.now()
     let timer: NodeJS.Timeout | undefined
     const pollLater = (): void => {
-      if (this.#waits.has(onClose)) timer = setTimeout(poll, pollDelayMs(performance.now() - sinceMs))
+      if (this.#waits.has(onClose))
+        timer = setTimeout(() => this.#soon(poll), pollDelayMs(performance.now() - sinceMs))
     }
     const poll = (): void =>
       void status().then(
@@ -88,6 +91,11 @@ export class RunHandles {
       this.#waits.delete(onClose)
       signal?.removeEventListener("abort", onAbort)
     }
+  }
+
+  /** The client sends a batch after each timer's callback. Polls that start together share one log entry instead. */
+  #soon(poll: () => void): void {
+    if (this.#due.push(poll) === 1) setImmediate(() => this.#due.splice(0).forEach((each) => each()))
   }
 }
 

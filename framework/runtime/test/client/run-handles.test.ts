@@ -24,10 +24,24 @@ describe("the wait for a result", () => {
     const result = run.result()
     await vi.advanceTimersByTimeAsync(62_000)
     expect(await result).toBe(7)
-    expect(times.slice(0, 3)).toEqual([0, 1, 2])
+    // A fake `setImmediate` adds 1 ms to each delay.
+    expect(times.slice(0, 3)).toEqual([0, 2, 4])
     const second = times.findIndex((ms) => ms >= 1000)
     expect(Number(times[second + 1]) / Number(times[second])).toBeCloseTo(1.2)
-    expect(Number(times.at(-1)) - Number(times.at(-2))).toBe(2000)
+    expect(Number(times.at(-1)) - Number(times.at(-2))).toBe(2001)
+  })
+
+  it("sends the polls that are due together in one batch", async () => {
+    const [runs, batches] = [new RunHandles(), Array<number>()]
+    let queued = 0
+    const send = async (): Promise<object> => {
+      if (queued++ === 0) void Promise.resolve().then(() => (batches.push(queued), (queued = 0)))
+      return batches.length === 0 ? {} : { endedMs: 1 }
+    }
+    const results = Promise.all([1, 2, 3].map(() => runs.handleOf(id, send).result()))
+    await vi.advanceTimersByTimeAsync(10)
+    await results
+    expect(batches).toEqual([3, 3])
   })
 
   it("ends at an error that will not pass", async () => {
