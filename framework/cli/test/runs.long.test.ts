@@ -7,6 +7,7 @@ import {
   Workflow,
   type WorkflowContext,
 } from "lockstep"
+import type { RunSummary } from "@lockstep/runtime"
 import { develop } from "lockstep/develop"
 import { expect, it } from "vitest"
 import { withTarget } from "../src/channels/target.ts"
@@ -37,10 +38,11 @@ it("an operator reads more runs and steps than one page holds, and a linked grou
   const long = await client.actor(Nap, "long").take(600)
   const short = await Promise.all(Array.from({ length: 1100 }, () => client.actor(Nap, "short").take(1)))
   await withTarget({ manifest: "", servers, group: undefined, timeoutMs: 20_000 }, async ({ selected }) => {
-    const runs = await Array.fromAsync(findRuns(selected, {}))
+    const runs: Array<RunSummary> = []
+    for await (const run of findRuns(selected, {})) runs.push(run)
     expect(runs.map(({ id }) => id).toSorted()).toEqual([long, ...short].map(({ id }) => id).toSorted())
     expect(runs).toEqual(runs.toSorted((a, b) => b.startedMs - a.startedMs))
-    expect(await Array.fromAsync(findRuns(selected, { states: ["failed"] }))).toEqual([])
+    expect(await findRuns(selected, { states: ["failed"] }).next()).toMatchObject({ done: true })
     expect((await readRun(selected, long.id))?.steps.at(-1)).toMatchObject({ number: 600, kind: "sleep" })
     expect(await readRun(selected, long.id.replace(/_\w{20}_/, `_${"0".repeat(20)}_`))).toBeUndefined()
   })

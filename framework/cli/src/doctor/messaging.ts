@@ -36,12 +36,12 @@ export function* checkLinks(
 
 /** Finds the groups that a linked group's workflows may call, but that do not accept such calls. */
 export function* checkWorkflowLinks(surveys: ReadonlyArray<Survey>): Generator<DoctorObservation> {
-  const callers = surveys.filter(hasWorkflows).map(({ group }): string => group)
+  const callers = new Set<string>(surveys.filter(hasWorkflows).map(({ group }) => group))
   for (const survey of surveys) {
     const links = summariseMessaging(survey).flatMap((one) =>
       one.acceptsWorkflows ? [] : one.settings.links,
     )
-    const caller = links.find(({ group }) => callers.includes(group))?.group
+    const caller = links.find(({ group }) => callers.has(group))?.group
     if (caller === undefined) continue
     const outdated = survey.replicas.flatMap(({ replica, workflows }) =>
       workflows === undefined ? replica : [],

@@ -73,13 +73,16 @@ async function replayAll({
 }
 
 function mismatchOf(run: RunSummary, code: WorkflowCode): string | undefined {
-  const latin1Of = (base64 = ""): string => Buffer.from(base64, "base64").toString("latin1")
   const { workflow: member, callerName } = run
   const replayed = replayRun(
     { ...run, member, callerName, args: latin1Of(run.args), history: latin1Of(run.history) },
     code,
   )
   return typeof replayed === "string" ? replayed : undefined
+}
+
+function latin1Of(base64 = ""): string {
+  return Buffer.from(base64, "base64").toString("latin1")
 }
 
 function listOf(mismatches: ReadonlyArray<Mismatch>): string {

@@ -112,3 +112,14 @@ it("`host()` refuses a messaging class on a log whose entries are too small", as
   const error = await rejection(host({ servers: dev.servers, actors: [Tight], replica: "r0", create }))
   expect(error.message).toMatch(/allow 65536.*log\.maxEntryBytes to 262144/s)
 })
+
+it("linked groups without workflows do not accept their calls, so that they can return to an earlier release", async () => {
+  await using connection = await openConnection({ servers: dev.servers, name: "test" })
+  const outboxes = await Promise.all(["shop", "bank"].map((group) => readOutboxes(connection, { group })))
+  expect(outboxes.flat().map(({ reports }) => reports[0]?.acceptsWorkflows)).toEqual([
+    false,
+    false,
+    false,
+    false,
+  ])
+})
