@@ -16,7 +16,14 @@ export { RESULT_BYTES_MAX } from "./outcome.ts"
 export * from "./stopwatch.ts"
 export { type Migration, type Migrations, WrongBuild } from "./migration.ts"
 export { callMethod } from "./rehydrate.ts"
-export { type ActorRow, type ActorRowSource, actorFromState, encodedStateOf, rowContentsOf } from "./row.ts"
+export {
+  type ActorRow,
+  type ActorRowSource,
+  actorFromState,
+  copyOfActor,
+  encodedStateOf,
+  rowContentsOf,
+} from "./row.ts"
 export type * from "./actor-context.ts"
 export { type Duration, millisecondsOf } from "./duration.ts"
 export { isDeleting, NO_EFFECTS } from "./effect-context.ts"

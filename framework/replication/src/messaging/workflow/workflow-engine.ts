@@ -41,7 +41,7 @@ import { isOpen, NONE, orNone, type Run } from "./runs.ts"
 
 export interface WorkflowEngineOptions extends WorkflowCode {
   readonly outbox: TransactionalOutbox
-  readonly actors: ActorTable
+  readonly actors: Pick<ActorTable, "find" | "copyOf" | "report">
   readonly callers?: CallerIdentityMode | undefined
   /** `"checked"` replays a short history before every input, so that development finds a workflow that cannot replay. */
   readonly determinism: "guarded" | "checked"
