@@ -82,7 +82,7 @@ it("puts calls, child runs, attempts and log lines into the starter's trace", as
   await expect.poll(() => tracesOf("one", "Shop/order"), soon).toHaveLength(1)
   const start = tracesOf("one", "Shop/order")
   for (const name of ["process Bank/charge", "process Shop/ship", "run post", "POST"])
-    expect(tracesOf("one", name), name).toEqual(start)
+    expect({ [name]: tracesOf("one", name) }).toEqual({ [name]: start })
   const attempts = named("one", "run post")
   const same = {
     "lockstep.workflow": "Shop/ship",

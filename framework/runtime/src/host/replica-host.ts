@@ -364,12 +364,16 @@ export class ReplicaHost {
       case "Rejoin":
         return this.#rejoin(output.report)
       case "Halt":
-        this.#parts.executedLogs?.recordPosition(this.status)
-        this.#parts.inspection.stateEnds(output.report)
-        this.#onEvent({ event: "halted", partition, ...output.report })
-        this.#parts.effects.abandonAll("the replica has halted")
-        return this.#log?.stopReading()
+        return this.#halt(output.report)
     }
+  }
+
+  #halt(report: HaltReport): void {
+    this.#parts.executedLogs?.recordPosition(this.status)
+    this.#parts.inspection.stateEnds(report)
+    this.#onEvent({ event: "halted", partition: this.#place.partition, ...report })
+    this.#parts.effects.abandonAll("the replica has halted")
+    this.#log?.stopReading()
   }
 
   /** The protocol notices only large steps of the clock, and would wait in real time for the many small ones of runs. */

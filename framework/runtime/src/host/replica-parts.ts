@@ -120,10 +120,7 @@ export class ReplicaComponents {
       status,
       checkpoints: () => this.checkpoints?.source,
     })
-    this.effects = new EffectRunner({
-      injector: options.injector ?? new Injector(),
-      observe: (request) => modeAndObservers.observer.beginEffect(request),
-    })
+    this.effects = this.#createEffectRunner()
     const uses = new Set(mode.uses)
     const place = this.#place
     const executedLogs =
@@ -234,6 +231,12 @@ export class ReplicaComponents {
     await this.journal?.close()
     await this.inspection.flush()
     this.checkpoints?.close()
+  }
+
+  #createEffectRunner(): EffectRunner {
+    const { injector = new Injector() } = this.#setup.options
+    const { observer } = this.#modeAndObservers
+    return new EffectRunner({ injector, observe: (request) => observer.beginEffect(request) })
   }
 
   #createExecutor(onEvent: (event: HostEvent) => void): Executor {

@@ -59,7 +59,7 @@ it("does not time out a running effect when the clock jumps", async () => {
 })
 
 it("repeats a failed effect with the same id, and prints each failure", async () => {
-  const down = vi.fn((_: EffectAttempt) => Promise.reject(new RangeError("no line")))
+  const down = vi.fn<(attempt: EffectAttempt) => unknown>(() => Promise.reject(new RangeError("no line")))
   const { client, plan, time, printed } = start({ down })
   await using _ = client
   const run = await plan.send("down", { attempts: 3 })

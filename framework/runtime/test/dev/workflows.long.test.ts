@@ -91,7 +91,8 @@ it("rotates failed attempts among the voters with one id, and shows their stacks
   expect(await run.status()).toMatchObject({ result: "through" })
   const error = expect.stringMatching(/^Error: no line\n +at /)
   const same = { target: "Plan/send", effect: "flaky", id: failures[0]?.id, error }
-  expect(failures).toMatchObject([1, 2, 3].map((attempt) => ({ ...same, attempt })))
+  expect(failures).toMatchObject([same, same, same])
+  expect(failures.map(({ attempt }) => attempt)).toEqual([1, 2, 3])
   expect(failures.map(({ replica }) => replica).toSorted()).toEqual(["r0", "r1", "r2"])
   await using connection = await openConnection({ servers: dev.servers, name: "console" })
   const errors: Array<unknown> = []

@@ -38,7 +38,11 @@ function throwing(error: unknown): () => never {
 }
 
 it("calls the effect after the step, with its id, its number and the replica's dependencies", async () => {
-  const effect = vi.fn(({ id, attempt, inject }: EffectAttempt) => [id, attempt, inject(Rate)])
+  const effect = vi.fn<(attempt: EffectAttempt) => unknown>(({ id, attempt, inject }) => [
+    id,
+    attempt,
+    inject(Rate),
+  ])
   const { ends } = start(effect)
   expect(effect).not.toHaveBeenCalled()
   await vi.runAllTimersAsync()
@@ -94,7 +98,7 @@ it("awaits an aborted attempt, which may still succeed", async () => {
 })
 
 it("gives up a hanging attempt when it closes, and starts no other", async () => {
-  const effect = vi.fn(() => new Promise(() => undefined))
+  const effect = vi.fn<() => unknown>(() => new Promise(() => undefined))
   const { runner, run, ends, kinds } = start(effect)
   await vi.advanceTimersByTimeAsync(1)
   runner.close()
