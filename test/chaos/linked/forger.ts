@@ -105,7 +105,10 @@ export class Forger implements AsyncDisposable {
     this.lies[packet._tag]++
   }
 
-  async #append({ address, connection }: Place, entry: MessagingEntry): Promise<void> {
+  async #append(
+    { address, connection }: Place,
+    entry: Exclude<MessagingEntry, { _tag: "Results" }>,
+  ): Promise<void> {
     const writer = { replica: ReplicaId(LIARS[address.group] ?? "") }
     const result = await append(connection, { ...address, writer }, encodeMessagingEntry(entry))
     if (result._tag === "Appended") this.lies[entry._tag]++

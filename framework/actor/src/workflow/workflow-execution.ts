@@ -281,9 +281,7 @@ export class WorkflowExecution implements ContextHost {
     if ("value" in decoded) return void (this.ending = { state: "completed", outcome })
     this.#reportIfBug(result)
     const isCancelled = this.#isCancelRequested && decoded.error.code === "Cancelled"
-    const cancelled = (): Uint8Array =>
-      encodeSettled({ error: stepError("Cancelled", "the run was cancelled") })
-    this.#failure = isCancelled ? { state: "cancelled", outcome: cancelled() } : { state: "failed", outcome }
+    this.#failure = isCancelled ? { state: "cancelled", outcome: CANCELLED } : { state: "failed", outcome }
     this.#compensateNext()
   }
 
@@ -311,6 +309,7 @@ function isUnused({ isUsed }: Task): boolean {
   return !isUsed
 }
 
+const CANCELLED = encodeSettled({ error: stepError("Cancelled", "the run was cancelled") })
 const BUG_CODES: ReadonlySet<unknown> = new Set(["InvalidWorkflow", "Nondeterminism", "HistoryLimit"])
 
 /** Calls the method only when the generator first runs, so that schemas and default values run under the guard. */

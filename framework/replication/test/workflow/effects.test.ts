@@ -95,8 +95,8 @@ describe("an effect", () => {
     expect(new Set(world.attempts.map((attempt) => attempt.id)).size).toBe(1)
   })
 
-  it("passes to the next voter if its runner is down, which uses up no attempt", () => {
-    const world = mailing({ attempts: 1 })
+  it.each([30_000, 2000])("passes on if its runner is down, which uses up no attempt of %i ms", (timeout) => {
+    const world = mailing({ attempts: 1, timeout })
     const id = world.start()
     const first = world.attempt("mail")
     world.near.stop(first.replica)

@@ -79,6 +79,7 @@ export interface EffectClock {
 export const CLAIM_AFTER_MS = 1000
 /** An unclaimed attempt passes to the next voter after this long. Doubles with each round of all voters. */
 const CLAIM_WINDOW_MS = 3000
+const CLAIM_WINDOW_MS_MAX = 60_000
 const BACKOFF_MS_MAX = 60_000
 
 export function beginEffect(step: number, policy: EffectPolicy, clock: EffectClock): OpenEffect {
@@ -88,14 +89,17 @@ export function beginEffect(step: number, policy: EffectPolicy, clock: EffectClo
 
 /** An attempt that is running is awaited, because it may still succeed. */
 export function abortEffect(effect: OpenEffect): EffectTransition {
-  return effect.phase === "backoff" ? cancelled() : { ...effect, isAborted: true }
+  const { phase, dueMs, assignedMs, policy } = effect
+  if (phase === "backoff") return cancelled()
+  return { ...effect, isAborted: true, dueMs: Math.min(dueMs, assignedMs + policy.timeoutMs) }
 }
 
 /** Handles the arrival of `dueMs`. */
 export function wakeEffect(effect: OpenEffect, clock: EffectClock): EffectTransition {
-  const { phase, assignedMs, dueMs, policy } = effect
+  const { phase, policy } = effect
   if (effect.isAborted) return cancelled()
-  if (phase === "backoff" || dueMs < assignedMs + policy.timeoutMs) return assign(effect, clock)
+  // An unclaimed attempt may never have run, so it is no failure, however short its timeout.
+  if (phase !== "claimed") return assign(effect, clock)
   return fail(
     effect,
     failureOutcome("TimedOut", `the effect did not end within ${policy.timeoutMs} ms`),
@@ -136,7 +140,7 @@ function assign(effect: OpenEffect, { nowMs, voters }: EffectClock): OpenEffect 
     phase: "assigned",
     runners: [...effect.runners.filter((other) => other !== runner), runner],
     assignedMs: nowMs,
-    dueMs: nowMs + Math.min(windowMs, policy.timeoutMs),
+    dueMs: nowMs + Math.min(windowMs, CLAIM_WINDOW_MS_MAX),
   }
 }
 
