@@ -8,6 +8,7 @@ import { MULTI_MASTER_MUTANTS } from "./multi-master-mutants.ts"
 import { PRIMARY_BACKUP_MUTANTS } from "./primary-backup-mutants.ts"
 import { RATE_LIMIT_MUTANTS } from "./rate-limit-mutants.ts"
 import { UPGRADE_MUTANTS } from "./upgrade-mutants.ts"
+import { WORKFLOW_MUTANTS } from "./workflow-mutants.ts"
 
 const CLIENT = "replication/src/modes/state-machine/client.ts"
 const CLIENT_SESSION = "replication/src/client/client-session.ts"
@@ -30,6 +31,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   ...CHECKPOINT_MUTANTS,
   ...MEMBERSHIP_MUTANTS,
   ...MESSAGING_MUTANTS,
+  ...WORKFLOW_MUTANTS,
   ...UPGRADE_MUTANTS,
   ...RATE_LIMIT_MUTANTS,
   ...BUILD_MUTANTS,

@@ -25,6 +25,10 @@ export const SLICES = {
     quick: { from: 0, count: 12, limits: { mode: "linked-groups" } },
     long: { from: 12, count: 100, limits: { mode: "linked-groups" } },
   },
+  workflows: {
+    quick: { from: 0, count: 6, limits: { mode: "workflows" } },
+    long: { from: 6, count: 90, limits: { mode: "workflows" } },
+  },
 } as const satisfies Record<string, { readonly quick: Job; readonly long: Job }>
 
 /** Returns the commands that reproduce each failure. */

@@ -6,6 +6,7 @@ import {
   type ActorCallTarget,
   defineActor,
   usesMessaging,
+  usesWorkflows,
 } from "@lockstep/actor"
 import { bytesOf, decode, type ByteSlice } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
@@ -17,6 +18,7 @@ import { type SimulationResult, runScenario } from "./simulator/run.ts"
 import type { ScenarioConstraints } from "./simulator/scenario.ts"
 import { shrinkScenario } from "./simulator/shrink.ts"
 import { Totals } from "./simulator/totals.ts"
+import { ReplacedEffects, type SimulatedEffect } from "./workloads/replaced-effects.ts"
 import {
   definitionsOf,
   linearizabilityCheckerFor,
@@ -24,6 +26,8 @@ import {
   type Workload,
   type WorkloadCall,
 } from "./workloads/workload.ts"
+
+export type { SimulatedEffect }
 
 /**
  * A function that {@link simulate} uses to generate one call. The function must call exactly one method of
@@ -55,7 +59,7 @@ export interface SimulateOptions<
   /** Named predicates that must hold for every actor after every command, including messages and timers. */
   readonly invariants?: Readonly<Record<string, (actor: Instance) => boolean>>
   /**
-   * The other classes that receive messages, each alone or as `{ actorClass, invariants }`. They run in the same
+   * The other classes that receive messages or the calls of workflows, each alone or as `{ actorClass, invariants }`. They run in the same
    * partition and mode as the simulated class, whichever group and mode they declare.
    */
   readonly classes?: {
@@ -67,10 +71,15 @@ export interface SimulateOptions<
         }
   }
   /**
-   * The error codes with which a message may become a dead letter. The result counts these in `excused`. Any
+   * The error codes with which a message or a compensation may become a dead letter. The result counts these in `excused`. Any
    * other dead letter fails the simulation. Default: none.
    */
   readonly allowedDeadLetters?: ReadonlyArray<string>
+  /**
+   * Synchronous replacements for the outside effects of workflows, by the name that `context.run()` gives them.
+   * The effects themselves never run, and one without a replacement makes `simulate` throw a TypeError.
+   */
+  readonly effects?: Readonly<Record<string, SimulatedEffect>>
   /**
    * How far the clock that commands read (`context.now`) advances during each simulated run, in milliseconds.
    * By default, each run picks a few seconds, an hour or a month, so that the runs also test logic that
@@ -139,6 +148,9 @@ export class SimulationFailed extends Error {
  * Messages, timers and expiry run as in production, and the invariants must also hold after each handler. A
  * dead letter fails the simulation unless `allowedDeadLetters` lists its code.
  *
+ * Workflows run with the replacements in `effects`, and the clock jumps over their waits. A failed compensation, a
+ * run that cannot be replayed and an error that is no ActorError fail the simulation.
+ *
  * In the CRDT modes (multi-master and leaderless), results are not checked. Replicas must converge, callers
  * must be served, and the invariants must hold after each command.
  *
@@ -169,20 +181,31 @@ export function simulate<Instance extends object, const Others extends ReadonlyA
   options: SimulateOptions<Instance, Others>,
 ): Totals {
   const { seeds = 100, firstSeed = 0 } = options
-  const workload = workloadOf(actorClass, options)
+  const effects = new ReplacedEffects(options.effects ?? {})
+  const workload = { ...workloadOf(actorClass, options), effects }
+  const hasWorkflows = usesWorkflows(definitionsOf(workload))
   const limits = { ...modeConstraintsOf(workload), workload: workload.name, purpose: "survive" } as const
   const totals = new Totals()
   for (let seed = firstSeed; seed < firstSeed + seeds; seed++) {
-    const scenario = generateScenario(seed, { ...limits, oneBuild: true })
+    const scenario = generateScenario(seed, {
+      ...limits,
+      oneBuild: true,
+      ...(hasWorkflows && { operations: WORKFLOW_CALLS }),
+    })
     const spanMs =
       options.spanMs ?? new Random(`span ${seed}`).pick([scenario.durationMs, ...spansMsOf(workload)])
-    const run = runScenario({ ...scenario, timeRate: spanMs / scenario.durationMs }, workload)
+    const clock = hasWorkflows ? { spanMs } : { timeRate: spanMs / scenario.durationMs }
+    const run = runScenario({ ...scenario, ...clock }, workload)
+    if (effects.mistake !== undefined) throw effects.mistake
     if (run.failures.length > 0)
       throw new SimulationFailed(actorClass.name, seed, shrinkScenario(run, { workload, runsMax: 100 }))
     totals.add(run)
   }
   return totals
 }
+
+/** The calls of one simulated run. A workflow has several steps, so fewer calls than usual suffice. */
+const WORKFLOW_CALLS = 40
 
 const HOUR_MS = 3_600_000
 const YEAR_MS = 365 * 24 * HOUR_MS
@@ -206,6 +229,10 @@ function modeConstraintsOf(workload: Workload): Pick<ScenarioConstraints, "mode"
   if (!SIMULATED_MODES.some(({ kind }) => kind === mode.kind))
     throw new TypeError(
       `Cannot simulate ${workload.actorClass.name}: the simulator does not support its mode "${mode.kind}"`,
+    )
+  if (mode.traits.executes !== "all" && usesWorkflows(definitionsOf(workload)))
+    throw new TypeError(
+      `Cannot simulate ${workload.actorClass.name} with these classes: all run in its mode "${mode.kind}", which has no workflows. Simulate the class with the workflows, and list ${workload.actorClass.name} in \`classes\`.`,
     )
   for (const { actorClass, members } of definitionsOf(workload).values())
     for (const [name, { implementation }] of members)

@@ -28,10 +28,16 @@ export function checkDeadLetters(
   const [latest] = views.toSorted((a, b) => b.position - a.position)
   const letters = [...(latest?.outbox.deadLetters() ?? [])]
   for (const { code } of letters) if (allowedDeadLetters.has(code)) findings.excuse(`dead letter: ${code}`)
+  const unexpected = letters.filter(({ code }) => !allowedDeadLetters.has(code))
+  findings.report("no compensation fails", unexpected.filter(isCompensation).map(describe))
   findings.report(
     "no message becomes a dead letter",
-    letters.filter(({ code }) => !allowedDeadLetters.has(code)).map(describe),
+    unexpected.filter((one) => !isCompensation(one)).map(describe),
   )
+}
+
+function isCompensation({ delivery }: DeadLetter): boolean {
+  return delivery.id.startsWith("undo/")
 }
 
 function describe({ delivery: { message }, code, detail }: DeadLetter): string {

@@ -54,6 +54,7 @@ export class SimulatedLog {
   #unavailableUntilMs = 0
   #fullUntilMs = 0
   #skewNs = 0n
+  #jumpedNs = 0n
   #sealed = false
   #outageAfterAttachMs = 0
   /**
@@ -98,11 +99,25 @@ export class SimulatedLog {
       return { _tag: "AppendRefused", detail: "full: the log is full" }
     const branch = this.#branch(node)
     const seq = branch.entries.length + 1
-    const timeNs = START_NS + BigInt(Math.round(this.#schedule.nowMs * this.#timeRate * 1e6)) + this.#skewNs
-    branch.entries.push({ seq, timeNs, source, payload })
+    branch.entries.push({ seq, timeNs: this.#nowNs, source, payload })
     for (const reader of this.#readers) if (this.#branch(reader.node) === branch) reader.pump()
     if (!this.#random.chance(this.ackLossRate)) return { _tag: "Appended", seq }
     return this.#random.chance(0.5) ? undefined : { _tag: "AppendUnknown" }
+  }
+
+  /** The timestamp that an entry would get now, in milliseconds since the Unix epoch. */
+  get nowMs(): number {
+    return Number(this.#nowNs / 1_000_000n)
+  }
+
+  get #nowNs(): bigint {
+    const elapsedNs = BigInt(Math.round(this.#schedule.nowMs * this.#timeRate * 1e6))
+    return START_NS + elapsedNs + this.#skewNs + this.#jumpedNs
+  }
+
+  /** Moves the log's clock forward for good. */
+  jump(ms: number): void {
+    this.#jumpedNs += BigInt(Math.round(ms)) * 1_000_000n
   }
 
   get isUnavailable(): boolean {

@@ -68,6 +68,11 @@ export interface Scenario {
    * affected. Default: 1.
    */
   readonly timeRate?: number
+  /**
+   * The time by which the same clock advances in jumps, which avoid the attempts of effects. Replaces `timeRate`
+   * for a state machine with workflows.
+   */
+  readonly spanMs?: number
   /** Default: the only partition of the group `simulated`. */
   readonly place?: PartitionPlace
 }

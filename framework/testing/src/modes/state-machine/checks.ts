@@ -38,21 +38,17 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
   const findings = new Findings()
   const survives = scenario.purpose === "survive"
   const isWhole = scenario.purpose !== "broken-log"
+  const reference = isWhole ? replayLogOnReferenceExecutor(run) : undefined
+  const { failure: mistake, tokens } = reference?.runInspector ?? {}
 
+  // a mistake in a workflow comes first, because it may cause other failures
+  if (mistake !== undefined) findings.failures.push(mistake)
   findings.report("no internal assertion of the framework fails", describeReplicaInvariantFailures(world))
   if (survives) findings.report("no command is rejected by the framework", describeRefusedCommands(records))
   checkDeadLetters(world, run.correctReplicas, findings)
   findings.report("correct replicas have the same state at every log position", agreement.disagreements)
-  if (isWhole) {
-    const reference = replayLogOnReferenceExecutor(run)
-    findings.report(
-      "each call executes at most once, and its result matches a replay of the log",
-      checkLogOrder(records, reference.executions),
-    )
-    for (const { invariant, seq, key } of reference.broken.slice(0, 1))
-      findings.report(`user-defined invariant: ${invariant}`, [
-        `actor ${JSON.stringify(key)} after position ${seq}`,
-      ])
+  if (reference !== undefined) {
+    compareWithReference(records, reference, findings)
     if (survives)
       findings.report(
         "no replica halts while the log is intact",
@@ -88,11 +84,27 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
       linearizability: linearizable === undefined ? 0 : operationHistoryOfRun(world).length,
       convergence: survives ? run.world.log.entries().length : 0,
       tail: survives ? run.world.callers.length : 0,
+      ...(tokens !== undefined && tokens.size > 0 && { runs: tokens.size }),
     },
     excused: findings.excused,
     primaries: {},
     outOfSteps: linearizable?._tag === "OutOfSteps" ? 1 : 0,
   }
+}
+
+function compareWithReference(
+  records: ReadonlyArray<CallRecord>,
+  reference: ReferenceExecutor,
+  findings: Findings,
+): void {
+  findings.report(
+    "each call executes at most once, and its result matches a replay of the log",
+    checkLogOrder(records, reference.executions),
+  )
+  for (const { invariant, seq, key } of reference.broken.slice(0, 1))
+    findings.report(`user-defined invariant: ${invariant}`, [
+      `actor ${JSON.stringify(key)} after position ${seq}`,
+    ])
 }
 
 /** Replays the run's log up to `lastSeq` on the sequential reference implementation. */

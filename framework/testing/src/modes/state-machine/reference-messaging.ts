@@ -1,23 +1,37 @@
-import type { ActorDefinition } from "@lockstep/actor"
+import { type ActorDefinition, type CommandObserver, copyOfActor } from "@lockstep/actor"
 import {
   type Entry,
   type Envelope,
   GroupName,
   Partition,
+  ReplicaId,
   type Roster,
   rosterRejectionReason,
 } from "@lockstep/core"
-import { decodeMessagingEntry, type Delivery, TransactionalOutbox } from "@lockstep/replication"
+import {
+  decodeMessagingEntry,
+  type Delivery,
+  TransactionalOutbox,
+  WorkflowEngine,
+} from "@lockstep/replication"
+import { stubTracingObserver } from "../../cluster/command-trace.ts"
+import { RunInspector } from "./run-inspector.ts"
 
 export type DeliveryResult = Parameters<TransactionalOutbox["complete"]>[1]
 
 /**
  * Tells the reference executor when the messages and timers of a single partition execute. It uses the
  * production outbox, which the simulation of linked groups checks, because a handler's id and random numbers
- * depend on the outbox's numbering.
+ * depend on the outbox's numbering. For the same reason, it uses the production engine for workflows.
  */
 export class ReferenceMessaging {
   readonly outbox: TransactionalOutbox
+  readonly inspector = new RunInspector()
+  readonly #workflows: WorkflowEngine
+  readonly #observer: CommandObserver = {
+    ...stubTracingObserver(ReplicaId("reference")),
+    threw: (run, error) => this.inspector.noteBug(run, error),
+  }
   readonly #quorum: number
   readonly #handle: (delivery: Delivery, seq: number) => DeliveryResult
   #roster: Roster
@@ -27,6 +41,7 @@ export class ReferenceMessaging {
     readonly genesis: Roster
     readonly quorum: number
     readonly handle: (delivery: Delivery, seq: number) => DeliveryResult
+    readonly actorOf: (actor: { readonly type: string; readonly key: string }) => object | undefined
   }) {
     const { definitions, quorum } = options
     const place = { group: GroupName("simulated"), partition: Partition(0), partitions: 1, logId: "log" }
@@ -34,6 +49,26 @@ export class ReferenceMessaging {
     this.#quorum = quorum
     this.#roster = options.genesis
     this.#handle = options.handle
+    this.#workflows = new WorkflowEngine({
+      ...place,
+      definitions,
+      outbox: this.outbox,
+      callers: "unrestricted",
+      determinism: "checked",
+      voters: () => this.#roster.voters,
+      actors: {
+        find(type, name) {
+          const definition = definitions.get(type)
+          const member = definition?.members.get(name)
+          return definition && member
+            ? { definition, member, residents: new Map(), touched: undefined, isLegacy: false }
+            : "UnknownMethod"
+        },
+        copyOf: ({ definition }, key) =>
+          copyOfActor(definition, options.actorOf({ type: definition.type, key })),
+        report: () => undefined,
+      },
+    })
   }
 
   /** Calls `execute` for the entry's own work. At a batch or a voter's tick, timers run before it and messages after it. */
@@ -43,23 +78,30 @@ export class ReferenceMessaging {
       const context = { source, current: this.#roster, quorum: this.#quorum }
       if (rosterRejectionReason(envelope.roster, context) === undefined) this.#roster = envelope.roster
     }
-    const isVoter = this.#roster.voters.some((voter) => source === `replica.${voter}`)
-    if (envelope?._tag !== "Batch" && !(isVoter && decodeMessagingEntry(envelope) !== undefined))
-      return execute()
+    const voter = this.#roster.voters.find((name) => source === `replica.${name}`)
+    const entry = voter && decodeMessagingEntry(envelope)
+    if (envelope?._tag !== "Batch" && entry === undefined) return execute()
     const { perEntry } = outbox.settings.limits
     outbox.begin(nowMs)
+    this.#workflows.begin({ seq, nowMs, observer: this.#observer })
     outbox.fireTimers()
     if (outbox.timers.firing > 0) this.#run(Math.min(outbox.inboxSize, perEntry), seq)
     execute()
+    if (voter !== undefined && entry?._tag === "Results") this.#workflows.applyReports(voter, entry.reports)
     this.#run(perEntry, seq)
     outbox.seal()
+    this.inspector.inspect(outbox.runs)
   }
 
   #run(countMax: number, seq: number): void {
     let count = 0
     for (const delivery of this.outbox.ready()) {
       if (count++ >= countMax) return
-      this.outbox.complete(delivery, this.#handle(delivery, seq))
+      const isHandled = this.#workflows.handle(delivery)
+      this.outbox.complete(
+        delivery,
+        isHandled ? { effects: undefined, failure: undefined } : this.#handle(delivery, seq),
+      )
     }
   }
 }

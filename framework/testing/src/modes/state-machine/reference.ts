@@ -5,6 +5,8 @@ import {
   CommandContext,
   type CommandEffect,
   type CommandPosition,
+  encodeSettled,
+  failureOutcome,
   findMethod,
   isDeleting,
   messageDenialReason,
@@ -13,6 +15,7 @@ import {
 import {
   ActorError,
   type Batch,
+  ByteWriter,
   type CanonicalValue,
   type ClientId,
   decode,
@@ -30,6 +33,8 @@ import {
   type SessionId,
   type SessionLimits,
   commandTraceOf,
+  markOutcomeRolledBack,
+  writeThrownErrorOutcome,
 } from "@lockstep/core"
 import { type Delivery, receivedMessageOf } from "@lockstep/replication"
 import { callMethodWithRollback } from "../../checkers/atomically.ts"
@@ -37,6 +42,7 @@ import { decodeCommandIdFromTraceparent } from "../../cluster/command-trace.ts"
 import type { ReferenceExecution } from "../../checkers/order.ts"
 import type { CallOutput } from "../../workloads/workload.ts"
 import { type DeliveryResult, ReferenceMessaging } from "./reference-messaging.ts"
+import type { RunInspector } from "./run-inspector.ts"
 import type { WorkloadVersions } from "./upgrade.ts"
 
 /** A violation of a class invariant, with the log position and the actor's key. */
@@ -119,7 +125,13 @@ export class ReferenceExecutor {
         ...options,
         definitions,
         handle: (delivery, seq) => this.#handle(delivery, seq),
+        actorOf: (actor) => this.actorOf(actor),
       })
+  }
+
+  /** Undefined if no class uses messaging. */
+  get runInspector(): RunInspector | undefined {
+    return this.#messaging?.inspector
   }
 
   replay(entries: ReadonlyArray<Entry>): void {
@@ -247,26 +259,29 @@ export class ReferenceExecutor {
     }
   }
 
-  /** Executes a client's call, unless its idempotency key has a result. The keys outlive a deleted actor. */
   #call(
     target: Target,
     payload: Uint8Array,
     position: CommandPosition,
     trace: string | undefined,
   ): CallOutput {
-    const {
-      definition: { type, messaging },
-      key,
-    } = target
-    const sent = decode(payload) as CallPayload // encoded by our own client
-    const name = "key" in sent ? JSON.stringify([type, key, sent.key]) : undefined
-    const before = name === undefined ? undefined : this.#answers.get(name)
-    if (before !== undefined && position.nowMs - before.atMs < IDEMPOTENCY_TTL_MS) return before.output
-    const { output, effects } = this.#run(target, payload, position)
-    if (name !== undefined) this.#answers.set(name, { output, atMs: position.nowMs })
+    const { type, messaging } = target.definition
+    const { output, effects } = this.#runOnce(target, payload, position)
     if (messaging && effects !== undefined)
-      this.#messaging?.outbox.record({ type, key, trace, hops: 0 }, effects)
+      this.#messaging?.outbox.record({ type, key: target.key, trace, hops: 0 }, effects)
     return output
+  }
+
+  /** Runs a method, unless the call's idempotency key has a result. The keys outlive a deleted actor. */
+  #runOnce(target: Target, payload: Uint8Array, position: CommandPosition): MethodResult {
+    const sent = decode(payload) as CallPayload // encoded by our own client or actor
+    const name = "key" in sent ? JSON.stringify([target.definition.type, target.key, sent.key]) : undefined
+    const before = name === undefined ? undefined : this.#answers.get(name)
+    if (before !== undefined && position.nowMs - before.atMs < IDEMPOTENCY_TTL_MS)
+      return { output: before.output, effects: undefined }
+    const result = this.#run(target, payload, position)
+    if (name !== undefined) this.#answers.set(name, { output: result.output, atMs: position.nowMs })
+    return result
   }
 
   #handle(delivery: Delivery, seq: number): DeliveryResult {
@@ -274,12 +289,9 @@ export class ReferenceExecutor {
     const [definition, message] = [this.#definitions.get(type), receivedMessageOf(delivery)]
     const member = definition && findMethod(definition, name, message)
     // the checkers read the dead letters of the replicas
-    if (
-      definition === undefined ||
-      member === undefined ||
-      messageDenialReason(member, message) !== undefined
-    )
-      return { effects: undefined, failure: undefined }
+    if (definition === undefined || member === undefined) return refusal("UnknownMethod", "")
+    const denial = messageDenialReason(member, message)
+    if (denial !== undefined) return refusal("Forbidden", denial)
     const position = {
       log: "log",
       seq,
@@ -290,15 +302,12 @@ export class ReferenceExecutor {
       number: 0,
       message,
     }
-    return { effects: this.#run({ definition, member, key }, args, position).effects, failure: undefined }
+    const { output, effects } = this.#runOnce({ definition, member, key }, args, position)
+    return { effects, failure: undefined, outcome: encodeOutput(output, definition) }
   }
 
   /** Runs a method, and checks the invariants. There are no effects for a query, or if the command is undone. */
-  #run(
-    target: Target,
-    payload: Uint8Array,
-    position: CommandPosition,
-  ): { readonly output: CallOutput; readonly effects: ReadonlyArray<CommandEffect> | undefined } {
+  #run(target: Target, payload: Uint8Array, position: CommandPosition): MethodResult {
     const [{ definition, member, key }, { seq, message }, context] = [target, position, this.#context]
     const { type, onError } = definition
     const actor = this.#actor(definition, key)
@@ -306,7 +315,9 @@ export class ReferenceExecutor {
       const sent = decode(payload) as CallPayload // encoded by our own client or actor
       return "args" in sent ? sent.args : sent
     }
-    context.begin({ ...position, routes: this.#messaging?.outbox.routes }, target, target)
+    const outbox = this.#messaging?.outbox
+    const hasOpenRuns = outbox?.runs.hasOpen({ type, key }) === true
+    context.begin({ ...position, routes: outbox?.routes, hasOpenRuns }, target, target)
     const output = outcomeOf(() =>
       callMethodWithRollback(definition, member, actor, withContext(member, args(), context)),
     )
@@ -329,6 +340,11 @@ export class ReferenceExecutor {
     if (actor === undefined) this.#actors.set(name, (actor = new definition.actorClass()))
     return actor
   }
+}
+
+interface MethodResult {
+  readonly output: CallOutput
+  readonly effects: ReadonlyArray<CommandEffect> | undefined
 }
 
 interface SessionState {
@@ -361,6 +377,19 @@ function bytesOf(output: CallOutput): number {
   return "returned" in output
     ? 1 + encode(output.returned).length
     : 1 + encode(output.threw).length + encode(output.data ?? null).length
+}
+
+function refusal(code: string, detail: string): DeliveryResult {
+  return { effects: undefined, failure: undefined, outcome: failureOutcome(code, detail) }
+}
+
+/** Encodes the reply to a workflow's call. */
+function encodeOutput(output: CallOutput, { onError }: ActorDefinition): Uint8Array {
+  if ("returned" in output) return encodeSettled({ value: output.returned })
+  const writer = new ByteWriter(128)
+  writeThrownErrorOutcome(writer, output.threw, output.data ?? null)
+  if (onError !== "keep") markOutcomeRolledBack(writer, 0)
+  return writer.take()
 }
 
 function withContext(

@@ -17,6 +17,7 @@ import type { World } from "../../simulator/world.ts"
 import { copyMessageAsColludingReplica } from "./collusion.ts"
 import { ByzantineMessageFalsifier } from "./liar.ts"
 import { DiskLossBudget } from "./disk-loss-budget.ts"
+import { FastForward } from "./fast-forward.ts"
 import { withBuildNumberInResults, createFakeBuildDescriptor, SimulatedRollout } from "./rollout.ts"
 import { SimulatedRateLimits } from "./rate-limits.ts"
 import { MEMORY_BIT_FLIP_FAULT, type StateMachineScenario } from "./scenario.ts"
@@ -39,6 +40,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
   readonly logSkewMs = 20_000
   readonly #upgrade: SimulatedUpgrade | undefined
   readonly #rateLimits: SimulatedRateLimits | undefined
+  readonly #fastForward: FastForward | undefined
   readonly #diskLossBudget: DiskLossBudget
   readonly #random: Random
   readonly #liars: ReadonlyMap<number, ByzantineMessageFalsifier>
@@ -64,6 +66,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
       ]),
     )
     this.#rateLimits = scenario.rateLimitChanges && new SimulatedRateLimits(world)
+    this.#fastForward = scenario.spanMs === undefined ? undefined : new FastForward(this, scenario.spanMs)
     this.#diskLossBudget = new DiskLossBudget(scenario, replicas)
     const voters = (): ReadonlyArray<ReplicaId> => world.operator.stated.voters
     this.#upgrade =
@@ -138,6 +141,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
     this.#upgrade?.schedule()
     this.rollout?.schedule()
     this.#rateLimits?.schedule()
+    this.#fastForward?.start()
   }
 
   inject(fault: Fault, happen: ApplyFault): void {
@@ -172,6 +176,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
   finish(): void {
     const { log, schedule } = this.world
     if (!usesMessaging(this.builds.definitions[0])) return
+    this.#fastForward?.finish()
     log.seal()
     schedule.run(schedule.nowMs + LAST_ENTRIES_MS)
   }

@@ -131,7 +131,11 @@ function withRollout(scenario: PartitionScenario, random: Random): PartitionScen
   return {
     ...scenario,
     // a switch of builds needs f+1 equal checkpoints, and the restarting replica already counts as one fault
-    liars: scenario.liars.map((liar) => ({ ...liar, lies: liar.lies.filter((lie) => lie !== "wrong-state-attested"), damageRate: 0 })),
+    liars: scenario.liars.map((liar) => ({
+      ...liar,
+      lies: liar.lies.filter((lie) => lie !== "wrong-state-attested"),
+      damageRate: 0,
+    })),
     events: scenario.events.filter(({ kind }) => !OUTAGES.includes(kind)),
     checkpointEveryBatches: 15,
     rollout: { fromMs: random.integer(500, scenario.durationMs), awaitsStoredBuild: true, restarts },
