@@ -290,13 +290,17 @@ export class SimulatedReplica {
       case "Rejoin":
         return this.#rejoin(output.report)
       case "Halt":
-        this.halts.push(output.report)
-        this.activeAtMs = this.#options.schedule.nowMs
-        this.#options.schedule.note(`${this.replica} halts: ${output.report.reason}`)
-        return this.#detach()
+        return this.#halt(output.report)
       case "Report":
         return this.#report(output.event)
     }
+  }
+
+  #halt(report: HaltReport): void {
+    this.halts.push(report)
+    this.activeAtMs = this.#options.schedule.nowMs
+    this.#options.schedule.note(`${this.replica} halts: ${report.reason}`)
+    this.#detach()
   }
 
   /**

@@ -46,8 +46,6 @@ export class FastForward {
       const outbox = this.#idleView()?.outbox
       if (outbox !== undefined) {
         const { runs } = outbox
-        const isWaiting = ({ state, dueMs }: Run): boolean =>
-          (state === "running" || state === "compensating") && dueMs !== undefined
         if (![...runs.unordered()].some(isWaiting)) return
         this.#jump(Math.max(0, (runs.dueMs ?? 0) + 1 - log.nowMs))
         const [voter = ""] = operator.stated.voters
@@ -72,4 +70,8 @@ export class FastForward {
       if (effects.some(({ phase }) => phase !== "backoff")) return undefined
     return view
   }
+}
+
+function isWaiting({ state, dueMs }: Run): boolean {
+  return (state === "running" || state === "compensating") && dueMs !== undefined
 }

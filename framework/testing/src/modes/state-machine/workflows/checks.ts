@@ -89,7 +89,6 @@ function isBalanced({ state }: Run, executed: ReadonlyArray<string>): boolean {
 /** Compares the compensations in a history with the steps that have succeeded before them. */
 function checkCompensations(run: Run, findings: Findings): void {
   const steps = stepsOf(run)
-  const nameOf = (step: RunStep | undefined): string => step?.target.split(".").at(-1) ?? ""
   const expected: Array<string> = []
   const actual: Array<string> = []
   let begun = 0
@@ -105,4 +104,8 @@ function checkCompensations(run: Run, findings: Findings): void {
     findings.report("the compensations of a failed run execute once each, one by one, in reverse", [
       `${run.member} ${run.token} is ${run.state}: expected ${expected.join()}; got ${actual.join()}`,
     ])
+}
+
+function nameOf(step: RunStep | undefined): string {
+  return step?.target.split(".").at(-1) ?? ""
 }

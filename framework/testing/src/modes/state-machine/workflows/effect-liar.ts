@@ -6,8 +6,8 @@ import type { ChannelEnd } from "../linked/channel-end.ts"
 
 const LIES = ["forged-result", "forged-result", "forged-failure", "false-claim", "garbage-result"] as const
 
-/** Matches the text that names each forged result or failure. */
-export const FORGERY = /forgery \d+;/g
+/** Matches the text that names each forged result or failure. A child run passes it to other partitions. */
+export const FORGERY = /forgery \d+ in [\w-]+;/g
 
 /**
  * A Byzantine replica's reports about outside effects. It forges them for every effect, also for those of other
@@ -39,7 +39,7 @@ export class EffectLiar {
     const liar = world.replicas[random.pick(world.scenario.liars).replica]
     const effect = view?.outbox.runs.get(token)?.effects.find((one) => one.step === step)
     if (!this.mayAppend || liar?.isUp !== true) return
-    const [lie, forgery] = [random.pick(LIES), `forgery ${++this.#count};`]
+    const [lie, forgery] = [random.pick(LIES), `forgery ${++this.#count} in ${world.scenario.place.logId};`]
     const name = random.chance(0.1) ? ReplicaId("stranger") : liar.replica
     const isNext = view?.applied === world.log.entries().length
     const report = { token, step, attempt: effect?.attempt ?? 1, ...this.#statementOf(lie, forgery) }

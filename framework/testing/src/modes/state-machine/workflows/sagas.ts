@@ -98,8 +98,8 @@ export class SagaShop extends Trader {
     if (plan.isParallel) yield* context.all([reserve(plan, context), pay(plan, context)])
     else for (const part of [reserve, pay]) yield* part(plan, context)
     if (plan.trouble === "failing-undo") {
-      yield* own.promise(context.id)
-      context.undo(own.renege(context.id))
+      yield* own.promise()
+      context.undo(own.renege())
     }
     const isApproved = (): boolean => this.approvals % 2 === 1
     if (plan.wait === "sleep") yield* context.sleep(plan.waitMs)
@@ -139,10 +139,10 @@ export class SagaShop extends Trader {
   }
 
   @Command()
-  promise(_: string): void {}
+  promise(): void {}
 
   @Command()
-  renege(_: string): void {
+  renege(): void {
     throw new ActorError("Binding")
   }
 
