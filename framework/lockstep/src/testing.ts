@@ -18,6 +18,7 @@ export {
   type SentMessage,
   type SequentialModel,
   simulate,
+  type SimulatedEffect,
   type SimulateOptions,
   SimulationFailed,
   type TestContext,

@@ -185,6 +185,7 @@ const TYPES = {
     "SentMessage",
     "SequentialModel",
     "SimulateOptions",
+    "SimulatedEffect",
     "TestContext",
     "TestContextOptions",
     "Totals",
