@@ -157,7 +157,7 @@ export class SimulationFailed extends Error {
  * A simulated run has no external I/O. Even in modes that allow asynchronous methods, the class's methods
  * must be synchronous and depend only on their arguments, the actor and the context.
  *
- * This function is synchronous, takes some tens of milliseconds per seed, and returns statistics. At the
+ * This function is synchronous, takes some tens of milliseconds per seed (more with many workflow runs), and returns statistics. At the
  * first run that violates a rule, it throws {@link SimulationFailed} with the smallest failing scenario that
  * it can find.
  *

@@ -281,9 +281,7 @@ export class SimulatedReplica {
       case "Waive":
         return this.#append("waiver", "operator", output.bytes)
       case "Reattach":
-        if (output.complaint === undefined) return this.#reattach()
-        this.halts.push(output.complaint)
-        return this.#attachElsewhere()
+        return output.complaint === undefined ? this.#reattach() : this.#complain(output.complaint)
       case "Trusted":
         this.#options.disk.probation = "passed" // approximation of the production marker
         return
@@ -294,6 +292,11 @@ export class SimulatedReplica {
       case "Report":
         return this.#report(output.event)
     }
+  }
+
+  #complain(complaint: HaltReport): void {
+    this.halts.push(complaint)
+    this.#attachElsewhere()
   }
 
   #halt(report: HaltReport): void {

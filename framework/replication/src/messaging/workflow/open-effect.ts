@@ -131,7 +131,7 @@ export function isCurrent(
 }
 
 function assign(effect: OpenEffect, { nowMs, voters }: EffectClock): OpenEffect {
-  const { step, attempt, failures, policy } = effect
+  const { step, attempt, failures } = effect
   const runner = voters[(step + attempt) % voters.length] as ReplicaId // a roster has a voter
   const windowMs = CLAIM_WINDOW_MS * 2 ** Math.floor((attempt - failures) / voters.length)
   return {

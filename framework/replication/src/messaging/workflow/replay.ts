@@ -59,9 +59,6 @@ export function replayRun(run: RecordedRun, code: WorkflowCode): LiveRun | strin
 type Decision = ExecutionOutput & { readonly _tag: "Begin" | "Abort" }
 
 function follow({ execution, deadlines }: LiveRun, run: RecordedRun): string | undefined {
-  // Reversed, so that the next decision is last.
-  const decisionsOf = (outputs: ReadonlyArray<ExecutionOutput>): Array<Decision> =>
-    outputs.filter((output) => output._tag === "Begin" || output._tag === "Abort").toReversed()
   let decisions = decisionsOf(execution.start(run.startedMs))
   let count = 0
   for (const event of eventsOf(run.history)) {
@@ -82,6 +79,11 @@ function follow({ execution, deadlines }: LiveRun, run: RecordedRun): string | u
   return extra && describeMismatch(count + 1, undefined, extra)
 }
 
+/** Returns the decisions in reverse, so that the next one is last. */
+function decisionsOf(outputs: ReadonlyArray<ExecutionOutput>): Array<Decision> {
+  return outputs.filter((output) => output._tag === "Begin" || output._tag === "Abort").toReversed()
+}
+
 function isSameDecision(event: HistoryEvent, decision: Decision | undefined): boolean {
   if (event._tag === "Abort") return decision?._tag === "Abort" && decision.step.number === event.step
   if (event._tag !== "Begin" || decision?._tag !== "Begin") return false
@@ -98,8 +100,6 @@ function describeMismatch(
   event: HistoryEvent | undefined,
   decision: Decision | undefined,
 ): string {
-  const subjectOf = (kind: string, target: string, isUndo: boolean): string =>
-    `${isUndo ? "the compensating" : "the"} ${kind}${target === "" ? "" : ` ${target}`}`
   const recorded =
     event?._tag === "Begin"
       ? `has ${subjectOf(event.kind, event.target, event.isUndo)}`
@@ -114,4 +114,8 @@ function describeMismatch(
   if (event?._tag === "Begin" && isSameTarget(event, step) && event.isUndo === isUndo)
     return `step ${number}: the history ${recorded}, but the code passes other arguments`
   return `step ${number}: the history ${recorded}, but the code begins ${subjectOf(step.action.kind, step.target, isUndo)}`
+}
+
+function subjectOf(kind: string, target: string, isUndo: boolean): string {
+  return `${isUndo ? "the compensating" : "the"} ${kind}${target === "" ? "" : ` ${target}`}`
 }
