@@ -14,7 +14,7 @@ type Wait = "sleep" | "until"
 
 /** Measures what waiting runs cost: memory, and the speed of other calls. The groups take turns. */
 export async function measureWaitingRuns(scale: Scale): Promise<Table> {
-  const [runs, rounds, forMs] = scale === "quick" ? [10_000, 1, 100] : [100_000, 9, 150]
+  const [runs, rounds, forMs] = scale === "quick" ? [10_000, 1, 100] : [100_000, 15, 250]
   await using stack = new AsyncDisposableStack()
   const server = stack.use(await startServer())
   const subjects: Array<Subject> = []

@@ -311,10 +311,8 @@ function standInFor({ type: name, group }: RunAddress): ActorDefinition {
 }
 
 async function groupOf(backend: ClientBackend, definition: ActorDefinition): Promise<GroupBackend> {
-  return (
-    backend.groupOf(definition) ??
-    ((await backend.withGroupOf(definition, async (found) => found)) as GroupBackend)
-  ) // the callback's result
+  const group = backend.groupOf(definition) ?? (await backend.withGroupOf(definition, async (found) => found))
+  return group as GroupBackend // the callback's result
 }
 
 async function* keysOf(
