@@ -8,7 +8,7 @@ export interface HttpProblem {
   readonly title: string
   /** The HTTP status. */
   readonly status: number
-  /** What happened and what to do. */
+  /** The explanation of this failure, with its remedy. */
   readonly detail: string
   /** The code of an ActorError that the class threw, or else the last part of `type`. */
   readonly code: string
