@@ -67,7 +67,7 @@ export default defineConfig({
           name: "real",
           include: [
             ...ALONE,
-            "framework/{cli,lockstep,nats,runtime}/test/**/*.test.ts",
+            "framework/{cli,console,lockstep,nats,operator,runtime}/test/**/*.test.ts",
             "{services,samples}/*/test/**/*.test.ts",
             "test/**/*.test.ts",
           ],
