@@ -6,7 +6,7 @@ import {
   countCallsByOutcome,
   countCallsAfterHealing,
   Findings,
-} from "../../framework/testing/src/checkers/findings.ts"
+} from "../../framework/testing/src/world-checks/findings.ts"
 import type { ModeSpecificRunHooks, SimulatedMode } from "../../framework/testing/src/simulator/mode.ts"
 import { checkTail } from "../../framework/testing/src/checkers/tail.ts"
 import type { World } from "../../framework/testing/src/simulator/world.ts"

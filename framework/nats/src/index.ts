@@ -1,20 +1,4 @@
-export type { LogSettingsReconcileOptions } from "./group/adjust.ts"
-export * from "./log/append.ts"
-export * from "./connection/request-sender.ts"
-export * from "./connection/connection.ts"
-export { type ServerLogCopyState, readServerLogCopyStates } from "./log/copies.ts"
-export * from "./dev-server/kill-on-parent-exit.ts"
-export { readEnvelopes } from "./log/envelopes.ts"
-export { recordFirstReplicaStart } from "./group/first-start.ts"
-export * from "./group/group.ts"
-export * from "./auth/key.ts"
-export * from "./group/membership.ts"
-export * from "./group/rate-limits.ts"
-export * from "./group/schema.ts"
-export * from "./group/seed.ts"
-export { findFreePorts } from "./dev-server/free-ports.ts"
-export * from "./dev-server/server.ts"
-export * from "./group/settings.ts"
+export { generateKeyFileText, inboxPrefixOf, type NatsKey, parseKey } from "./auth/key.ts"
 export {
   checkSigningKey,
   logIdentityOf,
@@ -22,9 +6,72 @@ export {
   parseLogIdentity,
   signatureVerifierForLog,
 } from "./auth/signed-log.ts"
-export * from "./dev-server/sites.ts"
+export {
+  checkJetStream,
+  type Connection,
+  type ConnectionOptions,
+  LogUnavailable,
+  openConnection,
+  ServerTooOld,
+} from "./connection/connection.ts"
+export { openRequestSender, type RequestSender } from "./connection/request-sender.ts"
+export { isSupportedServerVersion, SERVER_VERSION_MIN } from "./connection/supported-version.mjs"
+export { findFreePorts } from "./dev-server/free-ports.ts"
+export { killOnParentExit } from "./dev-server/kill-on-parent-exit.ts"
+export {
+  type Cluster,
+  findServerBinary,
+  NatsServerMissing,
+  type Server,
+  startCluster,
+  startServer,
+} from "./dev-server/server.ts"
+export { type SiteCluster, startSiteCluster } from "./dev-server/sites.ts"
 export { TcpRelay } from "./dev-server/tcp-relay.ts"
-export * from "./log/tail.ts"
-export { streamName } from "./log/subjects.ts"
+export { recordFirstReplicaStart } from "./group/first-start.ts"
+export {
+  createGroup,
+  describeGroup,
+  type GroupDescriptor,
+  GroupMismatch,
+  type GroupPurpose,
+  IncompleteGroup,
+  listGroups,
+  purposeFromMetadata,
+  recordsReplicaStarts,
+  UnknownGroup,
+} from "./group/group.ts"
+export {
+  appendRosterChange,
+  type LogRef,
+  readCurrentRosterFromLog,
+  readRosterFromStreamMetadata,
+  writeRosterToStreamMetadata,
+} from "./group/membership.ts"
+export { readRateLimitsFromStreamMetadata, writeRateLimitsToStreamMetadata } from "./group/rate-limits.ts"
+export { appendSchemaUpgrade, readAttestations, readSchemaUpgradesFromLog } from "./group/schema.ts"
+export {
+  appendToSeed,
+  createSeedStream,
+  type LogOrigin,
+  originFromMetadata,
+  purgeSeeds,
+  readSeed,
+  readSeedStart,
+  REPLACING_LOG_PREFIX,
+  type SeedLocation,
+  seedStreamName,
+} from "./group/seed.ts"
+export {
+  type AcceptedRisk,
+  type Environment,
+  type LogSettings,
+  readFsyncSettings,
+  UnsafeSetting,
+} from "./group/settings.ts"
+export { append, type AppendResult, type LogAppender, openLogAppender } from "./log/append.ts"
+export { readServerLogCopyStates, type ServerLogCopyState } from "./log/copies.ts"
+export { readEnvelopes } from "./log/envelopes.ts"
 export { readLogSize, readStreamInfo, readStreamState, truncateLog } from "./log/stream.ts"
-export { isSupportedServerVersion, SERVER_VERSION_MIN } from "./dev-server/server-version.mjs"
+export { streamName } from "./log/subjects.ts"
+export { CONSUMER_SILENCE_MS_MAX, type LogInfo, type LogTail, openLogTail } from "./log/tail.ts"

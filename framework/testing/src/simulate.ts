@@ -13,11 +13,11 @@ import type { ReplicationMode } from "@lockstep/replication"
 import { classModel } from "./checkers/class-model.ts"
 import type { Operation } from "./checkers/history.ts"
 import { generateScenario, SIMULATED_MODES } from "./modes/index.ts"
-import { Random } from "./simulator/random.ts"
-import { type SimulationResult, runScenario } from "./simulator/run.ts"
-import type { ScenarioConstraints } from "./simulator/scenario.ts"
-import { shrinkScenario } from "./simulator/shrink.ts"
-import { Totals } from "./simulator/totals.ts"
+import { Random } from "./scheduler/random.ts"
+import { type SimulationResult, runScenario } from "./runner/run.ts"
+import type { ScenarioConstraints } from "./scenario/scenario.ts"
+import { shrinkScenario } from "./runner/shrink.ts"
+import { Totals } from "./runner/totals.ts"
 import { ReplacedEffects, type SimulatedEffect } from "./workloads/replaced-effects.ts"
 import {
   definitionsOf,
@@ -26,8 +26,6 @@ import {
   type Workload,
   type WorkloadCall,
 } from "./workloads/workload.ts"
-
-export type { SimulatedEffect }
 
 /**
  * A function that {@link simulate} uses to generate one call. The function must call exactly one method of

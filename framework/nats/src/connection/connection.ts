@@ -10,7 +10,7 @@ import type { NatsKey } from "../auth/key.ts"
 import { type ReconnectingConnection, openReconnectingConnection } from "./reconnecting-connection.ts"
 import { isMisconfiguration, remedyFor } from "./rejection.ts"
 import { Login, type LoginOptions } from "../auth/login.ts"
-import { isSupportedServerVersion, SERVER_VERSION_MIN } from "../dev-server/server-version.mjs"
+import { isSupportedServerVersion, SERVER_VERSION_MIN } from "./supported-version.mjs"
 
 /**
  * The servers and credentials of a connection. Shared by `connect`, `host` and the administration functions.

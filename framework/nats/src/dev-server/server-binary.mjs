@@ -9,10 +9,10 @@ import {
   readVersionOutput,
   findBinaryProblem,
   findVersionProblem,
-  SERVER_VERSION_MIN,
   parseServerVersion,
   serverFileName,
 } from "./server-version.mjs"
+import { SERVER_VERSION_MIN } from "../connection/supported-version.mjs"
 import { SERVER_SOURCES } from "./server-sources.mjs"
 
 /** @import { InstallOptions, ServerSource } from "./server-sources.mjs" */

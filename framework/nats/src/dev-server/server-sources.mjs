@@ -6,12 +6,8 @@ import { promisify } from "node:util"
 import { gunzip } from "node:zlib"
 import which from "which"
 import { describeMissingTool, describeError, runCommand, logProgress } from "./command.mjs"
-import {
-  findBinaryProblem,
-  isSupportedServerVersion,
-  SERVER_VERSION_MIN,
-  serverFileName,
-} from "./server-version.mjs"
+import { findBinaryProblem, serverFileName } from "./server-version.mjs"
+import { isSupportedServerVersion, SERVER_VERSION_MIN } from "../connection/supported-version.mjs"
 import { readZipEntry } from "./zip.mjs"
 
 /**

@@ -1,10 +1,8 @@
 import { existsSync } from "node:fs"
 import { resolve } from "node:path"
 import which from "which"
+import { isSupportedServerVersion } from "../connection/supported-version.mjs"
 import { runCommand } from "./command.mjs"
-
-/** The oldest supported nats-server version, and the version that is installed automatically. */
-export const SERVER_VERSION_MIN = "2.15.1"
 
 /** Returns the file name of the nats-server binary on this platform. */
 export function serverFileName() {
@@ -46,9 +44,4 @@ export function readVersionOutput(file) {
 /** @param {string} answer */
 export function parseServerVersion(answer) {
   return /^nats-server: v?(\d+\.\d+\.\d+)/m.exec(answer)?.[1]
-}
-
-/** @param {string} version */
-export function isSupportedServerVersion(version) {
-  return version.localeCompare(SERVER_VERSION_MIN, "en", { numeric: true }) >= 0
 }

@@ -9,13 +9,8 @@ import { DEVELOPMENT_CONFIG } from "./development.ts"
 import { killOnParentExit } from "./kill-on-parent-exit.ts"
 import { findFreePorts } from "./free-ports.ts"
 import { obtainServerBinary, userCacheDir } from "./server-binary.mjs"
-import {
-  chosenServerPath,
-  findBinaryProblem,
-  findVersionProblem,
-  SERVER_VERSION_MIN,
-  serverFileName,
-} from "./server-version.mjs"
+import { chosenServerPath, findBinaryProblem, findVersionProblem, serverFileName } from "./server-version.mjs"
+import { SERVER_VERSION_MIN } from "../connection/supported-version.mjs"
 
 /** A nats-server child process for development and tests. */
 export interface Server extends AsyncDisposable {

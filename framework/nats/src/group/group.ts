@@ -15,7 +15,11 @@ import {
   readFsyncSettings,
 } from "./settings.ts"
 import { START_MARKERS_ENABLED_METADATA_KEY } from "./first-start.ts"
-import { INITIAL_REPLICAS_METADATA_KEY, initialReplicasOf, rosterFromMetadata } from "./roster.ts"
+import {
+  INITIAL_REPLICAS_METADATA_KEY,
+  initialReplicasOf,
+  rosterFromMetadata,
+} from "../log/roster-metadata.ts"
 import { type LogOrigin, originMetadataOf, REPLACING_LOG_PREFIX } from "./seed.ts"
 import { logIdentityMetadata, parseLogIdentity } from "../auth/signed-log.ts"
 import { addStream, callJetStreamWithRetries, readStreamInfo } from "../log/stream.ts"

@@ -9,7 +9,7 @@ import {
 import { append, type AppendResult } from "../log/append.ts"
 import { type Connection, LogUnavailable } from "../connection/connection.ts"
 import { readEnvelopes } from "../log/envelopes.ts"
-import { rosterMetadataOf, rosterFromMetadata, type RosterWithLogPosition } from "./roster.ts"
+import { rosterMetadataOf, rosterFromMetadata, type RosterWithLogPosition } from "../log/roster-metadata.ts"
 import { jetStreamManagerOf, callJetStreamWithRetries } from "../log/stream.ts"
 import { entrySubject, streamName } from "../log/subjects.ts"
 

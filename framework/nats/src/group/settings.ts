@@ -1,7 +1,7 @@
 import type { GroupName, Partition } from "@lockstep/core"
 import type { StreamConfig } from "@nats-io/jetstream"
 import { type Connection, ServerTooOld } from "../connection/connection.ts"
-import { isSupportedServerVersion } from "../dev-server/server-version.mjs"
+import { isSupportedServerVersion } from "../connection/supported-version.mjs"
 import { parseLogIdentity } from "../auth/signed-log.ts"
 import { allEntriesSubject, streamName } from "../log/subjects.ts"
 

@@ -1,7 +1,7 @@
 import type { GroupName, Partition, MessageSigner } from "@lockstep/core"
 import type { Msg } from "@nats-io/transport-node"
 import type { Connection } from "../connection/connection.ts"
-import { failoverTimerFor } from "../connection/failover-timer.ts"
+import { failoverTimerFor } from "./failover-timer.ts"
 import { messageSignerForLog } from "../auth/signed-log.ts"
 import { readStreamState } from "./stream.ts"
 import { entrySubject, entrySourceOf, streamName, type LogEntryAuthor } from "./subjects.ts"

@@ -8,7 +8,7 @@ import {
 import { PermissionViolationError } from "@nats-io/transport-node"
 import type { GroupName, Partition, Roster } from "@lockstep/core"
 import { type Connection, LogUnavailable } from "../connection/connection.ts"
-import { parseRosterMetadata } from "../group/roster.ts"
+import { parseRosterMetadata } from "./roster-metadata.ts"
 import { parseLogIdentity } from "../auth/signed-log.ts"
 import { streamName } from "./subjects.ts"
 

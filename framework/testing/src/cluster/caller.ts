@@ -12,8 +12,8 @@ import {
 } from "@lockstep/core"
 import type { Reads } from "@lockstep/replication"
 import type { SimulatedClientCommand, SimulatedCommandResult, SimulatedClient } from "./client.ts"
-import type { Random } from "../simulator/random.ts"
-import type { EventSchedule } from "../simulator/schedule.ts"
+import type { Random } from "../scheduler/random.ts"
+import type { EventSchedule } from "../scheduler/schedule.ts"
 import type { CallOutput, Workload, WorkloadCall } from "../workloads/workload.ts"
 
 /** One simulated call and its outcome as the caller observed it. */

@@ -21,8 +21,8 @@ import {
 import type { SimulatedLog } from "./log.ts"
 import { encodeCommandIdAsTraceparent } from "./command-trace.ts"
 import type { SimulatedNetwork } from "./network.ts"
-import type { Random } from "../simulator/random.ts"
-import type { EventSchedule } from "../simulator/schedule.ts"
+import type { Random } from "../scheduler/random.ts"
+import type { EventSchedule } from "../scheduler/schedule.ts"
 
 /**
  * Interval between the timer ticks that the client protocol receives while it has pending work. The

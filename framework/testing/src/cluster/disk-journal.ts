@@ -1,6 +1,6 @@
 import type { ReplicaInput } from "@lockstep/replication"
-import type { Random } from "../simulator/random.ts"
-import type { EventSchedule } from "../simulator/schedule.ts"
+import type { Random } from "../scheduler/random.ts"
+import type { EventSchedule } from "../scheduler/schedule.ts"
 
 /** A journal write, which replaces all records from position `from` on. */
 export interface JournalWrite {

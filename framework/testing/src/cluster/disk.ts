@@ -12,8 +12,8 @@ import {
   mergeCheckpointDeltas,
 } from "@lockstep/replication"
 import { SimulatedJournal } from "./disk-journal.ts"
-import type { Random } from "../simulator/random.ts"
-import type { EventSchedule } from "../simulator/schedule.ts"
+import type { Random } from "../scheduler/random.ts"
+import type { EventSchedule } from "../scheduler/schedule.ts"
 
 interface StoredCheckpoint {
   readonly seq: number

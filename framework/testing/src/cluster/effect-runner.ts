@@ -1,18 +1,9 @@
-import { type EffectAttempt, encodeSettled, failureOutcome } from "@lockstep/actor"
+import { encodeSettled, failureOutcome } from "@lockstep/actor"
 import { ActorError } from "@lockstep/core"
-import type { EffectInput, EffectOutput } from "@lockstep/replication"
-import type { Random } from "../simulator/random.ts"
-import type { EventSchedule } from "../simulator/schedule.ts"
-
-export type EffectRequest = EffectOutput & { readonly _tag: "RunEffect" }
-
-/** The outside world of a workload's workflows. */
-export interface SimulatedEffects {
-  /** The share of attempts that are slow, fail or hang, until the faults end. */
-  readonly faultRate: number
-  /** Returns the result of one attempt, or throws its error. */
-  perform(request: EffectRequest, attempt: EffectAttempt, random: Random): unknown
-}
+import type { EffectInput } from "@lockstep/replication"
+import type { Random } from "../scheduler/random.ts"
+import type { EventSchedule } from "../scheduler/schedule.ts"
+import type { EffectRequest, SimulatedEffects } from "../workloads/workload.ts"
 
 export interface EffectRunnerOptions {
   readonly schedule: EventSchedule

@@ -6,8 +6,8 @@ import {
   Executor,
 } from "@lockstep/actor"
 import type { ReplicaId } from "@lockstep/core"
-import { Random } from "../simulator/random.ts"
-import type { EventSchedule } from "../simulator/schedule.ts"
+import { Random } from "../scheduler/random.ts"
+import type { EventSchedule } from "../scheduler/schedule.ts"
 
 /** Mean duration of a slow execution. */
 const SLOW_EXECUTION_MEAN_MS = 800

@@ -1,6 +1,6 @@
 import { ShutdownHandoverTimer } from "@lockstep/replication"
 import type { SimulatedReplica } from "./replica.ts"
-import type { EventSchedule } from "../simulator/schedule.ts"
+import type { EventSchedule } from "../scheduler/schedule.ts"
 
 /**
  * Interval at which the simulator repeats its request that a stopping replica leave the group. The request is

@@ -1,7 +1,7 @@
 import type { Entry } from "@lockstep/core"
 import type { SimulatedNetwork } from "./network.ts"
-import type { Random } from "../simulator/random.ts"
-import type { EventSchedule } from "../simulator/schedule.ts"
+import type { Random } from "../scheduler/random.ts"
+import type { EventSchedule } from "../scheduler/schedule.ts"
 
 /** The simulated log's reply to an append. Undefined means no reply, as when the log's leader dies. */
 export type SimulatedAppendResult =

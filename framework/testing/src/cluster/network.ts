@@ -1,5 +1,5 @@
-import type { Random } from "../simulator/random.ts"
-import type { EventSchedule } from "../simulator/schedule.ts"
+import type { Random } from "../scheduler/random.ts"
+import type { EventSchedule } from "../scheduler/schedule.ts"
 
 /** Delay and fault rates of the simulated network. Generated for each seed. */
 export interface NetworkDelayAndFaultRates {

@@ -11,10 +11,26 @@ import {
 import type { ReplicationMode } from "@lockstep/replication"
 import type { SimulatedLog } from "./log.ts"
 import type { SimulatedNetwork } from "./network.ts"
-import type { Random } from "../simulator/random.ts"
+import type { Random } from "../scheduler/random.ts"
 import type { SimulatedReplica } from "./replica.ts"
-import type { MembershipChange } from "../simulator/scenario.ts"
-import type { EventSchedule } from "../simulator/schedule.ts"
+import type { EventSchedule } from "../scheduler/schedule.ts"
+
+/** A scheduled roster change by a simulated operator. */
+export interface MembershipChange {
+  readonly kind: (typeof MEMBERSHIP_CHANGE_KINDS)[number]
+  readonly atMs: number
+  /** Index of the voter to remove. Undefined picks a random voter. */
+  readonly target: number | undefined
+  /**
+   * Delay between the roster change and the time at which the new roster becomes visible to processes that do
+   * not read the log, such as clients.
+   */
+  readonly copiedAfterMs: number
+  /** If true, a second operator proposes a competing change at the same time. */
+  readonly isContested: boolean
+}
+
+export const MEMBERSHIP_CHANGE_KINDS = ["replace", "add", "remove"] as const
 
 /**
  * A replica that is at least this many entries behind the end of the log cannot become a voter, because it

@@ -1,4 +1,4 @@
-import type { EventSchedule } from "../simulator/schedule.ts"
+import type { EventSchedule } from "../scheduler/schedule.ts"
 
 /**
  * Time by which `defer` postpones an action. It is long enough for a few log entries to arrive before the

@@ -18,8 +18,8 @@ import type { SimulatedDisk } from "./disk.ts"
 import type { SimulatedEffectRunner } from "./effect-runner.ts"
 import type { SimulatedLog } from "./log.ts"
 import type { SimulatedNetwork } from "./network.ts"
-import type { Random } from "../simulator/random.ts"
-import type { EventSchedule } from "../simulator/schedule.ts"
+import type { Random } from "../scheduler/random.ts"
+import type { EventSchedule } from "../scheduler/schedule.ts"
 
 /**
  * The parts of the simulation that a replica uses: the event schedule, the network, the log, and functions

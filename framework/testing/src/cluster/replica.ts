@@ -13,7 +13,7 @@ import {
   type TransferReply,
   type TransferRequest,
 } from "@lockstep/replication"
-import type { EffectRequest } from "./effect-runner.ts"
+import type { EffectRequest } from "../workloads/workload.ts"
 import type { SimulatedLog } from "./log.ts"
 import { SimulatedProcess } from "./process.ts"
 import type { SimulatedReplicaOptions } from "./replica-environment.ts"

@@ -1,6 +1,6 @@
-import type { Fault } from "../faults/faults.ts"
+import type { Fault } from "../scenario/faults.ts"
 import type { ApplyFault } from "../simulator/mode.ts"
-import { Random } from "../simulator/random.ts"
+import { Random } from "../scheduler/random.ts"
 import type { World } from "../simulator/world.ts"
 import type { CrdtScenario } from "./scenario.ts"
 

@@ -1,7 +1,7 @@
 import type { ActorDefinition, CrdtAdapter } from "@lockstep/actor"
 import { ORSet, type ReplicaOutput, type ReplicaProtocol } from "@lockstep/replication"
 import type { SimulatedReplicaHooks } from "../cluster/replica-environment.ts"
-import { Random } from "../simulator/random.ts"
+import { Random } from "../scheduler/random.ts"
 import type { World } from "../simulator/world.ts"
 import { DELETING_SUFFIX, opIdsOf } from "./workloads.ts"
 

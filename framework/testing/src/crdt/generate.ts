@@ -1,13 +1,10 @@
 import { crdt, lastWriteWins } from "@lockstep/replication"
 import { generateWideAreaNetworkRates } from "../cluster/network.ts"
-import { EFFECTIVELY_UNLIMITED, Random } from "../simulator/random.ts"
-import {
-  MEMBERSHIP_CHANGE_KINDS,
-  type MembershipChange,
-  type ScenarioConstraints,
-} from "../simulator/scenario.ts"
-import { generateSessionLimits } from "../simulator/session-limits.ts"
-import { generateLogAndClientFaults, type Fault, DISK_LOSS_FAULTS } from "../faults/faults.ts"
+import { EFFECTIVELY_UNLIMITED, Random } from "../scheduler/random.ts"
+import type { ScenarioConstraints } from "../scenario/scenario.ts"
+import { MEMBERSHIP_CHANGE_KINDS, type MembershipChange } from "../cluster/operator.ts"
+import { generateSessionLimits } from "../scenario/session-limits.ts"
+import { generateLogAndClientFaults, type Fault, DISK_LOSS_FAULTS } from "../scenario/faults.ts"
 import { CRDT_FAULTS, type CrdtScenario, type CrdtSetting } from "./scenario.ts"
 import { CRDT_WORKLOADS, DELETING_WORKLOADS, isDeletingSeed } from "./workloads.ts"
 

@@ -1,6 +1,6 @@
 import type { Conflicts } from "@lockstep/replication"
-import { REPLICA_FAULTS, CLIENT_FACING_REPLICA_FAULTS } from "../faults/faults.ts"
-import type { Scenario } from "../simulator/scenario.ts"
+import { REPLICA_FAULTS, CLIENT_FACING_REPLICA_FAULTS } from "../scenario/faults.ts"
+import type { Scenario } from "../scenario/scenario.ts"
 
 /**
  * A simulation scenario for a replication mode that merges concurrent writes with CRDTs. The multi-master

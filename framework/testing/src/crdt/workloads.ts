@@ -11,7 +11,7 @@ import {
   ORSet,
   PNCounter,
 } from "@lockstep/replication"
-import type { Random } from "../simulator/random.ts"
+import type { Random } from "../scheduler/random.ts"
 import type { Workload } from "../workloads/workload.ts"
 import {
   type CrdtWorkloadCommandResult,

@@ -7,8 +7,8 @@ import type { SimulatedLog } from "../cluster/log.ts"
 import type { SimulatedNetwork } from "../cluster/network.ts"
 import type { SimulatedOperator } from "../cluster/operator.ts"
 import type { SimulatedReplica } from "../cluster/replica.ts"
-import type { Scenario } from "./scenario.ts"
-import type { EventSchedule } from "./schedule.ts"
+import type { Scenario } from "../scenario/scenario.ts"
+import type { EventSchedule } from "../scheduler/schedule.ts"
 import type { Workload } from "../workloads/workload.ts"
 
 /**

@@ -1,6 +1,6 @@
 import type { EffectAttempt } from "@lockstep/actor"
-import type { EffectRequest, SimulatedEffects } from "../cluster/effect-runner.ts"
-import type { Random } from "../simulator/random.ts"
+import type { EffectRequest, SimulatedEffects } from "./workload.ts"
+import type { Random } from "../scheduler/random.ts"
 
 /**
  * A function that {@link simulate} calls in place of an outside effect. It returns the result at once, or throws. As in

@@ -2,7 +2,7 @@ import { type ActorClass, type ActorContext, Command, Query, Replicated } from "
 import { ActorError } from "@lockstep/core"
 import { stateMachine } from "@lockstep/replication"
 import { bankModel, departureBoardModel, counterModel, listModel, registerModel } from "../checkers/models.ts"
-import type { Random } from "../simulator/random.ts"
+import type { Random } from "../scheduler/random.ts"
 import { linearizabilityCheckerFor, type Workload, type WorkloadCall } from "./workload.ts"
 
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })

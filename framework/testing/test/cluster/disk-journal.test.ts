@@ -1,7 +1,7 @@
 import { describe, expect, it } from "vitest"
 import { SimulatedJournal } from "../../src/cluster/disk-journal.ts"
-import { Random } from "../../src/simulator/random.ts"
-import { EventSchedule } from "../../src/simulator/schedule.ts"
+import { Random } from "../../src/scheduler/random.ts"
+import { EventSchedule } from "../../src/scheduler/schedule.ts"
 
 function journalOf(seed = 0) {
   const schedule = new EventSchedule()

@@ -3,8 +3,8 @@ import { generateStateMachineScenario } from "../../src/modes/state-machine/gene
 import { stateMachineMode } from "../../src/modes/state-machine/mode.ts"
 import type { StateMachineScenario } from "../../src/modes/state-machine/scenario.ts"
 import { withSurgeVoter } from "../../src/modes/state-machine/surge.ts"
-import { workloadNamed } from "../../src/simulator/run.ts"
-import { generateSessionLimits } from "../../src/simulator/session-limits.ts"
+import { workloadNamed } from "../../src/runner/run.ts"
+import { generateSessionLimits } from "../../src/scenario/session-limits.ts"
 import { Simulation } from "../../src/simulator/simulation.ts"
 
 const START_MS = 15_000

@@ -1,6 +1,6 @@
 import type { CallRecord } from "../../cluster/caller.ts"
-import { type Fault, LOG_AND_CLIENT_FAULTS } from "../../faults/faults.ts"
-import type { Findings } from "../../checkers/findings.ts"
+import { type Fault, LOG_AND_CLIENT_FAULTS } from "../../scenario/faults.ts"
+import type { Findings } from "../../world-checks/findings.ts"
 import type { World } from "../../simulator/world.ts"
 import type { LeaderlessScenario } from "./scenario.ts"
 

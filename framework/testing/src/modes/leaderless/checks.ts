@@ -4,7 +4,7 @@ import {
   countCallsByOutcome,
   Findings,
   describeRefusedCommands,
-} from "../../checkers/findings.ts"
+} from "../../world-checks/findings.ts"
 import type { CheckReport } from "../../checkers/check-report.ts"
 import type { LinearizabilityVerdict } from "../../checkers/linearizability.ts"
 import { acceptableHistoriesAfterDiskLoss } from "../../crdt/alternative-histories.ts"

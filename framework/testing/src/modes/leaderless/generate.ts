@@ -1,13 +1,10 @@
 import { DEFAULT_LEADERLESS_LIMITS, type LeaderlessLimits } from "@lockstep/replication/leaderless"
-import { type Fault, LOG_AND_CLIENT_FAULTS } from "../../faults/faults.ts"
+import { type Fault, LOG_AND_CLIENT_FAULTS } from "../../scenario/faults.ts"
 import { generateCrdtScenario } from "../../crdt/generate.ts"
 import { generateWideAreaNetworkRates } from "../../cluster/network.ts"
-import { Random } from "../../simulator/random.ts"
-import {
-  MEMBERSHIP_CHANGE_KINDS,
-  type MembershipChange,
-  type ScenarioConstraints,
-} from "../../simulator/scenario.ts"
+import { Random } from "../../scheduler/random.ts"
+import type { ScenarioConstraints } from "../../scenario/scenario.ts"
+import { MEMBERSHIP_CHANGE_KINDS, type MembershipChange } from "../../cluster/operator.ts"
 import type { LeaderlessScenario, QuorumSettings } from "./scenario.ts"
 import { isDeletingSeed } from "../../crdt/workloads.ts"
 import { LEADERLESS_WORKLOADS } from "./workloads.ts"

@@ -1,9 +1,9 @@
 import { Epoch, type ReplicaId, type Roster } from "@lockstep/core"
 import type { ReplicaStatus } from "@lockstep/replication"
 import { PlacementRing } from "@lockstep/replication/leaderless"
-import { Random } from "../../simulator/random.ts"
+import { Random } from "../../scheduler/random.ts"
 import type { SimulatedReplica } from "../../cluster/replica.ts"
-import type { MembershipChange } from "../../simulator/scenario.ts"
+import type { MembershipChange } from "../../cluster/operator.ts"
 import type { World } from "../../simulator/world.ts"
 import type { LeaderlessScenario } from "./scenario.ts"
 

@@ -4,18 +4,17 @@ import type { ReplicaProtocol } from "@lockstep/replication"
 import { actorRowId } from "@lockstep/replication/leaderless"
 import type { SimulatedCallerOptions } from "../../cluster/caller.ts"
 import { SimulatedExecutor } from "../../cluster/executor.ts"
-import type { Fault } from "../../faults/faults.ts"
-import { InvariantChecker } from "../../checkers/invariants.ts"
+import type { Fault } from "../../scenario/faults.ts"
+import { InvariantChecker } from "../../world-checks/invariants.ts"
 import type { ApplyFault, ModeSpecificRunHooks } from "../../simulator/mode.ts"
 import { crdtAdapterOfWorld, withCompactions } from "../../crdt/deletions.ts"
 import { CrdtFaultInjector } from "../../crdt/crdt-fault-injector.ts"
-import { Random } from "../../simulator/random.ts"
+import { Random } from "../../scheduler/random.ts"
 import type { SimulatedReplicaHooks } from "../../cluster/replica-environment.ts"
 import type { World } from "../../simulator/world.ts"
 import { CallCoordinatorTracker } from "./call-coordinator-tracker.ts"
 import { LeaderlessAvailabilityChecker } from "./availability.ts"
 import { WriteOpRecorder } from "./write-op-recorder.ts"
-import { cutRandomNetworkLinks } from "./links.ts"
 import { DiskLossTracker } from "./disk-loss-tracker.ts"
 import { LeaderlessOperator } from "./operator.ts"
 import { type LeaderlessScenario, quorumGuaranteesOf } from "./scenario.ts"
@@ -190,5 +189,27 @@ export class LeaderlessRun implements ModeSpecificRunHooks {
         return protocol.step(input, now)
       },
     }
+  }
+}
+
+/**
+ * Blocks random one-way network links, and returns a function that restores them. The fault kind `links`
+ * blocks links between replicas. The fault kind `client-links` blocks links from clients to replicas, so that
+ * different clients send their calls to different replicas.
+ */
+function cutRandomNetworkLinks(
+  { replicas, clients, network }: World,
+  { kind, atMs, amount }: Fault,
+): () => void {
+  const random = new Random(`${kind} ${atMs} ${amount}`)
+  const names = replicas.map(({ replica }): string => replica)
+  const [senders, share] =
+    kind === "links" ? [names, 0.1 + amount / 3] : [clients.map((_, i) => `c${i}`), 0.4]
+  const links = senders
+    .flatMap((from) => names.map((to) => [from, to] as const))
+    .filter(() => random.chance(share))
+  for (const link of links) network.cut(...link)
+  return () => {
+    for (const link of links) network.restore(...link)
   }
 }

@@ -8,7 +8,7 @@ import {
   countCallsAfterHealing,
   Findings,
   describeRefusedCommands,
-} from "../../checkers/findings.ts"
+} from "../../world-checks/findings.ts"
 import type { CheckReport } from "../../checkers/check-report.ts"
 import { checkTail } from "../../checkers/tail.ts"
 import { acceptableHistoriesAfterDiskLoss } from "../../crdt/alternative-histories.ts"

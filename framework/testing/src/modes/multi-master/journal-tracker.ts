@@ -8,7 +8,7 @@ import {
   type ReplicaOutput,
 } from "@lockstep/replication"
 import { VersionVector } from "@lockstep/replication/crdt"
-import type { EventSchedule } from "../../simulator/schedule.ts"
+import type { EventSchedule } from "../../scheduler/schedule.ts"
 import { type WriteOp, isCrdtWorkloadCommandResult } from "../../crdt/write-ops.ts"
 
 /**

@@ -1,9 +1,9 @@
 import { defineActor } from "@lockstep/actor"
 import { Diverged, type LockstepError, NotEnoughReplicas, SessionExpired } from "@lockstep/core"
-import { checkBrokenLogDetected } from "../../checkers/broken-log.ts"
+import { checkBrokenLogDetected } from "../../world-checks/broken-log.ts"
 import type { CallRecord } from "../../cluster/caller.ts"
 import { historyUpTo, type TermAnnouncement } from "./history-recorder.ts"
-import { checkDeadLetters } from "../../checkers/dead-letters.ts"
+import { checkDeadLetters } from "../../world-checks/dead-letters.ts"
 import { checkConvergence } from "../../checkers/convergence.ts"
 import {
   describeReplicaInvariantFailures,
@@ -13,17 +13,17 @@ import {
   checkRunLinearizability,
   operationHistoryOfRun,
   describeRefusedCommands,
-} from "../../checkers/findings.ts"
+} from "../../world-checks/findings.ts"
 import { checkBoundedStaleness } from "./freshness.ts"
 import type { CheckReport } from "../../checkers/check-report.ts"
 import { checkMail, MAIL_WORKLOAD } from "./mail-workload.ts"
 import { checkLossWasReported, lostCalls } from "./loss.ts"
 import { checkOnePrimaryPerTerm, checkNewPrimariesContinueHistory } from "./primaries.ts"
-import { checkResultsAgainstLog, checkLogOrder } from "../../checkers/order.ts"
+import { checkResultsAgainstLog, checkLogOrder } from "../../world-checks/order.ts"
 import { executedCommandsOfJournalRecord, type ReplayResult, replayHistory } from "./replay.ts"
 import type { PrimaryBackupRun } from "./run.ts"
 import { clockErrorBounds, type PrimaryBackupScenario } from "./scenario.ts"
-import { canSessionLimitsEvictResults } from "../../simulator/session-limits.ts"
+import { canSessionLimitsEvictResults } from "../../scenario/session-limits.ts"
 import { checkTail } from "../../checkers/tail.ts"
 import { definitionsOf } from "../../workloads/workload.ts"
 

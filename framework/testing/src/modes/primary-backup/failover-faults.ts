@@ -1,5 +1,5 @@
 import { decodeTermEntry, type ReplicaOutput } from "@lockstep/replication"
-import { Random } from "../../simulator/random.ts"
+import { Random } from "../../scheduler/random.ts"
 import {
   PRIMARY_BACKUP_REPLICA_FAULTS,
   type PrimaryBackupScenario,

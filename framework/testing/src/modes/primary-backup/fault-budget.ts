@@ -1,5 +1,5 @@
 import type { Incarnation } from "@lockstep/replication"
-import { DISK_LOSS_FAULTS } from "../../faults/faults.ts"
+import { DISK_LOSS_FAULTS } from "../../scenario/faults.ts"
 import type { SimulatedReplica } from "../../cluster/replica.ts"
 import type { PrimaryBackupScenario } from "./scenario.ts"
 import type { WriteQuorum, TermObserver } from "./term-tracker.ts"

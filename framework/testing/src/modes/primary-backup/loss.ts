@@ -1,6 +1,6 @@
 import type { CallRecord } from "../../cluster/caller.ts"
 import type { TermAnnouncement } from "./history-recorder.ts"
-import type { ReferenceExecution } from "../../checkers/order.ts"
+import type { ReferenceExecution } from "../../world-checks/order.ts"
 
 /**
  * Returns the acknowledged commands that were lost. An acknowledgement tells the caller at which journal

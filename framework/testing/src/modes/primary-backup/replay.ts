@@ -3,7 +3,7 @@ import { ActorError, type CanonicalValue, decode, decodeOutcomes, encode, type O
 import { callMethodWithRollback } from "../../checkers/atomically.ts"
 import type { CallRecord } from "../../cluster/caller.ts"
 import type { HistoryNode } from "./history-recorder.ts"
-import type { ReferenceExecution } from "../../checkers/order.ts"
+import type { ReferenceExecution } from "../../world-checks/order.ts"
 import type { CallOutput, Workload, WorkloadCall } from "../../workloads/workload.ts"
 
 /** The result of re-executing a history and comparing it with the recorded outcomes. */

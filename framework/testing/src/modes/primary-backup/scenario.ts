@@ -1,6 +1,6 @@
 import type { PrimaryBackupOptions, Timing } from "@lockstep/replication"
-import { type Fault, REPLICA_FAULTS, CLIENT_FACING_REPLICA_FAULTS } from "../../faults/faults.ts"
-import type { Scenario } from "../../simulator/scenario.ts"
+import { type Fault, REPLICA_FAULTS, CLIENT_FACING_REPLICA_FAULTS } from "../../scenario/faults.ts"
+import type { Scenario } from "../../scenario/scenario.ts"
 
 /** The parameters and faults of one primary-backup simulation. */
 export interface PrimaryBackupScenario extends Scenario {

@@ -1,4 +1,4 @@
-import { Random } from "../../simulator/random.ts"
+import { Random } from "../../scheduler/random.ts"
 import type { World } from "../../simulator/world.ts"
 
 /** The wall clocks of two replicas differ by up to this much. */

@@ -8,7 +8,7 @@ import {
   Overloaded,
   SessionExpired,
 } from "@lockstep/core"
-import { checkBrokenLogDetected } from "../../checkers/broken-log.ts"
+import { checkBrokenLogDetected } from "../../world-checks/broken-log.ts"
 import type { CallRecord } from "../../cluster/caller.ts"
 import { checkConvergence, type ReplicaFinalState } from "../../checkers/convergence.ts"
 import {
@@ -19,15 +19,15 @@ import {
   checkRunLinearizability,
   operationHistoryOfRun,
   describeRefusedCommands,
-} from "../../checkers/findings.ts"
+} from "../../world-checks/findings.ts"
 import type { CheckReport } from "../../checkers/check-report.ts"
-import { checkDeadLetters } from "../../checkers/dead-letters.ts"
-import { checkLogOrder } from "../../checkers/order.ts"
+import { checkDeadLetters } from "../../world-checks/dead-letters.ts"
+import { checkLogOrder } from "../../world-checks/order.ts"
 import { LIMITED_CALLER } from "./rate-limits.ts"
 import { ReferenceExecutor } from "./reference.ts"
 import type { StateMachineScenario } from "./scenario.ts"
 import { withBuildNumberInResults, createFakeBuildDescriptor, buildDigestByLogPosition } from "./rollout.ts"
-import { canSessionLimitsEvictResults } from "../../simulator/session-limits.ts"
+import { canSessionLimitsEvictResults } from "../../scenario/session-limits.ts"
 import type { StateMachineRun } from "./run.ts"
 import { checkTail } from "../../checkers/tail.ts"
 

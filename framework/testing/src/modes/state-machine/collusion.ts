@@ -10,7 +10,7 @@ import {
   type ReplicaId,
 } from "@lockstep/core"
 import type { ReplicaOutput } from "@lockstep/replication"
-import type { Random } from "../../simulator/random.ts"
+import type { Random } from "../../scheduler/random.ts"
 
 /**
  * Simulates two colluding Byzantine replicas. `output` comes from one of them. The other, `accomplice`, has

@@ -1,4 +1,4 @@
-import { DISK_LOSS_FAULTS } from "../../faults/faults.ts"
+import { DISK_LOSS_FAULTS } from "../../scenario/faults.ts"
 import type { SimulatedReplica } from "../../cluster/replica.ts"
 import type { StateMachineScenario } from "./scenario.ts"
 

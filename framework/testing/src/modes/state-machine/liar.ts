@@ -28,7 +28,7 @@ import {
   type ReplicaOutput,
   type TransferReply,
 } from "@lockstep/replication"
-import type { Random } from "../../simulator/random.ts"
+import type { Random } from "../../scheduler/random.ts"
 
 /**
  * The ways in which a simulated Byzantine replica can falsify its messages. The list does not include

@@ -2,7 +2,7 @@ import type { ReplicaId } from "@lockstep/core"
 import { contractOf, encodeContract, type ReplicationMode, stateMachine } from "@lockstep/replication"
 import type { ActorDefinition } from "@lockstep/actor"
 import type { ClientModeOverride } from "../../cluster/client.ts"
-import { Random } from "../../simulator/random.ts"
+import { Random } from "../../scheduler/random.ts"
 import type { World } from "../../simulator/world.ts"
 import type { StateMachineScenario } from "./scenario.ts"
 

@@ -1,6 +1,6 @@
 import { erasureCoded, type ReplicationMode, stateMachine } from "@lockstep/replication"
 import type { SimulatedMode } from "../../simulator/mode.ts"
-import { shrinkByRemovingChunks } from "../../simulator/remove-chunks.ts"
+import { shrinkByRemovingChunks } from "../../scenario/remove-chunks.ts"
 import { generateStateMachineScenario } from "./generate.ts"
 import { checkStateMachineRun } from "./checks.ts"
 import { StateMachineRun } from "./run.ts"

@@ -5,8 +5,8 @@ import {
   type RateLimit,
   schemaWithRateLimits,
 } from "@lockstep/core"
-import { Random } from "../../simulator/random.ts"
-import type { ScenarioConstraints } from "../../simulator/scenario.ts"
+import { Random } from "../../scheduler/random.ts"
+import type { ScenarioConstraints } from "../../scenario/scenario.ts"
 import type { World } from "../../simulator/world.ts"
 import type { RateLimitChange, StateMachineScenario } from "./scenario.ts"
 import { latestSchemaIn } from "./upgrade.ts"

@@ -39,7 +39,7 @@ import {
 import { type Delivery, receivedMessageOf } from "@lockstep/replication"
 import { callMethodWithRollback } from "../../checkers/atomically.ts"
 import { decodeCommandIdFromTraceparent } from "../../cluster/command-trace.ts"
-import type { ReferenceExecution } from "../../checkers/order.ts"
+import type { ReferenceExecution } from "../../world-checks/order.ts"
 import type { CallOutput } from "../../workloads/workload.ts"
 import { type DeliveryResult, ReferenceMessaging } from "./reference-messaging.ts"
 import type { RunInspector } from "./run-inspector.ts"

@@ -13,8 +13,8 @@ import {
   decodeCheckpointHeader,
 } from "@lockstep/replication"
 import { stopGracefully } from "../../cluster/graceful-stop.ts"
-import { isReplicaFault } from "../../simulator/membership.ts"
-import { Random } from "../../simulator/random.ts"
+import { isReplicaFault } from "../../scenario/membership.ts"
+import { Random } from "../../scheduler/random.ts"
 import type { SimulatedReplica } from "../../cluster/replica.ts"
 import {
   MEMORY_BIT_FLIP_FAULT,
@@ -23,7 +23,7 @@ import {
   type StateMachineScenario,
 } from "./scenario.ts"
 import type { SimulatedSurgeVoter } from "./surge.ts"
-import type { EventSchedule } from "../../simulator/schedule.ts"
+import type { EventSchedule } from "../../scheduler/schedule.ts"
 
 /** Interval at which the supervisor checks whether a restarted replica is ready. */
 const POLL_INTERVAL_MS = 50

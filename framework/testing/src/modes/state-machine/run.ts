@@ -4,9 +4,9 @@ import { transferRepliesTo, type ReplicaOutput, type ReplicaStatus } from "@lock
 import { AgreementChecker } from "../../checkers/agreement.ts"
 import type { ClientModeOverride } from "../../cluster/client.ts"
 import type { SimulatedReplica } from "../../cluster/replica.ts"
-import type { Fault } from "../../faults/faults.ts"
+import type { Fault } from "../../scenario/faults.ts"
 import type { ApplyFault, ModeSpecificRunHooks } from "../../simulator/mode.ts"
-import { Random } from "../../simulator/random.ts"
+import { Random } from "../../scheduler/random.ts"
 import type { SimulatedReplicaHooks } from "../../cluster/replica-environment.ts"
 import {
   withRandomStateCorruption,

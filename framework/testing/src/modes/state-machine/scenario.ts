@@ -1,5 +1,5 @@
 import type { FaultModel, GroupRateLimits } from "@lockstep/core"
-import type { Scenario } from "../../simulator/scenario.ts"
+import type { Scenario } from "../../scenario/scenario.ts"
 import type { ByzantineBehaviour } from "./liar.ts"
 
 /** The parameters and faults of one state machine simulation. */

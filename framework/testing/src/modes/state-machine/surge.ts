@@ -1,7 +1,7 @@
 import { invariant, SURGE_REPLICA } from "@lockstep/core"
 import { stopGracefully } from "../../cluster/graceful-stop.ts"
 import type { SimulatedReplica } from "../../cluster/replica.ts"
-import { Random } from "../../simulator/random.ts"
+import { Random } from "../../scheduler/random.ts"
 import type { World } from "../../simulator/world.ts"
 import type { StateMachineScenario, SurgePlan } from "./scenario.ts"
 

@@ -13,10 +13,10 @@ import {
 import type { ReplicationMode } from "@lockstep/replication"
 import type { SimulatedLog } from "../../cluster/log.ts"
 import type { SimulatedNetwork } from "../../cluster/network.ts"
-import { Random } from "../../simulator/random.ts"
+import { Random } from "../../scheduler/random.ts"
 import type { SimulatedReplica } from "../../cluster/replica.ts"
 import { MEMORY_BIT_FLIP_FAULT, type StateMachineScenario, type UpgradePlan } from "./scenario.ts"
-import type { EventSchedule } from "../../simulator/schedule.ts"
+import type { EventSchedule } from "../../scheduler/schedule.ts"
 import { definitionsOf, type Workload } from "../../workloads/workload.ts"
 
 /**

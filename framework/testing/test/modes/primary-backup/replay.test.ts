@@ -1,8 +1,8 @@
 import { defineActor } from "@lockstep/actor"
 import { describe, expect, it } from "vitest"
-import { checkResultsAgainstLog } from "../../../src/checkers/order.ts"
+import { checkResultsAgainstLog } from "../../../src/world-checks/order.ts"
 import { replayHistory } from "../../../src/modes/primary-backup/replay.ts"
-import { workloadNamed } from "../../../src/simulator/run.ts"
+import { workloadNamed } from "../../../src/runner/run.ts"
 import { answered, recordOf } from "./fixtures.ts"
 
 const definition = defineActor(workloadNamed("counter").actorClass)

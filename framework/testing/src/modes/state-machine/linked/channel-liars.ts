@@ -10,7 +10,7 @@ import {
   type MessageBatch,
   type MessagingEntry,
 } from "@lockstep/replication"
-import { Random } from "../../../simulator/random.ts"
+import { Random } from "../../../scheduler/random.ts"
 import type { LyingReplica } from "../scenario.ts"
 import { EVENT_PREFIX, FORGED_TOKEN } from "./accounts.ts"
 import { type ChannelEnd, channelBetween } from "./channel-end.ts"

@@ -1,6 +1,6 @@
 import type { Digest } from "@lockstep/core"
 import type { ChannelPosition, MessageBatch } from "@lockstep/replication"
-import { Findings } from "../../../checkers/findings.ts"
+import { Findings } from "../../../world-checks/findings.ts"
 import { type ChannelEnd, channelNameOf } from "./channel-end.ts"
 import { quorumPositionsOf } from "./logged-copies.ts"
 

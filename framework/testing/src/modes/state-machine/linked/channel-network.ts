@@ -2,7 +2,7 @@ import type { GroupName, ReplicaId } from "@lockstep/core"
 import { type ChannelOutput, formatAddress } from "@lockstep/replication"
 import { SimulatedNetwork } from "../../../cluster/network.ts"
 import type { SimulatedReplica } from "../../../cluster/replica.ts"
-import { Random } from "../../../simulator/random.ts"
+import { Random } from "../../../scheduler/random.ts"
 import type { World } from "../../../simulator/world.ts"
 import type { ChannelEnd } from "./channel-end.ts"
 

@@ -6,7 +6,7 @@ import {
   countCallsByOutcome,
   describeReplicaInvariantFailures,
   Findings,
-} from "../../../checkers/findings.ts"
+} from "../../../world-checks/findings.ts"
 import { type Ledger, OPENING_BALANCE } from "./accounts.ts"
 import { tokenOf } from "./operator.ts"
 import type { Audit, LinkedRun } from "./run.ts"

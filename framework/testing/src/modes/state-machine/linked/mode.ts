@@ -1,5 +1,5 @@
 import type { SimulatedMode } from "../../../simulator/mode.ts"
-import { shrinkByRemovingChunks } from "../../../simulator/remove-chunks.ts"
+import { shrinkByRemovingChunks } from "../../../scenario/remove-chunks.ts"
 import { replicationOf, smallerScenariosOf } from "../mode.ts"
 import { checkLinkedRun } from "./checks.ts"
 import { generateLinkedScenario, LINKED_GROUPS } from "./generate.ts"

@@ -6,7 +6,7 @@ import {
   type ReplicaStatus,
 } from "@lockstep/replication"
 import type { SimulatedReplicaHooks } from "../../../cluster/replica-environment.ts"
-import type { Random } from "../../../simulator/random.ts"
+import type { Random } from "../../../scheduler/random.ts"
 import type { World } from "../../../simulator/world.ts"
 import { StateMachineRun } from "../run.ts"
 import type { ChannelEnd, PartitionView } from "./channel-end.ts"

@@ -1,6 +1,6 @@
 import type { CanonicalValue } from "@lockstep/core"
 import type { ReplicaFinalState } from "../../../checkers/convergence.ts"
-import type { Random } from "../../../simulator/random.ts"
+import type { Random } from "../../../scheduler/random.ts"
 import { Simulation } from "../../../simulator/simulation.ts"
 import type { PhasedWorld, World } from "../../../simulator/world.ts"
 import { finalStatesOf } from "../checks.ts"

@@ -1,5 +1,5 @@
 import type { MessagingLimits } from "@lockstep/replication"
-import type { PartitionPlace } from "../../../simulator/scenario.ts"
+import type { PartitionPlace } from "../../../scenario/scenario.ts"
 import type { StateMachineScenario } from "../scenario.ts"
 
 /** Two linked groups. The scenario's own fields describe the bank, and `neighbours` the shop's partitions. */

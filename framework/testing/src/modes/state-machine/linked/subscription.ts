@@ -1,6 +1,6 @@
 import { ClientId, decode } from "@lockstep/core"
 import { EventSubscriber, type SubscriberInput, type SubscriberOutput } from "@lockstep/replication"
-import { Random } from "../../../simulator/random.ts"
+import { Random } from "../../../scheduler/random.ts"
 import type { World } from "../../../simulator/world.ts"
 import { SUBSCRIBER } from "./event-service.ts"
 import type { LinkedPartition } from "./partition.ts"

@@ -1,6 +1,6 @@
 import { GroupName, Partition, partitionOf } from "@lockstep/core"
-import type { Random } from "../../../simulator/random.ts"
-import type { PartitionPlace } from "../../../simulator/scenario.ts"
+import type { Random } from "../../../scheduler/random.ts"
+import type { PartitionPlace } from "../../../scenario/scenario.ts"
 import type { Workload, WorkloadCall } from "../../../workloads/workload.ts"
 import { Bank, Hold, RECURRING_ALARM, Shop } from "./accounts.ts"
 

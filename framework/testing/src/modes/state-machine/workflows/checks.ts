@@ -1,7 +1,7 @@
 import { formatRunId, type RunStep } from "@lockstep/actor"
 import { eventsOf, type Run, stepsOf } from "@lockstep/replication"
 import type { CheckReport } from "../../../checkers/check-report.ts"
-import { countCallsByOutcome, Findings } from "../../../checkers/findings.ts"
+import { countCallsByOutcome, Findings } from "../../../world-checks/findings.ts"
 import { checkReplicas } from "../linked/checks.ts"
 import type { WorkflowPartition } from "./partition.ts"
 import type { WorkflowRun } from "./run.ts"

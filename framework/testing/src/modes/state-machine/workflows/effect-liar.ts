@@ -1,7 +1,7 @@
 import { encodeSettled, failureOutcome } from "@lockstep/actor"
 import { ReplicaId } from "@lockstep/core"
 import { type EffectReport, encodeMessagingEntry, type OpenEffect } from "@lockstep/replication"
-import { Random } from "../../../simulator/random.ts"
+import { Random } from "../../../scheduler/random.ts"
 import type { ChannelEnd } from "../linked/channel-end.ts"
 
 const LIES = ["forged-result", "forged-result", "forged-failure", "false-claim", "garbage-result"] as const

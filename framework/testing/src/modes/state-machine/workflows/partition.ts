@@ -9,9 +9,9 @@ import {
   type Run,
   stepsOf,
 } from "@lockstep/replication"
-import type { EffectRequest } from "../../../cluster/effect-runner.ts"
+import type { EffectRequest } from "../../../workloads/workload.ts"
 import type { SimulatedReplicaHooks } from "../../../cluster/replica-environment.ts"
-import { Random } from "../../../simulator/random.ts"
+import { Random } from "../../../scheduler/random.ts"
 import { LinkedPartition } from "../linked/partition.ts"
 import { EffectLiar, FORGERY } from "./effect-liar.ts"
 import { withFee } from "./sagas.ts"

@@ -1,7 +1,7 @@
 import { RUN_STATUS_METHOD } from "@lockstep/actor"
 import { formatAddress, isRunOpen } from "@lockstep/replication"
 import { checkConvergence } from "../../../checkers/convergence.ts"
-import type { Random } from "../../../simulator/random.ts"
+import type { Random } from "../../../scheduler/random.ts"
 import { Simulation } from "../../../simulator/simulation.ts"
 import type { PhasedWorld, World } from "../../../simulator/world.ts"
 import { finalStatesOf } from "../checks.ts"

@@ -1,5 +1,5 @@
-import type { Random } from "../../../simulator/random.ts"
-import type { PartitionPlace } from "../../../simulator/scenario.ts"
+import type { Random } from "../../../scheduler/random.ts"
+import type { PartitionPlace } from "../../../scenario/scenario.ts"
 import type { Workload } from "../../../workloads/workload.ts"
 import { ACCOUNTS, BANK, isHostedAt } from "../linked/workload.ts"
 import { effectCalls, type Plan, SagaBank, SagaShop } from "./sagas.ts"

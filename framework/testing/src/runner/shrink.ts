@@ -1,7 +1,7 @@
 import { simulatedModeOf } from "../modes/index.ts"
 import { type SimulationResult, runScenario } from "./run.ts"
-import type { Scenario } from "./scenario.ts"
-import { shrinkByRemovingChunks } from "./remove-chunks.ts"
+import type { Scenario } from "../scenario/scenario.ts"
+import { shrinkByRemovingChunks } from "../scenario/remove-chunks.ts"
 import type { Workload } from "../workloads/workload.ts"
 
 /**

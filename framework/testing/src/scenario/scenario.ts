@@ -1,8 +1,9 @@
 import type { GroupName, Partition, SessionLimits } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
-import type { BrokenLogFault } from "../faults/broken-log-fault.ts"
-import type { Fault } from "../faults/faults.ts"
+import type { BrokenLogFault } from "./broken-log-fault.ts"
+import type { Fault } from "./faults.ts"
 import type { NetworkDelayAndFaultRates } from "../cluster/network.ts"
+import type { MembershipChange } from "../cluster/operator.ts"
 
 /** The class of faults that a scenario injects, which determines the guarantees to check. */
 export type ScenarioPurpose =
@@ -85,23 +86,6 @@ export interface PartitionPlace {
   readonly partitions: number
   readonly logId: string
 }
-
-/** A scheduled roster change by a simulated operator. */
-export interface MembershipChange {
-  readonly kind: (typeof MEMBERSHIP_CHANGE_KINDS)[number]
-  readonly atMs: number
-  /** Index of the voter to remove. Undefined picks a random voter. */
-  readonly target: number | undefined
-  /**
-   * Delay between the roster change and the time at which the new roster becomes visible to processes that do
-   * not read the log, such as clients.
-   */
-  readonly copiedAfterMs: number
-  /** If true, a second operator proposes a competing change at the same time. */
-  readonly isContested: boolean
-}
-
-export const MEMBERSHIP_CHANGE_KINDS = ["replace", "add", "remove"] as const
 
 /**
  * Scenario properties that the caller specifies. The simulator generates all other properties from the seed.

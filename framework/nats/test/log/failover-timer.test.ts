@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest"
-import { FailoverTimer, FAILOVER_TIMEOUT_MS } from "../../src/connection/failover-timer.ts"
+import { FailoverTimer, FAILOVER_TIMEOUT_MS } from "../../src/log/failover-timer.ts"
 
 describe("FailoverTimer", () => {
   function counted() {

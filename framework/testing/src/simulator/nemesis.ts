@@ -1,10 +1,10 @@
 import { stopGracefully } from "../cluster/graceful-stop.ts"
 import type { SimulatedDisk } from "../cluster/disk.ts"
-import { type Fault, LOG_AND_CLIENT_FAULTS } from "./faults.ts"
-import type { ApplyFault, ModeSpecificRunHooks } from "../simulator/mode.ts"
-import type { Random } from "../simulator/random.ts"
+import { type Fault, LOG_AND_CLIENT_FAULTS } from "../scenario/faults.ts"
+import type { ApplyFault, ModeSpecificRunHooks } from "./mode.ts"
+import type { Random } from "../scheduler/random.ts"
 import type { SimulatedReplica } from "../cluster/replica.ts"
-import type { BrokenLogSnapshot, World } from "../simulator/world.ts"
+import type { BrokenLogSnapshot, World } from "./world.ts"
 
 /** A directed network link. */
 type Link = readonly [from: string, to: string]

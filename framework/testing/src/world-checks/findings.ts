@@ -1,8 +1,8 @@
 import type { CallRecord } from "../cluster/caller.ts"
-import type { Operation } from "./history.ts"
-import type { RuleFailure } from "./check-report.ts"
-import type { LinearizabilityVerdict } from "./linearizability.ts"
-import { CALLS_AFTER_HEALING, type CallsAfterHealing } from "./tail.ts"
+import type { Operation } from "../checkers/history.ts"
+import type { RuleFailure } from "../checkers/check-report.ts"
+import type { LinearizabilityVerdict } from "../checkers/linearizability.ts"
+import { CALLS_AFTER_HEALING, type CallsAfterHealing } from "../checkers/tail.ts"
 import type { World } from "../simulator/world.ts"
 
 /**

@@ -1,4 +1,4 @@
-import type { Random } from "../simulator/random.ts"
+import type { Random } from "../scheduler/random.ts"
 
 /** A scheduled fault. `target` is the index of a replica or a client, depending on `kind`. */
 export interface Fault {

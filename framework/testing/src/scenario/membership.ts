@@ -1,6 +1,7 @@
-import { type Fault, REPLICA_FAULTS } from "../faults/faults.ts"
-import { Random } from "./random.ts"
-import { MEMBERSHIP_CHANGE_KINDS, type Scenario } from "./scenario.ts"
+import { type Fault, REPLICA_FAULTS } from "./faults.ts"
+import { Random } from "../scheduler/random.ts"
+import type { Scenario } from "./scenario.ts"
+import { MEMBERSHIP_CHANGE_KINDS } from "../cluster/operator.ts"
 
 /**
  * Randomly adds spare replicas and membership changes to a scenario. Only scenarios whose faults the group

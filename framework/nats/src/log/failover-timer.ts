@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import type { Connection } from "./connection.ts"
-import { readStreamState } from "../log/stream.ts"
+import type { Connection } from "../connection/connection.ts"
+import { readStreamState } from "./stream.ts"
 
 /** Time without progress before the client fails over to another server. Longer than a leader election. */
 export const FAILOVER_TIMEOUT_MS = 5000

@@ -1,5 +1,5 @@
 import type { HaltReport } from "@lockstep/replication"
-import type { BrokenLogKind } from "../faults/broken-log-fault.ts"
+import type { BrokenLogKind } from "../scenario/broken-log-fault.ts"
 import type { World } from "../simulator/world.ts"
 
 /**

@@ -1,4 +1,4 @@
-import type { Random } from "../simulator/random.ts"
+import type { Random } from "../scheduler/random.ts"
 
 /** The ways in which the simulated log can violate its guarantees, to test that replicas detect it. */
 export const BROKEN_LOG_KINDS = ["lost-tail", "lost-middle", "rewritten", "recreated", "fork"] as const

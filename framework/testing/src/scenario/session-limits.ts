@@ -1,5 +1,5 @@
 import { SESSION_LIMITS, type SessionLimits } from "@lockstep/core"
-import { Random } from "./random.ts"
+import { Random } from "../scheduler/random.ts"
 
 /**
  * Generates random limits for the replicas' table of client sessions. The table holds at most `sessionsMax`
