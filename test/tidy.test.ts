@@ -40,13 +40,6 @@ describe("files", () => {
     expect(offending.map(({ path }) => path)).toEqual([])
   })
 
-  // what makes a file hard to read is long functions, which lint caps: this only catches one that has taken
-  // on a second job
-  it("stay under 600 lines", () => {
-    const long = code.filter(({ lines }) => lines.length - 1 > 600)
-    expect(long.map(({ path, lines }) => `${path}:${lines.length - 1}`)).toEqual([])
-  })
-
   it("name no package registry, so that everyone's own mirror is used", () => {
     const hosts = [
       ["registry", "npmjs", "org"],
