@@ -1,4 +1,4 @@
-// Checks the links, cited paths and code fences of every Markdown file. To check one page:
+// Checks the links, cited paths, commits and code fences of every Markdown file. To check one page:
 //   npx vitest run test/manual/pages.test.ts -t docs/guides/effect.md
 import { existsSync } from "node:fs"
 import { join, matchesGlob, posix } from "node:path"
@@ -51,6 +51,22 @@ describe.each([...pages].filter(([, page]) => isManualPage(page)))("%s", (path, 
     )
     expect(missed.map(({ line, info }) => `${path}:${line - 1} ${info}`)).toEqual([])
   })
+})
+
+it("only the page of stored formats names commits, and it calls each by its version", () => {
+  const formats = "docs/internals/formats.md"
+  // A digit and a letter, so that neither a number nor a word such as "defaced" counts.
+  const commit = /(?<![\w-])(?=[a-f]*\d)(?=\d*[a-f])[\da-f]{7,12}(?![\w-])|\b[\da-f]{40}\b/g
+  const commitsIn = (page: Source, lines: ReadonlyArray<string>): ReadonlyArray<string> =>
+    lines.flatMap((line, index) => (line.match(commit) ?? []).map((id) => `${page.path}:${index + 1} ${id}`))
+  const others = [...pages.values()].filter((page) => isManualPage(page) && page.path !== formats)
+  expect(others.flatMap((page) => commitsIn(page, proseOf(page)))).toEqual([])
+
+  const page = new Source(formats)
+  const unversioned = page.lines.map((line) => line.replaceAll(/\d+\.\d+\.\d+ \(`\w+`\)/g, ""))
+  expect(commitsIn(page, unversioned)).toEqual([])
+  for (const version of ["0.0.1 (`8afef99`)", "0.0.2 (`f919c28`)", "0.1.0 (`6819d252`)"])
+    expect(page.text).toContain(version)
 })
 
 it("messages, comments and configuration files cite only paths that exist", () => {
