@@ -118,10 +118,7 @@ async function bundle(
   })
   const { output } = await build.write({
     codeSplitting: {
-      groups: [
-        { name: "node-version", test: /node-version/ },
-        { name: workspaceOf, debugName: "workspaces" },
-      ],
+      groups: [{ name: "node-version", test: /node-version/ }, ...workspaceChunks()],
     },
     comments: { legal: true, annotation: false, jsdoc: false },
     sourcemapExcludeSources: true,
@@ -144,11 +141,16 @@ function nameOf(target: ExportTarget): string {
 }
 
 /**
- * Returns the chunk for a module: one per workspace. Code of the entry points, the CLI and the dynamic client is
- * left out, so that `import "lockstep"` does not load it.
+ * Returns one chunk for each library workspace. A chunk also takes the modules that it imports and no earlier chunk
+ * has, so the order is that of the imports. The dynamic client and the operator's readers are left out, so that
+ * `import "lockstep"` does not load them.
  */
-function workspaceOf(id: string): string | undefined {
-  return /[\\/]framework[\\/](?!(?:lockstep|cli|runtime.src.dynamic)[\\/])(\w+)[\\/]src[\\/]/.exec(id)?.[1]
+function workspaceChunks(): Array<{ name: string; test: RegExp }> {
+  const onDemand = "runtime.src.(dynamic|description)|operator.src.(readers|text)"
+  return ["core", "actor", "nats", "replication", "runtime", "operator", "testing"].map((name) => ({
+    name,
+    test: new RegExp(String.raw`[\\/]framework[\\/](?!(${onDemand})[\\/])${name}[\\/]src[\\/]`),
+  }))
 }
 
 /**
@@ -169,7 +171,7 @@ function isExternal(id: string, importer: string | undefined): boolean {
 function writeDeclarations(): void {
   for (const path of globSync("{framework/*,services/gateway}/dist/**/*.d.{ts,mts}", {
     cwd: root,
-    exclude: ["framework/cli/**"],
+    exclude: ["framework/{cli,console}/**", "framework/operator/dist/{readers,text}/**"],
   })) {
     const [, workspace = "", file = ""] = /^[^/]+\/([^/]+)\/dist\/(.+)$/.exec(path.replaceAll(sep, "/")) ?? []
     const target = join(dist, "types", workspace, file)

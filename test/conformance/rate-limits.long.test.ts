@@ -1,5 +1,6 @@
 import type { RateLimit } from "@lockstep/core"
 import { openConnection } from "@lockstep/nats"
+import { collectGroupStatus } from "@lockstep/operator/readers"
 import {
   type Client,
   Command,
@@ -14,7 +15,6 @@ import {
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { collect } from "../../framework/core/test/collect.ts"
 import { publishRateLimits } from "../../framework/cli/src/apply/rate-limits.ts"
-import { collectGroupStatus } from "../../framework/cli/src/status/survey.ts"
 import { REPLICAS, startClosed } from "../../framework/cli/test/closed.ts"
 import { type Add, flood, readCounters } from "../../framework/cli/test/flood.ts"
 import { caughtUp } from "../groups/hosts.ts"

@@ -1,5 +1,5 @@
 import { type Connection, openConnection } from "@lockstep/nats"
-import { changeOutbox, linkGroups } from "@lockstep/runtime"
+import { changeOutbox, linkGroups } from "@lockstep/operator"
 import type { Client, RunHandle } from "lockstep"
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest"
 import { Order } from "../../samples/07-shop/src/checkout.ts"

@@ -1,13 +1,11 @@
 import { openRequestSender, openConnection } from "@lockstep/nats"
+import { stateMachine } from "lockstep"
 import { type Server, startServer } from "lockstep/develop"
 import { afterAll, beforeAll, expect, it, vi } from "vitest"
 import { HostGroup } from "../groups/hosts.ts"
 import { walletIn } from "../conformance/wallet.ts"
-import { stateMachine } from "lockstep"
-import {
-  subscribeToStatusReports,
-  statusRequestSubject,
-} from "../../framework/runtime/src/host/replica-report.ts"
+import { subscribeToStatusReports } from "../../framework/runtime/src/transport/reports.ts"
+import { statusRequestSubject } from "../../framework/runtime/src/transport/subjects.ts"
 
 const PAYLOAD_BYTES = 8192
 

@@ -2,6 +2,7 @@ import { mkdtempDisposable, readdir, readFile } from "node:fs/promises"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { encode } from "@lockstep/core"
+import { compactGroup } from "@lockstep/operator"
 import {
   host,
   leaderless,
@@ -19,7 +20,6 @@ import {
 import { developSites, startServer } from "lockstep/develop"
 import { YDoc } from "lockstep/yjs"
 import { expect, it } from "vitest"
-import { compactGroup } from "../../framework/runtime/src/admin/compact.ts"
 
 const mode = multiMaster({ conflicts: crdt(), replicas: 3 })
 

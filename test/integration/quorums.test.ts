@@ -1,8 +1,9 @@
 import { Command, Query, Replicated } from "@lockstep/actor"
 import { NoQuorum } from "@lockstep/core"
 import { crdt, lastWriteWins, leaderless, multiMaster, PNCounter } from "@lockstep/replication"
+import { connect, createInMemoryClient } from "@lockstep/runtime"
 import { afterEach, expect, it, vi } from "vitest"
-import { connect, develop, createInMemoryClient } from "@lockstep/runtime"
+import { develop } from "../../framework/lockstep/src/develop/development.ts"
 
 @Replicated({ name: "Visits", version: 1 })
 class Visits {

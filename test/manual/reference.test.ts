@@ -1,8 +1,8 @@
+import { EXIT_CODES } from "@lockstep/operator/text"
 import { describe, expect, it } from "vitest"
 import { type Declaration, type PublicExport, publicExports } from "../../infra/docs/declarations.ts"
 import { basesOf } from "../../infra/docs/members.ts"
 import { referenceEntries, renderReference } from "../../infra/docs/reference.ts"
-import { EXIT_CODES } from "../../framework/cli/src/failure.ts"
 import { manifest } from "../e2e/installation.ts"
 import { Source, sources } from "../source.ts"
 

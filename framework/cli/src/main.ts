@@ -1,13 +1,13 @@
 #!/usr/bin/env node
 import { createRequire } from "node:module"
 import * as NodeServices from "@effect/platform-node/NodeServices"
+import { EXIT_CODES, Failure, errorMessageOf } from "@lockstep/operator/text"
 import * as Cause from "effect/Cause"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import { CliConfig, CliError, Command, GlobalFlag } from "effect/cli"
 import { splitInspectFlags } from "./dev/command.ts"
-import { EXIT_CODES, Failure, errorMessageOf } from "./failure.ts"
 import { print, printStderr } from "./subcommand.ts"
 import { SUBCOMMANDS } from "./subcommands.ts"
 

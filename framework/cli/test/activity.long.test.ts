@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { openConnection } from "@lockstep/nats"
+import { observeActivity } from "@lockstep/operator/readers"
 import { encodeActivityQuery, subscribeToStatusReports } from "@lockstep/runtime"
 import {
   type ActorContext,
@@ -18,7 +19,6 @@ import {
   stateMachine,
 } from "lockstep"
 import { describe, expect, it } from "vitest"
-import { observeActivity } from "../src/activity/replica-activity.ts"
 import { REPLICAS, startClosed } from "./closed.ts"
 
 const MODES = {

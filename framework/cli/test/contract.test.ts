@@ -1,6 +1,6 @@
 import type { ApiClass, ApiMethod } from "@lockstep/runtime/dynamic"
 import { describe, expect, it } from "vitest"
-import { printable, printableJson } from "../src/call/text.ts"
+import { printable, printableJson } from "../src/terminal.ts"
 import { moduleOf } from "../src/contract/module.ts"
 import { signatureOf } from "../src/contract/typescript-writer.ts"
 

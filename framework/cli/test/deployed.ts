@@ -4,7 +4,7 @@ import { type ActorClass, connect } from "lockstep"
 import { expect } from "vitest"
 import { operatorConnectionOptionsOf } from "../src/keys/operator.ts"
 import { readManifest } from "../src/manifest/read.ts"
-import { survey } from "../src/status/survey.ts"
+import { survey } from "../../operator/src/readers/status/survey.ts"
 import { Project } from "./program.ts"
 import { Supervisor, writeManifest } from "./supervisor.ts"
 

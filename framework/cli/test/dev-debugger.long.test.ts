@@ -4,7 +4,7 @@ import { SourceMap } from "node:module"
 import { setTimeout as sleep } from "node:timers/promises"
 import { findFreePorts } from "@lockstep/nats"
 import { afterAll, beforeAll, expect, it } from "vitest"
-import { findRunningDevs } from "../src/dev/running.ts"
+import { findRunningDevs } from "../src/deployment/running-dev.ts"
 import { LONG_POLL, startDev, VOTING } from "./dev-project.ts"
 import { Project } from "./program.ts"
 

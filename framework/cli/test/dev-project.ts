@@ -1,7 +1,7 @@
 import { pathToFileURL } from "node:url"
+import type { GroupOverview } from "@lockstep/operator/readers"
 import { connect } from "lockstep"
 import { vi } from "vitest"
-import type { GroupOverview } from "../src/status/observer.ts"
 import type { Project } from "./program.ts"
 
 export const LONG_POLL = { timeout: 60_000, interval: 50 }

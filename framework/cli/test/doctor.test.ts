@@ -1,3 +1,4 @@
+import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
 import { describe, expect, it } from "vitest"
 import { checkCertificates } from "../src/doctor/certificates.ts"
 import { checkLogSpace, checkReplicaVolumes, checkServerStorage } from "../src/doctor/disks.ts"
@@ -7,7 +8,6 @@ import { checkBuilds, checkReplicaHealth } from "../src/doctor/replicas.ts"
 import { checkServerVersions } from "../src/doctor/servers.ts"
 import { generateMissingKeys } from "../src/keys/keys.ts"
 import { readManifest } from "../src/manifest/read.ts"
-import type { GroupStatusSnapshot } from "../src/status/survey.ts"
 import { Project } from "./program.ts"
 import { ACTORS, writeManifest } from "./supervisor.ts"
 

@@ -11,6 +11,7 @@ import {
   startServer,
   streamName,
 } from "@lockstep/nats"
+import { type ActorCopy, type ActorInspection, openInspector } from "@lockstep/operator/readers"
 import {
   type ActorClass,
   type ActorContext,
@@ -35,8 +36,6 @@ import {
 } from "lockstep"
 import { YDoc } from "lockstep/yjs"
 import { afterAll, assert, beforeAll, describe, expect, it } from "vitest"
-import { openInspector } from "../src/inspect/inspector.ts"
-import type { ActorCopy, ActorInspection } from "../src/inspect/report.ts"
 import { formatActor } from "../src/inspect/terminal.ts"
 
 const POLL = { timeout: 30_000, interval: 50 }

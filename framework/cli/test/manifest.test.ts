@@ -1,6 +1,6 @@
 import { Query, Replicated, stateMachine } from "lockstep"
 import { describe, expect, it } from "vitest"
-import { loadClasses, findFaultToleranceGaps } from "../src/manifest/classes.ts"
+import { loadClasses, findFaultToleranceGaps } from "../src/project/classes.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { jsonSchema } from "../src/manifest/schema.ts"
 import { Project } from "./program.ts"

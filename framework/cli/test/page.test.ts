@@ -1,9 +1,9 @@
 import { get } from "node:http"
+import { serveConsole } from "@lockstep/console"
 import { Command, connect, host, Replicated, stateMachine } from "lockstep"
 import { startServer } from "lockstep/develop"
 import { expect, it } from "vitest"
-import { serveConsole } from "../src/page/server.ts"
-import { observeGroup } from "../src/status/observer.ts"
+import { observeGroup } from "../../operator/src/readers/status/observer.ts"
 import { formatOverview } from "../src/status/terminal.ts"
 import { LONG_POLL } from "./dev-project.ts"
 

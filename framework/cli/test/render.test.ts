@@ -3,7 +3,7 @@ import { chmodSync, chownSync, existsSync, globSync, readFileSync, statSync } fr
 import { homedir } from "node:os"
 import { join } from "node:path"
 import { describe, expect, it } from "vitest"
-import type { Release } from "../src/build/release.ts"
+import type { Release } from "../src/bundle/release.ts"
 import { generateMissingKeys } from "../src/keys/keys.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { render as renderCompose } from "../src/render/compose.ts"

@@ -7,7 +7,7 @@ import { operatorConnectionOptionsOf } from "../src/keys/operator.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { REPLICA_READINESS_COMMAND } from "../src/render/image.ts"
 import { serverReadinessCommand } from "../src/render/server-readiness.ts"
-import { survey } from "../src/status/survey.ts"
+import { survey } from "../../operator/src/readers/status/survey.ts"
 import { Project } from "./program.ts"
 import { ACTORS, Supervisor, writeManifest } from "./supervisor.ts"
 

@@ -1,3 +1,5 @@
+import { findRuns, readRun } from "@lockstep/operator/readers"
+import type { RunSummary } from "@lockstep/runtime"
 import {
   Command,
   connect,
@@ -7,13 +9,11 @@ import {
   Workflow,
   type WorkflowContext,
 } from "lockstep"
-import type { RunSummary } from "@lockstep/runtime"
 import { develop } from "lockstep/develop"
 import { expect, it } from "vitest"
 import { withTarget } from "../src/channels/target.ts"
 import { checkWorkflowLinks } from "../src/doctor/messaging.ts"
-import { findRuns, readRun } from "../src/runs/run-listing.ts"
-import { survey } from "../src/status/survey.ts"
+import { survey } from "../../operator/src/readers/status/survey.ts"
 
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
 

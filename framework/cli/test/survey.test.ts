@@ -4,7 +4,7 @@ import { startServer } from "@lockstep/nats"
 import { Command, connect, host, Replicated, stateMachine } from "lockstep"
 import { develop } from "lockstep/develop"
 import { expect, it } from "vitest"
-import { survey } from "../src/status/survey.ts"
+import { survey } from "../../operator/src/readers/status/survey.ts"
 import { Project } from "./program.ts"
 
 @Replicated({ name: "Counter", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })

@@ -5,7 +5,7 @@ import { render as compose } from "../src/render/compose.ts"
 import { writeRenderedFiles } from "../src/render/files.ts"
 import { render as kubernetes } from "../src/render/kubernetes.ts"
 import { render as systemd } from "../src/render/systemd.ts"
-import { readFiles } from "../src/build/file-set.ts"
+import { readFiles } from "../src/bundle/file-set.ts"
 import { Project } from "./program.ts"
 import { writeManifest } from "./supervisor.ts"
 

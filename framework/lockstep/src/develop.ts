@@ -7,7 +7,7 @@ export {
   type Development,
   type DevelopOptions,
   developSites,
-} from "@lockstep/runtime"
+} from "./develop/development.ts"
 export { killOnParentExit, type Server, startServer, TcpRelay } from "@lockstep/nats"
 
 /** @deprecated Use {@link killOnParentExit}. */

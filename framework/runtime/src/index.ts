@@ -1,40 +1,46 @@
-export * from "./admin/abandon-build.ts"
-export { isClassShapeArray, checkClassShapes, classShapeOf } from "./group/class-shape.ts"
-export { derivedKindOf } from "./group/group-names.ts"
-export * from "./backup/index.ts"
-export { assignGroups, possibleGroupsOf, purposeOf } from "./group/assignment.ts"
+export { decodeFrames, encodeFrame } from "./backup/frames.ts"
+export { type Offer, type OfferedCheckpoint, OPERATOR_PEER, requestOffers } from "./backup/offers.ts"
+export { codingOf, restoreRulesOf, SnapshotFailed, type SnapshotRecord } from "./backup/snapshot.ts"
+export { type CandidateBuild, candidateBuildOf } from "./build/candidate-build.ts"
+export { checkClassShapes, classShapeOf, isClassShapeArray } from "./classes/class-shape.ts"
+export { quorumSizesOf } from "./classes/hosting.ts"
 export type { ActorOptions, Client } from "./client/client.ts"
-export * from "./client/connect.ts"
-export * from "./admin/compact.ts"
-export * from "./admin/create.ts"
-export * from "./dev/develop.ts"
-export type { HostEvent } from "./host/events.ts"
-export type { HostStatus, ReignReport } from "./host/deprecated-names.ts"
-export * from "./admin/upgrade-gate-host.ts"
-export * from "./admin/hand-over.ts"
-export * from "./host/host.ts"
-export type { HostOptions } from "./host/host-options.ts"
+export { connect, type ConnectOptions } from "./client/connect.ts"
+export { hasRetryObtainedResult } from "./client/retry.ts"
+export { NotConverged } from "./client/session.ts"
+export { ActorLogPrinter } from "./dev/actor-log-printer.ts"
+export { DevelopmentClock } from "./dev/development-clock.ts"
 export { type CallAttempt, createInMemoryClient, type InMemoryOptions } from "./dev/in-memory.ts"
-export * from "./admin/enable-workflows.ts"
-export * from "./admin/link-groups.ts"
-export * from "./admin/outbox.ts"
-export * from "./admin/membership.ts"
-export { MoveRefused, MoveUnfinished } from "./admin/rebalance.ts"
+export { MessagingNotices } from "./dev/messaging-notices.ts"
+export { providersOf } from "./effects/effect-replacements.ts"
+export type { EventOf, EventOptions } from "./events/subscribe.ts"
+export type { EventSubscription, ReceivedEvent } from "./events/subscription.ts"
+export { assignGroups, possibleGroupsOf, purposeOf } from "./group/assignment.ts"
+export { derivedKindOf, parseReplicaIds } from "./group/group-names.ts"
+export { encodeActivityQuery } from "./host/activity-server.ts"
+export { CHECKPOINT_EVERY_BATCHES } from "./host/checkpoints.ts"
+export type { HostOptions } from "./host/host-options.ts"
+export { host, hostWithClockOffsets } from "./host/host.ts"
+export type { Host } from "./host/running-host.ts"
 export {
-  type PartitionReport,
-  type ReplicaReport,
-  statusReportSubject,
-  subscribeToStatusReports,
-  statusRequestSubject,
-} from "./host/replica-report.ts"
-export type { MessagingReport } from "./host/messaging-report.ts"
+  automaticTruncationPositionOf,
+  checkTruncationMargin,
+  needsTruncation,
+} from "./host/truncation-policy.ts"
+export { askReplicas, type Unanswered } from "./inspection/channel.ts"
+export { decodeField } from "./inspection/field-snapshot.ts"
 export {
-  type ChannelResumption,
-  type DeadLetterReport,
-  encodeOutboxQuery,
-  type OutboxAnswers,
-  type OutboxQuery,
-} from "./host/outbox-query.ts"
+  ACTIVITY_SECONDS_MAX,
+  type ActivityQuery,
+  type ActivityReport,
+  type ActivitySecond,
+  RECENT_CALLS_MAX,
+  RECENT_ERRORS_MAX,
+} from "./reports/activity-report.ts"
+export type { HostStatus, ReignReport } from "./reports/deprecated-names.ts"
+export type { HostEvent } from "./reports/host-event.ts"
+export type { ActorSnapshot, Evidence, InspectionAnswers, InspectionQuestion } from "./reports/inspection.ts"
+export type { MessagingReport } from "./reports/messaging-report.ts"
 export {
   compareRuns,
   type RunCursor,
@@ -42,21 +48,36 @@ export {
   type RunPage,
   type RunReport,
   type RunSummary,
-} from "./host/outbox-query-runs.ts"
-export { ActorLogPrinter } from "./dev/actor-log-printer.ts"
-export * from "./telemetry/activity/activity-report.ts"
-export { encodeActivityQuery } from "./telemetry/activity/activity-server.ts"
+} from "./reports/outbox-query-runs.ts"
+export {
+  type ChannelResumption,
+  type DeadLetterReport,
+  encodeOutboxQuery,
+  type OutboxAnswers,
+  type OutboxQuery,
+} from "./reports/outbox-query.ts"
+export type { PartitionReport, ReplicaReport } from "./reports/replica-report.ts"
 export { DEV_SERVER_NAME } from "./telemetry/traces/dev-server.ts"
-export { MessagingNotices } from "./dev/messaging-notices.ts"
-export * from "./admin/truncate.ts"
-export { needsTruncation } from "./admin/truncation-policy.ts"
-export * from "./admin/schema.ts"
-export { NotConverged } from "./client/session.ts"
-export { hasRetryObtainedResult } from "./client/retry.ts"
 export { type NonOpenTelemetrySpan, withNonOpenTelemetryParentSpan } from "./telemetry/traces/foreign-span.ts"
-export type { Dissent } from "@lockstep/replication"
-export type { EventOf, EventOptions } from "./events/subscribe.ts"
-export type { EventSubscription, ReceivedEvent } from "./events/subscription.ts"
-export { askReplicas, type Unanswered } from "./inspection/channel.ts"
-export type { ActorSnapshot, Evidence, InspectionAnswers, InspectionQuestion } from "./inspection/messages.ts"
-export { decodeField } from "./inspection/field-snapshot.ts"
+export { allowTelemetryInCommands } from "./telemetry/traces/in-commands.ts"
+export {
+  type CurrentPrimaryReport,
+  decodeCurrentPrimaryReport,
+  encodeHandOverRequest,
+} from "./transport/hand-over-request.ts"
+export { isPeerSubjectOf } from "./transport/peer-channel.ts"
+export {
+  PEER_REPORT_TIMEOUT_MS,
+  subscribeToPeerReports,
+  subscribeToStatusReports,
+} from "./transport/reports.ts"
+export {
+  allPeersSubject,
+  currentPrimaryReportSubject,
+  handOverSubject,
+  senderOfPeerSubject,
+  statusReportSubject,
+  statusRequestSubject,
+  voteSenderOf,
+} from "./transport/subjects.ts"
+export { CheckpointTransfers } from "./transport/transfers.ts"

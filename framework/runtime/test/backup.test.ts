@@ -1,6 +1,7 @@
 import { randomBytes } from "node:crypto"
 import { digest, GroupName, initialRoster, Partition, ReplicaId, StateTree } from "@lockstep/core"
 import { type Connection, createSeedStream, openConnection, readSeed } from "@lockstep/nats"
+import { downloadSnapshot, SeedWriter } from "@lockstep/operator"
 import {
   bucketOfRow,
   decodeBucket,
@@ -11,13 +12,8 @@ import {
 import { stateMachine } from "lockstep"
 import { type Server, startServer } from "lockstep/develop"
 import { afterAll, beforeAll, expect, it } from "vitest"
-import {
-  decodeFrames,
-  downloadSnapshot,
-  encodeFrame,
-  SeedWriter,
-  type SnapshotRecord,
-} from "../src/backup/index.ts"
+import { decodeFrames, encodeFrame } from "../src/backup/frames.ts"
+import type { SnapshotRecord } from "../src/backup/snapshot.ts"
 import { CheckpointTransfers } from "../src/transport/transfers.ts"
 
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })

@@ -1,2 +1,8 @@
 /** Alias of `lockstep/replica`, for code that imports it through this package. */
-export * from "lockstep/replica"
+export {
+  type LogLine,
+  type PartitionStatus,
+  type PartitionTerm,
+  ReplicaProcess,
+  type ReplicaSettings,
+} from "lockstep/replica"

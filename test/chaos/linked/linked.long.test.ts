@@ -1,6 +1,6 @@
 import { existsSync, rmSync } from "node:fs"
 import { openConnection } from "@lockstep/nats"
-import { changeOutbox, readOutboxes } from "@lockstep/runtime"
+import { changeOutbox, readOutboxes } from "@lockstep/operator"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { operatorConnectionOptionsOf } from "../../../framework/cli/src/keys/operator.ts"
 import { readManifest } from "../../../framework/cli/src/manifest/read.ts"

@@ -1,11 +1,11 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { Overloaded } from "@lockstep/core"
+import { Failure } from "@lockstep/operator/text"
 import type { ApiClass, DynamicClient, KeyPage, KeyPageOptions } from "@lockstep/runtime/dynamic"
-import { type AddressFlags, resolveAddress } from "../call/address.ts"
-import { checkDescribed, findClass, withProject } from "../call/project.ts"
-import { printable, printableJson } from "../call/text.ts"
+import { type AddressFlags, resolveAddress } from "../deployment/address.ts"
+import { checkDescribed, findClass, withProject } from "../deployment/running-project.ts"
+import { printable, printableJson } from "../terminal.ts"
 import { signatureOf } from "../contract/typescript-writer.ts"
-import { Failure } from "../failure.ts"
 import { print, printStderr } from "../subcommand.ts"
 
 interface ActorsFlags extends AddressFlags {

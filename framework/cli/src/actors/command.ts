@@ -1,5 +1,5 @@
 import { Argument, Command, Flag } from "effect/cli"
-import { addressFlags, callerFlag, jsonFlag, optionalFlag } from "../call/flags.ts"
+import { addressFlags, callerFlag, jsonFlag, optionalFlag } from "../flags.ts"
 import { toCommandHandler } from "../subcommand.ts"
 
 export const actorsCommand = Command.make(

@@ -1,7 +1,7 @@
-import { checkNames } from "../backup/selection.ts"
-import { Failure, errorMessageOf } from "../failure.ts"
+import { Failure, errorMessageOf } from "@lockstep/operator/text"
+import { checkNames } from "../deployment/replica-selection.ts"
 import { print, printStderr } from "../subcommand.ts"
-import { Deployment } from "./deployment.ts"
+import { Deployment } from "../deployment/deployment.ts"
 import {
   checkNoServerRemoved,
   finishGroup,
@@ -11,7 +11,7 @@ import {
 } from "./logs.ts"
 import { planMessaging } from "./messaging.ts"
 import { planRateLimits } from "./rate-limits.ts"
-import { describeUnreadyReplicas } from "./readiness.ts"
+import { describeUnreadyReplicas } from "../deployment/readiness.ts"
 import type { ApplyStep } from "./step.ts"
 import { planVoterChanges } from "./voters.ts"
 

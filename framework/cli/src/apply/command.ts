@@ -1,6 +1,6 @@
 import { Command, Flag } from "effect/cli"
 import { toCommandHandler, manifestFlag } from "../subcommand.ts"
-import { dryRunFlag, timeoutFlag } from "./flags.ts"
+import { dryRunFlag, timeoutFlag } from "../flags.ts"
 
 export const applyCommand = Command.make(
   "apply",

@@ -8,16 +8,17 @@ import {
   UnknownGroup,
   UnsafeSetting,
 } from "@lockstep/nats"
-import { CHECKPOINT_EVERY_BATCHES, purposeOf, releaseSeeds } from "@lockstep/runtime"
-import { Failure } from "../failure.ts"
+import { releaseSeeds } from "@lockstep/operator"
+import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
+import { Failure } from "@lockstep/operator/text"
+import { CHECKPOINT_EVERY_BATCHES, purposeOf } from "@lockstep/runtime"
 import { acceptedRisksOf } from "../manifest/existing-cluster.ts"
 import type { Manifest } from "../manifest/manifest.ts"
-import type { ProjectGroup } from "../manifest/project.ts"
-import { inspectSurvivors, retireSurvivors } from "../restore/survivors.ts"
-import type { GroupStatusSnapshot } from "../status/survey.ts"
-import type { Deployment } from "./deployment.ts"
+import type { ProjectGroup } from "../project/project.ts"
+import { inspectSurvivors, retireSurvivors } from "../deployment/survivors.ts"
+import type { Deployment } from "../deployment/deployment.ts"
 import { findEvidenceOfGroup } from "./lost-log.ts"
-import { LOST_LOG_ADVICE, recordGroup } from "./missing-group.ts"
+import { LOST_LOG_ADVICE, recordGroup } from "../deployment/missing-group.ts"
 import type { ApplyStep } from "./step.ts"
 
 const ENTRY_BYTES_MAX = 1024 * 1024

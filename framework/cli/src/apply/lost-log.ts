@@ -1,10 +1,10 @@
 import { GroupName, Partition } from "@lockstep/core"
 import { readStreamInfo, seedStreamName, streamName } from "@lockstep/nats"
-import { Failure } from "../failure.ts"
-import { inspectSurvivors } from "../restore/survivors.ts"
-import { requestReplicaReports } from "../status/survey.ts"
-import type { Deployment } from "./deployment.ts"
-import { canRecordGroups, isGroupRecorded } from "./missing-group.ts"
+import { requestReplicaReports } from "@lockstep/operator/readers"
+import { Failure } from "@lockstep/operator/text"
+import { inspectSurvivors } from "../deployment/survivors.ts"
+import type { Deployment } from "../deployment/deployment.ts"
+import { canRecordGroups, isGroupRecorded } from "../deployment/missing-group.ts"
 
 const ANSWER_TIMEOUT_MS = 1000
 

@@ -3,7 +3,6 @@ import { isDeepStrictEqual } from "node:util"
 import { defineActor, hasWorkflows } from "@lockstep/actor"
 import { GroupName } from "@lockstep/core"
 import { GroupMismatch, UnknownGroup } from "@lockstep/nats"
-import { DEFAULT_MESSAGING_LIMITS, type Link, type MessagingLimits } from "@lockstep/replication"
 import {
   acceptsWorkflows,
   changeOutbox,
@@ -15,11 +14,12 @@ import {
   MessagingUnconfirmed,
   type OutboxChangeSource,
   readOutboxes,
-} from "@lockstep/runtime"
-import { Failure } from "../failure.ts"
+} from "@lockstep/operator"
+import { Failure } from "@lockstep/operator/text"
+import { DEFAULT_MESSAGING_LIMITS, type Link, type MessagingLimits } from "@lockstep/replication"
 import { hasMessaging, linkedGroupsOf, messagingLimitsOf } from "../manifest/links.ts"
 import { printStderr } from "../subcommand.ts"
-import { type Deployment, retryWhileUnavailable } from "./deployment.ts"
+import { type Deployment, retryWhileUnavailable } from "../deployment/deployment.ts"
 import type { ApplyStep } from "./step.ts"
 
 /** How long planning waits for a healthy but busy group, and for messages that are on their way. */

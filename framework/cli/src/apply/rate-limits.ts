@@ -14,11 +14,11 @@ import {
   readRateLimitsFromStreamMetadata,
   writeRateLimitsToStreamMetadata,
 } from "@lockstep/nats"
+import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
+import { Failure } from "@lockstep/operator/text"
 import type { PartitionReport, ReplicaReport } from "@lockstep/runtime"
-import { Failure } from "../failure.ts"
 import { rateLimitsOf } from "../manifest/rate-limits.ts"
-import type { GroupStatusSnapshot } from "../status/survey.ts"
-import type { Deployment } from "./deployment.ts"
+import type { Deployment } from "../deployment/deployment.ts"
 import type { ApplyStep } from "./step.ts"
 
 /**

@@ -1,15 +1,15 @@
-import { changeMembership } from "@lockstep/runtime"
-import { Failure } from "../failure.ts"
+import { changeMembership } from "@lockstep/operator"
+import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
+import { Failure } from "@lockstep/operator/text"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import { isSurgeNameFree, SURGE_NAME } from "../keys/permissions.ts"
-import type { GroupStatusSnapshot } from "../status/survey.ts"
-import type { Deployment } from "./deployment.ts"
+import type { Deployment } from "../deployment/deployment.ts"
 import {
   hasExactlyTheseVoters,
   activeBuildIdsOf,
   findReplicaReport,
   describeUnreadyReplicas,
-} from "./readiness.ts"
+} from "../deployment/readiness.ts"
 import type { ApplyStep } from "./step.ts"
 
 /**

@@ -3,8 +3,8 @@ import { closeSync, fsyncSync, openSync, renameSync, rmSync } from "node:fs"
 import { type FileHandle, open } from "node:fs/promises"
 import { dirname } from "node:path"
 import { Malformed } from "@lockstep/core"
+import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { decodeFrames, encodeFrame, type Offer, type SnapshotRecord } from "@lockstep/runtime"
-import { errorMessageOf, Failure } from "../failure.ts"
 
 // An archive is one line with its format, and then frames: for each group a `Group` record and the snapshots of
 // its partitions. The last frame holds the SHA-256 of everything before it.

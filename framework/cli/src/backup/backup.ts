@@ -1,15 +1,15 @@
 import { statSync } from "node:fs"
 import { UnknownGroup } from "@lockstep/nats"
+import { Failure } from "@lockstep/operator/text"
 import { SnapshotFailed } from "@lockstep/runtime"
-import { Deployment } from "../apply/deployment.ts"
-import { describeMissingGroup } from "../apply/missing-group.ts"
-import { Failure } from "../failure.ts"
+import { Deployment } from "../deployment/deployment.ts"
+import { describeMissingGroup } from "../deployment/missing-group.ts"
 import { print } from "../subcommand.ts"
 import { type ArchiveRecord, looksLikeArchive, verifyArchive, writeArchive } from "./archive.ts"
 import { ChannelPause } from "./channel-pause.ts"
 import { readLiveGroup } from "./live-group.ts"
 import { formatSize, withProgress } from "./progress.ts"
-import { checkNames, selectNames } from "./selection.ts"
+import { checkNames, selectNames } from "../deployment/replica-selection.ts"
 
 /** Runs `lockstep backup`. */
 export async function backUp(options: {

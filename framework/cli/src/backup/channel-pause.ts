@@ -5,9 +5,9 @@ import {
   MessagingRefused,
   MessagingUnconfirmed,
   readOutboxes,
-} from "@lockstep/runtime"
-import type { Deployment } from "../apply/deployment.ts"
-import { errorMessageOf, Failure } from "../failure.ts"
+} from "@lockstep/operator"
+import { errorMessageOf, Failure } from "@lockstep/operator/text"
+import type { Deployment } from "../deployment/deployment.ts"
 import { hasMessaging } from "../manifest/links.ts"
 import { printStderr } from "../subcommand.ts"
 import { SIGNALS } from "./archive.ts"

@@ -5,17 +5,15 @@ import {
   certifyCheckpoint,
   downloadSnapshot,
   type HeldCheckpoint,
-  type Offer,
   type PartitionAccess,
-  requestOffers,
-  SnapshotFailed,
-} from "@lockstep/runtime"
-import type { Deployment } from "../apply/deployment.ts"
-import { Failure } from "../failure.ts"
-import { requestReplicaReports } from "../status/survey.ts"
+} from "@lockstep/operator"
+import { requestReplicaReports } from "@lockstep/operator/readers"
+import { Failure } from "@lockstep/operator/text"
+import { type Offer, requestOffers, SnapshotFailed } from "@lockstep/runtime"
+import type { Deployment } from "../deployment/deployment.ts"
 import { printStderr } from "../subcommand.ts"
 import type { ArchiveRecord } from "./archive.ts"
-import { commonDescriptionOf, withoutFlagsOf } from "./selection.ts"
+import { commonDescriptionOf, withoutFlagsOf } from "../deployment/replica-selection.ts"
 
 /** How long a healthy but busy replica may take to answer. */
 const ANSWER_TIMEOUT_MS = 4000

@@ -6,8 +6,8 @@ export const buildCommand = Command.make(
   { manifest: manifestFlag },
   toCommandHandler(async ({ manifest: file }) => {
     const { readManifest } = await import("../manifest/read.ts")
-    const { loadClasses } = await import("../manifest/classes.ts")
-    const { buildRelease } = await import("./release.ts")
+    const { loadClasses } = await import("../project/classes.ts")
+    const { buildRelease } = await import("../bundle/release.ts")
     const manifest = readManifest(file)
     await loadClasses(manifest) // refuses a module without classes
     const { id, folder } = await buildRelease(manifest)

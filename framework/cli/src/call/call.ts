@@ -1,5 +1,6 @@
 import { inspect } from "node:util"
 import { ActorError, LockstepError, NoQuorum, OutcomeUnknown } from "@lockstep/core"
+import { Failure } from "@lockstep/operator/text"
 import type { Reads } from "@lockstep/replication"
 import {
   alternativesOf,
@@ -16,11 +17,10 @@ import {
   toJson,
 } from "@lockstep/runtime/dynamic"
 import { signatureOf } from "../contract/typescript-writer.ts"
-import { Failure } from "../failure.ts"
 import { print, printStderr } from "../subcommand.ts"
-import { type AddressFlags, resolveAddress } from "./address.ts"
-import { findClass, withProject } from "./project.ts"
-import { printable, printableJson, printableLines } from "./text.ts"
+import { type AddressFlags, resolveAddress } from "../deployment/address.ts"
+import { findClass, withProject } from "../deployment/running-project.ts"
+import { printable, printableJson, printableLines } from "../terminal.ts"
 
 interface CallFlags extends AddressFlags {
   readonly type: string

@@ -1,6 +1,6 @@
 import { Argument, Command, Flag } from "effect/cli"
 import { toCommandHandler } from "../subcommand.ts"
-import { addressFlags, callerFlag, jsonFlag, optionalFlag } from "./flags.ts"
+import { addressFlags, callerFlag, jsonFlag, optionalFlag } from "../flags.ts"
 
 export const callCommand = Command.make(
   "call",

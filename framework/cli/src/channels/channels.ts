@@ -1,9 +1,8 @@
+import { type ChannelState, compareChannels, type ComparedChannel } from "@lockstep/operator/readers"
+import { Failure, formatCount, formatCountOf } from "@lockstep/operator/text"
 import { formatAddress } from "@lockstep/replication"
-import { Failure } from "../failure.ts"
-import { formatCount, formatCountOf } from "../status/figures.ts"
-import { formatTable } from "../status/terminal.ts"
+import { formatTable } from "../terminal.ts"
 import { print } from "../subcommand.ts"
-import { type ChannelState, compareChannels, type ComparedChannel } from "./comparison.ts"
 import { requireMessaging, type Target } from "./target.ts"
 
 /** Lists the channels that start or end in the selected groups. Fails if one of them needs an operator. */

@@ -1,8 +1,8 @@
+import { Failure } from "@lockstep/operator/text"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import { Argument, Command, Flag } from "effect/cli"
-import { dryRunFlag, wholeNumberFlag } from "../apply/flags.ts"
-import { Failure } from "../failure.ts"
+import { dryRunFlag, wholeNumberFlag } from "../flags.ts"
 import { manifestFlag, toCommandHandler } from "../subcommand.ts"
 import type { Target } from "./target.ts"
 

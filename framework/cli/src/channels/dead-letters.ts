@@ -1,19 +1,19 @@
-import { inspect } from "node:util"
-import { formatRunId } from "@lockstep/actor"
-import { decode, Malformed, type Partition } from "@lockstep/core"
-import type { DeadLetterReport } from "@lockstep/runtime"
-import { Failure } from "../failure.ts"
-import { formatCountOf } from "../status/figures.ts"
-import { printStderr } from "../subcommand.ts"
-import type { GroupOutboxes } from "./group-outboxes.ts"
 import {
+  argumentsOf,
+  compensatedRunOf,
+  findLetters,
+  formatLetterId,
+  type FoundLetter,
   type LetterFilter,
   type LetterId,
-  formatLetterId,
   matcherOf,
   parseLetterId,
-} from "./letter-selection.ts"
-import { printEscaped, requireMessaging, type Target } from "./target.ts"
+} from "@lockstep/operator/readers"
+import { Failure, formatCountOf } from "@lockstep/operator/text"
+import type { DeadLetterReport } from "@lockstep/runtime"
+import { printStderr } from "../subcommand.ts"
+import { requireMessaging, type Target } from "./target.ts"
+import { printEscaped } from "../terminal.ts"
 
 interface ListOptions extends LetterFilter {
   readonly ids: ReadonlyArray<string>
@@ -28,11 +28,6 @@ interface SettleOptions extends LetterFilter {
   readonly ids: ReadonlyArray<string>
   readonly all: boolean
   readonly dryRun: boolean
-}
-
-export interface FoundLetter {
-  readonly id: LetterId
-  readonly letter: DeadLetterReport
 }
 
 const TEXT_LENGTH_MAX = 200
@@ -124,38 +119,6 @@ async function findNamed(
   return found.filter(({ letter }) => matches(letter)).toSorted((a, b) => a.id.number - b.id.number)
 }
 
-/** Yields the matching letters by group, partition and number. */
-export async function* findLetters(
-  { selected }: Pick<Target, "selected">,
-  filter: LetterFilter,
-  after?: LetterId,
-): AsyncGenerator<FoundLetter> {
-  const matches = matcherOf(filter)
-  const places = selected.flatMap((group) => group.partitions.map((partition) => ({ group, partition })))
-  const first = places.findIndex(
-    ({ group, partition }) => group.name === after?.group && partition === after.partition,
-  )
-  for (const [index, { group, partition }] of places.entries()) {
-    if (index < first) continue
-    for await (const letter of readLetters(group, partition, index === first ? (after?.number ?? 0) : 0))
-      if (matches(letter)) yield { id: { group: group.name, partition, number: letter.number }, letter }
-  }
-}
-
-async function* readLetters(
-  group: GroupOutboxes,
-  partition: Partition,
-  start: number,
-): AsyncGenerator<DeadLetterReport> {
-  for (let after = start; ;) {
-    const { letters, isLast } = await group.ask(partition, { _tag: "DeadLetters", after })
-    yield* letters
-    const last = letters.at(-1)?.number ?? 0
-    if (isLast || last <= after) return
-    after = last
-  }
-}
-
 function linesOf({ id, letter }: FoundLetter, lengthMax: number): ReadonlyArray<string> {
   const { sender, target, kind, code, detail, failedAtMs } = letter
   const shorten = (text: string): string =>
@@ -188,32 +151,7 @@ function jsonOf({ id, letter }: FoundLetter): object {
   }
 }
 
-/** Returns the id of the run, if the letter is a compensation that has failed. */
-export function compensatedRunOf({ messageId, sender }: DeadLetterReport): string | undefined {
-  const token = /^undo\/[^/]+\/([\da-f]{20})/.exec(messageId)?.[1]
-  return token === undefined ? undefined : formatRunId({ ...sender, token })
-}
-
 /** The letter of a compensation that is not a single call only reports its failure. */
 function hasMessage(letter: DeadLetterReport): boolean {
   return letter.args !== "" || compensatedRunOf(letter) === undefined
-}
-
-/** JSON has no form for a bigint, a Map or bytes, so the arguments are written as JavaScript. */
-export function argumentsOf({ args }: DeadLetterReport): string {
-  if (args === "") return "(none)"
-  const all = Number.POSITIVE_INFINITY
-  try {
-    const value = decode(Buffer.from(args, "base64"))
-    return inspect(value, {
-      depth: all,
-      breakLength: all,
-      maxArrayLength: all,
-      maxStringLength: all,
-      compact: true,
-    })
-  } catch (cause) {
-    if (cause instanceof Malformed) return "(malformed)"
-    throw cause
-  }
 }

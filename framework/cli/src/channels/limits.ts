@@ -1,9 +1,8 @@
 import { isDeepStrictEqual } from "node:util"
 import { millisecondsOf } from "@lockstep/actor"
+import { Failure, formatBytes, formatCount } from "@lockstep/operator/text"
 import { DEFAULT_MESSAGING_LIMITS, type MessagingLimits } from "@lockstep/replication"
-import { Failure } from "../failure.ts"
-import { formatBytes, formatCount } from "../status/figures.ts"
-import { formatTable } from "../status/terminal.ts"
+import { formatTable } from "../terminal.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { requireMessaging, type Target } from "./target.ts"
 

@@ -1,10 +1,9 @@
+import { compareChannels, isSamePlace, nameOf } from "@lockstep/operator/readers"
+import { Failure, formatCount } from "@lockstep/operator/text"
 import { type ChannelPosition, formatAddress, type PartitionAddress } from "@lockstep/replication"
 import type { ChannelResumption } from "@lockstep/runtime"
-import { Failure } from "../failure.ts"
-import { formatCount } from "../status/figures.ts"
-import { isSamePlace } from "./agreement.ts"
-import { compareChannels, nameOf } from "./comparison.ts"
-import { printEscaped, type Target } from "./target.ts"
+import type { Target } from "./target.ts"
+import { printEscaped } from "../terminal.ts"
 
 interface ResetOptions {
   /** A group, or `<group>/<partition>`. */

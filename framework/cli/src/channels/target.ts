@@ -1,12 +1,11 @@
 import { existsSync } from "node:fs"
 import { type Connection, listGroups, openConnection, UnknownGroup } from "@lockstep/nats"
-import { MessagingRefused, MessagingUnconfirmed } from "@lockstep/runtime"
-import { Failure } from "../failure.ts"
+import { MessagingRefused, MessagingUnconfirmed } from "@lockstep/operator"
+import { GroupOutboxes } from "@lockstep/operator/readers"
+import { Failure, flagsOf } from "@lockstep/operator/text"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import { readManifest } from "../manifest/read.ts"
-import { selectGroups } from "../status/selection.ts"
-import { print } from "../subcommand.ts"
-import { GroupOutboxes } from "./group-outboxes.ts"
+import { selectGroups } from "../deployment/group-selection.ts"
 
 /** The flags that say which deployment a command is about. */
 export interface TargetOptions {
@@ -100,16 +99,6 @@ async function connectTo({ manifest: file, servers }: TargetOptions): Promise<{
   }
 }
 
-/** Returns the flags that a suggested command needs to reach the same deployment, with a leading space. */
-export function flagsOf({ manifest, servers }: Pick<TargetOptions, "manifest" | "servers">): string {
-  if (servers !== undefined) return ` --servers ${quote(servers)}`
-  return manifest === "lockstep.yaml" ? "" : ` --manifest ${quote(manifest)}`
-}
-
-function quote(word: string): string {
-  return /^[\w./:,@=-]+$/.test(word) ? word : `'${word.replaceAll("'", String.raw`'\''`)}'`
-}
-
 /** Throws a `Failure` unless a selected group uses messaging. */
 export function requireMessaging({ selected }: Target): void {
   if (selected.length === 0)
@@ -118,14 +107,4 @@ export function requireMessaging({ selected }: Target): void {
       "no selected group hosts a class with `messaging: true`. Nothing was changed.",
       "lockstep status",
     )
-}
-
-/** Prints lines that may contain users' text. Characters that a terminal would obey become escape sequences. */
-export function printEscaped(...lines: ReadonlyArray<string>): void {
-  for (const line of lines) print(line.replaceAll(/[\p{Cc}\p{Bidi_Control}\p{Zl}\p{Zp}]/gu, escapeOf))
-}
-
-/** The form is valid in a JSON string too. */
-function escapeOf(character: string): string {
-  return `\\u${(character.codePointAt(0) ?? 0).toString(16).padStart(4, "0")}`
 }

@@ -1,5 +1,5 @@
 import { Command, Flag } from "effect/cli"
-import { timeoutFlag } from "../apply/flags.ts"
+import { timeoutFlag } from "../flags.ts"
 import { manifestFlag, toCommandHandler } from "../subcommand.ts"
 
 export const compactCommand = Command.make(

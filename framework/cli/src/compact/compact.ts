@@ -1,9 +1,9 @@
 import { LogUnavailable, UnknownGroup } from "@lockstep/nats"
-import { compactGroupOver } from "@lockstep/runtime"
-import { Deployment } from "../apply/deployment.ts"
-import { describeMissingGroup } from "../apply/missing-group.ts"
-import { selectNames } from "../backup/selection.ts"
-import { Failure } from "../failure.ts"
+import { compactGroupOver } from "@lockstep/operator"
+import { Failure } from "@lockstep/operator/text"
+import { Deployment } from "../deployment/deployment.ts"
+import { describeMissingGroup } from "../deployment/missing-group.ts"
+import { selectNames } from "../deployment/replica-selection.ts"
 import { print } from "../subcommand.ts"
 
 /** Runs `lockstep compact`. A group that cannot be compacted does not hold up the others. */

@@ -1,5 +1,5 @@
 import { type ApiClass, type ApiMethod, declarationOf, isFoundByName } from "@lockstep/runtime/dynamic"
-import { printable, printableJson } from "../call/text.ts"
+import { printable, printableJson } from "../terminal.ts"
 import { propertyNameOf, TypeWriter } from "./typescript-writer.ts"
 
 /** The first line of a generated module. */

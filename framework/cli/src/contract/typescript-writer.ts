@@ -7,7 +7,7 @@ import {
   type JsonSchema,
   tagOf,
 } from "@lockstep/runtime/dynamic"
-import { printableJson } from "../call/text.ts"
+import { printableJson } from "../terminal.ts"
 
 /** Returns a method's signature in TypeScript's syntax, for people to read. */
 export function signatureOf(method: ApiMethod): string {

@@ -1,6 +1,6 @@
 import { existsSync, statSync } from "node:fs"
 import { relative, resolve } from "node:path"
-import { Failure } from "../failure.ts"
+import { Failure } from "@lockstep/operator/text"
 
 const MANIFEST = "lockstep.yaml"
 const USUAL_PATHS = ["actors", "src/actors", "actors/index", "src/actors/index"].flatMap((name) =>

@@ -1,6 +1,6 @@
 import * as Option from "effect/Option"
 import { Argument, Command, Flag } from "effect/cli"
-import { portFlag } from "../page/port.ts"
+import { portFlag } from "../flags.ts"
 import { toCommandHandler } from "../subcommand.ts"
 
 export const devCommand = Command.make(

@@ -1,7 +1,7 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs"
 import { dirname, join, relative } from "node:path"
-import { Failure } from "../failure.ts"
-import { isOtherLiveProcess, RUNNING_FILE } from "./running.ts"
+import { Failure } from "@lockstep/operator/text"
+import { isOtherLiveProcess, RUNNING_FILE } from "../deployment/running-dev.ts"
 
 /**
  * The folder in which `lockstep dev` stores its state for one actors module, locked by one process at a time.

@@ -1,4 +1,4 @@
-import { type GroupOverview, type GroupsObserver, observeGroups } from "../status/observer.ts"
+import { type GroupOverview, type GroupsObserver, observeGroups } from "@lockstep/operator/readers"
 
 /** Observes the groups of `lockstep dev`, which a reload may add or remove. */
 export class DevGroupsObserver implements GroupsObserver {

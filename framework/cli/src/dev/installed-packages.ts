@@ -4,7 +4,7 @@ import { isBuiltin } from "node:module"
 import { dirname, isAbsolute, join, relative } from "node:path"
 import { pathToFileURL } from "node:url"
 import type { Plugin, PluginContext } from "rolldown"
-import { findPackage, packageFolderOf } from "../build/packages.ts"
+import { findPackage, packageFolderOf } from "../bundle/packages.ts"
 
 /** Prefixes of generated modules. The rest of the id is the module that they load. */
 const REQUIRED = "\0required:"

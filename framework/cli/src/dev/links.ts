@@ -1,5 +1,5 @@
-import { linkGroups } from "@lockstep/runtime"
-import { errorMessageOf } from "../failure.ts"
+import { linkGroups } from "@lockstep/operator"
+import { errorMessageOf } from "@lockstep/operator/text"
 import { printStderr } from "../subcommand.ts"
 import type { GroupRequirements } from "./probe.ts"
 import type { DevReplicas } from "./replicas.ts"

@@ -2,7 +2,7 @@ import { dirname, isAbsolute } from "node:path"
 import { pathToFileURL } from "node:url"
 import type { Plugin } from "rolldown"
 import { type ESTree, parseSync, Visitor } from "rolldown/utils"
-import { applyEdits, type Edit } from "./edits.ts"
+import { applyEdits, type Edit } from "../bundle/edits.ts"
 
 /** Matches all code that may depend on its place. Other modules need not be parsed. */
 const SUSPECT = /import\.meta|__dirname|__filename|\brequire\b|\bimport\s*\(/

@@ -1,6 +1,6 @@
 import { once } from "node:events"
 import { type AddressInfo, createServer, type Server } from "node:net"
-import { Failure, errorMessageOf } from "../failure.ts"
+import { Failure, errorMessageOf } from "@lockstep/operator/text"
 import type { DevStateFolder } from "./folder.ts"
 
 /** The flags that choose ports. The state folder remembers each port in a file of the same name. */

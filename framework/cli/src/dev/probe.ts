@@ -5,7 +5,7 @@ import { fileURLToPath, pathToFileURL } from "node:url"
 import { inspect } from "node:util"
 import { type ActorClass, defineActor } from "@lockstep/actor"
 import { killOnParentExit } from "@lockstep/nats"
-import { errorMessageOf } from "../failure.ts"
+import { errorMessageOf } from "@lockstep/operator/text"
 import { type ExampleCall, exampleCallOf } from "./example-call.ts"
 
 /** The modes and number of replicas that a module's actor classes require. */

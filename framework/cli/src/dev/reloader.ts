@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto"
-import { Failure, errorMessageOf } from "../failure.ts"
+import { Failure, errorMessageOf } from "@lockstep/operator/text"
 import { printStderr } from "../subcommand.ts"
 import type { EnvFiles } from "./environment.ts"
 import type { DevStateFolder } from "./folder.ts"

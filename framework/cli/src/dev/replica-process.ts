@@ -3,7 +3,7 @@ import { existsSync } from "node:fs"
 import { join } from "node:path"
 import { killOnParentExit } from "@lockstep/nats"
 import type { LogLine } from "lockstep/replica"
-import { PACKAGE_FOLDER } from "../build/framework.ts"
+import { PACKAGE_FOLDER } from "../bundle/framework.ts"
 import { forwardLines } from "./output.ts"
 
 /** The replica program in the installed package, or else in Lockstep's own repository. */

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import { errorMessageOf } from "../failure.ts"
+import { errorMessageOf } from "@lockstep/operator/text"
 import { printStderr } from "../subcommand.ts"
 import { EventPrinter } from "./event-printer.ts"
 import type { DevStateFolder } from "./folder.ts"

@@ -1,10 +1,10 @@
 import { statSync } from "node:fs"
 import { dirname, isAbsolute, join, relative } from "node:path"
 import { stripVTControlCharacters } from "node:util"
+import { errorMessageOf } from "@lockstep/operator/text"
 import { build } from "rolldown"
 import { resolveTsconfig, TsconfigCache } from "rolldown/experimental"
-import { ACTORS_OUTPUT_OPTIONS, actorsInputOptions } from "../build/settings.ts"
-import { errorMessageOf } from "../failure.ts"
+import { ACTORS_OUTPUT_OPTIONS, actorsInputOptions } from "../bundle/settings.ts"
 import { InstalledPackages } from "./installed-packages.ts"
 import { MODULE_PLACE_PLUGIN } from "./module-place.ts"
 

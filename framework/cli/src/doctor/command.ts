@@ -1,5 +1,5 @@
+import { Failure } from "@lockstep/operator/text"
 import { Command, Flag } from "effect/cli"
-import { Failure } from "../failure.ts"
 import { toCommandHandler, manifestFlag, print } from "../subcommand.ts"
 import { formatDoctorCheckResult } from "./finding.ts"
 

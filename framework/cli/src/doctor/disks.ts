@@ -1,6 +1,6 @@
+import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
 import { managesServers } from "../manifest/existing-cluster.ts"
 import type { Manifest } from "../manifest/manifest.ts"
-import type { GroupStatusSnapshot } from "../status/survey.ts"
 import { type DoctorFinding, formatBytes } from "./finding.ts"
 import type { ServerReport } from "./servers.ts"
 

@@ -1,5 +1,5 @@
+import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
 import type { Manifest } from "../manifest/manifest.ts"
-import type { GroupStatusSnapshot } from "../status/survey.ts"
 import type { DoctorFinding } from "./finding.ts"
 import type { ServerReport } from "./servers.ts"
 

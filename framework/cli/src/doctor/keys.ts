@@ -1,4 +1,4 @@
-import { errorMessageOf } from "../failure.ts"
+import { errorMessageOf } from "@lockstep/operator/text"
 import { publicKeysOf } from "../keys/nkeys.ts"
 import { natsPermissionsOf } from "../keys/permissions.ts"
 import { managesServers } from "../manifest/existing-cluster.ts"

@@ -1,6 +1,10 @@
-import { formatCountOf } from "../status/figures.ts"
-import { describeStall, fullLimitsOf, summariseMessaging } from "../status/messaging.ts"
-import type { GroupStatusSnapshot } from "../status/survey.ts"
+import {
+  describeStall,
+  fullLimitsOf,
+  type GroupStatusSnapshot,
+  summariseMessaging,
+} from "@lockstep/operator/readers"
+import { formatCountOf } from "@lockstep/operator/text"
 import type { DoctorObservation } from "./finding.ts"
 
 type Survey = Pick<GroupStatusSnapshot, "group" | "replicas" | "rosters">

@@ -1,9 +1,13 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import type { Connection } from "@lockstep/nats"
+import {
+  collectGroupStatus,
+  type GroupStatusSnapshot,
+  requestReplicaReports,
+} from "@lockstep/operator/readers"
 import type { PartitionReport, ReplicaReport } from "@lockstep/runtime"
 import { isSurgeNameFree, SURGE_NAME } from "../keys/permissions.ts"
 import type { Manifest } from "../manifest/manifest.ts"
-import { collectGroupStatus, type GroupStatusSnapshot, requestReplicaReports } from "../status/survey.ts"
 import type { DoctorFinding } from "./finding.ts"
 import { REPLY_TIMEOUT_MS } from "./servers.ts"
 

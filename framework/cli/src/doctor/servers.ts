@@ -1,8 +1,8 @@
 import { type Connection, isSupportedServerVersion, SERVER_VERSION_MIN } from "@lockstep/nats"
+import { pollServers } from "@lockstep/operator/readers"
 import { type ListedKey, parseKeyList } from "../keys/key-list.ts"
 import { acceptedRisksOf, managesServers } from "../manifest/existing-cluster.ts"
 import type { Manifest } from "../manifest/manifest.ts"
-import { pollServers } from "../status/survey-servers.ts"
 import type { DoctorFinding, DoctorObservation } from "./finding.ts"
 
 /** A server or replica counts as silent after this long. A healthy one on a busy machine may take seconds. */

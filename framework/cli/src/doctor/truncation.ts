@@ -1,9 +1,13 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import type { Connection } from "@lockstep/nats"
+import {
+  findLogCopy,
+  type GroupStatusSnapshot,
+  type LogReading,
+  pollServers,
+  readLog,
+} from "@lockstep/operator/readers"
 import { needsTruncation } from "@lockstep/runtime"
-import { type LogReading, readLog } from "../status/survey-logs.ts"
-import { findLogCopy, pollServers } from "../status/survey-servers.ts"
-import type { GroupStatusSnapshot } from "../status/survey.ts"
 import { printStderr } from "../subcommand.ts"
 import { type DoctorObservation, formatBytes } from "./finding.ts"
 

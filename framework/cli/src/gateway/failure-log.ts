@@ -1,6 +1,6 @@
 import type { FailedRequest } from "@lockstep/gateway"
+import { errorMessageOf } from "@lockstep/operator/text"
 import type { JsonLog } from "@lockstep/replica-service/json-log"
-import { errorMessageOf } from "../failure.ts"
 
 /** An outage fails every request, so the lines have a limit. */
 const LINES_PER_SECOND_MAX = 10

@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs"
 import type { GatewayCaller, ServeOptions } from "@lockstep/gateway"
-import { errorMessageOf, Failure } from "../failure.ts"
+import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { missingKeyFailure } from "../keys/files.ts"
 import { checkGatewayCertificate, gatewayCertificatePathsOf } from "../keys/gateway-certificate.ts"
 import { loginOf } from "../keys/login.ts"

@@ -1,6 +1,6 @@
 import { existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs"
 import { basename, dirname, join, relative, resolve } from "node:path"
-import { errorMessageOf, Failure } from "../failure.ts"
+import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { print } from "../subcommand.ts"
 import { findOwnPackage, packPackage } from "./own-package.ts"
 import { type InitPlan, planProject } from "./plan.ts"

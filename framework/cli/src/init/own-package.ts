@@ -1,6 +1,6 @@
 import { existsSync, globSync, readFileSync, statSync } from "node:fs"
 import { dirname, join, sep } from "node:path"
-import { Failure } from "../failure.ts"
+import { Failure } from "@lockstep/operator/text"
 import { archiveOf, compressEntries } from "../render/archive.ts"
 
 /** The parts of Lockstep's package.json that `lockstep init` reads. */

@@ -1,4 +1,4 @@
-import { errorMessageOf, Failure } from "../failure.ts"
+import { errorMessageOf, Failure } from "@lockstep/operator/text"
 
 type Section = "scripts" | "dependencies" | "devDependencies"
 

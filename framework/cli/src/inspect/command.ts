@@ -1,7 +1,6 @@
 import * as Option from "effect/Option"
 import { Argument, Command, Flag } from "effect/cli"
-import { wholeNumberFlag } from "../apply/flags.ts"
-import { addressFlags, jsonFlag } from "../call/flags.ts"
+import { addressFlags, jsonFlag, wholeNumberFlag } from "../flags.ts"
 import { toCommandHandler } from "../subcommand.ts"
 
 export const inspectCommand = Command.make(

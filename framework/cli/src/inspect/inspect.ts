@@ -1,10 +1,9 @@
-import { type Address, type AddressFlags, resolveAddress } from "../call/address.ts"
-import { findClass, withProject } from "../call/project.ts"
-import { printable } from "../call/text.ts"
-import { Failure } from "../failure.ts"
+import { type ActorInspection, type DissentInspection, openInspector } from "@lockstep/operator/readers"
+import { Failure } from "@lockstep/operator/text"
+import { type Address, type AddressFlags, resolveAddress } from "../deployment/address.ts"
+import { findClass, withProject } from "../deployment/running-project.ts"
+import { printable } from "../terminal.ts"
 import { print } from "../subcommand.ts"
-import { openInspector } from "./inspector.ts"
-import type { ActorInspection, DissentInspection } from "./report.ts"
 import { formatActor, formatDissent } from "./terminal.ts"
 
 interface InspectOptions extends AddressFlags {

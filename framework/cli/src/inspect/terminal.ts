@@ -1,6 +1,12 @@
 import { inspect } from "node:util"
+import type {
+  ActorCopy,
+  ActorInspection,
+  DissentInspection,
+  JsonForm,
+  ReplicaValue,
+} from "@lockstep/operator/readers"
 import { fromJson, type Json } from "lockstep/dynamic"
-import type { ActorCopy, ActorInspection, DissentInspection, JsonForm, ReplicaValue } from "./report.ts"
 
 // The lines hold users' text, so pass them through `printable`.
 

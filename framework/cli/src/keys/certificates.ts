@@ -4,7 +4,7 @@ import { existsSync } from "node:fs"
 import { isIP } from "node:net"
 import { duplexPair } from "node:stream"
 import { connect, createSecureContext, TLSSocket } from "node:tls"
-import { errorMessageOf, Failure } from "../failure.ts"
+import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import {
   caCertificatePath,
   type KeyHolder,
@@ -12,7 +12,7 @@ import {
   type Manifest,
   type ManifestServer,
 } from "../manifest/manifest.ts"
-import { namespaceOf, resourceNameOf } from "../render/pods.ts"
+import { namespaceOf, resourceNameOf } from "../manifest/kubernetes.ts"
 import { pathInKeysFolder, type KeyFile, missingKeyFailure, readKeyFile } from "./files.ts"
 import type { KeyAndCertificate } from "./x509.ts"
 

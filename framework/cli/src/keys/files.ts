@@ -9,7 +9,7 @@ import {
   writeFileSync,
 } from "node:fs"
 import { dirname, resolve } from "node:path"
-import { Failure, errorMessageOf } from "../failure.ts"
+import { Failure, errorMessageOf } from "@lockstep/operator/text"
 import type { Manifest } from "../manifest/manifest.ts"
 import { isSecretFile, SECRET_FILE_PATTERNS } from "./login.ts"
 

@@ -1,9 +1,9 @@
 import { createPrivateKey, X509Certificate } from "node:crypto"
 import { isIP } from "node:net"
-import { Failure } from "../failure.ts"
+import { Failure } from "@lockstep/operator/text"
 import { type GatewayManifest, withGateway } from "../manifest/gateway.ts"
 import type { Manifest } from "../manifest/manifest.ts"
-import { namespaceOf, resourceNameOf } from "../render/pods.ts"
+import { namespaceOf, resourceNameOf } from "../manifest/kubernetes.ts"
 import { filesOf } from "./certificates.ts"
 import { type KeyFile, pathInKeysFolder, readKeyFile } from "./files.ts"
 

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs"
 import { resolve } from "node:path"
+import { errorMessageOf } from "@lockstep/operator/text"
 import { decodeTextFile } from "@lockstep/replica-service/text"
-import { errorMessageOf } from "../failure.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import { throwIfManifestErrors } from "../manifest/read.ts"
 import { type Account, AccountSchema } from "./account.ts"

@@ -1,6 +1,6 @@
 import { existsSync } from "node:fs"
 import { relative } from "node:path"
-import { Failure } from "../failure.ts"
+import { Failure } from "@lockstep/operator/text"
 import { managesServers } from "../manifest/existing-cluster.ts"
 import type { KeyHolder, Manifest } from "../manifest/manifest.ts"
 import { readManifest } from "../manifest/read.ts"

@@ -1,6 +1,6 @@
 import { existsSync } from "node:fs"
 import { type NatsKey, generateKeyFileText, parseKey } from "@lockstep/nats"
-import { Failure } from "../failure.ts"
+import { Failure } from "@lockstep/operator/text"
 import { type KeyHolder, keyFilePathOf, type Manifest } from "../manifest/manifest.ts"
 import { pathInKeysFolder, type KeyFile, readKeyFile } from "./files.ts"
 

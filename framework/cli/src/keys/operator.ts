@@ -1,5 +1,5 @@
 import { existsSync } from "node:fs"
-import { Failure } from "../failure.ts"
+import { Failure } from "@lockstep/operator/text"
 import { managesServers } from "../manifest/existing-cluster.ts"
 import { caCertificatePath, type KeyHolder, type Manifest, natsServerUrlOf } from "../manifest/manifest.ts"
 import { missingKeyFailure } from "./files.ts"

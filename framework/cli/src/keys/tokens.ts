@@ -1,5 +1,5 @@
 import { createToken, hashToken } from "@lockstep/gateway"
-import { Failure } from "../failure.ts"
+import { Failure } from "@lockstep/operator/text"
 import type { Manifest } from "../manifest/manifest.ts"
 import { type KeyFile, pathInKeysFolder, readKeyFile } from "./files.ts"
 

@@ -7,14 +7,13 @@ import {
   HARDENED_CONTAINER_SPEC,
   HARDENED_POD_SPEC,
   kubernetesLabelsOf,
-  resourceNameOf,
-  namespaceOf,
   statefulSetNumberingOf,
   STARTUP_PROBE_TIMING,
   podPlacement,
   POD_INDEX_ENV_SOURCE,
   toKubernetesQuantity,
 } from "./pods.ts"
+import { resourceNameOf, namespaceOf } from "../manifest/kubernetes.ts"
 import { serverReadinessCommand } from "./server-readiness.ts"
 
 /**

@@ -1,7 +1,7 @@
 import { resolve, sep } from "node:path"
+import { Failure } from "@lockstep/operator/text"
 import * as Option from "effect/Option"
 import { Argument, Command, Flag } from "effect/cli"
-import { Failure } from "../failure.ts"
 import { toCommandHandler, shutdownSignal, manifestFlag, print, printStderr } from "../subcommand.ts"
 
 const TARGETS = {
@@ -36,8 +36,8 @@ export const renderCommand = Command.make(
   },
   toCommandHandler(async ({ target, manifest: manifestFile, out, root, truncationHost }) => {
     const { readManifest, throwIfManifestErrors } = await import("../manifest/read.ts")
-    const { findProjectGaps, loadProject } = await import("../manifest/project.ts")
-    const { buildRelease } = await import("../build/release.ts")
+    const { findProjectGaps, loadProject } = await import("../project/project.ts")
+    const { buildRelease } = await import("../bundle/release.ts")
     const { writeRenderedFiles } = await import("./files.ts")
     for (const path of [out, ...Option.toArray(root)]) checkExpanded(path)
     const project = await loadProject(readManifest(manifestFile))

@@ -9,10 +9,10 @@ import {
   writeFileSync,
 } from "node:fs"
 import { dirname, join, relative, resolve, sep } from "node:path"
+import { Failure, errorMessageOf } from "@lockstep/operator/text"
 import { stringify } from "yaml"
-import { type FileSet, makePublicFolder, writeFolderOnce } from "../build/file-set.ts"
-import type { Release } from "../build/release.ts"
-import { Failure, errorMessageOf } from "../failure.ts"
+import { type FileSet, makePublicFolder, writeFolderOnce } from "../bundle/file-set.ts"
+import type { Release } from "../bundle/release.ts"
 import { isSecretFile, SECRET_FILE_PATTERNS } from "../keys/login.ts"
 
 export const GENERATED_NOTICE =

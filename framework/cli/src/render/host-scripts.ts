@@ -1,5 +1,5 @@
 import { SERVER_VERSION_MIN } from "@lockstep/nats"
-import type { Release } from "../build/release.ts"
+import type { Release } from "../bundle/release.ts"
 import { isSecretFile } from "../keys/login.ts"
 import { GENERATED_NOTICE } from "./files.ts"
 import { GATEWAY_USER, type Unit, USERS } from "./units.ts"

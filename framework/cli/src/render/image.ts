@@ -1,5 +1,5 @@
-import { readFiles, sortedFiles } from "../build/file-set.ts"
-import { type Release, RELEASE_PATHS } from "../build/release.ts"
+import { readFiles, sortedFiles } from "../bundle/file-set.ts"
+import { type Release, RELEASE_PATHS } from "../bundle/release.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import { CA_FILE_NAME } from "./credentials.ts"
 import { type RenderedFile, GENERATED_NOTICE } from "./files.ts"

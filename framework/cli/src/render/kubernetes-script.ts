@@ -4,13 +4,12 @@ import { GENERATED_NOTICE, type RenderedFile } from "./files.ts"
 import { CLI_COMMAND } from "./image.ts"
 import {
   type KubernetesReadyManifest,
-  namespaceOf,
   type PodImage,
   RELEASE_LABEL,
-  resourceNameOf,
   statefulSetNumberingOf,
   toKubernetesQuantity,
 } from "./pods.ts"
+import { namespaceOf, resourceNameOf } from "../manifest/kubernetes.ts"
 
 export const SCRIPT_NAME = "lockstep.sh"
 

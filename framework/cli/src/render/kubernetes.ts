@@ -34,13 +34,10 @@ import {
   type PodImage,
   podImageOf,
   RELEASE_LABEL,
-  type Role,
   validateManifestForKubernetes,
   HARDENED_CONTAINER_SPEC,
   HARDENED_POD_SPEC,
   kubernetesLabelsOf,
-  resourceNameOf,
-  namespaceOf,
   statefulSetNumberingOf,
   STARTUP_PROBE_TIMING,
   podPlacement,
@@ -48,6 +45,7 @@ import {
   type KubernetesReadyManifest,
   toKubernetesQuantity,
 } from "./pods.ts"
+import { type Role, resourceNameOf, namespaceOf } from "../manifest/kubernetes.ts"
 import { gracePeriodSeconds } from "./replica.ts"
 
 /** Renders Kubernetes objects, secret files for kustomize, values for the NATS Helm chart, and a script. */

@@ -2,11 +2,11 @@ import { managesServers } from "../manifest/existing-cluster.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import { throwIfManifestErrors } from "../manifest/read.ts"
 import { CONTAINER_USER_ID } from "./image.ts"
+import { type Role, resourceNameOf, namespaceOf } from "../manifest/kubernetes.ts"
 
 /** A manifest whose servers and replicas can each run as a StatefulSet. */
 export type KubernetesReadyManifest = Manifest & { readonly kubernetes: NonNullable<Manifest["kubernetes"]> }
 
-export type Role = "nats" | "replica" | "operator" | "gateway"
 type Members = ReadonlyArray<{ readonly name: string; readonly zone?: string | undefined }>
 
 /** An image's name, with an optional tag and an optional digest. The tag leaves room for a release id. */
@@ -88,14 +88,6 @@ export function statefulSetNumberingOf([first]: Members): {
 
 export const POD_INDEX_ENV_SOURCE = {
   valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } },
-}
-
-export function resourceNameOf({ group }: Manifest, role: Role): string {
-  return `${group}-${role}`
-}
-
-export function namespaceOf({ kubernetes }: Manifest): string {
-  return kubernetes?.namespace ?? "default"
 }
 
 export function kubernetesLabelsOf({ group }: Manifest, role: Role): Record<string, string> {

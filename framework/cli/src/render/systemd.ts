@@ -1,6 +1,6 @@
 import { isAbsolute, posix, relative, resolve } from "node:path"
-import { readFiles, sortedFiles } from "../build/file-set.ts"
-import { Failure } from "../failure.ts"
+import { Failure } from "@lockstep/operator/text"
+import { readFiles, sortedFiles } from "../bundle/file-set.ts"
 import { managesServers } from "../manifest/existing-cluster.ts"
 import { withGateway } from "../manifest/gateway.ts"
 import type { Manifest } from "../manifest/manifest.ts"

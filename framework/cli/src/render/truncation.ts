@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { GroupName } from "@lockstep/core"
 import { type Connection, openConnection, UnknownGroup } from "@lockstep/nats"
-import { releaseSeeds, truncateLogsIfHalfFull } from "@lockstep/runtime"
-import { errorMessageOf } from "../failure.ts"
+import { releaseSeeds, truncateLogsIfHalfFull } from "@lockstep/operator"
+import { requestReplicaReports } from "@lockstep/operator/readers"
+import { errorMessageOf } from "@lockstep/operator/text"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import type { Manifest } from "../manifest/manifest.ts"
-import { findProjectGroups, loadProject, type Project, type ProjectGroup } from "../manifest/project.ts"
-import { requestReplicaReports } from "../status/survey.ts"
+import { findProjectGroups, loadProject, type Project, type ProjectGroup } from "../project/project.ts"
 import { print, printStderr } from "../subcommand.ts"
 
 const INTERVAL_MS = 5000

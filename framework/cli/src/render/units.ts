@@ -1,5 +1,5 @@
 import { basename, join, resolve } from "node:path/posix" // the hosts run Linux
-import { RELEASE_PATHS } from "../build/release.ts"
+import { RELEASE_PATHS } from "../bundle/release.ts"
 import { isSecretFile } from "../keys/login.ts"
 import { serverConfig } from "../keys/server-config.ts"
 import { managesServers } from "../manifest/existing-cluster.ts"

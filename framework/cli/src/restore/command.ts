@@ -1,6 +1,6 @@
 import * as Option from "effect/Option"
 import { Argument, Command, Flag } from "effect/cli"
-import { dryRunFlag, timeoutFlag } from "../apply/flags.ts"
+import { dryRunFlag, timeoutFlag } from "../flags.ts"
 import { manifestFlag, toCommandHandler } from "../subcommand.ts"
 
 function switchFlag(name: string, description: string): Flag.Flag<boolean> {

@@ -6,16 +6,17 @@ import {
   readStreamInfo,
   streamName,
 } from "@lockstep/nats"
-import { downloadSnapshot, type Offer, requestOffers } from "@lockstep/runtime"
-import { isGroupRecorded } from "../apply/missing-group.ts"
+import { downloadSnapshot } from "@lockstep/operator"
+import { Failure } from "@lockstep/operator/text"
+import { type Offer, requestOffers } from "@lockstep/runtime"
+import { isGroupRecorded } from "../deployment/missing-group.ts"
 import type { ArchiveRecord } from "../backup/archive.ts"
-import { commonDescriptionOf, selectNames, withoutFlagsOf } from "../backup/selection.ts"
-import { Failure } from "../failure.ts"
+import { commonDescriptionOf, selectNames, withoutFlagsOf } from "../deployment/replica-selection.ts"
 import { groupNamesOf, type Manifest, manifestOfGroup } from "../manifest/manifest.ts"
-import type { Project } from "../manifest/project.ts"
+import type { Project } from "../project/project.ts"
 import { print } from "../subcommand.ts"
 import { chooseRemains, type Remains } from "./remains.ts"
-import { inspectSurvivors, retireSurvivors, runningOf } from "./survivors.ts"
+import { inspectSurvivors, retireSurvivors, runningOf } from "../deployment/survivors.ts"
 import { RestoreTarget } from "./target.ts"
 
 interface RebuildOptions {

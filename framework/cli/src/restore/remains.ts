@@ -1,14 +1,8 @@
+import { type HeldCheckpoint, type PartitionAccess, readHeldHeader } from "@lockstep/operator"
+import { Failure } from "@lockstep/operator/text"
 import type { CheckpointSummary } from "@lockstep/replication"
-import {
-  codingOf,
-  type HeldCheckpoint,
-  type Offer,
-  type PartitionAccess,
-  readHeldHeader,
-  restoreRulesOf,
-} from "@lockstep/runtime"
-import { mostCommonOf } from "../backup/selection.ts"
-import { Failure } from "../failure.ts"
+import { codingOf, type Offer, restoreRulesOf } from "@lockstep/runtime"
+import { mostCommonOf } from "../deployment/replica-selection.ts"
 
 /** The state of one partition that remains on the replicas' disks. */
 export interface Remains {

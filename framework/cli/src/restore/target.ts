@@ -11,15 +11,16 @@ import {
   readStreamInfo,
   streamName,
 } from "@lockstep/nats"
+import { SeedWriter } from "@lockstep/operator"
+import { Failure } from "@lockstep/operator/text"
 import { encodeCheckpointRequest } from "@lockstep/replication"
-import { checkClassShapes, possibleGroupsOf, SeedWriter } from "@lockstep/runtime"
+import { checkClassShapes, possibleGroupsOf } from "@lockstep/runtime"
 import { createLogs } from "../apply/logs.ts"
 import type { ArchivedGroup } from "../backup/archive.ts"
-import { Failure } from "../failure.ts"
-import { describeClasses, findFaultToleranceGaps } from "../manifest/classes.ts"
+import { describeClasses, findFaultToleranceGaps } from "../project/classes.ts"
 import { hasMessaging } from "../manifest/links.ts"
 import { manifestOfGroup } from "../manifest/manifest.ts"
-import type { Project, ProjectGroup } from "../manifest/project.ts"
+import type { Project, ProjectGroup } from "../project/project.ts"
 import { throwIfManifestErrors } from "../manifest/read.ts"
 
 /** One group that a restore creates. An interrupted restore may have left some of its logs. */

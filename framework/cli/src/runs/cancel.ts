@@ -1,6 +1,6 @@
 import { ActorError } from "@lockstep/core"
-import { type AddressFlags, resolveAddress } from "../call/address.ts"
-import { withProject } from "../call/project.ts"
+import { type AddressFlags, resolveAddress } from "../deployment/address.ts"
+import { withProject } from "../deployment/running-project.ts"
 import { print } from "../subcommand.ts"
 import { addressOfRun, unknownRun } from "./run-text.ts"
 

@@ -1,6 +1,5 @@
 import { Argument, Command } from "effect/cli"
-import { dryRunFlag, wholeNumberFlag } from "../apply/flags.ts"
-import { addressFlags, callerFlag, jsonFlag, optionalFlag } from "../call/flags.ts"
+import { addressFlags, callerFlag, dryRunFlag, jsonFlag, optionalFlag, wholeNumberFlag } from "../flags.ts"
 import { toCommandHandler } from "../subcommand.ts"
 
 const id = Argument.String("id").pipe(Argument.withDescription("Id of the run, which begins with `run_`"))

@@ -1,11 +1,9 @@
 import { inspect } from "node:util"
 import { parseRunId, type RunAddress, type RunStep } from "@lockstep/actor"
+import type { RunDetails } from "@lockstep/operator/readers"
+import { Failure, formatCount } from "@lockstep/operator/text"
 import type { RunSummary } from "@lockstep/runtime"
-import { printable, printableJson } from "../call/text.ts"
-import { Failure } from "../failure.ts"
-import { formatCount } from "../status/figures.ts"
-import { formatTable } from "../status/terminal.ts"
-import type { RunDetails } from "./run-listing.ts"
+import { formatTable, printable, printableJson } from "../terminal.ts"
 
 /** Throws a `Failure` unless the text is the id of a run. */
 export function addressOfRun(id: string): RunAddress {

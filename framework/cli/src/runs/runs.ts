@@ -1,14 +1,13 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import type { RunState } from "@lockstep/actor"
+import { findRuns, OPEN_STATES, readRun, RUN_STATES, type RunDetails } from "@lockstep/operator/readers"
+import { Failure } from "@lockstep/operator/text"
 import type { RunFilter, RunSummary } from "@lockstep/runtime"
 import { toJson } from "@lockstep/runtime/dynamic"
-import { resolveAddress } from "../call/address.ts"
-import { printableJson } from "../call/text.ts"
-import { RUN_STATES } from "../channels/answers.ts"
+import { resolveAddress } from "../deployment/address.ts"
+import { printableJson } from "../terminal.ts"
 import { type Target, withTarget } from "../channels/target.ts"
-import { Failure } from "../failure.ts"
 import { print, printStderr } from "../subcommand.ts"
-import { findRuns, OPEN_STATES, readRun, type RunDetails } from "./run-listing.ts"
 import { addressOfRun, formatError, formatRun, formatRuns, formatValue, unknownRun } from "./run-text.ts"
 
 interface OperatorFlags {

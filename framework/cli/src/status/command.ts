@@ -1,6 +1,6 @@
 import * as Option from "effect/Option"
 import { Command, Flag } from "effect/cli"
-import { portFlag } from "../page/port.ts"
+import { portFlag } from "../flags.ts"
 import { toCommandHandler, manifestFlag } from "../subcommand.ts"
 
 export const statusCommand = Command.make(

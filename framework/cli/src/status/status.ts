@@ -1,16 +1,19 @@
 import { setTimeout as sleep } from "node:timers/promises"
+import type { ConsoleOptions } from "@lockstep/console"
 import { UnknownGroup } from "@lockstep/nats"
-import { observeActivity } from "../activity/replica-activity.ts"
-import { describeMissingGroup } from "../apply/missing-group.ts"
-import { Failure } from "../failure.ts"
+import {
+  type GroupOverview,
+  type GroupStatusQueryOptions,
+  observeActivity,
+  observeGroups,
+} from "@lockstep/operator/readers"
+import { Failure } from "@lockstep/operator/text"
+import { describeMissingGroup } from "../deployment/missing-group.ts"
 import { connectionOptionsOf, operatorConnectionOptionsOf } from "../keys/operator.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import { readManifest } from "../manifest/read.ts"
-import type { ConsoleOptions } from "../page/options.ts"
 import { shutdownSignal, print, printStderr } from "../subcommand.ts"
-import { observeGroups, type GroupOverview } from "./observer.ts"
-import { selectGroups } from "./selection.ts"
-import type { GroupStatusQueryOptions } from "./survey.ts"
+import { selectGroups } from "../deployment/group-selection.ts"
 import { formatOverview } from "./terminal.ts"
 
 interface StatusOptions {
@@ -86,7 +89,7 @@ async function showPage(
   groups: ReadonlyArray<GroupStatusQueryOptions>,
   options: ConsoleOptions,
 ): Promise<void> {
-  const { serveConsole } = await import("../page/server.ts")
+  const { serveConsole } = await import("@lockstep/console")
   await using activity = observeActivity(groups)
   await using page = await serveConsole({ ...options, activity })
   const signal = shutdownSignal()

@@ -1,6 +1,6 @@
 import * as Option from "effect/Option"
 import { Command, Flag } from "effect/cli"
-import { wholeNumberFlag, dryRunFlag, timeoutFlag } from "../apply/flags.ts"
+import { wholeNumberFlag, dryRunFlag, timeoutFlag } from "../flags.ts"
 import { toCommandHandler, manifestFlag } from "../subcommand.ts"
 
 export const upgradeCommand = Command.make(

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { LogUnavailable } from "@lockstep/nats"
-import type { GroupStatusSnapshot } from "../status/survey.ts"
+import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
 import { printStderr } from "../subcommand.ts"
 import type { GroupUpgrade } from "./plan.ts"
 

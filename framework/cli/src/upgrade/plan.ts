@@ -1,10 +1,10 @@
 import { UnknownGroup } from "@lockstep/nats"
+import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
+import { Failure } from "@lockstep/operator/text"
 import { type CandidateBuild, candidateBuildOf, type ReplicaReport } from "@lockstep/runtime"
-import type { Deployment } from "../apply/deployment.ts"
-import { findReplicaReport, hasExactlyTheseVoters } from "../apply/readiness.ts"
+import type { Deployment } from "../deployment/deployment.ts"
+import { findReplicaReport, hasExactlyTheseVoters } from "../deployment/readiness.ts"
 import { isSurgeVoter } from "../apply/voters.ts"
-import { Failure } from "../failure.ts"
-import type { GroupStatusSnapshot } from "../status/survey.ts"
 import type { UpgradeTarget } from "./target.ts"
 
 /** One existing group of an upgrade. */

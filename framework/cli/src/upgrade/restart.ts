@@ -1,6 +1,6 @@
 import { spawn } from "node:child_process"
 import { once } from "node:events"
-import { Failure } from "../failure.ts"
+import { Failure } from "@lockstep/operator/text"
 import type { Manifest } from "../manifest/manifest.ts"
 import { printStderr } from "../subcommand.ts"
 

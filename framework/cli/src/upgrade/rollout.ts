@@ -1,5 +1,5 @@
-import { activeBuildIdsOf, describeUnreadyReplicas, findReplicaReport } from "../apply/readiness.ts"
-import { errorMessageOf, Failure } from "../failure.ts"
+import { errorMessageOf, Failure } from "@lockstep/operator/text"
+import { activeBuildIdsOf, describeUnreadyReplicas, findReplicaReport } from "../deployment/readiness.ts"
 import { print } from "../subcommand.ts"
 import type { GroupWatch, SurveyedGroup } from "./group-watch.ts"
 import { type GroupUpgrade, previousReleaseOf, runsTarget } from "./plan.ts"

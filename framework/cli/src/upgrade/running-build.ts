@@ -1,9 +1,9 @@
 import { resolve } from "node:path"
 import { type ActorClass, defineActor } from "@lockstep/actor"
 import { type CandidateBuild, candidateBuildOf, isClassShapeArray } from "@lockstep/runtime"
-import { activeBuildIdsOf } from "../apply/readiness.ts"
-import { findRelease } from "../build/release.ts"
-import { loadClasses } from "../manifest/classes.ts"
+import { activeBuildIdsOf } from "../deployment/readiness.ts"
+import { findRelease } from "../bundle/release.ts"
+import { loadClasses } from "../project/classes.ts"
 import { type GroupUpgrade, refusal } from "./plan.ts"
 
 /**

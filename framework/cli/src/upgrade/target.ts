@@ -1,15 +1,15 @@
-import { createRequire } from "node:module"
 import { existsSync } from "node:fs"
+import { createRequire } from "node:module"
 import { dirname, join, resolve } from "node:path"
 import { type ActorClass, defineActor } from "@lockstep/actor"
+import { requestReplicaReports } from "@lockstep/operator/readers"
+import { Failure } from "@lockstep/operator/text"
 import { isBundle } from "@lockstep/replica-service/release"
-import { Deployment, type Deployments } from "../apply/deployment.ts"
-import { buildRelease, findRelease, ownRelease, type Release } from "../build/release.ts"
-import { Failure } from "../failure.ts"
+import { Deployment, type Deployments } from "../deployment/deployment.ts"
+import { buildRelease, findRelease, ownRelease, type Release } from "../bundle/release.ts"
 import type { Manifest } from "../manifest/manifest.ts"
-import { findProjectGaps, loadProject, type Project } from "../manifest/project.ts"
+import { findProjectGaps, loadProject, type Project } from "../project/project.ts"
 import { throwIfManifestErrors } from "../manifest/read.ts"
-import { requestReplicaReports } from "../status/survey.ts"
 
 /** The code that an upgrade moves the replicas to, and the project's groups according to that code. */
 export interface UpgradeTarget {

@@ -1,6 +1,6 @@
+import { Failure } from "@lockstep/operator/text"
 import { acceptWorkflowCalls, findOutdatedLinks } from "../apply/messaging.ts"
-import type { Deployment } from "../apply/deployment.ts"
-import { Failure } from "../failure.ts"
+import type { Deployment } from "../deployment/deployment.ts"
 import { readManifest } from "../manifest/read.ts"
 import { print, printStderr, shutdownSignal } from "../subcommand.ts"
 import { type GateOptions, runGate } from "./gate.ts"

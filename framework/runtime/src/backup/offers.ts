@@ -2,7 +2,7 @@ import { randomUUID } from "node:crypto"
 import { setTimeout as sleep } from "node:timers/promises"
 import { digest, type Digest, ReplicaId } from "@lockstep/core"
 import type { Connection } from "@lockstep/nats"
-import { type ClassShape, isClassShapeArray } from "../group/class-shape.ts"
+import { type ClassShape, isClassShapeArray } from "../classes/class-shape.ts"
 import { Fragmenter } from "../transport/fragmenter.ts"
 
 /**

@@ -35,8 +35,8 @@ import {
   type StagedBucket,
   type StagedCheckpoint,
 } from "@lockstep/replication"
-import { validatedReplicationModeOf } from "../group/hosting.ts"
-import type { ReplicaSetup } from "../host/replica-parts.ts"
+import { validatedReplicationModeOf } from "../classes/hosting.ts"
+import { type StartingReplica } from "../group/shape-history.ts"
 import { hasDiskMarker } from "../storage/disk-marker.ts"
 import { LogExecutionHistory } from "../storage/executed-logs.ts"
 import { hasJournal } from "../storage/journal.ts"
@@ -45,10 +45,7 @@ import { CheckpointStore } from "../storage/store.ts"
 import { decodeFrames } from "./frames.ts"
 import { restoreRulesOf, type SnapshotRecord } from "./snapshot.ts"
 
-type StartingPartition = Pick<
-  ReplicaSetup,
-  "connection" | "group" | "replica" | "definitions" | "options"
-> & {
+type StartingPartition = StartingReplica & {
   readonly partition: Partition
 }
 

@@ -1,5 +1,5 @@
 import { existsSync, readdirSync } from "node:fs"
-import { defineActors } from "@lockstep/actor"
+import { type ActorClass, defineActors } from "@lockstep/actor"
 import {
   bucketDigest,
   GroupName,
@@ -20,8 +20,7 @@ import {
   type TransferReply,
   type TransferRequest,
 } from "@lockstep/replication"
-import { classShapeOf } from "../group/class-shape.ts"
-import type { HostOptions } from "../host/host-options.ts"
+import { classShapeOf } from "../classes/class-shape.ts"
 import { LogExecutionHistory } from "../storage/executed-logs.ts"
 import { readJournal } from "../storage/journal-reader.ts"
 import { CheckpointStore } from "../storage/store.ts"
@@ -29,7 +28,12 @@ import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { CheckpointTransfers } from "../transport/transfers.ts"
 import { type Offer, offeredCheckpointOf, type OfferRequest, serveOffers } from "./offers.ts"
 
-type WaitingReplica = Pick<HostOptions, "actors" | "group" | "replica" | "dataDir">
+interface WaitingReplica {
+  readonly actors: ReadonlyArray<ActorClass>
+  readonly group?: string
+  readonly replica: string
+  readonly dataDir?: string
+}
 
 /**
  * Tells operators which data a replica holds while its group does not exist, and serves that data for a

@@ -39,14 +39,14 @@ import {
   defaultReadConsistencyOf,
   validatedReplicationModeOf,
   replicationModeMismatchError,
-} from "../group/hosting.ts"
+} from "../classes/hosting.ts"
 import type { EventSource } from "../events/event-source.ts"
 import { type EventOf, type EventOptions, subscribe } from "../events/subscribe.ts"
 import type { EventSubscription } from "../events/subscription.ts"
 import { listKeys } from "./key-listing.ts"
 import { failedCalleeOf, retry } from "./retry.ts"
 import { RunHandles, type SendToRun } from "./run-handles.ts"
-import { declareActor } from "../dynamic/declaration.ts"
+import { declareActor } from "../description/declaration.ts"
 import type { CallRequest } from "./pending-call.ts"
 
 /** Options for {@link Client.actor}. They apply to every call made through the returned object. */

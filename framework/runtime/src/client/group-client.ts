@@ -16,10 +16,10 @@ import {
   messageSignerForLog,
 } from "@lockstep/nats"
 import type { ClientCounts, ClientLimits, Dissent, ReplicationMode } from "@lockstep/replication"
-import { NatsEventSource } from "../events/nats-event-source.ts"
+import { NatsEventSource } from "./nats-event-source.ts"
 import type { GroupBackend } from "./client.ts"
 import { type AgreedReplicationMode, ReplicaContractPoller } from "./contract-watch.ts"
-import { sumClientCounts } from "./counts.ts"
+import { sumClientCounts } from "../telemetry/metrics/client-counts.ts"
 import { PartitionClient } from "./partition-client.ts"
 import { encodeSession, type InheritedSession, type SessionToken } from "./session.ts"
 

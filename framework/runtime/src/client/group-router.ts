@@ -13,9 +13,9 @@ import {
 import type { ClientCounts, ClientLimits } from "@lockstep/replication"
 import { CALLER_TIMEOUT_MS, findGroup } from "../group/find-group.ts"
 import { derivedGroupName, derivedKindOf } from "../group/group-names.ts"
-import { replicationModeOf, sharedSettingsOf } from "../group/hosting.ts"
+import { replicationModeOf, sharedSettingsOf } from "../classes/hosting.ts"
 import type { ClientBackend, GroupBackend } from "./client.ts"
-import { sumClientCounts } from "./counts.ts"
+import { sumClientCounts } from "../telemetry/metrics/client-counts.ts"
 import type { GroupClient } from "./group-client.ts"
 import { type InheritedSession, joinSessions, NotConverged } from "./session.ts"
 

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { type ActorDefinition, type KeyPage, KEYS_CALL_KEY, KEYS_METHOD } from "@lockstep/actor"
 import { clientClosedError, encode, InvalidArgument, Overloaded, Partition, sliceOf } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
-import { defaultReadConsistencyOf } from "../group/hosting.ts"
+import { defaultReadConsistencyOf } from "../classes/hosting.ts"
 import type { ReplicaContractPoller } from "./contract-watch.ts"
 import type { CallRequest } from "./pending-call.ts"
 

@@ -20,7 +20,7 @@ import type {
 } from "@lockstep/replication"
 import { ROOT_CONTEXT } from "@opentelemetry/api"
 import type { ReplicaContractPoller } from "./contract-watch.ts"
-import { replicationModeMismatchError } from "../group/hosting.ts"
+import { replicationModeMismatchError } from "../classes/hosting.ts"
 import { notifyListener } from "../group/listener.ts"
 import { DissentNotifier } from "../inspection/dissent-notice.ts"
 import { RestoreDetector } from "./restore-detector.ts"

@@ -1,5 +1,5 @@
 import type { ActorLogLine, CommandObserver } from "@lockstep/actor"
-import type { HostEvent } from "../host/events.ts"
+import type { HostEvent } from "../reports/host-event.ts"
 
 type ActorLogEvent = Extract<HostEvent, { readonly event: "actor-log" }>
 

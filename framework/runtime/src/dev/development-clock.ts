@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { type Duration, millisecondsOf } from "@lockstep/actor"
 import type { Host } from "../host/running-host.ts"
-import { ClockOffsets } from "./clock-offsets.ts"
+import { ClockOffsets } from "../timing/clock-offsets.ts"
 import { nextStopMsOf } from "./run-stops.ts"
 import { dueWorkOf, latestViewsOf, pendingMessagesOf, uncommittedWorkOf } from "./settlement.ts"
 

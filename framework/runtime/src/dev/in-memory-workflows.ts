@@ -6,12 +6,12 @@ import {
   type TransactionalOutbox,
   WorkflowEngine,
 } from "@lockstep/replication"
-import { type AttemptObservation, type EffectRequest, EffectRunner } from "../host/effect-runner.ts"
-import { formatError } from "../host/events.ts"
+import { type AttemptObservation, type EffectRequest, EffectRunner } from "../effects/effect-runner.ts"
+import { formatError } from "../reports/host-event.ts"
 import { PRINTING_OBSERVER } from "./actor-log-printer.ts"
 import { describeFailedAttempt } from "./messaging-notices.ts"
 import { nextStopMsOf } from "./run-stops.ts"
-import type { SkippedTime } from "./skipped-time.ts"
+import type { SkippedTime } from "../timing/skipped-time.ts"
 
 interface InMemoryWorkflowsOptions {
   readonly outbox: TransactionalOutbox

@@ -25,9 +25,9 @@ import type { ClientCounts, ReplicationMode } from "@lockstep/replication"
 import { ROOT_CONTEXT } from "@opentelemetry/api"
 import { type Client, type ClientBackend, createClient, type GroupBackend } from "../client/client.ts"
 import { type GroupAssignment, splitClasses } from "../group/class-split.ts"
-import { replicationModeOf } from "../group/hosting.ts"
+import { replicationModeOf } from "../classes/hosting.ts"
 import { rememberFailedCall } from "../client/retry.ts"
-import { providersOf } from "./effect-replacements.ts"
+import { providersOf } from "../effects/effect-replacements.ts"
 import { InMemoryMessaging } from "./in-memory-messaging.ts"
 import {
   type InMemoryCall,

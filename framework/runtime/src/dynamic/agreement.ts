@@ -1,7 +1,7 @@
 import type { ReplicaId } from "@lockstep/core"
 import type { GroupDescriptor } from "@lockstep/nats"
 import { decodeContract } from "@lockstep/replication"
-import type { ClassDescription } from "./description.ts"
+import type { ClassDescription } from "../description/description.ts"
 
 /** The facts about a group that decide how many replicas must agree. They come from the log's metadata. */
 export type Electorate = Pick<GroupDescriptor, "replicas" | "rosters" | "createdFor">

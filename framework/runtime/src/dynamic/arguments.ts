@@ -1,4 +1,4 @@
-import type { ApiMethod, ApiParameter, JsonSchema } from "./api.ts"
+import type { ApiMethod, ApiParameter, JsonSchema } from "../description/api.ts"
 import {
   fromJson,
   InvalidJson,
@@ -8,9 +8,9 @@ import {
   nestedError,
   parseJson,
   pathOf,
-} from "./json.ts"
-import { alternativesOf, isAny } from "./schema/forms.ts"
-import type { Validator } from "./schema/validator.ts"
+} from "../description/json.ts"
+import { alternativesOf, isAny } from "../description/schema/forms.ts"
+import type { Validator } from "../description/schema/validator.ts"
 
 /**
  * Checks the JSON form of a call's arguments against the method's schemas, and returns the arguments. `body` is
@@ -79,7 +79,7 @@ const VALIDATORS = new WeakMap<ApiMethod, ReadonlyArray<Validator | undefined>>(
 async function compile(method: ApiMethod): Promise<ReadonlyArray<Validator | undefined>> {
   const schemas = (method.parameters ?? []).map(({ schema }) => schema)
   // Ajv is slow to load, and many programs never need it.
-  const loaded = schemas.every(isAny) ? undefined : await import("./schema/validator.ts")
+  const loaded = schemas.every(isAny) ? undefined : await import("../description/schema/validator.ts")
   const validators =
     VALIDATORS.get(method) ??
     schemas.map((schema) => (isAny(schema) ? undefined : loaded?.validatorOf(schema)))

@@ -5,18 +5,18 @@ import {
   DESCRIPTION_UNCHANGED,
   descriptionDigestOf,
   encodeDescriptionRequest,
-} from "../client/description-requests.ts"
-import { statusRequestSubject } from "../host/replica-report.ts"
-import { Fragmenter } from "../transport/fragmenter.ts"
+} from "../description/description-requests.ts"
 import {
   allVotesSubject,
   descriptionRequestSubject,
   replicaContractRequestSubject,
+  statusRequestSubject,
   voteSenderOf,
 } from "../transport/subjects.ts"
+import { Fragmenter } from "../transport/fragmenter.ts"
 import { DescriptionAgreement, votersOf } from "./agreement.ts"
-import { writeQuorumOf } from "./declaration.ts"
-import type { ClassDescription } from "./description.ts"
+import { writeQuorumOf } from "../description/declaration.ts"
+import type { ClassDescription } from "../description/description.ts"
 
 /** How long a reader waits for silent replicas if it has a description, and if it has none. */
 const REPLY_WAIT_MS = 250

@@ -9,7 +9,7 @@ import { encode, InvalidArgument, Overloaded, Partition, sliceOf } from "@lockst
 import { bucketOfRow, type ReplicationMode } from "@lockstep/replication"
 import type { GroupClient } from "../client/group-client.ts"
 import { checkReplicasList } from "../client/key-listing.ts"
-import { defaultReadConsistencyOf } from "../group/hosting.ts"
+import { defaultReadConsistencyOf } from "../classes/hosting.ts"
 
 /** Options for {@link DynamicClient.keys}. */
 export interface KeyPageOptions {

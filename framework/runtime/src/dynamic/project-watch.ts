@@ -10,9 +10,9 @@ import {
 } from "@lockstep/nats"
 import { derivedKindOf } from "../group/group-names.ts"
 import { votersOf } from "./agreement.ts"
-import type { Api, ApiClass, ApiGroup } from "./api.ts"
-import { apiClassOf } from "./declaration.ts"
-import type { ClassDescription } from "./description.ts"
+import type { Api, ApiClass, ApiGroup } from "../description/api.ts"
+import { apiClassOf } from "../description/declaration.ts"
+import type { ClassDescription } from "../description/description.ts"
 import { GroupWatch } from "./group-watch.ts"
 
 /** Interval at which the replicas are asked. An unchanged description costs each of them a reply of one byte. */

@@ -21,9 +21,9 @@ import type { Reads, ReplicationMode } from "@lockstep/replication"
 import type { GroupClient } from "../client/group-client.ts"
 import type { PartitionClient } from "../client/partition-client.ts"
 import { CallSession } from "../client/session.ts"
-import { checkReadConsistency, defaultReadConsistencyOf, replicationModeOf } from "../group/hosting.ts"
-import type { ApiClass } from "./api.ts"
-import { declarationOf, declareActor } from "./declaration.ts"
+import { checkReadConsistency, defaultReadConsistencyOf, replicationModeOf } from "../classes/hosting.ts"
+import type { ApiClass } from "../description/api.ts"
+import { declarationOf, declareActor } from "../description/declaration.ts"
 
 /** Options for {@link DynamicClient.call}. */
 export interface CallOptions {

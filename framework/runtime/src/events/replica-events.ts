@@ -1,18 +1,26 @@
-import { type CallerIdentityMode, keyListingDenialReason } from "@lockstep/actor"
-import { type Connection, logIdentityOf, signatureVerifierForLog } from "@lockstep/nats"
+import { type ActorDefinition, type CallerIdentityMode, keyListingDenialReason } from "@lockstep/actor"
+import { type Partition, type ReplicaId } from "@lockstep/core"
+import { type Connection, type GroupDescriptor, logIdentityOf, signatureVerifierForLog } from "@lockstep/nats"
 import {
   EventServer,
   type EventServerOutput,
   type ReplicaStatus,
   servedEventsOf,
 } from "@lockstep/replication"
-import type { ReplicaSetup } from "../host/replica-parts.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { Fragmenter } from "../transport/fragmenter.ts"
 import { eventPollSubject, voteSubject } from "../transport/subjects.ts"
 
 /** Maximum size of a reply to a poll. */
 export const REPLY_BYTES_MAX = 256 * 1024
+
+interface EventsSetup {
+  readonly connection: Connection
+  readonly group: GroupDescriptor
+  readonly partition: Partition
+  readonly replica: ReplicaId
+  readonly definitions: ReadonlyMap<string, ActorDefinition>
+}
 
 /** Serves the events of one partition of a replica to subscribers. */
 export class ReplicaEvents {
@@ -24,7 +32,7 @@ export class ReplicaEvents {
   readonly #fragments = new Fragmenter()
 
   /** `status` returns undefined once the replica has failed. */
-  constructor(setup: ReplicaSetup, callers: CallerIdentityMode, status: () => ReplicaStatus | undefined) {
+  constructor(setup: EventsSetup, callers: CallerIdentityMode, status: () => ReplicaStatus | undefined) {
     const { connection, group, partition, replica, definitions } = setup
     const identity = logIdentityOf(group, partition)
     const verifier = signatureVerifierForLog(identity)

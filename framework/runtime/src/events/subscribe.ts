@@ -1,6 +1,6 @@
 import { type ActorClass, type ActorDefinition, checkActorKey, defineActor } from "@lockstep/actor"
 import { parseEventCursor, type ReplicationMode } from "@lockstep/replication"
-import { replicationModeMismatchError, replicationModeOf } from "../group/hosting.ts"
+import { replicationModeMismatchError, replicationModeOf } from "../classes/hosting.ts"
 import type { EventSource } from "./event-source.ts"
 import { type EventSubscription, Subscription } from "./subscription.ts"
 

@@ -11,7 +11,7 @@ import {
   readStoredFacts,
 } from "./group-facts.ts"
 import { derivedGroupName, derivedKindOf } from "./group-names.ts"
-import { checkCompatibleModes, sharedSettingsOf } from "./hosting.ts"
+import { checkCompatibleModes, sharedSettingsOf } from "../classes/hosting.ts"
 
 /**
  * Returns every group that the classes may be assigned to, with the classes that may be there. Needs no

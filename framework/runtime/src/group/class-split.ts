@@ -1,7 +1,7 @@
 import { type ActorClass, defineActor, DefinitionError } from "@lockstep/actor"
 import type { Mode } from "@lockstep/core"
 import { derivedGroupName } from "./group-names.ts"
-import { checkCompatibleModes, isReplicationMode, sharedSettingsOf, usesLog } from "./hosting.ts"
+import { checkCompatibleModes, isReplicationMode, sharedSettingsOf, usesLog } from "../classes/hosting.ts"
 
 /** What is known about a group that exists or has existed. An undefined property is unknown. */
 export interface GroupFacts {

@@ -11,8 +11,10 @@ import {
   recordsReplicaStarts,
   streamName,
 } from "@lockstep/nats"
-import { type ReplicaReport, statusRequestSubject, subscribeToStatusReports } from "../host/replica-report.ts"
-import { isClassShapeArray } from "./class-shape.ts"
+import { subscribeToStatusReports } from "../transport/reports.ts"
+import { statusRequestSubject } from "../transport/subjects.ts"
+import type { ReplicaReport } from "../reports/replica-report.ts"
+import { isClassShapeArray } from "../classes/class-shape.ts"
 import type { GroupFacts } from "./class-split.ts"
 
 /** What a group's stream metadata says about it. */

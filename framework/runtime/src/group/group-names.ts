@@ -1,4 +1,4 @@
-import { digest, GroupName } from "@lockstep/core"
+import { digest, GroupName, ReplicaId } from "@lockstep/core"
 
 /**
  * Returns the name of a group for classes that name no group and cannot join the default group, such as
@@ -34,4 +34,15 @@ const KIND_LENGTH_MAX = 20
 function stemOf(name: string): string {
   if (name.length <= STEM_LENGTH_MAX) return name
   return `${name.slice(0, STEM_LENGTH_MAX - 9)}-${digest(Buffer.from(name)).slice(0, 8)}`
+}
+
+/** Validates a group's replica names. Throws TypeError if the list is empty or has duplicates. */
+export function parseReplicaIds(names: ReadonlyArray<string>): ReadonlyArray<ReplicaId> {
+  if (!Array.isArray(names))
+    throw new TypeError(`Replica names must be an array; got ${JSON.stringify(names)}.`)
+  if (names.length === 0 || new Set(names).size < names.length)
+    throw new TypeError(
+      `A group needs at least one replica, and replica names must be unique; got: ${names.join(", ") || "none"}.`,
+    )
+  return names.map(ReplicaId)
 }

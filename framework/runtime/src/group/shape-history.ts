@@ -1,5 +1,8 @@
 import { existsSync, mkdirSync, readFileSync } from "node:fs"
 import { dirname, join } from "node:path"
+import { type ActorClass, type ActorDefinition } from "@lockstep/actor"
+import { type ReplicaId } from "@lockstep/core"
+import { type Connection, type GroupDescriptor } from "@lockstep/nats"
 import type { ReplicaStatus } from "@lockstep/replication"
 import {
   isClassShapeArray,
@@ -7,11 +10,18 @@ import {
   type ClassShape,
   crdtStateAdapterOf,
   classShapeOf,
-} from "./class-shape.ts"
-import type { ReplicaSetup } from "../host/replica-parts.ts"
+} from "../classes/class-shape.ts"
 import { replaceFileAtomically } from "../storage/synced.ts"
 
-type Replica = Pick<ReplicaSetup, "connection" | "group" | "replica" | "definitions" | "options">
+/** A replica that is about to start in a group. */
+export interface StartingReplica {
+  readonly connection: Connection
+  readonly group: GroupDescriptor
+  readonly replica: ReplicaId
+  readonly definitions: ReadonlyMap<string, ActorDefinition>
+  readonly options: { readonly actors: ReadonlyArray<ActorClass>; readonly dataDir?: string }
+}
+
 type History = ReadonlyArray<ClassShape>
 
 const FORMAT = 1
@@ -24,10 +34,10 @@ const PEER_TIMEOUT_MS = 1000
  * from its peers.
  */
 export class ClassShapeHistory {
-  readonly #replica: Replica
+  readonly #replica: StartingReplica
   readonly #shapes: History
 
-  private constructor(replica: Replica, shapes: History) {
+  private constructor(replica: StartingReplica, shapes: History) {
     this.#replica = replica
     this.#shapes = shapes
   }
@@ -37,7 +47,7 @@ export class ClassShapeHistory {
    * Rejects with WrongBuild if those classes would misread the actors that the group has stored. Writes
    * nothing to disk.
    */
-  static async check(replica: Replica): Promise<ClassShapeHistory> {
+  static async check(replica: StartingReplica): Promise<ClassShapeHistory> {
     const definitions = [...replica.definitions.values()]
     const stored = read(replica)
     const histories = stored === undefined ? await fetchPeerHistories(replica) : [stored]
@@ -87,13 +97,13 @@ function withoutRepeats(history: History): History {
   return [...newestFirst.values()].toReversed()
 }
 
-function read(replica: Replica): History | undefined {
+function read(replica: StartingReplica): History | undefined {
   const file = fileOf(replica)
   if (file === undefined || !existsSync(file)) return undefined
   return decode(readFileSync(file), replica)
 }
 
-async function fetchPeerHistories(asking: Replica): Promise<ReadonlyArray<History>> {
+async function fetchPeerHistories(asking: StartingReplica): Promise<ReadonlyArray<History>> {
   const { connection, group, replica } = asking
   const pending = new Set<string>(group.rosters.flatMap(({ voters }) => voters))
   pending.delete(replica)
@@ -121,7 +131,7 @@ async function fetchPeerHistories(asking: Replica): Promise<ReadonlyArray<Histor
  * Parses an encoded history of class versions and fields. Returns undefined if the history is corrupt, or if
  * it belongs to an earlier group that had the same name.
  */
-function decode(bytes: Uint8Array, { group }: Replica): History | undefined {
+function decode(bytes: Uint8Array, { group }: StartingReplica): History | undefined {
   try {
     const { format, logId, shapes }: Record<string, unknown> = JSON.parse(Buffer.from(bytes).toString())
     return format === FORMAT && logId === group.logIds[0] && isClassShapeArray(shapes) ? shapes : undefined
@@ -135,11 +145,11 @@ function decode(bytes: Uint8Array, { group }: Replica): History | undefined {
  * which replicas vote on results. In those modes a peer may be faulty, and a false history could prevent this
  * replica from starting.
  */
-function trustsPeers({ definitions }: Replica): boolean {
+function trustsPeers({ definitions }: StartingReplica): boolean {
   return [...definitions.values()].every(({ mode }) => mode.traits.decides !== "votes")
 }
 
-function fileOf({ options: { dataDir }, group, replica }: Replica): string | undefined {
+function fileOf({ options: { dataDir }, group, replica }: StartingReplica): string | undefined {
   return dataDir === undefined ? undefined : join(dataDir, `${group.group}-${replica}.shapes`)
 }
 

@@ -10,7 +10,7 @@ import {
 } from "../group/assignment.ts"
 import type { GroupAssignment } from "../group/class-split.ts"
 import { unlessLogUnavailable } from "../group/find-group.ts"
-import { usesLog } from "../group/hosting.ts"
+import { usesLog } from "../classes/hosting.ts"
 import type { HostOptions } from "./host-options.ts"
 
 /** The options for one of a replica's groups: `actors` and `dataDir` are that group's own. */

@@ -1,6 +1,6 @@
 import type { ActorClass, Determinism, Provider } from "@lockstep/actor"
 import type { AcceptedRisk, ConnectionOptions, Environment, LogSettings } from "@lockstep/nats"
-import type { HostEvent } from "./events.ts"
+import type { HostEvent } from "../reports/host-event.ts"
 
 /** Options for `host()`, which runs one replica. */
 export interface HostOptions extends Omit<ConnectionOptions, "name"> {

@@ -4,26 +4,8 @@ import {
   type ServerLogCopyState,
   readServerLogCopyStates,
 } from "@lockstep/nats"
-import type { HostEvent } from "./events.ts"
-
-/** Size and health of one partition's log, as reported by the NATS servers. */
-export interface LogStatus {
-  /** The log's current size in bytes. */
-  readonly bytes: number
-  /** The log's capacity in bytes. Infinity if unlimited. */
-  readonly bytesMax: number
-  /** True if the log is at least 95% full, so calls are being rejected or soon will be. */
-  readonly isFull: boolean
-  /**
-   * The status of the log's copy on each NATS server that replied. Each status includes a lower bound on the
-   * number of entries missing from that copy.
-   */
-  readonly copies: ReadonlyArray<LogCopyStatus>
-  /** The copies that are missing entries. */
-  readonly damaged: ReadonlyArray<LogCopyStatus>
-}
-
-export type LogCopyStatus = Pick<ServerLogCopyState, "server" | "missing" | "isLeader">
+import type { HostEvent } from "../reports/host-event.ts"
+import type { LogStatus } from "../reports/replica-report.ts"
 
 /** Interval between polls of the NATS servers. */
 const POLL_MS = 30_000

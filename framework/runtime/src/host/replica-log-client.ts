@@ -9,10 +9,10 @@ import {
   type LogTail,
 } from "@lockstep/nats"
 import type { HaltReport, ReplicaInput } from "@lockstep/replication"
-import type { HostEvent } from "./events.ts"
+import type { HostEvent } from "../reports/host-event.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
-import type { ClockOffsets } from "../dev/clock-offsets.ts"
-import { LogTruncator } from "../admin/log-truncator.ts"
+import type { ClockOffsets } from "../timing/clock-offsets.ts"
+import { LogTruncator } from "./log-truncator.ts"
 
 /** Callbacks into the replica that reads the log. */
 interface LogListener {

@@ -24,14 +24,14 @@ import {
   type ReplicationMode,
 } from "@lockstep/replication"
 import { ReplicaCheckpoints } from "./checkpoints.ts"
-import { EffectRunner } from "./effect-runner.ts"
+import { EffectRunner } from "../effects/effect-runner.ts"
 import { ReplicaInspection } from "../inspection/replica-inspection.ts"
 import type { DiskLossMarker } from "../storage/disk-marker.ts"
-import { hostEventOf, type HostEvent } from "./events.ts"
+import { hostEventOf, type HostEvent } from "../reports/host-event.ts"
 import type { GroupHostOptions } from "./group-plan.ts"
 import type { HostOptions } from "./host-options.ts"
 import { ExecutorRateLimiter } from "./executor-rate-limiter.ts"
-import { quorumSizesOf } from "../group/hosting.ts"
+import { quorumSizesOf } from "../classes/hosting.ts"
 import type { ReplicaJournal } from "../storage/journal.ts"
 import { LogExecutionHistory, describeLostLog } from "../storage/executed-logs.ts"
 import { openJournal } from "../storage/locked-journal.ts"
@@ -40,7 +40,7 @@ import type { ExecutionObserver } from "../telemetry/execution-observer.ts"
 import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
 import type { ReplicationTracer } from "../telemetry/traces/replication-tracer.ts"
 import { QuorumTracer } from "../telemetry/traces/quorum-tracer.ts"
-import type { ClockOffsets } from "../dev/clock-offsets.ts"
+import type { ClockOffsets } from "../timing/clock-offsets.ts"
 
 /** Everything needed to start one partition of a replica. */
 export interface ReplicaSetup {

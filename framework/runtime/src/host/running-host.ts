@@ -1,8 +1,7 @@
 import type { Build, ReplicaId } from "@lockstep/core"
 import type { GroupDescriptor } from "@lockstep/nats"
-import type { HostStatus } from "./deprecated-names.ts"
-import type { LogStatus } from "./log-watch.ts"
-import type { ReplicaReport } from "./replica-report.ts"
+import type { HostStatus } from "../reports/deprecated-names.ts"
+import type { LogStatus, ReplicaReport } from "../reports/replica-report.ts"
 
 /** One replica, running in this process. It hosts all groups of its classes. */
 export interface Host extends AsyncDisposable {

@@ -7,7 +7,7 @@ import {
   type StoredActors,
 } from "@lockstep/replication"
 import { snapshotFields } from "./field-snapshot.ts"
-import type { ActorName, ActorSnapshot } from "./messages.ts"
+import type { ActorName, ActorSnapshot } from "../reports/inspection.ts"
 
 /** A larger actor is not decoded, because that would keep the replica from its work. */
 const DECODED_BYTES_MAX = 8 * 1024 * 1024

@@ -9,10 +9,10 @@ import {
   signatureVerifierForLog,
 } from "@lockstep/nats"
 import { OPERATOR_PEER } from "../backup/offers.ts"
-import { RateLimiter } from "../telemetry/rate-limiter.ts"
+import { RateLimiter } from "../timing/rate-limiter.ts"
 import { Fragmenter } from "../transport/fragmenter.ts"
 import { checkpointTransferSenderOf, checkpointTransferSubject } from "../transport/subjects.ts"
-import { decodeObject, type InspectionQuestion, isQuestion } from "./messages.ts"
+import { decodeObject, type InspectionQuestion, isQuestion } from "../reports/inspection.ts"
 
 /** @internal The reason why a replica gave no answer. */
 export type Unanswered =

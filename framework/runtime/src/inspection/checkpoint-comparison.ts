@@ -11,7 +11,7 @@ import {
   type InspectionAnswers,
   isName,
   SAMPLE_BYTES_MAX,
-} from "./messages.ts"
+} from "../reports/inspection.ts"
 
 /** Calls `read` with a replica's own checkpoints, and returns its result. */
 export type CheckpointAccess = <Result>(read: (source: CheckpointTransferSource) => Result) => Result

@@ -12,8 +12,8 @@ import {
 } from "@lockstep/core"
 import type { Connection } from "@lockstep/nats"
 import type { Dissent } from "@lockstep/replication"
-import { RateLimiter } from "../telemetry/rate-limiter.ts"
-import { decodeObject, DISPUTED_MAX, isCount } from "./messages.ts"
+import { RateLimiter } from "../timing/rate-limiter.ts"
+import { decodeObject, DISPUTED_MAX, isCount } from "../reports/inspection.ts"
 
 /** A client's report that the replicas answered one of its batches differently. */
 export interface DissentNotice {

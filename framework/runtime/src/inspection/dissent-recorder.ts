@@ -1,7 +1,7 @@
 import { type Batch, copyString, decodeEnvelope, digest, Malformed, splitOutcomes } from "@lockstep/core"
 import { logIdentityOf, signatureVerifierForLog } from "@lockstep/nats"
 import type { ReplicaStatus } from "@lockstep/replication"
-import { RateLimiter } from "../telemetry/rate-limiter.ts"
+import { RateLimiter } from "../timing/rate-limiter.ts"
 import { snapshotActor } from "./actor-snapshot.ts"
 import type { InspectedPartition } from "./channel.ts"
 import {
@@ -18,7 +18,7 @@ import {
   type Evidence,
   type RecordedCommand,
   SAMPLE_BYTES_MAX,
-} from "./messages.ts"
+} from "../reports/inspection.ts"
 import { WorkBudget } from "./work-budget.ts"
 
 const NOTICES_PER_SECOND = 100

@@ -2,7 +2,7 @@ import { readdir, readFile, rename, rm, writeFile } from "node:fs/promises"
 import { join } from "node:path"
 import { encode } from "@lockstep/core"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
-import { decodeObject, type Evidence } from "./messages.ts"
+import { decodeObject, type Evidence } from "../reports/inspection.ts"
 
 export const EVIDENCE_RECORDS_MAX = 16
 const FORMAT = 1

@@ -1,5 +1,5 @@
 import { decodeState, digest, encodeState, Unsupported } from "@lockstep/core"
-import type { ActorSnapshot, FieldSnapshot } from "./messages.ts"
+import type { ActorSnapshot, FieldSnapshot } from "../reports/inspection.ts"
 
 /** The size with which a field counts besides its name and value. */
 const FIELD_OVERHEAD_BYTES = 32

@@ -1,7 +1,7 @@
 import { STATE_TREE_BUCKET_COUNT } from "@lockstep/core"
 import type { ReplicaStatus } from "@lockstep/replication"
-import { scheduleNextSlice } from "../host/time-slicer.ts"
-import type { InspectionAnswers, KeyRange } from "./messages.ts"
+import { scheduleNextSlice } from "../timing/time-slicer.ts"
+import type { InspectionAnswers, KeyRange } from "../reports/inspection.ts"
 
 const SLICE_MS = 4
 

@@ -1,11 +1,11 @@
+import type { ActorDefinition } from "@lockstep/actor"
+import type { ReplicaId } from "@lockstep/core"
 import type {
   CheckpointTransferSource,
   HaltReport,
   ReplicaStatus,
   ReplicationMode,
 } from "@lockstep/replication"
-import type { ActorDefinition } from "@lockstep/actor"
-import type { ReplicaId } from "@lockstep/core"
 import { StoredCheckpoints } from "../storage/stored-checkpoints.ts"
 import { snapshotActor, withMessaging } from "./actor-snapshot.ts"
 import { type InspectedPartition, serveInspection } from "./channel.ts"
@@ -20,7 +20,7 @@ import { DissentRecorder } from "./dissent-recorder.ts"
 import { EvidenceStore } from "./evidence-store.ts"
 import { scanKeys } from "./key-scan.ts"
 import { LogWitness } from "./log-witness.ts"
-import type { ActorName, Evidence, InspectionAnswers, InspectionQuestion } from "./messages.ts"
+import type { ActorName, Evidence, InspectionAnswers, InspectionQuestion } from "../reports/inspection.ts"
 import { WorkBudget } from "./work-budget.ts"
 
 interface InspectionSetup extends InspectedPartition {

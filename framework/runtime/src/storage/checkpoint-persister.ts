@@ -21,8 +21,8 @@ import {
   type TransferReply,
   type TransferRequest,
 } from "@lockstep/replication"
-import type { HostEvent } from "../host/events.ts"
-import { scheduleNextSlice, TimeSlicer } from "../host/time-slicer.ts"
+import type { HostEvent } from "../reports/host-event.ts"
+import { scheduleNextSlice, TimeSlicer } from "../timing/time-slicer.ts"
 import { CheckpointStore, type HeaderRow } from "./store.ts"
 import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
 import { ProbationMarker } from "./probation-marker.ts"

@@ -189,3 +189,19 @@ function token(subject: string, index: number): string {
   const end = subject.indexOf(".", start)
   return end === -1 ? subject.slice(start) : subject.slice(start, end)
 }
+
+/**
+ * Returns the NATS subject on which operators request status reports from all replicas. The payload of a
+ * request is a request id. Each reply repeats that id in its `survey` field.
+ */
+export function statusRequestSubject(group: string): string {
+  return `status.${group}`
+}
+
+/**
+ * Returns the NATS subject on which `replica` publishes its status reports. NATS permissions prevent a
+ * replica from publishing on another replica's subject.
+ */
+export function statusReportSubject(group: string, replica: string): string {
+  return `status.${group}.${replica}`
+}

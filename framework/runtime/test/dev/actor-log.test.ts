@@ -4,7 +4,7 @@ import { primaryBackup, stateMachine } from "@lockstep/replication"
 import { describe, expect, it, onTestFinished, vi } from "vitest"
 import { connect } from "../../src/client/connect.ts"
 import { ActorLogPrinter } from "../../src/dev/actor-log-printer.ts"
-import { develop } from "../../src/dev/develop.ts"
+import { develop } from "../../../lockstep/src/develop/development.ts"
 import { createInMemoryClient } from "../../src/dev/in-memory.ts"
 
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })

@@ -1,7 +1,8 @@
 import { type ActorContext, Command, Replicated } from "@lockstep/actor"
 import { stateMachine } from "@lockstep/replication"
 import { afterEach, beforeAll, afterAll, expect, it, vi } from "vitest"
-import { type Client, connect, develop, type Development } from "../../src/index.ts"
+import { type Client, connect } from "../../src/index.ts"
+import { develop, type Development } from "../../../lockstep/src/develop/development.ts"
 
 @Replicated({ name: "Ticket", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })
 class Ticket {

@@ -1,17 +1,10 @@
 import { type ActorContext, Command, Query, Replicated } from "@lockstep/actor"
 import { openConnection } from "@lockstep/nats"
+import { changeOutbox, linkGroups, readOutboxes } from "@lockstep/operator"
 import { stateMachine } from "@lockstep/replication"
 import { afterAll, beforeAll, expect, it } from "vitest"
-import {
-  changeOutbox,
-  type Client,
-  connect,
-  develop,
-  type Development,
-  host,
-  linkGroups,
-  readOutboxes,
-} from "../../src/index.ts"
+import { type Client, connect, host } from "../../src/index.ts"
+import { develop, type Development } from "../../../lockstep/src/develop/development.ts"
 import { rejection } from "../rejection.ts"
 
 const DAY_MS = 86_400_000

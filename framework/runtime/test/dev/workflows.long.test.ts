@@ -1,15 +1,9 @@
 import { type EffectAttempt, provide } from "@lockstep/actor"
 import { openConnection } from "@lockstep/nats"
 import { afterAll, beforeAll, expect, it } from "vitest"
-import {
-  ActorLogPrinter,
-  type Client,
-  connect,
-  develop,
-  type Development,
-  type HostEvent,
-} from "../../src/index.ts"
-import { encodeActivityQuery } from "../../src/telemetry/activity/activity-server.ts"
+import { ActorLogPrinter, type Client, connect, type HostEvent } from "../../src/index.ts"
+import { develop, type Development } from "../../../lockstep/src/develop/development.ts"
+import { encodeActivityQuery } from "../../src/host/activity-server.ts"
 import { DAY_MS, Ledger, Plan, Price } from "./workflow-actors.ts"
 
 const failures: Array<HostEvent & { readonly event: "effect-failed"; readonly replica: string }> = []

@@ -10,7 +10,7 @@ import { openConnection, UnknownGroup } from "@lockstep/nats"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { connect } from "../../src/client/connect.ts"
 import { encodeSession } from "../../src/client/session.ts"
-import { develop, type Development } from "../../src/dev/develop.ts"
+import { develop, type Development } from "../../../lockstep/src/develop/development.ts"
 import {
   connectDynamic,
   declarationOf,

@@ -1,6 +1,6 @@
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { fromJson, InvalidJson, parseJson, toJson } from "../../src/dynamic/json.ts"
+import { fromJson, InvalidJson, parseJson, toJson } from "../../src/description/json.ts"
 
 describe("the JSON form", () => {
   it.each([

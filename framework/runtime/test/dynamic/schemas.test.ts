@@ -5,12 +5,12 @@ import * as v from "valibot"
 import { describe, expect, it } from "vitest"
 import { z } from "zod"
 import * as mini from "zod/mini"
-import type { ApiMethod } from "../../src/dynamic/api.ts"
+import type { ApiMethod } from "../../src/description/api.ts"
 import { argumentsFromJson, jsonFromText } from "../../src/dynamic/arguments.ts"
-import { apiClassOf } from "../../src/dynamic/declaration.ts"
-import { describeClasses, encodeDescription } from "../../src/dynamic/description.ts"
-import { type Json, toJson } from "../../src/dynamic/json.ts"
-import { argumentSchemaOf, resultSchemaOf } from "../../src/dynamic/schema/convert.ts"
+import { apiClassOf } from "../../src/description/declaration.ts"
+import { describeClasses, encodeDescription } from "../../src/description/description.ts"
+import { type Json, toJson } from "../../src/description/json.ts"
+import { argumentSchemaOf, resultSchemaOf } from "../../src/description/schema/convert.ts"
 
 type Standard = Parameters<typeof argumentSchemaOf>[0]
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })

@@ -4,7 +4,7 @@ import { dirname, join } from "node:path"
 import { openConnection, startCluster, readStreamState } from "@lockstep/nats"
 import { createGroup } from "lockstep"
 import { expect, it, onTestFinished, vi } from "vitest"
-import type { HostEvent } from "../../src/host/events.ts"
+import type { HostEvent } from "../../src/reports/host-event.ts"
 import { LogStatusPoller } from "../../src/host/log-watch.ts"
 
 it("LogWatch reports a follower that loses entries after the first poll", async () => {

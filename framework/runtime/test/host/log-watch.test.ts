@@ -1,11 +1,11 @@
-import { openConnection } from "@lockstep/nats"
-import { createGroup } from "lockstep"
-import { startServer } from "lockstep/develop"
 import { closeSync, globSync, mkdtempSync, openSync, readSync, rmSync, writeSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
+import { openConnection } from "@lockstep/nats"
+import { createGroup } from "lockstep"
+import { startServer } from "lockstep/develop"
 import { describe, expect, it } from "vitest"
-import type { HostEvent } from "../../src/host/events.ts"
+import type { HostEvent } from "../../src/reports/host-event.ts"
 import { LogStatusPoller, logStatusOf } from "../../src/host/log-watch.ts"
 
 const log = { copies: 1, maxBytes: 1024 ** 2, maxEntryBytes: 64 * 1024 } as const

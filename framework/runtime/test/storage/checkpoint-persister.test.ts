@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { bucketDigest, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import type { Checkpoint, CheckpointChanges } from "@lockstep/replication"
 import { afterAll, describe, expect, it } from "vitest"
-import type { HostEvent } from "../../src/host/events.ts"
+import type { HostEvent } from "../../src/reports/host-event.ts"
 import { CheckpointPersister } from "../../src/storage/checkpoint-persister.ts"
 
 const folder = mkdtempSync(join(tmpdir(), "lockstep-keeper-"))

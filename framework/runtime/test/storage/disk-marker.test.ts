@@ -10,8 +10,8 @@ import {
   readStreamInfo,
   truncateLog,
 } from "@lockstep/nats"
+import { createGroup } from "@lockstep/operator"
 import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest"
-import { createGroup } from "../../src/admin/create.ts"
 import { DiskLossMarker } from "../../src/storage/disk-marker.ts"
 import { Journal } from "../../src/storage/journal.ts"
 

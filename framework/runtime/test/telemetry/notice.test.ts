@@ -9,7 +9,7 @@ import {
   isRetroactiveTraceReply,
   CALLS_PER_TRACE_REQUEST_MAX,
 } from "../../src/telemetry/traces/unsampled/notice.ts"
-import { RateLimiter } from "../../src/telemetry/rate-limiter.ts"
+import { RateLimiter } from "../../src/timing/rate-limiter.ts"
 import { runs } from "../../../core/test/runs.ts"
 
 const text = fc.stringMatching(/^[A-Za-z/]{0,40}$/)

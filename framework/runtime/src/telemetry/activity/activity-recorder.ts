@@ -1,4 +1,4 @@
-import { RateLimiter } from "../rate-limiter.ts"
+import { RateLimiter } from "../../timing/rate-limiter.ts"
 import {
   ACTIVITY_SECONDS_MAX,
   type ActivityReport,
@@ -6,7 +6,7 @@ import {
   RECENT_CALLS_MAX,
   RECENT_ERRORS_MAX,
   type ThrownError,
-} from "./activity-report.ts"
+} from "../../reports/activity-report.ts"
 
 /** How long a replica goes on recording after the last query. */
 export const WATCH_MS = 15_000

@@ -1,6 +1,6 @@
 import type { ActorLogLine, CommandIdentity } from "@lockstep/actor"
 import { type Context, isSpanContextValid, logs, SeverityNumber, trace } from "@opentelemetry/api"
-import type { HostEvent } from "../../host/events.ts"
+import type { HostEvent } from "../../reports/host-event.ts"
 import { ATTRIBUTES, EVENTS, INSTRUMENTATION_SCOPE, SPANS } from "../names.ts"
 import { locationAttributes, type ReplicaLocation } from "../replica-location.ts"
 

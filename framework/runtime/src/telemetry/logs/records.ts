@@ -1,8 +1,7 @@
 import { FifoMap, type GroupName, type Partition } from "@lockstep/core"
+import type { ClientOutput, InSyncRemovalReason, PrimaryLifecycleEvent } from "@lockstep/replication"
 import { type Attributes, type Context, logs, ROOT_CONTEXT, SeverityNumber } from "@opentelemetry/api"
-import type { InSyncRemovalReason, PrimaryLifecycleEvent } from "@lockstep/replication"
-import type { HostEvent } from "../../host/events.ts"
-import type { ClientOutput } from "@lockstep/replication"
+import type { HostEvent } from "../../reports/host-event.ts"
 import { ATTRIBUTES, EVENTS, INSTRUMENTATION_SCOPE } from "../names.ts"
 import { locationAttributes, type ReplicaLocation } from "../replica-location.ts"
 

@@ -2,7 +2,7 @@ import type { ActorCallTarget } from "@lockstep/actor"
 import type { GroupName, LockstepError, Outcome, Partition, ReplicaId } from "@lockstep/core"
 import type { ClientCounts, Decision } from "@lockstep/replication"
 import type { Attributes, Histogram, Meter } from "@opentelemetry/api"
-import { sumClientCounts } from "../../client/counts.ts"
+import { sumClientCounts } from "./client-counts.ts"
 import {
   createDurationHistogram,
   registerMetricCollector,

@@ -7,8 +7,8 @@ import type {
   ReplicationLag,
   TermStatus,
 } from "@lockstep/replication"
-import type { HostEvent } from "../../host/events.ts"
-import type { LogStatus } from "../../host/log-watch.ts"
+import type { HostEvent } from "../../reports/host-event.ts"
+import type { LogStatus } from "../../reports/replica-report.ts"
 import { registerMetricCollector, type ReportMetricCallback, registeredMeter } from "./instruments.ts"
 import { REPLICA_STATES } from "./metrics.ts"
 import { ATTRIBUTES } from "../names.ts"

@@ -1,7 +1,7 @@
 import { randomBytes } from "node:crypto"
 import { digest } from "@lockstep/core"
 import type { Connection } from "@lockstep/nats"
-import { RateLimiter } from "../rate-limiter.ts"
+import { RateLimiter } from "../../timing/rate-limiter.ts"
 
 /** @internal The name of the nats-server of `lockstep dev`. Its clients and replicas trace every call. */
 export const DEV_SERVER_NAME = "lockstep-dev-server"

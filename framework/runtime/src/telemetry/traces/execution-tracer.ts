@@ -24,7 +24,7 @@ import {
 } from "./in-commands.ts"
 import { ATTRIBUTES, MESSAGING_SYSTEM, INSTRUMENTATION_SCOPE, SPANS } from "../names.ts"
 import { locationAttributes, messagingDestinationOf, type ReplicaLocation } from "../replica-location.ts"
-import type { EffectRequest } from "../../host/effect-runner.ts"
+import type { EffectRequest } from "../../effects/effect-runner.ts"
 import { type RunSpan, startRunSpan } from "./run-span.ts"
 import { handlerSpanOf, markFailedHandler } from "./handler-span.ts"
 import type { ReplicationTracer } from "./replication-tracer.ts"

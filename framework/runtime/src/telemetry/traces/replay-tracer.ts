@@ -1,5 +1,5 @@
 import { type Attributes, ROOT_CONTEXT, SpanKind, trace } from "@opentelemetry/api"
-import type { HostEvent } from "../../host/events.ts"
+import type { HostEvent } from "../../reports/host-event.ts"
 import { ATTRIBUTES, INSTRUMENTATION_SCOPE, SPANS } from "../names.ts"
 import { locationAttributes, type ReplicaLocation } from "../replica-location.ts"
 

@@ -14,7 +14,7 @@ import {
   SpanStatusCode,
   trace,
 } from "@opentelemetry/api"
-import type { HostEvent } from "../../host/events.ts"
+import type { HostEvent } from "../../reports/host-event.ts"
 import { ATTRIBUTES, INSTRUMENTATION_SCOPE, SPANS } from "../names.ts"
 import { locationAttributes, type ReplicaLocation } from "../replica-location.ts"
 

@@ -1,7 +1,7 @@
 import { ActorError } from "@lockstep/core"
 import { type Attributes, context, type Context, SpanKind, SpanStatusCode, trace } from "@opentelemetry/api"
-import { type AttemptEnding, summarizeError } from "../../host/effect-runner.ts"
-import { formatError } from "../../host/events.ts"
+import { type AttemptEnding, summarizeError } from "../../effects/effect-runner.ts"
+import { formatError } from "../../reports/host-event.ts"
 import { ATTRIBUTES, INSTRUMENTATION_SCOPE } from "../names.ts"
 
 /** A span in the trace of a workflow's run, such as that of an effect's attempt. */

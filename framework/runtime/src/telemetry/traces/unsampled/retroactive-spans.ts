@@ -9,7 +9,7 @@ import {
   encodeRetroactiveTraceReply,
   type RetroactiveTraceRequest,
 } from "./notice.ts"
-import { RateLimiter } from "../../rate-limiter.ts"
+import { RateLimiter } from "../../../timing/rate-limiter.ts"
 import { RECENT_EXECUTIONS_MAX, type RecentExecution, RecentExecutions } from "./recent-executions.ts"
 
 /**

@@ -25,7 +25,7 @@ import {
   type CallToTraceRetroactively,
 } from "./notice.ts"
 import { UnfinishedVotingSpan } from "./open-vote-spans.ts"
-import { RateLimiter } from "../../rate-limiter.ts"
+import { RateLimiter } from "../../../timing/rate-limiter.ts"
 import type { DissentingVoteReport } from "../../logs/records.ts"
 import { encodeTraceContext } from "../traceparent.ts"
 

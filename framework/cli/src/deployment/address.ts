@@ -1,0 +1,104 @@
+import { existsSync } from "node:fs"
+import { relative } from "node:path"
+import { Failure } from "@lockstep/operator/text"
+import type { ConnectOptions } from "@lockstep/runtime"
+import { findRunningDevs } from "./running-dev.ts"
+import { connectionOptionsOf } from "../keys/operator.ts"
+import type { KeyHolder, Manifest } from "../manifest/manifest.ts"
+import { readManifest } from "../manifest/read.ts"
+
+/** The values of `addressFlags` and `callerFlag`. */
+export interface AddressFlags {
+  readonly manifest: string | undefined
+  readonly servers: string | undefined
+  readonly group: string | undefined
+  readonly keyFile: string | undefined
+  readonly caFile: string | undefined
+  readonly caller?: string | undefined
+}
+
+/** A running project, and the login for it. */
+export interface Address {
+  readonly options: ConnectOptions & { readonly group: string }
+  /** Present if the address comes from a manifest. */
+  readonly manifest?: Manifest
+}
+
+const DEFAULT_MANIFEST = "lockstep.yaml"
+
+/**
+ * Returns the project that the flags select: `--servers`, `--manifest`, a `lockstep dev` that runs in the current
+ * project, or `lockstep.yaml`, in this order. `role` is the key to use from a manifest if `--caller` names none.
+ * Throws a `Failure`.
+ */
+export function resolveAddress(flags: AddressFlags, role: "operator" | "caller"): Address {
+  const { servers, group = "main", keyFile, caFile, caller } = flags
+  checkFlags(flags)
+  const named = caller === undefined ? {} : { callerName: caller }
+  if (servers !== undefined) {
+    const login = {
+      ...(keyFile !== undefined && { keyFile }),
+      ...(caFile !== undefined && { tls: { caFile } }),
+    }
+    return { options: { servers: servers.split(",").map((url) => url.trim()), group, ...login, ...named } }
+  }
+  const dev = flags.manifest === undefined ? findDevServers() : undefined
+  if (dev !== undefined) return { options: { servers: dev, group, ...named } }
+  if (flags.manifest === undefined && !existsSync(DEFAULT_MANIFEST))
+    throw new Failure(
+      "usage",
+      `no lockstep dev runs in this project, and there is no ${DEFAULT_MANIFEST}.`,
+      "start lockstep dev, or pass --manifest or --servers",
+    )
+  const manifest = readManifest(flags.manifest ?? DEFAULT_MANIFEST)
+  const holder = caller === undefined && role === "operator" ? "operator" : callerOf(manifest, flags)
+  return { options: { ...connectionOptionsOf(manifest, holder), group: manifest.group }, manifest }
+}
+
+function checkFlags({ manifest, servers, group, keyFile, caFile, caller }: AddressFlags): void {
+  if (manifest !== undefined && servers !== undefined)
+    fail("--manifest and --servers both say where to connect.", "pass only one of them")
+  if (servers === undefined && (group ?? keyFile ?? caFile) !== undefined)
+    fail("--group, --key-file and --ca-file apply only to --servers.", "add --servers, or leave them out")
+  if (group !== undefined && !/^[\w-]{1,64}$/.test(group))
+    fail(`${JSON.stringify(group)} is not a group name.`, 'use 1 to 64 letters, digits, "-" or "_"')
+  if (caller !== undefined && !/^[\w-]{1,32}$/.test(caller))
+    fail(`${JSON.stringify(caller)} is not a caller's name.`, 'use 1 to 32 letters, digits, "-" or "_"')
+  const missing = [keyFile, caFile].find((file) => file !== undefined && !existsSync(file))
+  if (missing !== undefined)
+    fail(`${missing} does not exist.`, "pass the path of a file that lockstep keys made")
+}
+
+function fail(problem: string, next: string): never {
+  throw new Failure("usage", problem, next)
+}
+
+function findDevServers(): string | undefined {
+  const devs = findRunningDevs()
+  if (devs.length <= 1) return devs[0]?.servers
+  throw new Failure(
+    "usage",
+    "lockstep dev runs more than once in this project.",
+    `choose one: ${devs.map(({ servers, file }) => `--servers ${servers} for ${relative(".", file)}`).join(", or ")}`,
+  )
+}
+
+/** A command that was meant for a stopped `lockstep dev` must not reach a deployment, so it has to name it. */
+function callerOf({ callers, placeOf }: Manifest, { manifest, caller }: AddressFlags): KeyHolder {
+  const name = caller ?? (callers.length === 1 ? callers[0] : undefined)
+  if (manifest === undefined)
+    throw new Failure(
+      "usage",
+      "no lockstep dev runs in this project. Nothing was sent.",
+      `start lockstep dev, or pass --manifest ${DEFAULT_MANIFEST} to reach the deployed project`,
+    )
+  if (name !== undefined && callers.includes(name)) return `caller-${name}`
+  const problem = name === undefined ? "this command needs the key of a caller" : `there is no caller ${name}`
+  throw new Failure(
+    "usage",
+    `${placeOf("callers")}: ${problem}.`,
+    callers.length === 0
+      ? "add a name to callers in the manifest, then run lockstep keys"
+      : `pass --caller with one of ${callers.join(", ")}`,
+  )
+}

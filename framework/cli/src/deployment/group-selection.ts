@@ -1,0 +1,42 @@
+import { openConnection } from "@lockstep/nats"
+import { requestReplicaReports } from "@lockstep/operator/readers"
+import { errorMessageOf, Failure } from "@lockstep/operator/text"
+import { operatorConnectionOptionsOf } from "../keys/operator.ts"
+import { groupNamesOf, type Manifest, manifestOfGroup } from "../manifest/manifest.ts"
+import { findProjectGroups, loadProject, type Project } from "../project/project.ts"
+import { printStderr } from "../subcommand.ts"
+
+/**
+ * Returns the groups that `lockstep status` shows: the group `name`, or else all groups of the project. An
+ * operator needs the status most when something is broken, so neither the classes nor the log are required.
+ */
+export async function selectGroups(
+  manifest: Manifest,
+  name: string | undefined,
+): Promise<ReadonlyArray<Manifest>> {
+  if (name !== undefined) {
+    if (/^[\w-]{1,64}$/.test(name)) return [manifestOfGroup(manifest, name)]
+    throw new Failure("usage", `${JSON.stringify(name)} is not a group name.`, "lockstep status")
+  }
+  const project = await loadProject(manifest).catch((cause: unknown) => {
+    printStderr(`Showing only the groups that the manifest names, because ${errorMessageOf(cause)}`)
+    return undefined
+  })
+  const names = project === undefined ? groupNamesOf(manifest) : await findGroupNames(project)
+  return names.map((group) => manifestOfGroup(manifest, group))
+}
+
+async function findGroupNames(project: Project): Promise<ReadonlyArray<string>> {
+  const { manifest } = project
+  const options = { ...operatorConnectionOptionsOf(manifest), name: "lockstep-status" }
+  await using connection = await openConnection(options, undefined, "messages")
+  try {
+    return (await findProjectGroups(project, connection)).map((group) => group.manifest.group)
+  } catch {
+    // the log is unreadable, so ask the replicas which of the possible groups they host
+    const possible = groupNamesOf(manifest)
+    const reports = await Promise.all(possible.map((group) => requestReplicaReports(connection, group, [])))
+    const hosted = possible.filter((_, i) => (reports[i]?.replicas.length ?? 0) > 0)
+    return hosted.length > 0 ? hosted : [manifest.group]
+  }
+}

@@ -1,0 +1,11 @@
+import type { Manifest } from "./manifest.ts"
+
+export type Role = "nats" | "replica" | "operator" | "gateway"
+
+export function resourceNameOf({ group }: Manifest, role: Role): string {
+  return `${group}-${role}`
+}
+
+export function namespaceOf({ kubernetes }: Manifest): string {
+  return kubernetes?.namespace ?? "default"
+}

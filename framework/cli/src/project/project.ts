@@ -1,0 +1,80 @@
+import type { ActorClass } from "@lockstep/actor"
+import type { Connection } from "@lockstep/nats"
+import { assignGroups, possibleGroupsOf } from "@lockstep/runtime"
+import { describeClasses, findFaultToleranceGaps, type LoadedClasses, loadClasses } from "./classes.ts"
+import { findLinkErrors, resolveLinks } from "../manifest/links.ts"
+import { groupNamesOf, type Manifest, manifestOfGroup } from "../manifest/manifest.ts"
+import { throwIfManifestErrors } from "../manifest/read.ts"
+
+/** A manifest together with its classes, which may belong to several groups. */
+export interface Project {
+  /**
+   * The manifest, with an entry in `groups` for every group that a class may belong to. Not all of them will
+   * exist: the group of a class that names none depends on the groups that the servers already have. Its
+   * `links` join those groups.
+   */
+  readonly manifest: Manifest
+  readonly actors: ReadonlyArray<ActorClass>
+}
+
+/** One group of a project: the manifest narrowed to that group, and the group's classes. */
+export interface ProjectGroup {
+  readonly manifest: Manifest
+  readonly classes: LoadedClasses
+}
+
+/** Loads the manifest's classes, without connecting. Throws a `Failure` if they cannot be loaded. */
+export async function loadProject(manifest: Manifest): Promise<Project> {
+  return projectOf(manifest, (await loadClasses(manifest)).actors)
+}
+
+/** Like {@link loadProject}, for classes that are already loaded. */
+export function projectOf(manifest: Manifest, actors: ReadonlyArray<ActorClass>): Project {
+  const names = [...possibleGroupsOf(actors, manifest.group).keys()]
+  throwIfManifestErrors(
+    Object.keys(manifest.groups)
+      .filter((name) => !names.includes(name) && !name.startsWith(`${manifest.group}-`))
+      .map(
+        (name) =>
+          `${manifest.placeOf("groups", name)}: no class belongs to group ${name}; expected one of ${names.join(", ")}`,
+      ),
+  )
+  throwIfManifestErrors([...findLinkErrors(manifest, actors)])
+  const groups = { ...Object.fromEntries(names.map((name) => [name, {}])), ...manifest.groups }
+  return { manifest: { ...manifest, groups, links: resolveLinks(manifest, actors) }, actors }
+}
+
+/**
+ * Returns one message for each way in which the manifest tolerates fewer faults than a class declares. A class
+ * passes if one of its possible groups suits it. {@link findProjectGroups} finds the actual group.
+ */
+export function findProjectGaps({ manifest, actors }: Project): ReadonlyArray<string> {
+  const possible = [...possibleGroupsOf(actors, manifest.group)]
+  return actors.flatMap((actorClass) => {
+    const gaps = possible
+      .filter(([, classes]) => classes.includes(actorClass))
+      .map(([name]) => findFaultToleranceGaps(manifestOfGroup(manifest, name), describeClasses([actorClass])))
+    return gaps.some(({ length }) => length === 0) ? [] : (gaps[0] ?? [])
+  })
+}
+
+/** Asks the servers which group each class belongs to. The result includes groups that are yet to be created. */
+export async function findProjectGroups(
+  { manifest, actors }: Project,
+  connection: Connection,
+): Promise<ReadonlyArray<ProjectGroup>> {
+  const assigned = [...(await assignGroups(connection, actors, manifest.group))]
+  // a numbered group, such as `shop-primary-backup-2`, keeps its name after the group before it loses its classes
+  throwIfManifestErrors(
+    assigned
+      .filter(([name]) => !groupNamesOf(manifest).includes(name))
+      .map(
+        ([name]) =>
+          `${manifest.placeOf("groups")}: group ${name} holds data of the project: add \`${name}: {}\` to groups`,
+      ),
+  )
+  return assigned.map(([name, classes]) => ({
+    manifest: manifestOfGroup(manifest, name),
+    classes: describeClasses(classes),
+  }))
+}

@@ -1,0 +1,112 @@
+import { errorMessageOf } from "@lockstep/operator/text"
+import { type Context, Hono } from "hono"
+import { bodyLimit } from "hono/body-limit"
+import type { ContentfulStatusCode } from "hono/utils/http-status"
+import { submitCall } from "./call.ts"
+import { submitCancel } from "./cancel.ts"
+import { guard } from "./guard.ts"
+import { renderPage, type Surroundings, type View } from "./layout.ts"
+import type { Query } from "./links.ts"
+import { PAGE_SCRIPT } from "./script.ts"
+import { NotFound, selectGroup, type Sources } from "./sources.ts"
+import { PAGE_STYLE } from "./style.ts"
+import { actorView } from "./views/actor.ts"
+import { actorsView, findActor } from "./views/actors.ts"
+import { callsView } from "./views/calls.ts"
+import { classesView } from "./views/classes.ts"
+import { deadLettersView } from "./views/dead-letters.ts"
+import { dissentView } from "./views/dissent.ts"
+import { dissentsView } from "./views/dissents.ts"
+import { errorsView } from "./views/errors.ts"
+import { overviewView } from "./views/overview.ts"
+import { problemView } from "./views/problem.ts"
+import { runView } from "./views/run.ts"
+import { runsView } from "./views/runs.ts"
+import { traceView } from "./views/trace.ts"
+
+/** The views by path. None of them changes an actor. */
+const VIEWS: Readonly<Record<string, (sources: Sources, query: Query) => View | Promise<View>>> = {
+  "/": overviewView,
+  "/classes": classesView,
+  "/actors": actorsView,
+  "/actor": actorView,
+  "/runs": runsView,
+  "/run": runView,
+  "/calls": callsView,
+  "/errors": errorsView,
+  "/trace": traceView,
+  "/dead-letters": deadLettersView,
+  "/dissents": dissentsView,
+  "/dissent": dissentView,
+}
+
+/** The forms' handlers by path. Each returns the address that shows its outcome. */
+const FORMS = { "/call": submitCall, "/cancel": submitCancel }
+
+const FORM_BYTES_MAX = 4 * 1024 * 1024
+
+export function createRoutes(sources: Sources): Hono {
+  const show = async (context: Context, view: View, status: ContentfulStatusCode = 200): Promise<Response> =>
+    context.html(renderPage(view, await surroundingsOf(sources)), status)
+  const app = new Hono()
+  app.use(guard)
+  for (const [path, view] of Object.entries(VIEWS))
+    app.get(path, async (context) => show(context, await view(sources, queryOf(context))))
+  app.get("/find", async (context) => context.redirect(await findActor(sources, queryOf(context)), 303))
+  app.get("/status.json", async (context) =>
+    context.json(selectGroup(await sources.groups.fresh(), queryOf(context)["group"])),
+  )
+  app.get("/page.js", (context) =>
+    context.body(PAGE_SCRIPT, 200, { "content-type": "text/javascript; charset=utf-8" }),
+  )
+  app.get("/page.css", (context) =>
+    context.body(PAGE_STYLE, 200, { "content-type": "text/css; charset=utf-8" }),
+  )
+  const limit = bodyLimit({
+    maxSize: FORM_BYTES_MAX,
+    onError: (context) => context.text("The arguments are larger than 4 MiB. Nothing was called.", 413),
+  })
+  for (const [path, submit] of Object.entries(FORMS))
+    app.post(path, limit, async (context) => {
+      if (sources.callerName === undefined)
+        return context.text(
+          "This console is read-only. Nothing was called. Start it with --page-caller.",
+          403,
+        )
+      const form = new URLSearchParams(await context.req.text())
+      return context.redirect(await submit(sources, queryOf(context), form), 303)
+    })
+  app.get("*", () => {
+    throw new NotFound("The console has no page at this address.")
+  })
+  app.notFound((context) => context.text("Only GET and HEAD are allowed.", 405, { allow: "GET, HEAD" }))
+  app.onError((cause, context) => {
+    const status = cause instanceof NotFound ? 404 : 503
+    if (context.req.path === "/status.json") return context.text(errorMessageOf(cause), status)
+    return show(context, { ...problemView(cause), isWaiting: context.req.method === "GET" }, status)
+  })
+  return app
+}
+
+function queryOf(context: Context): Query {
+  return Object.fromEntries(new URL(context.req.url).searchParams)
+}
+
+async function surroundingsOf(sources: Sources): Promise<Surroundings> {
+  const [groups = [], activity, dissents = []] = await Promise.all([
+    sources.groups.peek(),
+    sources.activity.peek(),
+    sources.dissents.peek(),
+  ])
+  const outboxes = groups.flatMap(({ messaging = [] }) => messaging)
+  return {
+    groups,
+    counts: {
+      Runs: outboxes.reduce((sum, { suspendedRuns }) => sum + suspendedRuns, 0),
+      Errors: activity?.errors.length ?? 0,
+      "Dead letters": outboxes.reduce((sum, { deadLetters }) => sum + deadLetters, 0),
+      Dissents: dissents.flatMap((list) => list.dissents).length,
+    },
+    access: sources.callerName === undefined ? "Read-only" : `Calls as ${sources.callerName}`,
+  }
+}

@@ -1,0 +1,32 @@
+import { once } from "node:events"
+import { createServer } from "node:http"
+import type { AddressInfo } from "node:net"
+import { getRequestListener } from "@hono/node-server"
+import { Failure, errorMessageOf } from "@lockstep/operator/text"
+import type { ConsoleOptions } from "./options.ts"
+import { createRoutes } from "./routes.ts"
+import { Sources } from "./sources.ts"
+
+/** Serves the console over HTTP. Listens on loopback only, because the console shows state and has no login. */
+export async function serveConsole(
+  options: ConsoleOptions,
+): Promise<AsyncDisposable & { readonly url: string }> {
+  const sources = new Sources(options)
+  const listener = getRequestListener(createRoutes(sources).fetch, { overrideGlobalObjects: false })
+  const server = createServer((request, response) => void listener(request, response))
+  await once(server.listen(options.port, "127.0.0.1"), "listening").catch((cause: unknown) => {
+    throw new Failure(
+      "failed",
+      `cannot serve the console: ${errorMessageOf(cause)}`,
+      "choose another port with --page-port",
+    )
+  })
+  const address = server.address() as AddressInfo // a TCP server
+  return {
+    url: `http://127.0.0.1:${address.port}/`,
+    [Symbol.asyncDispose]: () => {
+      server.close().closeAllConnections()
+      return sources[Symbol.asyncDispose]()
+    },
+  }
+}

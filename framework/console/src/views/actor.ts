@@ -1,0 +1,162 @@
+import type { ActorCopy, ActorInspection } from "@lockstep/operator/readers"
+import { formatBytes, formatCount } from "@lockstep/operator/text"
+import type { ApiClass } from "lockstep/dynamic"
+import { callTable } from "../call-table.ts"
+import { copiesOf, differenceTable, unreadNotices } from "../comparison.ts"
+import {
+  badge,
+  card,
+  code,
+  emptyState,
+  formatDuration,
+  quiet,
+  link,
+  live,
+  notice,
+  orFailure,
+  remark,
+  table,
+  time,
+} from "../components.ts"
+import type { View } from "../layout.ts"
+import { linkTo, linkToActor, linkToClass, type Query } from "../links.ts"
+import { type Content, type Markup, markup } from "../markup.ts"
+import { NotFound, type Sources } from "../sources.ts"
+import { fieldsTree, jsonTree } from "../value-tree.ts"
+import { callPanel } from "./call-panel.ts"
+import { actorRunsCard } from "./runs.ts"
+
+const CALLS_MAX = 10
+
+/** Shows an actor's state, timers, events, runs and calls, and the form that calls it. */
+export async function actorView(sources: Sources, query: Query): Promise<View> {
+  const { class: type = "", key = "" } = query
+  const described = await sources.classOf(type)
+  if (key === "") throw new NotFound("The address names no key.")
+  const inspection = sources.inspector(described.group).then((inspector) => inspector.actor(type, key))
+  const [state, runs, activity] = await Promise.all([
+    orFailure(
+      "The state",
+      inspection.then((found) => contentsOf(found, described, query["replica"])),
+    ),
+    orFailure("The runs", actorRunsCard(sources, described, key)),
+    sources.activity.peek(),
+  ])
+  const calls = activity?.calls.filter((call) => call.type === type && call.key === key) ?? []
+  const recent =
+    calls.length === 0
+      ? remark("No recent call has reached this actor.")
+      : callTable(calls.slice(0, CALLS_MAX), { hasTraces: activity?.hasTraces === true, of: "one actor" })
+  const all = calls.length > CALLS_MAX ? link(linkTo("/calls", { class: type, key }), "All →") : undefined
+  return {
+    section: "Actors",
+    title: `${type}(${JSON.stringify(key)})`,
+    heading: code(key),
+    trail: [
+      ["Actors", "/classes"],
+      [type, linkToClass(type)],
+    ],
+    group: described.group,
+    body: [
+      markup`<div class="split">${live("state", state)}${callPanel(sources, { described, key, query, activity })}</div>`,
+      live("runs", runs),
+      live("calls", card("Recent calls", recent, all)),
+    ],
+  }
+}
+
+function contentsOf(
+  inspection: ActorInspection,
+  { messaging }: ApiClass,
+  replica: string | undefined,
+): Content {
+  const { verdict, summary, differences } = inspection
+  const copies = copiesOf(inspection)
+  const copy = copies.find((one) => one.replica === replica) ?? commonCopyOf(copies)
+  if (copy === undefined) return card("State", [notice("warn", summary), unreadNotices(inspection.replicas)])
+  const tabs = copies.map(
+    (one) =>
+      markup`<a href="${linkToActor(inspection, { replica: one.replica })}" aria-current="${String(one === copy)}">${one.replica}</a>`,
+  )
+  const state = [
+    verdict !== "equal" && [
+      notice(verdict === "diverged" ? "bad" : "plain", summary),
+      markup`<nav class="tabs padded" aria-label="Replicas">${tabs}</nav>`,
+    ],
+    unreadNotices(inspection.replicas),
+    stateOf(copy),
+  ]
+  const names = copies.map((one) => one.replica).join(", ")
+  const agreement =
+    verdict === "equal"
+      ? badge(`equal on ${names}`, "good")
+      : badge(verdict, verdict === "diverged" ? "bad" : "warn")
+  return [
+    card("State", state, agreement),
+    differences.length > 0 && card("Differences", differenceTable(inspection)),
+    messaging && [timersOf(copy), eventsOf(copy)],
+  ]
+}
+
+/** Returns the copy that most replicas hold, and among those the most advanced. */
+function commonCopyOf(copies: ReadonlyArray<ActorCopy>): ActorCopy | undefined {
+  const advancedFirst = copies.toSorted((a, b) => (b.position ?? 0) - (a.position ?? 0))
+  const alike = Map.groupBy(advancedFirst, ({ status, fields }) => JSON.stringify([status, fields]))
+  return [...alike.values()].toSorted((a, b) => b.length - a.length)[0]?.[0]
+}
+
+function stateOf({
+  replica,
+  status,
+  detail,
+  fields,
+  truncated,
+  version,
+  bytes,
+  position,
+}: ActorCopy): Content {
+  if (status === "absent")
+    return emptyState(
+      "cube",
+      "This actor does not exist",
+      "It was never created, or it was deleted. Its next command creates it.",
+    )
+  const figures = [
+    version !== undefined && `Version ${version}`,
+    formatBytes(bytes),
+    position !== undefined && `position ${formatCount(position)}`,
+  ]
+  return [
+    status === "frozen" && notice("bad", "This actor is frozen, and refuses all calls."),
+    detail !== undefined && notice("plain", `${replica} ${detail}.`),
+    truncated.map((sentence) => notice("plain", sentence)),
+    fields &&
+      (Object.keys(fields).length === 0
+        ? remark("The actor has no fields.")
+        : markup`<div id="fields" class="padded">${fieldsTree(fields)}</div>`),
+    markup`<p class="foot">${figures.filter((figure) => figure !== false).join(" · ")}</p>`,
+  ]
+}
+
+function timersOf({ timers }: ActorCopy): Markup {
+  const rows = timers.map(({ name, method, args, dueMs, everyMs }) => ({
+    id: `timer ${name}`,
+    cells: [
+      code(name),
+      [time(dueMs), everyMs !== undefined && quiet(`, every ${formatDuration(everyMs)}`)],
+      code(method),
+      jsonTree(args),
+    ],
+  }))
+  const columns = ["Name", "Due", "Method", "Arguments"]
+  return card("Timers", rows.length === 0 ? remark("No timer is pending.") : table("Timers", columns, rows))
+}
+
+function eventsOf({ events }: ActorCopy): Markup {
+  const rows = events.toReversed().map(({ data, timeMs }) => ({ cells: [time(timeMs), jsonTree(data)] }))
+  const columns = ["Time", "Event"]
+  return card(
+    "Events",
+    rows.length === 0 ? remark("The group keeps no event of this actor.") : table("Events", columns, rows),
+  )
+}

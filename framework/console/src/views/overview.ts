@@ -1,0 +1,76 @@
+import {
+  type DissentList,
+  type GroupOverview,
+  type SeriesPoint,
+  type StatusTable,
+  statusTablesOf,
+  summaryFiguresOf,
+  type TableCell,
+} from "@lockstep/operator/readers"
+import { formatCountOf } from "@lockstep/operator/text"
+import { renderCharts } from "../chart.ts"
+import { badge, card, code, facts, link, live, remark, table } from "../components.ts"
+import type { View } from "../layout.ts"
+import type { Query } from "../links.ts"
+import { type Content, type Markup, markup } from "../markup.ts"
+import { selectGroup, type Sources } from "../sources.ts"
+import { evidenceTable } from "./dissents.ts"
+
+const KEPT_DISSENTS_MAX = 5
+
+/** Shows one group's health, charts and tables: the first group, or the one that `?group=` names. */
+export async function overviewView(sources: Sources, query: Query): Promise<View> {
+  const [groups, activity, evidence] = await Promise.all([
+    sources.groups.fresh(),
+    sources.activity.peek(),
+    sources.dissents.peek(),
+  ])
+  const overview = selectGroup(groups, query["group"])
+  const { group, health } = overview
+  const points = activity?.series.find((series) => series.group === group)?.points ?? []
+  return {
+    section: "Overview",
+    title: `${group}: ${health}`,
+    heading: group,
+    lead: "Replica group",
+    group,
+    body: renderOverview(overview, points, evidence?.find((list) => list.group === group)?.dissents),
+  }
+}
+
+/** `kept` lists the dissents of which the replicas have evidence. */
+export function renderOverview(
+  overview: GroupOverview,
+  points: ReadonlyArray<SeriesPoint>,
+  kept: DissentList["dissents"] = [],
+): Markup {
+  const { problems, health, timeMs } = overview
+  const items = problems.map((problem) => markup`<li>${problem}</li>`)
+  const details: Readonly<Record<string, Content>> = {
+    Messages: link("/dead-letters", "Dead letters →"),
+    Dissents:
+      kept.length > 0 && link("/dissents", `Inspect ${formatCountOf(kept.length, "recorded dissent")} →`),
+  }
+  const tone = health === "healthy" ? "warn" : health
+  return live("overview", [
+    items.length > 0 && markup`<ul id="problems" class="notice ${tone}" aria-label="Problems">${items}</ul>`,
+    facts(summaryFiguresOf(overview), "figures"),
+    renderCharts(points, timeMs),
+    statusTablesOf(overview).map((one) =>
+      // The table has only the votes that this process has seen.
+      one.title === "Dissents" && one.rows.length === 0 && kept.length > 0
+        ? card(one.title, evidenceTable(overview.group, kept.slice(0, KEPT_DISSENTS_MAX)), details[one.title])
+        : cardOf(one, details[one.title]),
+    ),
+  ])
+}
+
+function cardOf({ title, columns, rows, empty }: StatusTable, aside: Content): Markup {
+  const cells = rows.map((row) => ({ cells: row.map(cellOf) }))
+  return card(title, rows.length === 0 ? remark(empty) : table(title, columns, cells), aside)
+}
+
+function cellOf(cell: TableCell): Content {
+  if (typeof cell === "string") return cell
+  return cell.tone === "code" ? code(cell.text) : badge(cell.text, cell.tone)
+}

@@ -1,0 +1,44 @@
+// The functions that create and change groups. The readers have their own entry point, which `lockstep` never loads.
+export { certifyCheckpoint } from "./backup/certified-checkpoint.ts"
+export {
+  downloadSnapshot,
+  type HeldCheckpoint,
+  type PartitionAccess,
+  readHeldHeader,
+} from "./backup/download.ts"
+export { releaseSeeds, SeedWriter } from "./backup/seed-writer.ts"
+export { createGroup, type CreateGroupOptions } from "./create.ts"
+export { compactGroup, compactGroupOver, type CompactionReport, type CompactOptions } from "./logs/compact.ts"
+export {
+  type TruncatedLog,
+  truncateLogs,
+  truncateLogsIfHalfFull,
+  type TruncateOptions,
+} from "./logs/truncate.ts"
+export { handOver, type HandOverOptions, HandOverUnfinished } from "./membership/hand-over.ts"
+export {
+  changeMembership,
+  type ChangeMembershipOptions,
+  MarginTooSmall,
+  MembershipConflict,
+} from "./membership/membership.ts"
+export { MoveRefused, MoveUnfinished } from "./membership/rebalance.ts"
+export { acceptsWorkflows, enableWorkflows } from "./messaging/enable-workflows.ts"
+export { describeLinks, linkChangeOf, linkGroups, type LinkGroupsOptions } from "./messaging/link-groups.ts"
+export {
+  changeOutbox,
+  type CommittedOutbox,
+  MessagingRefused,
+  MessagingUnconfirmed,
+  type OutboxChangeSource,
+  readOutboxes,
+} from "./messaging/outbox.ts"
+export { abandonBuild, type AbandonBuildOptions } from "./upgrade/abandon-build.ts"
+export {
+  SchemaConflict,
+  type UpgradeOptions,
+  UpgradeRefused,
+  upgradeSchema,
+  UpgradeUnfinished,
+} from "./upgrade/schema.ts"
+export { PreUpgradeCheckRunner } from "./upgrade/upgrade-gate-host.ts"

@@ -1,0 +1,197 @@
+import { randomUUID } from "node:crypto"
+import { setTimeout as sleep } from "node:timers/promises"
+import { GroupName } from "@lockstep/core"
+import { type Connection, describeGroup, type GroupDescriptor, openConnection } from "@lockstep/nats"
+import {
+  ACTIVITY_SECONDS_MAX,
+  type ActivityQuery,
+  type ActivityReport,
+  encodeActivityQuery,
+  RECENT_CALLS_MAX,
+  RECENT_ERRORS_MAX,
+  statusReportSubject,
+  statusRequestSubject,
+  subscribeToStatusReports,
+} from "@lockstep/runtime"
+import * as z from "zod"
+import { errorMessageOf } from "../../text/failure.ts"
+import type { GroupStatusQueryOptions } from "../status/survey.ts"
+import type { Activity, ActivitySource } from "./activity.ts"
+import { GroupActivity, newestFirstOf } from "./group-activity.ts"
+
+/** How long a poll waits for the replicas that answered the previous one, or for a first answer. */
+const PATIENCE_MS = 700
+/** How long it then waits for other replicas. */
+const GRACE_MS = 20
+
+/**
+ * Returns the recent calls, errors and figures that the replicas of some groups report to the operator. Connects on
+ * the first look, which never rejects: a problem becomes a note.
+ */
+export function observeActivity(
+  groups: ReadonlyArray<GroupStatusQueryOptions>,
+): ActivitySource & AsyncDisposable {
+  const pollers = groups.map((options) => new ActivityPoller(options))
+  return {
+    look: () => pollActivity(pollers),
+    trace: () => undefined,
+    async [Symbol.asyncDispose]() {
+      await Promise.all(pollers.map((one) => one.close()))
+    },
+  }
+}
+
+export async function pollActivity(pollers: ReadonlyArray<ActivityPoller>): Promise<Activity> {
+  const notes = await Promise.all(pollers.map((one) => one.poll()))
+  const groups = pollers.map(({ activity }) => activity)
+  return {
+    calls: newestFirstOf(groups.flatMap(({ calls }) => calls)).slice(0, RECENT_CALLS_MAX),
+    errors: newestFirstOf(groups.flatMap(({ errors }) => errors)).slice(0, RECENT_ERRORS_MAX),
+    series: groups.map(({ series }) => series),
+    hasTraces: false,
+    notes: [
+      ...notes.flatMap((note) => note ?? []),
+      ...(groups.some((one) => one.isSampled) ? [SAMPLED] : []),
+    ],
+  }
+}
+
+const SAMPLED =
+  "Under load, only a sample of the calls is listed. The rate of calls is exact; errors and latency are estimates."
+
+/** Asks one group's replicas for their activity. */
+export class ActivityPoller {
+  readonly activity: GroupActivity
+  readonly #options: GroupStatusQueryOptions
+  #connection: Promise<Connection> | undefined
+  /** The clock of each replica that answered the previous poll. */
+  #clocks: ActivityQuery["activity"] = {}
+  #polling: Promise<string | undefined> | undefined
+  /** Needed to sign queries. */
+  #descriptor: GroupDescriptor | undefined
+  #isWithheld = false
+  #isClosed = false
+
+  constructor(options: GroupStatusQueryOptions) {
+    this.#options = options
+    this.activity = new GroupActivity(options.group)
+  }
+
+  /** Resolves with a note if the replicas cannot be asked. Concurrent calls share one poll. */
+  poll(): Promise<string | undefined> {
+    return (this.#polling ??= this.#poll().finally(() => void (this.#polling = undefined)))
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    const connection = await this.#connection?.catch(() => undefined)
+    await connection?.close()
+  }
+
+  async #poll(): Promise<string | undefined> {
+    if (this.#isClosed) return undefined
+    const { group } = this.#options
+    try {
+      this.#connection ??= openConnection(
+        { ...this.#options, name: "lockstep-activity" },
+        () => undefined,
+        "messages",
+      )
+      const connection = await this.#connection
+      if (connection.key !== undefined) await this.#describe(connection)
+      this.#clocks = await this.#ask(connection)
+    } catch (cause) {
+      this.#connection = undefined
+      return `The calls of group ${group} cannot be read: ${errorMessageOf(cause)}`
+    }
+    if (this.#isWithheld) return `The calls and errors of group ${group} need the operator's key.`
+    if (Object.keys(this.#clocks).length > 0) return undefined
+    return `No replica of group ${group} reports its calls. The replicas must be running this release, and they answer only the operator's key.`
+  }
+
+  /** Waits only briefly, because some modes serve while JetStream is unavailable. */
+  async #describe(connection: Connection): Promise<void> {
+    if (this.#descriptor !== undefined) return
+    const described = describeGroup(connection, GroupName(this.#options.group)).then(
+      (descriptor) => void (this.#descriptor = descriptor),
+      () => undefined,
+    )
+    await Promise.race([described, sleep(PATIENCE_MS, undefined, { ref: false })])
+  }
+
+  async #ask(connection: Connection): Promise<ActivityQuery["activity"]> {
+    const { group } = this.#options
+    const query: ActivityQuery = { query: randomUUID(), activity: this.#clocks }
+    const [silent, clocks] = [new Set(Object.keys(this.#clocks)), new Map<string, number>()]
+    const { promise, resolve } = Promise.withResolvers<void>()
+    const timers = [setTimeout(resolve, PATIENCE_MS)]
+    const unsubscribe = subscribeToStatusReports(connection, group, (subject, bytes) => {
+      const replica = subject.slice(statusReportSubject(group, "").length)
+      const report = parseReport(bytes, query.query)
+      if (report === undefined) return
+      this.activity.add(replica, report)
+      this.#isWithheld = report.isWithheld
+      clocks.set(replica, report.isWithheld ? 0 : report.clockMs)
+      silent.delete(replica)
+      if (silent.size === 0) timers.push(setTimeout(resolve, GRACE_MS))
+    })
+    connection.publish(statusRequestSubject(group), encodeActivityQuery(query, connection, this.#descriptor))
+    await promise
+    for (const timer of timers) clearTimeout(timer)
+    unsubscribe()
+    return Object.fromEntries(clocks)
+  }
+}
+
+/** The latest time that a Date can hold. */
+const time = z.number().min(0).max(8.64e15)
+const count = z.number().min(0)
+const identity = {
+  id: z.string(),
+  timeMs: time,
+  type: z.string(),
+  key: z.string(),
+  method: z.string(),
+  caller: z.string(),
+  traceId: z.hex().length(32).optional(),
+}
+
+/** A faulty replica can send anything. */
+const ReportSchema = z.object({
+  query: z.string(),
+  clockMs: time,
+  isShared: z.boolean(),
+  isWithheld: z.boolean(),
+  calls: z.array(
+    z.object({
+      ...identity,
+      kind: z.enum(["command", "query", "message", "timer"]),
+      durationMs: count,
+      outcome: z.enum(["returned", "threw", "failed", "refused"]),
+      code: z.string().optional(),
+    }),
+  ),
+  errors: z.array(z.object({ ...identity, stack: z.string() })),
+  seconds: z
+    .array(
+      z.object({
+        second: z.int().min(0).max(8e12),
+        calls: count,
+        isSampled: z.boolean(),
+        failed: count,
+        latencies: z.array(z.tuple([count, count])).max(1000),
+      }),
+    )
+    .max(ACTIVITY_SECONDS_MAX),
+})
+
+function parseReport(bytes: Uint8Array, query: string): ActivityReport | undefined {
+  try {
+    const text = Buffer.from(bytes).toString()
+    if (!text.includes(query)) return undefined // the answer to another request
+    const report = ReportSchema.parse(JSON.parse(text))
+    return report.query === query ? report : undefined
+  } catch {
+    return undefined
+  }
+}

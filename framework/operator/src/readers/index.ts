@@ -1,0 +1,62 @@
+// Readers of a running group, for the command line and the console. They validate and compare what replicas say.
+export type {
+  Activity,
+  ActivitySource,
+  RecentCall,
+  RecentError,
+  SeriesPoint,
+  SpanEvent,
+  Trace,
+  TraceSpan,
+} from "./activity/activity.ts"
+export { ActivityPoller, observeActivity, pollActivity } from "./activity/replica-activity.ts"
+export { receiveSpans } from "./activity/span-receiver.ts"
+export { TraceStore } from "./activity/trace-store.ts"
+export { openInspector } from "./inspection/inspector.ts"
+export type {
+  ActorCopy,
+  ActorInspection,
+  DisputedCommand,
+  DissentInspection,
+  DissentList,
+  InspectedKeys,
+  Inspector,
+  JsonForm,
+  ReplicaValue,
+  StateComparison,
+  UnreadCopy,
+} from "./inspection/report.ts"
+export { isSamePlace } from "./outbox/agreement.ts"
+export { RUN_STATES } from "./outbox/answers.ts"
+export { type ChannelState, compareChannels, type ComparedChannel, nameOf } from "./outbox/comparison.ts"
+export {
+  argumentsOf,
+  compensatedRunOf,
+  findLetters,
+  formatLetterId,
+  type FoundLetter,
+  type LetterFilter,
+  type LetterId,
+  matcherOf,
+  parseLetterId,
+} from "./outbox/dead-letters.ts"
+export { GroupOutboxes } from "./outbox/group-outboxes.ts"
+export { findRuns, OPEN_STATES, readRun, type RunDetails } from "./outbox/run-listing.ts"
+export { describeStall, fullLimitsOf, summariseMessaging } from "./status/messaging.ts"
+export { type GroupOverview, type GroupsObserver, observeGroups } from "./status/observer.ts"
+export { type LogReading, readLog } from "./status/survey-logs.ts"
+export { findLogCopy, pollServers } from "./status/survey-servers.ts"
+export {
+  collectGroupStatus,
+  type GroupStatusQueryOptions,
+  type GroupStatusSnapshot,
+  type ReplicaReportWithClockSkew,
+  requestReplicaReports,
+} from "./status/survey.ts"
+export {
+  cellTextOf,
+  type StatusTable,
+  statusTablesOf,
+  summaryFiguresOf,
+  type TableCell,
+} from "./status/tables.ts"

@@ -1,0 +1,123 @@
+import { SURGE_REPLICA } from "@lockstep/core"
+import type { PartitionReport } from "@lockstep/runtime"
+import type { Dissent } from "./dissents.ts"
+import type { LogState } from "./survey-logs.ts"
+import type { GroupStatusSnapshot, ReplicaReportWithClockSkew } from "./survey.ts"
+
+/** The unhealthy states of a group, from most to least severe. */
+const SEVERITIES = ["diverged", "down", "degraded"] as const
+
+export interface HealthProblem {
+  readonly health: (typeof SEVERITIES)[number]
+  readonly text: string
+}
+
+export interface HealthAssessment {
+  readonly health: HealthProblem["health"] | "healthy"
+  readonly problems: ReadonlyArray<string>
+}
+
+/** How long the group is reported as diverged after replicas returned different results for a call. */
+const DISSENT_WINDOW_MS = 60_000
+const SURGE_ADVICE = ": if an interrupted upgrade left this temporary voter, repeat lockstep upgrade"
+const DIVERGENCES: ReadonlySet<string> = new Set(["state-diverged", "log-forked", "log-rewritten"])
+/**
+ * The group is reported as degraded once a log has reached this fraction of its maximum size. Automatic
+ * truncation starts at 0.5, so a log should not normally get this full.
+ */
+const LOG_USED_WARNING = 0.75
+
+/** Returns the group's overall health and the problems that determine it, most severe first. */
+export function assessHealth(
+  survey: GroupStatusSnapshot,
+  dissents: ReadonlyArray<Dissent>,
+  known: ReadonlyArray<HealthProblem> = [],
+): HealthAssessment {
+  const all: Array<HealthProblem> = [
+    ...known,
+    ...survey.rosters.flatMap((_, partition) => [...partitionProblems(survey, partition)]),
+    ...survey.silent.map((name) =>
+      degraded(`${name} does not respond${name === SURGE_REPLICA ? SURGE_ADVICE : ""}`),
+    ),
+    ...survey.replicas.flatMap((replica) => [...replicaProblems(replica)]),
+    ...survey.logs.flatMap((log) => [...logProblems(log)]),
+  ]
+  const recent = dissents.find(({ heardMs }) => Date.now() - heardMs < DISSENT_WINDOW_MS)
+  if (recent !== undefined)
+    all.push({ health: "diverged", text: `replicas returned different results for entry ${recent.seq}` })
+  if (survey.replicas.length === 0) all.push({ health: "down", text: "no replica responds" })
+  const sorted = SEVERITIES.flatMap((trouble) => all.filter(({ health }) => health === trouble))
+  return { health: sorted[0]?.health ?? "healthy", problems: [...new Set(sorted.map(({ text }) => text))] }
+}
+
+/** Returns a short label for why a replica is not serving a partition, or undefined if it is serving. */
+export function notServingReasonOf(report: PartitionReport): string | undefined {
+  const { halted, waits, caughtUp } = report
+  if (halted !== undefined) return "halted"
+  if (report.onProbation) return "on probation"
+  if (waits !== undefined) return "waiting"
+  return caughtUp ? undefined : "catching up"
+}
+
+function* partitionProblems(
+  { replicas, rosters }: GroupStatusSnapshot,
+  partition: number,
+): Generator<HealthProblem> {
+  const mode = replicas[0]?.mode
+  const voters = replicas.flatMap(({ replica, partitions: { [partition]: report } }) =>
+    report !== undefined && rosters[partition]?.voters.some((voter) => voter === replica)
+      ? [{ ...report, replica }]
+      : [],
+  )
+  const able = voters.filter((report) => report.halted === undefined && !report.onProbation)
+  if (mode?.decides === "primary" && !able.some(({ replica, term }) => term?.primary === replica))
+    yield { health: "down", text: `partition ${partition} has no responding primary` }
+  if (mode?.decides !== "votes") return
+  if (able.length < mode.quorum)
+    yield {
+      health: "down",
+      text: `partition ${partition} needs ${mode.quorum} votes (matching results from replicas) to complete a call, but only ${able.length} of its replicas can vote`,
+    }
+  for (const [applied, level] of Map.groupBy(voters, (voter) => voter.applied))
+    if (new Set(level.map(({ chain }) => chain)).size > 1)
+      yield {
+        health: "diverged",
+        text: `replicas disagree about the contents of partition ${partition}'s log, at or before entry ${applied}`,
+      }
+}
+
+function* replicaProblems({
+  replica,
+  live,
+  partitions,
+}: ReplicaReportWithClockSkew): Generator<HealthProblem> {
+  if (!live && partitions.every(({ halted }) => halted === undefined))
+    yield degraded(`${replica} has failed; see that replica's output for the cause`)
+  for (const report of partitions) {
+    const [reason, why] = [notServingReasonOf(report), report.halted?.detail ?? report.waits]
+    if (reason === undefined) continue
+    const health =
+      report.onProbation || DIVERGENCES.has(report.halted?.reason ?? "") ? "diverged" : "degraded"
+    yield { health, text: `${replica} is ${reason}${why === undefined ? "" : `: ${why}`}` }
+  }
+}
+
+function* logProblems({
+  partition,
+  copies,
+  copiesWanted,
+  bytes,
+  bytesMax,
+}: LogState): Generator<HealthProblem> {
+  const current = copies.filter(({ isCurrent }) => isCurrent).length
+  if (current < copiesWanted)
+    yield degraded(
+      `the log of partition ${partition} has only ${current} of ${copiesWanted} copies up to date`,
+    )
+  if (bytes >= LOG_USED_WARNING * bytesMax)
+    yield degraded(`the log of partition ${partition} is ${Math.floor((100 * bytes) / bytesMax)}% full`)
+}
+
+function degraded(text: string): HealthProblem {
+  return { health: "degraded", text }
+}

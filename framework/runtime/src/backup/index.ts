@@ -1,6 +1,0 @@
-export { certifyCheckpoint } from "./certified-checkpoint.ts"
-export { downloadSnapshot, type HeldCheckpoint, type PartitionAccess, readHeldHeader } from "./download.ts"
-export { decodeFrames, encodeFrame } from "./frames.ts"
-export { type Offer, type OfferRequest, requestOffers } from "./offers.ts"
-export { releaseSeeds, SeedWriter } from "./seed-writer.ts"
-export { codingOf, restoreRulesOf, SnapshotFailed, type SnapshotRecord } from "./snapshot.ts"

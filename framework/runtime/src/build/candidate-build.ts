@@ -1,0 +1,24 @@
+import { type ActorClass, defineActors } from "@lockstep/actor"
+import type { Build } from "@lockstep/core"
+
+/**
+ * The new actor classes that an operator wants to test before an upgrade. `build` identifies their code and
+ * the current JavaScript engine, and is computed in the same way as on a production replica.
+ */
+export interface CandidateBuild {
+  readonly actors: ReadonlyArray<ActorClass>
+  readonly build: Build
+}
+
+/**
+ * Computes the build (the identity of the code and JavaScript engine) that a production replica would have if
+ * it hosted `actors`. `name` has the same meaning as the `build` option of `host()`. Rejects with
+ * DefinitionError if a class is invalid.
+ */
+export async function candidateBuildOf(
+  actors: ReadonlyArray<ActorClass>,
+  name?: string,
+): Promise<CandidateBuild> {
+  const { describeBuild } = await import("./build.ts") // slow to load, and clients never need it
+  return { actors, build: describeBuild(defineActors(actors), { determinism: "guarded", name }) }
+}

@@ -1,0 +1,124 @@
+import { type ClientId, Forbidden, Partition, type ReplicaId, type Roster } from "@lockstep/core"
+import {
+  type Connection,
+  type GroupDescriptor,
+  logIdentityOf,
+  LogUnavailable,
+  messageSignerForLog,
+  readRosterFromStreamMetadata,
+} from "@lockstep/nats"
+import { decodeEventReply, type SubscriberInput, type SubscriberOutput } from "@lockstep/replication"
+import type { ReplicaContractPoller } from "./contract-watch.ts"
+import { RestoreDetector } from "./restore-detector.ts"
+import { Fragmenter } from "../transport/fragmenter.ts"
+import { allVotesSubject, eventPollSubject, voteSenderOf } from "../transport/subjects.ts"
+import type { EventLink, EventListener, EventSource } from "../events/event-source.ts"
+import { REPLY_BYTES_MAX } from "../events/replica-events.ts"
+
+/** Carries the polls and replies of all subscriptions that one client has in one group. */
+export class NatsEventSource implements EventSource {
+  readonly client: ClientId
+  readonly deadlineMs: number
+  readonly #connection: Connection
+  readonly #group: GroupDescriptor
+  readonly #contracts: ReplicaContractPoller
+  readonly #rosters: Array<Roster>
+  readonly #logs
+  readonly #listeners = new Map<number, EventListener>()
+  readonly #refreshing = new Set<Partition>()
+
+  constructor(
+    connection: Connection,
+    group: GroupDescriptor,
+    options: {
+      readonly client: ClientId
+      readonly deadlineMs: number
+      readonly contracts: ReplicaContractPoller
+    },
+  ) {
+    this.client = options.client
+    this.deadlineMs = options.deadlineMs
+    this.#connection = connection
+    this.#group = group
+    this.#contracts = options.contracts
+    this.#rosters = [...group.rosters]
+    this.#logs = group.logIds.map((logId, index) => ({
+      signer: messageSignerForLog(connection.key, logIdentityOf(group, Partition(index))),
+      restores: new RestoreDetector(connection, { group: group.group, partition: Partition(index), logId }),
+    }))
+    const fragments = new Fragmenter(REPLY_BYTES_MAX)
+    // Both end when the client closes its connection.
+    connection.onReconnect(() => this.#broadcast({ _tag: "Reconnected" }))
+    connection.subscribe(allVotesSubject(group.group, this.client), (subject, part) => {
+      const from = voteSenderOf(subject)
+      const bytes = fragments.reassemble(from, part)
+      const reply = bytes && decodeEventReply(bytes)
+      if (reply === undefined) return
+      this.#contracts.received(from)
+      this.#listeners.get(reply.subscription)?.handle({ _tag: "Reply", from, reply })
+    })
+  }
+
+  get logIds(): ReadonlyArray<string> {
+    return this.#group.logIds
+  }
+
+  get rosters(): ReadonlyArray<Roster> {
+    return this.#rosters
+  }
+
+  votesFor(type: string, voters: ReadonlyArray<ReplicaId>): number {
+    return this.#contracts.stated.votesFor(type, voters)
+  }
+
+  open(subscription: number, listener: EventListener): EventLink {
+    this.#listeners.set(subscription, listener)
+    return {
+      carryOut: (output) => this.#carryOut(output, listener),
+      close: () => void this.#listeners.delete(subscription),
+    }
+  }
+
+  #carryOut(output: SubscriberOutput, listener: EventListener): void {
+    const { partition } = output
+    const log = this.#logs[partition]
+    const error = this.#loginError ?? log?.restores.error
+    if (error !== undefined) return queueMicrotask(() => listener.end(error))
+    if (output._tag === "Refresh") {
+      log?.restores.check()
+      this.#contracts.refresh(performance.now())
+      return void this.#refreshRoster(partition)
+    }
+    const { replica, bytes } = output
+    const subject = eventPollSubject(this.#group.group, partition, replica)
+    this.#connection.publish(subject, log?.signer?.signRequest(replica, bytes) ?? bytes)
+  }
+
+  get #loginError(): Forbidden | undefined {
+    const { isRejected, refusal = "" } = this.#connection
+    return isRejected
+      ? new Forbidden(`the events of group ${this.#group.group}`, refusal.replace(/\.$/, ""), "")
+      : undefined
+  }
+
+  /** A failure needs no handling, because the subscriber asks again. */
+  async #refreshRoster(partition: Partition): Promise<void> {
+    if (this.#refreshing.has(partition)) return
+    this.#refreshing.add(partition)
+    try {
+      const roster = await readRosterFromStreamMetadata(this.#connection, { ...this.#group, partition })
+      if (roster.epoch > (this.#rosters[partition]?.epoch ?? 0)) this.#rosters[partition] = roster
+      this.#contracts.follow(partition, roster)
+      this.#broadcast({ _tag: "Roster", partition, roster })
+    } catch (cause) {
+      if (!(cause instanceof LogUnavailable))
+        for (const listener of this.#listeners.values()) listener.end(cause)
+    } finally {
+      this.#refreshing.delete(partition)
+    }
+  }
+
+  #broadcast(input: SubscriberInput): void {
+    for (const listener of this.#listeners.values()) listener.handle(input)
+  }
+}

@@ -1,0 +1,95 @@
+import {
+  type ActorClass,
+  type ActorDefinition,
+  type ActorMethod,
+  defineActor,
+  defineActors,
+  sourceParametersOf,
+} from "@lockstep/actor"
+import { type ClassContract, contractOf, type MethodContract } from "@lockstep/replication"
+import { replicationModeOf } from "../classes/hosting.ts"
+import type { ApiMethod, ApiParameter } from "./api.ts"
+import { argumentSchemaOf, resultSchemaOf, schemaOfDesignType } from "./schema/convert.ts"
+
+/** A class's entry in a contract, with the fields that a description adds. Earlier releases send none of them. */
+export interface ClassDescription extends ClassContract {
+  readonly messaging?: boolean
+  readonly methods: ReadonlyArray<MethodContract & Partial<MethodDetails>>
+}
+
+type MethodDetails = Pick<ApiMethod, "allow" | "parameters" | "transforms" | "result" | "workflow">
+
+/** Returns a replica's description. It is a contract with more fields, so `decodeContract` reads it. */
+export function encodeDescription(actors: ReadonlyArray<ActorClass>): Buffer {
+  return Buffer.from(JSON.stringify({ format: 1, classes: describeClasses(actors) }))
+}
+
+/** Describes classes, sorted by name. Equal code gives an equal description, so replicas can be compared. */
+export function describeClasses(actors: ReadonlyArray<ActorClass>): ReadonlyArray<ClassDescription> {
+  const definitions = defineActors(actors)
+  const { classes } = contractOf(actors.map((one) => [defineActor(one), replicationModeOf(one)]))
+  return classes.flatMap((contract) => describeClass(contract, definitions.get(contract.name)) ?? [])
+}
+
+function describeClass(contract: ClassContract, definition?: ActorDefinition): ClassDescription | undefined {
+  if (definition === undefined) return undefined
+  const methods = Array.from(definition.members.values(), (member) => ({
+    name: member.name,
+    kind: member.kind,
+    isAsynchronous: member.isAsynchronous,
+    ...detailsOf(member, definition.actorClass.prototype),
+  }))
+  return { ...contract, messaging: definition.messaging, methods }
+}
+
+function detailsOf(member: ActorMethod, prototype: object): MethodDetails {
+  const { allow, args, returns, name, workflow } = member
+  const names = parameterNamesOf(member)
+  const schemas = args?.map(argumentSchemaOf)
+  return {
+    ...(allow && { allow: [...allow] }),
+    parameters:
+      schemas?.map(({ schema, isOptional }, i) => ({ name: names(i), schema, isOptional })) ??
+      untypedParametersOf(member, designOf(prototype, name, "design:paramtypes")),
+    ...(schemas && {
+      transforms: schemas.flatMap(({ needsWholeSchema }, i) => (needsWholeSchema ? [i] : [])),
+    }),
+    result: returns
+      ? resultSchemaOf(returns)
+      : schemaOfDesignType(designOf(prototype, name, "design:returntype")),
+    ...(workflow && {
+      result: { type: "string" },
+      workflow: { result: workflow.returns ? resultSchemaOf(workflow.returns) : {} },
+    }),
+  }
+}
+
+/** Describes the parameters of a method without `args`, whose last parameter may be the context. */
+function untypedParametersOf(member: ActorMethod, types: unknown): ReadonlyArray<ApiParameter> {
+  const { parameters, lastParameter, implementation } = member
+  const [names, last] = [parameterNamesOf(member), sourceParametersOf(implementation)[parameters - 1]]
+  const isUnclear = lastParameter === "either"
+  const takesContext = lastParameter === "context" || (isUnclear && last?.isContext === true)
+  // A name such as `c` or `_` may be the context's, which a method receives if the call leaves it out.
+  const mayTakeContext = isUnclear && !takesContext && /^(.{0,2}|_.*)$/.test(last?.name ?? "")
+  return Array.from({ length: takesContext ? parameters - 1 : parameters }, (_, i) => ({
+    name: names(i),
+    schema: schemaOfDesignType(Array.isArray(types) ? types[i] : undefined),
+    isOptional: mayTakeContext && i === parameters - 1,
+  }))
+}
+
+function parameterNamesOf({ implementation, workflow }: ActorMethod): (index: number) => string {
+  // A parameter that is named like a fallback must not collide with one.
+  const names = sourceParametersOf(workflow?.body ?? implementation).map(({ name }) =>
+    /^arg\d+$/.test(name ?? "") ? undefined : name,
+  )
+  return (index) => names[index] ?? `arg${index}`
+}
+
+/** Returns the compiler's metadata of a method, which standard decorators lack. */
+function designOf(prototype: object, method: string, key: string): unknown {
+  for (let at: object | null = prototype; at !== null; at = Object.getPrototypeOf(at))
+    if (Object.hasOwn(at, method)) return Reflect.getOwnMetadata(key, at, method)
+  return undefined
+}

@@ -1,0 +1,156 @@
+import { setTimeout as sleep } from "node:timers/promises"
+import { defineActor } from "@lockstep/actor"
+import { Partition } from "@lockstep/core"
+import { originFromMetadata, parseLogIdentity, readStreamInfo, streamName } from "@lockstep/nats"
+import type { ReplicaStatus } from "@lockstep/replication"
+import { classShapeOf } from "../classes/class-shape.ts"
+import { usesLog } from "../classes/hosting.ts"
+import type { ReplicaHost } from "./replica-host.ts"
+import type { ReplicaSetup } from "./replica-parts.ts"
+import { type Offer, offeredCheckpointOf, type OfferRequest, serveOffers } from "../backup/offers.ts"
+
+type RunningReplica = Pick<ReplicaSetup, "connection" | "group" | "replica" | "options">
+
+/** Interval at which a replica that does not read its log checks whether a restore has replaced it. */
+const POLL_MS = 2000
+/** How long a retiring replica waits for its last checkpoint. */
+const SAVE_TIMEOUT_MS = 30_000
+const REQUESTS_MAX = 64
+
+/**
+ * A running replica's part in backups and restores. It takes checkpoints when an operator asks. It retires if
+ * a restore has replaced its log, or if the log is gone and an operator is about to rebuild the group.
+ */
+export class RunningState {
+  readonly #replica: RunningReplica
+  readonly #partitions: ReadonlyArray<ReplicaHost>
+  readonly #retire: (detail: string) => void
+  readonly #stops: ReadonlyArray<() => void>
+  /** For each recent `Checkpoint` request, the position that its checkpoint must reach. */
+  readonly #targets = new Map<string, number>()
+  #isChecking = false
+  #isClosed = false
+
+  /** `retire` must stop the replica. It is called at most once. */
+  constructor(
+    replica: RunningReplica,
+    partitions: ReadonlyArray<ReplicaHost>,
+    retire: (detail: string) => void,
+  ) {
+    this.#replica = replica
+    this.#partitions = partitions
+    this.#retire = retire
+    const { connection, group, options } = replica
+    const readsLog = options.actors.some(usesLog)
+    const poll = (): void => {
+      if (!readsLog || partitions.some(({ live }) => !live)) void this.#retireIf("replaced")
+    }
+    const timer = setInterval(poll, POLL_MS).unref()
+    this.#stops = [
+      () => clearInterval(timer),
+      connection.onReconnect(poll),
+      serveOffers(connection, { group: group.group, replica: replica.replica }, (request, id) =>
+        this.#answer(request, id),
+      ),
+    ]
+  }
+
+  close(): void {
+    this.#isClosed = true
+    for (const stop of this.#stops) stop()
+  }
+
+  #answer(request: OfferRequest, id: string): Offer | undefined {
+    if (request._tag === "Retire") void this.#retireIf("missing")
+    if (request._tag === "Compact") {
+      const partition = this.#partitions[request.partition]
+      const caveats = partition?.live === false ? ["has halted"] : partition?.compaction.poll(id, request.seq)
+      return caveats && { ...this.#describe(), caveats }
+    }
+    if (request._tag !== "Checkpoint") return this.#describe()
+    const partition = this.#partitions[request.partition]
+    if (partition === undefined) return undefined
+    const obstacle = obstacleOf(partition)
+    if (obstacle !== undefined) return { ...this.#describe(), obstacle }
+    let target = this.#targets.get(id)
+    if (target === undefined) {
+      const { term, applied } = partition.status
+      target = term?.committed ?? applied
+      if (this.#targets.size >= REQUESTS_MAX) this.#targets.clear()
+      this.#targets.set(id, target)
+      partition.checkpoint("backup")
+    }
+    const newest = partition.checkpoints?.slice(-1) ?? []
+    if ((newest[0]?.seq ?? 0) < target) return undefined
+    return { ...this.#describe(), checkpoints: newest.map(offeredCheckpointOf) }
+  }
+
+  #describe(): Offer {
+    const definitions = this.#replica.options.actors.map(defineActor)
+    return {
+      isRunning: true,
+      compacts: true,
+      partitions: this.#partitions.length,
+      mode: definitions[0]?.mode.kind ?? "",
+      shapes: definitions.map(classShapeOf),
+      logId: this.#replica.group.logIds[0] ?? "",
+      durable: this.#partitions.map(({ status }) => status.durable),
+      foreign: this.#partitions.reduce((sum, { status }) => sum + (status.quorums?.().foreign ?? 0), 0),
+    }
+  }
+
+  /** Asks the servers, and not the operator, whether the log is gone. */
+  async #retireIf(condition: "missing" | "replaced"): Promise<void> {
+    if (this.#isChecking) return
+    this.#isChecking = true
+    const { connection, group } = this.#replica
+    const count = condition === "missing" ? group.partitions : 1
+    const fates = group.logIds.slice(0, count).map(async (logId, index) => {
+      const info = await readStreamInfo(connection, streamName(group.group, Partition(index)))
+      if (info === undefined) return "missing"
+      const { metadata } = info.config
+      const isReplaced =
+        parseLogIdentity(metadata).logId !== logId && originFromMetadata(metadata) !== undefined
+      return isReplaced ? "replaced" : "kept"
+    })
+    // While the servers are unavailable, the next poll or request checks again.
+    const found = await Promise.all(fates).catch((): ReadonlyArray<string> => [])
+    this.#isChecking = found.includes(condition)
+    if (!this.#isChecking) return
+    await this.#save()
+    if (!this.#isClosed) this.#retire(DETAILS[condition])
+  }
+
+  /** A state machine has no journal, so whatever it executed since its last checkpoint is only in memory. */
+  async #save(): Promise<void> {
+    const { actors } = this.#replica.options
+    if (actors.some((one) => defineActor(one).mode.traits.executes !== "all")) return
+    const deadlineMs = performance.now() + SAVE_TIMEOUT_MS
+    for (const partition of this.#partitions) {
+      if (this.#isClosed) return
+      const { applied, build } = partition.status
+      if (!partition.live || build?.executes === false) continue
+      partition.checkpoint("log-lost")
+      const isSaved = (): boolean =>
+        this.#isClosed || (partition.checkpoints?.at(-1)?.seq ?? applied) >= applied
+      while (!isSaved() && performance.now() < deadlineMs) await sleep(50)
+    }
+  }
+}
+
+const DETAILS = {
+  missing: "the group's log is gone, and an operator is restoring the group",
+  replaced: "an operator has replaced the group's log",
+}
+
+/** Returns why a checkpoint of this replica could lack a write that it should have. */
+function obstacleOf({ status, live, checkpoints }: ReplicaHost): string | undefined {
+  if (checkpoints === undefined) return "has no data directory"
+  if (!live) return "has halted"
+  if (!status.caughtUp) return "has not caught up"
+  return isServingOrLeaderless(status) ? undefined : "is not the primary"
+}
+
+function isServingOrLeaderless({ term }: ReplicaStatus): boolean {
+  return term === undefined || (term.isPrimary && term.leased && term.committed >= term.position)
+}

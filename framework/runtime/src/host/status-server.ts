@@ -1,0 +1,92 @@
+import { statfsSync } from "node:fs"
+import { type ActorDefinition, defineActor } from "@lockstep/actor"
+import type { Build } from "@lockstep/core"
+import type { Connection, GroupDescriptor } from "@lockstep/nats"
+import { DEFAULT_CLIENT_LIMITS } from "@lockstep/replication"
+import type { HostStatus } from "../reports/deprecated-names.ts"
+import type { HostOptions } from "./host-options.ts"
+import { validatedReplicationModeOf } from "../classes/hosting.ts"
+import { type LogStatus, partitionReportOf, type ReplicaReport } from "../reports/replica-report.ts"
+import { answerOutboxQuery, SURVEY_ID_BYTES_MAX } from "../reports/outbox-query.ts"
+import { Fragmenter } from "../transport/fragmenter.ts"
+import { classShapeOf } from "../classes/class-shape.ts"
+import { RateLimiter } from "../timing/rate-limiter.ts"
+import { statusRequestSubject, statusReportSubject } from "../transport/subjects.ts"
+
+interface Reporter {
+  readonly group: GroupDescriptor
+  readonly replica: string
+  readonly build: Build
+  readonly status: ReadonlyArray<HostStatus>
+  readonly logs: ReadonlyArray<LogStatus>
+  readonly live: boolean
+  readonly caughtUp: boolean
+  report(): ReplicaReport
+}
+
+const ANSWERS_PER_SECOND = 100
+
+/**
+ * Replies to operators' status requests with this replica's status report, until the connection closes.
+ * A longer request is a query about the outbox. Replies are rate-limited.
+ */
+export function serveStatusRequests(connection: Connection, host: Reporter): void {
+  const { group } = host.group
+  const [rate, queryRate] = [new RateLimiter(ANSWERS_PER_SECOND), new RateLimiter(ANSWERS_PER_SECOND)]
+  connection.subscribe(statusRequestSubject(group), (_, request) => {
+    const isQuery = request.length > SURVEY_ID_BYTES_MAX
+    if (!(isQuery ? queryRate : rate).take()) return
+    const reply = isQuery
+      ? answerOutboxQuery(request, host.status)
+      : { survey: Buffer.from(request).toString(), ...host.report() }
+    if (reply === undefined) return
+    const answer = Buffer.from(JSON.stringify(reply))
+    for (const part of new Fragmenter().split(answer, connection.payloadBytesMax))
+      connection.publishUnlessCongested(statusReportSubject(group, host.replica), part)
+  })
+}
+
+export function replicaReportOf(
+  host: Reporter,
+  { actors, dataDir, drainMs }: HostOptions,
+  forbiddenChannels: ReadonlyArray<string>,
+): ReplicaReport {
+  const { kind, traits, quorum, uses } = actors
+    .map((actorClass) => validatedReplicationModeOf(actorClass, host.group))
+    .reduce((most, other) => (other.quorum > most.quorum ? other : most))
+  return {
+    replica: host.replica,
+    group: host.group.group,
+    build: host.build.digest.slice(0, 8),
+    release: process.env["LOCKSTEP_RELEASE"],
+    shapes: actors.map(defineActor).map(classShapeOf),
+    followsRosters: true,
+    workflows: Object.fromEntries(actors.map(defineActor).flatMap(workflowVersionsOf)),
+    ...(forbiddenChannels.length > 0 && { forbiddenChannels }),
+    engine: host.build.parts.get("Node"),
+    mode: { kind, decides: traits.decides, quorum, usesLog: uses.includes("log") },
+    live: host.live,
+    caughtUp: host.caughtUp,
+    clockMs: Date.now(),
+    disk: dataDir === undefined ? undefined : diskOf(dataDir),
+    drainMs: drainMs ?? DEFAULT_CLIENT_LIMITS.deadlineMs,
+    partitions: host.status.map((status, partition) =>
+      partitionReportOf(status, { partition, partitions: host.group.partitions }, host.logs[partition]),
+    ),
+  }
+}
+
+function workflowVersionsOf({ type, members }: ActorDefinition): ReadonlyArray<readonly [string, number]> {
+  return [...members.values()].flatMap(({ name, workflow }) =>
+    workflow === undefined ? [] : [[`${type}.${name}`, workflow.version] as const],
+  )
+}
+
+function diskOf(folder: string): ReplicaReport["disk"] {
+  try {
+    const { bavail, blocks, bsize } = statfsSync(folder)
+    return { freeBytes: bavail * bsize, totalBytes: blocks * bsize }
+  } catch {
+    return undefined // the journal or checkpoints report disk errors
+  }
+}

@@ -1,0 +1,128 @@
+import type { ServerLogCopyState } from "@lockstep/nats"
+import type { HostStatus } from "./deprecated-names.ts"
+import { messagingReportOf, REPORTED_CHANNELS_MAX } from "./messaging-report.ts"
+import type { ClassShape } from "../classes/class-shape.ts"
+
+/** Size and health of one partition's log, as reported by the NATS servers. */
+export interface LogStatus {
+  /** The log's current size in bytes. */
+  readonly bytes: number
+  /** The log's capacity in bytes. Infinity if unlimited. */
+  readonly bytesMax: number
+  /** True if the log is at least 95% full, so calls are being rejected or soon will be. */
+  readonly isFull: boolean
+  /**
+   * The status of the log's copy on each NATS server that replied. Each status includes a lower bound on the
+   * number of entries missing from that copy.
+   */
+  readonly copies: ReadonlyArray<LogCopyStatus>
+  /** The copies that are missing entries. */
+  readonly damaged: ReadonlyArray<LogCopyStatus>
+}
+
+export type LogCopyStatus = Pick<ServerLogCopyState, "server" | "missing" | "isLeader">
+
+/**
+ * A replica's status report. It is served on the `/status` HTTP endpoint, and sent over NATS when an operator
+ * requests the status of all replicas.
+ */
+export interface ReplicaReport {
+  /** The replica's name. */
+  readonly replica: string
+  /** The group's name. */
+  readonly group: string
+  /**
+   * The first eight characters of the digest that identifies the replica's build (its actor code and
+   * JavaScript engine).
+   */
+  readonly build: string
+  /** The id of the release that the replica runs. Absent if it was not started from `lockstep build`. */
+  readonly release?: string | undefined
+  /** The replica's Node version. */
+  readonly engine: string | undefined
+  /**
+   * The replica's replication mode. If its actor classes have different modes, this is the mode with the
+   * largest quorum.
+   */
+  readonly mode: {
+    readonly kind: string
+    readonly decides: string
+    readonly quorum: number
+    readonly usesLog: boolean
+  }
+  /**
+   * True unless the replica has stopped running one of its partitions, after a `halted` or `failed` event.
+   */
+  readonly live: boolean
+  /** True once the replica has caught up after its start. */
+  readonly caughtUp: boolean
+  /** The replica's wall clock, in milliseconds since the Unix epoch. */
+  readonly clockMs: number
+  /** Free and total space of the file system that holds `dataDir`. Undefined without a `dataDir`. */
+  readonly disk: { readonly freeBytes: number; readonly totalBytes: number } | undefined
+  /**
+   * The default time that the replica allows running commands to finish during a graceful shutdown
+   * (`drain()`), in milliseconds.
+   */
+  readonly drainMs: number
+  /** The status of each partition. */
+  readonly partitions: ReadonlyArray<PartitionReport>
+  /** The versions and fields of the replica's classes. Absent in reports from earlier releases. */
+  readonly shapes?: ReadonlyArray<ClassShape>
+  /**
+   * Indicates that the replica applies membership changes in `multiMaster` mode. This release always sets it
+   * to true. It is absent in reports from earlier releases, whose `multiMaster` replicas ignore membership
+   * changes.
+   */
+  readonly followsRosters?: true
+  /** The version of each of the replica's workflows, by `Class.method`. Absent in releases without workflows. */
+  readonly workflows?: Readonly<Record<string, number>>
+  /** Subjects of channels that the servers have forbidden the replica to use since it started. Absent if none. */
+  readonly forbiddenChannels?: ReadonlyArray<string>
+}
+
+/** The part of a {@link ReplicaReport} that describes one partition. */
+export type PartitionReport = Readonly<ReturnType<typeof partitionReportOf>>
+
+export function partitionReportOf(
+  status: HostStatus,
+  { partition, partitions }: { readonly partition: number; readonly partitions: number },
+  log: LogStatus | undefined,
+) {
+  const { build, term, reign } = status
+  return {
+    partition,
+    // From the NATS servers: how full the log is, and which copies have lost entries.
+    log,
+    applied: status.applied,
+    chain: status.chain,
+    caughtUp: status.caughtUp,
+    halted: status.halted,
+    actors: status.actors,
+    sessions: status.sessions,
+    executed: status.executed,
+    stable: status.stable,
+    durable: status.durable,
+    epoch: status.roster.epoch,
+    role: status.role,
+    // In primary-backup mode, a rejoined replica serves normally and its probation flag is never cleared.
+    onProbation: status.onProbation && term === undefined,
+    schema: status.schema.number,
+    waits: status.waits,
+    lostLog: status.lostLog,
+    // The active build, if the log records one.
+    build: build && { ...build, stated: build.stated.slice(0, 8), own: build.own?.slice(0, 8) },
+    repeated: status.repeated,
+    malformed: status.malformed,
+    quorums: status.quorums?.(),
+    // Absent if the replica cannot enforce rate limits, as in earlier releases.
+    rateLimits: status.rateLimits?.(),
+    // Absent unless a class has `messaging: true`.
+    ...(status.messaging && {
+      messaging: messagingReportOf(status.messaging(), Math.floor(REPORTED_CHANNELS_MAX / partitions)),
+    }),
+    // Each backup's lag, converted because a Map does not serialise to JSON.
+    term: term && { ...term, lag: Object.fromEntries(term.lag) },
+    reign: reign && { ...reign, lag: Object.fromEntries(reign.lag) },
+  }
+}
