@@ -1,9 +1,9 @@
 import type { Mutant } from "./mutant-list.ts"
 
-const BATCH = "replication/src/messaging/batch.ts"
-const INBOUND = "replication/src/messaging/state/inbound-channels.ts"
-const OUTBOUND = "replication/src/messaging/state/outbound-channels.ts"
-const OUTBOX = "replication/src/messaging/state/outbox.ts"
+const BATCH = "replication/src/outbox/batch.ts"
+const INBOUND = "replication/src/outbox/inbound-channels.ts"
+const OUTBOUND = "replication/src/outbox/outbound-channels.ts"
+const OUTBOX = "replication/src/outbox/outbox.ts"
 const RECEIVER = "replication/src/messaging/delivery/channel-receiver.ts"
 const SENDER = "replication/src/messaging/delivery/channel-sender.ts"
 const ROSTERS = "replication/src/messaging/delivery/peer-rosters.ts"

@@ -88,25 +88,25 @@ export {
   type BuildVerifierStatus,
 } from "./modes/state-machine/candidate-build-verifier.ts"
 export type { AnyReplicaOptions } from "./modes/index.ts"
-export { formatAddress, type PartitionAddress } from "./messaging/address.ts"
+export { formatAddress, type PartitionAddress } from "./outbox/address.ts"
 export {
   type ChannelPosition,
   isSamePosition,
   MESSAGING_ENTRY_BYTES_MIN,
   messagesOf,
-} from "./messaging/batch.ts"
-export { encodeMessagingEntry, type MessagingEntry, type OutboxChange } from "./messaging/entry.ts"
-export { DEFAULT_MESSAGING_LIMITS, type Link, type MessagingLimits } from "./messaging/settings.ts"
-export { failureOf } from "./messaging/failure.ts"
+} from "./outbox/batch.ts"
+export { encodeMessagingEntry, type MessagingEntry, type OutboxChange } from "./outbox/entry.ts"
+export { DEFAULT_MESSAGING_LIMITS, type Link, type MessagingLimits } from "./outbox/settings.ts"
+export { failureOf } from "./outbox/failure.ts"
 export type * from "./protocol/messaging.ts"
 export * from "./messaging/events/index.ts"
-export { CHANNEL_START, createBatch, type MessageBatch, readBatch } from "./messaging/batch.ts"
+export { CHANNEL_START, createBatch, type MessageBatch, readBatch } from "./outbox/batch.ts"
 export { type ChannelPacket, decodeChannelPacket, encodeChannelPacket } from "./messaging/delivery/packet.ts"
-export { decodeMessagingEntry } from "./messaging/entry.ts"
-export { type DeadLetter, type Delivery, receivedMessageOf } from "./messaging/state/inbox.ts"
-export { TransactionalOutbox } from "./messaging/state/outbox.ts"
+export { decodeMessagingEntry } from "./outbox/entry.ts"
+export { type DeadLetter, type Delivery, receivedMessageOf } from "./outbox/inbox.ts"
+export { TransactionalOutbox } from "./outbox/outbox.ts"
 export type * from "./protocol/inspection.ts"
 export { readableFieldsOf } from "./crdt/readable-fields.ts"
-export { type ActorMessaging, actorMessagingOf } from "./messaging/state/actor-messaging.ts"
+export { type ActorMessaging, actorMessagingOf } from "./outbox/actor-messaging.ts"
 export * from "./messaging/workflow/index.ts"
 export type * from "./protocol/effects.ts"

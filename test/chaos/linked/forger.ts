@@ -13,7 +13,7 @@ import {
   type MessageBatch,
   messagesOf,
   readBatch,
-} from "../../../framework/replication/src/messaging/batch.ts"
+} from "../../../framework/replication/src/outbox/batch.ts"
 import {
   type ChannelPacket,
   decodeChannelPacket,

@@ -1,4 +1,5 @@
 import { type ByteReader, type ByteWriter, invariant, Malformed, type ReplicaId } from "@lockstep/core"
+import { type Codec, text } from "@lockstep/core/codec"
 
 /**
  * Identifies the author of replicated writes, such as "r0~k3f9". The id is a replica id plus a suffix. A
@@ -134,4 +135,10 @@ export function readWriterId(reader: ByteReader): WriterId {
   if (!WRITER_ID_PATTERN.test(name))
     throw new Malformed(`invalid writer id ${JSON.stringify(name.slice(0, 64))}`)
   return name as WriterId // just validated
+}
+
+export const writerId: Codec<WriterId> = { ...text, read: readWriterId }
+export const versionVector: Codec<VersionVector> = {
+  write: (to, value) => value.encode(to),
+  read: (from) => VersionVector.decode(from),
 }

@@ -1,5 +1,5 @@
 import type { ReplicaEvent } from "../protocol/event.ts"
-import type { DeadLetter } from "./state/inbox.ts"
+import type { DeadLetter } from "../outbox/inbox.ts"
 
 /** The most events that one step reports. The status has the full count. */
 const EVENTS_MAX = 10

@@ -1,5 +1,5 @@
 import type { GroupName, ReplicaId, Roster } from "@lockstep/core"
-import type { PartitionAddress } from "../messaging/address.ts"
+import type { PartitionAddress } from "../outbox/address.ts"
 import type { EffectInput, EffectOutput } from "./effects.ts"
 
 // Inputs and outputs for replicas whose classes have `messaging: true`.

@@ -7,8 +7,8 @@ import {
   type Roster,
   type Schema,
 } from "@lockstep/core"
-import type { PartitionAddress } from "../messaging/address.ts"
-import type { TransactionalOutbox } from "../messaging/state/outbox.ts"
+import type { PartitionAddress } from "../outbox/address.ts"
+import type { TransactionalOutbox } from "../outbox/outbox.ts"
 import type { HaltReport } from "./halt.ts"
 import type { StoredActors } from "./inspection.ts"
 import type { TermStatus } from "./term.ts"

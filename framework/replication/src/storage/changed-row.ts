@@ -1,4 +1,5 @@
 import { type ByteReader, type ByteWriter, Malformed } from "@lockstep/core"
+import { type Codec } from "@lockstep/core/codec"
 import { actorRowIdPrefix } from "./row.ts"
 
 /** The change that a batch of commands made to one actor's stored state (the actor's row). */
@@ -47,3 +48,5 @@ export function readRows(reader: ByteReader): ReadonlyArray<ChangedRow> {
  */
 const SAME_TYPE = 0
 const OTHER_TYPE = 1
+
+export const changedRowsCodec: Codec<ReadonlyArray<ChangedRow>> = { write: writeRows, read: readRows }

@@ -1,10 +1,10 @@
 import { GroupName, Partition, ReplicaId } from "@lockstep/core"
 import { expect, it } from "vitest"
-import { CHANNEL_START, createBatch } from "../../src/messaging/batch.ts"
+import { CHANNEL_START, createBatch } from "../../src/outbox/batch.ts"
 import { ChannelReceiver } from "../../src/messaging/delivery/channel-receiver.ts"
-import type { MessagingEntry } from "../../src/messaging/entry.ts"
-import { DEFAULT_MESSAGING_LIMITS } from "../../src/messaging/settings.ts"
-import { TransactionalOutbox } from "../../src/messaging/state/outbox.ts"
+import type { MessagingEntry } from "../../src/outbox/entry.ts"
+import { DEFAULT_MESSAGING_LIMITS } from "../../src/outbox/settings.ts"
+import { TransactionalOutbox } from "../../src/outbox/outbox.ts"
 
 it("keeps no published copy that is beyond the window", () => {
   const [partition, voter] = [Partition(0), ReplicaId("r0")]

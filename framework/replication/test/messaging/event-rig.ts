@@ -10,8 +10,8 @@ import {
   type EventSubscriberOptions,
   type ServedEvents,
 } from "@lockstep/replication"
-import { EventLog } from "../../src/messaging/state/event-log.ts"
-import { RowStore } from "../../src/messaging/state/row-store.ts"
+import { EventLog } from "../../src/outbox/event-log.ts"
+import { RowStore } from "../../src/outbox/row-store.ts"
 import { Agent } from "./agent.ts"
 
 /** The events of one log entry: pairs of an actor's key and an event. */

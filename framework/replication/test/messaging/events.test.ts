@@ -8,7 +8,7 @@ import {
   type EventReply,
 } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
-import { CHANNEL_START } from "../../src/messaging/batch.ts"
+import { CHANNEL_START } from "../../src/outbox/batch.ts"
 import { type Emitted, EventReplica, EventRig } from "./event-rig.ts"
 
 const DAY_MS = 86_400_000

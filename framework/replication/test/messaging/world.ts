@@ -9,7 +9,7 @@ import {
   type ReplicaOutput,
 } from "@lockstep/replication"
 import { type ChannelPacket, decodeChannelPacket } from "../../src/messaging/delivery/packet.ts"
-import { decodeMessagingEntry } from "../../src/messaging/entry.ts"
+import { decodeMessagingEntry } from "../../src/outbox/entry.ts"
 import { type Call, value } from "../harness/call.ts"
 import { Cluster } from "../harness/cluster.ts"
 import type { Node } from "../harness/node.ts"

@@ -1,5 +1,6 @@
 import { ClientId, type Digest, Epoch, Malformed, ReplicaId, SessionId } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
+import { type Codec, decode, encode } from "@lockstep/core/codec"
 import { VersionVector, WriterId } from "../../src/crdt/version.ts"
 import { LeaderlessPeerMessage } from "../../src/modes/leaderless/message.ts"
 import { LeaderlessCheckpointHeader, LeaderlessJournalRecord } from "../../src/modes/leaderless/record.ts"
@@ -26,7 +27,6 @@ import {
 import { TermTracker } from "../../src/modes/primary-backup/term-tracker.ts"
 import { decodeCheckpointHeader, encodeCheckpointHeader } from "../../src/modes/state-machine/checkpoint.ts"
 import { actorRowId } from "../../src/storage/row.ts"
-import { type Codec, decode, encode } from "../../src/wire/codec.ts"
 
 // Other releases read and write these bytes, so an expected value must never change. Add cases instead.
 

@@ -1,7 +1,7 @@
 import type { ReplicaId } from "@lockstep/core"
 import type { ReplicaEvent } from "../../protocol/event.ts"
-import type { ChannelPosition, MessageBatch } from "../batch.ts"
-import type { MessagingEntry } from "../entry.ts"
+import type { ChannelPosition, MessageBatch } from "../../outbox/batch.ts"
+import type { MessagingEntry } from "../../outbox/entry.ts"
 import type { CommitProgress } from "./commit-gate.ts"
 
 /** The facts and the actions that one end of a channel has during one poll. */

@@ -1,5 +1,5 @@
 import type { ReplicaId } from "@lockstep/core"
-import type { PartitionAddress } from "../address.ts"
+import type { PartitionAddress } from "../../outbox/address.ts"
 import {
   CHANNEL_START,
   type ChannelPosition,
@@ -7,8 +7,8 @@ import {
   type MessageBatch,
   PACKET_BYTES_MAX,
   WINDOW_BYTES_MAX,
-} from "../batch.ts"
-import type { TransactionalOutbox } from "../state/outbox.ts"
+} from "../../outbox/batch.ts"
+import type { TransactionalOutbox } from "../../outbox/outbox.ts"
 import { ACK_INTERVAL_MS, type ChannelPort, repeatDelayMs } from "./channel-port.ts"
 import { CommitGate } from "./commit-gate.ts"
 

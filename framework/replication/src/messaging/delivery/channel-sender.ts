@@ -1,14 +1,14 @@
 import type { ReplicaId } from "@lockstep/core"
-import { formatAddress, type PartitionAddress } from "../address.ts"
+import { formatAddress, type PartitionAddress } from "../../outbox/address.ts"
 import {
   type ChannelPosition,
   isSamePosition,
   type MessageBatch,
   PACKET_BYTES_MAX,
   WINDOW_BYTES_MAX,
-} from "../batch.ts"
-import { ackOf, type OutboundChannel } from "../state/outbound-channels.ts"
-import type { TransactionalOutbox } from "../state/outbox.ts"
+} from "../../outbox/batch.ts"
+import { ackOf, type OutboundChannel } from "../../outbox/outbound-channels.ts"
+import type { TransactionalOutbox } from "../../outbox/outbox.ts"
 import { ACK_INTERVAL_MS, type ChannelPort, repeatDelayMs } from "./channel-port.ts"
 import { CommitGate } from "./commit-gate.ts"
 

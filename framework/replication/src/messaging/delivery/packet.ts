@@ -1,7 +1,7 @@
 import { Malformed } from "@lockstep/core"
-import { bytes, type CodecValue, decode, encode, list, union, varint } from "../../wire/codec.ts"
+import { bytes, type CodecValue, decode, encode, list, union, varint } from "@lockstep/core/codec"
 import { WireFormatByte } from "../../wire/formats.ts"
-import { positionCodec } from "../batch.ts"
+import { positionCodec } from "../../outbox/batch.ts"
 
 const packetCodec = union(WireFormatByte.ChannelPacket, {
   /** A sending voter's copies of encoded batches. Without batches, it only asks for the cursor. */

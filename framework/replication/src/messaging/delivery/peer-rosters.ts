@@ -1,5 +1,5 @@
 import type { GroupName, ReplicaId, Roster } from "@lockstep/core"
-import type { PartitionAddress } from "../address.ts"
+import type { PartitionAddress } from "../../outbox/address.ts"
 
 /** Minimum interval between two lookups of a group, so that a faulty replica cannot cause a flood of them. */
 const LOOKUP_INTERVAL_MS_MIN = 500

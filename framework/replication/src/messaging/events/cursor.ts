@@ -1,5 +1,5 @@
 import { digest, InvalidArgument } from "@lockstep/core"
-import type { ChannelPosition } from "../batch.ts"
+import type { ChannelPosition } from "../../outbox/batch.ts"
 
 // Users store cursors, so this format must stay readable:
 //

@@ -7,10 +7,10 @@ import {
   type Roster,
 } from "@lockstep/core"
 import { RosterRefreshBackoff } from "../../client/roster-refresh-backoff.ts"
-import { type ChannelPosition, type MessageBatch, readBatch } from "../batch.ts"
+import { type ChannelPosition, type MessageBatch, readBatch } from "../../outbox/batch.ts"
 import { type EventMark, markOf } from "./cursor.ts"
 import { CursorDiverged, CursorExpired } from "./errors.ts"
-import { type ActorEvent, eventsOf } from "./event-batch.ts"
+import { type ActorEvent, eventsOf } from "../../outbox/event-batch.ts"
 import { type EventPoll, type EventReply, POLL_HOLD_MS } from "./poll.ts"
 
 /** The place at which a reader begins. A mark `isForeign` if it was made in another log, as before a restore. */

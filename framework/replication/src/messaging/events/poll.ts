@@ -10,9 +10,9 @@ import {
   text,
   union,
   varint,
-} from "../../wire/codec.ts"
+} from "@lockstep/core/codec"
 import { WireFormatByte } from "../../wire/formats.ts"
-import { positionCodec } from "../batch.ts"
+import { positionCodec } from "../../outbox/batch.ts"
 
 /** `client` must stay the first field: a signed group requires the signature of the caller that it names. */
 const request = { client, subscription: varint, logId: text, type: text, number: varint }

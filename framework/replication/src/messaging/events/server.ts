@@ -1,8 +1,8 @@
 import type { ActorDefinition } from "@lockstep/actor"
 import { callerNameOfClientId, type ClientId, type Partition } from "@lockstep/core"
 import type { ReplicaStatus } from "../../protocol/status.ts"
-import { PACKET_BYTES_MAX } from "../batch.ts"
-import type { EventLog } from "../state/event-log.ts"
+import { PACKET_BYTES_MAX } from "../../outbox/batch.ts"
+import type { EventLog } from "../../outbox/event-log.ts"
 import { decodeEventPoll, encodeEventReply, type EventPoll, type EventReply, POLL_HOLD_MS } from "./poll.ts"
 
 export interface EventServerOptions {

@@ -14,7 +14,7 @@ import {
   logsTagOf,
   parseEventCursor,
 } from "./cursor.ts"
-import type { ActorEvent } from "./event-batch.ts"
+import type { ActorEvent } from "../../outbox/event-batch.ts"
 import {
   PartitionReader,
   type PartitionReaderOptions,

@@ -2,9 +2,9 @@ import { failureOutcome, formatRunId } from "@lockstep/actor"
 import type { ReplicaId } from "@lockstep/core"
 import type { EffectInput, EffectOutput } from "../../protocol/effects.ts"
 import type { CommitProgress } from "../delivery/commit-gate.ts"
-import { CLAIM_AFTER_MS, type EffectReport, isCurrent, type OpenEffect } from "./open-effect.ts"
+import { CLAIM_AFTER_MS, type EffectReport, isCurrent, type OpenEffect } from "../../outbox/open-effect.ts"
 import { replayRun, type WorkflowCode } from "./replay.ts"
-import type { Run, Runs } from "./runs.ts"
+import type { Run, Runs } from "../../outbox/runs.ts"
 
 /** An effect that has been assigned to this replica. */
 interface OwnEffect {

@@ -1,5 +1,5 @@
 import type { RecordedStep, StepKind } from "@lockstep/actor"
-import { ByteReader, digest, Malformed } from "@lockstep/core"
+import { ByteReader, digest } from "@lockstep/core"
 import {
   bytes,
   type Codec,
@@ -10,19 +10,8 @@ import {
   struct,
   text,
   varint,
-} from "../../wire/codec.ts"
-
-/** Codec for one of a list of names. Add new names last. */
-export function enumCodec<const Name extends string>(names: ReadonlyArray<Name>): Codec<Name> {
-  return {
-    write: (to, name) => to.byte(names.indexOf(name)),
-    read(from) {
-      const name = names[from.byte()]
-      if (name === undefined) throw new Malformed(`expected one of: ${names.join(", ")}`)
-      return name
-    },
-  }
-}
+  enumCodec,
+} from "@lockstep/core/codec"
 
 const CODECS = {
   /** The code has begun the next step. `digest` covers a call's arguments. */

@@ -7,7 +7,7 @@ import {
   WorkflowExecution,
 } from "@lockstep/actor"
 import { argumentsDigestOf, type BeginEvent, eventsOf, type HistoryEvent } from "./history.ts"
-import type { Run } from "./runs.ts"
+import type { Run } from "../../outbox/runs.ts"
 
 // Replicas store the texts in this file in runs. Change these texts only with `SEMANTICS_VERSION`.
 

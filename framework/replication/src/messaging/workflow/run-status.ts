@@ -1,7 +1,7 @@
 import { decodeSettled, formatRunId, type RunStatus, type RunStep } from "@lockstep/actor"
-import { failureOf } from "../failure.ts"
+import { failureOf } from "../../outbox/failure.ts"
 import { eventsOf } from "./history.ts"
-import { isOpen, type Run } from "./runs.ts"
+import { isOpen, type Run } from "../../outbox/runs.ts"
 
 // Replicas vote on the result of `runStatusOf`. Change it only with `SEMANTICS_VERSION`.
 

@@ -7,9 +7,9 @@ import {
   unexecutedOutcome,
 } from "@lockstep/actor"
 import type { GroupName, ReplicaId } from "@lockstep/core"
-import { failureOf } from "../failure.ts"
-import type { Message } from "../message.ts"
-import type { TransactionalOutbox } from "../state/outbox.ts"
+import { failureOf } from "../../outbox/failure.ts"
+import type { Message } from "../../outbox/message.ts"
+import type { TransactionalOutbox } from "../../outbox/outbox.ts"
 import { appendEvents, argumentsDigestOf, encodeEvent, type HistoryEvent } from "./history.ts"
 import {
   abortEffect,
@@ -20,9 +20,9 @@ import {
   type EffectTransition,
   type OpenEffect,
   wakeEffect,
-} from "./open-effect.ts"
+} from "../../outbox/open-effect.ts"
 import type { LiveRun } from "./replay.ts"
-import { NONE, orNone, type Run } from "./runs.ts"
+import { NONE, orNone, type Run } from "../../outbox/runs.ts"
 
 // Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
 

@@ -26,16 +26,16 @@ import {
   writeRefusedOutcome,
   writeReturnedOutcome,
 } from "@lockstep/core"
-import { isSameStep, type StepAddress } from "../message.ts"
-import { type Delivery, senderStepOf } from "../state/inbox.ts"
-import type { EffectOrigin, WorkflowHooks } from "../state/outbox-ports.ts"
-import type { TransactionalOutbox } from "../state/outbox.ts"
+import { isSameStep, type StepAddress } from "../../outbox/message.ts"
+import { type Delivery, senderStepOf } from "../../outbox/inbox.ts"
+import type { EffectOrigin, WorkflowHooks } from "../../outbox/outbox-ports.ts"
+import type { TransactionalOutbox } from "../../outbox/outbox.ts"
 import { encodeEvent, eventsOf, type HistoryEvent } from "./history.ts"
-import type { EffectReport } from "./open-effect.ts"
+import type { EffectReport } from "../../outbox/open-effect.ts"
 import { createLiveRun, type LiveRun, replayRun, type WorkflowCode } from "./replay.ts"
 import { runStatusOf } from "./run-status.ts"
 import { endedRun, type RunSurroundings, RunUpdate } from "./run-update.ts"
-import { isOpen, NONE, orNone, type Run } from "./runs.ts"
+import { isOpen, NONE, orNone, type Run } from "../../outbox/runs.ts"
 
 // Replicas store the texts in this file, and vote on them. Change these texts only with `SEMANTICS_VERSION`.
 

@@ -6,6 +6,7 @@ import {
   type Roster,
   SessionId,
 } from "@lockstep/core"
+import { decode, encode } from "@lockstep/core/codec"
 import { ReplyCounts } from "../../client/reply-counts.ts"
 import { backoffMs, INITIAL_RETRY_DELAY_MS } from "../../client/backoff.ts"
 import { decodeAndHandleReply, ReplyAssembler, type ReplyMessage } from "../../client/replies.ts"
@@ -20,7 +21,6 @@ import type {
 } from "../../protocol/mode.ts"
 import { RosterRefreshBackoff } from "../../client/roster-refresh-backoff.ts"
 import { actorRowId } from "../../storage/row.ts"
-import { decode, encode } from "../../wire/codec.ts"
 import { ReplicaReachability } from "./replica-reachability.ts"
 import { LeaderlessRequest, LeaderlessReply } from "./request.ts"
 import { PlacementRing, type HashRangeReplicas } from "./placement-ring.ts"

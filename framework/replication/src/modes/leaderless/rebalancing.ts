@@ -1,6 +1,6 @@
 import { Malformed } from "@lockstep/core"
+import { decode } from "@lockstep/core/codec"
 import type { RebalanceRules } from "../../protocol/mode.ts"
-import { decode } from "../../wire/codec.ts"
 import { LeaderlessPeerMessage } from "./message.ts"
 import type { QuorumRules } from "./rules.ts"
 

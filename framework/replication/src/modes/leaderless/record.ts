@@ -10,7 +10,7 @@ import {
   union,
   type CodecValue,
   varint,
-} from "../../wire/codec.ts"
+} from "@lockstep/core/codec"
 import { WireFormatByte } from "../../wire/formats.ts"
 
 /**

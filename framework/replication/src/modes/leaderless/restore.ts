@@ -1,6 +1,6 @@
 import type { Digest } from "@lockstep/core"
+import { decode, encode } from "@lockstep/core/codec"
 import type { BucketRows, RestoreRules } from "../../protocol/restore.ts"
-import { decode, encode } from "../../wire/codec.ts"
 import { PlacementRing } from "./placement-ring.ts"
 import { LeaderlessCheckpointHeader } from "./record.ts"
 import { Row } from "./row.ts"

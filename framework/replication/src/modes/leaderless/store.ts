@@ -1,4 +1,5 @@
 import { type Digest, invariant, Malformed } from "@lockstep/core"
+import { decode, encode } from "@lockstep/core/codec"
 import {
   RESIDENT_ACTOR_BYTES_MAX,
   type Checkpoint,
@@ -9,7 +10,6 @@ import { CheckpointedRows } from "../../storage/checkpointed-rows.ts"
 import type { ReplicaOptions, ReplicaOutput } from "../../protocol/mode.ts"
 import { StoreDamaged } from "../../storage/store-damaged.ts"
 import { actorRowIdPrefix } from "../../storage/row.ts"
-import { decode, encode } from "../../wire/codec.ts"
 import { DigestTree } from "./digest-tree.ts"
 import { LeaderlessCheckpointHeader, LeaderlessJournalRecord, type RosterState } from "./record.ts"
 import { RowCache } from "./row-cache.ts"

@@ -1,14 +1,6 @@
 import { ByteReader, ByteWriter } from "@lockstep/core"
-import { VersionVector } from "../../crdt/version.ts"
-import {
-  copiedBytes,
-  list,
-  struct,
-  type CodecValue,
-  varint,
-  versionVector,
-  writerId,
-} from "../../wire/codec.ts"
+import { copiedBytes, list, struct, type CodecValue, varint } from "@lockstep/core/codec"
+import { VersionVector, versionVector, writerId } from "../../crdt/version.ts"
 
 // An update is the stored or transmitted form of one actor: a form byte, a version vector and a body. Each
 // actor has its own vector, because replicas hold different actors. Rows with the same version have the same

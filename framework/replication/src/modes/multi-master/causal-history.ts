@@ -1,6 +1,6 @@
 import type { ByteReader, ByteWriter } from "@lockstep/core"
+import { type Codec, list, struct, text, varint } from "@lockstep/core/codec"
 import { type Dot, VersionVector, type WriterId } from "../../crdt/version.ts"
-import { type Codec, list, struct, text, varint } from "../../wire/codec.ts"
 import type { IncarnationId } from "./message.ts"
 
 /**

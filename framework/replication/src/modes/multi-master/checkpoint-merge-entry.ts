@@ -8,7 +8,7 @@ import {
   text,
   varint,
   versionedStruct,
-} from "../../wire/codec.ts"
+} from "@lockstep/core/codec"
 import { WireFormatByte } from "../../wire/formats.ts"
 import { type CausalHistory, causalHistoryCodec } from "./causal-history.ts"
 

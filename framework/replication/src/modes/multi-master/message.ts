@@ -13,9 +13,9 @@ import {
   union,
   type CodecValue,
   varint,
-  versionVector,
-} from "../../wire/codec.ts"
+} from "@lockstep/core/codec"
 import { WireFormatByte } from "../../wire/formats.ts"
+import { versionVector } from "../../crdt/version.ts"
 
 // Messages between multi-master replicas. They travel over core NATS, so any of them may be lost or delayed.
 

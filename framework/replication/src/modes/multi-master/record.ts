@@ -1,11 +1,7 @@
 import type { ClientId, SessionId } from "@lockstep/core"
-import type { ChangedRow } from "../../storage/changed-row.ts"
-import type { ChangeCausalMetadata } from "../../crdt/document.ts"
-import type { VersionVector } from "../../crdt/version.ts"
 import {
   buffer,
   bytes,
-  changedRowsCodec,
   client,
   decode,
   encode,
@@ -15,9 +11,10 @@ import {
   text,
   varint,
   versionedStruct,
-  versionVector,
-  writerId,
-} from "../../wire/codec.ts"
+} from "@lockstep/core/codec"
+import { type ChangedRow, changedRowsCodec } from "../../storage/changed-row.ts"
+import type { ChangeCausalMetadata } from "../../crdt/document.ts"
+import { type VersionVector, versionVector, writerId } from "../../crdt/version.ts"
 import { WireFormatByte } from "../../wire/formats.ts"
 import type { IncarnationId } from "./message.ts"
 

@@ -1,15 +1,6 @@
 import type { Digest } from "@lockstep/core"
-import type { VersionVector, WriterId } from "../../crdt/version.ts"
-import {
-  decode,
-  encode,
-  hexDigest,
-  optional,
-  varint,
-  versionedStruct,
-  versionVector,
-  writerId,
-} from "../../wire/codec.ts"
+import { decode, encode, hexDigest, optional, varint, versionedStruct } from "@lockstep/core/codec"
+import { type VersionVector, type WriterId, versionVector, writerId } from "../../crdt/version.ts"
 import { WireFormatByte } from "../../wire/formats.ts"
 import { type CausalHistory, causalHistoryCodec } from "./causal-history.ts"
 

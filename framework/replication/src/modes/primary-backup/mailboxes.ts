@@ -1,6 +1,6 @@
 import type { ActorDefinition } from "@lockstep/actor"
-import type { Delivery } from "../../messaging/state/inbox.ts"
-import type { TransactionalOutbox } from "../../messaging/state/outbox.ts"
+import type { Delivery } from "../../outbox/inbox.ts"
+import type { TransactionalOutbox } from "../../outbox/outbox.ts"
 import type { ActorLocks } from "../../replica/actor-locks.ts"
 import type { BatchActorRef } from "../../replica/prepared-batch.ts"
 import { actorRowId } from "../../storage/row.ts"

@@ -12,7 +12,7 @@ import {
   union,
   type CodecValue,
   varint,
-} from "../../wire/codec.ts"
+} from "@lockstep/core/codec"
 import { WireFormatByte } from "../../wire/formats.ts"
 
 // Messages between primary-backup replicas. They travel over core NATS, so any of them may be lost or

@@ -1,10 +1,7 @@
 import { isDeletedRow, OUTBOX_CLASS } from "@lockstep/actor"
 import { ClientId, SessionId } from "@lockstep/core"
-import type { ChangedRow } from "../../storage/changed-row.ts"
-import { batchKeyOf } from "../../replica/prepared-batch.ts"
 import {
   buffer,
-  changedRowsCodec,
   client,
   decode,
   encode,
@@ -13,7 +10,9 @@ import {
   text,
   varint,
   versionedStruct,
-} from "../../wire/codec.ts"
+} from "@lockstep/core/codec"
+import { type ChangedRow, changedRowsCodec } from "../../storage/changed-row.ts"
+import { batchKeyOf } from "../../replica/prepared-batch.ts"
 import { WireFormatByte } from "../../wire/formats.ts"
 
 /**

@@ -1,5 +1,5 @@
 import { type Entry, Malformed, OPERATOR_SOURCE, ReplicaId, StateTree } from "@lockstep/core"
-import { decodeMessagingEntry } from "../../messaging/entry.ts"
+import { decodeMessagingEntry } from "../../outbox/entry.ts"
 import { CheckpointDownload } from "../../storage/checkpoint-download.ts"
 import { actorRowId } from "../../storage/row.ts"
 import type { HaltReport } from "../../protocol/halt.ts"

@@ -13,7 +13,7 @@ import {
   union,
   type CodecValue,
   varint,
-} from "../../wire/codec.ts"
+} from "@lockstep/core/codec"
 import { WireFormatByte } from "../../wire/formats.ts"
 
 // Requests from clients to primary-backup replicas, and their replies. They travel over core NATS, so any of

@@ -1,6 +1,6 @@
 import { ByteReader, ByteWriter, type Digest } from "@lockstep/core"
+import { encode, hexDigest, struct, uint64, varint, versionedStruct } from "@lockstep/core/codec"
 import type { LogCursorPosition } from "../../protocol/log.ts"
-import { encode, hexDigest, struct, uint64, varint, versionedStruct } from "../../wire/codec.ts"
 import { WireFormatByte } from "../../wire/formats.ts"
 import { type TermPositionRange, termPositionRangesCodec } from "./message.ts"
 import type { TermTracker } from "./term-tracker.ts"

@@ -1,5 +1,5 @@
 import { DELETED_ROW, isDeletedRow, OUTBOX_CLASS, usesMessaging } from "@lockstep/actor"
-import { TransactionalOutbox } from "../../messaging/state/outbox.ts"
+import { TransactionalOutbox } from "../../outbox/outbox.ts"
 import type { Checkpoint } from "../../protocol/checkpoint.ts"
 import type { ReplicaOptions } from "../../protocol/mode.ts"
 import type { ChangedRow } from "../../storage/changed-row.ts"

@@ -8,7 +8,6 @@ import {
   type ReplicaId,
   ROSTER_REPLICAS_MAX,
 } from "@lockstep/core"
-import { decodeAuthenticatedEnvelope } from "../../replica/authentic-envelope.ts"
 import {
   withValidation,
   type Codec,
@@ -19,7 +18,8 @@ import {
   struct,
   text,
   varint,
-} from "../../wire/codec.ts"
+} from "@lockstep/core/codec"
+import { decodeAuthenticatedEnvelope } from "../../replica/authentic-envelope.ts"
 
 // The entries that primary-backup replicas append to the log. The log's consensus thereby decides the primary
 // and the in-sync set, at the same position for all replicas.

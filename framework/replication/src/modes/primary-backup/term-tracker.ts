@@ -13,7 +13,7 @@ import {
   struct,
   uint64,
   varint,
-} from "../../wire/codec.ts"
+} from "@lockstep/core/codec"
 import type { PrimaryBackupRules } from "./rules.ts"
 import {
   type PrimaryElectionCandidacy,

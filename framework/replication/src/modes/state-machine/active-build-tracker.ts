@@ -18,7 +18,7 @@ import {
   type Schema,
   writeBuild,
 } from "@lockstep/core"
-import { isMessagingEnvelope } from "../../messaging/entry.ts"
+import { isMessagingEnvelope } from "../../outbox/entry.ts"
 import { CheckpointAttestationTally, type StableCheckpoint } from "./attestation-tally.ts"
 
 /**

@@ -29,7 +29,7 @@ import {
   type VoteTraceSpanIds,
   writeRefusedOutcome,
 } from "@lockstep/core"
-import type { TransactionalOutbox } from "../../messaging/state/outbox.ts"
+import type { TransactionalOutbox } from "../../outbox/outbox.ts"
 import { CallerRateLimiter } from "../../replica/caller-rate-limiter.ts"
 import type { LogCursor } from "../../replica/log-cursor.ts"
 

@@ -1,7 +1,7 @@
 import { type ActorTable, type ChangeTracker, OUTBOX_CLASS } from "@lockstep/actor"
-import { isMessagingEnvelope } from "../../messaging/entry.ts"
-import type { TransactionalOutbox } from "../../messaging/state/outbox.ts"
-import type { OutboxRowChange } from "../../messaging/state/row-store.ts"
+import { isMessagingEnvelope } from "../../outbox/entry.ts"
+import type { TransactionalOutbox } from "../../outbox/outbox.ts"
+import type { OutboxRowChange } from "../../outbox/row-store.ts"
 import {
   type Attestation,
   type Digest,

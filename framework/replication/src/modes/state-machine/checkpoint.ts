@@ -11,18 +11,6 @@ import {
   StateTree,
   writeSchema,
 } from "@lockstep/core"
-import type { OutboxRowChange } from "../../messaging/state/row-store.ts"
-import type { Checkpoint, CheckpointChanges, CheckpointReader } from "../../protocol/checkpoint.ts"
-import type { RateLimiterSnapshot } from "../../replica/caller-rate-limiter.ts"
-import { unlessDeleted } from "../../storage/dirty-rows.ts"
-import type { Coding } from "../../storage/erasure-coded.ts"
-import {
-  actorRowId,
-  parseActorRow,
-  damagedRowError,
-  sessionRowId,
-  parseSessionRowId,
-} from "../../storage/row.ts"
 import {
   copiedBytes,
   rosterWithoutPreviousCodec,
@@ -36,7 +24,19 @@ import {
   uint64,
   varint,
   versionedStruct,
-} from "../../wire/codec.ts"
+} from "@lockstep/core/codec"
+import type { OutboxRowChange } from "../../outbox/row-store.ts"
+import type { Checkpoint, CheckpointChanges, CheckpointReader } from "../../protocol/checkpoint.ts"
+import type { RateLimiterSnapshot } from "../../replica/caller-rate-limiter.ts"
+import { unlessDeleted } from "../../storage/dirty-rows.ts"
+import type { Coding } from "../../storage/erasure-coded.ts"
+import {
+  actorRowId,
+  parseActorRow,
+  damagedRowError,
+  sessionRowId,
+  parseSessionRowId,
+} from "../../storage/row.ts"
 import { WireFormatByte } from "../../wire/formats.ts"
 import { CheckpointShards } from "./shards.ts"
 

@@ -8,9 +8,9 @@ import {
   type Stopwatch,
 } from "@lockstep/actor"
 import { ByteReader, ByteWriter, SEMANTICS_VERSION } from "@lockstep/core"
-import { failureOf } from "../../messaging/failure.ts"
-import { type Delivery, receivedMessageOf } from "../../messaging/state/inbox.ts"
-import type { DeliveryResult, TransactionalOutbox } from "../../messaging/state/outbox.ts"
+import { failureOf } from "../../outbox/failure.ts"
+import { type Delivery, receivedMessageOf } from "../../outbox/inbox.ts"
+import type { DeliveryResult, TransactionalOutbox } from "../../outbox/outbox.ts"
 import type { WorkflowEngine } from "../../messaging/workflow/workflow-engine.ts"
 
 // Replicas store the texts in this file in dead letters. Change these texts only with `SEMANTICS_VERSION`.

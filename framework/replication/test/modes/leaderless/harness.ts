@@ -9,7 +9,7 @@ import {
   PNCounter,
   type ReplicaOptions,
 } from "@lockstep/replication"
-import { decode } from "../../../src/wire/codec.ts"
+import { decode } from "@lockstep/core/codec"
 import { LeaderlessPeerMessage } from "../../../src/modes/leaderless/message.ts"
 import { PlacementRing } from "../../../src/modes/leaderless/placement-ring.ts"
 import { type QuorumRules, quorumRulesOf } from "../../../src/modes/leaderless/rules.ts"

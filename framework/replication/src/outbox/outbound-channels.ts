@@ -1,6 +1,6 @@
 import { digest, invariant, type ReplicaId } from "@lockstep/core"
-import { bytes, type Codec, list, mapCodec, pair, replica, struct, text, varint } from "../../wire/codec.ts"
-import { addressCodec, formatAddress, type PartitionAddress } from "../address.ts"
+import { bytes, type Codec, list, mapCodec, pair, replica, struct, text, varint } from "@lockstep/core/codec"
+import { addressCodec, formatAddress, type PartitionAddress } from "./address.ts"
 import {
   BATCH_BYTES_MAX,
   type ChannelPosition,
@@ -8,8 +8,8 @@ import {
   type MessageBatch,
   positionCodec,
   readBatch,
-} from "../batch.ts"
-import { type Message, sizeOfMessage } from "../message.ts"
+} from "./batch.ts"
+import { type Message, sizeOfMessage } from "./message.ts"
 import type { Backlog, Charge } from "./backlog.ts"
 import type { RowStore, RowTable } from "./row-store.ts"
 

@@ -1,6 +1,6 @@
 import { limitOutcome, type ReceivedMessage } from "@lockstep/actor"
 import { type GroupName, Malformed } from "@lockstep/core"
-import type { Codec } from "../wire/codec.ts"
+import type { Codec } from "@lockstep/core/codec"
 
 /** A call from one actor to another. */
 export interface Message extends Pick<ReceivedMessage, "missed"> {

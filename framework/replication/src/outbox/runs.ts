@@ -11,13 +11,13 @@ import {
   struct,
   text,
   varint,
-} from "../../wire/codec.ts"
-import { groupCodec } from "../address.ts"
-import type { StepAddress } from "../message.ts"
-import { MinHeap } from "../state/min-heap.ts"
-import type { RowStore, RowTable } from "../state/row-store.ts"
-import { SlotMap } from "../state/slot-map.ts"
-import { enumCodec } from "./history.ts"
+  enumCodec,
+} from "@lockstep/core/codec"
+import { groupCodec } from "./address.ts"
+import type { StepAddress } from "./message.ts"
+import { MinHeap } from "./min-heap.ts"
+import type { RowStore, RowTable } from "./row-store.ts"
+import { SlotMap } from "./slot-map.ts"
 import { type OpenEffect, openEffectCodec } from "./open-effect.ts"
 
 /** One run of a workflow. Bytes are Latin-1 strings, which take far less memory than buffers. */

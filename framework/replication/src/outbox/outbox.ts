@@ -19,12 +19,12 @@ import {
   partitionOf,
   type ReplicaId,
 } from "@lockstep/core"
-import { flag, varint } from "../../wire/codec.ts"
-import type { PartitionAddress } from "../address.ts"
-import { isSamePosition, type MessageBatch, messagesOf, readBatch, WINDOW_BYTES_MAX } from "../batch.ts"
-import type { MessagingEntry, OutboxChange } from "../entry.ts"
-import { type Message, sizeOfMessage, replyOf, type StepAddress } from "../message.ts"
-import { INITIAL_SETTINGS, type Link, type OutboxSettings, settingsCodecFor } from "../settings.ts"
+import { flag, varint } from "@lockstep/core/codec"
+import type { PartitionAddress } from "./address.ts"
+import { isSamePosition, type MessageBatch, messagesOf, readBatch, WINDOW_BYTES_MAX } from "./batch.ts"
+import type { MessagingEntry, OutboxChange } from "./entry.ts"
+import { type Message, sizeOfMessage, replyOf, type StepAddress } from "./message.ts"
+import { INITIAL_SETTINGS, type Link, type OutboxSettings, settingsCodecFor } from "./settings.ts"
 import { Backlog } from "./backlog.ts"
 import { EventLog } from "./event-log.ts"
 import { InboundChannels } from "./inbound-channels.ts"
@@ -47,7 +47,7 @@ import {
   type Timer,
   Timers,
 } from "./timers.ts"
-import { Runs } from "../workflow/runs.ts"
+import { Runs } from "./runs.ts"
 import type { DeliveryResult, EffectOrigin, Failure, WorkflowHooks } from "./outbox-ports.ts"
 
 export type { DeliveryResult, EffectOrigin }

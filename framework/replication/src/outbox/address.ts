@@ -1,5 +1,5 @@
 import { GroupName, Partition } from "@lockstep/core"
-import { type Codec, struct, text, varint } from "../wire/codec.ts"
+import { type Codec, struct, text, varint } from "@lockstep/core/codec"
 
 /** One end of a channel. */
 export interface PartitionAddress {

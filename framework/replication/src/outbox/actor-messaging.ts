@@ -1,5 +1,5 @@
 import { asBuffer } from "@lockstep/core"
-import { eventsOf } from "../events/event-batch.ts"
+import { eventsOf } from "./event-batch.ts"
 import type { TransactionalOutbox } from "./outbox.ts"
 import { decodeTimerPayload, EXPIRY_TIMER, ownerOf } from "./timers.ts"
 

@@ -1,10 +1,10 @@
 import { ByteReader, encodeModeSpecificEntry, type Envelope, Malformed } from "@lockstep/core"
-import { bytes, type CodecValue, flag, list, text, union, varint } from "../wire/codec.ts"
+import { bytes, type CodecValue, flag, list, text, union, varint } from "@lockstep/core/codec"
 import { WireFormatByte } from "../wire/formats.ts"
 import { addressCodec } from "./address.ts"
 import { positionCodec } from "./batch.ts"
 import { limitsCodec, linkCodec } from "./settings.ts"
-import { effectReportCodec } from "./workflow/open-effect.ts"
+import { effectReportCodec } from "./open-effect.ts"
 
 const changeCodec = union(WireFormatByte.MessagingChange, {
   /** Replaces the list of linked groups. */

@@ -1,6 +1,6 @@
 import type { CommandEffect } from "@lockstep/actor"
 import type { ByteReader, ByteWriter } from "@lockstep/core"
-import type { StepAddress } from "../message.ts"
+import type { StepAddress } from "./message.ts"
 import type { DeadLetter, Delivery } from "./inbox.ts"
 
 export type Failure = Pick<DeadLetter, "code" | "detail">

@@ -1,13 +1,13 @@
 import type { Digest, ReplicaId } from "@lockstep/core"
-import { type Codec, hexDigest, list, pair, replica, struct, text } from "../../wire/codec.ts"
-import { addressCodec, formatAddress, type PartitionAddress } from "../address.ts"
+import { type Codec, hexDigest, list, pair, replica, struct, text } from "@lockstep/core/codec"
+import { addressCodec, formatAddress, type PartitionAddress } from "./address.ts"
 import {
   CHANNEL_START,
   type ChannelPosition,
   continuesCursor,
   type MessageBatch,
   positionCodec,
-} from "../batch.ts"
+} from "./batch.ts"
 import type { RowStore, RowTable } from "./row-store.ts"
 
 /** The receiver's end of a channel. */

@@ -1,6 +1,6 @@
 import { digest } from "@lockstep/core"
-import { bytes, decode, encode, hexDigest, list, struct, text, varint } from "../../wire/codec.ts"
-import { BATCH_BYTES_MAX, type ChannelPosition, type MessageBatch } from "../batch.ts"
+import { bytes, decode, encode, hexDigest, list, struct, text, varint } from "@lockstep/core/codec"
+import { BATCH_BYTES_MAX, type ChannelPosition, type MessageBatch } from "./batch.ts"
 
 /** One event of a class. */
 export interface ActorEvent {

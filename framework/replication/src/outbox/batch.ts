@@ -1,5 +1,5 @@
 import { ByteReader, type Digest, digest, Malformed } from "@lockstep/core"
-import { type Codec, decode, encode, hexDigest, list, struct, varint } from "../wire/codec.ts"
+import { type Codec, decode, encode, hexDigest, list, struct, varint } from "@lockstep/core/codec"
 import { type Message, messageCodec } from "./message.ts"
 
 /** A place in a channel: just after the batch with this number. */

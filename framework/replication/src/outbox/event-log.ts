@@ -1,8 +1,8 @@
 import { digest, invariant } from "@lockstep/core"
-import { bytes, type Codec, mapCodec, struct, text, varint } from "../../wire/codec.ts"
-import { CHANNEL_START, type ChannelPosition, type MessageBatch, positionCodec, readBatch } from "../batch.ts"
-import { type ActorEvent, createEventBatches } from "../events/event-batch.ts"
-import type { MessagingLimits } from "../settings.ts"
+import { bytes, type Codec, mapCodec, struct, text, varint } from "@lockstep/core/codec"
+import { CHANNEL_START, type ChannelPosition, type MessageBatch, positionCodec, readBatch } from "./batch.ts"
+import { type ActorEvent, createEventBatches } from "./event-batch.ts"
+import type { MessagingLimits } from "./settings.ts"
 import type { RowStore, RowTable } from "./row-store.ts"
 
 /** An event as a command has emitted it. */

@@ -1,5 +1,5 @@
 import type { GroupName } from "@lockstep/core"
-import { type Codec, list, mapCodec, struct, text, varint, withValidation } from "../wire/codec.ts"
+import { type Codec, list, mapCodec, struct, text, varint, withValidation } from "@lockstep/core/codec"
 import { groupCodec } from "./address.ts"
 
 /** The part of a partition's outbox that only operators change. */

@@ -1,6 +1,6 @@
 import { OUTBOX_CLASS } from "@lockstep/actor"
 import { invariant, Malformed } from "@lockstep/core"
-import { type Codec, decode, encode } from "../../wire/codec.ts"
+import { type Codec, decode, encode } from "@lockstep/core/codec"
 
 /** A row of the built-in class `lockstep/Outbox`, as of the moment when the change was taken. */
 export interface OutboxRowChange {

@@ -10,9 +10,9 @@ import {
   struct,
   text,
   varint,
-} from "../../wire/codec.ts"
-import { enumCodec } from "./history.ts"
-import { failureOf } from "../failure.ts"
+  enumCodec,
+} from "@lockstep/core/codec"
+import { failureOf } from "./failure.ts"
 
 // Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
 

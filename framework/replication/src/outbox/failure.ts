@@ -1,5 +1,5 @@
 import { type CanonicalValue, decodeOutcomes, isSuccessOutcome } from "@lockstep/core"
-import type { DeliveryResult } from "./state/outbox-ports.ts"
+import type { DeliveryResult } from "./outbox-ports.ts"
 
 // Replicas store these texts in dead letters. Change them only with `SEMANTICS_VERSION`.
 

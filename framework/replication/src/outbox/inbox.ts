@@ -1,8 +1,8 @@
 import type { ReceivedMessage } from "@lockstep/actor"
 import type { GroupName } from "@lockstep/core"
-import { type Codec, struct, text, varint } from "../../wire/codec.ts"
-import { groupCodec } from "../address.ts"
-import { type Message, messageCodec, type StepAddress } from "../message.ts"
+import { type Codec, struct, text, varint } from "@lockstep/core/codec"
+import { groupCodec } from "./address.ts"
+import { type Message, messageCodec, type StepAddress } from "./message.ts"
 
 /** A message that has reached its receiver's partition, and waits to be executed. */
 export interface Delivery {

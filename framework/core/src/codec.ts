@@ -1,18 +1,7 @@
-import {
-  ByteReader,
-  ByteWriter,
-  ClientId,
-  type Digest,
-  Malformed,
-  readDigest,
-  readRoster,
-  ReplicaId,
-  type Roster,
-  SessionId,
-  writeRoster,
-} from "@lockstep/core"
-import { readWriterId, VersionVector, type WriterId } from "../crdt/version.ts"
-import { type ChangedRow, readRows, writeRows } from "../storage/changed-row.ts"
+import { ByteReader, ByteWriter, Malformed } from "./bytes.ts"
+import { ClientId, type Digest, ReplicaId, SessionId } from "./ids.ts"
+import { readRoster, type Roster, writeRoster } from "./roster.ts"
+import { readDigest } from "./vote.ts"
 
 /** Binary encoding and decoding for one type. `read` throws {@link Malformed}. */
 export interface Codec<Value> {
@@ -60,13 +49,7 @@ export const remainingBytes: Codec<Uint8Array> = {
 export const replica: Codec<ReplicaId> = { ...text, read: (from) => from.name(ReplicaId) }
 export const client: Codec<ClientId> = { ...text, read: (from) => from.name(ClientId) }
 export const session: Codec<SessionId> = { ...varint, read: (from) => SessionId(from.varint()) }
-export const writerId: Codec<WriterId> = { ...text, read: readWriterId }
 export const hexDigest: Codec<Digest> = { write: (to, value) => to.ascii(value), read: readDigest }
-export const versionVector: Codec<VersionVector> = {
-  write: (to, value) => value.encode(to),
-  read: (from) => VersionVector.decode(from),
-}
-export const changedRowsCodec: Codec<ReadonlyArray<ChangedRow>> = { write: writeRows, read: readRows }
 
 /** An optional number in one varint: 0 for undefined, otherwise the number + 1. */
 export const optionalVarint: Codec<number | undefined> = mapCodec(varint, {
@@ -155,6 +138,18 @@ export function list<Value>(
       const values: Array<Value> = []
       for (let left = length; left > 0; left--) values.push(codec.read(from))
       return values
+    },
+  }
+}
+
+/** Codec for one of a list of names. Add new names last. */
+export function enumCodec<const Name extends string>(names: ReadonlyArray<Name>): Codec<Name> {
+  return {
+    write: (to, name) => to.byte(names.indexOf(name)),
+    read(from) {
+      const name = names[from.byte()]
+      if (name === undefined) throw new Malformed(`expected one of: ${names.join(", ")}`)
+      return name
     },
   }
 }

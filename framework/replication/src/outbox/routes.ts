@@ -1,6 +1,6 @@
 import type { ActorDefinition, MessageRoutes } from "@lockstep/actor"
 import type { GroupName } from "@lockstep/core"
-import type { Link } from "../settings.ts"
+import type { Link } from "./settings.ts"
 
 /** The groups that a partition can reach: its own, and the linked ones. */
 export class Routes implements MessageRoutes {
