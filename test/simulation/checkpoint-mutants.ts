@@ -99,7 +99,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     name: "chunk-not-verified",
     bug: "rows from a peer are accepted without checking their bucket's digest",
     file: TRANSFER,
-    find: "return bucketDigest(rows) === wanted ? rows : undefined",
+    find: "return rows !== undefined && bucketDigest(rows) === wanted ? rows : undefined",
     replace: "return rows",
     seed: 591,
     seedsMax: 1500,

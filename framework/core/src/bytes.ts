@@ -10,6 +10,16 @@ export class Malformed extends Error {
   override readonly name = "Malformed"
 }
 
+/** Returns the result of `read`, or undefined if it throws {@link Malformed}. */
+export function unlessMalformed<Value>(read: () => Value): Value | undefined {
+  try {
+    return read()
+  } catch (cause) {
+    if (cause instanceof Malformed) return undefined
+    throw cause
+  }
+}
+
 /** Thrown when a write would exceed the limit set by {@link ByteWriter.setLimit}. */
 export class TooLong extends Error {
   readonly _tag = "TooLong"

@@ -1,4 +1,4 @@
-import { ByteReader, ByteWriter, Malformed } from "./bytes.ts"
+import { ByteReader, ByteWriter, Malformed, unlessMalformed } from "./bytes.ts"
 import { ClientId, SessionId } from "./ids.ts"
 
 /**
@@ -52,15 +52,12 @@ export function decodeVoteRequest(bytes: Uint8Array): VoteRequest {
  * request must start with a version byte, a kind byte and the client id.
  */
 export function clientIdOfRequest(bytes: Uint8Array): ClientId | undefined {
-  try {
+  return unlessMalformed(() => {
     const reader = new ByteReader(bytes)
     const version = reader.byte()
     if (version !== VERSION && version !== VOTE_ONLY) reader.byte()
     return reader.name(ClientId)
-  } catch (cause) {
-    if (cause instanceof Malformed) return undefined
-    throw cause
-  }
+  })
 }
 
 const VERSION = 0x41

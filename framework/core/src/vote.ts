@@ -1,4 +1,4 @@
-import { ByteReader, ByteWriter, Malformed } from "./bytes.ts"
+import { ByteReader, ByteWriter, Malformed, unlessMalformed } from "./bytes.ts"
 import { DIGEST_LENGTH } from "./digest.ts"
 import { ClientId, type Digest, Epoch, GroupName, Partition, ReplicaId, SessionId } from "./ids.ts"
 
@@ -158,12 +158,7 @@ export function splitVote(message: Uint8Array, bytesMax: number): ReadonlyArray<
 }
 
 function tryDecodeVote(message: Uint8Array): Vote | undefined {
-  try {
-    return decodeVote(message)
-  } catch (cause) {
-    if (cause instanceof Malformed) return undefined
-    throw cause
-  }
+  return unlessMalformed(() => decodeVote(message))
 }
 
 /** Decodes a vote message. The returned `bytes` are a view of the input. Throws {@link Malformed}. */

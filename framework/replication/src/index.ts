@@ -57,8 +57,8 @@ export {
 export { multiMaster, type MultiMasterMode, type MultiMasterOptions } from "./modes/multi-master/mode.ts"
 export { type ClockOptions, type Conflicts, crdt, lastWriteWins } from "./crdt/conflicts.ts"
 export {
-  decodeReply as decodeMultiMasterReply,
-  decodeRequest as decodeMultiMasterRequest,
+  ClientRequest as MultiMasterRequest,
+  Reply as MultiMasterReply,
 } from "./modes/multi-master/request.ts"
 export { decodeSnapshot as decodeMultiMasterSnapshot } from "./modes/multi-master/snapshot.ts"
 export { decodeCheckpointMergeEntry } from "./modes/multi-master/checkpoint-merge-entry.ts"

@@ -18,6 +18,7 @@ import {
   type Partition,
   partitionOf,
   type ReplicaId,
+  unlessMalformed,
 } from "@lockstep/core"
 import { flag, varint } from "@lockstep/core/codec"
 import type { PartitionAddress } from "./address.ts"
@@ -307,11 +308,9 @@ export class TransactionalOutbox {
       this.outbound.acknowledge(entry.to, { voter, number: entry.number }, this.#options.quorum)
     if (entry._tag !== "Inbound" || !this.acceptsBatches || !this.isReachable(entry.from)) return 0
     const before = this.#inbox.size
-    try {
+    unlessMalformed(() => {
       for (const bytes of entry.batches) this.#receive(entry.from, voter, readBatch(bytes))
-    } catch (cause) {
-      if (!(cause instanceof Malformed)) throw cause
-    }
+    })
     return this.#inbox.size - before
   }
 

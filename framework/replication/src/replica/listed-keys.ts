@@ -1,5 +1,5 @@
 import { type BucketKeys, keyListingDenialReason, keyPageAt, KEYS_METHOD } from "@lockstep/actor"
-import { decode, Malformed, STATE_TREE_BUCKET_COUNT } from "@lockstep/core"
+import { decode, STATE_TREE_BUCKET_COUNT, unlessMalformed } from "@lockstep/core"
 import type { ReplicaOptions } from "../protocol/mode.ts"
 import type { PreparedBatch } from "./prepared-batch.ts"
 
@@ -73,12 +73,10 @@ function isKeysMethod({ member }: { readonly member: string }): boolean {
 
 function firstBucketOf(args: Buffer): number | undefined {
   let first: number | undefined
-  try {
+  unlessMalformed(() => {
     const sent = decode(args)
     if (Array.isArray(sent) && typeof sent[0] === "string")
       keyPageAt(sent[0], (bucket) => void (first = bucket))
-  } catch (cause) {
-    if (!(cause instanceof Malformed)) throw cause
-  }
+  })
   return first
 }

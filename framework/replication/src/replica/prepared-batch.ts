@@ -9,6 +9,7 @@ import {
   SessionId,
   commandTraceOf,
   writeRefusedOutcome,
+  unlessMalformed,
 } from "@lockstep/core"
 import type { ChangedRow } from "../storage/changed-row.ts"
 import { actorRowIdPrefix } from "../storage/row.ts"
@@ -105,14 +106,9 @@ export function decodeClientEnvelope(
   client: string,
   bytes: Uint8Array,
 ): OpenSessionEntry | Batch | undefined {
-  try {
-    const envelope = decodeEnvelope(bytes)
-    if (envelope._tag !== "Opening" && envelope._tag !== "Batch") return undefined
-    return envelope.client === client ? envelope : undefined
-  } catch (cause) {
-    if (cause instanceof Malformed) return undefined
-    throw cause
-  }
+  const envelope = unlessMalformed(() => decodeEnvelope(bytes))
+  if (envelope?._tag !== "Opening" && envelope?._tag !== "Batch") return undefined
+  return envelope.client === client ? envelope : undefined
 }
 
 /** Returns a unique key for a batch or a session opening. */

@@ -101,7 +101,7 @@ describe("state machine", () => {
 
 describe("primary-backup", () => {
   const request = { client, term: 1, envelope }
-  pin("request", pbRequest.encodeRequest, pbRequest.decodeRequest, [
+  pinCodec("request", pbRequest.ClientRequest, [
     [{ _tag: "Execute", ...request, copy: 2 }, "510001630102 eeee"],
     [{ _tag: "LookUp", ...request }, "5101016301 eeee"],
     [{ _tag: "Read", ...request, maxStalenessMs: undefined, atLeast: 2 }, "51020163010002 eeee"],
@@ -112,13 +112,18 @@ describe("primary-backup", () => {
   ])
 
   it("rounds a staleness bound up", () => {
-    const bytes = pbRequest.encodeRequest({ _tag: "Read", ...request, maxStalenessMs: 1.2, atLeast: 0 })
-    expect(pbRequest.decodeRequest(bytes)).toMatchObject({ maxStalenessMs: 2 })
+    const bytes = encode(pbRequest.ClientRequest, {
+      _tag: "Read",
+      ...request,
+      maxStalenessMs: 1.2,
+      atLeast: 0,
+    })
+    expect(decode(pbRequest.ClientRequest, bytes)).toMatchObject({ maxStalenessMs: 2 })
   })
 
   const reply = { term: 1, number: 2 }
   const unknown = { number: undefined, primary: undefined, copy: undefined }
-  pin("reply", pbRequest.encodeReply, pbRequest.decodeReply, [
+  pinCodec("reply", pbRequest.Reply, [
     [{ _tag: "Answered", ...reply, session: 4, count: 5, position: 6 }, "51000103040506"],
     [{ _tag: "Elsewhere", ...reply, primary: r0, untouched: true, copy: 4 }, "510101030272300105"],
     [{ _tag: "Elsewhere", term: 1, ...unknown, untouched: false }, "51010100000000"],
@@ -247,7 +252,7 @@ describe("multi-master", () => {
   seen.advance({ writer, seq: 1 }, "h")
   seen.advance({ writer, seq: 2 }, run)
 
-  pin("request", mmRequest.encodeRequest, mmRequest.decodeRequest, [
+  pinCodec("request", mmRequest.ClientRequest, [
     [
       { _tag: "Execute", client, replica: r0, run, copy: 1, seen, envelope },
       "57000163027230016901010472307e770202010168020169 eeee",
@@ -255,7 +260,7 @@ describe("multi-master", () => {
     [{ _tag: "Locate", client, requestId: 1 }, "5701016301"],
   ])
 
-  pin("reply", mmRequest.encodeReply, mmRequest.decodeReply, [
+  pinCodec("reply", mmRequest.Reply, [
     [{ _tag: "Answered", run, number: 1, seen }, "5700016901010472307e770202010168020169"],
     [{ _tag: "Unrecorded", run, number: 2, copy: 3, isFinal: true }, "57010169020301"],
     [{ _tag: "Refused", run, number: 1, detail: "d" }, "57020169010164"],

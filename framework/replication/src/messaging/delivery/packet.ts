@@ -1,4 +1,4 @@
-import { Malformed } from "@lockstep/core"
+import { unlessMalformed } from "@lockstep/core"
 import { bytes, type CodecValue, decode, encode, list, union, varint } from "@lockstep/core/codec"
 import { WireFormatByte } from "../../wire/formats.ts"
 import { positionCodec } from "../../outbox/batch.ts"
@@ -19,10 +19,5 @@ export function encodeChannelPacket(packet: ChannelPacket): Buffer {
 
 /** Returns undefined if the bytes are malformed. */
 export function decodeChannelPacket(encoded: Uint8Array): ChannelPacket | undefined {
-  try {
-    return decode(packetCodec, encoded)
-  } catch (cause) {
-    if (cause instanceof Malformed) return undefined
-    throw cause
-  }
+  return unlessMalformed(() => decode(packetCodec, encoded))
 }

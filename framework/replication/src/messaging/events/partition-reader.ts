@@ -1,10 +1,10 @@
 import {
   Forbidden,
   InvalidArgument,
-  Malformed,
   type Partition,
   type ReplicaId,
   type Roster,
+  unlessMalformed,
 } from "@lockstep/core"
 import { RosterRefreshBackoff } from "../../client/roster-refresh-backoff.ts"
 import { type ChannelPosition, type MessageBatch, readBatch } from "../../outbox/batch.ts"
@@ -117,12 +117,9 @@ export class PartitionReader {
     if (reply.epoch > this.#roster.epoch) this.#suspectsRoster = true
     // An answer about a later position is left over from locating, and would look like a trimmed channel.
     if (reply._tag === "Batches" && reply.asked > (this.#accepted ? this.#wanted : LATEST)) return
-    try {
-      state.batches = reply._tag === "Batches" ? reply.batches.map(readBatch) : []
-    } catch (cause) {
-      if (cause instanceof Malformed) return
-      throw cause
-    }
+    const batches = reply._tag === "Batches" ? unlessMalformed(() => reply.batches.map(readBatch)) : []
+    if (batches === undefined) return
+    state.batches = batches
     state.reply = reply
     if (reply._tag === "Batches") state.firstHead ??= reply.position.number
     if (state.sent !== undefined && (reply._tag !== "Batches" || reply.asked === state.sent.number))

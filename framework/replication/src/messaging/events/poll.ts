@@ -1,4 +1,4 @@
-import { Malformed } from "@lockstep/core"
+import { unlessMalformed } from "@lockstep/core"
 import {
   bytes,
   client,
@@ -66,10 +66,5 @@ export function decodeEventReply(encoded: Uint8Array): EventReply | undefined {
 }
 
 function tryDecode<Value>(codec: Codec<Value>, encoded: Uint8Array): Value | undefined {
-  try {
-    return decode(codec, encoded)
-  } catch (cause) {
-    if (cause instanceof Malformed) return undefined
-    throw cause
-  }
+  return unlessMalformed(() => decode(codec, encoded))
 }

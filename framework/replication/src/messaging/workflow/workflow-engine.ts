@@ -20,11 +20,11 @@ import {
   type ByteWriter,
   copyString,
   decodeFrom,
-  Malformed,
   type ReplicaId,
   Unsupported,
   writeRefusedOutcome,
   writeReturnedOutcome,
+  unlessMalformed,
 } from "@lockstep/core"
 import { isSameStep, type StepAddress } from "../../outbox/message.ts"
 import { type Delivery, senderStepOf } from "../../outbox/inbox.ts"
@@ -305,21 +305,10 @@ function writeStatus(writer: ByteWriter, status: RunStatus): void {
 
 /** A faulty voter or a crash-model peer may send any bytes. */
 function isOutcome(bytes: Uint8Array): boolean {
-  try {
-    decodeSettled(bytes)
-    return limitOutcome(bytes) === bytes
-  } catch (cause) {
-    if (cause instanceof Malformed) return false
-    throw cause
-  }
+  return unlessMalformed(() => decodeSettled(bytes) && limitOutcome(bytes)) === bytes
 }
 
 function tokenIn(args: ByteReader): string {
-  try {
-    const sent = decodeFrom(args)
-    return Array.isArray(sent) && typeof sent[0] === "string" ? sent[0] : ""
-  } catch (cause) {
-    if (cause instanceof Malformed) return ""
-    throw cause
-  }
+  const sent = unlessMalformed(() => decodeFrom(args))
+  return Array.isArray(sent) && typeof sent[0] === "string" ? sent[0] : ""
 }

@@ -1,8 +1,15 @@
+import { unlessMalformed } from "@lockstep/core"
+import { decode } from "@lockstep/core/codec"
 import { crdtFieldsAdapter, lastWriteWinsFieldsAdapter } from "../../crdt/state.ts"
-import type { ClientOptions, Reads, ReplicationMode, SubmittedCall } from "../../protocol/mode.ts"
+import {
+  type ClientOptions,
+  type Reads,
+  type ReplicationMode,
+  type SubmittedCall,
+  type RebalanceRules,
+} from "../../protocol/mode.ts"
 import { LeaderlessClient } from "./client.ts"
 import { hashBucketOfActor } from "./placement-ring.ts"
-import { rebalancingRulesOf } from "./rebalancing.ts"
 import { LeaderlessReplica } from "./replica.ts"
 import { leaderlessRestoreOf } from "./restore.ts"
 import {
@@ -12,7 +19,9 @@ import {
   type LeaderlessOptions,
   quorumRulesOf,
   quorumWarningOf,
+  type QuorumRules,
 } from "./rules.ts"
+import { LeaderlessPeerMessage } from "./message.ts"
 
 /**
  * Leaderless replication with read and write quorums (DeCandia et al., Dynamo, 2007). Each actor is stored on
@@ -118,3 +127,19 @@ type Linearizable<Options extends LeaderlessOptions> = Options extends { readonl
 type Units<Length, Made extends Array<0> = []> = Made["length"] extends Length | 64
   ? Made
   : Units<Length, [...Made, 0]>
+
+/**
+ * Returns the rules for rebalancing data after a roster change: how many replicas may be unreachable, and a
+ * function that reads a replica's rebalancing progress from its heartbeat.
+ */
+function rebalancingRulesOf({ n, r, w }: QuorumRules): RebalanceRules {
+  return {
+    silentMax: n - w,
+    // All ranges of a removed replica move, and each must be fetched from more former owners than this.
+    silentWithRemovedMax: n - Math.min(r, w),
+    reportIn(bytes) {
+      const message = unlessMalformed(() => decode(LeaderlessPeerMessage, bytes))
+      return message?._tag === "Heartbeat" ? message : undefined
+    },
+  }
+}

@@ -24,9 +24,10 @@ import { ReplicaRecovery } from "./recovery.ts"
 import { LeaderlessReplicaState } from "./replica-state.ts"
 import { LeaderlessRequest } from "./request.ts"
 import type { QuorumRules } from "./rules.ts"
-import { storedActorsOf } from "./stored-actors.ts"
 import { QuorumWriter } from "./write-rounds.ts"
 import type { LeaderlessReplicaOptions } from "./options.ts"
+import { type StoredActors } from "../../protocol/inspection.ts"
+import { actorRowId, actorRowIdPrefix } from "../../storage/row.ts"
 
 const HEARTBEAT_MS = 500
 const CLOCK_AHEAD = "has a clock that is ahead of the other replicas' clocks by more than clockErrorMs"
@@ -326,5 +327,20 @@ function peerOf(name: string): ReplicaId {
     return ReplicaId(name)
   } catch (cause) {
     throw new Malformed("invalid replica name in a peer message", { cause })
+  }
+}
+
+/** Returns the actors in this replica's own store. No other replica is asked. */
+function storedActorsOf({ store, placement, replica }: LeaderlessReplicaState): StoredActors {
+  return {
+    read: (type, key) => store.row(actorRowId(type, key)).state,
+    owns: (type, key) => placement.ring.routeOf(actorRowId(type, key)).owners.includes(replica),
+    keysOf(type) {
+      const prefix = actorRowIdPrefix(type)
+      return (bucket) =>
+        [...store.tree.actors(bucket).keys()]
+          .filter((id) => id.startsWith(prefix) && store.row(id).state.hasContent)
+          .map((id) => id.slice(prefix.length))
+    },
   }
 }

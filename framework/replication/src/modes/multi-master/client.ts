@@ -6,6 +6,7 @@ import {
   Overloaded,
   type ReplicaId,
 } from "@lockstep/core"
+import { decode, encode } from "@lockstep/core/codec"
 import { ReplyCounts } from "../../client/reply-counts.ts"
 import { backoffMs } from "../../client/backoff.ts"
 import { decodeAndHandleReply, type ReplyMessage } from "../../client/replies.ts"
@@ -21,7 +22,7 @@ import type {
 } from "../../protocol/mode.ts"
 import { CausalHistory } from "./causal-history.ts"
 import { ReplicaSelector } from "./replica-selector.ts"
-import { decodeReply, encodeRequest, type Reply, deriveSessionId } from "./request.ts"
+import { Reply, ClientRequest, deriveSessionId } from "./request.ts"
 import { InFlightBatch } from "./in-flight-batch.ts"
 
 /**
@@ -167,7 +168,7 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
     const { payload: envelope, calls } = batch
     const copy = this.#nextCopy++
     const request = { _tag: "Execute", client, ...sentTo, copy, seen: this.#seen, envelope } as const
-    const bytes = encodeRequest(request)
+    const bytes = encode(ClientRequest, request)
     batch.copies.add(copy)
     this.#session.emit({ _tag: "SendToReplica", replica: sentTo.replica, bytes, token: copy, calls })
     if (place.replica !== sentTo.replica)
@@ -192,7 +193,7 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
 
   /** Sends `Locate` to the voters, to learn which are ready and which writes they have persisted. */
   #sendLocate(voters: ReadonlyArray<ReplicaId>): void {
-    const bytes = encodeRequest({
+    const bytes = encode(ClientRequest, {
       _tag: "Locate",
       client: this.#options.client,
       requestId: this.#nextRequestId++,
@@ -203,12 +204,16 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
 
   #handleReply({ from, bytes, server = "", nowMs }: ClientInput<Call> & { readonly _tag: "Reply" }): void {
     this.#selector.server = server
-    const isValid = decodeAndHandleReply({ from, bytes }, decodeReply, (reply, message) => {
-      if (reply._tag === "Here") this.#updateDurable(message.replica, reply)
-      this.#handleBatchReply(reply, message, nowMs)
-      if (this.#selector.handleReply(message.replica, reply, nowMs)) this.#resendInFlight(nowMs)
-      this.#dispatch(nowMs)
-    })
+    const isValid = decodeAndHandleReply(
+      { from, bytes },
+      (bytes) => decode(Reply, bytes),
+      (reply, message) => {
+        if (reply._tag === "Here") this.#updateDurable(message.replica, reply)
+        this.#handleBatchReply(reply, message, nowMs)
+        if (this.#selector.handleReply(message.replica, reply, nowMs)) this.#resendInFlight(nowMs)
+        this.#dispatch(nowMs)
+      },
+    )
     if (!isValid) this.#counts.strangers++
   }
 

@@ -1,4 +1,5 @@
 import { encodeVote, Malformed, ReplicaId, type Roster } from "@lockstep/core"
+import { decode, encode } from "@lockstep/core/codec"
 import type { HaltReport } from "../../protocol/halt.ts"
 import { HybridClock, type HlcTimestamp } from "../../crdt/clock.ts"
 import { VersionVector, WriterId } from "../../crdt/version.ts"
@@ -18,7 +19,7 @@ import { PeerTracker } from "./peer-tracker.ts"
 import { ReplicaReadinessTracker } from "./readiness.ts"
 import { decodeRecord, type EncodedRecord } from "./record.ts"
 import type { ReplicaState } from "./replica-state.ts"
-import { decodeRequest, encodeReply } from "./request.ts"
+import { ClientRequest, Reply } from "./request.ts"
 import type { Conflicts } from "../../crdt/conflicts.ts"
 import { RecordReplicationTracer } from "./record-replication-tracer.ts"
 import type { MultiMasterReplicaOptions } from "./options.ts"
@@ -255,11 +256,11 @@ export class MultiMasterReplica implements ReplicaProtocol {
   }
 
   #handleRequest({ bytes, server = "" }: ReplicaInput & { readonly _tag: "Message" }): void {
-    const question = decodeRequest(bytes)
+    const question = decode(ClientRequest, bytes)
     if ((this.#gatheredBytes ?? 0) > 0) this.#applyBuffered()
     if (question._tag !== "Locate") return this.#executor.handleRequest(question)
     if (!this.#readiness.isReady || this.#readiness.isUnavailable) return
-    const reply = encodeReply({
+    const reply = encode(Reply, {
       _tag: "Here",
       run: this.#identity.run,
       requestId: question.requestId,

@@ -1,5 +1,6 @@
 import type { ExecutionResult } from "@lockstep/actor"
 import { type Batch, type ClientId, encodeVote, invariant, ApproximateLruCache } from "@lockstep/core"
+import { encode } from "@lockstep/core/codec"
 import type { HybridClock } from "../../crdt/clock.ts"
 import { VersionVector } from "../../crdt/version.ts"
 import { ActorLocks } from "../../replica/actor-locks.ts"
@@ -15,7 +16,7 @@ import {
 } from "../../replica/prepared-batch.ts"
 import { encodeRecord, type OperationRecord, type EncodedRecord } from "./record.ts"
 import type { ReplicaState } from "./replica-state.ts"
-import { type ExecuteRequest, encodeReply, type Reply } from "./request.ts"
+import { type ExecuteRequest, Reply } from "./request.ts"
 
 /** Maximum number of batches that are executing or waiting. */
 const EXECUTING_MAX = 4096
@@ -355,7 +356,7 @@ export class RequestExecutor {
 
   #sendReply(client: ClientId, reply: Reply, outcomes: Buffer = NO_OUTCOMES): void {
     const { options, emit } = this.#state
-    for (const bytes of encodeVote(options.replica, encodeReply(reply), outcomes))
+    for (const bytes of encodeVote(options.replica, encode(Reply, reply), outcomes))
       emit({ _tag: "Send", to: client, bytes })
   }
 }

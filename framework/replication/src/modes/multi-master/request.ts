@@ -1,8 +1,6 @@
 import { digest, SessionId } from "@lockstep/core"
 import {
   client,
-  decode,
-  encode,
   flag,
   remainingBytes,
   replica,
@@ -17,7 +15,7 @@ import { causalHistoryCodec } from "./causal-history.ts"
 // Requests from clients to multi-master replicas, and their replies. They travel over core NATS, so any of
 // them may be lost.
 
-const ClientRequest = union(WireFormatByte.MultiMasterCall, {
+export const ClientRequest = union(WireFormatByte.MultiMasterCall, {
   /**
    * Asks for a batch to be executed at most once. `replica` and `run` (an incarnation id) name the only
    * replica process that may execute the batch. Any other recipient only reports whether it has a record of
@@ -47,7 +45,7 @@ export type ExecuteRequest = Extract<ClientRequest, { readonly _tag: "Execute" }
  * A replica's reply to a client. `run` is the replica's incarnation. `number` identifies the batch by the
  * sequence number of its first command.
  */
-const Reply = union(WireFormatByte.MultiMasterCall, {
+export const Reply = union(WireFormatByte.MultiMasterCall, {
   /**
    * The batch was executed, and its results accompany this reply. `seen` identifies the writes that were on
    * the replica's disk when the replica sent the reply.
@@ -85,24 +83,6 @@ const Reply = union(WireFormatByte.MultiMasterCall, {
 })
 
 export type Reply = CodecValue<typeof Reply>
-
-export function encodeRequest(request: ClientRequest): Buffer {
-  return encode(ClientRequest, request)
-}
-
-/** Decodes a client request. Throws `Malformed` if the bytes are invalid. */
-export function decodeRequest(bytes: Uint8Array): ClientRequest {
-  return decode(ClientRequest, bytes)
-}
-
-export function encodeReply(reply: Reply): Buffer {
-  return encode(Reply, reply)
-}
-
-/** Decodes a replica's reply. Throws `Malformed` if the bytes are invalid. */
-export function decodeReply(bytes: Uint8Array): Reply {
-  return decode(Reply, bytes)
-}
 
 /**
  * Derives a 52-bit session id by hashing the client id and `number`, so that opening a session needs no round

@@ -8,6 +8,7 @@ import {
   type ReplicaId,
   SessionId,
 } from "@lockstep/core"
+import { decode, encode } from "@lockstep/core/codec"
 import { ReplyCounts } from "../../client/reply-counts.ts"
 import { backoffMs } from "../../client/backoff.ts"
 import { decodeAndHandleReply, type ReplyMessage } from "../../client/replies.ts"
@@ -22,12 +23,7 @@ import type {
 } from "../../protocol/mode.ts"
 import { PrimaryLocator } from "./primary-locator.ts"
 import { InFlightBatch } from "./in-flight-batch.ts"
-import { decodeReply, encodeRequest, type Reply } from "./request.ts"
-import {
-  OUTCOME_UNKNOWN_ADVICE,
-  SUPERSEDED_BY_NEWER_RETRY_MESSAGE,
-  NO_RECORD_OF_COMMAND_MESSAGE,
-} from "./outcome-unknown.ts"
+import { Reply, ClientRequest } from "./request.ts"
 
 /** After this many sends without a reply, the primary may be down, and the client locates it again. */
 const SENDS_BEFORE_LOCATE = 2
@@ -143,7 +139,7 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
       const isBounded = typeof reads === "object" && pending.sends === 1
       const maxStalenessMs = isBounded ? reads.maxStalenessMs : undefined
       const atLeast = this.#lastSeenPosition
-      const request = encodeRequest({ _tag: "Read", client, term, maxStalenessMs, atLeast, envelope })
+      const request = encode(ClientRequest, { _tag: "Read", client, term, maxStalenessMs, atLeast, envelope })
       return this.#sendRequest(
         isBounded ? this.#locator.nextBackup(primary) : primary,
         request,
@@ -153,10 +149,11 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
     const { sentInTerm, isRetried } = pending
     const isFirst = sentInTerm === undefined || sentInTerm === term || isRetried || kind === "opening"
     const _tag = isRetried ? "ExecuteAgain" : isFirst ? "Execute" : "LookUp"
-    if (_tag === "LookUp") return this.#sendRequest(primary, encodeRequest({ _tag, client, term, envelope }))
+    if (_tag === "LookUp")
+      return this.#sendRequest(primary, encode(ClientRequest, { _tag, client, term, envelope }))
     pending.sentInTerm = term
     const token = this.#token++
-    const bytes = encodeRequest({ _tag, client, term, copy: token, envelope })
+    const bytes = encode(ClientRequest, { _tag, client, term, copy: token, envelope })
     pending.copies.add(token)
     this.#session.emit({ _tag: "SendToReplica", replica: primary, bytes, token, calls: pending.calls })
   }
@@ -171,7 +168,7 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
   }
 
   #locate(nowMs: number): void {
-    const bytes = encodeRequest({ _tag: "Locate", client: this.#options.client })
+    const bytes = encode(ClientRequest, { _tag: "Locate", client: this.#options.client })
     const { voters, needsRoster } = this.#locator.startLocateRound(nowMs)
     this.#counts.asked += voters.length
     for (const voter of voters) this.#sendRequest(voter, bytes)
@@ -179,10 +176,14 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
   }
 
   #handleReply(from: string, bytes: Uint8Array, nowMs: number): void {
-    const isValid = decodeAndHandleReply({ from, bytes }, decodeReply, (reply, message) => {
-      this.#updatePrimary(reply, message.replica, nowMs)
-      this.#handleBatchReply(reply, message, nowMs)
-    })
+    const isValid = decodeAndHandleReply(
+      { from, bytes },
+      (bytes) => decode(Reply, bytes),
+      (reply, message) => {
+        this.#updatePrimary(reply, message.replica, nowMs)
+        this.#handleBatchReply(reply, message, nowMs)
+      },
+    )
     if (!isValid) this.#counts.strangers++
   }
 
@@ -290,7 +291,7 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
     pending.withdrawnMs = pending.retryAtMs = deadlineMs
     this.#sendRequest(
       primary,
-      encodeRequest({ _tag: "Withdraw", client: this.#options.client, term, envelope }),
+      encode(ClientRequest, { _tag: "Withdraw", client: this.#options.client, term, envelope }),
     )
   }
 
@@ -333,3 +334,11 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
     this.#send(pending, nowMs)
   }
 }
+
+// Message texts of the `OutcomeUnknown` errors that the primary-backup client raises.
+const NO_RECORD_OF_COMMAND_MESSAGE =
+  "The primary that the command was sent to was replaced, and the new primary has no record of the command."
+const OUTCOME_UNKNOWN_ADVICE =
+  "The command may or may not take effect. Call client.retry(error) to get the result. If the primary has no record of the command, the retry executes the command again. External side effects may then happen twice, with the same `context.id`."
+const SUPERSEDED_BY_NEWER_RETRY_MESSAGE =
+  "client.retry() was called again for the same command. Await that newer call for the result."

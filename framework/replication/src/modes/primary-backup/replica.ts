@@ -1,4 +1,5 @@
-import { type Entry, Malformed, OPERATOR_SOURCE, ReplicaId, StateTree } from "@lockstep/core"
+import { type Entry, Malformed, OPERATOR_SOURCE, ReplicaId, StateTree, unlessMalformed } from "@lockstep/core"
+import { decode } from "@lockstep/core/codec"
 import { decodeMessagingEntry } from "../../outbox/entry.ts"
 import { CheckpointDownload } from "../../storage/checkpoint-download.ts"
 import { actorRowId } from "../../storage/row.ts"
@@ -35,7 +36,7 @@ import {
   rosterRoleOf,
 } from "./term-status.ts"
 import { sendReply } from "./reply.ts"
-import { decodeRequest, type ClientRequest } from "./request.ts"
+import { ClientRequest } from "./request.ts"
 import { ModeOptionMismatchTracker } from "./setting-mismatches.ts"
 import { decodeSnapshot, encodeSnapshot } from "./snapshot.ts"
 import { CheckpointFinder } from "./checkpoint-finder.ts"
@@ -366,13 +367,9 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   }
 
   #tryDecodeRequest(bytes: Uint8Array): ClientRequest | undefined {
-    try {
-      return decodeRequest(bytes)
-    } catch (cause) {
-      if (!(cause instanceof Malformed)) throw cause
-      this.#malformed++
-      return undefined
-    }
+    const request = unlessMalformed(() => decode(ClientRequest, bytes))
+    if (request === undefined) this.#malformed++
+    return request
   }
 
   /**

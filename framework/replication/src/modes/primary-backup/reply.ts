@@ -1,6 +1,7 @@
 import { type Batch, type ClientId, encodeVote } from "@lockstep/core"
+import { encode } from "@lockstep/core/codec"
 import type { ReplicaState } from "./replica-state.ts"
-import { encodeReply, type Reply } from "./request.ts"
+import { Reply } from "./request.ts"
 
 /** Sends a reply to a client, split into several messages if the outcomes are large. */
 export function sendReply(
@@ -9,7 +10,7 @@ export function sendReply(
   reply: Reply,
   outcomes: Buffer = NO_OUTCOMES,
 ): void {
-  for (const bytes of encodeVote(options.replica, encodeReply(reply), outcomes))
+  for (const bytes of encodeVote(options.replica, encode(Reply, reply), outcomes))
     emit({ _tag: "Send", to: client, bytes })
 }
 

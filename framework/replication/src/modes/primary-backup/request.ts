@@ -3,8 +3,6 @@ import {
   client,
   type Codec,
   mapCodec,
-  decode,
-  encode,
   lenientBooleanCodec,
   optionalReplica,
   optionalVarint,
@@ -26,7 +24,7 @@ const optionalMs: Codec<number | undefined> = {
 }
 
 /** A request from a client to a primary-backup replica. */
-const ClientRequest = union(WireFormatByte.PrimaryBackupCall, {
+export const ClientRequest = union(WireFormatByte.PrimaryBackupCall, {
   /**
    * Asks the primary of `term` to execute `envelope`, which is an encoded batch or a request to open a
    * session. `copy` is a number that is unique for each transmission by this client, including resends. The
@@ -80,7 +78,7 @@ const refusalReason: Codec<"NotEnoughReplicas" | "Overloaded"> = mapCodec(lenien
 /**
  * A replica's reply to a client. `number` identifies the batch by the sequence number of its first command.
  */
-const Reply = union(WireFormatByte.PrimaryBackupCall, {
+export const Reply = union(WireFormatByte.PrimaryBackupCall, {
   /** The batch was executed, and its outcomes accompany this reply. */
   Answered: { term: varint, number: batchNumber, session: varint, count: varint, position: varint },
   /**
@@ -112,21 +110,3 @@ const Reply = union(WireFormatByte.PrimaryBackupCall, {
 })
 
 export type Reply = CodecValue<typeof Reply>
-
-export function encodeRequest(request: ClientRequest): Buffer {
-  return encode(ClientRequest, request)
-}
-
-/** Decodes a client request. Throws `Malformed` if the bytes are invalid. */
-export function decodeRequest(bytes: Uint8Array): ClientRequest {
-  return decode(ClientRequest, bytes)
-}
-
-export function encodeReply(reply: Reply): Buffer {
-  return encode(Reply, reply)
-}
-
-/** Decodes a replica's reply. Throws `Malformed` if the bytes are invalid. */
-export function decodeReply(bytes: Uint8Array): Reply {
-  return decode(Reply, bytes)
-}

@@ -2,9 +2,9 @@ import {
   decodePeerReport,
   type Digest,
   encodePeerReport,
-  Malformed,
   type PeerReport,
   type ReplicaId,
+  unlessMalformed,
 } from "@lockstep/core"
 import type { ReplicaOptions } from "../../protocol/mode.ts"
 import type { SchemaTracker } from "./schema-tracker.ts"
@@ -129,15 +129,9 @@ export class PeerGossip {
    * missed a membership change.
    */
   #parseReport(from: string, bytes: Uint8Array): PeerReport | undefined {
-    try {
-      const report = decodePeerReport(bytes)
-      const { group, partition, replica } = this.#options
-      const isOurs = report.group === group && report.partition === partition
-      const isPeer = report.replica === from && report.replica !== replica
-      return isOurs && isPeer ? report : undefined
-    } catch (cause) {
-      if (cause instanceof Malformed) return undefined
-      throw cause
-    }
+    const report = unlessMalformed(() => decodePeerReport(bytes))
+    const { group, partition, replica } = this.#options
+    if (report?.group !== group || report.partition !== partition) return undefined
+    return report.replica === from && report.replica !== replica ? report : undefined
   }
 }

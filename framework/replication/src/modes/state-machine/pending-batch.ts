@@ -1,13 +1,13 @@
 import {
   decodeOutcomes,
   Diverged,
-  Malformed,
   NoQuorum,
   type Outcome,
   OutcomeUnknown,
   type Partition,
   type ReplicaId,
   type VoteStatement,
+  unlessMalformed,
 } from "@lockstep/core"
 import { ClientBatch, type EncodedClientBatch } from "../../client/client-batch.ts"
 import { BatchVoteCollector } from "./batch-vote-collector.ts"
@@ -149,12 +149,7 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
    * only if a replica sends corrupt data under the `"crash"` fault model, in which one vote decides.
    */
   outcomesIn(bytes: Buffer): ReadonlyArray<Outcome> | undefined {
-    try {
-      return this.kind === "opening" ? [] : decodeOutcomes(bytes, this.calls.length)
-    } catch (cause) {
-      if (cause instanceof Malformed) return undefined
-      throw cause
-    }
+    return this.kind === "opening" ? [] : unlessMalformed(() => decodeOutcomes(bytes, this.calls.length))
   }
 
   /**

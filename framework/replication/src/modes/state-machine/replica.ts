@@ -12,6 +12,7 @@ import {
   type Roster,
   type Schema,
   type SessionTable,
+  unlessMalformed,
 } from "@lockstep/core"
 import type { CheckpointChanges } from "../../protocol/checkpoint.ts"
 import type { HaltReport } from "../../protocol/halt.ts"
@@ -520,15 +521,11 @@ export class StateMachineReplica implements ReplicaProtocol {
    * digest.
    */
   #handleVoteRequest(bytes: Uint8Array, outputs: Array<ReplicaOutput>): void {
-    try {
-      const ask = decodeVoteRequest(bytes)
-      const answer = this.#sessions.find(ask.client, ask.session, ask.number)
-      if (answer !== undefined && this.#cutover.mayReply(ask.client, answer))
-        this.#vote(ask.client, answer, outputs, ask.wants)
-    } catch (cause) {
-      if (!(cause instanceof Malformed)) throw cause
-      this.#malformed++
-    }
+    const ask = unlessMalformed(() => decodeVoteRequest(bytes))
+    if (ask === undefined) return void this.#malformed++
+    const answer = this.#sessions.find(ask.client, ask.session, ask.number)
+    if (answer !== undefined && this.#cutover.mayReply(ask.client, answer))
+      this.#vote(ask.client, answer, outputs, ask.wants)
   }
 
   #vote(

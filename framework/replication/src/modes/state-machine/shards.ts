@@ -1,4 +1,4 @@
-import { bucketDigest, type Digest, ErasureCode, Malformed } from "@lockstep/core"
+import { bucketDigest, type Digest, ErasureCode, Malformed, unlessMalformed } from "@lockstep/core"
 import {
   decodeBucket,
   encodeBucket,
@@ -106,12 +106,9 @@ export class CheckpointShards {
     shards: ReadonlyMap<number, Uint8Array>,
     index: number,
   ): ReadonlyMap<string, Uint8Array> | undefined {
-    try {
-      return shards.size < this.needed ? undefined : decodeBucket(this.#code.decode(shards), index)
-    } catch (cause) {
-      if (cause instanceof Malformed) return undefined
-      throw cause
-    }
+    return shards.size < this.needed
+      ? undefined
+      : unlessMalformed(() => decodeBucket(this.#code.decode(shards), index))
   }
 
   #bucket(index: number): Map<string, Uint8Array> {

@@ -4,10 +4,10 @@ import {
   type Digest,
   digest,
   type Entry,
-  Malformed,
   type ReplicaId,
   type Roster,
   rootDigestOf,
+  unlessMalformed,
 } from "@lockstep/core"
 import { decodeBucket } from "../../storage/bucket.ts"
 import { BUCKETS_PER_REQUEST_MAX } from "../../storage/transfer-replies.ts"
@@ -251,13 +251,8 @@ export class StateTransfer {
     kept: ReadonlyArray<Uint8Array>,
   ): ReadonlyMap<string, Uint8Array> | undefined {
     if (this.#shards !== undefined) return this.#shards.restoreBucket(index, wanted, kept)
-    try {
-      const rows = decodeBucket(kept[0] ?? new Uint8Array(), index)
-      return bucketDigest(rows) === wanted ? rows : undefined
-    } catch (cause) {
-      if (cause instanceof Malformed) return undefined
-      throw cause
-    }
+    const rows = unlessMalformed(() => decodeBucket(kept[0] ?? new Uint8Array(), index))
+    return rows !== undefined && bucketDigest(rows) === wanted ? rows : undefined
   }
 
   /**

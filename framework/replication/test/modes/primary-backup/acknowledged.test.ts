@@ -1,8 +1,9 @@
 import { encodeReconfiguration, Epoch, OutcomeUnknown, ReplicaId } from "@lockstep/core"
 import { primaryBackup, type PrimaryBackupOptions } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
+import { decode } from "@lockstep/core/codec"
 import { decodeMessage, encodeCheckpointSearchRequest } from "../../../src/modes/primary-backup/message.ts"
-import { decodeRequest } from "../../../src/modes/primary-backup/request.ts"
+import { ClientRequest } from "../../../src/modes/primary-backup/request.ts"
 import { decodeSnapshot } from "../../../src/modes/primary-backup/snapshot.ts"
 import { Checkpoints } from "../../harness/checkpoints.ts"
 import { Cluster } from "../../harness/cluster.ts"
@@ -206,7 +207,7 @@ describe("a replica that knows it has not executed a batch", () => {
     const next = group.primary ?? ReplicaId("none")
     group.network.partition([[primary], [first, second, "log", "c"]])
     // The client's lookup is in flight while the next primary hands over.
-    group.network.isSlow = (to, bytes) => to === next && decodeRequest(bytes)._tag === "LookUp"
+    group.network.isSlow = (to, bytes) => to === next && decode(ClientRequest, bytes)._tag === "LookUp"
     group.advance(1000)
     expect(group.network.slow.length).toBeGreaterThan(0)
     group.tell(next, { _tag: "HandOver", to: next === first ? second : first })
@@ -221,7 +222,7 @@ describe("a replica that knows it has not executed a batch", () => {
     const { group, primary, first, second } = startGroup(SYNCHRONOUS)
     add(group, 2)
     group.advance(500)
-    group.network.isSlow = (to, bytes) => to === primary && decodeRequest(bytes)._tag === "Execute"
+    group.network.isSlow = (to, bytes) => to === primary && decode(ClientRequest, bytes)._tag === "Execute"
     const call = group.call("add", "a", 1)
     group.advance(300)
     const [soon, late] = group.network.slow

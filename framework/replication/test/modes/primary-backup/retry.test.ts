@@ -14,7 +14,8 @@ import {
 } from "@lockstep/core"
 import { primaryBackup } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
-import { decodeReply, encodeRequest, encodeReply } from "../../../src/modes/primary-backup/request.ts"
+import { decode, encode as encodeWith } from "@lockstep/core/codec"
+import { Reply, ClientRequest } from "../../../src/modes/primary-backup/request.ts"
 import { Cluster } from "../../harness/cluster.ts"
 
 const UNKNOWN = { _tag: "OutcomeUnknown", tookEffect: "unknown" }
@@ -109,7 +110,7 @@ describe("a reply", () => {
     const outcomes = writer.take()
     for (let number = 0; number < 5; number++) {
       const about = { session: 1, number, count: 1, position: 3, term: term - 1 } as const
-      const reply = encodeReply({ _tag: "Answered", ...about })
+      const reply = encodeWith(Reply, { _tag: "Answered", ...about })
       for (const bytes of encodeVote(second, reply, outcomes)) deliver(group, second, bytes)
     }
     expect(again).toEqual({})
@@ -128,7 +129,7 @@ describe("a refusal", () => {
     // Cover every number that the client has used for commands and openings.
     for (let number = 0; number < 5; number++) {
       const about = { reason: "Overloaded", detail: "", number, term: term - 1 } as const
-      const reply = encodeReply({ _tag: "Refused", ...about })
+      const reply = encodeWith(Reply, { _tag: "Refused", ...about })
       for (const bytes of encodeVote(second, reply, Buffer.alloc(0))) deliver(group, second, bytes)
     }
     expect(call).toEqual({})
@@ -157,9 +158,10 @@ describe("an executed command whose reply was lost", () => {
     group.advance(1000)
     const primary = group.primary ?? ReplicaId("none")
     const ask = (client: ClientId, envelope: Uint8Array) => {
-      const bytes = encodeRequest({ _tag: "Execute", client, term: 1, copy: 0, envelope })
+      const bytes = encodeWith(ClientRequest, { _tag: "Execute", client, term: 1, copy: 0, envelope })
       group.tell(primary, { _tag: "Message", bytes })
-      return decodeReply(
+      return decode(
+        Reply,
         Buffer.from(decodeVote(group.seen.sent.at(-1)?.bytes ?? Buffer.of()).statement, "latin1"),
       )
     }

@@ -8,7 +8,8 @@ import {
   SESSION_LIMITS,
   SessionExpired,
 } from "@lockstep/core"
-import { decodeMultiMasterReply, decodeMultiMasterRequest } from "@lockstep/replication"
+import { MultiMasterReply, MultiMasterRequest } from "@lockstep/replication"
+import { decode } from "@lockstep/core/codec"
 import type { CallRecord } from "../../cluster/caller.ts"
 import type { Findings } from "../../world-checks/findings.ts"
 import { canSessionLimitsEvictResults } from "../../scenario/session-limits.ts"
@@ -79,7 +80,7 @@ export class MultiMasterAvailabilityChecker {
   }
 
   onRequest(replica: ReplicaId, bytes: Uint8Array): void {
-    const { _tag, client } = decodeMultiMasterRequest(bytes)
+    const { _tag, client } = decode(MultiMasterRequest, bytes)
     if (_tag !== "Execute") return
     const requests = this.#requests.get(client) ?? []
     requests.push({ replica, atMs: this.#world.schedule.nowMs })
@@ -87,7 +88,7 @@ export class MultiMasterAvailabilityChecker {
   }
 
   onReply(client: string, bytes: Uint8Array): void {
-    const reply = decodeMultiMasterReply(Buffer.from(decodeVote(bytes).statement, "latin1"))
+    const reply = decode(MultiMasterReply, Buffer.from(decodeVote(bytes).statement, "latin1"))
     if (reply._tag !== "Behind") return
     const times = this.#behindAtMs.get(client) ?? []
     times.push(this.#world.schedule.nowMs)
