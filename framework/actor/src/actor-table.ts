@@ -14,9 +14,8 @@ import {
   Unsupported,
   writeRefusedOutcome,
 } from "@lockstep/core"
-import { accessDenialReason, callerNameOf, type CallerIdentityMode, messageDenialReason } from "./access.ts"
+import type { CallerIdentityMode } from "./access.ts"
 import { ActorDirectory, remainsOf } from "./actor-directory.ts"
-import { argumentCountProblem, readArguments } from "./argument-bytes.ts"
 import type { ActorKeyAndArguments, ExecutedCall } from "./call.ts"
 import { ChangeTracker, type ActorsAwaitingCheckpoint } from "./change-tracker.ts"
 import type { CommandPosition } from "./context.ts"
@@ -24,8 +23,8 @@ import type { ActorDefinition } from "./actor-class.ts"
 import { answersInTombstone, DELETED_ROW, isDeletedRow, isTombstone, rowOfDeletedActor } from "./deletion.ts"
 import { isDeleting } from "./effect-context.ts"
 import { determinismGuard } from "./guard.ts"
-import { IdempotencyCache, argumentsOf, type IdempotentCall, idempotencyKeyOwnerOf } from "./idempotency.ts"
-import { ActorMethodInvoker, type InvokedMethod, type UncaughtError } from "./invoker.ts"
+import { IdempotencyCache, argumentsOf } from "./idempotency.ts"
+import { ActorMethodInvoker, type UncaughtError } from "./invoker.ts"
 import type { StoredRowIds } from "./key-index.ts"
 import { answerKeysCall, type BucketKeys, KEYS_METHOD } from "./key-listing.ts"
 import type { CommandEffect, ReceivedMessage } from "./messaging.ts"
@@ -48,6 +47,8 @@ import {
   encodedStateOf,
 } from "./row.ts"
 import type { UndoLog } from "./undo-log.ts"
+import { Admission, type CalledMethod, Refusal } from "./admission.ts"
+import { CURRENT_RULES, executionRulesOf } from "./execution-rules.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -64,7 +65,7 @@ import type { UndoLog } from "./undo-log.ts"
 export type Determinism = "guarded" | "checked"
 
 /** A method together with the in-memory actors of its type. Looked up once per batch. */
-export interface ResolvedMethod extends InvokedMethod {
+export interface ResolvedMethod extends CalledMethod {
   readonly residents: Map<string, ResidentActor>
   /**
    * The actors of this type that a checkpoint still has to store. Undefined if the table does not track
@@ -93,6 +94,7 @@ export class ActorTable {
   #changes: ChangeTracker | undefined
   readonly #checked: boolean
   readonly #moduleState: ModuleVariableTracker | undefined
+  readonly #admission: Admission
   readonly #invoker: ActorMethodInvoker
   readonly #callers: CallerIdentityMode | undefined
   #passivation: { readonly rowSource: ActorRowSource; readonly residents: EvictionQueue } | undefined
@@ -107,7 +109,8 @@ export class ActorTable {
   }) {
     determinismGuard.install()
     this.#callers = options.callers
-    this.#invoker = new ActorMethodInvoker(options.callers)
+    this.#admission = new Admission({ callers: options.callers, guardsSchemas: true, supportsKeys: true })
+    this.#invoker = new ActorMethodInvoker(this.#admission, options.callers)
     this.#definitions = options.definitions
     this.#checked = options.determinism === "checked"
     if (this.#checked)
@@ -133,8 +136,8 @@ export class ActorTable {
     const isListing = member === KEYS_METHOD.name && message === undefined
     const found = isListing ? KEYS_METHOD : findMethod(definition, member, message)
     if (found === undefined) return "UnknownMethod"
-    const isLegacy = semantics < SEMANTICS_VERSION && definition.mayBeLegacy
-    return { definition, member: found, isLegacy, residents, touched: this.#changes?.of(type) }
+    const rules = executionRulesOf(semantics, definition, message)
+    return { definition, member: found, rules, residents, touched: this.#changes?.of(type) }
   }
 
   /**
@@ -212,7 +215,11 @@ export class ActorTable {
     if (target.member === KEYS_METHOD) this.#listKeys(writer, target.definition, command, position.caller)
     else this.#execute(writer, target, command, position)
     if (!isSuccessOutcomeAtOffset(writer, start) && position.message === undefined)
-      downgradeOutcomeForOldClient(writer, start, target.isLegacy ? undefined : position.caller)
+      downgradeOutcomeForOldClient(
+        writer,
+        start,
+        target.rules.hasDetailedOutcomes ? position.caller : undefined,
+      )
     return this.#keptEffects
   }
 
@@ -222,34 +229,26 @@ export class ActorTable {
     command: ActorKeyAndArguments,
     position: CommandPosition,
   ): void {
-    const { member, isLegacy } = target
-    const { caller, message } = position
-    const denied =
-      message === undefined
-        ? accessDenialReason(member, caller, this.#callers)
-        : messageDenialReason(member, message)
-    if (denied !== undefined) return writeRefusedOutcome(writer, "Forbidden", denied)
-    const sent = readArguments(member, command.readArgs())
-    if (typeof sent === "string") return writeRefusedOutcome(writer, "InvalidArgument", sent)
-    const args = argumentsOf(sent)
-    const miscount = isLegacy ? argumentCountProblem(member, args) : undefined
-    if (miscount !== undefined) return writeRefusedOutcome(writer, "InvalidArgument", miscount)
+    const { member, rules } = target
+    const sent = this.#admission.read(target, command.readArgs(), position)
+    if (sent instanceof Refusal) return writeRefusedOutcome(writer, sent.reason, sent.detail)
     const found = this.#load(target, command.key, position)
     const remains = found && remainsOf(found)
     const existing = remains === undefined ? found : undefined
     const inherited = remains !== undefined && isTombstone(remains) ? answersInTombstone(remains) : undefined
-    if (existing?.actor instanceof FrozenActor)
-      return writeRefusedOutcome(writer, "StateUnsupported", existing.actor.reason)
-    const keyed = Array.isArray(sent) ? undefined : this.#withOwner(sent, target, position)
-    // Check before validation: a schema that has become stricter must not reject a call that already
-    // executed.
-    if (
-      keyed !== undefined &&
-      (existing?.answers ?? inherited)?.write(writer, keyed, position.nowMs) === true
+    const answer = this.#admission.decide(
+      target,
+      sent,
+      existing?.actor,
+      existing?.answers ?? inherited,
+      position,
     )
-      return
-    const invalid = this.#invoker.validate(target, args)
-    if (invalid !== undefined) return writeRefusedOutcome(writer, "InvalidArgument", invalid)
+    if (answer !== undefined)
+      return answer instanceof Refusal
+        ? writeRefusedOutcome(writer, answer.reason, answer.detail)
+        : writer.raw(answer)
+    const args = argumentsOf(sent)
+    const keyed = Array.isArray(sent) ? undefined : sent
     const start = writer.length
     const resident = existing ?? this.#create(writer, target, command.key, position)
     if (resident === undefined) return markOutcomeRolledBack(writer, start)
@@ -261,10 +260,14 @@ export class ActorTable {
     else this.#invoker.run(writer, target, resident, args, position)
     const effects = isKept && member.kind === "command" ? this.#invoker.effects : undefined
     this.#keptEffects = effects
-    if (!isKept && !isLegacy) markOutcomeRolledBack(writer, start)
+    if (!isKept && rules.hasDetailedOutcomes) markOutcomeRolledBack(writer, start)
     if (keyed !== undefined) {
       const outcome = writer.view().subarray(start)
-      if (isLegacy ? isOutcomeOfExecutedCommand(outcome) : shouldCacheOutcomeForIdempotency(outcome))
+      if (
+        rules.remembersKeptChanges
+          ? shouldCacheOutcomeForIdempotency(outcome)
+          : isOutcomeOfExecutedCommand(outcome)
+      )
         (resident.answers ??= new IdempotencyCache()).add(keyed, outcome, position.nowMs)
     }
     // Only a command whose changes are kept replaces a tombstone with an actor.
@@ -275,7 +278,7 @@ export class ActorTable {
       return this.#setRemains(target.definition.type, resident.key, row)
     }
     if (existing !== undefined) return
-    if (isLegacy || effects !== undefined || resident.answers !== undefined)
+    if (rules.anyCallCreatesActor || effects !== undefined || resident.answers !== undefined)
       this.#register(target, found?.takeOver(resident) ?? resident)
   }
 
@@ -407,16 +410,6 @@ export class ActorTable {
       })
   }
 
-  #withOwner(
-    call: IdempotentCall,
-    { definition, isLegacy }: ResolvedMethod,
-    { caller }: CommandPosition,
-  ): IdempotentCall {
-    return isLegacy
-      ? call
-      : { ...call, owner: idempotencyKeyOwnerOf(definition, callerNameOf(caller, this.#callers)) }
-  }
-
   /** Makes a new actor part of the replicated state. */
   #register({ definition, residents, touched }: ResolvedMethod, resident: ResidentActor): void {
     residents.set(resident.key, resident)
@@ -498,7 +491,13 @@ export class ActorTable {
     determinismGuard.withoutConsole(() => {
       for (const { member, command, position } of undo.calls) {
         discarded.reset()
-        this.#invoker.rerun(discarded, { definition, member, isLegacy: false }, resident, command, position)
+        this.#invoker.rerun(
+          discarded,
+          { definition, member, rules: CURRENT_RULES },
+          resident,
+          command,
+          position,
+        )
       }
     })
     undo.expire()

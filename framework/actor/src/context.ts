@@ -4,29 +4,26 @@ import type { ActorContext } from "./actor-context.ts"
 import type { InjectionToken } from "./dependency.ts"
 import { type CommandScope, EffectContext } from "./effect-context.ts"
 import { type ActorLogger, createLogger } from "./logger.ts"
-import { type MessageRoutes, type ReceivedMessage, senderIdOf, senderNameOf } from "./messaging.ts"
+import { type MessageRoutes, senderIdOf, senderNameOf } from "./messaging.ts"
 import type { CommandIdentity, CommandObserver } from "./observer.ts"
 import { RandomStream } from "./random-stream.ts"
 import { formatRunId } from "./workflow/run-id.ts"
+import { type CallOrigin } from "./admission.ts"
 
 // Replicas vote on this file's error messages if a command catches and returns them. Change these texts only
 // with `SEMANTICS_VERSION`.
 
 /** Locates a command in the log (entry and index in the batch) and in its client's session. */
-export interface CommandPosition {
+export interface CommandPosition extends CallOrigin {
   /** The log's unique id. Two logs with the same name still have different ids. */
   readonly log: string
   readonly seq: number
   readonly index: number
-  readonly nowMs: number
-  readonly caller: string
   readonly session: number
   /** The command's sequence number within its session. */
   readonly number: number
   /** Undefined if the group has no outbox. */
   readonly routes?: MessageRoutes | undefined
-  /** Set if the command handles a message. It then has no client and no session. */
-  readonly message?: ReceivedMessage | undefined
   /** Whether a workflow of the actor has not ended. Part of the position, so that a rollback replays it. */
   readonly hasOpenRuns?: boolean
   /** Receives the command's log lines and exceptions. Undefined while the log is replayed. */

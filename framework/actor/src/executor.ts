@@ -8,9 +8,8 @@ import {
   throttledRefusalFor,
   Unsupported,
 } from "@lockstep/core"
-import { accessDenialReason, callerNameOf, messageDenialReason } from "./access.ts"
 import { decodeActorAddingMissingFields } from "./added-fields.ts"
-import { readArguments, needsContextArgument } from "./argument-bytes.ts"
+import { needsContextArgument } from "./argument-bytes.ts"
 import type {
   ExecutionResult,
   ActorToExecute,
@@ -23,7 +22,7 @@ import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 import { answersInTombstone, isDeletedRow, isTombstone, rowOfDeletedActor } from "./deletion.ts"
 import { isDeleting, NO_EFFECTS } from "./effect-context.ts"
 import { determinismGuard } from "./guard.ts"
-import { IdempotencyCache, argumentsOf, type IdempotentCall, idempotencyKeyOwnerOf } from "./idempotency.ts"
+import { IdempotencyCache, argumentsOf, type IdempotentCall } from "./idempotency.ts"
 import { answerKeysCall, KEYS_METHOD } from "./key-listing.ts"
 import { outlet } from "./logger.ts"
 import { type CommandEffect, isResultRead } from "./messaging.ts"
@@ -37,7 +36,8 @@ import { callMethod } from "./rehydrate.ts"
 import { EncodedActor, type ActorDecodedFromRow, FrozenActor, encodeActorRow } from "./row.ts"
 import { type RestoreActor, Savepoints } from "./savepoints.ts"
 import type { FinishTiming } from "./stopwatch.ts"
-import { validateArgumentsAtReplica } from "./validation/enforcement.ts"
+import { Admission, Refusal } from "./admission.ts"
+import { CURRENT_RULES } from "./execution-rules.ts"
 
 /** An outcome buffer that grew beyond this size is not reused. */
 const SPARE_BYTES_MAX = 1024 * 1024
@@ -61,6 +61,7 @@ const CACHE_OVERHEAD_BYTES = 4096
  */
 export class Executor {
   readonly #options: ExecutorOptions
+  readonly #admission: Admission
   /** Decoded actors as their last execution left them, by actor id. */
   readonly #cache = new ApproximateLruCache<string, CachedActor>(
     CACHE_BYTES_MAX,
@@ -73,7 +74,9 @@ export class Executor {
   #spare: OutcomeBuffer | undefined
 
   constructor(options: ExecutorOptions) {
+    const { callers, state } = options
     this.#options = options
+    this.#admission = new Admission({ callers, guardsSchemas: false, supportsKeys: state === undefined })
   }
 
   /**
@@ -144,7 +147,7 @@ export class Executor {
   #admit(job: Job, index: number, loaded: LoadedActor): AdmittedCommand | undefined {
     const { execution, outcomes } = job
     const { definition, actor } = loaded
-    const { callers, state, clock } = this.#options
+    const { callers, clock } = this.#options
     const command = execution.commands[index] as CommandToExecute // the caller checked the index
     const refuse = (reason: RefusalReason, detail: string): undefined => {
       outcomes.refused(reason, detail)
@@ -165,34 +168,27 @@ export class Executor {
         definition === undefined ? "UnknownActor" : "UnknownMethod",
         `this group hosts no ${execution.actors[command.actor]?.type}/${command.member}`,
       )
-    const denied =
-      message === undefined
-        ? accessDenialReason(member, execution.client, callers)
-        : messageDenialReason(member, message)
-    if (denied !== undefined) return refuse("Forbidden", denied)
-    if (actor instanceof FrozenActor) return refuse("StateUnsupported", actor.reason)
-    const sent = readArguments(member, new ByteReader(command.args))
-    if (typeof sent === "string") return refuse("InvalidArgument", sent)
-    const keyed = Array.isArray(sent)
-      ? undefined
-      : { ...sent, owner: idempotencyKeyOwnerOf(definition, callerNameOf(execution.client, callers)) }
-    if (keyed !== undefined && state !== undefined) return refuse("InvalidArgument", NO_KEYS)
-    if (keyed !== undefined && outcomes.repeated(loaded.answers, keyed, clock())) {
-      if (loaded.answered?.has(keyed.key) !== true) outcomes.keep(index) // executed in an earlier batch
+    const method = { definition, member, rules: CURRENT_RULES }
+    const backlog = execution.overloads?.get(definition.type)
+    // Only the lookup of a key reads the time, and most actors have no keys.
+    const nowMs = loaded.answers === undefined ? 0 : clock()
+    const origin = { caller: execution.client, message, nowMs, backlog }
+    const sent = this.#admission.read(method, new ByteReader(command.args), origin)
+    if (sent instanceof Refusal) return refuse(sent.reason, sent.detail)
+    const keyed = Array.isArray(sent) ? undefined : sent
+    const answer = this.#admission.decide(method, sent, actor, loaded.answers, origin)
+    if (answer instanceof Refusal) return refuse(answer.reason, answer.detail)
+    if (answer !== undefined) {
+      outcomes.repeated(answer)
+      if (keyed && loaded.answered?.has(keyed.key) !== true) outcomes.keep(index) // executed in an earlier batch
       return undefined
     }
-    const overload =
-      member.kind === "command" && !message ? execution.overloads?.get(definition.type) : undefined
-    if (overload !== undefined) return refuse(...backloggedRefusalFor(execution.client, overload))
-    const args = argumentsOf(sent)
-    const invalid = validateArgumentsAtReplica(member, args)
-    if (invalid !== undefined) return refuse("InvalidArgument", invalid)
     const restore =
       definition.onError === "rollback" && member.kind === "command"
         ? job.savepoints.take(definition, actor, loaded.hasRun === true ? undefined : loaded.row)
         : undefined
     if (restore instanceof Unsupported) return refuse("StateUnsupported", restore.message)
-    return { definition, actor, member, args, keyed, restore }
+    return { definition, actor, member, args: argumentsOf(sent), keyed, restore }
   }
 
   /** Runs one command and writes its outcome. Returns a promise if the command is asynchronous. */
@@ -410,9 +406,6 @@ export class Executor {
     return isChanged && isCommand ? next : undefined
   }
 }
-
-const NO_KEYS =
-  "idempotency keys are not supported in this mode, because several replicas may execute commands concurrently. Omit the key"
 
 /** A decoded actor, cached between executions. */
 interface CachedActor {

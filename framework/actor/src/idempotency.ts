@@ -11,7 +11,7 @@ import {
   type ByteSlice,
   sliceOf,
   Unsupported,
-  writeRefusedOutcome,
+  encodeRefusedOutcome,
 } from "@lockstep/core"
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 
@@ -144,27 +144,23 @@ export class IdempotencyCache {
   }
 
   /**
-   * Looks up the call's idempotency key. If the same call was made before, writes its cached outcome and
-   * returns true. If the key was used by another caller or for a different call, writes a refusal and returns
-   * true. Returns false if the key is unknown or expired, in which case the call must be executed.
+   * Looks up the call's idempotency key. Returns the cached outcome if the same call was made before, and an
+   * encoded refusal if the key was used by another caller or for a different call. Returns undefined if the key is
+   * unknown or expired, in which case the call must be executed.
    */
-  write(writer: ByteWriter, { key, digest: requestedDigest, owner }: IdempotentCall, nowMs: number): boolean {
+  outcomeOf({ key, digest: requestedDigest, owner }: IdempotentCall, nowMs: number): Uint8Array | undefined {
     const answer = this.#all.get(key)
-    if (answer === undefined || isExpired(answer, nowMs)) return false
+    if (answer === undefined || isExpired(answer, nowMs)) return undefined
     if (owner !== undefined && answer.owner !== undefined && answer.owner !== owner)
-      writeRefusedOutcome(
-        writer,
+      return encodeRefusedOutcome(
         "InvalidArgument",
         `the idempotency key ${JSON.stringify(key)} was already used by another caller: use a different key, or set idempotencyKeys: "shared" in @Replicated`,
       )
-    else if (answer.callDigest === requestedDigest) writer.raw(answer.outcome)
-    else
-      writeRefusedOutcome(
-        writer,
-        "InvalidArgument",
-        `the idempotency key ${JSON.stringify(key)} was used for another call, with another method or other arguments: give each call its own`,
-      )
-    return true
+    if (answer.callDigest === requestedDigest) return answer.outcome
+    return encodeRefusedOutcome(
+      "InvalidArgument",
+      `the idempotency key ${JSON.stringify(key)} was used for another call, with another method or other arguments: give each call its own`,
+    )
   }
 
   /** Caches the outcome of a call that was just executed, and evicts expired or excess entries. */
@@ -265,11 +261,8 @@ function isKey(key: unknown): key is string {
 }
 
 function tooLarge(size: number): Uint8Array {
-  const writer = new ByteWriter(256)
-  writeRefusedOutcome(
-    writer,
+  return encodeRefusedOutcome(
     "ResultTooLarge",
     `the command was executed, and is not executed again; its result of ${size} bytes is not remembered, because that is over the limit of ${ANSWER_BYTES_MAX} bytes`,
   )
-  return writer.take()
 }

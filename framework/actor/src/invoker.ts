@@ -1,6 +1,5 @@
 import { type ByteWriter, Unsupported, writeRefusedOutcome } from "@lockstep/core"
 import type { CallerIdentityMode } from "./access.ts"
-import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 import { readArguments, needsContextArgument } from "./argument-bytes.ts"
 import type { ActorKeyAndArguments } from "./call.ts"
 import { CommandContext, commandIdentityOf, type CommandPosition } from "./context.ts"
@@ -19,17 +18,9 @@ import { ignoreRejection, isThenable } from "./promise.ts"
 import { callMethod } from "./rehydrate.ts"
 import type { ResidentActor } from "./resident-actor.ts"
 import { actorFromState, encodedStateOf } from "./row.ts"
-import { validateArgumentsAtReplica } from "./validation/enforcement.ts"
+import { type Admission, type CalledMethod } from "./admission.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
-
-/** A method to call, and the version of the execution rules that applies. */
-export interface InvokedMethod {
-  readonly definition: ActorDefinition
-  readonly member: ActorMethod
-  /** True if the entry is executed under `LEGACY_SEMANTICS_VERSION`. */
-  readonly isLegacy: boolean
-}
 
 /** An error other than ActorError that an actor threw, most likely a bug. Reported in the operator's log. */
 export interface UncaughtError {
@@ -42,41 +33,29 @@ export interface UncaughtError {
 export class ActorMethodInvoker {
   /** The effects of the last run. */
   effects: ReadonlyArray<CommandEffect> = NO_EFFECTS
+  readonly #admission: Admission
   readonly #context: CommandContext
-  #running: InvokedMethod | undefined
+  #running: CalledMethod | undefined
   /**
    * Returns a description of the running command, for error messages. Defined once as a field, to avoid
    * allocating a closure per command.
    */
   readonly #where = (): string => {
-    const { definition, member } = this.#running as InvokedMethod // only called during a command
+    const { definition, member } = this.#running as CalledMethod // only called during a command
     const { key, seq } = this.#context
     return `${definition.type}(${JSON.stringify(key)}).${member.name} at ${seq}`
   }
   #uncaught: Array<UncaughtError> = []
 
-  constructor(callers: CallerIdentityMode | undefined) {
+  constructor(admission: Admission, callers: CallerIdentityMode | undefined) {
+    this.#admission = admission
     this.#context = new CommandContext(callers)
-  }
-
-  /**
-   * Validates a call's arguments, and writes default values into `args`. Returns an error message if the call
-   * must be refused, and undefined otherwise. Skips validation for calls that run under the legacy execution
-   * rules.
-   */
-  validate({ member, isLegacy }: InvokedMethod, args: Array<unknown>): string | undefined {
-    if (isLegacy) return undefined
-    if (member.args === undefined) return validateArgumentsAtReplica(member, args)
-    determinismGuard.enter(inSchema)
-    const problem = validateArgumentsAtReplica(member, args)
-    determinismGuard.leave()
-    return problem
   }
 
   /** Runs the method with validated arguments. */
   run(
     writer: ByteWriter,
-    method: InvokedMethod,
+    method: CalledMethod,
     resident: ResidentActor,
     args: Array<unknown>,
     position: CommandPosition,
@@ -92,7 +71,7 @@ export class ActorMethodInvoker {
   /** Reruns a call that has run before, without reporting its spans and errors again. */
   rerun(
     writer: ByteWriter,
-    method: InvokedMethod,
+    method: CalledMethod,
     resident: ResidentActor,
     command: ActorKeyAndArguments,
     position: CommandPosition,
@@ -100,8 +79,8 @@ export class ActorMethodInvoker {
     const sent = readArguments(method.member, command.readArgs())
     if (typeof sent === "string") return writeRefusedOutcome(writer, "InvalidArgument", sent)
     const args = argumentsOf(sent)
-    const problem = this.validate(method, args)
-    if (problem !== undefined) return writeRefusedOutcome(writer, "InvalidArgument", problem)
+    const refusal = this.#admission.validate(method, args)
+    if (refusal !== undefined) return writeRefusedOutcome(writer, refusal.reason, refusal.detail)
     const reported = this.#uncaught.length
     determinismGuard.silently(() => this.run(writer, method, resident, args, position))
     this.#uncaught.length = reported
@@ -109,7 +88,7 @@ export class ActorMethodInvoker {
 
   writeError(
     writer: ByteWriter,
-    method: InvokedMethod,
+    method: CalledMethod,
     key: string,
     position: CommandPosition,
     error: unknown,
@@ -132,7 +111,7 @@ export class ActorMethodInvoker {
 
   #call(
     writer: ByteWriter,
-    method: InvokedMethod,
+    method: CalledMethod,
     resident: ResidentActor,
     args: Array<unknown>,
     position: CommandPosition,
@@ -143,7 +122,7 @@ export class ActorMethodInvoker {
     let thrown: { readonly error: unknown } | undefined
     this.#context.begin(position, resident, method)
     if (this.#running !== method) this.#running = method
-    if (needsContextArgument(member, args) || (method.isLegacy && member.args !== undefined))
+    if (needsContextArgument(member, args) || (!method.rules.validatesArguments && member.args !== undefined))
       args.push(this.#context)
     determinismGuard.enter(this.#where)
     try {
@@ -176,16 +155,12 @@ export class ActorMethodInvoker {
 
 const NONE: ReadonlyArray<never> = []
 
-function inSchema(): string {
-  return "a schema"
-}
-
 /**
  * Replaces the actor's instance with a copy. Used after a command that must be synchronous has returned a
  * promise. The command's pending asynchronous code refers only to the old instance, and therefore cannot
  * change the actor's state later.
  */
-function detach({ definition }: InvokedMethod, resident: ResidentActor): void {
+function detach({ definition }: CalledMethod, resident: ResidentActor): void {
   const state = encodedStateOf(resident.actor)
   if (!(state instanceof Unsupported)) resident.actor = actorFromState(definition, state)
 }

@@ -5,8 +5,8 @@ import {
   markOutcomeRolledBack,
   type RefusalReason,
   writeRefusedOutcome,
+  encodeRefusedOutcome,
 } from "@lockstep/core"
-import type { IdempotencyCache, IdempotentCall } from "./idempotency.ts"
 import {
   RESULT_BYTES_MAX,
   writeOutcomeForReturnValue,
@@ -68,16 +68,11 @@ export class OutcomeBuffer {
     this.downgradeLast()
   }
 
-  /**
-   * Looks up the call's idempotency key in the cache `answers`. If the key is not found, appends nothing and
-   * returns false. If the same call was made before, appends the cached outcome and returns true. If the key
-   * was used for a different call or by another caller, appends a refusal and returns true.
-   */
-  repeated(answers: IdempotencyCache | undefined, call: IdempotentCall, nowMs: number): boolean {
-    if (answers?.write(this.#writer, call, nowMs) !== true) return false
+  /** Appends the outcome that a call's idempotency key has led to. */
+  repeated(outcome: Uint8Array): void {
+    this.#writer.raw(outcome)
     this.#ends.push(this.#writer.length)
     this.downgradeLast()
-    return true
   }
 
   /**
@@ -115,9 +110,7 @@ export class OutcomeBuffer {
    */
   undo(index: number, reason: RefusalReason, detail: string): void {
     if (index >= this.#ends.length || this.#kept.has(index)) return
-    const writer = new ByteWriter(256)
-    writeRefusedOutcome(writer, reason, detail)
-    this.#undone.set(index, writer.take())
+    this.#undone.set(index, encodeRefusedOutcome(reason, detail))
   }
 
   /** Returns a copy of all outcomes and clears the buffer. */

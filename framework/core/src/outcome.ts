@@ -1,4 +1,4 @@
-import { asBuffer, ByteReader, type ByteWriter, Malformed } from "./bytes.ts"
+import { asBuffer, ByteReader, ByteWriter, Malformed } from "./bytes.ts"
 import { type CanonicalValue, decodeFrom, encodeInto, Unsupported } from "./canonical.ts"
 
 /**
@@ -76,6 +76,12 @@ export function writeRefusedOutcome(writer: ByteWriter, reason: RefusalReason, d
   writer.byte(Kind.Refused)
   writer.byte(REFUSALS.indexOf(reason))
   writer.string(detail.toWellFormed())
+}
+
+export function encodeRefusedOutcome(reason: RefusalReason, detail: string): Buffer {
+  const writer = new ByteWriter(256)
+  writeRefusedOutcome(writer, reason, detail)
+  return writer.take()
 }
 
 /** Decodes the outcomes of a batch's commands, in order. Throws `Malformed`. */

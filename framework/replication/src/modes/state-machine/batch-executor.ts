@@ -13,7 +13,6 @@ import {
   type StoredBatchResult,
   type Batch,
   type BatchCommand,
-  backloggedRefusalFor,
   ByteWriter,
   type OpenSessionEntry,
   type RateLimitsEntry,
@@ -161,6 +160,7 @@ export class BatchExecutor {
       routes: outbox?.routes,
       observer,
       hasOpenRuns: false,
+      backlog: undefined as string | undefined, // set for each command
     }
     observer?.batchBegins?.(this.#cursor.seq, nowMs)
     let spans: Map<number, string> | undefined
@@ -180,11 +180,7 @@ export class BatchExecutor {
         this.#answerUnhosted(batch, command, target)
         continue
       }
-      const overload = target.member.kind === "command" ? outbox?.overloadOf(target.definition) : undefined
-      if (overload !== undefined) {
-        writeRefusedOutcome(writer, ...backloggedRefusalFor(caller, overload))
-        continue
-      }
+      position.backlog = outbox?.overloadOf(target.definition)
       position.index = index
       position.hasOpenRuns =
         outbox !== undefined && outbox.runs.hasOpen({ type: target.definition.type, key: command.key })

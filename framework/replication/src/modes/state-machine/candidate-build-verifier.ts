@@ -221,7 +221,12 @@ class ShadowState {
     this.#actors = actors
     this.#voter = voter
     if (usesMessaging(options.definitions))
-      this.#messaging = new StateMachineMessaging(options, { actors, cursor: past, voter })
+      this.#messaging = new StateMachineMessaging(options, {
+        actors,
+        cursor: past,
+        voter,
+        semantics: () => this.semantics,
+      })
     const state = {
       log: options.logId,
       past,

@@ -7,7 +7,7 @@ import {
   isObserved,
   type Stopwatch,
 } from "@lockstep/actor"
-import { ByteReader, ByteWriter, SEMANTICS_VERSION } from "@lockstep/core"
+import { ByteReader, ByteWriter } from "@lockstep/core"
 import { failureOf } from "../../outbox/failure.ts"
 import { type Delivery, receivedMessageOf } from "../../outbox/inbox.ts"
 import type { DeliveryResult, TransactionalOutbox } from "../../outbox/outbox.ts"
@@ -17,6 +17,8 @@ import type { WorkflowEngine } from "../../messaging/workflow/workflow-engine.ts
 
 /** The log entry at which messages execute. `observer` and `stopwatch` are undefined while it is replayed. */
 export interface MessageEntry extends Pick<CommandPosition, "log" | "seq" | "nowMs"> {
+  /** The version of the execution rules. */
+  readonly semantics: number
   readonly observer: CommandObserver | undefined
   readonly stopwatch: Stopwatch | undefined
 }
@@ -50,10 +52,11 @@ export class MessageExecutor {
     return count
   }
 
-  #execute(delivery: Delivery, { log, seq, nowMs, observer, stopwatch }: MessageEntry): DeliveryResult {
+  #execute(delivery: Delivery, entry: MessageEntry): DeliveryResult {
+    const { log, seq, nowMs, semantics, observer, stopwatch } = entry
     const { type, key, member, args, trace } = delivery.message
     const message = receivedMessageOf(delivery)
-    const target = this.#actors.find(type, member, SEMANTICS_VERSION, message)
+    const target = this.#actors.find(type, member, semantics, message)
     if (typeof target === "string")
       return {
         effects: undefined,

@@ -23,6 +23,8 @@ interface ReplicaParts {
   readonly actors: ActorTable
   readonly cursor: LogCursor
   readonly voter: Voter
+  /** Returns the version of the execution rules at the cursor. */
+  semantics(): number
 }
 
 /**
@@ -57,7 +59,7 @@ export class StateMachineMessaging {
     this.#workflows = new WorkflowEngine({ ...options, outbox, actors, voters: () => voter.roster.voters })
     this.#effects = new EffectScheduler(outbox.runs, options, options.replica)
     this.#executor = new MessageExecutor(actors, outbox, this.#workflows)
-    this.#entry = { log, seq: 0, nowMs: 0, observer: undefined, stopwatch: undefined }
+    this.#entry = { log, seq: 0, nowMs: 0, semantics: 0, observer: undefined, stopwatch: undefined }
   }
 
   get view(): MessagingView {
@@ -105,7 +107,14 @@ export class StateMachineMessaging {
     const { seq, timeNs } = this.#parts.cursor
     const nowMs = Number(timeNs / 1_000_000n)
     const { observer, stopwatch } = isReplayed ? NOT_OBSERVED : this.#options
-    this.#entry = { log: this.#entry.log, seq, nowMs, observer, stopwatch }
+    this.#entry = {
+      log: this.#entry.log,
+      seq,
+      nowMs,
+      semantics: this.#parts.semantics(),
+      observer,
+      stopwatch,
+    }
     this.#ticks.observeStep(nowMs, isOwnTick && !isReplayed)
     this.outbox.begin(nowMs)
     this.#workflows.begin(this.#entry)

@@ -41,7 +41,7 @@ export function createReplicaParts(
   const sessions = new SessionTable(options.sessionLimits)
   const cursor = new LogCursor(options)
   const messaging = usesMessaging(definitions)
-    ? new StateMachineMessaging(options, { actors, cursor, voter })
+    ? new StateMachineMessaging(options, { actors, cursor, voter, semantics: () => cutover.semantics })
     : undefined
   const state = { actors, sessions, outbox: messaging?.outbox }
   const execution = new BatchExecutor({ log, past: cursor, ...state, observer, stopwatch })

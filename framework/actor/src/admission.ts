@@ -1,0 +1,134 @@
+import { backloggedRefusalFor, type ByteReader, type RefusalReason } from "@lockstep/core"
+import { accessDenialReason, type CallerIdentityMode, callerNameOf, messageDenialReason } from "./access.ts"
+import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
+import { argumentCountProblem, readArguments } from "./argument-bytes.ts"
+import type { ExecutionRules } from "./execution-rules.ts"
+import { determinismGuard } from "./guard.ts"
+import {
+  argumentsOf,
+  type IdempotencyCache,
+  type IdempotentCall,
+  idempotencyKeyOwnerOf,
+} from "./idempotency.ts"
+import type { ReceivedMessage } from "./messaging.ts"
+import { FrozenActor } from "./row.ts"
+import { validateArgumentsAtReplica } from "./validation/enforcement.ts"
+
+// Replicas vote on the refusals in this file, and so on the order of its checks. Change either only with
+// `SEMANTICS_VERSION`.
+
+/** A method to call, and the execution rules that apply. */
+export interface CalledMethod {
+  readonly definition: ActorDefinition
+  readonly member: ActorMethod
+  readonly rules: ExecutionRules
+}
+
+/** Who makes a call, and when. */
+export interface CallOrigin {
+  /** The client's id. */
+  readonly caller: string
+  /** Set if the call handles a message. It then has no client. */
+  readonly message?: ReceivedMessage | undefined
+  readonly nowMs: number
+  /** Set if the class has too many undelivered messages to accept a client's command. Describes the limit. */
+  readonly backlog?: string | undefined
+}
+
+/** A call's decoded arguments, with its idempotency key if it has one. */
+export type SentCall = Array<unknown> | IdempotentCall
+
+/** The reason why a call is not executed. */
+export class Refusal {
+  readonly reason: RefusalReason
+  readonly detail: string
+
+  constructor(reason: RefusalReason, detail: string) {
+    this.reason = reason
+    this.detail = detail
+  }
+}
+
+interface AdmissionOptions {
+  readonly callers: CallerIdentityMode | undefined
+  /** Whether schemas run under the determinism guard. */
+  readonly guardsSchemas: boolean
+  /** False if several replicas may execute commands on one actor concurrently. */
+  readonly supportsKeys: boolean
+}
+
+/**
+ * The checks before a method runs, for every mode and for clients' calls and messages alike. An executor calls
+ * `read()`, then loads the actor, and then calls `decide()`. Only a caller's rate limit comes earlier.
+ */
+export class Admission {
+  readonly #options: AdmissionOptions
+
+  constructor(options: AdmissionOptions) {
+    this.#options = options
+  }
+
+  /** Makes the checks that need no actor, and returns the decoded call. */
+  read(method: CalledMethod, args: ByteReader, origin: CallOrigin): SentCall | Refusal {
+    const { definition, member, rules } = method
+    const { caller, message } = origin
+    const { callers } = this.#options
+    const backlogged = rules.backlogRefusesRepetitions ? backlogRefusalOf(member, origin) : undefined
+    if (backlogged !== undefined) return backlogged
+    const denied =
+      message === undefined
+        ? accessDenialReason(member, caller, callers)
+        : messageDenialReason(member, message)
+    if (denied !== undefined) return new Refusal("Forbidden", denied)
+    const sent = readArguments(member, args)
+    if (typeof sent === "string") return new Refusal("InvalidArgument", sent)
+    const miscount = rules.validatesArguments ? undefined : argumentCountProblem(member, argumentsOf(sent))
+    if (miscount !== undefined) return new Refusal("InvalidArgument", miscount)
+    if (Array.isArray(sent) || !rules.ownsKeys) return sent
+    return { ...sent, owner: idempotencyKeyOwnerOf(definition, callerNameOf(caller, callers)) }
+  }
+
+  /**
+   * Makes the remaining checks. Returns undefined if the method may run; the call's arguments then hold their
+   * default values. Returns an encoded outcome if the call's idempotency key has been used.
+   */
+  decide(
+    method: CalledMethod,
+    sent: SentCall,
+    actor: object | undefined,
+    answers: IdempotencyCache | undefined,
+    origin: CallOrigin,
+  ): Refusal | Uint8Array | undefined {
+    if (actor instanceof FrozenActor) return new Refusal("StateUnsupported", actor.reason)
+    if (!Array.isArray(sent)) {
+      if (!this.#options.supportsKeys) return new Refusal("InvalidArgument", NO_KEYS)
+      // A refusal says that nothing was executed, so neither a backlog nor a stricter schema may refuse a repetition.
+      const outcome = answers?.outcomeOf(sent, origin.nowMs)
+      if (outcome !== undefined) return outcome
+    }
+    return backlogRefusalOf(method.member, origin) ?? this.validate(method, argumentsOf(sent))
+  }
+
+  /** Applies the method's schemas, and writes default values into `args`. */
+  validate({ member, rules }: CalledMethod, args: Array<unknown>): Refusal | undefined {
+    if (!rules.validatesArguments) return undefined
+    const isGuarded = this.#options.guardsSchemas && member.args !== undefined
+    if (isGuarded) determinismGuard.enter(inSchema)
+    const problem = validateArgumentsAtReplica(member, args)
+    if (isGuarded) determinismGuard.leave()
+    return problem === undefined ? undefined : new Refusal("InvalidArgument", problem)
+  }
+}
+
+function backlogRefusalOf({ kind }: ActorMethod, origin: CallOrigin): Refusal | undefined {
+  const { backlog } = origin
+  if (backlog === undefined || kind !== "command" || origin.message !== undefined) return undefined
+  return new Refusal(...backloggedRefusalFor(origin.caller, backlog))
+}
+
+function inSchema(): string {
+  return "a schema"
+}
+
+const NO_KEYS =
+  "idempotency keys are not supported in this mode, because several replicas may execute commands concurrently. Omit the key"

@@ -1,0 +1,53 @@
+import { LEGACY_SEMANTICS_VERSION } from "@lockstep/core"
+import type { ActorDefinition } from "./actor-class.ts"
+import { type ReceivedMessage } from "./messaging.ts"
+
+/**
+ * The points in which the versions of the execution rules differ. A replica executes an entry under the rules of
+ * the build that is active at that entry, so every version stays in use for as long as a log may hold it.
+ */
+export interface ExecutionRules {
+  /** Whether replicas apply a method's schemas. If not, they only count the arguments. */
+  readonly validatesArguments: boolean
+  /** Whether an outcome can say that the call was forbidden or rolled back. */
+  readonly hasDetailedOutcomes: boolean
+  /** Whether a query, or a command that was rolled back, leaves a new actor behind. */
+  readonly anyCallCreatesActor: boolean
+  /** Whether an idempotency key belongs to the caller that first used it. */
+  readonly ownsKeys: boolean
+  /** Whether an idempotency key is remembered whenever its command's changes are kept. */
+  readonly remembersKeptChanges: boolean
+  /** Whether a full backlog also refuses the repetition of an executed command. */
+  readonly backlogRefusesRepetitions: boolean
+}
+
+/** Returns the rules of a call at an entry of version `semantics`. Messages have never run under version 2. */
+export function executionRulesOf(
+  semantics: number,
+  { mayBeLegacy }: ActorDefinition,
+  message: ReceivedMessage | undefined,
+): ExecutionRules {
+  if (semantics <= LEGACY_SEMANTICS_VERSION && mayBeLegacy && message === undefined) return RULES_2
+  return RULES_3
+}
+
+const RULES_2: ExecutionRules = {
+  validatesArguments: false,
+  hasDetailedOutcomes: false,
+  anyCallCreatesActor: true,
+  ownsKeys: false,
+  remembersKeptChanges: false,
+  backlogRefusesRepetitions: true,
+}
+
+const RULES_3: ExecutionRules = {
+  validatesArguments: true,
+  hasDetailedOutcomes: true,
+  anyCallCreatesActor: false,
+  ownsKeys: true,
+  remembersKeptChanges: true,
+  backlogRefusesRepetitions: true,
+}
+
+/** The rules of the modes in which one replica executes a command. */
+export const CURRENT_RULES: ExecutionRules = { ...RULES_3, backlogRefusesRepetitions: false }
