@@ -10,6 +10,7 @@ const COMMANDS = {
   mutants: "test/simulation/mutation.ts",
   bench: "test/bench/main.ts",
   chaos: "test/chaos/main.ts",
+  soak: "test/soak/main.ts",
 }
 
 function run(file: string, argument: string): { status: number | null; stdout: string; stderr: string } {

@@ -1,3 +1,4 @@
+import { execFileSync } from "node:child_process"
 import { parseArgs, type ParseArgsConfig } from "node:util"
 
 /** Parses a script's arguments. `--help` prints the usage and exits; an unknown option exits with code 2. */
@@ -20,4 +21,20 @@ export function commandLine<const Config extends ParseArgsConfig>(
 export function misuse(message: string): never {
   process.stderr.write(`${message}\nUse --help to list the options.\n`)
   process.exit(2)
+}
+
+/** Parses the value of the option `name`. Anything but a positive number is a usage error. */
+export function positive(name: string, text: string): number {
+  const number = Number(text)
+  if (Number.isFinite(number) && number > 0) return number
+  return misuse(`--${name} must be a positive number, not ${text}.`)
+}
+
+/** Returns the current commit, which a replay needs as well as the seed. */
+export function commit(): string {
+  try {
+    return execFileSync("git", ["rev-parse", "--short", "HEAD"], { encoding: "utf8" }).trim()
+  } catch {
+    return "unknown"
+  }
 }

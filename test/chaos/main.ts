@@ -1,5 +1,4 @@
-import { execFileSync } from "node:child_process"
-import { commandLine, misuse } from "../command-line.ts"
+import { commandLine, commit, misuse, positive } from "../command-line.ts"
 import type { MergingMode } from "./merging/actors.ts"
 import { counted, verdictOf } from "./primary-backup/table.ts"
 import type { Report } from "./run.ts"
@@ -154,18 +153,4 @@ function table({ faults, operations, checks, events, restarts, log, ...rest }: R
     ...checks.flatMap(verdictOf),
   ]
   return `${lines.join("\n")}\n`
-}
-
-function commit(): string {
-  try {
-    return execFileSync("git", ["rev-parse", "--short", "HEAD"], { encoding: "utf8" }).trim()
-  } catch {
-    return "unknown"
-  }
-}
-
-function positive(name: string, text: string): number {
-  const number = Number(text)
-  if (Number.isFinite(number) && number > 0) return number
-  return misuse(`--${name} must be a positive number, not ${text}.`)
 }

@@ -1,5 +1,5 @@
 import { expect, it } from "vitest"
-import { replays, SLICES } from "./slices.ts"
+import { bySuite, replays, SLICES } from "./slices.ts"
 import { runJob } from "./worker.ts"
 
 it(
@@ -9,12 +9,12 @@ it(
     const done = runJob(SLICES.leaderless.long)
     const { faults, checked, repeated, outOfSteps } = done.totals
     expect(replays(done, SLICES.leaderless.long)).toEqual([])
-    expect({ repeated, outOfSteps }).toEqual({ repeated: 2, outOfSteps: 0 })
+    expect({ repeated, outOfSteps }).toEqual({ repeated: bySuite({ long: 2, soak: 4 }), outOfSteps: 0 })
     expect(Object.keys(faults).filter((kind) => !kind.includes(" "))).toHaveLength(26)
-    expect(faults["membership changed"]).toBeGreaterThan(100)
-    expect(faults["replica retired"]).toBeGreaterThan(50)
-    expect(faults["buffer full"]).toBeGreaterThan(250)
-    expect(checked["linearizability"]).toBeGreaterThan(2500)
-    expect(checked["freshness"]).toBeGreaterThan(2500)
+    expect(faults["membership changed"]).toBeGreaterThan(bySuite({ long: 100, soak: 200 }))
+    expect(faults["replica retired"]).toBeGreaterThan(bySuite({ long: 50, soak: 100 }))
+    expect(faults["buffer full"]).toBeGreaterThan(bySuite({ long: 250, soak: 500 }))
+    expect(checked["linearizability"]).toBeGreaterThan(bySuite({ long: 2500, soak: 5000 }))
+    expect(checked["freshness"]).toBeGreaterThan(bySuite({ long: 2500, soak: 5000 }))
   },
 )

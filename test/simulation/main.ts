@@ -1,4 +1,3 @@
-import { execFileSync } from "node:child_process"
 import { once } from "node:events"
 import { readFileSync, writeFileSync } from "node:fs"
 import { availableParallelism } from "node:os"
@@ -14,7 +13,8 @@ import {
   Totals,
   writeHistory,
 } from "@lockstep/testing"
-import { commandLine, misuse } from "../command-line.ts"
+import { commandLine, commit, misuse, positive } from "../command-line.ts"
+import { replayCommand } from "./slices.ts"
 import type { Done, Job } from "./worker.ts"
 
 const kinds: ReadonlyArray<string> = SIMULATED_MODES.map(({ kind }) => kind)
@@ -27,6 +27,7 @@ Runs the protocols in simulated worlds, one per seed, and reports the rules that
 
   --mode MODE          ${kinds.join(" or ")} (default: the first)
   --seeds N            number of worlds (default: 1000)
+  --minutes N          start no more worlds after this time (default: no limit)
   --first N            the first seed (default: 0)
   --purpose PURPOSE    only worlds of this kind: survive, exceed or broken-log
   --workload NAME      only worlds with this workload, such as counter
@@ -43,6 +44,7 @@ const { values: options } = commandLine(USAGE, {
   options: {
     mode: { type: "string", default: "state-machine" },
     seeds: { type: "string", default: "1000" },
+    minutes: { type: "string" },
     first: { type: "string", default: "0" },
     seed: { type: "string" },
     scenario: { type: "string" },
@@ -104,10 +106,12 @@ async function runMany(first: number, seeds: number): Promise<void> {
   const failed: Array<Done["failed"][number]> = []
   const traces: Array<Done["traces"][number]> = []
   const start = performance.now()
+  const deadline =
+    start + (options.minutes === undefined ? Infinity : positive("minutes", options.minutes) * 60_000)
   let next = first
   const work = async (): Promise<void> => {
     const worker = new Worker(new URL("worker.ts", import.meta.url))
-    while (next < first + seeds) {
+    while (next < first + seeds && performance.now() < deadline) {
       const job: Job = { from: next, count: Math.min(CHUNK, first + seeds - next), limits }
       next += job.count
       const done = await doneBy(worker, job)
@@ -149,15 +153,7 @@ function linesOf(traces: ReadonlyArray<Done["traces"][number]>): string {
 }
 
 function failureLine({ seed, rules }: Done["failed"][number]): string {
-  return `seed ${seed} broke: ${rules.join("; ")}\n  replay: npm run simulate -- --mode ${options.mode}${options["rate-limited"] ? " --rate-limited" : ""} --seed ${seed}   (commit ${commit()})`
-}
-
-function commit(): string {
-  try {
-    return execFileSync("git", ["rev-parse", "--short", "HEAD"], { encoding: "utf8" }).trim()
-  } catch {
-    return "unknown"
-  }
+  return `seed ${seed} broke: ${rules.join("; ")}\n  replay: ${replayCommand(seed, limits)}   (commit ${commit()})`
 }
 
 function progress(done: number, seeds: number): void {

@@ -1,5 +1,5 @@
 import { beforeAll, describe, expect, it } from "vitest"
-import { replays, SLICES } from "./slices.ts"
+import { bySuite, replays, SLICES } from "./slices.ts"
 import { type Done, runJob } from "./worker.ts"
 
 const slice = SLICES["primary-backup"].long
@@ -13,9 +13,9 @@ describe("the primary-backup mode in hundreds of simulated worlds", () => {
   it("breaks no rule, and is deterministic", () => {
     const { totals } = done
     expect(replays(done, slice)).toEqual([])
-    expect(totals.repeated).toBe(2)
+    expect(totals.repeated).toBe(bySuite({ long: 2, soak: 4 }))
     expect(totals.outOfSteps).toBe(0)
-    expect(totals.answered).toBeGreaterThan(16_000)
+    expect(totals.answered).toBeGreaterThan(bySuite({ long: 16_000, soak: 32_000 }))
   })
 
   it("encounters every kind of fault and of log failure", () => {
@@ -25,7 +25,7 @@ describe("the primary-backup mode in hundreds of simulated worlds", () => {
     expect(kinds.filter((kind) => kind.startsWith("message "))).toHaveLength(3)
     expect(kinds.filter((kind) => !kind.includes(" "))).toHaveLength(24)
     expect(kinds.filter((kind) => kind.startsWith("membership: "))).toHaveLength(3)
-    expect(totals.faults["membership changed"]).toBeGreaterThan(25)
+    expect(totals.faults["membership changed"]).toBeGreaterThan(bySuite({ long: 25, soak: 50 }))
     expect(Object.keys(totals.purposes).toSorted((a, b) => a.localeCompare(b))).toEqual([
       "broken-log",
       "exceed",
@@ -35,12 +35,12 @@ describe("the primary-backup mode in hundreds of simulated worlds", () => {
 
   it("covers failovers, hand-overs, degraded writes and losses within the reported window", () => {
     const { totals } = done
-    expect(totals.primaries["failovers"]).toBeGreaterThan(150)
-    expect(totals.primaries["handovers"]).toBeGreaterThan(10)
-    expect(totals.primaries["degraded commands"]).toBeGreaterThan(50)
+    expect(totals.primaries["failovers"]).toBeGreaterThan(bySuite({ long: 150, soak: 300 }))
+    expect(totals.primaries["handovers"]).toBeGreaterThan(bySuite({ long: 10, soak: 20 }))
+    expect(totals.primaries["degraded commands"]).toBeGreaterThan(bySuite({ long: 50, soak: 100 }))
     expect(totals.primaries["results lost in asynchronous failovers"]).toBeGreaterThan(0)
-    expect(totals.primaries["checkpoints fetched"]).toBeGreaterThan(25)
-    expect(totals.primaries["records truncated"]).toBeGreaterThan(5)
-    expect(totals.checked["freshness"]).toBeGreaterThan(500)
+    expect(totals.primaries["checkpoints fetched"]).toBeGreaterThan(bySuite({ long: 25, soak: 50 }))
+    expect(totals.primaries["records truncated"]).toBeGreaterThan(bySuite({ long: 5, soak: 10 }))
+    expect(totals.checked["freshness"]).toBeGreaterThan(bySuite({ long: 500, soak: 1000 }))
   })
 })

@@ -1,5 +1,13 @@
 import type { Done, Job } from "./worker.ts"
 
+/** `npm run soak` sets this variable. The long slices of three modes then have more seeds, and higher floors. */
+const IS_SOAK = process.env["LOCKSTEP_SOAK"] === "1"
+
+/** Chooses between a figure of the long suite and that of `npm run soak`. */
+export function bySuite({ long, soak }: { readonly long: number; readonly soak: number }): number {
+  return IS_SOAK ? soak : long
+}
+
 /**
  * The seed ranges that the tests run. They are fixed, so only a code change can cause a failure. `npm test`
  * runs the first seeds, and `npm run test:long` continues from there.
@@ -7,11 +15,11 @@ import type { Done, Job } from "./worker.ts"
 export const SLICES = {
   "state-machine": {
     quick: { from: 0, count: 40, limits: { mode: "state-machine" } },
-    long: { from: 40, count: 560, limits: { mode: "state-machine" } },
+    long: { from: 40, count: bySuite({ long: 560, soak: 960 }), limits: { mode: "state-machine" } },
   },
   "primary-backup": {
     quick: { from: 0, count: 40, limits: { mode: "primary-backup" } },
-    long: { from: 40, count: 260, limits: { mode: "primary-backup" } },
+    long: { from: 40, count: bySuite({ long: 260, soak: 460 }), limits: { mode: "primary-backup" } },
   },
   "multi-master": {
     quick: { from: 0, count: 20, limits: { mode: "multi-master" } },
@@ -19,7 +27,7 @@ export const SLICES = {
   },
   leaderless: {
     quick: { from: 0, count: 20, limits: { mode: "leaderless" } },
-    long: { from: 20, count: 280, limits: { mode: "leaderless" } },
+    long: { from: 20, count: bySuite({ long: 280, soak: 480 }), limits: { mode: "leaderless" } },
   },
   "linked-groups": {
     quick: { from: 0, count: 12, limits: { mode: "linked-groups" } },
@@ -33,8 +41,16 @@ export const SLICES = {
 
 /** Returns the commands that reproduce each failure. */
 export function replays({ failed }: Done, { limits }: Job): ReadonlyArray<string> {
-  return failed.map(
-    ({ seed, rules }) =>
-      `npm run simulate -- --mode ${limits.mode}${limits.rateLimited === true ? " --rate-limited" : ""} --seed ${seed}   # broke: ${rules.join("; ")}`,
-  )
+  return failed.map(({ seed, rules }) => `${replayCommand(seed, limits)}   # broke: ${rules.join("; ")}`)
+}
+
+/** Returns the command that runs one world. The world depends on the constraints as well as on the seed. */
+export function replayCommand(seed: number, { mode, purpose, workload, rateLimited }: Job["limits"]): string {
+  const flags = [
+    mode !== undefined && `--mode ${mode}`,
+    purpose !== undefined && `--purpose ${purpose}`,
+    workload !== undefined && `--workload ${workload}`,
+    rateLimited === true && "--rate-limited",
+  ]
+  return ["npm run simulate --", ...flags.filter(Boolean), `--seed ${seed}`].join(" ")
 }

@@ -1,5 +1,5 @@
 import { beforeAll, describe, expect, it } from "vitest"
-import { replays, SLICES } from "./slices.ts"
+import { bySuite, replays, SLICES } from "./slices.ts"
 import { type Done, runJob } from "./worker.ts"
 
 const slice = SLICES["state-machine"].long
@@ -13,9 +13,9 @@ describe("the state machine mode in hundreds of simulated worlds", () => {
   it("breaks no rule, and is deterministic", () => {
     const { totals } = done
     expect(replays(done, slice)).toEqual([])
-    expect(totals.repeated).toBe(5)
+    expect(totals.repeated).toBe(bySuite({ long: 5, soak: 9 }))
     expect(totals.outOfSteps).toBe(0)
-    expect(totals.answered).toBeGreaterThan(40_000)
+    expect(totals.answered).toBeGreaterThan(bySuite({ long: 40_000, soak: 80_000 }))
   })
 
   it("encounters every kind of fault, lie and log failure", () => {
@@ -26,8 +26,8 @@ describe("the state machine mode in hundreds of simulated worlds", () => {
     expect(kinds.filter((kind) => kind.startsWith("message "))).toHaveLength(3)
     expect(kinds.filter((kind) => !kind.includes(" "))).toHaveLength(20)
     expect(kinds.filter((kind) => kind.startsWith("membership: "))).toHaveLength(3)
-    expect(totals.faults["membership changed"]).toBeGreaterThan(65)
-    expect(totals.faults["upgrade: stated"]).toBeGreaterThan(12)
+    expect(totals.faults["membership changed"]).toBeGreaterThan(bySuite({ long: 65, soak: 130 }))
+    expect(totals.faults["upgrade: stated"]).toBeGreaterThan(bySuite({ long: 12, soak: 25 }))
     expect(Object.keys(totals.purposes).toSorted((a, b) => a.localeCompare(b))).toEqual([
       "broken-log",
       "exceed",
