@@ -1,6 +1,8 @@
+import { availableParallelism } from "node:os"
 import { join, relative } from "node:path"
 import { configDefaults, defineConfig } from "vitest/config"
 import { BaseSequencer, type TestSpecification } from "vitest/node"
+import { FILES_MAX } from "./infra/vitest/admission.ts"
 import { orderTestFiles } from "./infra/vitest/schedule.ts"
 
 const major = Number(process.versions.node.split(".")[0])
@@ -31,6 +33,13 @@ const ALONE = ["framework/actor/test/actors-twice.test.ts", "framework/actor/tes
 /** Limits that only catch hangs. They are generous, because several files share each core. */
 const patient = { hookTimeout: 120_000, expect: { poll: { timeout: 15_000 } } }
 
+/** Isolated files begin when the cores have room for them. */
+const admitted = {
+  maxWorkers: FILES_MAX,
+  setupFiles: ["infra/vitest/before-file.ts"],
+  sequence: { groupOrder: 2 },
+}
+
 /** Orders the files of each project. Projects stay apart, because `pure` reuses a worker only for its next file. */
 class MixingSequencer extends BaseSequencer {
   override async sort(files: Array<TestSpecification>): Promise<Array<TestSpecification>> {
@@ -46,8 +55,7 @@ class MixingSequencer extends BaseSequencer {
 export default defineConfig({
   ...source,
   test: {
-    // For two cores. `npm run test:long` uses four workers, because its tests wait more.
-    maxWorkers: 3,
+    globalSetup: ["infra/vitest/admission.ts"],
     sequence: { sequencer: MixingSequencer },
     projects: [
       {
@@ -58,6 +66,9 @@ export default defineConfig({
           include: ["framework/{core,actor,replication,testing}/test/**/*.test.ts"],
           exclude: [...configDefaults.exclude, LONG, ...ALONE],
           isolate: false,
+          // These tests never wait, and each further worker would load the framework again.
+          maxWorkers: Math.min(availableParallelism(), FILES_MAX),
+          sequence: { groupOrder: 1 },
           testTimeout: 60_000,
         },
       },
@@ -72,6 +83,7 @@ export default defineConfig({
             "test/**/*.test.ts",
           ],
           exclude: [...configDefaults.exclude, LONG, HOSTS],
+          ...admitted,
           ...patient,
           testTimeout: 120_000,
         },
@@ -81,7 +93,7 @@ export default defineConfig({
         test: {
           name: "long",
           include: [LONG],
-          setupFiles: ["infra/vitest/priority.ts"],
+          ...admitted,
           ...patient,
           testTimeout: 300_000,
         },

@@ -1,6 +1,7 @@
 import { existsSync, globSync } from "node:fs"
 import { join } from "node:path"
 import { describe, expect, it } from "vitest"
+import { Admission } from "../infra/vitest/admission.ts"
 import { BUSY, orderTestFiles, TIMED, WAITING } from "../infra/vitest/schedule.ts"
 import { root } from "./source.ts"
 
@@ -15,5 +16,29 @@ describe("the order of the test files", () => {
     expect(ordered.toSorted()).toEqual(files.toSorted())
     expect(ordered.slice(0, 2)).toEqual([BUSY[0], WAITING[0]])
     expect(ordered.at(-1)).toContain(TIMED.at(-1))
+  })
+})
+
+describe("the admission of test files", () => {
+  function enterSix() {
+    const admission = new Admission()
+    const begun: Array<number> = []
+    const leave = [0, 1, 2, 3, 4, 5].map((file) => admission.enter(() => begun.push(file)))
+    return { admission, begun, leave }
+  }
+
+  it("keeps three files running on busy cores", () => {
+    const { admission, begun, leave } = enterSix()
+    admission.observe(0.05)
+    expect(begun).toEqual([0, 1, 2])
+    leave[1]?.()
+    expect(begun).toEqual([0, 1, 2, 3])
+  })
+
+  it("adds one file after an idle interval, and does not replace it", () => {
+    const { admission, begun, leave } = enterSix()
+    admission.observe(0.9)
+    leave[3]?.()
+    expect(begun).toEqual([0, 1, 2, 3])
   })
 })
