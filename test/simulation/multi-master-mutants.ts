@@ -47,7 +47,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "folded-too-early",
-    bug: "CRDT metadata is compacted before all replicas have the changes",
+    bug: "CRDT metadata is pruned before all replicas have the changes",
     file: "replication/src/modes/multi-master/peer-tracker.ts",
     find: "stable.meet(peer.known)",
     replace: "stable.copy()",
@@ -150,7 +150,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "increments-go-to-a-sealed-sum",
-    bug: "an increment after a deletion joins the running sum, which compaction drops",
+    bug: "an increment after a deletion joins the running sum, which pruning drops",
     file: "replication/src/crdt/counter-reset.ts",
     find: "resets.get(baselinesName(ref.name)) ?? resets.get(sealName(ref.name))",
     replace: "resets.get(baselinesName(ref.name))",

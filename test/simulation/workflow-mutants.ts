@@ -12,7 +12,7 @@ export const WORKFLOW_MUTANTS: ReadonlyArray<Mutant> = [
     file: `${WORKFLOW}replay.ts`,
     find: 'if (event._tag === "Begin") count++',
     replace:
-      'if (event._tag === "Begin") count++; if (event.kind === "effect") try { decision.step.action.effect({}) } catch {}',
+      'if (event._tag === "Begin") count++; if (event.kind === "effect") try { decision.step.spec.effect({}) } catch {}',
     seed: 1,
     seedsMax: 100,
     mode,

@@ -21,13 +21,13 @@ import { ChangeTracker, type ActorsAwaitingCheckpoint } from "./change-tracker.t
 import type { CommandPosition } from "./context.ts"
 import type { ActorDefinition } from "./actor-class.ts"
 import { answersInTombstone, DELETED_ROW, isDeletedRow, isTombstone, rowOfDeletedActor } from "./deletion.ts"
-import { isDeleting } from "./effect-context.ts"
+import { isDeleting } from "./action-context.ts"
 import { determinismGuard } from "./guard.ts"
 import { IdempotencyCache, argumentsOf } from "./idempotency.ts"
 import { ActorMethodInvoker, type UncaughtError } from "./invoker.ts"
 import type { StoredRowIds } from "./key-index.ts"
 import { answerKeysCall, type BucketKeys, KEYS_METHOD } from "./key-listing.ts"
-import type { CommandEffect, ReceivedMessage } from "./messaging.ts"
+import type { Action, ReceivedMessage } from "./messaging.ts"
 import { findMethod } from "./method-lookup.ts"
 import { WrongBuild } from "./migration.ts"
 import { ModuleVariableTracker } from "./module-state.ts"
@@ -99,8 +99,8 @@ export class ActorTable {
   readonly #callers: CallerIdentityMode | undefined
   #passivation: { readonly rowSource: ActorRowSource; readonly residents: EvictionQueue } | undefined
   #size = 0
-  /** The effects of the last command, if its changes were kept. */
-  #keptEffects: ReadonlyArray<CommandEffect> | undefined
+  /** The actions of the last command, if its changes were kept. */
+  #keptActions: ReadonlyArray<Action> | undefined
 
   constructor(options: {
     readonly definitions: ReadonlyMap<string, ActorDefinition>
@@ -200,7 +200,7 @@ export class ActorTable {
 
   /**
    * Executes one command and writes its outcome. Errors in the command become outcomes and are never thrown.
-   * Returns the command's effects. Returns undefined if its changes were not kept, and for a query. Throws
+   * Returns the command's actions. Returns undefined if its changes were not kept, and for a query. Throws
    * Malformed if the actor's checkpoint row is damaged.
    */
   execute(
@@ -208,9 +208,9 @@ export class ActorTable {
     target: ResolvedMethod,
     command: ActorKeyAndArguments,
     position: CommandPosition,
-  ): ReadonlyArray<CommandEffect> | undefined {
+  ): ReadonlyArray<Action> | undefined {
     const start = writer.length
-    this.#keptEffects = undefined
+    this.#keptActions = undefined
     if (this.#directory.hasTombstones) this.removeExpiredTombstones(position.nowMs)
     if (target.member === KEYS_METHOD) this.#listKeys(writer, target.definition, command, position.caller)
     else this.#execute(writer, target, command, position)
@@ -220,7 +220,7 @@ export class ActorTable {
         start,
         target.rules.hasDetailedOutcomes ? position.caller : undefined,
       )
-    return this.#keptEffects
+    return this.#keptActions
   }
 
   #execute(
@@ -258,8 +258,8 @@ export class ActorTable {
     else if (target.definition.onError === "rollback")
       isKept = this.#executeAtomically(writer, target, resident, command, args, position)
     else this.#invoker.run(writer, target, resident, args, position)
-    const effects = isKept && member.kind === "command" ? this.#invoker.effects : undefined
-    this.#keptEffects = effects
+    const actions = isKept && member.kind === "command" ? this.#invoker.actions : undefined
+    this.#keptActions = actions
     if (!isKept && rules.hasDetailedOutcomes) markOutcomeRolledBack(writer, start)
     if (keyed !== undefined) {
       const outcome = writer.view().subarray(start)
@@ -271,14 +271,14 @@ export class ActorTable {
         (resident.answers ??= new IdempotencyCache()).add(keyed, outcome, position.nowMs)
     }
     // Only a command whose changes are kept replaces a tombstone with an actor.
-    if (effects === undefined ? inherited !== undefined : isDeleting(effects)) {
+    if (actions === undefined ? inherited !== undefined : isDeleting(actions)) {
       if (existing !== undefined) this.#size--
-      if (effects === undefined && keyed === undefined) return
+      if (actions === undefined && keyed === undefined) return
       const row = rowOfDeletedActor(resident.answers, position.nowMs)
       return this.#setRemains(target.definition.type, resident.key, row)
     }
     if (existing !== undefined) return
-    if (rules.anyCallCreatesActor || effects !== undefined || resident.answers !== undefined)
+    if (rules.anyCallCreatesActor || actions !== undefined || resident.answers !== undefined)
       this.#register(target, found?.takeOver(resident) ?? resident)
   }
 
@@ -536,7 +536,7 @@ export class ActorTable {
       return false
     }
     const first = Buffer.from(writer.view().subarray(start))
-    const { effects } = this.#invoker
+    const { actions } = this.#invoker
     const visited = new Set<object>()
     const after = encodedStateOf(actor, visited)
     const refuse = (reason: RefusalReason, detail: string): false => {
@@ -557,7 +557,7 @@ export class ActorTable {
       writer.truncate(start)
       this.#invoker.rerun(writer, target, twin, command, position)
       if (!first.equals(writer.view().subarray(start))) return "gave different results"
-      if (!isDeepStrictEqual(effects, this.#invoker.effects)) return "sent different messages or events"
+      if (!isDeepStrictEqual(actions, this.#invoker.actions)) return "sent different messages or events"
       return hasState(twin.actor, after, visited) ? undefined : "left different states"
     }
     let difference = rerun()

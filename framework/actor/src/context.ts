@@ -2,7 +2,7 @@ import { encode } from "@lockstep/core"
 import { callerNameOf, type CallerIdentityMode } from "./access.ts"
 import type { ActorContext } from "./actor-context.ts"
 import type { InjectionToken } from "./dependency.ts"
-import { type CommandScope, EffectContext } from "./effect-context.ts"
+import { type CommandScope, ActionContext } from "./action-context.ts"
 import { type ActorLogger, createLogger } from "./logger.ts"
 import { type MessageRoutes, senderIdOf, senderNameOf } from "./messaging.ts"
 import type { CommandIdentity, CommandObserver } from "./observer.ts"
@@ -50,7 +50,7 @@ type RunningMethod = Pick<CommandScope, "definition" | "member">
  * The `ActorContext` that commands receive in state machine mode. One instance is reused for all commands, to
  * avoid an allocation per command. Its members throw if they are used after the command has ended.
  */
-export class CommandContext extends EffectContext implements ActorContext {
+export class CommandContext extends ActionContext implements ActorContext {
   #method: RunningMethod | undefined
   #position: CommandPosition | undefined
   #actor: { readonly key: string } | undefined
@@ -133,7 +133,7 @@ export class CommandContext extends EffectContext implements ActorContext {
   startRun(args: ReadonlyArray<unknown>): string {
     const { definition, member, routes } = this.scope()
     const token = this.uuid().replaceAll(/-.?/g, "").slice(0, 20) // without the version's and variant's digits
-    this.addEffect({
+    this.addAction({
       _tag: "Start",
       token,
       member: member.name,

@@ -5,7 +5,7 @@ import type { CrdtAdapter } from "./crdt-adapter.ts"
 import type { Injector } from "./injector.ts"
 import type { UncaughtError } from "./invoker.ts"
 import type { BucketKeys } from "./key-listing.ts"
-import type { CommandEffect, MessageRoutes, ReceivedMessage } from "./messaging.ts"
+import type { Action, MessageRoutes, ReceivedMessage } from "./messaging.ts"
 import type { CommandObserver } from "./observer.ts"
 import type { Stopwatch } from "./stopwatch.ts"
 
@@ -80,10 +80,10 @@ export interface ExecutionResult {
    */
   readonly rows: ReadonlyArray<Uint8Array | undefined>
   /**
-   * The effects of each command, by its index. An element is undefined if the command's changes were not kept,
+   * The actions of each command, by its index. An element is undefined if the command's changes were not kept,
    * and for a query. Present only if the request has `routes`.
    */
-  readonly effects?: ReadonlyArray<ReadonlyArray<CommandEffect> | undefined> | undefined
+  readonly actions?: ReadonlyArray<ReadonlyArray<Action> | undefined> | undefined
 }
 
 export interface ExecutorOptions {

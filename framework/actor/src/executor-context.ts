@@ -2,7 +2,7 @@ import { digest, encode } from "@lockstep/core"
 import { callerNameOf } from "./access.ts"
 import type { ActorContext } from "./actor-context.ts"
 import type { InjectionToken } from "./dependency.ts"
-import { type CommandScope, EffectContext } from "./effect-context.ts"
+import { type CommandScope, ActionContext } from "./action-context.ts"
 import type { ActorToExecute, CommandToExecute, ExecutionRequest, ExecutorOptions } from "./execution.ts"
 import type { IdempotentCall } from "./idempotency.ts"
 import { type ActorLogger, createLogger } from "./logger.ts"
@@ -36,7 +36,7 @@ export function executedCommandOf(
  * The `ActorContext` in modes where a single replica executes a command. Uses that replica's clock and
  * randomness.
  */
-export class SingleReplicaActorContext extends EffectContext implements ActorContext {
+export class SingleReplicaActorContext extends ActionContext implements ActorContext {
   readonly #observation: CommandTraceHandle | undefined
   readonly #options: ExecutorOptions
   readonly #location: CommandLocation

@@ -20,12 +20,12 @@ import type {
 import type { CrdtAdapter } from "./crdt-adapter.ts"
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 import { answersInTombstone, isDeletedRow, isTombstone, rowOfDeletedActor } from "./deletion.ts"
-import { isDeleting, NO_EFFECTS } from "./effect-context.ts"
+import { isDeleting, NO_ACTIONS } from "./action-context.ts"
 import { determinismGuard } from "./guard.ts"
 import { IdempotencyCache, argumentsOf, type IdempotentCall } from "./idempotency.ts"
 import { answerKeysCall, KEYS_METHOD } from "./key-listing.ts"
 import { outlet } from "./logger.ts"
-import { type CommandEffect, isResultRead } from "./messaging.ts"
+import { type Action, isResultRead } from "./messaging.ts"
 import { findMethod } from "./method-lookup.ts"
 import { WrongBuild } from "./migration.ts"
 import { type CommandTraceHandle, isObserved } from "./observer.ts"
@@ -90,7 +90,7 @@ export class Executor {
     outcomes.client = execution.client
     const savepoints = new Savepoints(this.#options.state, execution.writer)
     this.#runRemaining(
-      { execution, loadedActors, outcomes, savepoints, effects: execution.routes && [], next: 0 },
+      { execution, loadedActors, outcomes, savepoints, actions: execution.routes && [], next: 0 },
       done,
     )
   }
@@ -284,11 +284,11 @@ export class Executor {
    */
   #settle(running: RunningCommand): void {
     const { type, member, loaded, keyed, restore, outcomes, observation, lap } = running
-    const effects = running.context?.takeEffects() ?? NO_EFFECTS
+    const actions = running.context?.takeActions() ?? NO_ACTIONS
     if (restore === undefined || isSuccessOutcome(outcomes.last)) {
       if (loaded.actor !== undefined) this.#options.state?.endCall?.(loaded.actor, member.kind)
       loaded.hasRun = true
-      if (member.kind === "command") this.#keep(running, effects)
+      if (member.kind === "command") this.#keep(running, actions)
     } else {
       loaded.actor = restore()
       outcomes.markUndone()
@@ -304,13 +304,13 @@ export class Executor {
   }
 
   /** Records that a command's changes are kept. If it has deleted its actor, a new instance takes the place. */
-  #keep({ loaded, job, index }: RunningCommand, effects: ReadonlyArray<CommandEffect>): void {
+  #keep({ loaded, job, index }: RunningCommand, actions: ReadonlyArray<Action>): void {
     loaded.isWritten = true
-    if (job.effects !== undefined) job.effects[index] = effects
+    if (job.actions !== undefined) job.actions[index] = actions
     const { definition, actor } = loaded
     const { state } = this.#options
     if (loaded.isDeleted === true) loaded.isDeleted = false
-    if (!isDeleting(effects) || definition === undefined || actor === undefined) return
+    if (!isDeleting(actions) || definition === undefined || actor === undefined) return
     if (state === undefined) {
       loaded.actor = construct(definition)
       loaded.isDeleted = true
@@ -334,14 +334,14 @@ export class Executor {
   }
 
   #finish(job: Job): ExecutionResult {
-    const { execution, loadedActors, outcomes, effects, next } = job
+    const { execution, loadedActors, outcomes, actions, next } = job
     const rows = loadedActors.map((loaded, i) =>
       loaded.isDeleted === true ? this.#finishDeleted(job, loaded, i) : this.#finishActor(job, loaded, i),
     )
     for (let left = execution.commands.length - next; left > 0; left--) outcomes.refused("Postponed", "")
     const bytes = outcomes.take()
     if (bytes.length <= SPARE_BYTES_MAX) this.#spare = outcomes
-    return { token: execution.token, outcomes: bytes, rows, ...(effects && { effects }) }
+    return { token: execution.token, outcomes: bytes, rows, ...(actions && { actions }) }
   }
 
   /** Returns the row of an actor that a batch leaves deleted, or undefined if there is nothing to store. */
@@ -425,7 +425,7 @@ interface Job {
   readonly loadedActors: ReadonlyArray<LoadedActor>
   readonly outcomes: OutcomeBuffer
   readonly savepoints: Savepoints
-  readonly effects: Array<ReadonlyArray<CommandEffect> | undefined> | undefined
+  readonly actions: Array<ReadonlyArray<Action> | undefined> | undefined
   next: number
 }
 
@@ -478,12 +478,12 @@ interface LoadedActor {
   readonly cached: CachedActor | undefined
 }
 
-/** Replaces the outcomes of all calls to one actor with a refusal, and discards their effects. */
+/** Replaces the outcomes of all calls to one actor with a refusal, and discards their actions. */
 function undoCommandsOf(job: Job, actor: number, reason: RefusalReason, detail: string): undefined {
   for (const [i, command] of job.execution.commands.entries()) {
     if (command.actor !== actor) continue
     job.outcomes.undo(i, reason, detail)
-    if (job.effects !== undefined) job.effects[i] = undefined
+    if (job.actions !== undefined) job.actions[i] = undefined
   }
   return undefined
 }

@@ -3,11 +3,11 @@ import type { CallerIdentityMode } from "./access.ts"
 import { readArguments, needsContextArgument } from "./argument-bytes.ts"
 import type { ActorKeyAndArguments } from "./call.ts"
 import { CommandContext, commandIdentityOf, type CommandPosition } from "./context.ts"
-import { NO_EFFECTS } from "./effect-context.ts"
+import { NO_ACTIONS } from "./action-context.ts"
 import { determinismGuard } from "./guard.ts"
 import { argumentsOf } from "./idempotency.ts"
 import { outlet } from "./logger.ts"
-import { type CommandEffect, isResultRead } from "./messaging.ts"
+import { type Action, isResultRead } from "./messaging.ts"
 import {
   RESULT_BYTES_MAX,
   writeOutcomeForReturnValue,
@@ -31,8 +31,8 @@ export interface UncaughtError {
 
 /** Calls methods under the determinism guard, and writes their outcomes. */
 export class ActorMethodInvoker {
-  /** The effects of the last run. */
-  effects: ReadonlyArray<CommandEffect> = NO_EFFECTS
+  /** The actions of the last run. */
+  actions: ReadonlyArray<Action> = NO_ACTIONS
   readonly #admission: Admission
   readonly #context: CommandContext
   #running: CalledMethod | undefined
@@ -132,7 +132,7 @@ export class ActorMethodInvoker {
     }
     const violation = determinismGuard.leave()
     this.#context.end()
-    this.effects = this.#context.takeEffects()
+    this.actions = this.#context.takeActions()
     if (violation !== undefined) return writeRefusedOutcome(writer, "Nondeterminism", violation.message)
     if (thrown !== undefined) return this.writeError(writer, method, resident.key, position, thrown.error)
     try {

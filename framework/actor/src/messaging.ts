@@ -36,17 +36,17 @@ export function classVersionsOf(
 }
 
 /** A change outside its actor's fields that a command asks for. It shares the fate of the command's state. */
-export type CommandEffect =
-  | SendEffect
+export type Action =
+  | SendAction
   | { readonly _tag: "Cancel"; readonly name: string }
   /** `event` is in canonical encoding. */
   | { readonly _tag: "Emit"; readonly event: Uint8Array }
-  /** Applies after all other effects of the command. */
+  /** Applies after all other actions of the command. */
   | { readonly _tag: "Delete" }
-  | StartEffect
+  | StartAction
 
 /** Starts a run of one of the actor's workflows. */
-export interface StartEffect {
+export interface StartAction {
   readonly _tag: "Start"
   readonly token: string
   readonly member: string
@@ -55,7 +55,7 @@ export interface StartEffect {
   readonly callerName: string | undefined
 }
 
-export interface SendEffect {
+export interface SendAction {
   readonly _tag: "Send"
   readonly group: GroupName
   readonly type: string

@@ -79,7 +79,7 @@ export interface RateLimitsEntry {
  * it is shutting down. A replica's newer announcement replaces its older ones.
  */
 export interface BuildAnnouncementEntry {
-  readonly _tag: "Runs"
+  readonly _tag: "BuildAnnouncement"
   readonly replica: ReplicaId
   readonly build: Build
   /**
@@ -108,7 +108,7 @@ export interface BuildAnnouncementEntry {
  * again.
  */
 export interface AbandonBuildEntry {
-  readonly _tag: "Waiver"
+  readonly _tag: "AbandonBuild"
   readonly answered: number
 }
 
@@ -361,7 +361,7 @@ export function encodeBuildAnnouncement({
 }: Omit<BuildAnnouncementEntry, "_tag">): Buffer {
   payload.reset()
   payload.byte(VERSION)
-  payload.byte(Kind.Runs)
+  payload.byte(Kind.BuildAnnouncement)
   payload.string(replica)
   payload.byte(isLeaving ? 1 : 0)
   payload.byte(knowsAll ? 1 : 0)
@@ -373,7 +373,7 @@ export function encodeBuildAnnouncement({
 export function encodeAbandonBuildEntry(answered: number): Buffer {
   payload.reset()
   payload.byte(VERSION)
-  payload.byte(Kind.Waiver)
+  payload.byte(Kind.AbandonBuild)
   payload.varint(answered)
   return payload.take()
 }
@@ -404,8 +404,8 @@ const Kind = {
   Attestation: 2,
   Reconfiguration: 3,
   Upgrade: 4,
-  Runs: 7,
-  Waiver: 8,
+  BuildAnnouncement: 7,
+  AbandonBuild: 8,
 } as const
 const payload = new ByteWriter(64 * 1024)
 
@@ -421,10 +421,10 @@ function readKind(kind: number, reader: ByteReader, bytes: Buffer): Envelope {
       return { _tag: "Reconfiguration", roster: readRoster(reader) }
     case Kind.Upgrade:
       return readSchemaEntry(reader)
-    case Kind.Runs:
+    case Kind.BuildAnnouncement:
       return readBuildAnnouncement(reader)
-    case Kind.Waiver:
-      return { _tag: "Waiver", answered: reader.varint() }
+    case Kind.AbandonBuild:
+      return { _tag: "AbandonBuild", answered: reader.varint() }
     default: {
       const body = bytes.subarray(reader.position)
       reader.skip(body.length)
@@ -452,7 +452,7 @@ function readBuildAnnouncement(reader: ByteReader): BuildAnnouncementEntry {
   const replica = reader.name(ReplicaId)
   const [isLeaving, knowsAll] = [reader.flag(), reader.flag()]
   const seen = reader.varint()
-  return { _tag: "Runs", replica, isLeaving, knowsAll, seen, build: readBuild(reader) }
+  return { _tag: "BuildAnnouncement", replica, isLeaving, knowsAll, seen, build: readBuild(reader) }
 }
 
 function readSessionOpening(reader: ByteReader): OpenSessionEntry {

@@ -228,12 +228,12 @@ function rewritten(envelope: Exclude<Envelope, Batch> | PlainBatch): Buffer {
     }
     return writer.take()
   }
-  if (envelope._tag === "Waiver") {
+  if (envelope._tag === "AbandonBuild") {
     writer.byte(8)
     writer.varint(envelope.answered)
     return writer.take()
   }
-  if (envelope._tag === "Runs") return rewrittenRuns(writer, envelope)
+  if (envelope._tag === "BuildAnnouncement") return rewrittenRuns(writer, envelope)
   if (envelope._tag === "ModeSpecificEntry")
     return Buffer.concat([Buffer.of(0x4c, envelope.kind), envelope.body])
   writer.byte(envelope._tag === "Opening" ? 0 : 1)
@@ -257,7 +257,10 @@ function rewritten(envelope: Exclude<Envelope, Batch> | PlainBatch): Buffer {
   return writer.take()
 }
 
-function rewrittenRuns(writer: ByteWriter, envelope: Envelope & { readonly _tag: "Runs" }): Buffer {
+function rewrittenRuns(
+  writer: ByteWriter,
+  envelope: Envelope & { readonly _tag: "BuildAnnouncement" },
+): Buffer {
   const { replica, isLeaving, knowsAll, seen, build } = envelope
   writer.byte(7)
   writer.string(replica)

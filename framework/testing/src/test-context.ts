@@ -3,7 +3,7 @@ import {
   type ActorLogger,
   type ActorLogLine,
   CommandContext,
-  type CommandEffect,
+  type Action,
   type CommandScope,
   createLogger,
   type Duration,
@@ -11,7 +11,7 @@ import {
   Injector,
   millisecondsOf,
   type Provider,
-  type SendEffect,
+  type SendAction,
 } from "@lockstep/actor"
 import { decode, GroupName } from "@lockstep/core"
 
@@ -33,7 +33,7 @@ export interface TestContextOptions {
   readonly dependencies?: ReadonlyArray<Provider>
 }
 
-/** An `ActorContext` that records the effects of methods instead of performing them. */
+/** An `ActorContext` that records the actions of methods instead of performing them. */
 export interface TestContext<Event = unknown> extends ActorContext<Event> {
   /** The messages and timers, in the order of sending. */
   readonly sent: ReadonlyArray<SentMessage>
@@ -100,7 +100,7 @@ class RecordingContext<Event> extends CommandContext implements TestContext<Even
   readonly logs: Array<ActorLogLine> = []
   readonly #options: TestContextOptions
   readonly #injector: Injector
-  readonly #recorded: Array<CommandEffect> = []
+  readonly #recorded: Array<Action> = []
   #nowMs: number
 
   constructor(options: TestContextOptions) {
@@ -157,28 +157,28 @@ class RecordingContext<Event> extends CommandContext implements TestContext<Even
   }
 
   get sent(): ReadonlyArray<SentMessage> {
-    return this.#effects.flatMap((effect) => (effect._tag === "Send" ? sentMessageOf(effect) : []))
+    return this.#actions.flatMap((action) => (action._tag === "Send" ? sentMessageOf(action) : []))
   }
 
   get events(): ReadonlyArray<Event> {
-    return this.#effects.flatMap((effect) => (effect._tag === "Emit" ? [decode(effect.event) as Event] : [])) // emit() took an Event
+    return this.#actions.flatMap((action) => (action._tag === "Emit" ? [decode(action.event) as Event] : [])) // emit() took an Event
   }
 
   get cancelled(): ReadonlyArray<string> {
-    return this.#effects.flatMap((effect) => (effect._tag === "Cancel" ? effect.name : []))
+    return this.#actions.flatMap((action) => (action._tag === "Cancel" ? action.name : []))
   }
 
   get isDeleted(): boolean {
-    return this.#effects.some(({ _tag }) => _tag === "Delete")
+    return this.#actions.some(({ _tag }) => _tag === "Delete")
   }
 
-  get #effects(): ReadonlyArray<CommandEffect> {
-    this.#recorded.push(...this.takeEffects())
+  get #actions(): ReadonlyArray<Action> {
+    this.#recorded.push(...this.takeActions())
     return this.#recorded
   }
 }
 
-function sentMessageOf({ type, key, member, args, timer }: SendEffect): SentMessage {
+function sentMessageOf({ type, key, member, args, timer }: SendAction): SentMessage {
   return {
     type,
     key,

@@ -15,7 +15,7 @@ import {
   type EffectPolicy,
   Parallel,
   RecordedStep,
-  type StepAction,
+  type StepSpec,
   Task,
   type TaskHost,
 } from "./task.ts"
@@ -158,8 +158,8 @@ export class StepFactory implements WorkflowContext {
     return this.#register(new Parallel(this.#host, kind, tasks))
   }
 
-  #step<Result>(action: StepAction): Step<Result> {
-    return this.#register(new RecordedStep(this.#host, action))
+  #step<Result>(spec: StepSpec): Step<Result> {
+    return this.#register(new RecordedStep(this.#host, spec))
   }
 
   #register<Result>(task: Task): Step<Result> {

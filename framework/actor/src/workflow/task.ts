@@ -5,7 +5,7 @@ import type { EffectAttempt, Step, StepRequest, Steps } from "./workflow-context
 // Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
 
 /** The work of a step that the history records. */
-export type StepAction =
+export type StepSpec =
   | {
       readonly kind: "call" | "child"
       readonly definition: ActorDefinition
@@ -107,27 +107,27 @@ export function cancellation(): Settled {
 
 /** A step that the history records. */
 export class RecordedStep extends Task {
-  readonly action: StepAction
+  readonly spec: StepSpec
   /** 0 until the step has begun. */
   number = 0
   #target: string | undefined
 
-  constructor(host: TaskHost, action: StepAction) {
+  constructor(host: TaskHost, spec: StepSpec) {
     super(host)
-    this.action = action
+    this.spec = spec
   }
 
   /** The actor and method of a call, or the name of an effect. */
   get target(): string {
-    const { action } = this
-    if (action.kind === "effect") return action.name
-    return "member" in action
-      ? (this.#target ??= `${action.definition.type}(${JSON.stringify(action.key)}).${action.member.name}`)
+    const { spec } = this
+    if (spec.kind === "effect") return spec.name
+    return "member" in spec
+      ? (this.#target ??= `${spec.definition.type}(${JSON.stringify(spec.key)}).${spec.member.name}`)
       : ""
   }
 
   get description(): string {
-    const { kind } = this.action
+    const { kind } = this.spec
     if (kind === "effect") return `context.run(${JSON.stringify(this.target)})`
     return this.target === "" ? `context.${kind}()` : `${this.target}()`
   }

@@ -116,13 +116,13 @@ export class WorkflowExecution implements ContextHost {
    * Evaluates the condition of an open `until` on a copy of the actor. Returns the step's outcome, or undefined if it
    * must wait on. A replay evaluates no conditions, so this must leave no trace in the execution.
    */
-  check({ action }: RecordedStep, actor: object, nowMs: number): Uint8Array | undefined {
-    if (action.kind !== "until") return undefined
+  check({ spec }: RecordedStep, actor: object, nowMs: number): Uint8Array | undefined {
+    if (spec.kind !== "until") return undefined
     const before = this.nowMs
     this.#hasRunCondition = true
     ;[this.#actor, this.nowMs] = [actor, nowMs]
     const result = this.#guarded(() => {
-      const value = action.condition()
+      const value = spec.condition()
       if (!isThenable(value)) return value
       ignoreRejection(value)
       return this.#refuse("the condition of context.until() must not be async. Do I/O in context.run()")
@@ -176,7 +176,7 @@ export class WorkflowExecution implements ContextHost {
   }
 
   abort(step: RecordedStep): void {
-    const { kind } = step.action
+    const { kind } = step.spec
     if (kind === "call") return // its outcome decides what to undo
     this.#outputs.push({ _tag: "Abort", step })
     if (kind !== "sleep" && kind !== "until") return
@@ -260,10 +260,10 @@ export class WorkflowExecution implements ContextHost {
     this.later(() => [...this.open.values()].forEach((step) => step.cancel()))
   }
 
-  #resultOf({ action }: RecordedStep, outcome: Uint8Array): Settled {
+  #resultOf({ spec }: RecordedStep, outcome: Uint8Array): Settled {
     const result = decodeSettled(outcome)
-    if ("error" in result || !("member" in action)) return result
-    const { member } = action
+    if ("error" in result || !("member" in spec)) return result
+    const { member } = spec
     const returns = member.workflow === undefined ? member.returns : member.workflow.returns
     if (returns === undefined) return result
     return this.#guarded(() => {

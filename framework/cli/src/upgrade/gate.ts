@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { inspect } from "node:util"
-import { type CommandEffect, WrongBuild } from "@lockstep/actor"
+import { type Action, WrongBuild } from "@lockstep/actor"
 import { decode, GroupName, type Outcome, Partition } from "@lockstep/core"
 import { describeGroup } from "@lockstep/nats"
 import { PreUpgradeCheckRunner } from "@lockstep/operator"
@@ -211,16 +211,16 @@ function firstDifference(
 }
 
 function differenceFailure(
-  { partition, first: { seq, type, key, member, voted, own, effects } }: PartitionDifference,
+  { partition, first: { seq, type, key, member, voted, own, actions } }: PartitionDifference,
   label: string,
 ): Failure {
   const lines = [
-    `${label}the new build ${effects === undefined ? "returned a different result" : "made different messages, timers or events"} than the running replicas. Nothing was changed.`,
+    `${label}the new build ${actions === undefined ? "returned a different result" : "made different messages, timers or events"} than the running replicas. Nothing was changed.`,
     `entry   ${seq} of partition ${partition}`,
     `actor   ${type} ${JSON.stringify(key)}`,
     `method  ${member}`,
-    `voted   ${effects === undefined ? formatOutcome(voted) : formatEffects(effects.voted)}`,
-    `new     ${effects === undefined ? formatOutcome(own) : formatEffects(effects.own)}`,
+    `voted   ${actions === undefined ? formatOutcome(voted) : formatActions(actions.voted)}`,
+    `new     ${actions === undefined ? formatOutcome(own) : formatActions(actions.own)}`,
   ]
   const next = `if the different result is intended, add --accept ${type}.${member}. Otherwise fix the new code; the bug may be in this method, in an earlier call that changed the actor's state, or in a migration`
   return new Failure("refused", lines.join("\n  "), next)
@@ -228,23 +228,23 @@ function differenceFailure(
 
 const STYLE = { depth: 8, breakLength: Number.POSITIVE_INFINITY }
 
-function formatEffects(effects: ReadonlyArray<CommandEffect>): string {
-  return effects.map(formatEffect).join("; ") || "nothing"
+function formatActions(actions: ReadonlyArray<Action>): string {
+  return actions.map(formatAction).join("; ") || "nothing"
 }
 
-function formatEffect(effect: CommandEffect): string {
-  switch (effect._tag) {
+function formatAction(action: Action): string {
+  switch (action._tag) {
     case "Send": {
-      const { type, key, member, args, timer } = effect
+      const { type, key, member, args, timer } = action
       const schedule = timer === undefined ? "" : ` as timer ${inspect(timer, STYLE)}`
       return `sends ${type} ${JSON.stringify(key)} ${member} ${inspect(decode(args), STYLE)}${schedule}`
     }
     case "Cancel":
-      return `cancels ${JSON.stringify(effect.name)}`
+      return `cancels ${JSON.stringify(action.name)}`
     case "Emit":
-      return `emits ${inspect(decode(effect.event), STYLE)}`
+      return `emits ${inspect(decode(action.event), STYLE)}`
     case "Start":
-      return `starts a run of ${effect.member}`
+      return `starts a run of ${action.member}`
     case "Delete":
       return "deletes the actor"
   }

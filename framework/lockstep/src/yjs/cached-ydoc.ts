@@ -15,7 +15,7 @@ const IDLE_BYTES_MAX = 512 * 1024 * 1024
 const DOC_OVERHEAD_BYTES = 16 * 1024
 const MEMORY_PER_STORED_BYTE = 16
 
-const COMPACTION_BYTES_MIN = 1024
+const PRUNING_BYTES_MIN = 1024
 /**
  * Controls when a document's stored Yjs updates are merged into one update. The merge happens when their
  * total size exceeds the size of the largest update times this factor.
@@ -23,7 +23,7 @@ const COMPACTION_BYTES_MIN = 1024
  * The factor must be above 2. If two replicas merge concurrently, the state ends up with two full copies of
  * the document, and those copies must not trigger another merge.
  */
-const COMPACTION_FACTOR = 4
+const PRUNING_FACTOR = 4
 const MERGE_BATCH_SIZE = 32
 
 /**
@@ -153,7 +153,7 @@ export class CachedYDoc {
         "was mutated in place, which Yjs cannot track. Store the changed value with set(), or use a Y.Map instead of a plain value",
       )
     this.#store(ref)
-    this.#values.takeChanges() // compaction reads every value
+    this.#values.takeChanges() // pruning reads every value
     this.#isInCall = false
   }
 
@@ -164,7 +164,7 @@ export class CachedYDoc {
     const { total, largest } = sizesOf(ref)
     // The full state replaces the updates it contains, including pending ones. Concurrent updates are kept
     // alongside it.
-    if (!this.#isTainted && total > COMPACTION_BYTES_MIN && total > COMPACTION_FACTOR * largest)
+    if (!this.#isTainted && total > PRUNING_BYTES_MIN && total > PRUNING_FACTOR * largest)
       ref.assign(toByteString(encodeStateAsUpdate(this.doc), "update"))
     else
       ref.put(

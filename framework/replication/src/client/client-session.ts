@@ -10,8 +10,8 @@ import {
 } from "@lockstep/core"
 import type { ClientBatch, EncodedClientBatch } from "./client-batch.ts"
 import type { ClientCounts, ClientOptions, ClientOutput, Reads, SubmittedCall } from "../protocol/mode.ts"
-import type { BatchDraft, Outbox, CallRouteFunction } from "./outbox.ts"
-import { Outboxes } from "./outboxes.ts"
+import type { BatchDraft, SendQueue, CallRouteFunction } from "./send-queue.ts"
+import { SendQueues } from "./send-queues.ts"
 import { ThrottleBackoff } from "./throttle-backoff.ts"
 import { UnknownOutcomeBatches } from "./undecided-batches.ts"
 import { withoutPostponedOutcomes, isSessionExpired, SendWindow } from "./send-window.ts"
@@ -58,7 +58,7 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
   readonly undecided: UnknownOutcomeBatches<Sent>
   readonly #options: ClientOptions
   readonly #sentAs: (batch: EncodedClientBatch<Call>) => Sent
-  readonly #outboxes: Outboxes<Call>
+  readonly #queues: SendQueues<Call>
   readonly #window: SendWindow
   /** Numbers of the in-flight batches that are long-running. */
   readonly #long = new Set<number>()
@@ -90,13 +90,13 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
   ) {
     this.#options = options
     this.#sentAs = sentAs
-    this.#outboxes = new Outboxes(options.limits, routeOf)
+    this.#queues = new SendQueues(options.limits, routeOf)
     this.#window = new SendWindow(options.limits.windowMax)
     this.undecided = new UnknownOutcomeBatches(options.limits.undecidedMax)
   }
 
   get busy(): boolean {
-    return this.inFlight.size > 0 || !this.#outboxes.isEmpty || this.#backoff.hasRefused
+    return this.inFlight.size > 0 || !this.#queues.isEmpty || this.#backoff.hasRefused
   }
 
   get isOpen(): boolean {
@@ -104,7 +104,7 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
   }
 
   get counts(): Pick<ClientCounts, "batches" | "commands" | "waiting" | "unsent"> {
-    return { ...this.#counts, ...this.#outboxes.counts }
+    return { ...this.#counts, ...this.#queues.counts }
   }
 
   emit(output: ClientOutput<Call>): void {
@@ -124,7 +124,7 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
   submit(call: Call, nowMs: number, reads?: Reads): void {
     this.#nowMs = nowMs
     if (!this.#backoff.admit(call, nowMs)) return
-    const error = this.#outboxes.for(reads).add(call, nowMs)
+    const error = this.#queues.for(reads).add(call, nowMs)
     if (error !== undefined) this.#fail(call, error)
   }
 
@@ -134,13 +134,13 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
    * request to open a session.
    */
   next(nowMs: number, order: "queries-first" | "oldest-first" = "queries-first"): Sent | undefined {
-    const { commands, queries } = this.#outboxes
-    for (const { reads, outbox } of queries) {
-      if (outbox.isEmpty || !this.#window.admits(this.#windowUsed)) continue
+    const { commands, queries } = this.#queues
+    for (const { reads, queue } of queries) {
+      if (queue.isEmpty || !this.#window.admits(this.#windowUsed)) continue
       // With a full window, a stream of queries would otherwise starve commands.
-      const defersToCommands = order === "oldest-first" && commands.firstDeadlineMs < outbox.firstDeadlineMs
+      const defersToCommands = order === "oldest-first" && commands.firstDeadlineMs < queue.firstDeadlineMs
       if (!defersToCommands || !this.#window.admits(this.#windowUsed, this.#countPrompt))
-        return this.#seal(outbox, NO_SESSION, reads)
+        return this.#seal(queue, NO_SESSION, reads)
     }
     if (commands.isEmpty || !this.#window.admits(this.#windowUsed, this.#countPrompt)) return undefined
     return this.#id === undefined ? this.#open(nowMs) : this.#seal(commands, this.#id)
@@ -158,15 +158,15 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
   readonly #countPrompt = (): number =>
     this.inFlight.values().filter(({ isPrompt, number }) => isPrompt && !this.#long.has(number)).length
 
-  #seal(outbox: Outbox<Call>, session: SessionId, reads?: Reads): Sent | undefined {
-    const draft = outbox.take()
+  #seal(queue: SendQueue<Call>, session: SessionId, reads?: Reads): Sent | undefined {
+    const draft = queue.take()
     if (draft === undefined) return undefined
     const { bytes, deadlineMs } = draft
     const calls = [...draft.calls]
     const number = this.#number
     this.#number += calls.length
     const settledBelow = reads === undefined ? this.#settledBelow(session, number) : 0
-    const payload = outbox.seal(draft, { client: this.#options.client, session, number, settledBelow })
+    const payload = queue.seal(draft, { client: this.#options.client, session, number, settledBelow })
     this.#counts.batches++
     this.#counts.commands += calls.length
     if (draft.isLong) this.#long.add(number)
@@ -246,7 +246,7 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
       const error = (): LockstepError => rateLimitError(this.#options.client, limit)
       this.emit({ _tag: "Fail", call, error: error(), calls })
       // The queued calls were accepted without regard to the limit.
-      if (this.#backoff.handleThrottled(limit, this.#nowMs)) this.#failDrafts(this.#outboxes.drop(), error)
+      if (this.#backoff.handleThrottled(limit, this.#nowMs)) this.#failDrafts(this.#queues.drop(), error)
       return undefined
     })
   }
@@ -271,7 +271,7 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
   }
 
   #putBack(batch: Sent, from = 0): void {
-    this.#outboxes.for(batch.reads).putBack(batch.payload, batch, from)
+    this.#queues.for(batch.reads).putBack(batch.payload, batch, from)
   }
 
   /**
@@ -290,7 +290,7 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
    */
   refuse(batch: Sent, error: () => LockstepError): void {
     this.abandon(batch, error)
-    if (batch.kind === "opening") this.#failDrafts(this.#outboxes.commands.drop(), error)
+    if (batch.kind === "opening") this.#failDrafts(this.#queues.commands.drop(), error)
   }
 
   /**
@@ -340,7 +340,7 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
       return undefined
     }
     this.inFlight.set(batch.number, batch)
-    this.#outboxes.for(batch.reads).hold(batch.calls.length, batch.bytes)
+    this.#queues.for(batch.reads).hold(batch.calls.length, batch.bytes)
     return batch
   }
 
@@ -349,12 +349,12 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
     this.#nowMs = nowMs
     for (const [call, limit] of this.#backoff.takeRefused())
       this.#fail(call, rateLimitError(this.#options.client, limit))
-    this.#failDrafts(this.#outboxes.drop(nowMs), error)
+    this.#failDrafts(this.#queues.drop(nowMs), error)
   }
 
   /** Fails all unsent calls, and moves the deadline of every in-flight batch to now. */
   close(nowMs: number): void {
-    this.#failDrafts(this.#outboxes.drop(), clientClosedError)
+    this.#failDrafts(this.#queues.drop(), clientClosedError)
     for (const batch of this.inFlight.values()) batch.deadlineMs = nowMs
   }
 
@@ -364,7 +364,7 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
    */
   forget({ number, reads, calls, bytes }: Sent): void {
     this.#long.delete(number)
-    if (this.inFlight.delete(number)) this.#outboxes.for(reads).release(calls.length, bytes)
+    if (this.inFlight.delete(number)) this.#queues.for(reads).release(calls.length, bytes)
   }
 
   #failDrafts(drafts: ReadonlyArray<BatchDraft<Call>>, error: () => LockstepError): void {

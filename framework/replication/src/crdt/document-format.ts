@@ -171,8 +171,8 @@ function readDot(input: DecoderState): Dot {
 }
 
 /**
- * Reads the timestamp of a last-write-wins assignment. Returns undefined if the assignment was compacted,
- * because compaction drops the timestamp.
+ * Reads the timestamp of a last-write-wins assignment. Returns undefined if the assignment was pruned,
+ * because pruning drops the timestamp.
  */
 function readTime(input: DecoderState): Time | undefined {
   const { reader, time: before } = input

@@ -2,7 +2,7 @@ import type { CanonicalValue } from "@lockstep/core"
 import { type NodeChange, decodeChanges } from "./change.ts"
 import { compareHlcTimestamps, type HlcTimestamp } from "./clock.ts"
 import { decodeMapNode, encodeMapNode } from "./document-format.ts"
-import { applyCompaction, compactCounters, planCompaction } from "./compaction.ts"
+import { applyPruning, pruneCounters, planPruning } from "./pruning.ts"
 import { cancelledCounters, sealChangesOf, withoutSealedSums } from "./counter-reset.ts"
 import { hasContent } from "./deletion.ts"
 import { NodeKind } from "./node-kind.ts"
@@ -133,34 +133,34 @@ export class CrdtDocument {
    * Discards the merge metadata of the writes in `stable`, which every replica has received. The values that
    * actors read do not change.
    */
-  compact(stable: VersionVector): void {
-    this.#fields = this.#fields.compacted(stable)
+  prune(stable: VersionVector): void {
+    this.#fields = this.#fields.pruned(stable)
   }
 
   /**
-   * Compacts only the document's counters. `stable` is the set of writes that every replica has received. In
+   * Prunes only the document's counters. `stable` is the set of writes that every replica has received. In
    * each counter, a writer's increments from those writes are replaced by their sum. Counter values do not
    * change.
    */
-  compactCounters(stable: DotSet): void {
-    this.#fields = compactCounters(this.#fields, stable)
+  pruneCounters(stable: DotSet): void {
+    this.#fields = pruneCounters(this.#fields, stable)
   }
 
   /**
-   * Returns an encoded plan for compacting the writes in `stable`, which every replica has received. Does not
-   * change the document: each replica applies the plan with `applyCompaction`. The plan gives the same result
+   * Returns an encoded plan for pruning the writes in `stable`, which every replica has received. Does not
+   * change the document: each replica applies the plan with `applyPruning`. The plan gives the same result
    * on every replica, even if some replica makes a new write without having seen the writes in `stable`.
    */
-  planCompaction(stable: VersionVector): Buffer {
-    return encodeMapNode(planCompaction(this.#fields, stable))
+  planPruning(stable: VersionVector): Buffer {
+    return encodeMapNode(planPruning(this.#fields, stable))
   }
 
   /**
-   * Compacts the document according to a plan from `planCompaction`. The caller must first apply every write
+   * Prunes the document according to a plan from `planPruning`. The caller must first apply every write
    * that the planning replica had received. Throws {@link Malformed} if the plan cannot be decoded.
    */
-  applyCompaction(stable: VersionVector, plan: Uint8Array): void {
-    this.#fields = applyCompaction(this.#fields, stable, decodeMapNode(plan))
+  applyPruning(stable: VersionVector, plan: Uint8Array): void {
+    this.#fields = applyPruning(this.#fields, stable, decodeMapNode(plan))
   }
 }
 

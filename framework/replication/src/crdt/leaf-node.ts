@@ -19,9 +19,9 @@ export interface DottedValue extends Dot {
   readonly ms: number
   readonly count: number
   /**
-   * True once this value is compacted. A value is compacted only after every replica has received its write,
-   * because no concurrent write can arrive after that. Compaction removes the timestamp from an assignment.
-   * In a counter, a compacted value is the sum of all increments by the same writer up to this write.
+   * True once this value is pruned. A value is pruned only after every replica has received its write,
+   * because no concurrent write can arrive after that. Pruning removes the timestamp from an assignment.
+   * In a counter, a pruned value is the sum of all increments by the same writer up to this write.
    */
   readonly isStable: boolean
 }
@@ -58,7 +58,7 @@ export class LeafNode {
     return this.tree.summarize(TOTAL)
   }
 
-  /** For each writer, the write id (dot) of the earliest value in this leaf that is not yet compacted. */
+  /** For each writer, the write id (dot) of the earliest value in this leaf that is not yet pruned. */
   get firstUnstable(): ReadonlyArray<Dot> {
     return this.tree.summarize(FIRST_UNSTABLE)
   }
@@ -124,15 +124,15 @@ export class LeafNode {
       const order = a === undefined ? 1 : b === undefined ? -1 : compareDots(a, b)
       if (order <= 0) i++
       if (order >= 0) j++
-      if (order === 0) merged.push(pickMoreCompactedValue(a as DottedValue, b as DottedValue)) // order 0 implies both exist
+      if (order === 0) merged.push(pickMorePrunedValue(a as DottedValue, b as DottedValue)) // order 0 implies both exist
       else if (a !== undefined && order < 0 && !theirs.has(a)) merged.push(a)
       else if (b !== undefined && order > 0 && !ours.has(b)) merged.push(b)
     }
     return new LeafNode(this.kind, merged)
   }
 
-  /** Compacts the values that every replica has seen. The visible value does not change. */
-  compacted(stable: DotSet): LeafNode {
+  /** Prunes the values that every replica has seen. The visible value does not change. */
+  pruned(stable: DotSet): LeafNode {
     if (this.kind !== NodeKind.Counter && this.kind !== NodeKind.LastWrite) return this
     if (!this.firstUnstable.some((dot) => stable.has(dot))) return this
     return new LeafNode(
@@ -171,19 +171,19 @@ export function earliestDotPerWriter(lists: ReadonlyArray<ReadonlyArray<Dot>>): 
  * Replaces each writer's increments in `stable` with their sum. `stable` is the set of writes that every
  * replica has received. The sum keeps the write id (dot) of the last increment.
  *
- * Removal of the counter still works. A removal made after this compaction has seen all the summed
+ * Removal of the counter still works. A removal made after this pruning has seen all the summed
  * increments, so it removes the whole sum. A removal made earlier has already deleted the increments that it
  * saw.
  */
 function sumStableIncrements(items: ReadonlyArray<DottedValue>, stable: DotSet): Array<DottedValue> {
-  const compacted: Array<DottedValue> = []
+  const pruned: Array<DottedValue> = []
   for (const item of items) {
-    const last = compacted.at(-1)
-    if (!stable.has(item)) compacted.push(item)
-    else if (last?.writer !== item.writer) compacted.push({ ...item, isStable: true })
-    else compacted[compacted.length - 1] = { ...item, value: sum(last, item), isStable: true }
+    const last = pruned.at(-1)
+    if (!stable.has(item)) pruned.push(item)
+    else if (last?.writer !== item.writer) pruned.push({ ...item, isStable: true })
+    else pruned[pruned.length - 1] = { ...item, value: sum(last, item), isStable: true }
   }
-  return compacted
+  return pruned
 }
 
 /**
@@ -196,25 +196,25 @@ function withoutLosers(items: ReadonlyArray<DottedValue>, stable: DotSet): Array
   const left = items.filter((item) => item === winner || !stable.has(item))
   const [only] = left
   if (only === undefined || left.length > 1 || only.isStable || !stable.has(only)) return left
-  return [compactLastWriteWinsAssignment(only)]
+  return [pruneLastWriteWinsAssignment(only)]
 }
 
 /**
- * Returns the compacted form of a last-write-wins assignment that every replica has received: `isStable` is
+ * Returns the pruned form of a last-write-wins assignment that every replica has received: `isStable` is
  * set and the timestamp is zeroed.
  */
-export function compactLastWriteWinsAssignment(item: DottedValue): DottedValue {
+export function pruneLastWriteWinsAssignment(item: DottedValue): DottedValue {
   return item.isStable ? item : { ...item, ms: 0, count: 0, isStable: true }
 }
 
 /**
- * Chooses between two copies of the same written value, and prefers the copy that is already compacted
- * (`isStable`). If both copies are compacted, returns the copy with the larger value.
+ * Chooses between two copies of the same written value, and prefers the copy that is already pruned
+ * (`isStable`). If both copies are pruned, returns the copy with the larger value.
  *
- * Two compacted copies can differ only in one case: they are counter sums, and a replica whose disk was
+ * Two pruned copies can differ only in one case: they are counter sums, and a replica whose disk was
  * restored to an older state has removed the counter. Any deterministic choice is correct in that case.
  */
-export function pickMoreCompactedValue(a: DottedValue, b: DottedValue): DottedValue {
+export function pickMorePrunedValue(a: DottedValue, b: DottedValue): DottedValue {
   return a.isStable && (!b.isStable || a.value >= b.value) ? a : b
 }
 

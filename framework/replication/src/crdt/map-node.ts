@@ -83,8 +83,8 @@ export class MapNode {
     )
   }
 
-  compacted(stable: DotSet): MapNode {
-    return MapNode.of(this.entries().map(([name, node]) => [name, node.compacted(stable)]))
+  pruned(stable: DotSet): MapNode {
+    return MapNode.of(this.entries().map(([name, node]) => [name, node.pruned(stable)]))
   }
 }
 

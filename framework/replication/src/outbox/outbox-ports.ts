@@ -1,12 +1,12 @@
-import type { CommandEffect } from "@lockstep/actor"
+import type { Action } from "@lockstep/actor"
 import type { ByteReader, ByteWriter } from "@lockstep/core"
 import type { StepAddress } from "./message.ts"
 import type { DeadLetter, Delivery } from "./inbox.ts"
 
 export type Failure = Pick<DeadLetter, "code" | "detail">
 
-/** The command whose effects are recorded. */
-export interface EffectOrigin {
+/** The command whose actions are recorded. */
+export interface ActionOrigin {
   readonly type: string
   readonly key: string
   /** The trace context from the log entry or the message. Only its traceparent is kept. */
@@ -18,7 +18,7 @@ export interface EffectOrigin {
 /** How a message's handler has ended. */
 export interface DeliveryResult {
   /** Undefined if the handler's changes were not kept. */
-  readonly effects: ReadonlyArray<CommandEffect> | undefined
+  readonly actions: ReadonlyArray<Action> | undefined
   /** Undefined if the handler has returned. */
   readonly failure: Failure | undefined
   /** The handler's encoded outcome, which a request needs. Without it, a request's reply is made from `failure`. */
@@ -28,7 +28,7 @@ export interface DeliveryResult {
 /** The part of a replication mode that executes workflows. */
 export interface WorkflowHooks {
   /** Evaluates the conditions of the actor's runs, and starts the runs that the command has asked for. */
-  afterCommand(origin: EffectOrigin, effects: ReadonlyArray<CommandEffect>): void
+  afterCommand(origin: ActionOrigin, actions: ReadonlyArray<Action>): void
   /** Returns true if a request has started a child run, whose end will send the reply. */
   adopt(request: Delivery, outcome: Uint8Array, parent: StepAddress): boolean
   /** Ends a run without its compensations. */

@@ -1,12 +1,12 @@
 import {
   type ActorDefinition,
-  type CommandEffect,
+  type Action,
   EXPIRE_METHOD,
   handlerTraceOf,
   unexecutedOutcome,
   isDeleting,
   usesWorkflows,
-  type SendEffect,
+  type SendAction,
 } from "@lockstep/actor"
 import {
   copyString,
@@ -49,9 +49,9 @@ import {
   Timers,
 } from "./timers.ts"
 import { Runs } from "./runs.ts"
-import type { DeliveryResult, EffectOrigin, Failure, WorkflowHooks } from "./outbox-ports.ts"
+import type { DeliveryResult, ActionOrigin, Failure, WorkflowHooks } from "./outbox-ports.ts"
 
-export type { DeliveryResult, EffectOrigin }
+export type { DeliveryResult, ActionOrigin }
 
 // Replicas vote on the texts in this file, and store them. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -215,20 +215,20 @@ export class TransactionalOutbox {
     return letters.length > 0 ? letters : NONE
   }
 
-  /** Applies the effects of a command whose changes are kept. Call it also if there are none. */
-  record(origin: EffectOrigin, effects: ReadonlyArray<CommandEffect>): void {
+  /** Applies the actions of a command whose changes are kept. Call it also if there are none. */
+  record(origin: ActionOrigin, actions: ReadonlyArray<Action>): void {
     const { type, key } = origin
-    for (const effect of effects) {
-      if (effect._tag === "Send") this.#send(origin, effect)
-      else if (effect._tag === "Cancel") this.#cancel(this.timers.named(ownerOf(origin), effect.name))
-      else if (effect._tag === "Emit")
-        this.events.push({ type, key, event: effect.event, trace: traceparentOf(origin) })
-      else if (effect._tag === "Start" && this.#features.size === 0) this.#features.set("workflows", true)
+    for (const action of actions) {
+      if (action._tag === "Send") this.#send(origin, action)
+      else if (action._tag === "Cancel") this.#cancel(this.timers.named(ownerOf(origin), action.name))
+      else if (action._tag === "Emit")
+        this.events.push({ type, key, event: action.event, trace: traceparentOf(origin) })
+      else if (action._tag === "Start" && this.#features.size === 0) this.#features.set("workflows", true)
     }
-    if (isDeleting(effects)) for (const timer of this.timers.ownedBy(ownerOf(origin))) this.#cancel(timer)
+    if (isDeleting(actions)) for (const timer of this.timers.ownedBy(ownerOf(origin))) this.#cancel(timer)
     else this.renewExpiry(origin)
-    if (effects.length > 0 || this.runs.hasOpen(origin))
-      this.workflows?.afterCommand({ ...origin, trace: traceparentOf(origin) }, effects)
+    if (actions.length > 0 || this.runs.hasOpen(origin))
+      this.workflows?.afterCommand({ ...origin, trace: traceparentOf(origin) }, actions)
   }
 
   /** Sends a workflow's message. */
@@ -290,12 +290,12 @@ export class TransactionalOutbox {
     return this.#inbox.get(number) !== undefined
   }
 
-  /** Records that a message's handler has run. A timer is removed or rescheduled before the handler's effects. */
-  complete(delivery: Delivery, { effects, failure, outcome }: DeliveryResult): void {
+  /** Records that a message's handler has run. A timer is removed or rescheduled before the handler's actions. */
+  complete(delivery: Delivery, { actions, failure, outcome }: DeliveryResult): void {
     this.#finish(delivery)
     const { type, key, kind, hops } = delivery.message
     const trace = handlerTraceOf(delivery.message.trace, receivedMessageOf(delivery))
-    if (effects !== undefined) this.record({ type, key, trace, hops: hops + 1 }, effects)
+    if (actions !== undefined) this.record({ type, key, trace, hops: hops + 1 }, actions)
     const step = kind === "request" ? senderStepOf(delivery) : undefined
     if (step !== undefined && outcome !== undefined) {
       if (this.workflows?.adopt(delivery, outcome, step) !== true) this.reply(step, delivery.message, outcome)
@@ -349,7 +349,7 @@ export class TransactionalOutbox {
     return digest(lines.toSorted().join("\n"))
   }
 
-  #send(origin: EffectOrigin, { group, type, key, member, args, timer }: SendEffect): void {
+  #send(origin: ActionOrigin, { group, type, key, member, args, timer }: SendAction): void {
     const isLong = timer !== undefined && (timer.everyMs > 0 || timer.dueMs - this.#nowMs >= LONG_DELAY_MS)
     const message: Message = {
       kind: timer === undefined ? "message" : timer.everyMs > 0 ? "recurring" : "timer",
@@ -369,7 +369,7 @@ export class TransactionalOutbox {
   }
 
   /** Restarts the time after which an actor expires. */
-  renewExpiry(origin: Pick<EffectOrigin, "type" | "key">): void {
+  renewExpiry(origin: Pick<ActionOrigin, "type" | "key">): void {
     const { type, key } = origin
     const afterMs = this.#options.definitions.get(type)?.expiresAfterMs
     if (afterMs === undefined) return
@@ -380,7 +380,7 @@ export class TransactionalOutbox {
   }
 
   #setTimer(
-    origin: Pick<EffectOrigin, "type" | "key">,
+    origin: Pick<ActionOrigin, "type" | "key">,
     timer: Omit<Timer, "number" | "setMs" | "owner" | "firing">,
   ): void {
     const { dueMs, everyMs, name, backlogBytes, payload } = timer
@@ -557,7 +557,7 @@ export class TransactionalOutbox {
   }
 }
 
-function traceparentOf({ trace = "" }: EffectOrigin): string {
+function traceparentOf({ trace = "" }: ActionOrigin): string {
   // A caller could put anything here, and a part of a surrogate pair cannot be encoded.
   return trace.length > TRACEPARENT_LENGTH ? trace.slice(0, TRACEPARENT_LENGTH).toWellFormed() : trace
 }

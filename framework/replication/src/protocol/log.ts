@@ -31,7 +31,7 @@ export type LogOutput =
    * Append these bytes to the log, with this replica as the writer. The append is best effort: the entry may
    * be duplicated or lost.
    */
-  | { readonly _tag: "Attest"; readonly bytes: Uint8Array }
+  | { readonly _tag: "Append"; readonly bytes: Uint8Array }
   /**
    * Append a waiver entry to the log, with the operator as the writer. A waiver lets a new build (code
    * version) take over even though too few replicas have checkpointed the old build's last results.

@@ -25,12 +25,12 @@ function writerOf(envelope: Envelope): string | undefined {
     case "Batch":
       return `client.${envelope.client}`
     case "Attestation":
-    case "Runs":
+    case "BuildAnnouncement":
       return `replica.${envelope.replica}`
     case "Reconfiguration":
     case "Upgrade":
     case "RateLimits":
-    case "Waiver":
+    case "AbandonBuild":
     case "ModeSpecificEntry":
       return undefined
   }

@@ -45,7 +45,7 @@ describe("under lastWriteWins()", () => {
       expect(new Set(peers.map(({ row }) => row.toString("hex"))).size).toBe(1)
       for (const { actor, document, seen } of peers) {
         expect(actor).toMatchObject(winners)
-        document.compact(seen)
+        document.prune(seen)
       }
       for (const { actor } of peers) expect(actor).toMatchObject(winners)
     })

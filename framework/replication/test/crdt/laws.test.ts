@@ -24,7 +24,7 @@ const step = fc.record({ path, does, value: fc.integer({ min: -3, max: 3 }) }).m
 })
 
 /**
- * Steps on only two paths, so that compacted values are often reset, incremented and assigned concurrently.
+ * Steps on only two paths, so that pruned values are often reset, incremented and assigned concurrently.
  */
 const narrowStep = fc.record({
   path: fc.constantFrom<Step["path"]>(["counters", "x"], ["lasts", "x"]),
@@ -107,7 +107,7 @@ class World {
         return this.#ask(act.at, act.other)
       case "Fold":
         for (const other of NAMES.keys()) this.#ask(act.at, other)
-        if (this.#folds) me.document.compact(this.stable(act.at))
+        if (this.#folds) me.document.prune(this.stable(act.at))
     }
   }
 
@@ -156,7 +156,7 @@ describe("CRDT values", () => {
       for (const each of acts) world.do(each)
       world.settle()
       const [one, ...others] = world.peers.map((each) => {
-        if (folds) each.document.compact(each.seen)
+        if (folds) each.document.prune(each.seen)
         return each.row.toString("hex")
       })
       for (const other of others) expect(other).toBe(one)

@@ -11,12 +11,12 @@ function part(writer: WriterId | undefined, seq: number, value: string | bigint)
 }
 
 describe("stable values", () => {
-  it("are compacted in counters and last-write registers, and kept in other node kinds", () => {
+  it("are pruned in counters and last-write registers, and kept in other node kinds", () => {
     const folded = (
       kind: ConstructorParameters<typeof LeafNode>[0],
       all: Array<DottedValue>,
     ): ReadonlyArray<unknown> => {
-      const parts = new LeafNode(kind, all).compacted(everything)
+      const parts = new LeafNode(kind, all).pruned(everything)
       return parts.all.map(({ seq, value }) => [seq, value])
     }
     const assigned = [part(a, 1, "x"), part(a, 2, "y"), part(b, 1, "z")]

@@ -286,7 +286,7 @@ export class Cluster implements Surroundings {
       }
       case "SendToPeer":
         return this.#tellPeers(name, output)
-      case "Attest": {
+      case "Append": {
         const written = { source: `replica.${name}`, bytes: output.bytes }
         if (!network.connects(name, LOG)) return
         if (log.late === undefined) this.put(written.bytes, written.source)

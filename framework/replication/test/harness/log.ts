@@ -28,7 +28,7 @@ export class Log {
 export function writerOf(payload: Uint8Array): string {
   try {
     const envelope = decodeEnvelope(payload)
-    if (["Reconfiguration", "Upgrade", "Waiver"].includes(envelope._tag)) return OPERATOR_SOURCE
+    if (["Reconfiguration", "Upgrade", "AbandonBuild"].includes(envelope._tag)) return OPERATOR_SOURCE
     if (envelope._tag === "ModeSpecificEntry") return "replica.anybody"
     return "replica" in envelope
       ? `replica.${envelope.replica}`

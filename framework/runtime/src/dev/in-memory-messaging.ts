@@ -2,7 +2,7 @@ import { inspect } from "node:util"
 import {
   type ActorDefinition,
   type ActorTable,
-  type CommandEffect,
+  type Action,
   defineActor,
   type Injector,
   RUN_CANCEL_METHOD,
@@ -90,9 +90,9 @@ export class InMemoryMessaging {
     return writer.length > 0 ? writer.take() : undefined
   }
 
-  /** Applies the effects of a caller's command, and delivers its messages. */
-  record({ type, key }: Pick<InMemoryCall, "type" | "key">, effects: ReadonlyArray<CommandEffect>): void {
-    this.#step(() => this.outbox.record({ type, key, trace: undefined, hops: 0 }, effects))
+  /** Applies the actions of a caller's command, and delivers its messages. */
+  record({ type, key }: Pick<InMemoryCall, "type" | "key">, actions: ReadonlyArray<Action>): void {
+    this.#step(() => this.outbox.record({ type, key, trace: undefined, hops: 0 }, actions))
     this.deliver()
   }
 
@@ -143,9 +143,9 @@ export class InMemoryMessaging {
       const isWanted = (): boolean => !this.#isClosed && this.outbox.isWaiting(delivery)
       this.#host.run(
         { type, key, member, args: Buffer.from(args), message, isWanted },
-        ({ outcome, effects, thrown }) => {
+        ({ outcome, actions, thrown }) => {
           this.#step(
-            () => this.outbox.complete(delivery, { effects, failure: failureOf(outcome), outcome }),
+            () => this.outbox.complete(delivery, { actions, failure: failureOf(outcome), outcome }),
             thrown,
           )
           this.deliver()
@@ -161,7 +161,7 @@ export class InMemoryMessaging {
     if (kind !== "reply" && kind !== "cancel") return false
     this.#step(() => {
       this.workflows?.engine.handle(delivery)
-      this.outbox.complete(delivery, { effects: undefined, failure: undefined })
+      this.outbox.complete(delivery, { actions: undefined, failure: undefined })
     })
     return true
   }

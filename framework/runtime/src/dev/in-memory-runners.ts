@@ -4,7 +4,7 @@ import {
   actorRowId,
   ActorTable,
   type BucketKeys,
-  type CommandEffect,
+  type Action,
   Executor,
   isDeletedRow,
   isTombstone,
@@ -42,7 +42,7 @@ export interface InMemoryResult {
   /** The value that the actor threw, if it was not an ActorError. */
   readonly thrown: unknown
   /** Undefined unless a command's changes were kept. */
-  readonly effects: ReadonlyArray<CommandEffect> | undefined
+  readonly actions: ReadonlyArray<Action> | undefined
 }
 
 /** Executes the calls of some modes. */
@@ -77,13 +77,13 @@ export class StateMachineRunner implements InMemoryRunner {
       hasOpenRuns: outbox?.runs.hasOpen(call) === true,
     }
     const command = { key, readArgs: () => new ByteReader(args) }
-    let effects: InMemoryResult["effects"]
+    let actions: InMemoryResult["actions"]
     this.#writer.reset()
     if (typeof target === "string")
       writeRefusedOutcome(this.#writer, target, `this group does not host ${type}.${member}`)
-    else effects = this.actors.execute(this.#writer, target, command, position)
+    else actions = this.actors.execute(this.#writer, target, command, position)
     const [uncaught] = this.actors.takeUncaught()
-    done({ outcome: this.#writer.take(), thrown: uncaught?.error, effects })
+    done({ outcome: this.#writer.take(), thrown: uncaught?.error, actions })
   }
 }
 
@@ -148,12 +148,12 @@ export class SingleReplicaRunner implements InMemoryRunner {
       routes: outbox?.routes,
       keysOf: () => this.#keysOf(call),
     }
-    executor.run(execution, ({ outcomes, rows: [row], effects }) => {
+    executor.run(execution, ({ outcomes, rows: [row], actions }) => {
       if (row !== undefined && state !== undefined)
         this.#rows.set(id, this.#writer.apply(this.#rows.get(id), row, nowMs))
       else if (row !== undefined && isDeletedRow(row)) this.#rows.delete(id)
       else if (row !== undefined) this.#rows.set(id, row)
-      done({ outcome: outcomes, thrown, effects: effects?.[0] })
+      done({ outcome: outcomes, thrown, actions: actions?.[0] })
     })
   }
 

@@ -201,13 +201,13 @@ class InMemoryEngine {
     const number = this.#number
     const outcome = this.messaging?.answer({ type, key, member: member.name, args })
     if (outcome !== undefined)
-      return { number, result: Promise.resolve({ outcome, thrown: undefined, effects: undefined }) }
+      return { number, result: Promise.resolve({ outcome, thrown: undefined, actions: undefined }) }
     const result = new Promise<InMemoryResult>((resolve) =>
       this.#run(
         { type, key, member: member.name, kind: member.kind, args, state },
         traits.executes,
         (ended) => {
-          if (ended.effects !== undefined) this.messaging?.record({ type, key }, ended.effects)
+          if (ended.actions !== undefined) this.messaging?.record({ type, key }, ended.actions)
           resolve(ended)
         },
       ),

@@ -346,8 +346,8 @@ export class ReplicaHost {
         return requirePart(this.#parts.checkpoints).stage(output.bucket)
       case "Install":
         return this.#install(output)
-      case "Attest":
-        return requirePart(this.#log).attest(output.bytes)
+      case "Append":
+        return requirePart(this.#log).append(output.bytes)
       case "Waive":
         return requirePart(this.#log).waive(output.bytes)
       case "Truncatable":
@@ -381,7 +381,7 @@ export class ReplicaHost {
     this.#step({ _tag: "Wake" })
     const outbox = this.#currentStatus()?.messaging?.().outbox
     if (outbox !== undefined && outbox.runs.openCount > 0)
-      this.#log?.attest(encodeMessagingEntry({ _tag: "Tick" }))
+      this.#log?.append(encodeMessagingEntry({ _tag: "Tick" }))
   }
 
   #wakeAfter(ms: number): void {

@@ -95,7 +95,7 @@ export class ReplicaLogClient {
     return this.#tail.pending
   }
 
-  attest(bytes: Uint8Array): void {
+  append(bytes: Uint8Array): void {
     this.#attestations.append(bytes, 0)
   }
 

@@ -266,7 +266,7 @@ export class SimulatedReplica {
         return this.#process.defer("the rest", () => this.#step({ _tag: "Continue" }))
       case "Persist":
         return this.#persist(output.changes)
-      case "Attest":
+      case "Append":
         return this.#append("attest", `replica.${this.replica}`, output.bytes)
       case "Truncatable":
         // in modes with a journal, checkpoint positions refer to the journal, not the log

@@ -16,23 +16,20 @@ const ASSIGNMENTS = new Set<string>(["latest", ...LAST_WRITE_WINS_FIELD_NAMES])
  * one of these variants explains the value.
  *
  * A replica that lost data may make a write without having seen operations that its peers have already
- * compacted. Such a write may cause two acceptable anomalies:
+ * pruned. Such a write may cause two acceptable anomalies:
  *
  * If the write removes a counter, the increments of another writer may survive, even increments that the
  * removing replica had seen.
  *
  * If the write assigns a value, it may win over concurrent assignments that have later timestamps, because
- * compaction discarded those timestamps.
+ * pruning discarded those timestamps.
  *
  * If the write increments a counter field that was deleted meanwhile, `lockstep compact` may have sealed that
  * counter. The increment then counts as deleted.
  *
  * Generates nothing if `ops` contains no such write.
  */
-export function* acceptableHistoriesAfterDiskLoss(
-  ops: WriteOps,
-  compacted: VersionVector,
-): Generator<WriteOps> {
+export function* acceptableHistoriesAfterDiskLoss(ops: WriteOps, pruned: VersionVector): Generator<WriteOps> {
   const ambiguities = new Map<string, (ops: WriteOps) => WriteOps>()
   for (const late of ops.filter(({ isAfterLoss }) => isAfterLoss))
     for (const missed of ops) {
@@ -46,7 +43,7 @@ export function* acceptableHistoriesAfterDiskLoss(
           withoutUnawareIncrements(all, missed, late.dot.writer),
         )
       if (
-        !compacted.has(missed.dot) ||
+        !pruned.has(missed.dot) ||
         missed === late ||
         late.saw.has(missed.deed) ||
         missed.saw.has(late.deed)

@@ -38,7 +38,7 @@ export interface WriteOp
   /** Virtual time at which the operation was recorded. */
   readonly atMs?: number
   /**
-   * True if this write may conflict with operations that other replicas have already compacted. That can
+   * True if this write may conflict with operations that other replicas have already pruned. That can
    * happen after a disk loss, or if the writing replica was removed from the group. The checkers accept
    * additional results for such a write.
    */

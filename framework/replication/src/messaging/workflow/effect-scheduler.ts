@@ -155,8 +155,8 @@ export class EffectScheduler {
     own.state = "ended"
     // The function comes from a replay of its own, so that it cannot change the variables of the replicated run.
     const live = replayRun(run, this.#code)
-    const action = typeof live === "string" ? undefined : live.execution.open.get(step)?.action
-    if (action?.kind !== "effect") return // the run will be suspended when the attempt is due
+    const spec = typeof live === "string" ? undefined : live.execution.open.get(step)?.spec
+    if (spec?.kind !== "effect") return // the run will be suspended when the attempt is due
     // The effect may have run before a restart, but nobody needs it now.
     if (own.isAborted) return this.#setReport(own, { token, step, attempt, kind: "retry", outcome: ABORTED })
     const { type, key, member, trace } = run
@@ -164,7 +164,7 @@ export class EffectScheduler {
     Object.assign(own, { state: "running", startedMs: poll.nowMs })
     this.#running.set(id, own)
     this.#unclaimed.add(own)
-    const { name, effect, policy } = action
+    const { name, effect, policy } = spec
     const origin = {
       run: formatRunId({ group: this.#code.group, type, key, token }),
       type,

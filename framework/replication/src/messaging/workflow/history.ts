@@ -69,6 +69,6 @@ export function eventsOf(history: string): ReadonlyArray<HistoryEvent> {
 }
 
 /** Returns the digest by which a replay compares a step's arguments. Durations and options may change. */
-export function argumentsDigestOf({ action }: RecordedStep): string {
-  return "args" in action ? digest(action.args).slice(0, 12) : ""
+export function argumentsDigestOf({ spec }: RecordedStep): string {
+  return "args" in spec ? digest(spec.args).slice(0, 12) : ""
 }

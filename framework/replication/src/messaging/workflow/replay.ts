@@ -92,7 +92,7 @@ function isSameDecision(event: HistoryEvent, decision: Decision | undefined): bo
 }
 
 function isSameTarget(event: BeginEvent, step: RecordedStep): boolean {
-  return event.kind === step.action.kind && event.target === step.target
+  return event.kind === step.spec.kind && event.target === step.target
 }
 
 function describeMismatch(
@@ -113,7 +113,7 @@ function describeMismatch(
   const { step, isUndo } = decision
   if (event?._tag === "Begin" && isSameTarget(event, step) && event.isUndo === isUndo)
     return `step ${number}: the history ${recorded}, but the code passes other arguments`
-  return `step ${number}: the history ${recorded}, but the code begins ${subjectOf(step.action.kind, step.target, isUndo)}`
+  return `step ${number}: the history ${recorded}, but the code begins ${subjectOf(step.spec.kind, step.target, isUndo)}`
 }
 
 function subjectOf(kind: string, target: string, isUndo: boolean): string {

@@ -86,8 +86,8 @@ export class RunUpdate {
 
   /** Ends a call with its reply. */
   reply(step: number, outcome: Uint8Array): void {
-    const action = this.#live.execution.open.get(step)?.action
-    if (action !== undefined && "member" in action) this.end(step, outcome)
+    const spec = this.#live.execution.open.get(step)?.spec
+    if (spec !== undefined && "member" in spec) this.end(step, outcome)
   }
 
   cancel(): void {
@@ -111,7 +111,7 @@ export class RunUpdate {
       .toSorted(([a, x], [b, y]) => x - y || a - b)
     const effects = [...this.#effects.values()].filter(({ dueMs }) => dueMs <= nowMs)
     for (const [step] of due) {
-      const isSleep = execution.open.get(step)?.action.kind === "sleep"
+      const isSleep = execution.open.get(step)?.spec.kind === "sleep"
       this.end(
         step,
         isSleep ? NO_VALUE : failureOutcome("TimedOut", "the condition did not come true in time"),
@@ -149,7 +149,7 @@ export class RunUpdate {
       state: execution.isCompensating ? "compensating" : "running",
       detail: "",
       dueMs: dueMs === Infinity ? undefined : dueMs,
-      isWatching: [...open.values()].some(({ action }) => action.kind === "until"),
+      isWatching: [...open.values()].some(({ spec }) => spec.kind === "until"),
       effects,
     }
   }
@@ -163,22 +163,17 @@ export class RunUpdate {
   }
 
   #begin(step: RecordedStep, isUndo: boolean): void {
-    const { action, number, target } = step
+    const { spec, number, target } = step
     const { nowMs } = this.#clock
-    const timeoutMs = action.kind === "until" ? action.timeoutMs : undefined
+    const timeoutMs = spec.kind === "until" ? spec.timeoutMs : undefined
     const dueMs =
-      action.kind === "sleep"
-        ? action.dueMsAt(nowMs)
-        : timeoutMs === undefined
-          ? undefined
-          : nowMs + timeoutMs
-    this.#record({ _tag: "Begin", kind: action.kind, target, digest: argumentsDigestOf(step), isUndo, dueMs })
+      spec.kind === "sleep" ? spec.dueMsAt(nowMs) : timeoutMs === undefined ? undefined : nowMs + timeoutMs
+    this.#record({ _tag: "Begin", kind: spec.kind, target, digest: argumentsDigestOf(step), isUndo, dueMs })
     if (dueMs !== undefined) this.#live.deadlines.set(number, dueMs)
-    if (action.kind === "until") this.#followUps.push(() => this.#check(step))
-    else if (action.kind === "effect")
-      this.#effects.set(number, beginEffect(number, action.policy, this.#clock))
-    else if ("member" in action && !this.#send(step, "request")) {
-      const problem = `${action.definition.type} is neither in this group nor in a linked one. Add both groups to \`links\` in the manifest, and run \`lockstep apply\``
+    if (spec.kind === "until") this.#followUps.push(() => this.#check(step))
+    else if (spec.kind === "effect") this.#effects.set(number, beginEffect(number, spec.policy, this.#clock))
+    else if ("member" in spec && !this.#send(step, "request")) {
+      const problem = `${spec.definition.type} is neither in this group nor in a linked one. Add both groups to \`links\` in the manifest, and run \`lockstep apply\``
       this.#followUps.push(() => this.end(number, unexecutedOutcome("Unlinked", problem)))
     }
   }
@@ -186,7 +181,7 @@ export class RunUpdate {
   #abort(step: RecordedStep): void {
     const { number } = step
     this.#record({ _tag: "Abort", step: number })
-    if (step.action.kind === "child") this.#send(step, "cancel")
+    if (step.spec.kind === "child") this.#send(step, "cancel")
     this.#followUps.push(() => {
       const effect = this.#effects.get(number)
       if (effect !== undefined) this.#move(effect, abortEffect(effect))
@@ -195,7 +190,7 @@ export class RunUpdate {
 
   #check(step: RecordedStep): void {
     const { execution } = this.#live
-    if (step.action.kind !== "until" || !execution.open.has(step.number)) return
+    if (step.spec.kind !== "until" || !execution.open.has(step.number)) return
     const actor = this.#around.actorOf(this.#run)
     const outcome = actor && execution.check(step, actor, this.#clock.nowMs)
     if (outcome !== undefined) this.end(step.number, outcome)
@@ -221,9 +216,9 @@ export class RunUpdate {
     return true
   }
 
-  #messageOf({ action }: RecordedStep): { readonly group: GroupName; readonly message: Message } | undefined {
-    if (!("member" in action)) return undefined
-    const { definition, member, key, args } = action
+  #messageOf({ spec }: RecordedStep): { readonly group: GroupName; readonly message: Message } | undefined {
+    if (!("member" in spec)) return undefined
+    const { definition, member, key, args } = spec
     const group = this.#around.outbox.routes.groupOf(definition)
     return (
       group && { group, message: { ...this.#message, type: definition.type, key, member: member.name, args } }

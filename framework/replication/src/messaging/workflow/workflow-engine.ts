@@ -2,7 +2,7 @@ import {
   accessDenialReason,
   type ActorTable,
   type CallerIdentityMode,
-  type CommandEffect,
+  type Action,
   type CommandObserver,
   decodeSettled,
   failureOutcome,
@@ -13,7 +13,7 @@ import {
   RUN_CANCEL_METHOD,
   RUN_STATUS_METHOD,
   type RunStatus,
-  type StartEffect,
+  type StartAction,
 } from "@lockstep/actor"
 import {
   type ByteReader,
@@ -28,7 +28,7 @@ import {
 } from "@lockstep/core"
 import { isSameStep, type StepAddress } from "../../outbox/message.ts"
 import { type Delivery, senderStepOf } from "../../outbox/inbox.ts"
-import type { EffectOrigin, WorkflowHooks } from "../../outbox/outbox-ports.ts"
+import type { ActionOrigin, WorkflowHooks } from "../../outbox/outbox-ports.ts"
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
 import { encodeEvent, eventsOf, type HistoryEvent } from "./history.ts"
 import type { EffectReport } from "../../outbox/open-effect.ts"
@@ -86,14 +86,14 @@ export class WorkflowEngine implements WorkflowHooks {
       this.#update(token, (update) => update.wake())
   }
 
-  afterCommand(origin: EffectOrigin, effects: ReadonlyArray<CommandEffect>): void {
+  afterCommand(origin: ActionOrigin, actions: ReadonlyArray<Action>): void {
     const { runs } = this.#outbox
     if (runs.hasOpen(origin)) {
       const around = this.#surroundings()
       for (const { token } of runs.openOf(origin, ({ isWatching }) => isWatching))
         this.#update(token, (update) => update.checkConditions(), undefined, around)
     }
-    for (const effect of effects) if (effect._tag === "Start") this.#start(origin, effect)
+    for (const action of actions) if (action._tag === "Start") this.#start(origin, action)
   }
 
   adopt({ message }: Delivery, outcome: Uint8Array, parent: StepAddress): boolean {
@@ -171,7 +171,7 @@ export class WorkflowEngine implements WorkflowHooks {
     return true
   }
 
-  #start({ type, key, trace, hops }: EffectOrigin, { token, member, args, callerName }: StartEffect): void {
+  #start({ type, key, trace, hops }: ActionOrigin, { token, member, args, callerName }: StartAction): void {
     const version = this.#options.definitions.get(type)?.members.get(member)?.workflow?.version ?? 1
     const run: Run = {
       token: copyString(token),

@@ -21,8 +21,8 @@ import type { RowUpdate } from "./update.ts"
 import type { QuorumWrite, QuorumWriter } from "./write-rounds.ts"
 
 /**
- * Maximum number of actors in the coordinator's compaction cache. For each large actor, the cache holds this
- * replica's latest write that is known to have no concurrent write. The actor's counters can be compacted up
+ * Maximum number of actors in the coordinator's pruning cache. For each large actor, the cache holds this
+ * replica's latest write that is known to have no concurrent write. The actor's counters can be pruned up
  * to that write.
  */
 const STABLE_CACHE_ACTORS_MAX = 65_536

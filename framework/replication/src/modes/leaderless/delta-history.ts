@@ -58,8 +58,8 @@ export function dotOfDelta({ writer, after }: RowDelta): Dot {
 
 /**
  * Returns whether a delta can be applied to a row at `version`. The row must already contain every write that
- * the delta depends on. If the delta also compacts counters, the row must contain no other writes, because
- * compaction does not commute with removals.
+ * the delta depends on. If the delta also prunes counters, the row must contain no other writes, because
+ * pruning does not commute with removals.
  */
 export function canApplyDelta({ after, stable }: RowDelta, version: VersionVector): boolean {
   return version.covers(after) && (stable === 0 || after.covers(version))

@@ -24,11 +24,11 @@ const LARGE_BYTES = 512
  */
 const HISTORY_FACTOR = 4
 /**
- * Sets how often the CRDT counters in a row are compacted: about once every (row size /
- * `COMPACTION_UNIT_BYTES`) writes. Larger rows are compacted less often, because a compaction that is
+ * Sets how often the CRDT counters in a row are pruned: about once every (row size /
+ * `PRUNING_UNIT_BYTES`) writes. Larger rows are pruned less often, because a pruning that is
  * concurrent with another write forces replicas to exchange the whole row instead of a delta.
  */
-const COMPACTION_UNIT_BYTES = 256
+const PRUNING_UNIT_BYTES = 256
 
 interface Content {
   /** The millisecond part of the actor's hybrid logical clock. `count` is the logical part. */
@@ -42,7 +42,7 @@ export interface RowChangeFromBatch {
   readonly writer: WriterId
   readonly wallMs: number
   /**
-   * The sequence number up to which this writer's earlier changes can be compacted. All replicas that own the
+   * The sequence number up to which this writer's earlier changes can be pruned. All replicas that own the
    * actor have those changes, and no write concurrent with them can still arrive.
    */
   readonly stable: number
@@ -132,11 +132,11 @@ export class Row {
     const [time, after] = [this.#decoded, this.version]
     invariant(
       stable <= after.last(writer),
-      "an actor's stored state must already include every write that is about to be compacted",
+      "an actor's stored state must already include every write that is about to be pruned",
     )
     const [ms, count] = wallMs > time.ms ? [wallMs, 0] : [time.ms, time.count + 1]
-    const compacts = stable > 0 && this.#isCompactionDue(writer, stable)
-    return this.#applied({ after, writer, ms, count, stable: compacts ? stable : 0, operations })
+    const prunes = stable > 0 && this.#isPruningDue(writer, stable)
+    return this.#applied({ after, writer, ms, count, stable: prunes ? stable : 0, operations })
   }
 
   /**
@@ -174,20 +174,20 @@ export class Row {
     return row.version.covers(theirs) ? row : undefined
   }
 
-  #isCompactionDue(writer: WriterId, stable: number): boolean {
-    if (this.version.last(writer) % 2 ** Math.floor(Math.log2(this.size / COMPACTION_UNIT_BYTES)) !== 0)
+  #isPruningDue(writer: WriterId, stable: number): boolean {
+    if (this.version.last(writer) % 2 ** Math.floor(Math.log2(this.size / PRUNING_UNIT_BYTES)) !== 0)
       return false
     const { document } = this.#decoded
-    const compacted = document.copy()
-    compactCounters(compacted, writer, stable)
-    return compacted.fields !== document.fields
+    const pruned = document.copy()
+    pruneCounters(pruned, writer, stable)
+    return pruned.fields !== document.fields
   }
 
   #applied(delta: RowDelta): Row {
     const { after, writer, ms, count, stable, operations } = delta
     const [dot, version, document] = [dotOfDelta(delta), this.version.copy(), this.#decoded.document.copy()]
     document.apply(operations, { dot, stamp: { ms, count, writer }, after })
-    if (stable > 0) compactCounters(document, writer, stable)
+    if (stable > 0) pruneCounters(document, writer, stable)
     version.advance(dot)
     const row = this.#successor(version, document, delta)
     row.#encodedBytes = this.#encodedBytes
@@ -235,11 +235,11 @@ export class Row {
 
 /**
  * Merges one writer's counter increments up to sequence number `stable` into a single increment per counter.
- * Field assignments are not compacted and keep their timestamps, because a concurrent write that was never
+ * Field assignments are not pruned and keep their timestamps, because a concurrent write that was never
  * acknowledged can still arrive at any time.
  */
-function compactCounters(document: CrdtDocument, writer: WriterId, stable: number): void {
-  document.compactCounters({ has: (part) => part.writer === writer && part.seq <= stable })
+function pruneCounters(document: CrdtDocument, writer: WriterId, stable: number): void {
+  document.pruneCounters({ has: (part) => part.writer === writer && part.seq <= stable })
 }
 
 class ActorSnapshot implements ActorToExecute {

@@ -38,7 +38,7 @@ const delta = struct({
   count: varint,
   /**
    * Tells the receiver to merge this writer's counter increments, up to this sequence number, into a single
-   * increment per counter. 0 means no such compaction.
+   * increment per counter. 0 means no such pruning.
    */
   stable: varint,
   /**

@@ -26,14 +26,14 @@ export interface OperationRecord extends ChangeCausalMetadata {
   /** The id of the replica process (incarnation) that created the record. */
   readonly run: IncarnationId
   /**
-   * The version vector up to which CRDT metadata may be compacted. The replica that created this record knew
-   * that all replicas had the records in this vector. Each replica compacts the changed actors up to this
-   * vector when it applies this record, so all replicas compact identically.
+   * The version vector up to which CRDT metadata may be pruned. The replica that created this record knew
+   * that all replicas had the records in this vector. Each replica prunes the changed actors up to this
+   * vector when it applies this record, so all replicas prune identically.
    */
   readonly stable: VersionVector
   /**
-   * For each changed actor in `rows`, the encoded instructions for compacting that actor's CRDT metadata.
-   * Empty if the record requests no compaction, that is, if `stable` is empty.
+   * For each changed actor in `rows`, the encoded instructions for pruning that actor's CRDT metadata.
+   * Empty if the record requests no pruning, that is, if `stable` is empty.
    */
   readonly folds: ReadonlyArray<Uint8Array>
   readonly client: ClientId

@@ -22,7 +22,7 @@ import { type ExecuteRequest, Reply } from "./request.ts"
 const EXECUTING_MAX = 4096
 /**
  * Minimum interval between two records that carry the stable vector, which is the version vector of the
- * records that all replicas have. Such records trigger compaction of CRDT metadata.
+ * records that all replicas have. Such records trigger pruning of CRDT metadata.
  */
 const STABLE_INTERVAL_MS = 1000
 /**
@@ -194,7 +194,7 @@ export class RequestExecutor {
         after = store.applied.copy()
         this.#dependencies.set(batchKeyOf(batch), after)
         stable = this.#newlyStable()
-        if (!stable.isEmpty) folds = actors.map(({ id }) => store.planCompaction(id, stable))
+        if (!stable.isEmpty) folds = actors.map(({ id }) => store.planPruning(id, stable))
       },
       end: ({ outcomes, rows }, actors) => {
         const { identity, nowMs, wallMs, emit } = this.#state
@@ -205,7 +205,7 @@ export class RequestExecutor {
         )
         invariant(
           after.covers(stable),
-          "a batch of commands may compact only writes that were already applied when the batch started",
+          "a batch of commands may prune only writes that were already applied when the batch started",
         )
         const { client, session, number, settledBelow, commands } = batch
         const record: OperationRecord = {

@@ -226,11 +226,11 @@ export class ReplicaStore {
   }
 
   /**
-   * Returns an encoded plan for compacting an actor's CRDT metadata up to `stable`. Throws
+   * Returns an encoded plan for pruning an actor's CRDT metadata up to `stable`. Throws
    * {@link StoreDamaged} if its row is corrupt.
    */
-  planCompaction(id: string, stable: VersionVector): Uint8Array {
-    return this.#documents.read(id).planCompaction(stable)
+  planPruning(id: string, stable: VersionVector): Uint8Array {
+    return this.#documents.read(id).planPruning(stable)
   }
 
   #row(id: string): Uint8Array | undefined {
@@ -423,7 +423,7 @@ export class ReplicaStore {
       this.#documents.change(id, operations.length, (document) => {
         for (const one of document.apply(operations, record)) lost.push({ type, key, ...one })
         const plan = record.folds[i]
-        if (plan !== undefined) document.applyCompaction(record.stable, plan)
+        if (plan !== undefined) document.applyPruning(record.stable, plan)
       })
     this.history.advance(record.dot, record.run)
     this.#ms = Math.max(this.#ms, record.stamp.ms)

@@ -311,6 +311,6 @@ export class Backup {
     if (terms.isCandidate(identity) && rules.replication !== "asynchronous") return
     const { last, lastTerm } = store.history
     const candidacy = { candidate: identity, term: term + 1, after: number, lastTerm, position: last }
-    emit({ _tag: "Attest", bytes: encodeCandidacy(candidacy) })
+    emit({ _tag: "Append", bytes: encodeCandidacy(candidacy) })
   }
 }

@@ -287,6 +287,6 @@ export class Lease {
       successor,
       logBelow: this.#inSync.logBelow(inSync),
     }
-    emit({ _tag: "Attest", bytes: encodeLeaseRenewal(renewal) })
+    emit({ _tag: "Append", bytes: encodeLeaseRenewal(renewal) })
   }
 }

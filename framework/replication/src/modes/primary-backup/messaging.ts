@@ -1,11 +1,11 @@
-import { type CommandEffect, type ExecutionRequest, type ExecutionResult, isDeleting } from "@lockstep/actor"
+import { type Action, type ExecutionRequest, type ExecutionResult, isDeleting } from "@lockstep/actor"
 import { asBuffer, BATCH_OUTCOME_BYTES_MAX, splitOutcomes } from "@lockstep/core"
 import { deadLetterEventsOf } from "../../messaging/dead-letter-event.ts"
 import { Relay } from "../../messaging/delivery/relay.ts"
 import type { MessagingEntry } from "../../outbox/entry.ts"
 import { failureOf } from "../../outbox/failure.ts"
 import { type DeadLetter, type Delivery, receivedMessageOf } from "../../outbox/inbox.ts"
-import type { EffectOrigin, TransactionalOutbox } from "../../outbox/outbox.ts"
+import type { ActionOrigin, TransactionalOutbox } from "../../outbox/outbox.ts"
 import type { ActorLocks } from "../../replica/actor-locks.ts"
 import { collectChangedRows, type PreparedBatch } from "../../replica/prepared-batch.ts"
 import type { ChangedRow } from "../../storage/changed-row.ts"
@@ -94,14 +94,14 @@ export class PrimaryMessaging {
     return { routes: this.#outbox.routes, overloads }
   }
 
-  /** Applies the effects of a client's batch. Returns the outbox rows, which must be part of the next record. */
+  /** Applies the actions of a client's batch. Returns the outbox rows, which must be part of the next record. */
   recordCommands(
     { actors, commands }: Omit<PreparedBatch, "batch">,
-    { effects = [] }: ExecutionResult,
+    { actions = [] }: ExecutionResult,
     startedMs: number,
   ): ReadonlyArray<ChangedRow> {
     for (const [index, { actor, trace }] of commands.entries()) {
-      const [kept, { type = "", key = "" } = {}] = [effects[index], actors[actor]]
+      const [kept, { type = "", key = "" } = {}] = [actions[index], actors[actor]]
       if (kept === undefined || this.#state.options.definitions.get(type)?.messaging !== true) continue
       const origin = { type, key, trace, hops: 0 }
       this.#outbox.begin(startedMs)
@@ -219,24 +219,24 @@ export class PrimaryMessaging {
   #complete({ actors, messages }: MessageRun, executed: ExecutionResult, startedMs: number): void {
     const outcomes = splitOutcomes(executed.outcomes, messages.length)
     for (const [index, { delivery }] of messages.entries()) {
-      const [outcome, effects] = [outcomes[index], executed.effects?.[index]]
+      const [outcome, actions] = [outcomes[index], executed.actions?.[index]]
       const failure = outcome && failureOf(outcome)
-      if (failure?.code === "Postponed" && effects === undefined) break // the others stay in the inbox
+      if (failure?.code === "Postponed" && actions === undefined) break // the others stay in the inbox
       this.#outbox.begin(startedMs)
-      this.#outbox.complete(delivery, { effects, failure, outcome })
-      if (effects !== undefined) this.#prolong({ ...delivery.message, hops: 0 }, effects, startedMs)
+      this.#outbox.complete(delivery, { actions, failure, outcome })
+      if (actions !== undefined) this.#prolong({ ...delivery.message, hops: 0 }, actions, startedMs)
       this.#state.handledMessages++
     }
     this.#host.record([...collectChangedRows(actors, executed.rows), ...this.#seal(messages.length)])
   }
 
   /**
-   * Effects are recorded at the command's start time, so that a timer's delay is not shortened by the command's
+   * Actions are recorded at the command's start time, so that a timer's delay is not shortened by the command's
    * duration. An actor's expiry, however, counts from the end of its last command.
    */
-  #prolong(origin: EffectOrigin, effects: ReadonlyArray<CommandEffect>, startedMs: number): void {
+  #prolong(origin: ActionOrigin, actions: ReadonlyArray<Action>, startedMs: number): void {
     const { wallMs } = this.#state
-    if (wallMs <= startedMs + 1 || isDeleting(effects)) return
+    if (wallMs <= startedMs + 1 || isDeleting(actions)) return
     this.#outbox.begin(wallMs)
     this.#outbox.record(origin, [])
   }

@@ -216,15 +216,16 @@ export class ActiveBuildTracker {
     envelope: Envelope | undefined,
     source: string,
   ): BuildActivation | undefined {
-    if (envelope?._tag === "Runs") this.#handleAnnouncement(envelope, seq, timeNs)
-    if (this.#stated === undefined) return envelope?._tag === "Runs" ? this.#begin(seq, timeNs) : undefined
+    if (envelope?._tag === "BuildAnnouncement") this.#handleAnnouncement(envelope, seq, timeNs)
+    if (this.#stated === undefined)
+      return envelope?._tag === "BuildAnnouncement" ? this.#begin(seq, timeNs) : undefined
     // A messaging entry sends messages as a call does, so a new build must not execute it again either.
     const isMessaging = isMessagingEnvelope(envelope) && this.#stated.build.classes.has(OUTBOX_CLASS.type)
     if (envelope?._tag === "Batch" || envelope?._tag === "Opening" || isMessaging) {
       if (!this.#hasEnded) this.#lastCall = seq
     } else if (envelope?._tag === "Attestation") this.#attest(envelope)
     else if (
-      envelope?._tag === "Waiver" &&
+      envelope?._tag === "AbandonBuild" &&
       source === OPERATOR_SOURCE &&
       envelope.answered === this.#answered
     )

@@ -1,6 +1,6 @@
 import {
   type ActorTable,
-  type CommandEffect,
+  type Action,
   commandIdentityOf,
   isObserved,
   type CommandTraceHandle,
@@ -190,8 +190,8 @@ export class BatchExecutor {
       const lap = stopwatch?.start()
       const start = writer.length
       if (observer === undefined || !isObserved(observer, member.name, trace, nowMs)) {
-        const effects = this.#actors.execute(writer, target, command, position)
-        if (definition.messaging) this.#record(batch, command, target, effects)
+        const actions = this.#actors.execute(writer, target, command, position)
+        if (definition.messaging) this.#record(batch, command, target, actions)
         lap?.(definition.type, member, writer.view().subarray(start))
         continue
       }
@@ -226,8 +226,8 @@ export class BatchExecutor {
     const { batch, target, command, position } = run
     const identity = commandIdentityOf(target, command.key, position)
     const observation = observer.begin({ ...identity, trace, orderedMs: position.nowMs })
-    const effects = observation.run(() => this.#actors.execute(this.#outcomes, target, command, position))
-    if (target.definition.messaging) this.#record(batch, command, target, effects)
+    const actions = observation.run(() => this.#actors.execute(this.#outcomes, target, command, position))
+    if (target.definition.messaging) this.#record(batch, command, target, actions)
     return observation
   }
 
@@ -243,10 +243,10 @@ export class BatchExecutor {
     batch: Batch,
     command: BatchCommand,
     { definition: { type } }: ResolvedMethod,
-    effects: ReadonlyArray<CommandEffect> | undefined,
+    actions: ReadonlyArray<Action> | undefined,
   ): void {
-    if (effects === undefined) return
-    this.#outbox?.record({ type, key: command.key, trace: commandTraceOf(batch, command), hops: 0 }, effects)
+    if (actions === undefined) return
+    this.#outbox?.record({ type, key: command.key, trace: commandTraceOf(batch, command), hops: 0 }, actions)
   }
 
   #refuse(batch: Batch, reason: RefusalReason, detail: string): StoredBatchResult {

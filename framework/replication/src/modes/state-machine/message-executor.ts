@@ -1,6 +1,6 @@
 import {
   type ActorTable,
-  type CommandEffect,
+  type Action,
   type CommandObserver,
   type CommandPosition,
   commandIdentityOf,
@@ -23,7 +23,7 @@ export interface MessageEntry extends Pick<CommandPosition, "log" | "seq" | "now
   readonly stopwatch: Stopwatch | undefined
 }
 
-const HANDLED: DeliveryResult = { effects: undefined, failure: undefined }
+const HANDLED: DeliveryResult = { actions: undefined, failure: undefined }
 
 /** Executes the messages that wait in a partition's inbox. */
 export class MessageExecutor {
@@ -59,7 +59,7 @@ export class MessageExecutor {
     const target = this.#actors.find(type, member, semantics, message)
     if (typeof target === "string")
       return {
-        effects: undefined,
+        actions: undefined,
         failure: { code: target, detail: `this group hosts no ${type}/${member}` },
       }
     const { routes } = this.#outbox
@@ -79,17 +79,17 @@ export class MessageExecutor {
     const command = { key, readArgs: () => new ByteReader(args) }
     const writer = this.#outcome
     writer.reset()
-    const execute = (): ReadonlyArray<CommandEffect> | undefined =>
+    const execute = (): ReadonlyArray<Action> | undefined =>
       this.#actors.execute(writer, target, command, position)
     const lap = stopwatch?.start()
     const observation =
       observer !== undefined && isObserved(observer, member, trace, nowMs)
         ? observer.begin({ ...commandIdentityOf(target, key, position), trace, orderedMs: nowMs })
         : undefined
-    const effects = observation === undefined ? execute() : observation.run(execute)
+    const actions = observation === undefined ? execute() : observation.run(execute)
     const outcome = writer.view()
     lap?.(type, target.member, outcome)
     observation?.end(outcome)
-    return { effects, failure: failureOf(outcome), outcome }
+    return { actions, failure: failureOf(outcome), outcome }
   }
 }

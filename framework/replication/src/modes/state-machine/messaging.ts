@@ -172,7 +172,7 @@ export class StateMachineMessaging {
       position: this.#entry.seq,
       committed: this.#committed,
       emit: (output) => void outputs.push(output),
-      propose: (entry) => void outputs.push({ _tag: "Attest", bytes: encodeMessagingEntry(entry) }),
+      propose: (entry) => void outputs.push({ _tag: "Append", bytes: encodeMessagingEntry(entry) }),
     })
     if (this.outbox.runs.size > 0)
       this.#effects.poll({
@@ -181,13 +181,13 @@ export class StateMachineMessaging {
         committed: this.#committed,
         emit: (output) => void outputs.push(output),
         propose: (reports) =>
-          void outputs.push({ _tag: "Attest", bytes: encodeMessagingEntry({ _tag: "Results", reports }) }),
+          void outputs.push({ _tag: "Append", bytes: encodeMessagingEntry({ _tag: "Results", reports }) }),
       })
     const { dueMs } = this.outbox
     if (dueMs === undefined) return
     const afterMs = this.#ticks.takeDelayMs(dueMs, rank)
     if (afterMs > 0) this.#wake(afterMs, outputs)
-    else outputs.push({ _tag: "Attest", bytes: encodeMessagingEntry({ _tag: "Tick" }) })
+    else outputs.push({ _tag: "Append", bytes: encodeMessagingEntry({ _tag: "Tick" }) })
   }
 
   /** Makes sure that another input arrives within the delay. */

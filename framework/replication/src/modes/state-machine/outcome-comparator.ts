@@ -1,4 +1,4 @@
-import { type CommandEffect, RUN_CANCEL_METHOD, RUN_STATUS_METHOD } from "@lockstep/actor"
+import { type Action, RUN_CANCEL_METHOD, RUN_STATUS_METHOD } from "@lockstep/actor"
 import {
   type StoredBatchResult,
   type Batch,
@@ -24,9 +24,9 @@ export interface OutcomeDifference {
   readonly voted: Outcome
   readonly own: Outcome
   /** Present if the outcomes are equal, but the messages, timers or events are not. */
-  readonly effects?: {
-    readonly voted: ReadonlyArray<CommandEffect>
-    readonly own: ReadonlyArray<CommandEffect>
+  readonly actions?: {
+    readonly voted: ReadonlyArray<Action>
+    readonly own: ReadonlyArray<Action>
   }
 }
 
@@ -154,8 +154,8 @@ export class OutcomeComparator {
       )
       // A run's status is no result of the application, and shows the durations that a new build may change.
       if (name.member === RUN_STATUS_METHOD.name || name.member === RUN_CANCEL_METHOD.name) continue
-      const effects = differingEffectsOf(both?.voted.get(index), both?.own.get(index))
-      this.#compareCall({ seq, ...name, key }, { voted, own: mine }, effects)
+      const actions = differingActionsOf(both?.voted.get(index), both?.own.get(index))
+      this.#compareCall({ seq, ...name, key }, { voted, own: mine }, actions)
     }
   }
 
@@ -167,24 +167,24 @@ export class OutcomeComparator {
       // An earlier difference, which was noted, can give one id to different messages.
       if (voted.type !== type || voted.key !== key || voted.member !== member) continue
       const outcomes = { voted: voted.outcome, own: own.outcome }
-      this.#compareCall({ seq, type, key, member }, outcomes, differingEffectsOf(voted, own))
+      this.#compareCall({ seq, type, key, member }, outcomes, differingActionsOf(voted, own))
     }
   }
 
   #compareCall(
     call: Pick<OutcomeDifference, "seq" | "type" | "key" | "member">,
     { voted, own }: { readonly voted: Uint8Array; readonly own: Uint8Array },
-    effects: OutcomeDifference["effects"],
+    actions: OutcomeDifference["actions"],
   ): void {
     const isSameOutcome = Buffer.compare(voted, own) === 0
     const difference =
-      isSameOutcome && effects === undefined
+      isSameOutcome && actions === undefined
         ? undefined
         : {
             ...call,
             voted: outcomeIn(voted),
             own: outcomeIn(own),
-            ...(isSameOutcome && effects && { effects }),
+            ...(isSameOutcome && actions && { actions }),
           }
     this.#note(`${call.type}.${call.member}`, difference)
   }
@@ -200,13 +200,13 @@ export class OutcomeComparator {
   }
 }
 
-function differingEffectsOf(
+function differingActionsOf(
   voted: RecordedExecution | undefined,
   own: RecordedExecution | undefined,
-): OutcomeDifference["effects"] {
-  const effects = { voted: voted?.effects ?? [], own: own?.effects ?? [] }
-  if (effects.voted.length + effects.own.length === 0) return undefined
-  return Buffer.compare(encode(effects.voted), encode(effects.own)) === 0 ? undefined : effects
+): OutcomeDifference["actions"] {
+  const actions = { voted: voted?.actions ?? [], own: own?.actions ?? [] }
+  if (actions.voted.length + actions.own.length === 0) return undefined
+  return Buffer.compare(encode(actions.voted), encode(actions.own)) === 0 ? undefined : actions
 }
 
 type Named = Pick<StoredBatchResult, "seq" | "count">

@@ -1,4 +1,4 @@
-import { ActorTable, type CommandEffect } from "@lockstep/actor"
+import { ActorTable, type Action } from "@lockstep/actor"
 
 /** One execution of a command or of a message's handler. */
 export interface RecordedExecution {
@@ -6,7 +6,7 @@ export interface RecordedExecution {
   readonly key: string
   readonly member: string
   /** The messages, timers and events that were kept. */
-  readonly effects: ReadonlyArray<CommandEffect>
+  readonly actions: ReadonlyArray<Action>
   /** The encoded outcome of a handler. Undefined for a caller's command, whose outcome is in its batch's result. */
   readonly outcome: Uint8Array | undefined
 }
@@ -18,18 +18,18 @@ export type RecordedExecutions = ReadonlyMap<number | string, RecordedExecution>
 export class RecordingActorTable extends ActorTable {
   #executions = new Map<number | string, RecordedExecution>()
 
-  override execute(...args: Parameters<ActorTable["execute"]>): ReadonlyArray<CommandEffect> | undefined {
+  override execute(...args: Parameters<ActorTable["execute"]>): ReadonlyArray<Action> | undefined {
     const [writer, { definition, member }, { key }, { index, message }] = args
     const start = writer.length
-    const effects = super.execute(...args)
+    const actions = super.execute(...args)
     this.#executions.set(message?.id ?? index, {
       type: definition.type,
       key,
       member: member.name,
-      effects: effects ?? [],
+      actions: actions ?? [],
       outcome: message && new Uint8Array(writer.view().subarray(start)),
     })
-    return effects
+    return actions
   }
 
   /** Returns the executions since the last call. */

@@ -176,7 +176,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     this.#hasAttestedAtStart = true
     const mayAnnounce = this.#voter.role !== "unlisted" && this.#voter.probation !== "open"
     const announcement = mayAnnounce ? this.#cutover.announcement(this.#cursor.seq) : undefined
-    if (announcement !== undefined) outputs.push({ _tag: "Attest", bytes: announcement })
+    if (announcement !== undefined) outputs.push({ _tag: "Append", bytes: announcement })
     const [due, waiver] = [this.#cutover.dueAs(this.#voter.role), this.#cutover.waiver]
     if (waiver !== undefined) outputs.push({ _tag: "Waive", bytes: waiver })
     if (due === undefined) return
@@ -400,7 +400,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     if (envelope === undefined) return void this.#malformed++
     if (envelope._tag === "Reconfiguration") return this.#reconfigure(envelope.roster, source, outputs)
     // A replica whose build is inactive skips commands, but still tracks rosters and attestations.
-    if (envelope._tag === "Runs" || envelope._tag === "Waiver") return // already handled by the cutover
+    if (envelope._tag === "BuildAnnouncement" || envelope._tag === "AbandonBuild") return // already handled by the cutover
     if (this.#stoppedAt !== undefined && envelope._tag !== "Attestation") return
     if (envelope._tag === "Upgrade") return this.#upgrade(envelope.schema, source, outputs)
     if (this.#cutover.isFollowing) return
@@ -498,7 +498,7 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   #attest(bytes: Uint8Array | undefined, outputs: Array<ReplicaOutput>): void {
-    if (bytes !== undefined && this.#isBuildConfirmed) outputs.push({ _tag: "Attest", bytes })
+    if (bytes !== undefined && this.#isBuildConfirmed) outputs.push({ _tag: "Append", bytes })
   }
 
   /**

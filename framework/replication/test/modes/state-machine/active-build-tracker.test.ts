@@ -33,7 +33,7 @@ class TestLog {
 
   runs(replica: ReplicaId, build: Build, more: object = {}): this {
     return this.append({
-      _tag: "Runs",
+      _tag: "BuildAnnouncement",
       replica,
       build,
       isLeaving: false,
@@ -92,7 +92,7 @@ describe("the active build", () => {
     expect(log.build).toBe(A.digest)
     expect(log.stated.uncertified).toEqual({ from: 4, to: answered })
     expect(log.stated.abandonedUpTo).toBe(answered)
-    log.stated.read(++log.seq, BigInt(log.seq), { _tag: "Waiver", answered }, "operator")
+    log.stated.read(++log.seq, BigInt(log.seq), { _tag: "AbandonBuild", answered }, "operator")
     expect(log.stated.statement).toMatchObject({ build: B, since: 3 })
   })
 

@@ -89,7 +89,7 @@ function claims(mode: ReplicationMode, more: Partial<ReplicaOptions>, kept: "kep
   // With shards, the roster change also causes a checkpoint.
   const told = kept === "kept" ? [2, 3].flatMap((seq) => restored.step({ _tag: "Persisted", seq })) : []
   const ticks = [1, 2, 3, 4].flatMap((nowMs) => restored.step({ _tag: "Tick" }, at(nowMs)))
-  const attested = [...told, ...ticks].flatMap((output) => (output._tag === "Attest" ? [output.bytes] : []))
+  const attested = [...told, ...ticks].flatMap((output) => (output._tag === "Append" ? [output.bytes] : []))
   const envelope = decodeEnvelope(attested.at(-1) ?? Buffer.alloc(0))
   if (envelope._tag !== "Attestation") throw new Error("it attests the checkpoint")
   return envelope.durable

@@ -99,7 +99,7 @@ describe("an incremental checkpoint", () => {
     expect(read(protocol, batch(7, 1)).map(({ _tag }) => _tag)).toEqual(["Send"])
     expect(tags(goOn(protocol))).toEqual(["Continue"])
     const last = goOn(protocol)
-    expect(tags(last)).toEqual(["Persist", "Attest"])
+    expect(tags(last)).toEqual(["Persist", "Append"])
     const [changes] = kept(last)
     const { seq, state, rows } = atOnce()
     expect(changes).toMatchObject({ seq, state })
@@ -112,7 +112,7 @@ describe("an incremental checkpoint", () => {
     read(protocol, ...batches(2, 6))
     // Ten rows: one is taken immediately, then two with each of five batches.
     const outputs = [7, 8, 9, 10, 11].map((seq) => tags(read(protocol, batch(seq, 1))))
-    expect(outputs).toEqual([[], [], [], [], ["Persist", "Attest", "Persist", "Attest"]])
+    expect(outputs).toEqual([[], [], [], [], ["Persist", "Append", "Persist", "Append"]])
   })
 
   /** Returns two peers' attestations as the next log entries. */
@@ -135,7 +135,7 @@ describe("an incremental checkpoint", () => {
     read(wrong, ...batches(2, seq))
     read(wrong, ...attested(wrong, seq, digest("another state")))
     const outputs = goOn(wrong)
-    expect(tags(outputs)).toEqual(["Persist", "Attest", "Rejoin"])
+    expect(tags(outputs)).toEqual(["Persist", "Append", "Rejoin"])
     expect(outputs.at(-1)).toMatchObject({ report: { reason: "state-diverged" } })
     // The replica casts no more votes.
     expect(read(wrong, batch(seq + 3))).toEqual([])

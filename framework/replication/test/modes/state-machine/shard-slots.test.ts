@@ -86,7 +86,7 @@ function batch(number: number): Uint8Array {
 
 function attestations(outputs: ReadonlyArray<ReplicaOutput>): ReadonlyArray<Attestation> {
   return outputs
-    .filter((output) => output._tag === "Attest")
+    .filter((output) => output._tag === "Append")
     .map(({ bytes }) => decodeEnvelope(bytes))
     .filter((envelope) => envelope._tag === "Attestation")
 }

@@ -120,7 +120,7 @@ function checkWriteOps(
       const ops = recorder.lookUp(saw)
       const matchesModel = (history: typeof ops): boolean => encode(model(history)).equals(encode(value))
       if (matchesModel(ops)) return []
-      if (![...acceptableHistoriesAfterDiskLoss(ops, recorder.compactable)].some(matchesModel))
+      if (![...acceptableHistoriesAfterDiskLoss(ops, recorder.prunable)].some(matchesModel))
         return `${who}: got ${JSON.stringify(value)}, expected ${JSON.stringify(model(ops))}`
       findings.excuse(PARTLY_REMOVED)
       return []

@@ -15,10 +15,10 @@ const COUNTER_ACTS: ReadonlySet<string> = new Set(["forget", "count", DELETE_ACT
 export class WriteOpRecorder {
   readonly ops = new Map<string, WriteOp>()
   /**
-   * The writes that replicas may have compacted. A write is added when its author (the replica that made the
+   * The writes that replicas may have pruned. A write is added when its author (the replica that made the
    * write) makes a later write that causally depends on the first one.
    */
-  readonly compactable = new VersionVector()
+  readonly prunable = new VersionVector()
 
   add(
     execution: ExecutionRequest,
@@ -38,7 +38,7 @@ export class WriteOpRecorder {
         if (compareHlcTimestamps(next, stamp) > 0) stamp = next
         after.raise(cause.dot)
       }
-      this.compactable.raise({ writer, seq: after.last(writer) })
+      this.prunable.raise({ writer, seq: after.last(writer) })
       const dot = { writer, seq: after.last(writer) + 1 }
       for (const [index, report] of ofActor.entries())
         this.ops.set(report.deed, {
@@ -48,7 +48,7 @@ export class WriteOpRecorder {
           after,
           stamp,
           index,
-          isAfterLoss: isAfterLoss && COUNTER_ACTS.has(report.act), // this mode never compacts assignments
+          isAfterLoss: isAfterLoss && COUNTER_ACTS.has(report.act), // this mode never prunes assignments
         })
     }
   }

@@ -125,7 +125,7 @@ function checkWriteOps(
 
 function checkQueryReport(
   { saw, value }: CrdtWorkloadQueryResult,
-  { ops, compacted }: JournalTracker,
+  { ops, pruned }: JournalTracker,
   model: CrdtModel,
   findings: Findings,
 ): ReadonlyArray<string> {
@@ -135,9 +135,9 @@ function checkQueryReport(
   const matchesModel = (history: ReadonlyArray<WriteOp>): boolean =>
     encode(model(history)).equals(encode(value))
   if (matchesModel(seen)) return []
-  if (![...acceptableHistoriesAfterDiskLoss(seen, compacted)].some(matchesModel))
+  if (![...acceptableHistoriesAfterDiskLoss(seen, pruned)].some(matchesModel))
     return [`got ${JSON.stringify(value)}, expected ${JSON.stringify(model(seen))}`]
-  findings.excuse("write made without seeing compacted records")
+  findings.excuse("write made without seeing pruned records")
   return []
 }
 

@@ -21,10 +21,10 @@ export class JournalTracker {
   /** Ids of the writes that some disk lost, even if other disks still hold them. */
   readonly lostSomewhere = new Set<string>()
   /**
-   * The writes that replicas may have compacted. A write is added as soon as any journal record states that
+   * The writes that replicas may have pruned. A write is added as soon as any journal record states that
    * all replicas have received the write.
    */
-  readonly compacted = new VersionVector()
+  readonly pruned = new VersionVector()
   /** Simulated time of the first loss of a write from any disk. Infinity if no disk has lost a write. */
   lossAtMs = Number.POSITIVE_INFINITY
   readonly #disks: ReadonlyArray<TrackedDisk>
@@ -97,7 +97,7 @@ export class JournalTracker {
   /**
    * Tells the checkers to accept additional results for this replica's future writes. Call this method after
    * an event such as a disk rollback. The replica may then make writes without having seen operations that
-   * its peers have already compacted, which can change how conflicts are resolved.
+   * its peers have already pruned, which can change how conflicts are resolved.
    */
   allowStaleWrites(replica: number): void {
     this.#disk(replica).mayWriteStale = true
@@ -105,8 +105,8 @@ export class JournalTracker {
 
   /**
    * Records that the replica was removed from the roster (membership list). The remaining replicas then
-   * compact operations without waiting for the removed replica. A write from the removed replica may
-   * therefore arrive after the operations that it conflicts with were compacted. The checkers accept
+   * prune operations without waiting for the removed replica. A write from the removed replica may
+   * therefore arrive after the operations that it conflicts with were pruned. The checkers accept
    * additional results for all past and future writes of the removed replica.
    */
   onRemoved(replica: number): void {
@@ -167,7 +167,7 @@ export class JournalTracker {
       atMs: this.#schedule.nowMs,
       isAfterLoss: this.#disk(replica).mayWriteStale,
     }
-    this.compacted.merge(stable)
+    this.pruned.merge(stable)
     for (const [index, outcome] of decodeOutcomes(outcomes, count).entries()) {
       if (outcome._tag !== "Returned" || !isCrdtWorkloadCommandResult(outcome.value)) continue
       const { value } = outcome

@@ -62,7 +62,7 @@ export function addFailoverFaults(world: PrimaryBackupScenario, replicas: number
 export function failoverStepOf(output: ReplicaOutput): FailoverStep | undefined {
   if (output._tag === "Report" && output.event.event === "term")
     return output.event.isPrimary ? "term" : undefined
-  if (output._tag !== "Attest") return undefined
+  if (output._tag !== "Append") return undefined
   const { _tag } = decodeTermEntry(output.bytes)
   if (_tag === "Candidacy") return "candidacy"
   return _tag === "Renewal" ? "renewal" : undefined

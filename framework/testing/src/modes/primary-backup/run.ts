@@ -148,7 +148,7 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
       onOutput: (output) => {
         const step = failoverStepOf(output)
         if (step !== undefined) this.#onFailoverStep(step, index)
-        if (output._tag === "Attest") succession.said(output.bytes)
+        if (output._tag === "Append") succession.said(output.bytes)
         else recorder.onOutput(replica, output)
       },
       onEntriesRead: (status) => {

@@ -37,7 +37,7 @@ export function copyMessageAsColludingReplica(
       const [vote] = encodeVote(accomplice, claimed, parts === 1 ? bytes : undefined)
       return vote && { ...output, bytes: vote }
     }
-    if (output._tag === "Attest") {
+    if (output._tag === "Append") {
       const attestation = decodeEnvelope(output.bytes)
       if (attestation._tag !== "Attestation") return undefined
       return { ...output, bytes: encodeAttestation({ ...attestation, replica: accomplice }) }

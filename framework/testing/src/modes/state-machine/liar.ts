@@ -157,7 +157,7 @@ export class ByzantineMessageFalsifier {
       const report = decodePeerReport(output.bytes)
       return [{ ...output, bytes: encodePeerReport({ ...report, chain: this.#wrongDigest(report.chain) }) }]
     }
-    if (output._tag === "Attest" && this.#lies.includes("wrong-state-attested")) {
+    if (output._tag === "Append" && this.#lies.includes("wrong-state-attested")) {
       const attestation = decodeEnvelope(output.bytes)
       if (attestation._tag !== "Attestation") return [output]
       const state = this.#wrongDigest(attestation.state)

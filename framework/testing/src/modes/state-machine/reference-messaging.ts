@@ -100,7 +100,7 @@ export class ReferenceMessaging {
       const isHandled = this.#workflows.handle(delivery)
       this.outbox.complete(
         delivery,
-        isHandled ? { effects: undefined, failure: undefined } : this.#handle(delivery, seq),
+        isHandled ? { actions: undefined, failure: undefined } : this.#handle(delivery, seq),
       )
     }
   }

@@ -3,7 +3,7 @@ import {
   type ActorDefinition,
   type ActorMethod,
   CommandContext,
-  type CommandEffect,
+  type Action,
   type CommandPosition,
   encodeSettled,
   failureOutcome,
@@ -84,7 +84,7 @@ export class ReferenceExecutor {
   readonly steps: Array<ReferenceStep> = []
   readonly #messaging: ReferenceMessaging | undefined
   readonly #builds: WorkloadVersions
-  /** The class definitions in effect at the current position. */
+  /** The class definitions in action at the current position. */
   #definitions: ReadonlyMap<string, ActorDefinition>
   #schema: Schema = { number: 0, versions: new Map() }
   readonly #invariants: ReadonlyMap<string, (actor: object) => boolean>
@@ -111,7 +111,7 @@ export class ReferenceExecutor {
     readonly limits: SessionLimits
     readonly genesis: Roster
     readonly quorum: number
-    /** Returns the class definitions in effect at a position. Set only if the code changes during the run. */
+    /** Returns the class definitions in action at a position. Set only if the code changes during the run. */
     readonly definitionsAt?: ((seq: number) => ReadonlyMap<string, ActorDefinition>) | undefined
   }) {
     this.#builds = options.builds
@@ -266,9 +266,9 @@ export class ReferenceExecutor {
     trace: string | undefined,
   ): CallOutput {
     const { type, messaging } = target.definition
-    const { output, effects } = this.#runOnce(target, payload, position)
-    if (messaging && effects !== undefined)
-      this.#messaging?.outbox.record({ type, key: target.key, trace, hops: 0 }, effects)
+    const { output, actions } = this.#runOnce(target, payload, position)
+    if (messaging && actions !== undefined)
+      this.#messaging?.outbox.record({ type, key: target.key, trace, hops: 0 }, actions)
     return output
   }
 
@@ -278,7 +278,7 @@ export class ReferenceExecutor {
     const name = "key" in sent ? JSON.stringify([target.definition.type, target.key, sent.key]) : undefined
     const before = name === undefined ? undefined : this.#answers.get(name)
     if (before !== undefined && position.nowMs - before.atMs < IDEMPOTENCY_TTL_MS)
-      return { output: before.output, effects: undefined }
+      return { output: before.output, actions: undefined }
     const result = this.#run(target, payload, position)
     if (name !== undefined) this.#answers.set(name, { output: result.output, atMs: position.nowMs })
     return result
@@ -302,8 +302,8 @@ export class ReferenceExecutor {
       number: 0,
       message,
     }
-    const { output, effects } = this.#runOnce({ definition, member, key }, args, position)
-    return { effects, failure: undefined, outcome: encodeOutput(output, definition) }
+    const { output, actions } = this.#runOnce({ definition, member, key }, args, position)
+    return { actions, failure: undefined, outcome: encodeOutput(output, definition) }
   }
 
   /** Runs a method, and checks the invariants. There are no effects for a query, or if the command is undone. */
@@ -322,16 +322,16 @@ export class ReferenceExecutor {
       callMethodWithRollback(definition, member, actor, withContext(member, args(), context)),
     )
     context.end()
-    const made = context.takeEffects()
-    const effects =
+    const made = context.takeActions()
+    const actions =
       member.kind === "command" && ("returned" in output || onError === "keep") ? made : undefined
     const sender = message && `${message.sender.type}(${JSON.stringify(message.sender.key)})`
     this.steps.push({ seq, type, key, member: member.name, args, sender, output })
-    if (effects !== undefined && isDeleting(effects)) this.#actors.delete(`${type}\0${key}`)
+    if (actions !== undefined && isDeleting(actions)) this.#actors.delete(`${type}\0${key}`)
     else
       for (const [invariant, holds] of this.#invariants)
         if (!holds(actor)) this.broken.push({ invariant, seq, type, key })
-    return { output, effects }
+    return { output, actions }
   }
 
   #actor(definition: ActorDefinition, key: string): object {
@@ -344,7 +344,7 @@ export class ReferenceExecutor {
 
 interface MethodResult {
   readonly output: CallOutput
-  readonly effects: ReadonlyArray<CommandEffect> | undefined
+  readonly actions: ReadonlyArray<Action> | undefined
 }
 
 interface SessionState {
@@ -380,7 +380,7 @@ function bytesOf(output: CallOutput): number {
 }
 
 function refusal(code: string, detail: string): DeliveryResult {
-  return { effects: undefined, failure: undefined, outcome: failureOutcome(code, detail) }
+  return { actions: undefined, failure: undefined, outcome: failureOutcome(code, detail) }
 }
 
 /** Encodes the reply to a workflow's call. */

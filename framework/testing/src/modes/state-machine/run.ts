@@ -96,7 +96,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
         const lies = liar?.isActive() === true
         const outputs = protocol.step(input, now)
         const isSilent = world.disks[index]?.probation === "open" && protocol.status.onProbation
-        const speaks = outputs.some(({ _tag }) => _tag === "Send" || _tag === "Attest")
+        const speaks = outputs.some(({ _tag }) => _tag === "Send" || _tag === "Append")
         invariant(
           !isSilent || !speaks,
           "a replica on probation must not send votes or checkpoint attestations",

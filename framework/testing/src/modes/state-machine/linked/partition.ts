@@ -104,9 +104,9 @@ export class LinkedPartition extends StateMachineRun implements ChannelEnd {
   }
 }
 
-const MONITORED: ReadonlySet<ReplicaOutput["_tag"]> = new Set(["Publish", "Attest", "Persist"])
+const MONITORED: ReadonlySet<ReplicaOutput["_tag"]> = new Set(["Publish", "Append", "Persist"])
 
 function isAboutChannels(output: ReplicaOutput): boolean {
-  if (output._tag !== "Attest") return output._tag === "Publish"
+  if (output._tag !== "Append") return output._tag === "Publish"
   return decodeMessagingEntry(decodeEnvelope(output.bytes)) !== undefined
 }

@@ -139,5 +139,5 @@ interface Runner {
 }
 
 function isResults(output: ReplicaOutput): boolean {
-  return output._tag === "Attest" && decodeMessagingEntry(decodeEnvelope(output.bytes))?._tag === "Results"
+  return output._tag === "Append" && decodeMessagingEntry(decodeEnvelope(output.bytes))?._tag === "Results"
 }

@@ -5,11 +5,11 @@ import { encodeArguments } from "./arguments.ts"
 import { checkActorKey, IMPLICITLY_CALLED } from "./client.ts"
 import { defineActor } from "./definition.ts"
 import {
-  type CommandEffect,
+  type Action,
   MESSAGE_BYTES_MAX,
   type MessageRoutes,
   type ReceivedMessage,
-  type SendEffect,
+  type SendAction,
 } from "./messaging.ts"
 import { ignoreRejection } from "./promise.ts"
 import { checkTimerName, scheduleOf, type SendOptions } from "./send-options.ts"
@@ -27,21 +27,21 @@ export interface CommandScope {
   readonly hasOpenRuns?: boolean | undefined
 }
 
-/** The part of an `ActorContext` that is the same in all modes: it collects a command's effects. */
-export abstract class EffectContext {
-  #effects: Array<CommandEffect> | undefined
+/** The part of an `ActorContext` that is the same in all modes: it collects a command's actions. */
+export abstract class ActionContext {
+  #actions: Array<Action> | undefined
 
   abstract get now(): number
 
   /** Throws if the command has ended. */
   protected abstract scope(): CommandScope
 
-  /** Returns the effects of the command that has just ended, and starts an empty list. */
-  takeEffects(): ReadonlyArray<CommandEffect> {
-    const effects = this.#effects
-    if (effects === undefined) return NO_EFFECTS
-    this.#effects = undefined
-    return effects
+  /** Returns the actions of the command that has just ended, and starts an empty list. */
+  takeActions(): ReadonlyArray<Action> {
+    const actions = this.#actions
+    if (actions === undefined) return NO_ACTIONS
+    this.#actions = undefined
+    return actions
   }
 
   get missed(): number {
@@ -59,13 +59,13 @@ export abstract class EffectContext {
     checkActorKey(type, key)
     const group = groupOfReceiver(definition, routes)
     const timer = options && scheduleOf(type, options, this.now)
-    const effects = (this.#effects ??= [])
+    const actions = (this.#actions ??= [])
     const methods: Record<string, (...args: Array<unknown>) => void> = {}
     for (const member of definition.members.values())
       methods[member.name] = (...given) => {
-        if (effects !== this.#effects) throw new Error(SENDER_USED_LATE)
+        if (actions !== this.#actions) throw new Error(SENDER_USED_LATE)
         const args = encodeMessageArguments(member, given)
-        effects.push({ _tag: "Send", group, type, key, member: member.name, args, timer })
+        actions.push({ _tag: "Send", group, type, key, member: member.name, args, timer })
       }
     for (const name of definition.helpers)
       if (!IMPLICITLY_CALLED.has(name))
@@ -78,12 +78,12 @@ export abstract class EffectContext {
   cancel(name: string): void {
     this.#routesFor("cancel")
     checkTimerName("context.cancel()", name)
-    this.addEffect({ _tag: "Cancel", name })
+    this.addAction({ _tag: "Cancel", name })
   }
 
   emit(event: unknown): void {
     this.#routesFor("emit")
-    this.addEffect({ _tag: "Emit", event: encodeEvent(event) })
+    this.addAction({ _tag: "Emit", event: encodeEvent(event) })
   }
 
   delete(): void {
@@ -92,11 +92,11 @@ export abstract class EffectContext {
         "RunsOpen",
         "the actor has a workflow that has not ended. Cancel it or wait for it, then delete the actor",
       )
-    this.addEffect({ _tag: "Delete" })
+    this.addAction({ _tag: "Delete" })
   }
 
-  protected addEffect(effect: CommandEffect): void {
-    ;(this.#effects ??= []).push(effect)
+  protected addAction(action: Action): void {
+    ;(this.#actions ??= []).push(action)
   }
 
   #routesFor(method: string): MessageRoutes {
@@ -116,17 +116,17 @@ export abstract class EffectContext {
   }
 }
 
-export const NO_EFFECTS: ReadonlyArray<CommandEffect> = []
+export const NO_ACTIONS: ReadonlyArray<Action> = []
 
 /** Whether a command has called `context.delete()`. */
-export function isDeleting(effects: ReadonlyArray<CommandEffect>): boolean {
-  return effects !== NO_EFFECTS && effects.some(({ _tag }) => _tag === "Delete")
+export function isDeleting(actions: ReadonlyArray<Action>): boolean {
+  return actions !== NO_ACTIONS && actions.some(({ _tag }) => _tag === "Delete")
 }
 
 const SENDER_USED_LATE =
   "the result of context.send() was used after its command had ended. Call the method while the command runs"
 
-function groupOfReceiver(definition: ActorDefinition, routes: MessageRoutes): SendEffect["group"] {
+function groupOfReceiver(definition: ActorDefinition, routes: MessageRoutes): SendAction["group"] {
   const { type } = definition
   if (!definition.messaging)
     throw new InvalidArgument(

@@ -22,7 +22,7 @@ class Replica {
   hear(made: Made): void {
     if (this.seen.has(made.dot)) return
     this.document.apply(made.operations, made)
-    this.document.applyCompaction(made.stable, made.plan)
+    this.document.applyPruning(made.stable, made.plan)
     this.seen.advance(made.dot)
   }
 }
@@ -50,7 +50,7 @@ const step = fc.record({
   ),
 })
 
-it("planned compactions converge through operations or state merges, for any stable vector", () => {
+it("planned prunings converge through operations or state merges, for any stable vector", () => {
   const law = fc.property(fc.array(step, { maxLength: 40, size: "max" }), (steps) => {
     const replicas = [new Replica(), new Replica(), new Replica()] as const
     const records: Array<Made> = []
@@ -65,7 +65,7 @@ it("planned compactions converge through operations or state merges, for any sta
           after,
         }
         const operations = encodeChanges([[nodeName(NodeKind.Map, KEY), change]])
-        const made = { ...origin, operations, stable, plan: me.document.planCompaction(stable) }
+        const made = { ...origin, operations, stable, plan: me.document.planPruning(stable) }
         records.push(made)
         me.hear(made)
       } else if (does === "join") {

@@ -74,9 +74,9 @@ function execute(type: string, member: string, args: ReadonlyArray<unknown>, mes
   const writer = new ByteWriter()
   const position = { log: "log", seq: 1, index: 0, nowMs: START_MS, caller: "c_0", session: 1, number: 0 }
   const command = { key: "17", readArgs: () => new ByteReader(encode(args)) }
-  const effects = actors.execute(writer, target, command, { ...position, routes, message })
+  const actions = actors.execute(writer, target, command, { ...position, routes, message })
   return {
-    effects,
+    actions,
     outcome: decodeOutcomes(writer.take(), 1)[0],
     error: String(actors.takeUncaught()[0]?.error),
   }
@@ -93,15 +93,15 @@ describe("context.send", () => {
   })
 
   it("takes a copy of the arguments when it is called", () => {
-    const { effects } = run((context) => {
+    const { actions } = run((context) => {
       const list = [1]
       context.send(Wallet, "ada").keep(list)
       list.push(2)
     })
-    expect(effects).toMatchObject([
+    expect(actions).toMatchObject([
       { _tag: "Send", group: "shop", type: "Wallet", key: "ada", member: "keep" },
     ])
-    expect(effects?.map((effect) => effect._tag === "Send" && decode(effect.args))).toEqual([[[1]]])
+    expect(actions?.map((action) => action._tag === "Send" && decode(action.args))).toEqual([[[1]]])
   })
 
   it.each<[SendOptions, object | undefined]>([
@@ -117,7 +117,7 @@ describe("context.send", () => {
       { dueMs: START_MS, everyMs: 100, name: "n" },
     ],
   ])("turns %j into a schedule", (options, timer) => {
-    expect(run((context) => context.send(Wallet, "a", options).keep(1)).effects).toMatchObject([{ timer }])
+    expect(run((context) => context.send(Wallet, "a", options).keep(1)).actions).toMatchObject([{ timer }])
   })
 
   it.each<[string, typeof script]>([
@@ -138,7 +138,7 @@ describe("context.send", () => {
     ["a timer's name must be", (context) => context.cancel("")],
     ["the event has", (context) => context.emit("x".repeat(65_536))],
   ])("throws an error that says %j, and sends nothing", (text, body) => {
-    expect(run(body)).toMatchObject({ effects: [], error: expect.stringContaining(text) })
+    expect(run(body)).toMatchObject({ actions: [], error: expect.stringContaining(text) })
   })
 
   it("is refused in a query, and in a class without messaging", () => {
@@ -154,8 +154,8 @@ describe("context.send", () => {
 
   it("is refused as nondeterministic if two runs send different messages", () => {
     let count = 0
-    const { effects, outcome } = run((context) => context.send(Wallet, "a").keep(count++))
-    expect(effects).toBeUndefined()
+    const { actions, outcome } = run((context) => context.send(Wallet, "a").keep(count++))
+    expect(actions).toBeUndefined()
     expect(outcome).toMatchObject({
       reason: "Nondeterminism",
       detail: expect.stringContaining("different messages"),
@@ -173,8 +173,8 @@ describe("a received message", () => {
 
   it("shows its id, its sender and its missed periods in the context", () => {
     script = (context) => context.emit([context.id, context.caller, context.callerName, context.missed])
-    const { effects } = execute("Order", "run", [], from("bank", "Wallet"))
-    expect(effects).toEqual([{ _tag: "Emit", event: encode(["m1", "bank:Wallet:k:1", "bank:Wallet", 2]) }])
+    const { actions } = execute("Order", "run", [], from("bank", "Wallet"))
+    expect(actions).toEqual([{ _tag: "Emit", event: encode(["m1", "bank:Wallet:k:1", "bank:Wallet", 2]) }])
   })
 
   it.each([

@@ -47,7 +47,7 @@ interface Header {
  * Collects unsent commands into batches, and enforces the client's limits. A command counts against the
  * limits from `add` until `release`, so also while it is in flight.
  */
-export class Outbox<Call extends SubmittedCall> {
+export class SendQueue<Call extends SubmittedCall> {
   readonly #limits: ClientLimits
   readonly #routeOf: CallRouteFunction<Call> | undefined
   /**
