@@ -1,11 +1,10 @@
 import { openRequestSender, openConnection } from "@lockstep/nats"
+import { ask, STATUS } from "@lockstep/runtime"
 import { stateMachine } from "lockstep"
 import { type Server, startServer } from "lockstep/develop"
 import { afterAll, beforeAll, expect, it, vi } from "vitest"
 import { HostGroup } from "../groups/hosts.ts"
 import { walletIn } from "../conformance/wallet.ts"
-import { subscribeToStatusReports } from "../../framework/runtime/src/transport/reports.ts"
-import { statusRequestSubject } from "../../framework/runtime/src/transport/subjects.ts"
 
 const PAYLOAD_BYTES = 8192
 
@@ -36,10 +35,10 @@ it("delivers a status report that exceeds max_payload", async () => {
     create: { partitions: 36, log: { maxBytes: 2 ** 24, maxEntryBytes: PAYLOAD_BYTES } },
   })
   await using connection = await openConnection({ servers: group.server.url, name: "test" })
-  const report = await new Promise<string>((resolve) => {
-    subscribeToStatusReports(connection, "main", (_, bytes) => resolve(Buffer.from(bytes).toString()))
-    connection.publish(statusRequestSubject("main"), Buffer.from("word"))
+  const reports = await ask(STATUS, { connection, group: "main" }, undefined, {
+    replicas: ["r0"],
+    timeoutMs: 30_000,
   })
-  expect(report.length).toBeGreaterThan(PAYLOAD_BYTES)
-  expect(JSON.parse(report)).toMatchObject({ survey: "word", replica: "r0" })
+  expect(JSON.stringify(reports.get("r0")).length).toBeGreaterThan(PAYLOAD_BYTES)
+  expect(reports.get("r0")).toMatchObject({ replica: "r0" })
 })

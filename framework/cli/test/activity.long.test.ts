@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { openConnection } from "@lockstep/nats"
 import { observeActivity } from "@lockstep/operator/readers"
-import { encodeActivityQuery, subscribeToStatusReports } from "@lockstep/runtime"
+import { ACTIVITY, ask } from "@lockstep/runtime"
 import {
   type ActorContext,
   ActorError,
@@ -142,15 +142,8 @@ describe("the activity of a signed deployment in all modes", () => {
     })
     // The right to publish is not enough.
     await using connection = await openConnection(as("operator"))
-    const unsigned = new Promise((resolve) =>
-      subscribeToStatusReports(connection, "main", (_, bytes) =>
-        resolve(JSON.parse(Buffer.from(bytes).toString())),
-      ),
-    )
-    connection.publish(
-      "status.main",
-      encodeActivityQuery({ query: "q", activity: {} }, connection, undefined),
-    )
-    expect(await unsigned).toMatchObject({ query: "q", isWithheld: true, calls: [], errors: [] })
+    const place = { connection, group: "main", descriptor: undefined }
+    const unsigned = await ask(ACTIVITY, place, { activity: {} }, { replicas: ["r0"], timeoutMs: 30_000 })
+    expect(unsigned.get("r0")).toMatchObject({ isWithheld: true, calls: [], errors: [] })
   }, 120_000)
 })

@@ -2,7 +2,7 @@ import { digest, GroupName, Partition } from "@lockstep/core"
 import { openConnection } from "@lockstep/nats"
 import { matcherOf, parseLetterId } from "@lockstep/operator/readers"
 import { DEFAULT_MESSAGING_LIMITS } from "@lockstep/replication"
-import { encodeOutboxQuery, type MessagingReport, statusRequestSubject } from "@lockstep/runtime"
+import type { MessagingReport } from "@lockstep/runtime"
 import {
   type ActorContext,
   ActorError,
@@ -108,7 +108,7 @@ describe("a development server with dead letters", () => {
     await using connection = await openConnection({ servers: dev.servers, name: "test" })
     for (const question of ["null", '{"_tag":"Resumption"}', '{"_tag":"Later"}', "{"])
       connection.publish(
-        statusRequestSubject("bank"),
+        "status.bank",
         Buffer.from(`{"query":"q","partition":0,"appliedMin":0,"question":${question}}`.padEnd(99)),
       )
     expect(await outputOf((target) => listChannels(target, { json: false }))).toMatch(
@@ -208,6 +208,10 @@ function reportOf(last: number, changes: Partial<MessagingReport> = {}): Messagi
   }
 }
 
+function byVoter(...reports: ReadonlyArray<MessagingReport>): ReadonlyMap<string, MessagingReport> {
+  return new Map(reports.map((report, index) => [`r${index}`, report]))
+}
+
 describe("the reports of three voters", () => {
   it("are not swayed by one that invents figures, channels and a stall", () => {
     const channel = { to: BANK, trimmed: at(1, "x"), last: at(99), isStalled: true }
@@ -218,23 +222,17 @@ describe("the reports of three voters", () => {
       outbound: [channel, channel],
       inbound: [invented, invented],
     })
-    expect(agreeOnOutbox([lie, reportOf(3), reportOf(3)], 2)).toEqual(
-      agreeOnOutbox([reportOf(3), reportOf(3)], 2),
+    expect(agreeOnOutbox(byVoter(lie, reportOf(3), reportOf(3)), 2)).toEqual(
+      agreeOnOutbox(byVoter(reportOf(3), reportOf(3)), 2),
     )
-    expect(agreeOnOutbox([lie], 2)).toBeUndefined()
+    expect(agreeOnOutbox(byVoter(lie), 2)).toBeUndefined()
   })
 
   it("give the position that two have reached, but no hash, while the position moves", () => {
-    expect(agreeOnOutbox([reportOf(5), reportOf(3), reportOf(4)], 2)?.outbound).toMatchObject([
+    expect(agreeOnOutbox(byVoter(reportOf(5), reportOf(3), reportOf(4)), 2)?.outbound).toMatchObject([
       { trimmed: { ...at(1), isExact: true }, last: { number: 4, isExact: false } },
     ])
   })
-})
-
-it("a query is too long for an earlier release to take it for a status request", () => {
-  expect(
-    encodeOutboxQuery({ query: "", partition: 0, appliedMin: 0, question: { _tag: "Channels" } }).length,
-  ).toBeGreaterThan(64)
 })
 
 it("a reset names what a restored receiver has lost, and what a restored sender skips", () => {

@@ -10,7 +10,7 @@ it("a listing of a busy partition has only the runs that a quorum describes alik
     [runOf("invented"), runOf("invented"), runOf("a", "failed")],
     [runOf("a"), runOf("b")],
     [runOf("a"), runOf("b", "completed")],
-  ].map((runs) => ({ runs, isLast: true }))
-  expect(agreeOnRuns(pages, 2)).toEqual({ runs: [runOf("a")], isLast: true })
-  expect(agreeOnRuns(pages.slice(0, 1), 2)).toBeUndefined()
+  ].map((runs, index) => [`r${index}`, { runs, isLast: true }] as const)
+  expect(agreeOnRuns(new Map(pages), 2)).toEqual({ runs: [runOf("a")], isLast: true })
+  expect(agreeOnRuns(new Map(pages.slice(0, 1)), 2)).toBeUndefined()
 })

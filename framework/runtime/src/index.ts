@@ -1,5 +1,4 @@
 export { decodeFrames, encodeFrame } from "./backup/frames.ts"
-export { type Offer, type OfferedCheckpoint, OPERATOR_PEER, requestOffers } from "./backup/offers.ts"
 export { codingOf, restoreRulesOf, SnapshotFailed, type SnapshotRecord } from "./backup/snapshot.ts"
 export { type CandidateBuild, candidateBuildOf } from "./build/candidate-build.ts"
 export { checkClassShapes, classShapeOf, isClassShapeArray } from "./classes/class-shape.ts"
@@ -8,6 +7,18 @@ export type { ActorOptions, Client } from "./client/client.ts"
 export { connect, type ConnectOptions } from "./client/connect.ts"
 export { hasRetryObtainedResult } from "./client/retry.ts"
 export { NotConverged } from "./client/session.ts"
+export { agree, agreeOnItems, groupEqual, mapAnswers } from "./control/agree.ts"
+export { ask, Inquiry } from "./control/ask.ts"
+export {
+  ACTIVITY,
+  type CurrentPrimaryReport,
+  type GroupPlace,
+  HAND_OVER,
+  OFFER,
+  OUTBOX,
+  STATUS,
+} from "./control/questions.ts"
+export { until } from "./control/until.ts"
 export { ActorLogPrinter } from "./dev/actor-log-printer.ts"
 export { DevelopmentClock } from "./dev/development-clock.ts"
 export { type CallAttempt, createInMemoryClient, type InMemoryOptions } from "./dev/in-memory.ts"
@@ -17,7 +28,6 @@ export type { EventOf, EventOptions } from "./events/subscribe.ts"
 export type { EventSubscription, ReceivedEvent } from "./events/subscription.ts"
 export { assignGroups, possibleGroupsOf, purposeOf } from "./group/assignment.ts"
 export { derivedKindOf, parseReplicaIds } from "./group/group-names.ts"
-export { encodeActivityQuery } from "./host/activity-server.ts"
 export { CHECKPOINT_EVERY_BATCHES } from "./host/checkpoints.ts"
 export type { HostOptions } from "./host/host-options.ts"
 export { host, hostWithClockOffsets } from "./host/host.ts"
@@ -41,6 +51,7 @@ export type { HostStatus, ReignReport } from "./reports/deprecated-names.ts"
 export type { HostEvent } from "./reports/host-event.ts"
 export type { ActorSnapshot, Evidence, InspectionAnswers, InspectionQuestion } from "./reports/inspection.ts"
 export type { MessagingReport } from "./reports/messaging-report.ts"
+export type { Offer, OfferedCheckpoint } from "./reports/offer.ts"
 export {
   compareRuns,
   type RunCursor,
@@ -49,35 +60,17 @@ export {
   type RunReport,
   type RunSummary,
 } from "./reports/outbox-query-runs.ts"
-export {
-  type ChannelResumption,
-  type DeadLetterReport,
-  encodeOutboxQuery,
-  type OutboxAnswers,
-  type OutboxQuery,
+export type {
+  ChannelResumption,
+  DeadLetterReport,
+  OutboxAnswers,
+  OutboxQuery,
 } from "./reports/outbox-query.ts"
 export type { PartitionReport, ReplicaReport } from "./reports/replica-report.ts"
 export { DEV_SERVER_NAME } from "./telemetry/traces/dev-server.ts"
 export { type NonOpenTelemetrySpan, withNonOpenTelemetryParentSpan } from "./telemetry/traces/foreign-span.ts"
 export { allowTelemetryInCommands } from "./telemetry/traces/in-commands.ts"
-export {
-  type CurrentPrimaryReport,
-  decodeCurrentPrimaryReport,
-  encodeHandOverRequest,
-} from "./transport/hand-over-request.ts"
 export { isPeerSubjectOf } from "./transport/peer-channel.ts"
-export {
-  PEER_REPORT_TIMEOUT_MS,
-  subscribeToPeerReports,
-  subscribeToStatusReports,
-} from "./transport/reports.ts"
-export {
-  allPeersSubject,
-  currentPrimaryReportSubject,
-  handOverSubject,
-  senderOfPeerSubject,
-  statusReportSubject,
-  statusRequestSubject,
-  voteSenderOf,
-} from "./transport/subjects.ts"
+export { PEER_REPORT_TIMEOUT_MS, subscribeToPeerReports } from "./transport/reports.ts"
+export { allPeersSubject, OPERATOR_PEER, senderOfPeerSubject, voteSenderOf } from "./transport/subjects.ts"
 export { CheckpointTransfers } from "./transport/transfers.ts"

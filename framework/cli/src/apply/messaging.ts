@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from "node:timers/promises"
 import { isDeepStrictEqual } from "node:util"
 import { defineActor, hasWorkflows } from "@lockstep/actor"
 import { GroupName } from "@lockstep/core"
@@ -17,6 +16,7 @@ import {
 } from "@lockstep/operator"
 import { Failure } from "@lockstep/operator/text"
 import { DEFAULT_MESSAGING_LIMITS, type Link, type MessagingLimits } from "@lockstep/replication"
+import { until } from "@lockstep/runtime"
 import { hasMessaging, linkedGroupsOf, messagingLimitsOf } from "../manifest/links.ts"
 import { printStderr } from "../subcommand.ts"
 import { type Deployment, retryWhileUnavailable } from "../deployment/deployment.ts"
@@ -145,17 +145,17 @@ async function tryReadOutboxes({ connection, manifest, timeoutMs }: Deployment):
 /** Throws a `Failure` unless the group's messages to the `removed` groups are acknowledged within a few seconds. */
 async function checkDelivered(deployment: Deployment, removed: ReadonlyArray<string>): Promise<void> {
   const { manifest, timeoutMs } = deployment
-  const untilMs = performance.now() + Math.min(timeoutMs, PLAN_TIMEOUT_MS)
-  for (; ; await sleep(POLL_INTERVAL_MS)) {
-    const waiting = await findUndelivered(deployment, removed)
-    if (waiting.length === 0) return
-    if (performance.now() >= untilMs)
-      throw new Failure(
-        "refused",
-        `${manifest.placeOf("links")}: group ${manifest.group} has undelivered messages for ${waiting.join(", ")}, but the manifest no longer links them. Nothing was changed.`,
-        "put the link back, and remove it when nothing sends over it and lockstep channels shows no backlog. To remove it now, add --force-unlink: the messages then stay in the sender's backlog until the groups are linked again",
-      )
-  }
+  const waiting = await until(() => findUndelivered(deployment, removed), {
+    timeoutMs: Math.min(timeoutMs, PLAN_TIMEOUT_MS),
+    intervalMs: POLL_INTERVAL_MS,
+    isDone: ({ length }) => length === 0,
+  })
+  if (waiting.length > 0)
+    throw new Failure(
+      "refused",
+      `${manifest.placeOf("links")}: group ${manifest.group} has undelivered messages for ${waiting.join(", ")}, but the manifest no longer links them. Nothing was changed.`,
+      "put the link back, and remove it when nothing sends over it and lockstep channels shows no backlog. To remove it now, add --force-unlink: the messages then stay in the sender's backlog until the groups are linked again",
+    )
 }
 
 /** Returns those of `groups` for which any replica reports unacknowledged batches. */

@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from "node:timers/promises"
 import { GroupName, Partition, type Roster } from "@lockstep/core"
 import { describeGroup, type GroupDescriptor, readRosterFromStreamMetadata } from "@lockstep/nats"
 import {
@@ -9,7 +8,7 @@ import {
 } from "@lockstep/operator"
 import { requestReplicaReports } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
-import { type Offer, requestOffers, SnapshotFailed } from "@lockstep/runtime"
+import { ask, type Offer, OFFER, SnapshotFailed, until } from "@lockstep/runtime"
 import type { Deployment } from "../deployment/deployment.ts"
 import { printStderr } from "../subcommand.ts"
 import type { ArchiveRecord } from "./archive.ts"
@@ -93,18 +92,28 @@ class LiveGroup {
       const held = await certifyCheckpoint(access, this.#deployment.timeoutMs)
       return held.filter(({ replica }) => this.#offers.has(replica))
     }
-    const deadlineMs = performance.now() + Math.min(SETTLE_TIMEOUT_MS, this.#deployment.timeoutMs)
-    for (; ; await this.#findRunning()) {
-      const found = await (decides === "primary" ? this.#fromPrimary(access) : this.#fromAll(access, roster))
-      if (!(found instanceof Error)) return found
-      if (performance.now() >= deadlineMs) throw found
-      await sleep(200)
+    let attempts = 0
+    const attempt = async (): Promise<ReadonlyArray<HeldCheckpoint> | Error> => {
+      if (attempts++ > 0) await this.#findRunning()
+      return await (decides === "primary" ? this.#fromPrimary(access) : this.#fromAll(access, roster))
     }
+    const found = await until(attempt, {
+      timeoutMs: Math.min(SETTLE_TIMEOUT_MS, this.#deployment.timeoutMs),
+      intervalMs: 200,
+      isDone: (result) => !(result instanceof Error),
+    })
+    if (found instanceof Error) throw found
+    return found
   }
 
   async #findRunning(): Promise<void> {
-    const asked = { group: this.#group, replicas: this.#members, timeoutMs: ANSWER_TIMEOUT_MS }
-    const offers = await requestOffers(this.#deployment.connection, { _tag: "Inspect" }, asked)
+    const place = { connection: this.#deployment.connection, group: this.#group }
+    const offers = await ask(
+      OFFER,
+      place,
+      { _tag: "Inspect" },
+      { replicas: this.#members, timeoutMs: ANSWER_TIMEOUT_MS },
+    )
     this.#offers = new Map([...offers].filter(([, { isRunning }]) => isRunning))
   }
 
@@ -112,11 +121,11 @@ class LiveGroup {
     { connection, log }: PartitionAccess,
     enough = Infinity,
   ): Promise<ReadonlyMap<string, Offer>> {
-    return requestOffers(
-      connection,
+    return ask(
+      OFFER,
+      { connection, group: this.#group },
       { _tag: "Checkpoint", partition: log.partition },
       {
-        group: this.#group,
         replicas: [...this.#offers.keys()],
         timeoutMs: this.#deployment.timeoutMs,
         isEnough: (offers) => completeOf(offers).size >= enough,

@@ -1,6 +1,6 @@
-import { setTimeout as sleep } from "node:timers/promises"
 import { type Connection, LogUnavailable, openConnection } from "@lockstep/nats"
 import { type GroupStatusSnapshot, collectGroupStatus } from "@lockstep/operator/readers"
+import { until } from "@lockstep/runtime"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import { type LoadedClasses, findFaultToleranceGaps } from "../project/classes.ts"
 import type { Manifest } from "../manifest/manifest.ts"
@@ -83,33 +83,52 @@ export class Deployment {
    * Polls the group until `obstaclesIn` returns an empty list. Returns undefined on success, or a description
    * of the remaining obstacles on timeout.
    */
-  async waitFor(
-    obstaclesIn: (survey: GroupStatusSnapshot) => ReadonlyArray<string>,
-  ): Promise<string | undefined> {
-    const startMs = performance.now()
-    for (let hasPrinted = false; ; await sleep(POLL_INTERVAL_MS)) {
-      const obstacles = await this.survey().then(obstaclesIn, (cause: unknown) => {
-        if (cause instanceof LogUnavailable) return [cause.detail]
-        throw cause
-      })
-      if (obstacles.length === 0) return undefined
-      const waitedMs = performance.now() - startMs
-      if (waitedMs >= this.timeoutMs) return obstacles.join("; ")
-      if (hasPrinted || waitedMs < WAIT_NOTICE_AFTER_MS) continue
+  waitFor(obstaclesIn: (survey: GroupStatusSnapshot) => ReadonlyArray<string>): Promise<string | undefined> {
+    return waitUntilClear(() => this.survey().then(obstaclesIn), this.timeoutMs)
+  }
+}
+
+/**
+ * Polls until there are no obstacles, and prints them once if that takes long. An unavailable log is an obstacle too.
+ * Returns undefined on success, or the remaining obstacles on timeout.
+ */
+export async function waitUntilClear(
+  findObstacles: () => Promise<ReadonlyArray<string>>,
+  timeoutMs: number,
+): Promise<string | undefined> {
+  const startMs = performance.now()
+  let hasPrinted = false
+  const read = async (): Promise<string | undefined> => {
+    const obstacles = await findObstacles().catch((cause: unknown) => [unavailableOrThrow(cause).detail])
+    if (obstacles.length === 0) return undefined
+    const waitedMs = performance.now() - startMs
+    if (!hasPrinted && waitedMs >= WAIT_NOTICE_AFTER_MS && waitedMs < timeoutMs) {
       printStderr(`Waiting: ${obstacles.join("; ")}`)
       hasPrinted = true
     }
+    return obstacles.join("; ")
   }
+  return await until(read, {
+    timeoutMs,
+    intervalMs: POLL_INTERVAL_MS,
+    isDone: (obstacles) => obstacles === undefined,
+  })
 }
 
 export async function retryWhileUnavailable<Result>(
   timeoutMs: number,
   attempt: () => Promise<Result>,
 ): Promise<Result> {
-  for (const deadlineMs = performance.now() + timeoutMs; ; await sleep(POLL_INTERVAL_MS))
-    try {
-      return await attempt()
-    } catch (cause) {
-      if (!(cause instanceof LogUnavailable) || performance.now() >= deadlineMs) throw cause
-    }
+  const result = await until(() => attempt().catch(unavailableOrThrow), {
+    timeoutMs,
+    intervalMs: POLL_INTERVAL_MS,
+    isDone: (value) => !(value instanceof LogUnavailable),
+  })
+  if (result instanceof LogUnavailable) throw result
+  return result
+}
+
+function unavailableOrThrow(cause: unknown): LogUnavailable {
+  if (cause instanceof LogUnavailable) return cause
+  throw cause
 }

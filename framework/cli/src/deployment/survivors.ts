@@ -1,5 +1,5 @@
 import type { Connection } from "@lockstep/nats"
-import { type Offer, requestOffers } from "@lockstep/runtime"
+import { ask, type Offer, OFFER, until } from "@lockstep/runtime"
 import type { Manifest } from "../manifest/manifest.ts"
 import { printStderr } from "../subcommand.ts"
 
@@ -11,10 +11,11 @@ export function inspectSurvivors(
   { group, replicas }: Manifest,
   timeoutMs: number,
 ): Promise<ReadonlyMap<string, Offer>> {
-  return requestOffers(
-    connection,
+  return ask(
+    OFFER,
+    { connection, group },
     { _tag: "Inspect" },
-    { group, replicas: replicas.map(({ name }) => name), timeoutMs },
+    { replicas: replicas.map(({ name }) => name), timeoutMs },
   )
 }
 
@@ -29,15 +30,15 @@ export async function retireSurvivors(
   timeoutMs: number,
 ): Promise<void> {
   let replicas = runningOf(survivors)
-  if (replicas.length > 0)
-    printStderr(`Stopping group ${group} on ${replicas.join(", ")}, because its log is gone.`)
-  for (const deadlineMs = performance.now() + timeoutMs; replicas.length > 0;) {
-    if (performance.now() > deadlineMs)
-      throw new Error(`${replicas.join(", ")} did not stop running group ${group}`)
-    replicas = runningOf(
-      await requestOffers(connection, { _tag: "Retire" }, { group, replicas, timeoutMs: ANSWER_TIMEOUT_MS }),
-    )
+  if (replicas.length === 0) return
+  printStderr(`Stopping group ${group} on ${replicas.join(", ")}, because its log is gone.`)
+  const retire = async (): Promise<boolean> => {
+    const asked = { replicas, timeoutMs: ANSWER_TIMEOUT_MS }
+    replicas = runningOf(await ask(OFFER, { connection, group }, { _tag: "Retire" }, asked))
+    return replicas.length === 0
   }
+  if (!(await until(retire, { timeoutMs, intervalMs: OFFER.resendMs })))
+    throw new Error(`${replicas.join(", ")} did not stop running group ${group}`)
 }
 
 export function runningOf(offers: ReadonlyMap<string, Offer>): ReadonlyArray<string> {

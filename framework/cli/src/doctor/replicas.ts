@@ -1,11 +1,10 @@
-import { setTimeout as sleep } from "node:timers/promises"
 import type { Connection } from "@lockstep/nats"
 import {
   collectGroupStatus,
   type GroupStatusSnapshot,
   requestReplicaReports,
 } from "@lockstep/operator/readers"
-import type { PartitionReport, ReplicaReport } from "@lockstep/runtime"
+import { type PartitionReport, type ReplicaReport, until } from "@lockstep/runtime"
 import { isSurgeNameFree, SURGE_NAME } from "../keys/permissions.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import type { DoctorFinding } from "./finding.ts"
@@ -26,16 +25,16 @@ export async function surveyUntilCaughtUp(
   const expected = replicas.map(({ name }) => name)
   const survey = await collectGroupStatus(connection, { group, expected, patienceMs: REPLY_TIMEOUT_MS })
   const reports = new Map(survey.replicas.map((report) => [report.replica, report]))
-  const deadlineMs = performance.now() + CATCH_UP_TIMEOUT_MS
-  while (performance.now() < deadlineMs) {
-    const behind = [...reports.values()]
-      .filter((one) => mayCatchUp(one, survey.logs))
-      .map((one) => one.replica)
-    if (behind.length === 0) break
-    await sleep(POLL_INTERVAL_MS)
+  const findBehind = (): ReadonlyArray<string> =>
+    [...reports.values()].filter((one) => mayCatchUp(one, survey.logs)).map((one) => one.replica)
+  const haveCaughtUp = async (): Promise<boolean> => {
+    const behind = findBehind()
+    if (behind.length === 0) return true
     for (const report of (await requestReplicaReports(connection, group, behind)).replicas)
       if (behind.includes(report.replica)) reports.set(report.replica, report)
+    return findBehind().length === 0
   }
+  await until(haveCaughtUp, { timeoutMs: CATCH_UP_TIMEOUT_MS, intervalMs: POLL_INTERVAL_MS })
   return { ...survey, replicas: [...reports.values()] }
 }
 

@@ -1,5 +1,6 @@
 import { type Connection, isSupportedServerVersion, SERVER_VERSION_MIN } from "@lockstep/nats"
 import { pollServers } from "@lockstep/operator/readers"
+import { until } from "@lockstep/runtime"
 import { type ListedKey, parseKeyList } from "../keys/key-list.ts"
 import { acceptedRisksOf, managesServers } from "../manifest/existing-cluster.ts"
 import type { Manifest } from "../manifest/manifest.ts"
@@ -38,7 +39,6 @@ export async function requestServerReports(
 ): Promise<ReadonlyArray<ServerReport>> {
   const reports = new Map<string, ServerReport>()
   const [requestedAtMs, isManaged] = [Date.now(), managesServers(manifest)]
-  const { promise, resolve } = Promise.withResolvers<void>()
   using _ = pollServers(connection, "settings", ({ server, data: { config } }) => {
     const { name, ver: version, time, cluster, metadata } = server
     // servers of other clusters also reply, but never hold these logs
@@ -51,11 +51,10 @@ export async function requestServerReports(
       clockAheadMs: Math.max(0, time - Date.now()) + Math.min(0, time - requestedAtMs),
       keys: parseKeyList(metadata),
     })
-    if (isManaged && manifest.log.servers.every((one) => reports.has(one.name))) resolve()
   })
-  const timer = setTimeout(resolve, isManaged ? REPLY_TIMEOUT_MS : UNNAMED_SERVERS_WAIT_MS)
-  await promise
-  clearTimeout(timer)
+  await until(() => isManaged && manifest.log.servers.every(({ name }) => reports.has(name)), {
+    timeoutMs: isManaged ? REPLY_TIMEOUT_MS : UNNAMED_SERVERS_WAIT_MS,
+  })
   return [...reports.values()]
 }
 

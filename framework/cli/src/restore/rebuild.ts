@@ -8,7 +8,7 @@ import {
 } from "@lockstep/nats"
 import { downloadSnapshot } from "@lockstep/operator"
 import { Failure } from "@lockstep/operator/text"
-import { type Offer, requestOffers } from "@lockstep/runtime"
+import { ask, type Offer, OFFER } from "@lockstep/runtime"
 import { isGroupRecorded } from "../deployment/missing-group.ts"
 import type { ArchiveRecord } from "../backup/archive.ts"
 import { commonDescriptionOf, selectNames, withoutFlagsOf } from "../deployment/replica-selection.ts"
@@ -144,9 +144,14 @@ async function requestFinalOffers(
   manifest: Manifest,
   { partition, timeoutMs }: { readonly partition: number; readonly timeoutMs: number },
 ): Promise<ReadonlyMap<string, Offer>> {
-  const asked = { group: manifest.group, replicas: manifest.replicas.map(({ name }) => name), timeoutMs }
+  const asked = { replicas: manifest.replicas.map(({ name }) => name), timeoutMs }
   for (;;) {
-    const offers = await requestOffers(connection, { _tag: "Checkpoint", partition }, asked)
+    const offers = await ask(
+      OFFER,
+      { connection, group: manifest.group },
+      { _tag: "Checkpoint", partition },
+      asked,
+    )
     checkNoneSilent(manifest, offers)
     if (runningOf(offers).length === 0) return offers
     await retireSurvivors(connection, manifest, offers, timeoutMs)

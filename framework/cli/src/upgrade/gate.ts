@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from "node:timers/promises"
 import { inspect } from "node:util"
 import { type Action, WrongBuild } from "@lockstep/actor"
 import { decode, GroupName, type Outcome, Partition } from "@lockstep/core"
@@ -6,7 +5,7 @@ import { describeGroup } from "@lockstep/nats"
 import { PreUpgradeCheckRunner } from "@lockstep/operator"
 import { Failure, errorMessageOf } from "@lockstep/operator/text"
 import type { OutcomeDifference, BuildVerifierStatus } from "@lockstep/replication"
-import type { CandidateBuild } from "@lockstep/runtime"
+import { type CandidateBuild, until } from "@lockstep/runtime"
 import type { Deployment } from "../deployment/deployment.ts"
 import { activeBuildIdsOf, findReplicaReport } from "../deployment/readiness.ts"
 import { hasMessaging } from "../manifest/links.ts"
@@ -151,14 +150,22 @@ async function runComparison(
     return gates.map((gate) => gate.status())
   }
   try {
-    if (!(await waitUntil(timeoutMs, () => readStatuses().every(({ caughtUp }) => caughtUp))))
+    if (
+      !(await until(() => readStatuses().every(({ caughtUp }) => caughtUp), {
+        timeoutMs,
+        intervalMs: POLL_INTERVAL_MS,
+      }))
+    )
       throw new Error(
         "timed out (--timeout) while testing the new code against the group's checkpoint and log",
       )
     printStderr(
       "The new build has caught up with the log. Comparing its results with those of the running replicas.",
     )
-    await waitUntil(options.watchMs, () => firstDifference(readStatuses(), options) !== undefined)
+    await until(() => firstDifference(readStatuses(), options), {
+      timeoutMs: options.watchMs,
+      intervalMs: POLL_INTERVAL_MS,
+    })
     return readStatuses()
   } finally {
     for (const gate of gates) gate[Symbol.dispose]()
@@ -186,13 +193,6 @@ async function findStartPositions(deployment: Deployment): Promise<ReadonlyArray
   })
   if (obstacles !== undefined) throw new Error(obstacles)
   return found
-}
-
-/** Polls `condition` for up to `ms`, and returns whether it became true. */
-async function waitUntil(ms: number, condition: () => boolean): Promise<boolean> {
-  const deadlineMs = performance.now() + ms
-  while (!condition() && performance.now() < deadlineMs) await sleep(POLL_INTERVAL_MS)
-  return condition()
 }
 
 type PartitionDifference = { readonly first: OutcomeDifference; readonly partition: number }

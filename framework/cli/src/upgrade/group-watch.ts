@@ -1,12 +1,7 @@
-import { setTimeout as sleep } from "node:timers/promises"
 import { LogUnavailable } from "@lockstep/nats"
 import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
-import { printStderr } from "../subcommand.ts"
+import { waitUntilClear } from "../deployment/deployment.ts"
 import type { GroupUpgrade } from "./plan.ts"
-
-const POLL_INTERVAL_MS = 200
-/** Time after which `waitFor` prints what it is still waiting for. */
-const WAIT_NOTICE_AFTER_MS = 3000
 
 export interface SurveyedGroup {
   readonly group: GroupUpgrade
@@ -36,24 +31,17 @@ export class GroupWatch {
    * Polls the groups until `obstaclesIn` returns an empty list. Returns undefined on success, or the remaining
    * obstacles on timeout. Rejects once `signal` is aborted.
    */
-  async waitFor(
+  waitFor(
     obstaclesIn: (all: ReadonlyArray<SurveyedGroup>) => ReadonlyArray<string>,
     timeoutMs = this.#timeoutMs,
   ): Promise<string | undefined> {
-    const startMs = performance.now()
-    for (let hasPrinted = false; ; await sleep(POLL_INTERVAL_MS)) {
+    return waitUntilClear(async () => {
       const all = await this.survey().catch((cause: unknown) => {
         if (cause instanceof LogUnavailable) return cause
         throw cause
       })
       if (this.signal.aborted) throw new Error("the command was interrupted")
-      const obstacles = [...new Set(all instanceof LogUnavailable ? [all.detail] : obstaclesIn(all))]
-      if (obstacles.length === 0) return undefined
-      const waitedMs = performance.now() - startMs
-      if (waitedMs >= timeoutMs) return obstacles.join("; ")
-      if (hasPrinted || waitedMs < WAIT_NOTICE_AFTER_MS) continue
-      printStderr(`Waiting: ${obstacles.join("; ")}`)
-      hasPrinted = true
-    }
+      return all instanceof LogUnavailable ? [all.detail] : [...new Set(obstaclesIn(all))]
+    }, timeoutMs)
   }
 }

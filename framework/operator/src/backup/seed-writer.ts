@@ -12,7 +12,7 @@ import {
   streamName,
 } from "@lockstep/nats"
 import type { ReplicationMode } from "@lockstep/replication"
-import { encodeFrame, requestOffers, restoreRulesOf, type SnapshotRecord } from "@lockstep/runtime"
+import { ask, encodeFrame, OFFER, restoreRulesOf, type SnapshotRecord } from "@lockstep/runtime"
 
 const BATCH_BYTES = 512 * 1024
 const OFFER_TIMEOUT_MS = 2000
@@ -79,10 +79,11 @@ export async function releaseSeeds(connection: Connection, group: GroupName): Pr
   )
   const seeded = logs.flatMap((log, index) => (originFromMetadata(log?.config.metadata)?.seed ? index : []))
   const replicas = [...new Set(rosters.flatMap(({ voters }) => voters))]
-  const offers = await requestOffers(
-    connection,
+  const offers = await ask(
+    OFFER,
+    { connection, group },
     { _tag: "Inspect" },
-    { group, replicas, timeoutMs: OFFER_TIMEOUT_MS },
+    { replicas, timeoutMs: OFFER_TIMEOUT_MS },
   )
   const settled = [...offers.values()].filter(
     ({ logId, durable }) => logId === logIds[0] && seeded.every((index) => (durable?.[index] ?? 0) > 0),

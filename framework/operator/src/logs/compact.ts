@@ -11,12 +11,7 @@ import {
   truncateLog,
 } from "@lockstep/nats"
 import { encodeCompactionRequest, encodeLogPadding, type ReplicationMode } from "@lockstep/replication"
-import {
-  requestOffers,
-  statusReportSubject,
-  statusRequestSubject,
-  subscribeToStatusReports,
-} from "@lockstep/runtime"
+import { ask, OFFER, STATUS } from "@lockstep/runtime"
 import { releaseSeeds } from "../backup/seed-writer.ts"
 import { appendAsOperator, findLaggingServers, PADDING_BYTES, padLog } from "./log-padding.ts"
 import { readCertificates } from "./log-certificates.ts"
@@ -134,18 +129,24 @@ class GroupCompaction {
     const replicas = [
       ...new Set(rosters.flatMap(({ voters, standbys, previous = [] }) => voters.concat(standbys, previous))),
     ]
-    const asked = { group, replicas, timeoutMs: Math.min(ANSWER_TIMEOUT_MS, this.#timeoutMs) }
-    // The earliest releases answer only status requests.
-    const reporting = new Set<string>()
-    const stop = subscribeToStatusReports(this.#connection, group, (subject) => void reporting.add(subject))
-    const ask = (): void => this.#connection.publish(statusRequestSubject(group), Buffer.from("compact"))
-    const timer = setInterval(ask, STATUS_INTERVAL_MS)
-    const offers = await requestOffers(this.#connection, { _tag: "Inspect" }, asked)
-    clearInterval(timer)
-    stop()
-    this.#running = replicas.filter(
-      (name) => offers.get(name)?.isRunning ?? reporting.has(statusReportSubject(group, name)),
+    const place = { connection: this.#connection, group }
+    const offering = ask(
+      OFFER,
+      place,
+      { _tag: "Inspect" },
+      { replicas, timeoutMs: Math.min(ANSWER_TIMEOUT_MS, this.#timeoutMs) },
     )
+    // The earliest releases answer only status requests.
+    let isOver = false
+    const [offers, reports] = await Promise.all([
+      offering.finally(() => (isOver = true)),
+      ask(STATUS, place, undefined, {
+        timeoutMs: Infinity,
+        resendMs: STATUS_INTERVAL_MS,
+        isEnough: () => isOver,
+      }),
+    ])
+    this.#running = replicas.filter((name) => offers.get(name)?.isRunning ?? reports.has(name))
     const unfit = this.#running.filter((name) => offers.get(name)?.compacts !== true)
     const others = this.#running.filter(
       (name) => (offers.get(name)?.mode ?? this.#mode.kind) !== this.#mode.kind,
@@ -180,8 +181,13 @@ class GroupCompaction {
   }
 
   async #compactReplicas({ group, partition }: LogRef, seq?: number): Promise<void> {
-    const asked = { group, replicas: this.#running, timeoutMs: this.#timeoutMs }
-    const offers = await requestOffers(this.#connection, { _tag: "Compact", partition, seq }, asked)
+    const asked = { replicas: this.#running, timeoutMs: this.#timeoutMs }
+    const offers = await ask(
+      OFFER,
+      { connection: this.#connection, group },
+      { _tag: "Compact", partition, seq },
+      asked,
+    )
     for (const name of this.#running) {
       const late = `did not finish partition ${partition} within ${this.#timeoutMs / 1000} s`
       for (const caveat of offers.get(name)?.caveats ?? [late]) this.#remains.add(`replica ${name} ${caveat}`)

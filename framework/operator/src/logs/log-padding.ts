@@ -1,5 +1,4 @@
 import { randomBytes } from "node:crypto"
-import { setTimeout as sleep } from "node:timers/promises"
 import { OPERATOR_SOURCE } from "@lockstep/core"
 import {
   append,
@@ -11,6 +10,7 @@ import {
   streamName,
 } from "@lockstep/nats"
 import { encodeLogPadding } from "@lockstep/replication"
+import { until } from "@lockstep/runtime"
 
 /**
  * A NATS server deletes purged entries from its disk only with their whole block, of up to 8 MiB. In a cluster,
@@ -62,11 +62,14 @@ export async function findLaggingServers(
   connection: Connection,
   log: LogRef,
 ): Promise<ReadonlyArray<string>> {
-  for (const deadlineMs = performance.now() + CATCH_UP_TIMEOUT_MS; ; await sleep(100)) {
+  const findLagging = async (): Promise<ReadonlyArray<string>> => {
     const info = await readStreamInfo(connection, streamName(log.group, log.partition))
-    const lagging = (info?.cluster?.replicas ?? []).filter(
-      ({ current, offline, lag }) => !current || offline || lag,
-    )
-    if (lagging.length === 0 || performance.now() >= deadlineMs) return lagging.map(({ name }) => name)
+    const copies = info?.cluster?.replicas ?? []
+    return copies.filter(({ current, offline, lag }) => !current || offline || lag).map(({ name }) => name)
   }
+  return await until(findLagging, {
+    timeoutMs: CATCH_UP_TIMEOUT_MS,
+    intervalMs: 100,
+    isDone: ({ length }) => length === 0,
+  })
 }

@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from "node:timers/promises"
 import { GroupName, Partition, ReplicaId } from "@lockstep/core"
 import {
   type Connection,
@@ -7,14 +6,7 @@ import {
   type LogRef,
   openConnection,
 } from "@lockstep/nats"
-import {
-  type CurrentPrimaryReport,
-  currentPrimaryReportSubject,
-  decodeCurrentPrimaryReport,
-  encodeHandOverRequest,
-  handOverSubject,
-  senderOfPeerSubject,
-} from "@lockstep/runtime"
+import { ask, type CurrentPrimaryReport, HAND_OVER } from "@lockstep/runtime"
 
 /** Options for {@link handOver}. */
 export interface HandOverOptions extends Omit<ConnectionOptions, "name"> {
@@ -104,9 +96,6 @@ export async function handOver(options: HandOverOptions): Promise<ReadonlyMap<Pa
 }
 
 const DEADLINE_MS = 10_000
-/** Interval between resends of the request. Messages can be lost, and the primary can change. */
-const RESEND_MS = 250
-const POLL_MS = 10
 
 /** Resends the hand-over request until `to` confirms that it is the primary. Returns its term. */
 async function requestHandOver(
@@ -115,30 +104,13 @@ async function requestHandOver(
   to: ReplicaId,
   deadlineMs: number,
 ): Promise<number> {
-  const views = new Map<string, CurrentPrimaryReport>()
-  const stop = connection.subscribe(
-    currentPrimaryReportSubject(log.group, log.partition, "*"),
-    (subject, bytes) => {
-      const view = decodeCurrentPrimaryReport(bytes)
-      if (view !== undefined) views.set(senderOfPeerSubject(subject), view)
-    },
-  )
-  try {
-    const untilMs = performance.now() + deadlineMs
-    let sentAtMs = Number.NEGATIVE_INFINITY
-    while (performance.now() < untilMs) {
-      if (performance.now() >= sentAtMs + RESEND_MS) {
-        sentAtMs = performance.now()
-        connection.publish(handOverSubject(log.group, log.partition), encodeHandOverRequest(to))
-      }
-      await sleep(POLL_MS)
-      const own = views.get(to)
-      if (own?.isSure === true) return own.term
-    }
-    throw new HandOverUnfinished(log.partition, to, views)
-  } finally {
-    stop()
-  }
+  const views = await ask(HAND_OVER, { connection, ...log }, to, {
+    timeoutMs: deadlineMs,
+    isEnough: (answers) => answers.get(to)?.isSure === true,
+  })
+  const own = views.get(to)
+  if (own?.isSure !== true) throw new HandOverUnfinished(log.partition, to, views)
+  return own.term
 }
 
 function describeViews(

@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from "node:timers/promises"
 import {
   Epoch,
   GroupName,
@@ -25,7 +24,7 @@ import {
   readStreamState,
 } from "@lockstep/nats"
 import type { RebalanceRules, ReplicationMode } from "@lockstep/replication"
-import { parseReplicaIds, PEER_REPORT_TIMEOUT_MS, subscribeToPeerReports } from "@lockstep/runtime"
+import { parseReplicaIds, PEER_REPORT_TIMEOUT_MS, subscribeToPeerReports, until } from "@lockstep/runtime"
 import { RebalanceMonitor } from "./rebalance.ts"
 import { MultiMasterMembershipMonitor } from "./site-change-monitor.ts"
 
@@ -386,9 +385,8 @@ async function collectReports(
   const stop = subscribeToPeerReports(connection, log, (report) => void heard.set(report.replica, report))
   try {
     const { lastSeq } = await readStreamState(connection, streamName(log.group, log.partition))
-    const deadlineMs = performance.now() + PEER_REPORT_TIMEOUT_MS
     const areFit = (): boolean => replicas.every((replica) => isFit(heard.get(replica), lastSeq))
-    while (performance.now() < deadlineMs && !areFit()) await sleep(POLL_MS)
+    await until(areFit, { timeoutMs: PEER_REPORT_TIMEOUT_MS, intervalMs: POLL_MS })
     return { heard, lastSeq }
   } finally {
     stop()

@@ -1,13 +1,12 @@
-import { randomUUID } from "node:crypto"
-import { setTimeout as sleep } from "node:timers/promises"
 import type { GroupName, Partition, ReplicaId, Roster } from "@lockstep/core"
 import type { Connection } from "@lockstep/nats"
 import {
+  type GroupPlace,
+  Inquiry,
+  OPERATOR_PEER,
   PEER_REPORT_TIMEOUT_MS,
   type ReplicaReport,
-  statusReportSubject,
-  statusRequestSubject,
-  subscribeToStatusReports,
+  STATUS,
 } from "@lockstep/runtime"
 import { MoveRefused, MoveUnfinished } from "./rebalance.ts"
 
@@ -21,22 +20,15 @@ type Finding = readonly [replica: ReplicaId, obstacle: string | undefined]
  * that mode, every replica holds all actors and none reads the log.
  */
 export class MultiMasterMembershipMonitor {
-  readonly #connection: Connection
-  readonly #group: GroupName
-  /** The latest report of each replica, by subject. */
-  readonly #reports = new Map<string, ReplicaReport>()
+  readonly #place: GroupPlace
+  readonly #inquiry: Inquiry<GroupPlace, undefined, ReplicaReport>
 
   /** Subscribes to the replicas' reports until the connection closes. */
   constructor(connection: Connection, group: GroupName) {
-    this.#connection = connection
-    this.#group = group
-    subscribeToStatusReports(connection, group, (subject, bytes) => {
-      try {
-        const report: ReplicaReport = JSON.parse(Buffer.from(bytes).toString())
-        if (Array.isArray(report.partitions)) this.#reports.set(subject, report)
-      } catch {
-        // Ignore a message that is not a valid report.
-      }
+    this.#place = { connection, group }
+    this.#inquiry = new Inquiry(STATUS, this.#place, {
+      validate: (report) => (Array.isArray(report.partitions) ? report : undefined),
+      resendMs: SURVEY_MS,
     })
   }
 
@@ -83,8 +75,8 @@ export class MultiMasterMembershipMonitor {
   }
 
   #whyAbsent(replica: ReplicaId): string | undefined {
-    const subject = statusReportSubject(this.#group, replica)
-    const report = this.#reports.get(subject)
+    const subject = STATUS.answerSubject(this.#place, { replica, asker: OPERATOR_PEER, id: this.#inquiry.id })
+    const report = this.#inquiry.answers.get(replica)
     if (report === undefined)
       return `is not responding (it is down, or is not permitted to publish on ${subject})`
     if (report.followsRosters !== true)
@@ -94,7 +86,7 @@ export class MultiMasterMembershipMonitor {
 
   #whyNotReady(replica: ReplicaId, partition: Partition, epoch = 1): string | undefined {
     const absent = this.#whyAbsent(replica)
-    const status = this.#reports.get(statusReportSubject(this.#group, replica))?.partitions[partition]
+    const status = this.#inquiry.answers.get(replica)?.partitions[partition]
     if (absent !== undefined || status === undefined) return absent ?? "does not host this partition"
     if (status.epoch < epoch)
       return `has not yet applied the membership change (it still uses the member list of epoch ${status.epoch})`
@@ -109,13 +101,9 @@ export class MultiMasterMembershipMonitor {
     ms: number,
     findObstacles: () => ReadonlyArray<Finding>,
   ): Promise<ReadonlyMap<ReplicaId, string>> {
-    for (let waitedMs = 0; ; waitedMs += SURVEY_MS) {
-      const obstacles = new Map(
-        findObstacles().flatMap(([replica, why]) => (why === undefined ? [] : [[replica, why]])),
-      )
-      if (obstacles.size === 0 || waitedMs > ms) return obstacles
-      this.#connection.publish(statusRequestSubject(this.#group), Buffer.from(randomUUID()))
-      await sleep(SURVEY_MS)
-    }
+    const obstaclesOf = (): ReadonlyMap<ReplicaId, string> =>
+      new Map(findObstacles().flatMap(([replica, why]) => (why === undefined ? [] : [[replica, why]])))
+    await this.#inquiry.repeat(undefined, () => obstaclesOf().size === 0, ms)
+    return obstaclesOf()
   }
 }

@@ -1,13 +1,14 @@
-import { randomUUID } from "node:crypto"
-import { setTimeout as sleep } from "node:timers/promises"
 import type { Partition } from "@lockstep/core"
 import type { Connection, GroupDescriptor } from "@lockstep/nats"
 import {
+  agreeOnItems,
+  groupEqual,
+  type GroupPlace,
+  Inquiry,
+  mapAnswers,
   type MessagingReport,
   type ReplicaReport,
-  statusReportSubject,
-  statusRequestSubject,
-  subscribeToStatusReports,
+  STATUS,
 } from "@lockstep/runtime"
 
 /** The facts about a group that its links record, as a majority of its voters report them. */
@@ -21,7 +22,6 @@ export interface GroupProfile {
   readonly mayHaveRuns: boolean
 }
 
-const POLL_MS = 5
 const REQUEST_INTERVAL_MS_MIN = 20
 const REQUEST_INTERVAL_MS_MAX = 250
 
@@ -33,70 +33,66 @@ const MAJORITY_WAIT_MS = 1000
  * report anything, so no single report is believed unless the group's mode believes a single replica.
  */
 export class OutboxSurvey implements Disposable {
-  readonly #connection: Connection
   readonly #group: GroupDescriptor
-  readonly #id = randomUUID()
+  readonly #inquiry: Inquiry<GroupPlace, undefined, ReplicaReport>
   readonly #startedMs = performance.now()
-  readonly #reports = new Map<string, ReplicaReport>()
   /** For each replica and partition, the position at which it first reported its current settings. */
   readonly #since = new Map<string, { readonly state: string; readonly position: number }>()
-  readonly #unsubscribe: () => void
 
   constructor(connection: Connection, group: GroupDescriptor) {
-    this.#connection = connection
     this.#group = group
-    this.#unsubscribe = subscribeToStatusReports(connection, group.group, (subject, bytes) => {
-      const report = parseReport(bytes, this.#id)
-      if (report !== undefined && subject === statusReportSubject(group.group, report.replica))
-        this.#reports.set(report.replica, report)
-    })
+    this.#inquiry = new Inquiry(
+      STATUS,
+      { connection, group: group.group },
+      {
+        validate: (report, replica) => (isValid(report) && report.replica === replica ? report : undefined),
+        firstResendMs: REQUEST_INTERVAL_MS_MIN,
+        resendMs: REQUEST_INTERVAL_MS_MAX,
+      },
+    )
   }
 
   /** Polls until `find` returns a value. Returns undefined at the monotonic time `untilMs`. */
-  async until<Value>(find: () => Value | undefined, untilMs: number): Promise<Value | undefined> {
-    for (let [nextMs, intervalMs] = [0, REQUEST_INTERVAL_MS_MIN]; ; await sleep(POLL_MS)) {
-      const [found, nowMs] = [find(), performance.now()]
-      if (found !== undefined || nowMs >= untilMs) return found
-      if (nowMs < nextMs) continue
-      this.#connection.publish(statusRequestSubject(this.#group.group), Buffer.from(this.#id))
-      nextMs = nowMs + intervalMs
-      intervalMs = Math.min(intervalMs * 1.5, REQUEST_INTERVAL_MS_MAX)
-    }
+  until<Value>(find: () => Value | undefined, untilMs: number): Promise<Value | undefined> {
+    return this.#inquiry.repeat(undefined, find, untilMs - performance.now())
   }
 
   /** The voters of a partition that have not answered. */
   silent(partition: number): ReadonlyArray<string> {
-    return this.#voters(partition).filter((voter) => !this.#reports.has(voter))
+    return this.#voters(partition).filter((voter) => !this.#inquiry.answers.has(voter))
   }
 
   /** Returns undefined until a majority of the first partition's voters agree. */
   profile(): GroupProfile | undefined {
-    const reports = this.#reportsOfVoters(0)
-    const alike = Map.groupBy(reports, (report) => `${quorumOf(report)} ${usesMessaging(report)}`)
-    const majority = [...alike.values()].find(({ length }) => length > this.#voters(0).length / 2)
-    if (majority?.[0] === undefined) return undefined
-    const quorum = quorumOf(majority[0])
-    const named = majority.flatMap(({ shapes = [] }) => [...new Set(shapes.map(({ type }) => type))])
-    const classes = [...Map.groupBy(named, (type) => type)].filter(([, all]) => all.length >= quorum)
+    const majority = groupEqual(
+      this.#reportsOfVoters(0),
+      (a, b) => quorumOf(a) === quorumOf(b) && usesMessaging(a) === usesMessaging(b),
+    ).find(({ replicas }) => replicas.size > this.#voters(0).length / 2)
+    if (majority === undefined) return undefined
+    const [quorum, reports] = [quorumOf(majority.first), [...majority.replicas.values()]]
+    const shapes = agreeOnItems(majority.replicas, quorum, {
+      itemsOf: (report) => report.shapes ?? [],
+      keyOf: ({ type }) => type,
+    })
     return {
-      usesMessaging: usesMessaging(majority[0]),
+      usesMessaging: usesMessaging(majority.first),
       quorum,
-      classes: classes.map(([type]) => type).toSorted(),
+      classes: shapes.map(({ first }) => first.type).toSorted(),
       hasWorkflows:
-        majority.filter(({ workflows }) => Object.keys(workflows ?? {}).length > 0).length >= quorum,
+        reports.filter(({ workflows }) => Object.keys(workflows ?? {}).length > 0).length >= quorum,
       mayHaveRuns:
-        majority.filter(({ workflows, mode }) => workflows !== undefined && mode.decides === "votes")
-          .length >= quorum,
+        reports.filter(({ workflows, mode }) => workflows !== undefined && mode.decides === "votes").length >=
+        quorum,
     }
   }
 
   /** Returns the voters and standbys, of any partition, that have not reported support for workflows. */
   workflowSupport(): Readonly<Record<"outdated" | "silent", ReadonlyArray<string>>> {
     const members = new Set(this.#group.rosters.flatMap(({ voters, standbys }) => voters.concat(standbys)))
-    const lacking = [...members].filter((name) => this.#reports.get(name)?.workflows === undefined)
+    const lacking = [...members].filter((name) => this.#inquiry.answers.get(name)?.workflows === undefined)
     return {
-      outdated: lacking.filter((name) => this.#reports.has(name)),
-      silent: lacking.filter((name) => !this.#reports.has(name)),
+      outdated: lacking.filter((name) => this.#inquiry.answers.has(name)),
+      silent: lacking.filter((name) => !this.#inquiry.answers.has(name)),
     }
   }
 
@@ -107,15 +103,20 @@ export class OutboxSurvey implements Disposable {
   committed(partition: Partition, lastSeq: number): ReadonlyArray<MessagingReport> | undefined {
     const reports = this.#reportsOfVoters(partition)
     const isOverdue = performance.now() - this.#startedMs > MAJORITY_WAIT_MS
-    const quorum = this.profile()?.quorum ?? (isOverdue ? Math.max(...reports.map(quorumOf)) : Infinity)
-    const committed = reports.flatMap((report) => this.#committedOf(report, partition, lastSeq) ?? [])
-    return [...Map.groupBy(committed, ({ settings }) => JSON.stringify(settings)).values()]
-      .filter(({ length }) => length >= quorum)
-      .toSorted(([a], [b]) => (b?.settings.revision ?? 0) - (a?.settings.revision ?? 0))[0]
+    const quorum =
+      this.profile()?.quorum ?? (isOverdue ? Math.max(...mapAnswers(reports, quorumOf).values()) : Infinity)
+    const committed = mapAnswers(reports, (report) => this.#committedOf(report, partition, lastSeq))
+    const [latest] = groupEqual(
+      committed,
+      (a, b) => JSON.stringify(a.settings) === JSON.stringify(b.settings),
+    )
+      .filter(({ replicas }) => replicas.size >= quorum)
+      .toSorted((a, b) => b.first.settings.revision - a.first.settings.revision)
+    return latest && [...latest.replicas.values()]
   }
 
   [Symbol.dispose](): void {
-    this.#unsubscribe()
+    this.#inquiry[Symbol.dispose]()
   }
 
   #committedOf(report: ReplicaReport, partition: Partition, lastSeq: number): MessagingReport | undefined {
@@ -135,8 +136,9 @@ export class OutboxSurvey implements Disposable {
     return this.#group.rosters[partition]?.voters ?? []
   }
 
-  #reportsOfVoters(partition: number): ReadonlyArray<ReplicaReport> {
-    return this.#voters(partition).flatMap((voter) => this.#reports.get(voter) ?? [])
+  #reportsOfVoters(partition: number): ReadonlyMap<string, ReplicaReport> {
+    const voters = new Map(this.#voters(partition).map((voter) => [voter, voter]))
+    return mapAnswers(voters, (voter) => this.#inquiry.answers.get(voter))
   }
 }
 
@@ -148,17 +150,11 @@ function usesMessaging({ partitions }: ReplicaReport): boolean {
   return partitions[0]?.messaging !== undefined
 }
 
-function parseReport(bytes: Uint8Array, survey: string): ReplicaReport | undefined {
-  try {
-    const report = JSON.parse(Buffer.from(bytes).toString()) as ReplicaReport & { survey: unknown } // checked below
-    const isValid =
-      report.survey === survey &&
-      Number.isSafeInteger(report.mode.quorum) &&
-      report.mode.quorum > 0 &&
-      report.partitions.every((partition) => typeof partition.partition === "number") &&
-      (report.shapes === undefined || report.shapes.every(({ type }) => typeof type === "string"))
-    return isValid ? report : undefined
-  } catch {
-    return undefined
-  }
+function isValid({ mode, partitions, shapes = [] }: ReplicaReport): boolean {
+  return (
+    Number.isSafeInteger(mode.quorum) &&
+    mode.quorum > 0 &&
+    partitions.every(({ partition }) => typeof partition === "number") &&
+    shapes.every(({ type }) => typeof type === "string")
+  )
 }

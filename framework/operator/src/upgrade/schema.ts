@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from "node:timers/promises"
 import { type ActorClass, defineActor, classVersionsOf, defineActors } from "@lockstep/actor"
 import {
   GroupName,
@@ -22,7 +21,13 @@ import {
   readSchemaUpgradesFromLog,
   appendSchemaUpgrade,
 } from "@lockstep/nats"
-import { PEER_REPORT_TIMEOUT_MS, quorumSizesOf, subscribeToPeerReports } from "@lockstep/runtime"
+import {
+  agree,
+  PEER_REPORT_TIMEOUT_MS,
+  quorumSizesOf,
+  subscribeToPeerReports,
+  until,
+} from "@lockstep/runtime"
 
 /** Options for {@link upgradeSchema}. */
 export interface UpgradeOptions extends Omit<ConnectionOptions, "name"> {
@@ -279,14 +284,11 @@ class PartitionUpgrade {
       if (voters.includes(replica)) reports.set(replica, schema)
     })
     try {
-      const deadlineMs = performance.now() + PEER_REPORT_TIMEOUT_MS
-      while (performance.now() < deadlineMs) {
-        const agreed = [...reports.values()].find(
-          (schema) => [...reports.values()].filter((other) => isSameSchema(schema, other)).length >= needed,
-        )
-        if (agreed !== undefined) return agreed
-        await sleep(POLL_MS)
-      }
+      const agreed = await until(() => agree(reports, needed, isSameSchema), {
+        timeoutMs: PEER_REPORT_TIMEOUT_MS,
+        intervalMs: POLL_MS,
+      })
+      if (agreed !== undefined) return agreed
     } finally {
       stop()
     }
@@ -347,17 +349,19 @@ class PartitionUpgrade {
     const { voters, needed, deadlineMs } = this.#options
     const since = this.#seq
     if (since === undefined) return voters // the entry has been truncated
-    const untilMs = performance.now() + deadlineMs
-    for (;;) {
+    const findHolders = async (): Promise<ReadonlyArray<ReplicaId>> => {
       const said = (await readAttestations(this.#connection, this.#log, since)).filter(
         ({ seq, durable, replica }) => seq >= since && durable && voters.includes(replica),
       )
       const alike = Map.groupBy(said, ({ seq, state, chain }) => `${seq} ${state} ${chain}`)
       const sets = [...alike.values()].map((same) => new Set(same.map(({ replica }) => replica)))
-      const holders = [...(sets.toSorted((a, b) => b.size - a.size)[0] ?? [])]
-      if (holders.length >= needed || performance.now() > untilMs) return holders
-      await sleep(POLL_MS)
+      return [...(sets.toSorted((a, b) => b.size - a.size)[0] ?? [])]
     }
+    return await until(findHolders, {
+      timeoutMs: deadlineMs,
+      intervalMs: POLL_MS,
+      isDone: ({ length }) => length >= needed,
+    })
   }
 }
 

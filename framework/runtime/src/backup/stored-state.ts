@@ -21,12 +21,14 @@ import {
   type TransferRequest,
 } from "@lockstep/replication"
 import { classShapeOf } from "../classes/class-shape.ts"
+import { OFFER } from "../control/questions.ts"
+import { serve } from "../control/serve.ts"
 import { LogExecutionHistory } from "../storage/executed-logs.ts"
 import { readJournal } from "../storage/journal-reader.ts"
 import { CheckpointStore } from "../storage/store.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { CheckpointTransfers } from "../transport/transfers.ts"
-import { type Offer, offeredCheckpointOf, type OfferRequest, serveOffers } from "./offers.ts"
+import { type Offer, offeredCheckpointOf, type OfferRequest } from "../reports/offer.ts"
 
 interface WaitingReplica {
   readonly actors: ReadonlyArray<ActorClass>
@@ -58,7 +60,7 @@ export function serveStoredState(connection: Connection, options: WaitingReplica
       return { ...offer, obstacle: `cannot read its data (${String(cause)})` }
     }
   }
-  const unsubscribe = serveOffers(connection, { group, replica }, answer)
+  const unsubscribe = serve(OFFER, { connection, group, replica }, answer)
   return {
     [Symbol.dispose]() {
       unsubscribe()

@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from "node:timers/promises"
 import type { ClientId, Partition, ReplicaId, MessageSigner } from "@lockstep/core"
 import {
   type LogAppender,
@@ -21,6 +20,7 @@ import type {
 import { ROOT_CONTEXT } from "@opentelemetry/api"
 import type { ReplicaContractPoller } from "./contract-watch.ts"
 import { replicationModeMismatchError } from "../classes/hosting.ts"
+import { until } from "../control/until.ts"
 import { notifyListener } from "../group/listener.ts"
 import { DissentNotifier } from "../inspection/dissent-notice.ts"
 import { RestoreDetector } from "./restore-detector.ts"
@@ -173,12 +173,13 @@ export class PartitionClient {
   async converged(deadlineMs: number): Promise<ReadonlyArray<ReplicaId>> {
     const { session } = this.#protocol
     if (session === undefined) return []
-    for (const untilMs = performance.now() + deadlineMs; ; await sleep(COMPARE_MS)) {
+    const isDone = (behind: ReadonlyArray<ReplicaId>): boolean => behind.length === 0 || this.#isClosed
+    const compare = (): ReadonlyArray<ReplicaId> => {
       const behind = this.#protocol.behind?.(session) ?? []
-      const nowMs = performance.now()
-      if (behind.length === 0 || nowMs >= untilMs || this.#isClosed) return behind
-      this.#step({ _tag: "Compare", nowMs })
+      if (!isDone(behind)) this.#step({ _tag: "Compare", nowMs: performance.now() })
+      return behind
     }
+    return await until(compare, { timeoutMs: deadlineMs, intervalMs: COMPARE_MS, isDone })
   }
 
   /** See `ClientProtocol.adopt`. A mode without sessions accepts every token. */

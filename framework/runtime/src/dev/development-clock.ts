@@ -1,5 +1,5 @@
-import { setTimeout as sleep } from "node:timers/promises"
 import { type Duration, millisecondsOf } from "@lockstep/actor"
+import { until } from "../control/until.ts"
 import type { Host } from "../host/running-host.ts"
 import { ClockOffsets } from "../timing/clock-offsets.ts"
 import { nextStopMsOf } from "./run-stops.ts"
@@ -45,7 +45,7 @@ export class DevelopmentClock {
   }
 
   readonly settled = async ({ timeoutMs = SETTLE_TIMEOUT_MS } = {}): Promise<void> => {
-    for (const untilMs = performance.now() + timeoutMs; ; await sleep(POLL_MS)) {
+    const findWork = (): ReadonlyArray<string> => {
       const views = latestViewsOf(this.#hosts)
       const work = [
         ...uncommittedWorkOf(views),
@@ -53,12 +53,17 @@ export class DevelopmentClock {
         ...dueWorkOf(views, this.#nowMs),
       ]
       if (this.#leftMs > 0) work.push(`advance() has ${Math.ceil(this.#leftMs)} ms left to add`)
-      if (work.length === 0) return
-      if (!(performance.now() < untilMs))
-        throw new Error(
-          `The groups have not settled within ${timeoutMs} ms: ${work.join("; ")}. Check for actors that send messages without end, ${this.#hasWorkflows ? "for effects that hang, " : ""}and for stopped replicas, or pass a larger \`timeoutMs\` to settled().`,
-        )
+      return work
     }
+    const work = await until(findWork, {
+      timeoutMs,
+      intervalMs: POLL_MS,
+      isDone: ({ length }) => length === 0,
+    })
+    if (work.length > 0)
+      throw new Error(
+        `The groups have not settled within ${timeoutMs} ms: ${work.join("; ")}. Check for actors that send messages without end, ${this.#hasWorkflows ? "for effects that hang, " : ""}and for stopped replicas, or pass a larger \`timeoutMs\` to settled().`,
+      )
   }
 
   close(): void {

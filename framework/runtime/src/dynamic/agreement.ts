@@ -1,6 +1,7 @@
 import type { ReplicaId } from "@lockstep/core"
 import type { GroupDescriptor } from "@lockstep/nats"
 import { decodeContract } from "@lockstep/replication"
+import { groupEqual, mapAnswers } from "../control/agree.ts"
 import type { ClassDescription } from "../description/description.ts"
 
 /** The facts about a group that decide how many replicas must agree. They come from the log's metadata. */
@@ -50,29 +51,29 @@ export class DescriptionAgreement {
   /** Whether a majority of the voters have sent equal descriptions, so that the others cannot change the result. */
   isSettled(group: Electorate, replied: ReadonlySet<ReplicaId>): boolean {
     const voters = votersOf(group)
-    const texts = voters.flatMap((voter) => (replied.has(voter) && this.#stated.get(voter)) || [])
-    const [most] = tally(texts.map((classes) => [...classes.values()].join()))
+    const stated = this.#statedBy(voters.filter((voter) => replied.has(voter)))
+    const [most] = tally(mapAnswers(stated, (classes) => [...classes.values()].join()))
     return (most?.count ?? 0) >= Math.max(neededIn(group), Math.floor(voters.length / 2) + 1)
   }
 
   /** Updates the agreed classes. Returns why there are none, or undefined. */
   decide(group: Electorate): string | undefined {
     const [voters, needed] = [votersOf(group), neededIn(group)]
-    const stated = voters.map((voter) => this.#stated.get(voter)).filter((classes) => classes !== undefined)
+    const stated = this.#statedBy(voters)
     const isComplete = voters.every((voter) => this.#stated.has(voter) || this.#absent.has(voter))
     for (const name of new Set([
       ...this.#agreed.keys(),
-      ...stated.flatMap((classes) => [...classes.keys()]),
+      ...[...stated.values()].flatMap((classes) => Array.from(classes.keys())),
     ])) {
       const [texts, current = NO_CLASS] = [
-        stated.map((classes) => classes.get(name) ?? NO_CLASS),
+        mapAnswers(stated, (classes) => classes.get(name) ?? NO_CLASS),
         this.#agreed.get(name)?.text,
       ]
       // Replicas of two releases agree only on the fields that both know.
       const text =
         winnerOf(texts, { current, needed }) ??
         (isComplete && current === NO_CLASS
-          ? winnerOf(texts.map(withoutDetails), { current, needed })
+          ? winnerOf(mapAnswers(texts, withoutDetails), { current, needed })
           : undefined)
       if (text === NO_CLASS) this.#agreed.delete(name)
       else if (text !== undefined && text !== current)
@@ -85,6 +86,11 @@ export class DescriptionAgreement {
         ? "their descriptions differ"
         : `${missing.join(", ")} ${missing.length === 1 ? "is down, or runs" : "are down, or run"} an earlier release of Lockstep`
     return `${needed} of its replicas must describe the classes${needed > 1 ? " alike" : ""}, but ${cause}`
+  }
+
+  /** Keeps the order of `voters`, which breaks ties. */
+  #statedBy(voters: ReadonlyArray<ReplicaId>): ReadonlyMap<string, ReadonlyMap<string, string>> {
+    return mapAnswers(new Map(voters.map((voter) => [voter, voter])), (voter) => this.#stated.get(voter))
   }
 }
 
@@ -105,7 +111,7 @@ function neededIn(group: Electorate): number {
 
 /** Returns the most common text, if it has enough support. In a tie, the current one wins, and then a class. */
 function winnerOf(
-  texts: ReadonlyArray<string>,
+  texts: ReadonlyMap<string, string>,
   { current, needed }: { readonly current: string; readonly needed: number },
 ): string | undefined {
   const counts = tally(texts)
@@ -120,11 +126,11 @@ function winnerOf(
 }
 
 function tally(
-  texts: ReadonlyArray<string>,
+  texts: ReadonlyMap<string, string>,
 ): ReadonlyArray<{ readonly text: string; readonly count: number }> {
-  return Array.from(Map.groupBy(texts, String), ([text, { length }]) => ({ text, count: length })).toSorted(
-    (a, b) => b.count - a.count,
-  )
+  return groupEqual(texts, Object.is)
+    .map(({ first, replicas }) => ({ text: first, count: replicas.size }))
+    .toSorted((a, b) => b.count - a.count)
 }
 
 function withoutDetails(text: string): string {

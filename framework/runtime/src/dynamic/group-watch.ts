@@ -1,19 +1,15 @@
-import { randomBytes } from "node:crypto"
-import { ClientId, type ReplicaId } from "@lockstep/core"
+import { ReplicaId } from "@lockstep/core"
 import { type Connection, type GroupDescriptor, openRequestSender, type RequestSender } from "@lockstep/nats"
+import { Inquiry } from "../control/ask.ts"
 import {
+  DESCRIPTION,
   DESCRIPTION_UNCHANGED,
   descriptionDigestOf,
-  encodeDescriptionRequest,
-} from "../description/description-requests.ts"
-import {
-  allVotesSubject,
-  descriptionRequestSubject,
-  replicaContractRequestSubject,
-  statusRequestSubject,
-  voteSenderOf,
-} from "../transport/subjects.ts"
-import { Fragmenter } from "../transport/fragmenter.ts"
+  type GroupPlace,
+  OPERATOR_DESCRIPTION,
+} from "../control/questions.ts"
+import { until } from "../control/until.ts"
+import { replicaContractRequestSubject } from "../transport/subjects.ts"
 import { DescriptionAgreement, votersOf } from "./agreement.ts"
 import { writeQuorumOf } from "../description/declaration.ts"
 import type { ClassDescription } from "../description/description.ts"
@@ -23,7 +19,6 @@ const REPLY_WAIT_MS = 250
 const FIRST_REPLY_WAIT_MS = 3000
 /** How long a replica counts as running after its latest reply. */
 const RUNNING_MS = 3000
-const DESCRIPTION_BYTES_MAX = 16 * 1024 * 1024
 
 /** Asks one group's replicas for their descriptions. A replica of an earlier release gives its contract instead. */
 export class GroupWatch {
@@ -31,38 +26,38 @@ export class GroupWatch {
   group: GroupDescriptor
   /** Why the group has no classes. */
   problem: string | undefined = "its replicas have not been asked yet"
-  readonly #connection: Connection
-  readonly #client = ClientId(`c${randomBytes(12).toString("hex")}`)
+  readonly #isOperator: boolean
   readonly #agreement = new DescriptionAgreement()
-  readonly #fragments = new Fragmenter(DESCRIPTION_BYTES_MAX)
   readonly #digests = new Map<ReplicaId, string>()
   /** The time of each running replica's latest reply. */
   readonly #repliedMs = new Map<ReplicaId, number>()
   /** Every replica that has been asked. A request's token is its index here. */
   readonly #asked: Array<ReplicaId> = []
-  readonly #descriptions: RequestSender
+  readonly #inquiry: Inquiry<GroupPlace, { readonly known: string }, Uint8Array, void>
   readonly #contracts: RequestSender
-  readonly #unsubscribe: () => void
   /** The replicas that have replied to the latest request or have turned out to be absent. */
   readonly #replied = new Set<ReplicaId>()
-  #onReply: (() => void) | undefined
+  #isFirst = true
   #isChanged = true
 
   constructor(connection: Connection, group: GroupDescriptor) {
-    this.#connection = connection
+    this.#isOperator = isOperator(connection)
     this.group = group
-    this.#descriptions = openRequestSender(connection, (token) => {
-      const replica = this.#asked[token]
-      if (replica !== undefined)
-        this.#contracts.send(
-          replicaContractRequestSubject(group.group, replica),
-          Buffer.from(this.#client),
-          token,
-        )
-    })
     this.#contracts = openRequestSender(connection, (token) => this.#markAbsent(this.#asked[token]))
-    this.#unsubscribe = connection.subscribe(allVotesSubject(group.group, this.#client), (subject, bytes) =>
-      this.#receive(voteSenderOf(subject), bytes),
+    const question = this.#isOperator ? OPERATOR_DESCRIPTION : DESCRIPTION
+    this.#inquiry = new Inquiry(
+      question,
+      { connection, group: group.group },
+      {
+        replicas: this.#asked,
+        // The agreement keeps the descriptions, so the inquiry keeps none.
+        validate: (bytes, replica) => this.#receive(ReplicaId(replica), bytes),
+        onNoResponder: (name) => {
+          const replica = ReplicaId(name)
+          const subject = replicaContractRequestSubject(group.group, replica)
+          this.#contracts.send(subject, Buffer.from(this.#inquiry.id), this.#asked.indexOf(replica))
+        },
+      },
     )
   }
 
@@ -80,26 +75,21 @@ export class GroupWatch {
   /** Asks every voter, and decides once enough have replied. Await one call before the next. */
   async refresh(): Promise<void> {
     const voters = votersOf(this.group)
-    const { promise, resolve } = Promise.withResolvers<void>()
-    const isFirst = this.#onReply === undefined
+    const isFirst = this.#isFirst
+    this.#isFirst = false
     this.#replied.clear()
-    this.#onReply = () => {
-      const isComplete = voters.every((voter) => this.#replied.has(voter))
-      if (isComplete || this.#agreement.isSettled(this.group, this.#replied)) resolve()
-    }
     this.#request(voters)
-    const timers = [
-      setTimeout(() => (this.#decide() === undefined || !isFirst) && resolve(), REPLY_WAIT_MS),
-      setTimeout(resolve, FIRST_REPLY_WAIT_MS),
-    ]
-    await promise
-    for (const timer of timers) clearTimeout(timer)
+    const isSettled = (): boolean =>
+      voters.every((voter) => this.#replied.has(voter)) ||
+      this.#agreement.isSettled(this.group, this.#replied)
+    await until(isSettled, { timeoutMs: REPLY_WAIT_MS })
+    if (isFirst && this.#decide() !== undefined)
+      await until(isSettled, { timeoutMs: FIRST_REPLY_WAIT_MS - REPLY_WAIT_MS })
     this.#decide()
   }
 
   close(): void {
-    this.#unsubscribe()
-    this.#descriptions.close()
+    this.#inquiry[Symbol.dispose]()
     this.#contracts.close()
   }
 
@@ -110,27 +100,17 @@ export class GroupWatch {
   }
 
   #request(voters: ReadonlyArray<ReplicaId>): void {
-    const { group } = this.group
     for (const voter of voters) if (!this.#asked.includes(voter)) this.#asked.push(voter)
-    if (isOperator(this.#connection)) {
+    if (this.#isOperator) {
       // One request goes to all replicas, so it names a description only if all have sent that one.
       const digests = [...new Set(this.#digests.values())]
       const isShared = digests.length === 1 && voters.every((voter) => this.#digests.has(voter))
-      return this.#connection.publish(
-        statusRequestSubject(group),
-        encodeDescriptionRequest(this.#client, isShared ? digests[0] : undefined),
-      )
+      return this.#inquiry.send({ known: (isShared ? digests[0] : undefined) ?? "" })
     }
-    for (const voter of voters) {
-      const request = encodeDescriptionRequest(this.#client, this.#digests.get(voter))
-      this.#descriptions.send(descriptionRequestSubject(group, voter), request, this.#asked.indexOf(voter))
-    }
+    for (const voter of voters) this.#inquiry.send({ known: this.#digests.get(voter) ?? "" }, [voter])
   }
 
-  #receive(from: string, part: Uint8Array): void {
-    const replica = this.#asked.find((name) => name === from)
-    const bytes = replica && this.#fragments.reassemble(replica, part)
-    if (replica === undefined || bytes === undefined) return
+  #receive(replica: ReplicaId, bytes: Uint8Array): void {
     const digest = DESCRIPTION_UNCHANGED.equals(bytes)
       ? this.#digests.get(replica)
       : descriptionDigestOf(bytes)
@@ -142,7 +122,6 @@ export class GroupWatch {
     }
     this.#repliedMs.set(replica, performance.now())
     this.#replied.add(replica)
-    this.#onReply?.()
   }
 
   #markAbsent(replica: ReplicaId | undefined): void {
@@ -152,7 +131,6 @@ export class GroupWatch {
     this.#repliedMs.delete(replica)
     this.#isChanged = true
     this.#replied.add(replica)
-    this.#onReply?.()
   }
 }
 

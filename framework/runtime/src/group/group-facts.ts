@@ -1,4 +1,3 @@
-import { randomUUID } from "node:crypto"
 import { existsSync, readdirSync, readFileSync } from "node:fs"
 import { join } from "node:path"
 import { GroupName, Partition } from "@lockstep/core"
@@ -11,10 +10,10 @@ import {
   recordsReplicaStarts,
   streamName,
 } from "@lockstep/nats"
-import { subscribeToStatusReports } from "../transport/reports.ts"
-import { statusRequestSubject } from "../transport/subjects.ts"
-import type { ReplicaReport } from "../reports/replica-report.ts"
 import { isClassShapeArray } from "../classes/class-shape.ts"
+import { agree, agreeOnItems } from "../control/agree.ts"
+import { ask } from "../control/ask.ts"
+import { STATUS } from "../control/questions.ts"
 import type { GroupFacts } from "./class-split.ts"
 
 /** What a group's stream metadata says about it. */
@@ -79,27 +78,20 @@ const REPORTS_TIMEOUT_MS = 500
  * Only operators may ask in a group with server permissions.
  */
 export async function readReportedFacts(connection: Connection, group: string): Promise<GroupFacts> {
-  const reports = new Map<string, ReadonlyArray<string>>()
-  const unsubscribe = subscribeToStatusReports(connection, group, (subject, bytes) => {
-    try {
-      const { mode, shapes = [] }: ReplicaReport = JSON.parse(Buffer.from(bytes).toString())
-      reports.set(subject, [`mode ${mode.kind}`, ...new Set(shapes.map(({ type }) => `class ${type}`))])
-    } catch {
-      // A faulty replica may send anything.
-    }
+  const reports = await ask(STATUS, { connection, group }, undefined, {
+    timeoutMs: REPORTS_TIMEOUT_MS,
+    resendMs: REPORTS_TIMEOUT_MS / 2,
+    validate: ({ mode, shapes = [] }) => ({
+      kind: String(mode.kind),
+      classes: shapes.map(({ type }) => String(type)),
+    }),
   })
-  // The first replies can be lost, until the other servers know of the subscription.
-  for (let round = 0; round < 2; round++) {
-    connection.publish(statusRequestSubject(group), Buffer.from(randomUUID()))
-    await new Promise((resolve) => setTimeout(resolve, REPORTS_TIMEOUT_MS / 2))
+  const majority = Math.floor(reports.size / 2) + 1
+  const classes = agreeOnItems(reports, majority, { itemsOf: (report) => report.classes, keyOf: String })
+  return {
+    kind: agree(reports, majority, (a, b) => a.kind === b.kind)?.kind,
+    classes: classes.map(({ first }) => first),
   }
-  unsubscribe()
-  const claims = Map.groupBy([...reports.values()].flat(), (claim) => claim)
-  const agreed = (prefix: string): ReadonlyArray<string> =>
-    [...claims].flatMap(([claim, { length }]) =>
-      claim.startsWith(prefix) && 2 * length > reports.size ? claim.slice(prefix.length) : [],
-    )
-  return { kind: agreed("mode ")[0], classes: agreed("class ") }
 }
 
 /** Infers a group's mode from the entries in its log. Learns nothing if this user may not read entries. */

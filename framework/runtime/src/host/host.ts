@@ -14,7 +14,7 @@ import {
 } from "@lockstep/nats"
 import { DEFAULT_CLIENT_LIMITS, contractOf } from "@lockstep/replication"
 import { serveReplicaContract } from "../client/contract-watch.ts"
-import { serveDescription } from "../description/description-requests.ts"
+import { serveDescription } from "./description-server.ts"
 import { CHECKPOINT_EVERY_BATCHES } from "./checkpoints.ts"
 import { parseReplicaIds } from "../group/group-names.ts"
 import { RunningState } from "./running-state.ts"

@@ -1,13 +1,9 @@
 import type { ReplicaId } from "@lockstep/core"
 import type { Connection } from "@lockstep/nats"
 import type { ReplicaStatus } from "@lockstep/replication"
-import { decodeHandOverRequest, encodeCurrentPrimaryReport } from "../transport/hand-over-request.ts"
-import {
-  handOverSubject,
-  retroactiveTraceRequestSubject,
-  currentPrimaryReportSubject,
-  voteSubject,
-} from "../transport/subjects.ts"
+import { HAND_OVER } from "../control/questions.ts"
+import { serve } from "../control/serve.ts"
+import { retroactiveTraceRequestSubject, voteSubject } from "../transport/subjects.ts"
 import type { ExecutionTracer } from "../telemetry/traces/execution-tracer.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 
@@ -39,15 +35,10 @@ export function subscribeToHandOverRequests(
   { group, partition, replica }: ReplicaLocation,
   replicaHost: { readonly status: ReplicaStatus; handOver(to: ReplicaId): void },
 ): () => void {
-  return connection.subscribe(handOverSubject(group, partition), (_, bytes) => {
-    const to = decodeHandOverRequest(bytes)
-    if (to === undefined) return
+  return serve(HAND_OVER, { connection, group, partition, replica }, (to) => {
     if (replicaHost.status.term?.primary !== to) replicaHost.handOver(to)
-    const { term } = replicaHost.status
-    if (term !== undefined)
-      connection.publish(
-        currentPrimaryReportSubject(group, partition, replica),
-        encodeCurrentPrimaryReport(replica, term),
-      )
+    if (replicaHost.status.term === undefined) return undefined
+    const { term, primary, inSync, leased } = replicaHost.status.term
+    return { term, primary, inSync: [...inSync], isSure: leased && primary === replica }
   })
 }

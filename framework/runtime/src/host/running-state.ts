@@ -1,13 +1,15 @@
-import { setTimeout as sleep } from "node:timers/promises"
 import { defineActor } from "@lockstep/actor"
 import { Partition } from "@lockstep/core"
 import { originFromMetadata, parseLogIdentity, readStreamInfo, streamName } from "@lockstep/nats"
 import type { ReplicaStatus } from "@lockstep/replication"
 import { classShapeOf } from "../classes/class-shape.ts"
 import { usesLog } from "../classes/hosting.ts"
+import { OFFER } from "../control/questions.ts"
+import { serve } from "../control/serve.ts"
+import { until } from "../control/until.ts"
 import type { ReplicaHost } from "./replica-host.ts"
 import type { ReplicaSetup } from "./replica-parts.ts"
-import { type Offer, offeredCheckpointOf, type OfferRequest, serveOffers } from "../backup/offers.ts"
+import { type Offer, offeredCheckpointOf, type OfferRequest } from "../reports/offer.ts"
 
 type RunningReplica = Pick<ReplicaSetup, "connection" | "group" | "replica" | "options">
 
@@ -49,7 +51,7 @@ export class RunningState {
     this.#stops = [
       () => clearInterval(timer),
       connection.onReconnect(poll),
-      serveOffers(connection, { group: group.group, replica: replica.replica }, (request, id) =>
+      serve(OFFER, { connection, group: group.group, replica: replica.replica }, (request, { id }) =>
         this.#answer(request, id),
       ),
     ]
@@ -133,7 +135,7 @@ export class RunningState {
       partition.checkpoint("log-lost")
       const isSaved = (): boolean =>
         this.#isClosed || (partition.checkpoints?.at(-1)?.seq ?? applied) >= applied
-      while (!isSaved() && performance.now() < deadlineMs) await sleep(50)
+      await until(isSaved, { timeoutMs: deadlineMs - performance.now(), intervalMs: 50 })
     }
   }
 }

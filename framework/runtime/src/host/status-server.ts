@@ -7,11 +7,10 @@ import type { HostStatus } from "../reports/deprecated-names.ts"
 import type { HostOptions } from "./host-options.ts"
 import { validatedReplicationModeOf } from "../classes/hosting.ts"
 import { type LogStatus, partitionReportOf, type ReplicaReport } from "../reports/replica-report.ts"
-import { answerOutboxQuery, SURVEY_ID_BYTES_MAX } from "../reports/outbox-query.ts"
-import { Fragmenter } from "../transport/fragmenter.ts"
+import { answerOutboxQuery } from "../reports/outbox-query.ts"
 import { classShapeOf } from "../classes/class-shape.ts"
-import { RateLimiter } from "../timing/rate-limiter.ts"
-import { statusRequestSubject, statusReportSubject } from "../transport/subjects.ts"
+import { OUTBOX, STATUS } from "../control/questions.ts"
+import { serve } from "../control/serve.ts"
 
 interface Reporter {
   readonly group: GroupDescriptor
@@ -24,26 +23,11 @@ interface Reporter {
   report(): ReplicaReport
 }
 
-const ANSWERS_PER_SECOND = 100
-
-/**
- * Replies to operators' status requests with this replica's status report, until the connection closes.
- * A longer request is a query about the outbox. Replies are rate-limited.
- */
+/** Answers operators' questions about this replica's status and outboxes, until the connection closes. */
 export function serveStatusRequests(connection: Connection, host: Reporter): void {
-  const { group } = host.group
-  const [rate, queryRate] = [new RateLimiter(ANSWERS_PER_SECOND), new RateLimiter(ANSWERS_PER_SECOND)]
-  connection.subscribe(statusRequestSubject(group), (_, request) => {
-    const isQuery = request.length > SURVEY_ID_BYTES_MAX
-    if (!(isQuery ? queryRate : rate).take()) return
-    const reply = isQuery
-      ? answerOutboxQuery(request, host.status)
-      : { survey: Buffer.from(request).toString(), ...host.report() }
-    if (reply === undefined) return
-    const answer = Buffer.from(JSON.stringify(reply))
-    for (const part of new Fragmenter().split(answer, connection.payloadBytesMax))
-      connection.publishUnlessCongested(statusReportSubject(group, host.replica), part)
-  })
+  const place = { connection, group: host.group.group, replica: host.replica }
+  serve(STATUS, place, () => host.report())
+  serve(OUTBOX, place, (query) => answerOutboxQuery(query, host.status))
 }
 
 export function replicaReportOf(

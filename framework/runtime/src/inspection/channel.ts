@@ -1,17 +1,9 @@
-import { randomUUID } from "node:crypto"
-import { encode, OPERATOR_SOURCE, type Partition, type ReplicaId } from "@lockstep/core"
-import {
-  type Connection,
-  type GroupDescriptor,
-  logIdentityOf,
-  messageSignerForLog,
-  openRequestSender,
-  signatureVerifierForLog,
-} from "@lockstep/nats"
-import { OPERATOR_PEER } from "../backup/offers.ts"
-import { RateLimiter } from "../timing/rate-limiter.ts"
-import { Fragmenter } from "../transport/fragmenter.ts"
-import { checkpointTransferSenderOf, checkpointTransferSubject } from "../transport/subjects.ts"
+import { OPERATOR_SOURCE, type ReplicaId } from "@lockstep/core"
+import { logIdentityOf, openRequestSender, signatureVerifierForLog } from "@lockstep/nats"
+import { Inquiry } from "../control/ask.ts"
+import { INSPECTION, type InspectedPartition, type InspectionReply } from "../control/questions.ts"
+import { serve } from "../control/serve.ts"
+import { checkpointTransferSubject, OPERATOR_PEER } from "../transport/subjects.ts"
 import { decodeObject, type InspectionQuestion, isQuestion } from "../reports/inspection.ts"
 
 /** @internal The reason why a replica gave no answer. */
@@ -19,18 +11,9 @@ export type Unanswered =
   | { readonly _tag: "Stopped" | "EarlierRelease" | "Silent" | "Forbidden" }
   | { readonly _tag: "Failed"; readonly error: string }
 
-/** One partition of a group. */
-export interface InspectedPartition {
-  readonly connection: Connection
-  readonly group: GroupDescriptor
-  readonly partition: Partition
-}
+type Result = { readonly _tag: "Answered"; readonly answer: unknown } | Unanswered
 
-const QUESTION_BYTES_MAX = 64 * 1024
-const ANSWER_BYTES_MAX = 8 * 1024 * 1024
-const QUESTIONS_PER_SECOND = 50
 const OPEN_QUESTIONS_MAX = 16
-const RESEND_MS = 250
 /** A replica that switches servers has no subscription for a moment. */
 const MISSES_MAX = 2
 
@@ -42,50 +25,23 @@ export async function askReplicas(
   place: InspectedPartition,
   question: InspectionQuestion,
   of: { readonly replicas: ReadonlyArray<string>; readonly timeoutMs: number; readonly from?: string },
-): Promise<ReadonlyMap<string, { readonly _tag: "Answered"; readonly answer: unknown } | Unanswered>> {
-  const { connection, group, partition } = place
+): Promise<ReadonlyMap<string, Result>> {
   const { replicas, from = OPERATOR_PEER } = of
-  const [id, fragmenter] = [randomUUID(), new Fragmenter(ANSWER_BYTES_MAX)]
-  const results = new Map<string, { readonly _tag: "Answered"; readonly answer: unknown } | Unanswered>()
-  const { promise, resolve } = Promise.withResolvers<void>()
-  const settle = (replica: string, result: Parameters<typeof results.set>[1]): void => {
-    if (replicas.includes(replica) && !results.has(replica)) results.set(replica, result)
-    if (results.size === replicas.length) resolve()
+  const misses = new Map<string, number>()
+  using inquiry = new Inquiry(INSPECTION, place, { replicas, asker: from, validate: resultOf, onNoResponder })
+  function onNoResponder(replica: string): void {
+    misses.set(replica, (misses.get(replica) ?? 0) + 1)
+    if (misses.get(replica) === MISSES_MAX)
+      void absenceOf(place, replica, from).then((why) => inquiry.settle(replica, why))
   }
-  const unsubscribe = connection.subscribe(inspectionSubject(place, "reply", from, "*"), (subject, part) => {
-    const { id: answered, answer, error } = decodeObject(fragmenter.reassemble(subject, part))
-    if (answered !== id) return
-    const failure: Unanswered | undefined =
-      typeof error !== "string"
-        ? undefined
-        : error === FORBIDDEN
-          ? { _tag: "Forbidden" }
-          : { _tag: "Failed", error }
-    settle(checkpointTransferSenderOf(subject), failure ?? { _tag: "Answered", answer })
-  })
-  const misses = replicas.map(() => 0)
-  const sender = openRequestSender(connection, (index) => {
-    const [replica = "", count = 0] = [replicas[index], misses[index]]
-    misses[index] = count + 1
-    if (count + 1 === MISSES_MAX) void absenceOf(place, replica, from).then((why) => settle(replica, why))
-  })
-  const signer = messageSignerForLog(connection.key, logIdentityOf(group, partition))
-  const send = (): void => {
-    for (const [index, replica] of replicas.entries()) {
-      if (results.has(replica)) continue
-      const [subject, plain] = [inspectionSubject(place, "ask", replica, from), encode(question)]
-      const request = encode({ id, question: signer?.signPacket(subject, plain) ?? plain })
-      for (const part of fragmenter.split(request, connection.payloadBytesMax))
-        sender.send(subject, part, index)
-    }
-  }
-  const timers = [setTimeout(resolve, replicas.length > 0 ? of.timeoutMs : 0), setInterval(send, RESEND_MS)]
-  send()
-  await Promise.race([promise, connection.closed])
-  for (const timer of timers) clearTimeout(timer)
-  sender.close()
-  unsubscribe()
-  return new Map(replicas.map((replica) => [replica, results.get(replica) ?? { _tag: "Silent" }]))
+  const { answers } = inquiry
+  await inquiry.repeat(question, () => replicas.every((replica) => answers.has(replica)), of.timeoutMs)
+  return new Map(replicas.map((replica) => [replica, answers.get(replica) ?? { _tag: "Silent" }]))
+}
+
+function resultOf(reply: InspectionReply): Result {
+  if ("answer" in reply) return { _tag: "Answered", answer: reply.answer }
+  return reply.error === FORBIDDEN ? { _tag: "Forbidden" } : { _tag: "Failed", error: reply.error }
 }
 
 /** Every release subscribes to checkpoint transfers, and ignores an empty message there. */
@@ -107,47 +63,25 @@ export function serveInspection(
   place: InspectedPartition & { readonly replica: ReplicaId },
   answer: (question: InspectionQuestion) => Promise<unknown>,
 ): () => void {
-  const { connection, group, partition, replica } = place
-  const verifier = signatureVerifierForLog(logIdentityOf(group, partition))
-  const [fragmenter, open] = [new Fragmenter(QUESTION_BYTES_MAX), new Set<string>()]
-  const rates = {
-    operator: new RateLimiter(QUESTIONS_PER_SECOND),
-    peers: new RateLimiter(QUESTIONS_PER_SECOND),
-  }
-  const reply = (to: string, message: object): void => {
-    for (const part of fragmenter.split(encode(message), connection.payloadBytesMax))
-      connection.publishUnlessCongested(inspectionSubject(place, "reply", to, replica), part)
-  }
-  return connection.subscribe(inspectionSubject(place, "ask", replica, "*"), (subject, part) => {
-    const [from, bytes] = [checkpointTransferSenderOf(subject), fragmenter.reassemble(subject, part)]
-    const isOperator = from === OPERATOR_PEER
-    if (bytes === undefined || bytes.length > QUESTION_BYTES_MAX) return
-    if (open.size >= OPEN_QUESTIONS_MAX || !(isOperator ? rates.operator : rates.peers).take()) return
-    const { id, question: signed } = decodeObject(bytes)
-    if (typeof id !== "string" || id.length > 64 || open.has(id) || !(signed instanceof Uint8Array)) return
-    const source = isOperator ? OPERATOR_SOURCE : `replica.${from}`
-    const plain = verifier?.verifyMessage(subject, signed, () => source) ?? signed
-    if (plain.length === 0) return reply(from, { id, error: FORBIDDEN })
+  const verifier = signatureVerifierForLog(logIdentityOf(place.group, place.partition))
+  const open = new Set<string>()
+  return serve(INSPECTION, place, (signed, route) => {
+    const { id, asker } = route
+    if (open.size >= OPEN_QUESTIONS_MAX || open.has(id)) return undefined
+    const isOperator = asker === OPERATOR_PEER
+    const source = isOperator ? OPERATOR_SOURCE : `replica.${asker}`
+    const plain =
+      verifier?.verifyMessage(INSPECTION.requestSubject(place, route), signed, () => source) ?? signed
+    if (plain.length === 0) return { error: FORBIDDEN }
     const question = decodeObject(plain)
-    if (!isQuestion(question)) return reply(from, { id, error: "the question is malformed or unknown" })
+    if (!isQuestion(question)) return { error: "the question is malformed or unknown" }
     const isForPeers = question._tag === "Compare" || question._tag === "Keep"
-    if (isOperator === isForPeers) return reply(from, { id, error: FORBIDDEN })
+    if (isOperator === isForPeers) return { error: FORBIDDEN }
     open.add(id)
-    void answer(question)
-      .then((result) => result !== undefined && reply(from, { id, answer: result }))
-      .catch((cause: unknown) => reply(from, { id, error: String(cause).slice(0, 1000) }))
+    return answer(question)
+      .then((result) => (result === undefined ? undefined : { answer: result }))
       .finally(() => open.delete(id))
   })
 }
 
 const FORBIDDEN = "forbidden"
-
-/** Has the form of a checkpoint transfer, which every release's permissions allow, and deny to callers. */
-function inspectionSubject(
-  { group, partition }: InspectedPartition,
-  direction: "ask" | "reply",
-  to: string,
-  from: string,
-): string {
-  return `transfer.${group.group}.${direction === "ask" ? "inspect" : "inspected"}-${partition}.${to}.${from}`
-}

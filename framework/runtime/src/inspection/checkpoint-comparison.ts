@@ -1,9 +1,10 @@
-import { setTimeout as sleep } from "node:timers/promises"
 import { ACTOR_ROW_PREFIX, actorRowId, OUTBOX_CLASS, parseActorRowId } from "@lockstep/actor"
 import { bucketOf, digest } from "@lockstep/core"
 import { type CheckpointTransferSource, decodeCheckpointHeader } from "@lockstep/replication"
+import { until } from "../control/until.ts"
 import { snapshotOfStored } from "./actor-snapshot.ts"
-import { askReplicas, type InspectedPartition } from "./channel.ts"
+import { askReplicas } from "./channel.ts"
+import type { InspectedPartition } from "../control/questions.ts"
 import {
   type ActorName,
   DISPUTED_MAX,
@@ -34,11 +35,11 @@ export async function investigateCheckpoint(
 ): Promise<void> {
   const { seq, access } = of
   const asking = { replicas: of.peers, from: place.replica, timeoutMs: WAIT_MS }
-  let manifest = access((source) => source.manifest(seq))
-  for (let waitedMs = 0; manifest === undefined && waitedMs < WAIT_MS; waitedMs += 100) {
-    await sleep(100, undefined, { ref: false })
-    manifest = access((source) => source.manifest(seq))
-  }
+  const manifest = await until(() => access((source) => source.manifest(seq)), {
+    timeoutMs: WAIT_MS,
+    intervalMs: 100,
+    ref: false,
+  })
   if (manifest === undefined) throw new Error("its checkpoint is not on its disk")
   const buckets = manifest.buckets.map(shorten).join("")
   const replies = await askReplicas(place, { _tag: "Compare", seq, buckets }, asking)

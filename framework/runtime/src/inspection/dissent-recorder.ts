@@ -3,7 +3,7 @@ import { logIdentityOf, signatureVerifierForLog } from "@lockstep/nats"
 import type { ReplicaStatus } from "@lockstep/replication"
 import { RateLimiter } from "../timing/rate-limiter.ts"
 import { snapshotActor } from "./actor-snapshot.ts"
-import type { InspectedPartition } from "./channel.ts"
+import type { InspectedPartition } from "../control/questions.ts"
 import {
   decodeDissentNotice,
   type DissentNotice,

@@ -8,7 +8,8 @@ import type {
 } from "@lockstep/replication"
 import { StoredCheckpoints } from "../storage/stored-checkpoints.ts"
 import { snapshotActor, withMessaging } from "./actor-snapshot.ts"
-import { type InspectedPartition, serveInspection } from "./channel.ts"
+import type { InspectedPartition } from "../control/questions.ts"
+import { serveInspection } from "./channel.ts"
 import {
   bareCheckpointEvidenceOf,
   type CheckpointAccess,

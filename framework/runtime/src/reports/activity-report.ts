@@ -1,16 +1,11 @@
 /** @internal An operator's request for the recent calls of a group's replicas. */
 export interface ActivityQuery {
-  /** The reports repeat this id. */
-  readonly query: string
   /** The `clockMs` of each replica's previous report. The replica leaves out what that report has covered. */
   readonly activity: Readonly<Record<string, number>>
-  /** `query`, signed with the operator's key, as Base64. Needed for calls and errors in a signed group. */
-  readonly proof?: string | undefined
 }
 
 /** @internal One replica's answer to an {@link ActivityQuery}. Times are on the replica's clock. */
 export interface ActivityReport {
-  readonly query: string
   readonly clockMs: number
   /** True if all replicas execute, and so report, the same calls. */
   readonly isShared: boolean

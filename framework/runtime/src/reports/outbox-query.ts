@@ -18,8 +18,6 @@ import {
 
 /** @internal An operator's request for details of one partition's outbox. */
 export interface OutboxQuery {
-  /** The answer repeats this id. */
-  readonly query: string
   readonly partition: number
   /** A replica answers only if it has applied the log up to this position. */
   readonly appliedMin: number
@@ -80,44 +78,25 @@ export interface ChannelResumption {
   readonly countedUpTo: number
 }
 
-/** Status requests are at most this long. Earlier releases ignore a longer request. */
-export const SURVEY_ID_BYTES_MAX = 64
-
-const QUERY_BYTES_MAX = 8192
 const PAGE_LETTERS_MAX = 500
 const PAGE_BYTES_MAX = 256 * 1024
 /** Limits the time for which a query keeps the replica from its log. */
 const DECODED_BYTES_MAX = 1024 * 1024
 
-/** @internal Returns the payload of a query. It is published on the subject of status requests. */
-export function encodeOutboxQuery(query: OutboxQuery): Buffer {
-  return Buffer.from(JSON.stringify(query).padEnd(SURVEY_ID_BYTES_MAX + 1))
-}
-
-/** Returns undefined if the query is malformed, or if this replica's outbox may be stale or wrong. */
+/** Returns undefined if this replica's outbox may be stale or wrong. */
 export function answerOutboxQuery(
-  bytes: Uint8Array,
+  { partition, appliedMin, question }: OutboxQuery,
   partitions: ReadonlyArray<ReplicaStatus>,
-): { readonly query: string; readonly answer: OutboxAnswers[keyof OutboxAnswers] } | undefined {
-  const query = bytes.length > QUERY_BYTES_MAX ? undefined : decodeQuery(bytes)
-  const status = query && partitions[query.partition]
-  if (query === undefined || status?.messaging === undefined || status.applied < query.appliedMin)
-    return undefined
+): OutboxAnswers[keyof OutboxAnswers] | undefined {
+  const status = partitions[partition]
+  if (status?.messaging === undefined || status.applied < appliedMin) return undefined
   if (status.halted !== undefined || !(status.term?.isPrimary ?? !status.onProbation)) return undefined
-  return { query: query.query, answer: answerTo(query.question, status.messaging()) }
+  return answerTo(question, status.messaging())
 }
 
-function decodeQuery(bytes: Uint8Array): OutboxQuery | undefined {
-  try {
-    const query: OutboxQuery = JSON.parse(Buffer.from(bytes).toString())
-    const { partition, appliedMin, question } = query
-    const isValid =
-      typeof query.query === "string" &&
-      [partition, appliedMin, ...numbersOf(question)].every((number) => Number.isSafeInteger(number))
-    return isValid ? query : undefined
-  } catch {
-    return undefined
-  }
+/** Checks a parsed query. May also throw if it is malformed. */
+export function isOutboxQuery({ partition, appliedMin, question }: OutboxQuery): boolean {
+  return [partition, appliedMin, ...numbersOf(question)].every((number) => Number.isSafeInteger(number))
 }
 
 /** Returns the fields that must be integers. An unknown or malformed question has one that is not. */

@@ -1,7 +1,6 @@
 import { decodePeerReport, Malformed, type PeerReport } from "@lockstep/core"
 import type { Connection, LogRef } from "@lockstep/nats"
-import { allPeersSubject, senderOfPeerSubject, statusReportSubject } from "./subjects.ts"
-import { Fragmenter } from "./fragmenter.ts"
+import { allPeersSubject, senderOfPeerSubject } from "./subjects.ts"
 
 /**
  * How long to wait for the progress report that each replica broadcasts to its peers. Replicas send one at
@@ -34,23 +33,4 @@ function reportOf(log: LogRef, subject: string, bytes: Uint8Array): PeerReport |
     if (cause instanceof Malformed) return undefined
     throw cause
   }
-}
-
-/** Holds the longest history of a run, as Base64. */
-const REPORT_BYTES_MAX = 8 * 1024 * 1024
-
-/**
- * Subscribes to the status reports of a group's replicas, reassembling fragmented ones. Returns a function
- * that unsubscribes.
- */
-export function subscribeToStatusReports(
-  connection: Connection,
-  group: string,
-  onReport: (subject: string, bytes: Uint8Array) => void,
-): () => void {
-  const fragmenter = new Fragmenter(REPORT_BYTES_MAX)
-  return connection.subscribe(statusReportSubject(group, "*"), (subject, part) => {
-    const bytes = fragmenter.reassemble(subject, part)
-    if (bytes !== undefined) onReport(subject, bytes)
-  })
 }

@@ -3,14 +3,14 @@ import {
   type ClientId,
   type GroupName,
   type Partition,
-  type ReplicaId,
+  ReplicaId,
 } from "@lockstep/core"
 
 /**
  * Subject for one replica's votes and replies to a client. NATS permissions let each replica publish only
  * under its own name, which authenticates the sender.
  */
-export function voteSubject(group: GroupName, replica: ReplicaId, client: ClientId): string {
+export function voteSubject(group: string, replica: string, client: ClientId): string {
   return formatVoteSubject(group, replica, client)
 }
 
@@ -28,7 +28,7 @@ export function allVotesSubject(group: GroupName, client: ClientId): string {
  * allows a subscription ending in `>`. With a shared prefix, such a subscription would match the longer
  * subjects too.
  */
-function formatVoteSubject(group: GroupName, replica: string, client: ClientId): string {
+function formatVoteSubject(group: string, replica: string, client: ClientId): string {
   const caller = callerNameOfClientId(client)
   return caller === undefined
     ? `vote.${group}.${replica}.${client}`
@@ -66,7 +66,7 @@ export function replicaContractRequestSubject(group: GroupName, replica: Replica
  * Subject on which clients ask a replica for the description of its classes, with their schemas. It has the same
  * form as {@link clientRequestSubject}, so the permissions of earlier releases allow it.
  */
-export function descriptionRequestSubject(group: GroupName, replica: ReplicaId): string {
+export function descriptionRequestSubject(group: string, replica: string): string {
   return `ask.${group}.api.${replica}`
 }
 
@@ -121,7 +121,7 @@ export function directPeerSubject(
  * Subject for hand-over requests to the replicas of a partition. NATS permissions let only operators publish
  * on it.
  */
-export function handOverSubject(group: GroupName, partition: Partition): string {
+export function handOverSubject(group: string, partition: Partition): string {
   return `operator.${group}.${partition}`
 }
 
@@ -129,7 +129,7 @@ export function handOverSubject(group: GroupName, partition: Partition): string 
  * Subject on which a replica reports the current primary to operators. NATS permissions let each replica
  * publish only under its own name.
  */
-export function currentPrimaryReportSubject(group: GroupName, partition: Partition, replica: string): string {
+export function currentPrimaryReportSubject(group: string, partition: Partition, replica: string): string {
   return `reign.${group}.${partition}.${replica}`
 }
 
@@ -175,6 +175,12 @@ export function senderOfPeerSubject(subject: string): string {
   return token(subject, 3)
 }
 
+/** Returns the token of `subject` that the `*` in `pattern` has matched, or undefined if the pattern has none. */
+export function wildcardOf(pattern: string, subject: string): string | undefined {
+  const index = pattern.split(".").indexOf("*")
+  return index === -1 ? undefined : token(subject, index)
+}
+
 /**
  * Returns the subject token at a zero-based index, or an empty string if there is none. Four times faster
  * than `split()`.
@@ -190,18 +196,5 @@ function token(subject: string, index: number): string {
   return end === -1 ? subject.slice(start) : subject.slice(start, end)
 }
 
-/**
- * Returns the NATS subject on which operators request status reports from all replicas. The payload of a
- * request is a request id. Each reply repeats that id in its `survey` field.
- */
-export function statusRequestSubject(group: string): string {
-  return `status.${group}`
-}
-
-/**
- * Returns the NATS subject on which `replica` publishes its status reports. NATS permissions prevent a
- * replica from publishing on another replica's subject.
- */
-export function statusReportSubject(group: string, replica: string): string {
-  return `status.${group}.${replica}`
-}
+/** The name under which operators fetch checkpoints. Every release's permissions allow it. */
+export const OPERATOR_PEER = ReplicaId("gate")

@@ -1,4 +1,4 @@
-import { ClientId, GroupName, Partition, ReplicaId } from "@lockstep/core"
+import { GroupName, Partition, ReplicaId } from "@lockstep/core"
 import {
   type Connection,
   createGroup,
@@ -7,18 +7,18 @@ import {
   startServer,
 } from "@lockstep/nats"
 import { afterAll, expect, it, vi } from "vitest"
-import { requestOffers } from "../../src/backup/offers.ts"
-import { encodeDescriptionRequest } from "../../src/description/description-requests.ts"
-import { readReportedFacts } from "../../src/group/group-facts.ts"
-import { encodeActivityQuery } from "../../src/host/activity-server.ts"
-import { askReplicas } from "../../src/inspection/channel.ts"
-import { encodeOutboxQuery } from "../../src/reports/outbox-query.ts"
-import { encodeHandOverRequest } from "../../src/transport/hand-over-request.ts"
+import { ask } from "../../src/control/ask.ts"
 import {
-  descriptionRequestSubject,
-  handOverSubject,
-  statusRequestSubject,
-} from "../../src/transport/subjects.ts"
+  ACTIVITY,
+  DESCRIPTION,
+  HAND_OVER,
+  INSPECTION,
+  OFFER,
+  OPERATOR_DESCRIPTION,
+  OUTBOX,
+  STATUS,
+} from "../../src/control/questions.ts"
+import { serve } from "../../src/control/serve.ts"
 
 // Replicas and operators of every release exchange these bytes. Never change a pinned value.
 
@@ -59,25 +59,20 @@ async function requestOf(send: () => unknown): Promise<ReadonlyArray<string>> {
 }
 
 const asked = { replicas: [r0], timeoutMs: 20 }
-const status = statusRequestSubject(group)
+const place = { connection, group }
 const question = { _tag: "DeadLetters", after: 3 } as const
 
 const SENDERS = {
-  status: () => readReportedFacts(connection, group),
-  outbox: () =>
-    connection.publish(status, encodeOutboxQuery({ query: ID, partition, appliedMin: 7, question })),
-  activity: () =>
-    connection.publish(status, encodeActivityQuery({ query: ID, activity: {} }, connection, descriptor)),
-  description: () =>
-    connection.publish(
-      descriptionRequestSubject(group, r0),
-      encodeDescriptionRequest(ClientId(CLIENT), "0f"),
-    ),
-  operatorDescription: () => connection.publish(status, encodeDescriptionRequest(ClientId(CLIENT))),
-  offer: () => requestOffers(connection, { _tag: "Compact", partition, seq: 9 }, { group, ...asked }),
+  status: () => ask(STATUS, place, undefined, asked),
+  outbox: () => ask(OUTBOX, place, { partition, appliedMin: 7, question }, asked),
+  activity: () => ask(ACTIVITY, { ...place, descriptor }, { activity: {} }, asked),
+  description: () => ask({ ...DESCRIPTION, createId: () => CLIENT }, place, { known: "0f" }, asked),
+  operatorDescription: () =>
+    ask({ ...OPERATOR_DESCRIPTION, createId: () => CLIENT }, place, { known: "" }, asked),
+  offer: () => ask(OFFER, place, { _tag: "Compact", partition, seq: 9 }, asked),
   inspection: () =>
-    askReplicas({ connection, group: descriptor, partition }, { _tag: "Evidence", seq: 5 }, asked),
-  handOver: () => connection.publish(handOverSubject(group, partition), encodeHandOverRequest(r0)),
+    ask(INSPECTION, { connection, group: descriptor, partition }, { _tag: "Evidence", seq: 5 }, asked),
+  handOver: () => ask(HAND_OVER, { ...place, partition }, r0, asked),
 }
 
 it.each([
@@ -99,4 +94,29 @@ it.each([
   ["handOver", "operator.shop.0", "\x10\x01\v\nhandOverTo\v\x02r0"],
 ] as const)("the %s request keeps its subject and its bytes", async (name, subject, payload) => {
   expect(await requestOf(SENDERS[name])).toEqual([subject, payload])
+})
+
+it("each request on the status subject reaches only the handler of its own question", async () => {
+  const handled: Array<string> = []
+  const own = { ...place, descriptor, replica: r0 }
+  const stops = [
+    serve(STATUS, own, () => void handled.push("status")),
+    serve(OUTBOX, own, () => void handled.push("outbox")),
+    serve(ACTIVITY, own, () => void handled.push("activity")),
+    serve(OPERATOR_DESCRIPTION, own, () => void handled.push("operatorDescription")),
+  ]
+  const names = ["status", "outbox", "activity", "operatorDescription"] as const
+  for (const name of names) {
+    await SENDERS[name]()
+    await connection.flush()
+    expect(new Set(handled.splice(0))).toEqual(new Set([name]))
+  }
+  for (const stop of stops) stop()
+})
+
+it("a query is too long for an earlier release to take it for a status request", () => {
+  const query = { partition: 0, appliedMin: 0, question: { _tag: "Channels" } } as const
+  expect(OUTBOX.encodeRequest(query, { replica: "*", asker: "gate", id: "" }, place).length).toBeGreaterThan(
+    64,
+  )
 })

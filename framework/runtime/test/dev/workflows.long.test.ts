@@ -3,7 +3,6 @@ import { openConnection } from "@lockstep/nats"
 import { afterAll, beforeAll, expect, it } from "vitest"
 import { ActorLogPrinter, type Client, connect, type HostEvent } from "../../src/index.ts"
 import { develop, type Development } from "../../../lockstep/src/develop/development.ts"
-import { encodeActivityQuery } from "../../src/host/activity-server.ts"
 import { DAY_MS, Ledger, Plan, Price } from "./workflow-actors.ts"
 
 const failures: Array<HostEvent & { readonly event: "effect-failed"; readonly replica: string }> = []
@@ -93,7 +92,7 @@ it("rotates failed attempts among the voters with one id, and shows their stacks
   connection.subscribe("status.shop.*", (_, bytes) =>
     errors.push(...(JSON.parse(Buffer.from(bytes).toString()).errors ?? [])),
   )
-  connection.publish("status.shop", encodeActivityQuery({ query: "q", activity: {} }, connection, undefined))
+  connection.publish("status.shop", Buffer.from('{"query":"q","activity":{}}'.padEnd(65)))
   await expect.poll(() => errors, { timeout: 10_000 }).toHaveLength(3)
   expect(errors).toContainEqual(
     expect.objectContaining({ method: "send", caller: "effect flaky, attempt 2", stack: error }),

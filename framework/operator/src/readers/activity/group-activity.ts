@@ -22,7 +22,7 @@ export class GroupActivity {
 
   add(
     replica: string,
-    { isShared, calls, errors, seconds }: Omit<ActivityReport, "query" | "clockMs" | "isWithheld">,
+    { isShared, calls, errors, seconds }: Omit<ActivityReport, "clockMs" | "isWithheld">,
   ): void {
     const { group } = this
     this.#isShared = isShared

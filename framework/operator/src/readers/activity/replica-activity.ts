@@ -1,17 +1,15 @@
-import { randomUUID } from "node:crypto"
 import { setTimeout as sleep } from "node:timers/promises"
 import { GroupName } from "@lockstep/core"
 import { type Connection, describeGroup, type GroupDescriptor, openConnection } from "@lockstep/nats"
 import {
+  ACTIVITY,
   ACTIVITY_SECONDS_MAX,
   type ActivityQuery,
   type ActivityReport,
-  encodeActivityQuery,
+  ask,
+  mapAnswers,
   RECENT_CALLS_MAX,
   RECENT_ERRORS_MAX,
-  statusReportSubject,
-  statusRequestSubject,
-  subscribeToStatusReports,
 } from "@lockstep/runtime"
 import * as z from "zod"
 import { errorMessageOf } from "../../text/failure.ts"
@@ -120,26 +118,24 @@ export class ActivityPoller {
   }
 
   async #ask(connection: Connection): Promise<ActivityQuery["activity"]> {
-    const { group } = this.#options
-    const query: ActivityQuery = { query: randomUUID(), activity: this.#clocks }
-    const [silent, clocks] = [new Set(Object.keys(this.#clocks)), new Map<string, number>()]
-    const { promise, resolve } = Promise.withResolvers<void>()
-    const timers = [setTimeout(resolve, PATIENCE_MS)]
-    const unsubscribe = subscribeToStatusReports(connection, group, (subject, bytes) => {
-      const replica = subject.slice(statusReportSubject(group, "").length)
-      const report = parseReport(bytes, query.query)
-      if (report === undefined) return
+    const place = { connection, group: this.#options.group, descriptor: this.#descriptor }
+    const known = Object.keys(this.#clocks)
+    const reports = await ask(
+      ACTIVITY,
+      place,
+      { activity: this.#clocks },
+      {
+        timeoutMs: PATIENCE_MS,
+        validate: (report): ActivityReport => ReportSchema.parse(report),
+        isEnough: (answers) => answers.size > 0 && known.every((replica) => answers.has(replica)),
+        graceMs: GRACE_MS,
+      },
+    )
+    for (const [replica, report] of reports) {
       this.activity.add(replica, report)
       this.#isWithheld = report.isWithheld
-      clocks.set(replica, report.isWithheld ? 0 : report.clockMs)
-      silent.delete(replica)
-      if (silent.size === 0) timers.push(setTimeout(resolve, GRACE_MS))
-    })
-    connection.publish(statusRequestSubject(group), encodeActivityQuery(query, connection, this.#descriptor))
-    await promise
-    for (const timer of timers) clearTimeout(timer)
-    unsubscribe()
-    return Object.fromEntries(clocks)
+    }
+    return Object.fromEntries(mapAnswers(reports, ({ isWithheld, clockMs }) => (isWithheld ? 0 : clockMs)))
   }
 }
 
@@ -158,7 +154,6 @@ const identity = {
 
 /** A faulty replica can send anything. */
 const ReportSchema = z.object({
-  query: z.string(),
   clockMs: time,
   isShared: z.boolean(),
   isWithheld: z.boolean(),
@@ -184,14 +179,3 @@ const ReportSchema = z.object({
     )
     .max(ACTIVITY_SECONDS_MAX),
 })
-
-function parseReport(bytes: Uint8Array, query: string): ActivityReport | undefined {
-  try {
-    const text = Buffer.from(bytes).toString()
-    if (!text.includes(query)) return undefined // the answer to another request
-    const report = ReportSchema.parse(JSON.parse(text))
-    return report.query === query ? report : undefined
-  } catch {
-    return undefined
-  }
-}

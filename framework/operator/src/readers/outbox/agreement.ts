@@ -5,7 +5,14 @@ import {
   isSamePosition,
   type PartitionAddress,
 } from "@lockstep/replication"
-import { compareRuns, type MessagingReport, type RunPage } from "@lockstep/runtime"
+import {
+  agree,
+  agreeOnItems,
+  compareRuns,
+  mapAnswers,
+  type MessagingReport,
+  type RunPage,
+} from "@lockstep/runtime"
 
 type Count =
   | "backlogBytes"
@@ -42,91 +49,81 @@ export const AGREED_START: AgreedPosition = { ...CHANNEL_START, isExact: true }
  * differ between replicas, so each is the highest that `quorum` reports reach, which no faulty replica can inflate.
  */
 export function agreeOnOutbox(
-  reports: ReadonlyArray<MessagingReport>,
+  reports: ReadonlyMap<string, MessagingReport>,
   quorum: number,
 ): AgreedOutbox | undefined {
-  const settings = findEqual(
-    reports.map((report) => report.settings),
+  const settings = agree(
+    mapAnswers(reports, (report) => report.settings),
     quorum,
   )
   if (settings === undefined) return undefined
-  const reached = (values: ReadonlyArray<number>): number => values.toSorted((a, b) => b - a)[quorum - 1] ?? 0
-  const countOf = (field: Count): number => reached(reports.map((report) => report[field] ?? 0))
-  const listed = <Item>(
-    itemsOf: (report: MessagingReport) => ReadonlyArray<Item>,
-    keyOf: (item: Item) => string,
-  ) => listedByQuorum(reports.map(itemsOf), keyOf, quorum)
-  const positionOf = (positions: ReadonlyArray<ChannelPosition>): AgreedPosition => {
-    const number = reached(positions.map((one) => one.number))
-    const exact = findEqual(
-      positions.filter((one) => one.number === number),
+  const reached = <Item>(items: ReadonlyMap<string, Item>, figureOf: (item: Item) => number): number =>
+    Array.from(items.values(), figureOf).toSorted((a, b) => b - a)[quorum - 1] ?? 0
+  const countOf = (field: Count): number => reached(reports, (report) => report[field] ?? 0)
+  const positionOf = <Item>(
+    items: ReadonlyMap<string, Item>,
+    of: (item: Item) => ChannelPosition,
+  ): AgreedPosition => {
+    const number = reached(items, (item) => of(item).number)
+    const exact = agree(
+      mapAnswers(items, (item) => (of(item).number === number ? of(item) : undefined)),
       quorum,
     )
     return exact === undefined ? { ...CHANNEL_START, number, isExact: false } : { ...exact, isExact: true }
   }
-  const classes = listed(
-    (report) => Object.entries(report.classBacklogBytes),
-    ([type]) => type,
-  )
+  const classes = agreeOnItems(reports, quorum, {
+    itemsOf: (report) => Object.entries(report.classBacklogBytes),
+    keyOf: ([type]) => type,
+  })
+  const outbound = agreeOnItems(reports, quorum, {
+    itemsOf: (report) => report.outbound,
+    keyOf: ({ to }) => formatAddress(to),
+  })
+  const inbound = agreeOnItems(reports, quorum, {
+    itemsOf: (report) => report.inbound,
+    keyOf: ({ from }) => formatAddress(from),
+  })
   return {
     settings,
     backlogBytes: countOf("backlogBytes"),
     classBacklogBytes: Object.fromEntries(
-      classes.map(({ first: [type], same }) => [type, reached(same.map(([, bytes]) => bytes))]),
+      classes.map(({ first: [type], replicas }) => [type, reached(replicas, ([, bytes]) => bytes)]),
     ),
     inbox: countOf("inbox"),
     timers: countOf("timers"),
     deadLetters: countOf("deadLetters"),
-    acceptsWorkflows: reports.filter((report) => report.acceptsWorkflows === true).length >= quorum,
+    acceptsWorkflows: isAffirmed(reports, quorum, (report) => report.acceptsWorkflows === true),
     openRuns: countOf("openRuns"),
     suspendedRuns: countOf("suspendedRuns"),
     stalledChannels: countOf("stalledChannels"),
-    outbound: listed(
-      (report) => report.outbound,
-      ({ to }) => formatAddress(to),
-    ).map(({ first, same }) => ({
+    outbound: outbound.map(({ first, replicas }) => ({
       to: first.to,
-      trimmed: positionOf(same.map(({ trimmed }) => trimmed)),
-      last: positionOf(same.map(({ last }) => last)),
-      isStalled: same.filter(({ isStalled }) => isStalled).length >= quorum,
+      trimmed: positionOf(replicas, ({ trimmed }) => trimmed),
+      last: positionOf(replicas, ({ last }) => last),
+      isStalled: isAffirmed(replicas, quorum, ({ isStalled }) => isStalled),
     })),
-    inbound: listed(
-      (report) => report.inbound,
-      ({ from }) => formatAddress(from),
-    ).map(({ first, same }) => ({
+    inbound: inbound.map(({ first, replicas }) => ({
       from: first.from,
-      cursor: positionOf(same.map(({ cursor }) => cursor)),
+      cursor: positionOf(replicas, ({ cursor }) => cursor),
     })),
   }
 }
 
-/** Returns the items whose key occurs in `quorum` lists. A list that repeats a key counts once. */
-function listedByQuorum<Item>(
-  lists: ReadonlyArray<ReadonlyArray<Item>>,
-  keyOf: (item: Item) => string,
-  quorum: number,
-): ReadonlyArray<{ readonly first: Item; readonly same: ReadonlyArray<Item> }> {
-  const all = lists.flatMap((list) => [...new Map(list.map((one) => [keyOf(one), one])).values()])
-  return [...Map.groupBy(all, keyOf).values()].flatMap((same) =>
-    same[0] !== undefined && same.length >= quorum ? [{ first: same[0], same }] : [],
-  )
-}
-
 /** Returns the runs that `quorum` pages describe alike, because the pages of a busy partition are never equal. */
-export function agreeOnRuns(pages: ReadonlyArray<RunPage>, quorum: number): RunPage | undefined {
-  // A page that repeats a run counts once.
-  const all = pages.flatMap((page) => [...new Map(page.runs.map((run) => [run.token, run])).values()])
-  const runs = [...Map.groupBy(all, ({ token }) => token).values()]
-    .flatMap((same) => findEqual(same, quorum) ?? [])
+export function agreeOnRuns(pages: ReadonlyMap<string, RunPage>, quorum: number): RunPage | undefined {
+  const runs = agreeOnItems(pages, quorum, { itemsOf: (page) => page.runs, keyOf: ({ token }) => token })
+    .flatMap(({ replicas }) => agree(replicas, quorum) ?? [])
     .toSorted(compareRuns)
-  const isLast = pages.filter((page) => page.isLast).length >= quorum
+  const isLast = isAffirmed(pages, quorum, (page) => page.isLast)
   return isLast || runs.length > 0 ? { runs, isLast } : undefined
 }
 
-/** Returns a value that occurs at least `quorum` times. */
-export function findEqual<Value>(values: ReadonlyArray<Value>, quorum: number): Value | undefined {
-  const alike = Map.groupBy(values, (value) => JSON.stringify(value))
-  return [...alike.values()].find(({ length }) => length >= quorum)?.[0]
+function isAffirmed<Answer>(
+  answers: ReadonlyMap<string, Answer>,
+  quorum: number,
+  isTrue: (answer: Answer) => boolean,
+): boolean {
+  return [...answers.values()].filter(isTrue).length >= quorum
 }
 
 /** Like `isSamePosition`, but position 0 is the start of every history. */

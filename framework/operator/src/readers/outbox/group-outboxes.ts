@@ -1,5 +1,3 @@
-import { randomUUID } from "node:crypto"
-import { setTimeout as sleep } from "node:timers/promises"
 import { GroupName, Partition } from "@lockstep/core"
 import {
   type Connection,
@@ -8,30 +6,18 @@ import {
   readStreamState,
   streamName,
 } from "@lockstep/nats"
-import {
-  encodeOutboxQuery,
-  type OutboxAnswers,
-  type OutboxQuery,
-  type RunPage,
-  statusReportSubject,
-  statusRequestSubject,
-  subscribeToStatusReports,
-} from "@lockstep/runtime"
-import * as z from "zod"
+import { agree, Inquiry, OUTBOX, type OutboxAnswers, type OutboxQuery, type RunPage } from "@lockstep/runtime"
 import {
   changeOutbox,
   MessagingUnconfirmed,
   type OutboxChangeSource,
   readGroupProfile,
 } from "../../messaging/outbox.ts"
-import { type AgreedOutbox, agreeOnOutbox, agreeOnRuns, findEqual } from "./agreement.ts"
+import { type AgreedOutbox, agreeOnOutbox, agreeOnRuns } from "./agreement.ts"
 import { ANSWER_SCHEMAS } from "./answers.ts"
 
 type Question<Tag extends keyof OutboxAnswers> = OutboxQuery["question"] & { readonly _tag: Tag }
 
-const POLL_INTERVAL_MS = 5
-/** A query is repeated, because an answer can be lost, and the replicas of a busy group may differ for a moment. */
-const RESEND_INTERVAL_MS = 200
 /** Time that the remaining voters get, once a quorum has answered. */
 const GRACE_MS = 50
 /** Time that the replicas get to give equal pages of runs, before each run is believed by itself. */
@@ -89,7 +75,7 @@ export class GroupOutboxes {
     partition: Partition,
     question: Question<Tag>,
   ): Promise<OutboxAnswers[Tag]> {
-    return this.#collect(partition, question, (answers) => findEqual(answers, this.#quorum))
+    return this.#collect(partition, question, (answers) => agree(answers, this.#quorum))
   }
 
   /** Returns a page of runs. In a busy partition, it may lack a run that changes at this moment. */
@@ -99,7 +85,7 @@ export class GroupOutboxes {
       partition,
       { _tag: "Runs", ...question },
       (pages) =>
-        findEqual(pages, this.#quorum) ??
+        agree(pages, this.#quorum) ??
         (performance.now() < untilMs ? undefined : agreeOnRuns(pages, this.#quorum)),
     )
   }
@@ -117,45 +103,35 @@ export class GroupOutboxes {
   async #collect<Tag extends keyof OutboxAnswers, Result>(
     partition: Partition,
     question: Question<Tag>,
-    decide: (answers: ReadonlyArray<OutboxAnswers[Tag]>) => Result | undefined,
+    decide: (answers: ReadonlyMap<string, OutboxAnswers[Tag]>) => Result | undefined,
   ): Promise<Result> {
-    const [connection, group, query] = [this.#connection, this.name, randomUUID()]
+    const [connection, group] = [this.#connection, this.name]
     const voters = this.#group.rosters[partition]?.voters ?? []
-    const answers = new Map<string, OutboxAnswers[Tag]>()
-    const answerSchema: z.ZodType = ANSWER_SCHEMAS[question._tag]
-    const schema = z.object({ query: z.literal(query), answer: answerSchema })
     // Without this fence, a faulty replica and a slow one could agree on a state that has passed.
     const { lastSeq } = await readStreamState(connection, streamName(group, partition))
-    using _ = {
-      [Symbol.dispose]: subscribeToStatusReports(connection, group, (subject, bytes) => {
-        const voter = voters.find((name) => subject === statusReportSubject(group, name))
-        const { data } = schema.safeParse(parseJson(bytes))
-        if (voter !== undefined && data !== undefined) answers.set(voter, data.answer as OutboxAnswers[Tag]) // the schema has checked it
-      }),
-    }
-    const request = encodeOutboxQuery({ query, partition, appliedMin: lastSeq, question })
-    const startMs = performance.now()
-    for (let resendMs = 0; ; await sleep(POLL_INTERVAL_MS)) {
-      const waitedMs = performance.now() - startMs
-      const mayDecide = this.#quorum === 1 || answers.size === voters.length || waitedMs >= GRACE_MS
-      const result = mayDecide ? decide([...answers.values()]) : undefined
-      if (result !== undefined) return result
-      if (waitedMs >= Math.max(this.#timeoutMs, RESEND_INTERVAL_MS))
-        throw new MessagingUnconfirmed(group, {
-          silent: voters.filter((one) => !answers.has(one)),
-          isAppended: false,
-        })
-      if (waitedMs < resendMs) continue
-      connection.publish(statusRequestSubject(group), request)
-      resendMs = waitedMs + RESEND_INTERVAL_MS
-    }
-  }
-}
-
-function parseJson(bytes: Uint8Array): unknown {
-  try {
-    return JSON.parse(Buffer.from(bytes).toString())
-  } catch {
-    return undefined
+    using inquiry = new Inquiry(
+      OUTBOX,
+      { connection, group },
+      {
+        replicas: voters,
+        validate: (answer) => ANSWER_SCHEMAS[question._tag].parse(answer) as OutboxAnswers[Tag], // the schema has checked it
+      },
+    )
+    const [{ answers }, graceEndsMs] = [inquiry, performance.now() + GRACE_MS]
+    // The replicas of a busy group may differ for a moment, so they are asked until they agree.
+    const result = await inquiry.repeat(
+      { partition, appliedMin: lastSeq, question },
+      () => {
+        const mayDecide =
+          this.#quorum === 1 || answers.size === voters.length || performance.now() >= graceEndsMs
+        return mayDecide ? decide(answers) : undefined
+      },
+      Math.max(this.#timeoutMs, OUTBOX.resendMs),
+    )
+    if (result !== undefined) return result
+    throw new MessagingUnconfirmed(group, {
+      silent: voters.filter((one) => !answers.has(one)),
+      isAppended: false,
+    })
   }
 }

@@ -24,13 +24,14 @@ export function summariseMessaging({
     const members = replicas.filter(({ replica }) => voters.some((voter) => voter === replica))
     const { decides, quorum } = commonModeOf(members)
     const reports = members
-      .flatMap(({ partitions }) => partitions[partition] ?? [])
-      .filter(({ halted, onProbation, caughtUp }) => halted === undefined && !onProbation && caughtUp)
-      .filter(({ term }) => decides === "votes" || term?.isPrimary === true)
-      .toSorted((a, b) => (b.term?.term ?? 0) - (a.term?.term ?? 0))
-      .flatMap(({ messaging }) => messaging ?? [])
-    const agreed =
-      decides === "votes" ? agreeOnOutbox(reports, quorum) : agreeOnOutbox(reports.slice(0, 1), 1)
+      .flatMap(({ replica, partitions }) =>
+        partitions[partition] ? { replica, own: partitions[partition] } : [],
+      )
+      .filter(({ own }) => own.halted === undefined && !own.onProbation && own.caughtUp)
+      .filter(({ own }) => decides === "votes" || own.term?.isPrimary === true)
+      .toSorted((a, b) => (b.own.term?.term ?? 0) - (a.own.term?.term ?? 0))
+      .flatMap(({ replica, own }) => (own.messaging === undefined ? [] : [[replica, own.messaging] as const]))
+    const agreed = agreeOnOutbox(new Map(decides === "votes" ? reports : reports.slice(0, 1)), quorum)
     if (agreed === undefined) return []
     const { outbound, inbound: _, ...figures } = agreed
     const stalledTo = outbound.filter(({ isStalled }) => isStalled).map(({ to }) => formatAddress(to))

@@ -1,6 +1,6 @@
-import { setTimeout as sleep } from "node:timers/promises"
 import { GroupName, Partition } from "@lockstep/core"
 import { type Connection, parseLogIdentity, readStreamInfo, streamName } from "@lockstep/nats"
+import { until } from "@lockstep/runtime"
 import { findLogCopy, pollServers } from "./survey-servers.ts"
 
 /** The state of a partition's log, as reported by its leader. */
@@ -57,14 +57,15 @@ export async function readLogs(
     for (const { log, logId, behind } of watched)
       if ((findLogCopy(reply, logId)?.state.last_seq ?? -1) >= log.lastSeq) behind.delete(reply.server.name)
   })
-  const deadlineMs = performance.now() + patienceMs
   const follow = async ({ log, trailing, behind }: (typeof watched)[number]): Promise<LogState> => {
     // not every cluster offers the servers' reports, so also ask the leader again
-    while (behind.size > 0 && performance.now() < deadlineMs) {
-      await sleep(POLL_INTERVAL_MS)
+    const hasArrived = async (): Promise<boolean> => {
       const { copies } = (await readLog(connection, group, log.partition)).log
       for (const { server, isCurrent } of copies) if (isCurrent) behind.delete(server)
+      return behind.size === 0
     }
+    if (behind.size > 0 && patienceMs > 0)
+      await until(hasArrived, { timeoutMs: patienceMs, intervalMs: POLL_INTERVAL_MS })
     const arrived = new Set(trailing.filter((server) => !behind.has(server)))
     const copies = log.copies.map(({ server, isLeader, isCurrent, lag }) => ({
       server,

@@ -1,12 +1,6 @@
-import { randomUUID } from "node:crypto"
 import { GroupName, type Roster } from "@lockstep/core"
 import { type Connection, type ConnectionOptions, describeGroup, openConnection } from "@lockstep/nats"
-import {
-  type ReplicaReport,
-  statusReportSubject,
-  subscribeToStatusReports,
-  statusRequestSubject,
-} from "@lockstep/runtime"
+import { ask, type ReplicaReport, STATUS } from "@lockstep/runtime"
 import * as z from "zod"
 import { MessagingReportSchema } from "../outbox/answers.ts"
 import { type LogState, readLogs } from "./survey-logs.ts"
@@ -83,25 +77,22 @@ export async function requestReplicaReports(
   names: ReadonlyArray<string>,
   patienceMs = PATIENCE_MS,
 ): Promise<Pick<GroupStatusSnapshot, "replicas" | "silent">> {
-  const [requestId, requestedAtMs, silent] = [randomUUID(), Date.now(), new Set(names)]
-  const reports = new Map<string, ReplicaReportWithClockSkew>()
-  const { promise, resolve } = Promise.withResolvers<void>()
-  const unsubscribe = subscribeToStatusReports(connection, group, (subject, bytes) => {
-    const report = parseReport(bytes, requestId)
-    if (report === undefined || subject !== statusReportSubject(group, report.replica)) return
-    const clockAheadMs =
-      Math.max(0, report.clockMs - Date.now()) + Math.min(0, report.clockMs - requestedAtMs)
-    reports.set(report.replica, { ...report, clockAheadMs })
-    if (silent.delete(report.replica) && silent.size === 0) setTimeout(resolve, UNLISTED_GRACE_MS)
+  const requestedAtMs = Date.now()
+  const reports = await ask(STATUS, { connection, group }, undefined, {
+    timeoutMs: patienceMs,
+    validate(report, replica): ReplicaReportWithClockSkew | undefined {
+      const parsed = ReplicaReportSchema.parse(report) as unknown as ReplicaReport // the fields in use are validated
+      const clockAheadMs =
+        Math.max(0, parsed.clockMs - Date.now()) + Math.min(0, parsed.clockMs - requestedAtMs)
+      return parsed.replica === replica ? { ...parsed, clockAheadMs } : undefined
+    },
+    isEnough: (answers) => names.length > 0 && names.every((name) => answers.has(name)),
+    graceMs: UNLISTED_GRACE_MS,
   })
-  const sendRequest = (): void => connection.publish(statusRequestSubject(group), Buffer.from(requestId))
-  const timers = [setTimeout(resolve, patienceMs), setInterval(sendRequest, RESEND_INTERVAL_MS)]
-  sendRequest()
-  await promise
-  for (const timer of timers) clearTimeout(timer)
-  unsubscribe()
-  const replicas = [...reports.values()].toSorted((a, b) => compareNames(a.replica, b.replica))
-  return { replicas, silent: [...silent].toSorted(compareNames) }
+  return {
+    replicas: [...reports.values()].toSorted((a, b) => compareNames(a.replica, b.replica)),
+    silent: [...new Set(names)].filter((name) => !reports.has(name)).toSorted(compareNames),
+  }
 }
 
 const PATIENCE_MS = 2000
@@ -110,15 +101,9 @@ const PATIENCE_MS = 2000
  * expected are reported too.
  */
 const UNLISTED_GRACE_MS = 50
-/**
- * Interval at which the status request is resent. An early reply can be lost, because the other NATS servers
- * may not yet know about this client's new subscription.
- */
-const RESEND_INTERVAL_MS = 400
 
 /** Validates the report fields that the CLI relies on, because a faulty replica can send anything. */
 const ReplicaReportSchema = z.looseObject({
-  survey: z.string(),
   replica: z.string(),
   build: z.string(),
   release: z.string().optional(),
@@ -147,14 +132,3 @@ const ReplicaReportSchema = z.looseObject({
     }),
   ),
 })
-
-function parseReport(bytes: Uint8Array, requestId: string): ReplicaReport | undefined {
-  try {
-    const { survey: answered, ...report } = ReplicaReportSchema.parse(
-      JSON.parse(Buffer.from(bytes).toString()),
-    )
-    return answered === requestId ? (report as unknown as ReplicaReport) : undefined // the fields in use are validated
-  } catch {
-    return undefined
-  }
-}

@@ -58,7 +58,7 @@ export class ActivityRecorder {
   }
 
   /** Returns everything that has changed since `sinceMs`, and records calls for the next {@link WATCH_MS}. */
-  report(sinceMs: number): Omit<ActivityReport, "query" | "isWithheld"> {
+  report(sinceMs: number): Omit<ActivityReport, "isWithheld"> {
     const clockMs = Date.now()
     this.#watch(clockMs)
     const fromMs = sinceMs > clockMs ? 0 : sinceMs // the clock has gone back

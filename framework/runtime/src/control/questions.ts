@@ -1,0 +1,318 @@
+// The operator's questions to replicas. `ask` sends any of them, and `serve` answers it. Replicas and operators of
+// all releases exchange these bytes, and the permissions of all releases allow these subjects.
+import { randomBytes } from "node:crypto"
+import { ClientId, digest, encode, OPERATOR_SOURCE, Partition, ReplicaId } from "@lockstep/core"
+import {
+  type Connection,
+  type GroupDescriptor,
+  logIdentityOf,
+  messageSignerForLog,
+  signatureVerifierForLog,
+} from "@lockstep/nats"
+import type { ActivityQuery, ActivityReport } from "../reports/activity-report.ts"
+import { decodeObject, type InspectionQuestion } from "../reports/inspection.ts"
+import { isOffer, isOfferRequest, type Offer, type OfferRequest } from "../reports/offer.ts"
+import { isOutboxQuery, type OutboxQuery } from "../reports/outbox-query.ts"
+import type { ReplicaReport } from "../reports/replica-report.ts"
+import {
+  currentPrimaryReportSubject,
+  descriptionRequestSubject,
+  handOverSubject,
+  OPERATOR_PEER,
+  voteSubject,
+} from "../transport/subjects.ts"
+
+/**
+ * The subjects, bytes and limits of one kind of question. `Received` is the request as a replica's handler gets it.
+ * A decoder returns undefined or throws if the bytes are malformed, or belong to another question or request.
+ */
+export interface Question<Place, Request, Answer, Received = Request> {
+  /** Whether one request reaches all replicas of the group, or each replica gets its own. */
+  readonly audience: "all" | "each"
+  readonly requestSubject: (place: Place, route: Omit<Route, "id">) => string
+  readonly answerSubject: (place: Place, route: Route) => string
+  /** Returns a new request id. Default: a UUID. */
+  readonly createId?: () => string
+  readonly encodeRequest: (request: Request, route: Route, place: Place) => Uint8Array
+  readonly decodeRequest: (
+    bytes: Uint8Array,
+  ) => { readonly id: string; readonly request: Received } | undefined
+  readonly encodeAnswer: (answer: Answer, id: string) => Uint8Array
+  readonly decodeAnswer: (bytes: Uint8Array, id: string) => Answer | undefined
+  /** Returns the answer for a handler that has rejected. Without it, the request stays unanswered. */
+  readonly failureOf?: (cause: unknown) => Answer
+  readonly requestBytesMax: number
+  readonly answerBytesMax: number
+  /** A replica ignores further requests. The operator and the peers each have this budget. */
+  readonly requestsPerSecond: number
+  /** Requests are repeated, because an answer is lost until all servers know of the asker's subscription. */
+  readonly resendMs: number
+  /** Whether a congested replica drops a large answer. */
+  readonly isDroppable: boolean
+}
+
+/** The two ends of a request, and its id. A name is `*` in a subscription. */
+export interface Route {
+  readonly replica: string
+  /** {@link OPERATOR_PEER}, or the name of a replica that asks its peers. */
+  readonly asker: string
+  readonly id: string
+}
+
+/** The group that a question is about. */
+export interface GroupPlace {
+  readonly connection: Connection
+  readonly group: string
+}
+
+/** The partition that a question is about. Signatures need the group's descriptor. */
+export interface InspectedPartition {
+  readonly connection: Connection
+  readonly group: GroupDescriptor
+  readonly partition: Partition
+}
+
+const [KIB, MIB] = [1024, 1024 * 1024]
+
+/** A status request is at most this long. Earlier releases ignore a longer request on its subject. */
+const STATUS_ID_BYTES_MAX = 64
+
+/** Four questions share these subjects, which the servers reserve for the operator and for each replica. */
+const STATUS_SUBJECTS = {
+  audience: "all",
+  requestSubject: ({ group }: GroupPlace) => `status.${group}`,
+  answerSubject: ({ group }: GroupPlace, { replica }: Pick<Route, "replica">) => `status.${group}.${replica}`,
+  answerBytesMax: 8 * MIB, // holds the longest history of a run, as Base64
+  isDroppable: true,
+} as const
+
+/** Asks for each replica's status report. The asker validates the fields that it uses. */
+export const STATUS: Question<GroupPlace, undefined, ReplicaReport> = {
+  ...STATUS_SUBJECTS,
+  encodeRequest: (_, { id }) => Buffer.from(id),
+  decodeRequest: (bytes) => ({ id: textOf(bytes), request: undefined }),
+  encodeAnswer: (report, id) => encodeJson({ survey: id, ...report }),
+  decodeAnswer(bytes, id) {
+    const { survey, ...report }: ReplicaReport & { survey: unknown } = JSON.parse(textOf(bytes))
+    return survey === id ? report : undefined
+  },
+  requestBytesMax: STATUS_ID_BYTES_MAX,
+  requestsPerSecond: 100,
+  resendMs: 400,
+}
+
+/** Asks for details of one partition's outbox. The asker validates the answer. */
+export const OUTBOX: Question<GroupPlace, OutboxQuery, unknown> = {
+  ...STATUS_SUBJECTS,
+  encodeRequest: ({ partition, appliedMin, question }, { id }) =>
+    padded(JSON.stringify({ query: id, partition, appliedMin, question })),
+  decodeRequest(bytes) {
+    const { query: id, ...request }: OutboxQuery & { query: unknown } = JSON.parse(textOf(bytes))
+    return typeof id === "string" && isOutboxQuery(request) ? { id, request } : undefined
+  },
+  encodeAnswer: (answer, id) => encodeJson({ query: id, answer }),
+  decodeAnswer(bytes, id) {
+    const { query, answer } = decodeJson(bytes)
+    return query === id ? answer : undefined
+  },
+  requestBytesMax: 8 * KIB,
+  requestsPerSecond: 100,
+  resendMs: 200,
+}
+
+/** Asks for recent calls and errors. A signed group's `descriptor` lets the operator sign the request's id. */
+export const ACTIVITY: Question<
+  GroupPlace & { readonly descriptor: GroupDescriptor | undefined },
+  ActivityQuery,
+  ActivityReport,
+  ActivityQuery & { readonly proof: string }
+> = {
+  ...STATUS_SUBJECTS,
+  encodeRequest({ activity }, { id }, { connection, descriptor }) {
+    const signer = descriptor && messageSignerForLog(connection.key, logIdentityOf(descriptor, Partition(0)))
+    const signed = signer?.signPacket(PROOF_SUBJECT, Buffer.from(id))
+    return padded(
+      JSON.stringify({ query: id, activity, proof: signed && Buffer.from(signed).toString("base64") }),
+    )
+  },
+  decodeRequest(bytes) {
+    const { query: id, activity, proof } = decodeJson(bytes)
+    if (typeof id !== "string" || typeof activity !== "object" || activity === null) return undefined
+    return { id, request: { activity: { ...activity }, proof: typeof proof === "string" ? proof : "" } }
+  },
+  encodeAnswer: (report, id) => encodeJson({ query: id, ...report }),
+  decodeAnswer(bytes, id) {
+    const text = textOf(bytes)
+    if (!text.includes(id)) return undefined // spares parsing the answer to another request
+    const { query, ...report }: ActivityReport & { query: unknown } = JSON.parse(text)
+    return query === id ? report : undefined
+  },
+  requestBytesMax: 16 * KIB,
+  requestsPerSecond: 50,
+  resendMs: Infinity, // the asker polls anyway
+}
+
+/** No message has this subject, so a proof is valid for nothing else. */
+const PROOF_SUBJECT = "activity"
+
+/** Whether the operator has signed the id of an {@link ACTIVITY} request. True in a group without signatures. */
+export function isOperatorProof(proof: string, id: string, group: GroupDescriptor): boolean {
+  const verifier = signatureVerifierForLog(logIdentityOf(group, Partition(0)))
+  if (verifier === undefined) return true
+  const signed = verifier.verifyMessage(PROOF_SUBJECT, Buffer.from(proof, "base64"), () => OPERATOR_SOURCE)
+  return id !== "" && textOf(signed) === id
+}
+
+/**
+ * Asks for the description of a replica's classes, as a caller. `known` is the digest of the one that the asker has.
+ * The request's id is a client id, because callers may subscribe only to the subjects of votes.
+ */
+export const DESCRIPTION: Question<GroupPlace, { readonly known: string }, Uint8Array> = {
+  audience: "each",
+  requestSubject: ({ group }, { replica }) => descriptionRequestSubject(group, replica),
+  answerSubject: ({ group }, { replica, id }) => voteSubject(group, replica, ClientId(id)),
+  createId: () => `c${randomBytes(12).toString("hex")}`,
+  encodeRequest: ({ known }, { id }) => padded(`describe ${id} ${known}`),
+  decodeRequest(bytes) {
+    const [, id, known] = /^describe (c[0-9a-f]{24}) ([0-9a-f]*) *$/.exec(textOf(bytes)) ?? []
+    return id === undefined || known === undefined ? undefined : { id, request: { known } }
+  },
+  encodeAnswer: (description) => description,
+  decodeAnswer: (bytes) => bytes,
+  requestBytesMax: 256,
+  answerBytesMax: 16 * MIB,
+  requestsPerSecond: Infinity, // the handler limits only whole descriptions
+  resendMs: Infinity,
+  isDroppable: false,
+}
+
+/** {@link DESCRIPTION} for the operator, who may not use the subjects of calls. */
+export const OPERATOR_DESCRIPTION: typeof DESCRIPTION = {
+  ...DESCRIPTION,
+  audience: STATUS_SUBJECTS.audience,
+  requestSubject: STATUS_SUBJECTS.requestSubject,
+}
+
+/** The answer to an asker that already has the replica's description. */
+export const DESCRIPTION_UNCHANGED = Buffer.from("=")
+
+/** Returns the short digest by which a request names a description. */
+export function descriptionDigestOf(bytes: Uint8Array): string {
+  return digest(bytes).slice(0, 32)
+}
+
+/** Asks what state a replica holds, or tells it to checkpoint, compact or retire. */
+export const OFFER: Question<GroupPlace, OfferRequest, Offer> = {
+  audience: "each",
+  requestSubject: ({ group }, { replica }) => `transfer.${group}.offer.${replica}.${OPERATOR_PEER}`,
+  answerSubject: ({ group }, { replica }) => `transfer.${group}.offer.${OPERATOR_PEER}.${replica}`,
+  encodeRequest: (request, { id }) => encodeJson({ id, ...request }),
+  decodeRequest(bytes) {
+    const { id, ...request } = decodeJson(bytes)
+    return typeof id === "string" && isOfferRequest(request) ? { id, request } : undefined
+  },
+  encodeAnswer: (offer, id) => encodeJson({ id, ...offer }),
+  decodeAnswer(bytes, id) {
+    const { id: answered, ...offer } = decodeJson(bytes)
+    return answered === id && isOffer(offer) ? offer : undefined
+  },
+  requestBytesMax: 8 * KIB,
+  answerBytesMax: 4 * MIB,
+  requestsPerSecond: Infinity,
+  resendMs: 100,
+  isDroppable: false,
+}
+
+/** The reply to an {@link INSPECTION}. The asker validates `answer`. */
+export type InspectionReply = { readonly answer: unknown } | { readonly error: string }
+
+/** Asks about actors and dissents, as the operator or as a peer. The handler verifies the signed question. */
+export const INSPECTION: Question<InspectedPartition, InspectionQuestion, InspectionReply, Uint8Array> = {
+  audience: "each",
+  requestSubject: ({ group, partition }, { replica, asker }) =>
+    `transfer.${group.group}.inspect-${partition}.${replica}.${asker}`,
+  answerSubject: ({ group, partition }, { replica, asker }) =>
+    `transfer.${group.group}.inspected-${partition}.${asker}.${replica}`,
+  encodeRequest(question, route, place) {
+    const signer = messageSignerForLog(place.connection.key, logIdentityOf(place.group, place.partition))
+    const [subject, plain] = [INSPECTION.requestSubject(place, route), encode(question)]
+    return encode({ id: route.id, question: signer?.signPacket(subject, plain) ?? plain })
+  },
+  decodeRequest(bytes) {
+    const { id, question } = decodeObject(bytes)
+    const isValid = typeof id === "string" && id.length <= 64 && question instanceof Uint8Array
+    return isValid ? { id, request: question } : undefined
+  },
+  encodeAnswer: (reply, id) => encode({ id, ...reply }),
+  decodeAnswer(bytes, id) {
+    const { id: answered, answer, error } = decodeObject(bytes)
+    if (answered !== id) return undefined
+    return typeof error === "string" ? { error } : { answer }
+  },
+  failureOf: (cause) => ({ error: String(cause).slice(0, 1000) }),
+  requestBytesMax: 64 * KIB,
+  answerBytesMax: 8 * MIB,
+  requestsPerSecond: 50,
+  resendMs: 250,
+  isDroppable: true,
+}
+
+/** One replica's view of the current term and primary. */
+export interface CurrentPrimaryReport {
+  /** The term number, which increases with each new primary. */
+  readonly term: number
+  readonly primary: string | undefined
+  readonly inSync: ReadonlyArray<string>
+  /** True if the sender is the primary and holds a lease, during which no other replica can become the primary. */
+  readonly isSure: boolean
+}
+
+/**
+ * Tells the primary to hand its role to a replica. Every replica answers with its view. The request has no id, and
+ * only the servers' permissions restrict who sends it. On the wire, `epoch` is the term and `master` the primary.
+ */
+export const HAND_OVER: Question<
+  GroupPlace & { readonly partition: Partition },
+  ReplicaId,
+  CurrentPrimaryReport
+> = {
+  audience: "all",
+  requestSubject: ({ group, partition }) => handOverSubject(group, partition),
+  answerSubject: ({ group, partition }, { replica }) =>
+    currentPrimaryReportSubject(group, partition, replica),
+  encodeRequest: (to) => encode({ handOverTo: to }),
+  decodeRequest(bytes) {
+    const { handOverTo } = decodeObject(bytes)
+    return typeof handOverTo === "string" ? { id: "", request: ReplicaId(handOverTo) } : undefined
+  },
+  encodeAnswer: ({ term, primary = "", inSync, isSure }) =>
+    encode({ epoch: term, master: primary, inSync, isSure }),
+  decodeAnswer(bytes) {
+    const { epoch, master, inSync, isSure } = decodeObject(bytes)
+    if (!Array.isArray(inSync)) return undefined
+    const primary = master === "" ? undefined : String(master)
+    return { term: Number(epoch), primary, inSync: inSync.map(String), isSure: isSure === true }
+  },
+  requestBytesMax: 8 * KIB,
+  answerBytesMax: 64 * KIB,
+  requestsPerSecond: Infinity,
+  resendMs: 250,
+  isDroppable: false,
+}
+
+/** Makes a request on the status subject too long to be taken for a status request. */
+function padded(text: string): Buffer {
+  return Buffer.from(text.padEnd(STATUS_ID_BYTES_MAX + 1))
+}
+
+function textOf(bytes: Uint8Array): string {
+  return Buffer.from(bytes).toString()
+}
+
+function encodeJson(value: object): Buffer {
+  return Buffer.from(JSON.stringify(value))
+}
+
+function decodeJson(bytes: Uint8Array): Readonly<Record<string, unknown>> {
+  return { ...JSON.parse(textOf(bytes)) }
+}
