@@ -4,6 +4,7 @@ import { spawnSync } from "node:child_process"
 import { existsSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { basename, dirname, join, relative, sep } from "node:path"
 import type { OutputChunk, OutputOptions } from "rolldown"
+import { inlineConsoleFiles } from "../../framework/cli/src/bundle/console-files.ts"
 
 const root = join(import.meta.dirname, "../..")
 const dist = join(root, "dist")
@@ -111,6 +112,7 @@ async function bundle(
     platform: "node",
     resolve: { conditionNames: ["@lockstep/source", "node", "import", "default"] },
     external: isExternal,
+    plugins: [inlineConsoleFiles],
     transform: { target: "node22.19" },
     // These warnings describe output that fails when it runs.
     onLog: (level, log, report) =>

@@ -1,3 +1,4 @@
+import { readFileSync } from "node:fs"
 import type { ApiMethod, JsonSchema } from "lockstep/dynamic"
 import { describe, expect, it } from "vitest"
 import { renderCharts } from "../src/chart.ts"
@@ -29,6 +30,17 @@ describe("a console whose replicas are starting", () => {
     expect(await page.text()).toMatch(/<body data-waiting>.*The replicas are &#60;starting&#62;/s)
     expect(await json.text()).toBe("The replicas are <starting>.")
     expect(page.headers.get("content-security-policy")).toContain("default-src 'none'")
+  })
+
+  it.each([
+    ["page.js", "text/javascript"],
+    ["page.css", "text/css"],
+  ])("serves the file %s as it is", async (name, type) => {
+    const response = await request(`/${name}`)
+    expect(response.headers.get("content-type")).toBe(`${type}; charset=utf-8`)
+    expect(await response.text()).toBe(
+      readFileSync(new URL(`../src/browser/${name}`, import.meta.url), "utf8"),
+    )
   })
 
   it.each([

@@ -4,6 +4,7 @@ import { createRequire } from "node:module"
 import { dirname, isAbsolute, join } from "node:path"
 import { fileURLToPath } from "node:url"
 import { build } from "rolldown"
+import { inlineConsoleFiles } from "./console-files.ts"
 import { type FileSet, jsonFile } from "./file-set.ts"
 import { findPackage } from "./packages.ts"
 
@@ -77,6 +78,7 @@ async function bundle({ entryPoints, hasTelemetry }: FrameworkParts): Promise<Bu
     platform: "node",
     logLevel: "silent",
     tsconfig: false,
+    plugins: [inlineConsoleFiles],
     // Only `dev` and `build` load the bundler. The application brings Yjs.
     external: [/^rolldown(\/|$)/, "yjs", ...(hasTelemetry ? [] : [TELEMETRY_SDK])],
     experimental: { attachDebugInfo: "none" },

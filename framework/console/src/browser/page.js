@@ -1,9 +1,7 @@
-/**
- * The console's script. It refetches the page every second, and changes only the nodes that differ within the
- * regions marked `data-live`. That preserves focus, selection and a screen reader's position. Forms lie outside
- * those regions, so an update never touches the user's input.
- */
-export const PAGE_SCRIPT = `
+// The console's script. It refetches the page every second, and changes only the nodes that differ within the
+// regions marked `data-live`. That preserves focus, selection and a screen reader's position. Forms lie outside
+// those regions, so an update never touches the user's input.
+
 const live = document.querySelector("#live")
 live.checked = sessionStorage.getItem("live") !== "false"
 live.addEventListener("change", () => sessionStorage.setItem("live", live.checked))
@@ -23,7 +21,7 @@ function update(node, next) {
 // A child with an id keeps its node when others are inserted above it.
 function updateChildren(node, after) {
   const ids = new Set(after.map(({ id }) => id))
-  for (const child of [...node.children]) if (child.id && !ids.has(child.id)) child.remove()
+  for (const child of Array.from(node.children)) if (child.id && !ids.has(child.id)) child.remove()
   after.forEach((child, i) => {
     const present = node.childNodes[i]
     if (present && (present.id ?? "") === (child.id ?? "")) update(present, child)
@@ -58,7 +56,7 @@ setTimeout(async function poll() {
 }, 1000)
 
 // A double click must not run a command twice.
-const setBusy = (isBusy) => document.querySelector("form[method=post] button")?.toggleAttribute("disabled", isBusy)
+const setBusy = (isBusy) =>
+  document.querySelector("form[method=post] button")?.toggleAttribute("disabled", isBusy)
 addEventListener("submit", ({ target }) => setBusy(target.method === "post"))
 addEventListener("pageshow", () => setBusy(false))
-`
