@@ -1,2 +1,2 @@
-export type { ConsoleOptions } from "./options.ts"
 export { serveConsole } from "./server.ts"
+export type { ConsoleOptions } from "./sources.ts"

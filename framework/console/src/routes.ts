@@ -18,10 +18,10 @@ import { dissentView } from "./views/dissent.ts"
 import { dissentsView } from "./views/dissents.ts"
 import { errorsView } from "./views/errors.ts"
 import { overviewView } from "./views/overview.ts"
-import { problemView } from "./views/problem.ts"
 import { runView } from "./views/run.ts"
 import { runsView } from "./views/runs.ts"
 import { traceView } from "./views/trace.ts"
+import { describeFailure, emptyState, link, live } from "./components.ts"
 
 /** The views by path. None of them changes an actor. */
 const VIEWS: Readonly<Record<string, (sources: Sources, query: Query) => View | Promise<View>>> = {
@@ -107,5 +107,20 @@ async function surroundingsOf(sources: Sources): Promise<Surroundings> {
       Dissents: dissents.flatMap((list) => list.dissents).length,
     },
     access: sources.callerName === undefined ? "Read-only" : `Calls as ${sources.callerName}`,
+  }
+}
+
+/** Explains why a view cannot be shown. */
+function problemView(cause: unknown): View {
+  if (cause instanceof NotFound)
+    return {
+      section: undefined,
+      title: "Not found",
+      body: emptyState("search", cause.message, link("/", "Go to the overview")),
+    }
+  return {
+    section: undefined,
+    title: "Not available",
+    body: live("problem", emptyState("warning", "The console cannot read this now", describeFailure(cause))),
   }
 }

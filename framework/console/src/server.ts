@@ -3,9 +3,8 @@ import { createServer } from "node:http"
 import type { AddressInfo } from "node:net"
 import { getRequestListener } from "@hono/node-server"
 import { Failure, errorMessageOf } from "@lockstep/operator/text"
-import type { ConsoleOptions } from "./options.ts"
+import { type ConsoleOptions, Sources } from "./sources.ts"
 import { createRoutes } from "./routes.ts"
-import { Sources } from "./sources.ts"
 
 /** Serves the console over HTTP. Listens on loopback only, because the console shows state and has no login. */
 export async function serveConsole(

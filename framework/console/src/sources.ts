@@ -1,6 +1,7 @@
-import { type Connection, openConnection } from "@lockstep/nats"
+import { type Connection, type ConnectionOptions, openConnection } from "@lockstep/nats"
 import {
   type Activity,
+  type ActivitySource,
   type DissentList,
   GroupOutboxes,
   type GroupOverview,
@@ -12,8 +13,8 @@ import { flagsOf } from "@lockstep/operator/text"
 import { type Api, type ApiClass, type ApiMethod, connectDynamic, type DynamicClient } from "lockstep/dynamic"
 import { CallHistory } from "./call-history.ts"
 
-import type { ConsoleOptions } from "./options.ts"
 import { Recent } from "./recent.ts"
+import type { ConnectOptions } from "@lockstep/runtime"
 
 /** The address names something that does not exist. The message says what does. */
 export class NotFound extends Error {
@@ -153,4 +154,19 @@ export function selectGroup(all: ReadonlyArray<GroupOverview>, name: string | un
   const found = all.find(({ group }) => (name ?? group) === group)
   if (found !== undefined) return found
   throw new NotFound(`No such group. Use one of: ${all.map(({ group }) => group).join(", ")}.`)
+}
+
+/** The settings of a console. It connects on first use, so it may start before the servers and replicas. */
+export interface ConsoleOptions {
+  /** 0 picks a free port. */
+  readonly port: number
+  /** Returns the current overview of one group, or of each group. The console shows exactly these groups. */
+  readonly observer: { look(): Promise<GroupOverview | ReadonlyArray<GroupOverview>> }
+  /** The operator's login, for state, dead letters and dissents. */
+  readonly operator: Omit<ConnectionOptions, "name">
+  /** The login for the calls of the console's form. Without it, the console is read-only. */
+  readonly caller?: ConnectOptions | undefined
+  /** The path of the manifest, for suggested commands. Without it, they name the servers. */
+  readonly manifest?: string
+  readonly activity?: ActivitySource | undefined
 }

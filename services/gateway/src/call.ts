@@ -12,9 +12,8 @@ import {
 } from "lockstep/dynamic"
 import { checkDepth, readBody } from "./body.ts"
 import { callOptionsOf } from "./call-headers.ts"
-import type { Exchange } from "./exchange.ts"
+import { type Exchange, jsonResponse } from "./exchange.ts"
 import { checkMethod, Refusal } from "./problem.ts"
-import { jsonResponse } from "./response.ts"
 import { startedResponse } from "./runs.ts"
 import { queryOf } from "./url.ts"
 

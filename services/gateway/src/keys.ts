@@ -1,8 +1,7 @@
 import { InvalidArgument } from "lockstep"
 import type { DynamicClient } from "lockstep/dynamic"
-import type { Exchange } from "./exchange.ts"
+import { type Exchange, jsonResponse } from "./exchange.ts"
 import { checkMethod, quote, Refusal } from "./problem.ts"
-import { jsonResponse } from "./response.ts"
 import { checkQueryNames, queryOf } from "./url.ts"
 
 export const PAGE_KEYS_MAX = 1000

@@ -1,8 +1,7 @@
 import { ActorError, InvalidArgument, type RunHandle, type RunStatus } from "lockstep"
 import { type DynamicClient, toJson } from "lockstep/dynamic"
-import type { Exchange } from "./exchange.ts"
+import { type Exchange, jsonResponse } from "./exchange.ts"
 import { checkMethod, quote, Refusal } from "./problem.ts"
-import { jsonResponse } from "./response.ts"
 import { reserveStream } from "./stream-slot.ts"
 import { queryOf, segmentsOf } from "./url.ts"
 

@@ -1,7 +1,6 @@
 import { close as closeInspector, url as inspectorUrl } from "node:inspector"
 import { setTimeout as sleep } from "node:timers/promises"
 import type { HealthSource } from "./health.ts"
-import { skipPausesInMonotonicClock } from "./pausable-clock.ts"
 
 const READY_POLL_MS = 20
 
@@ -52,4 +51,25 @@ export class DevChannel {
 /** Resolves when the message has been written, or the channel is closed. */
 function send(message: object): Promise<unknown> {
   return new Promise((done) => process.send?.(message, done))
+}
+
+const TICK_MS = 10
+/** The most that the clock advances between two ticks. Timers on Windows may be 16 ms late. */
+const STEP_MS_MAX = 30
+
+/**
+ * Makes `performance.now()` stand still while the event loop does, as it does at a breakpoint. Leases and
+ * failure detectors read this clock. The change is safe only if all replicas of a group run in this process.
+ */
+function skipPausesInMonotonicClock(): void {
+  const realNow = performance.now.bind(performance)
+  let tickRealMs = realNow()
+  let tickMs = tickRealMs
+  const timeAt = (realMs: number): number => tickMs + Math.min(realMs - tickRealMs, STEP_MS_MAX)
+  setInterval(() => {
+    const realMs = realNow()
+    tickMs = timeAt(realMs)
+    tickRealMs = realMs
+  }, TICK_MS).unref()
+  performance.now = () => timeAt(realNow())
 }

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { serveConsole } from "@lockstep/console"
 import { serveGateway } from "@lockstep/gateway"
 import { type Server, startServer } from "@lockstep/nats"
-import type { GroupOverview } from "@lockstep/operator/readers"
+import { type GroupOverview, type GroupsObserver, observeGroups } from "@lockstep/operator/readers"
 import { Failure, errorMessageOf } from "@lockstep/operator/text"
 import { DEV_SERVER_NAME } from "@lockstep/runtime"
 import { startDevActivity } from "./dev-activity.ts"
@@ -12,7 +12,6 @@ import { findActorsModule } from "./actors-module.ts"
 import { formatBanner, formatGroups } from "./banner.ts"
 import { EnvFiles, removeGroupSettings } from "./environment.ts"
 import { DevStateFolder } from "./folder.ts"
-import { DevGroupsObserver } from "./groups-observer.ts"
 import { PORT_FLAGS, type PortFlag, ReservedPorts } from "./ports.ts"
 import { CANDIDATE_BUNDLE_FILE, Reloader } from "./reloader.ts"
 import { DevReplicas } from "./replicas.ts"
@@ -165,4 +164,36 @@ function withProblem(overview: GroupOverview, { problem }: Reloader): GroupOverv
 
 function namesOf({ groups }: DevReplicas): ReadonlyArray<string> {
   return groups.map(({ group }) => group)
+}
+
+/** Observes the groups of `lockstep dev`, which a reload may add or remove. */
+class DevGroupsObserver implements GroupsObserver {
+  readonly #servers: string
+  #observer: GroupsObserver | undefined
+  #names: ReadonlyArray<string> = []
+
+  constructor(servers: string) {
+    this.#servers = servers
+  }
+
+  /** Switches to these groups, unless they are observed already. */
+  async follow(names: ReadonlyArray<string>): Promise<void> {
+    if (names.join() === this.#names.join()) return
+    const before = this.#observer
+    this.#observer = await observeGroups(
+      names.map((group) => ({ servers: this.#servers, group, patienceMs: 1000 })),
+    )
+    this.#names = names
+    await before?.[Symbol.asyncDispose]()
+    await this.#observer.look() // the first poll subscribes to votes
+  }
+
+  async look(): Promise<ReadonlyArray<GroupOverview>> {
+    if (this.#observer === undefined) throw new Error("The replicas are starting.")
+    return this.#observer.look()
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#observer?.[Symbol.asyncDispose]()
+  }
 }

@@ -1,13 +1,13 @@
 import { createHash } from "node:crypto"
-import { Failure, errorMessageOf } from "@lockstep/operator/text"
+import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { printStderr } from "../subcommand.ts"
 import type { EnvFiles } from "./environment.ts"
 import type { DevStateFolder } from "./folder.ts"
-import { linkDevGroups } from "./links.ts"
 import type { GroupRequirements } from "./probe.ts"
 import type { DevProgram, DevReplicas } from "./replicas.ts"
 import { checkSavedState, recordSavedState } from "./saved-state.ts"
 import { SourceBundler } from "./sources.ts"
+import { linkGroups } from "@lockstep/operator"
 
 /**
  * Name of the file in the state folder that holds the last bundle with which the replicas started
@@ -147,4 +147,24 @@ export class Reloader {
 
 function digestOf(text: string): string {
   return createHash("sha256").update(text).digest("hex").slice(0, 16)
+}
+
+/**
+ * Links all running groups that have a class with `messaging: true`, and updates the classes that the links list.
+ * The new code runs already, so a failure is only reported.
+ */
+async function linkDevGroups(
+  { servers, groups }: DevReplicas,
+  needs: GroupRequirements,
+  signal: AbortSignal,
+): Promise<void> {
+  const types = new Set(needs.classes.flatMap(({ type, messaging }) => (messaging === true ? type : [])))
+  const names = groups.flatMap(({ group, classes }) => (classes.some((type) => types.has(type)) ? group : []))
+  if (names.length < 2) return
+  await linkGroups({ servers, groups: names }).catch((cause: unknown) => {
+    signal.throwIfAborted()
+    printStderr(
+      `Could not link the groups ${names.join(", ")}, so messages between them may fail. Restart lockstep dev. Cause: ${errorMessageOf(cause)}`,
+    )
+  })
 }

@@ -4,7 +4,7 @@ import { join } from "node:path"
 import { killOnParentExit } from "@lockstep/nats"
 import type { LogLine } from "lockstep/replica"
 import { PACKAGE_FOLDER } from "../bundle/framework.ts"
-import { forwardLines } from "./output.ts"
+import type { Readable } from "node:stream"
 
 /** The replica program in the installed package, or else in Lockstep's own repository. */
 const PROGRAM = join(
@@ -78,4 +78,31 @@ export class DevReplicaProcess {
     this.#child.kill("SIGKILL")
     await this.#exited
   }
+}
+
+/** How long the start of a line waits for its end. */
+const PARTIAL_LINE_MS = 250
+
+/**
+ * Passes a child's output to `write` in whole lines, so that the lines of several children do not mix. A line
+ * that stays unfinished is completed.
+ */
+function forwardLines(input: Readable, write: (text: string) => void): void {
+  let partial = ""
+  const finish = (): void => {
+    if (partial !== "") write(`${partial}\n`)
+    partial = ""
+  }
+  // After a stall of this process, timers fire before the rest of the line is read.
+  const timer = setTimeout(() => {
+    const seen = partial
+    setImmediate(() => partial === seen && finish())
+  }, PARTIAL_LINE_MS).unref()
+  input.setEncoding("utf8").on("end", finish)
+  input.on("data", (text: string) => {
+    const end = text.lastIndexOf("\n") + 1
+    if (end > 0) write(partial + text.slice(0, end))
+    partial = end > 0 ? text.slice(end) : partial + text
+    if (partial !== "") timer.refresh()
+  })
 }

@@ -1,13 +1,20 @@
-import type { ClientId, Partition, ReplicaId, MessageSigner } from "@lockstep/core"
 import {
-  type LogAppender,
+  type ClientId,
+  Forbidden,
+  type LockstepError,
+  type MessageSigner,
+  type Partition,
+  type ReplicaId,
+} from "@lockstep/core"
+import {
   type AppendResult,
-  type RequestSender,
   type Connection,
+  type LogAppender,
   LogUnavailable,
   openLogAppender,
   openRequestSender,
   readRosterFromStreamMetadata,
+  type RequestSender,
 } from "@lockstep/nats"
 import type {
   ClientCounts,
@@ -24,7 +31,6 @@ import { until } from "../control/until.ts"
 import { notifyListener } from "../group/listener.ts"
 import { DissentNotifier } from "../inspection/dissent-notice.ts"
 import { RestoreDetector } from "./restore-detector.ts"
-import { addRefusalToMessage, loginRejectedError } from "./refusal.ts"
 import { rememberFailedCall } from "./retry.ts"
 import {
   clientRequestSubject,
@@ -38,7 +44,8 @@ import { ClientMetrics } from "../telemetry/metrics/client-metrics.ts"
 import { registeredTracer } from "../telemetry/traces/in-commands.ts"
 import { hasSeenNonOpenTelemetrySpan, callerTraceContext } from "../telemetry/traces/foreign-span.ts"
 import { isRetroactiveTraceReply } from "../telemetry/traces/unsampled/notice.ts"
-import { type CallRequest, type EventLoopTurn, PendingCall } from "./pending-call.ts"
+import { type CallRequest, describeCallee, type EventLoopTurn, PendingCall } from "./pending-call.ts"
+import type { ActorCallTarget } from "@lockstep/actor"
 
 /** Interval between protocol ticks while calls are pending. */
 const TICK_MS = 20
@@ -399,3 +406,21 @@ function appendInput(token: number, result: AppendResult, nowMs: number): Client
       return { _tag: "AppendUnknown", token, nowMs, detail: result.detail }
   }
 }
+
+/** Returns the error for a call that is not sent, because the servers reject the client's login. */
+function loginRejectedError(callee: ActorCallTarget, { refusal = "" }: Connection): Forbidden {
+  return new Forbidden(describeCallee(callee), refusal.replace(/\.$/, ""), "")
+}
+
+/**
+ * Puts the reason why the servers refuse the connection, if they do, in front of a call's error. The error
+ * keeps its class, which says whether the call may have taken effect before the refusal.
+ */
+function addRefusalToMessage(error: LockstepError, { refusal }: Connection): void {
+  if (refusal === undefined || error.message.startsWith(REFUSAL_PREFIX)) return // calls may share an error
+  const message = `${REFUSAL_PREFIX}${refusal.replace(/\.?$/, ".")} ${error.message}`
+  if (error.stack !== undefined) error.stack = error.stack.replace(error.message, () => message)
+  error.message = message
+}
+
+const REFUSAL_PREFIX = "This client is disconnected: "

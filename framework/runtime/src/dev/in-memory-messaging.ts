@@ -15,7 +15,7 @@ import { InMemoryEventSource } from "../events/in-memory-event-source.ts"
 import type { GroupAssignment } from "../group/class-split.ts"
 import type { InMemoryCall, InMemoryResult } from "./in-memory-runners.ts"
 import { InMemoryWorkflows } from "./in-memory-workflows.ts"
-import { SkippedTime } from "../timing/skipped-time.ts"
+import { SkippedTime } from "../timing/clock-offsets.ts"
 
 /** The parts of an in-memory client that its messages need. */
 interface MessagingHost {

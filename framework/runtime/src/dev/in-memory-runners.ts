@@ -12,11 +12,10 @@ import {
   type ReceivedMessage,
   type Injector,
 } from "@lockstep/actor"
-import { ByteReader, ByteWriter, SEMANTICS_VERSION, writeRefusedOutcome } from "@lockstep/core"
+import { ByteReader, ByteWriter, ReplicaId, SEMANTICS_VERSION, writeRefusedOutcome } from "@lockstep/core"
 import type { ReplicationMode, TransactionalOutbox } from "@lockstep/replication"
-import { CrdtDocument } from "@lockstep/replication/crdt"
+import { CrdtDocument, HybridClock, VersionVector, WriterId } from "@lockstep/replication/crdt"
 import { PRINTING_OBSERVER } from "./actor-log-printer.ts"
-import { SingleCrdtWriter } from "./single-crdt-writer.ts"
 
 /** A call or a message to execute in memory, with the current time. */
 export interface InMemoryCall {
@@ -164,5 +163,26 @@ export class SingleReplicaRunner implements InMemoryRunner {
         row !== undefined && (state === undefined ? !isTombstone(row) : CrdtDocument.decode(row).hasContent)
       )
     })
+  }
+}
+
+/**
+ * Applies CRDT operations to the stored state of actors, for the in-memory test client. That client is the
+ * only writer, so no two commands are concurrent.
+ */
+class SingleCrdtWriter {
+  readonly name = WriterId(ReplicaId("r0"), "memory")
+  readonly #seen = new VersionVector()
+  readonly #clock = new HybridClock(this.name)
+
+  /**
+   * Applies encoded CRDT `operations` to an actor's encoded state (`row`), and returns the new encoded state.
+   */
+  apply(row: Uint8Array | undefined, operations: Uint8Array, wallMs: number): Uint8Array {
+    const document = row === undefined ? CrdtDocument.empty() : CrdtDocument.decode(row)
+    const dot = { writer: this.name, seq: this.#seen.last(this.name) + 1 }
+    document.apply(operations, { dot, stamp: this.#clock.tick(Math.floor(wallMs)), after: this.#seen })
+    this.#seen.advance(dot)
+    return document.encode()
   }
 }

@@ -11,7 +11,7 @@ import { formatError } from "../reports/host-event.ts"
 import { PRINTING_OBSERVER } from "./actor-log-printer.ts"
 import { describeFailedAttempt } from "./messaging-notices.ts"
 import { nextStopMsOf } from "./run-stops.ts"
-import type { SkippedTime } from "../timing/skipped-time.ts"
+import type { SkippedTime } from "../timing/clock-offsets.ts"
 
 interface InMemoryWorkflowsOptions {
   readonly outbox: TransactionalOutbox

@@ -27,7 +27,7 @@ import { type Client, type ClientBackend, createClient, type GroupBackend } from
 import { type GroupAssignment, splitClasses } from "../group/class-split.ts"
 import { replicationModeOf } from "../classes/hosting.ts"
 import { rememberFailedCall } from "../client/retry.ts"
-import { providersOf } from "../effects/effect-replacements.ts"
+import { providersOf } from "../effects/effect-runner.ts"
 import { InMemoryMessaging } from "./in-memory-messaging.ts"
 import {
   type InMemoryCall,

@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto"
-import { defineActor, defineActors } from "@lockstep/actor"
+import { type ActorClass, defineActor, defineActors, DefinitionError } from "@lockstep/actor"
 import { GroupName, Partition, ReplicaId } from "@lockstep/core"
 import {
   checkSigningKey,
@@ -12,7 +12,7 @@ import {
   type LogSettings,
   openConnection,
 } from "@lockstep/nats"
-import { DEFAULT_CLIENT_LIMITS, contractOf } from "@lockstep/replication"
+import { contractOf, DEFAULT_CLIENT_LIMITS, MESSAGING_ENTRY_BYTES_MIN } from "@lockstep/replication"
 import { serveReplicaContract } from "../client/contract-watch.ts"
 import { serveDescription } from "./description-server.ts"
 import { CHECKPOINT_EVERY_BATCHES } from "./checkpoints.ts"
@@ -35,7 +35,6 @@ import { notifyListener } from "../group/listener.ts"
 import { LogStatusPoller } from "./log-watch.ts"
 import type { LogStatus } from "../reports/replica-report.ts"
 import { defaultActorBytesMax } from "./memory-limits.ts"
-import { checkRoomForMessages } from "./messaging-room.ts"
 import { RosterPoller } from "./roster-watch.ts"
 import { ReplicaHost } from "./replica-host.ts"
 import type { ReplicaSetup } from "./replica-parts.ts"
@@ -436,4 +435,27 @@ function createOrDescribeGroup(
     createdFor: purposeOf(options.actors, options.defaultGroup),
     adjustment: { how: "leave", wanted: { ...options.create.log, checkpointEveryBatches }, onDifference },
   })
+}
+
+/** Throws DefinitionError if a class uses messaging, and the log or the server is too small for a batch of messages. */
+function checkRoomForMessages(
+  actors: ReadonlyArray<ActorClass>,
+  { group, entryBytesMax }: GroupDescriptor,
+  { payloadBytesMax }: Pick<Connection, "payloadBytesMax">,
+): void {
+  const actorClass = actors.find((one) => defineActor(one).messaging)?.name
+  if (actorClass === undefined) return
+  const needs = `\`messaging: true\` needs room for ${MESSAGING_ENTRY_BYTES_MIN} bytes`
+  if (payloadBytesMax < MESSAGING_ENTRY_BYTES_MIN)
+    throw new DefinitionError({
+      actorClass,
+      problem: `${needs} in one NATS message, but the server's max_payload is ${payloadBytesMax}`,
+      remedy: "Set max_payload to 256KB or more on every NATS server. Its default is 1MB",
+    })
+  if (entryBytesMax < MESSAGING_ENTRY_BYTES_MIN)
+    throw new DefinitionError({
+      actorClass,
+      problem: `${needs} in one log entry, but the logs of group ${group} allow ${entryBytesMax}`,
+      remedy: `Set log.maxEntryBytes to ${MESSAGING_ENTRY_BYTES_MIN} or more in the manifest and run \`lockstep apply\`, or pass it to createGroup()`,
+    })
 }

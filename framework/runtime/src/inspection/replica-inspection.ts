@@ -1,5 +1,5 @@
 import type { ActorDefinition } from "@lockstep/actor"
-import type { ReplicaId } from "@lockstep/core"
+import { type ReplicaId, STATE_TREE_BUCKET_COUNT } from "@lockstep/core"
 import type {
   CheckpointTransferSource,
   HaltReport,
@@ -19,10 +19,16 @@ import {
 } from "./checkpoint-comparison.ts"
 import { DissentRecorder } from "./dissent-recorder.ts"
 import { EvidenceStore } from "./evidence-store.ts"
-import { scanKeys } from "./key-scan.ts"
 import { LogWitness } from "./log-witness.ts"
-import type { ActorName, Evidence, InspectionAnswers, InspectionQuestion } from "../reports/inspection.ts"
+import type {
+  ActorName,
+  Evidence,
+  InspectionAnswers,
+  InspectionQuestion,
+  KeyRange,
+} from "../reports/inspection.ts"
 import { WorkBudget } from "./work-budget.ts"
+import { scheduleNextSlice } from "../timing/time-slicer.ts"
 
 interface InspectionSetup extends InspectedPartition {
   readonly replica: ReplicaId
@@ -191,4 +197,32 @@ export class ReplicaInspection {
     this.#peerBudget.spend(() => void (result = answer(source)))
     return result
   }
+}
+
+const SLICE_MS = 4
+
+/** Finds a range of keys among all of a class's actors. Works in short slices, between which calls execute. */
+async function scanKeys(
+  statusOf: () => ReplicaStatus | undefined,
+  { type, prefix, after, limit }: KeyRange,
+): Promise<InspectionAnswers["Keys"]> {
+  let [keys, total, isPartial] = [Array<string>(), 0, false]
+  for (let bucket = 0; bucket < STATE_TREE_BUCKET_COUNT;) {
+    const status = statusOf()
+    const stored = status?.stored?.()
+    if (stored === undefined || status?.build?.executes === false)
+      throw new Error("the replica has no current state")
+    isPartial ||= stored.owns !== undefined || status?.caughtUp !== true || status.halted !== undefined
+    const [keysIn, untilMs] = [stored.keysOf(type), performance.now() + SLICE_MS]
+    do {
+      for (const key of new Set(keysIn(bucket++))) {
+        if (!key.startsWith(prefix)) continue
+        total++
+        if (key > after) keys.push(key)
+      }
+    } while (bucket < STATE_TREE_BUCKET_COUNT && performance.now() < untilMs)
+    keys = keys.toSorted().slice(0, limit)
+    await new Promise<void>(scheduleNextSlice)
+  }
+  return { keys, total, isPartial }
 }

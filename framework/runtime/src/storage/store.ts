@@ -21,7 +21,9 @@ import {
 } from "./statements.ts"
 import { StoredCheckpoints } from "./stored-checkpoints.ts"
 import { fsyncPath } from "./synced.ts"
-import { copyWithoutFreePages } from "./vacuum.ts"
+import { once } from "node:events"
+import { Worker } from "node:worker_threads"
+import { FULL_FSYNC_SQL } from "./sqlite.ts"
 
 /**
  * Stores a replica's recent checkpoints of one partition in SQLite (`synchronous = FULL`), as versioned rows.
@@ -471,4 +473,22 @@ interface ChangeRow extends Pick<Change, "bucket"> {
   readonly name: Uint8Array
   readonly seq: number
   readonly gone: number
+}
+
+const VACUUM_SCRIPT = `
+const { workerData: { file, copy } } = process.getBuiltinModule("node:worker_threads")
+const { DatabaseSync } = process.getBuiltinModule("node:sqlite")
+const source = new DatabaseSync(file, { readOnly: true })
+try { source.exec("${FULL_FSYNC_SQL}"); source.prepare("VACUUM INTO ?").run(copy) } finally { source.close() }
+const target = new DatabaseSync(copy)
+try { target.exec("${FULL_FSYNC_SQL}; PRAGMA journal_mode = WAL") } finally { target.close() }
+`
+
+/**
+ * Copies the live rows of a checkpoint database to the new file `copy`, which then holds no trace of deleted
+ * rows. Runs in a worker thread, because copying a large database would stall the replica for seconds.
+ */
+async function copyWithoutFreePages(file: string, copy: string): Promise<void> {
+  const options = { eval: true, workerData: { file, copy }, execArgv: ["--no-warnings"], env: {} }
+  await once(new Worker(VACUUM_SCRIPT, options), "exit") // rejects if the worker throws
 }

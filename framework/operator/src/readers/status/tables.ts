@@ -1,10 +1,9 @@
-import type { PartitionReport } from "@lockstep/runtime"
+import type { PartitionReport, ReplicaReport } from "@lockstep/runtime"
 import type { GroupOverview } from "./observer.ts"
 import type { ReplicaReportWithClockSkew } from "./survey.ts"
 import { compareNames, formatBytes, formatCount, UNKNOWN_CELL } from "../../text/figures.ts"
 import { notServingReasonOf } from "./health.ts"
 import { fullLimitsOf } from "./messaging.ts"
-import { rateLimitRowsOf } from "./rate-limit-rows.ts"
 
 /** A table that both the terminal output and the console display. */
 export interface StatusTable {
@@ -179,4 +178,33 @@ function dissentTable({ dissents, replicas: [first] }: GroupOverview): StatusTab
       ? "Dissenting votes (results that differ between replicas) cannot be shown: this command's NATS key has no permission to subscribe to the replicas' votes."
       : "No dissenting votes (results that differ between replicas) were seen while this command ran."
   return { title: "Dissents", columns: ["Entry", "Call", "Replicas", "Vote", "Answer"], rows, empty }
+}
+
+/** One caller's rate limit in a group, and the number of its calls that the replicas have refused. */
+interface RateLimitRow {
+  readonly caller: string
+  readonly perSecond: number
+  readonly burst: number
+  readonly throttled: number
+}
+
+/** Combines the rate limits that a group's replicas report. Replicas that disagree give a caller two rows. */
+function rateLimitRowsOf(replicas: ReadonlyArray<ReplicaReport>): ReadonlyArray<RateLimitRow> {
+  const reported = replicas.flatMap(({ partitions }) =>
+    partitions.flatMap(({ partition, rateLimits = [] }) => rateLimits.map((one) => ({ ...one, partition }))),
+  )
+  // Every replica of a state machine refuses the same calls.
+  const combine = replicas[0]?.mode.decides === "votes" ? Math.max : sum
+  const alike = Map.groupBy(reported, ({ caller, perSecond, burst }) => `${caller} ${perSecond} ${burst}`)
+  return [...alike.values()].flatMap((reports) => {
+    const partitions = [...Map.groupBy(reports, ({ partition }) => partition).values()]
+    const throttled = sum(...partitions.map((some) => combine(...some.map((one) => one.throttled))))
+    return reports
+      .slice(0, 1)
+      .map(({ caller, perSecond, burst }) => ({ caller, perSecond, burst, throttled }))
+  })
+}
+
+function sum(...numbers: ReadonlyArray<number>): number {
+  return numbers.reduce((total, number) => total + number, 0)
 }

@@ -1,5 +1,5 @@
 import type { ActorDefinition, CommandIdentity, CommandTraceHandle, TracedCommand } from "@lockstep/actor"
-import { type ClientId, digest } from "@lockstep/core"
+import { ActorError, type ClientId, digest } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
 import {
   type Attributes,
@@ -22,13 +22,13 @@ import {
   exemptTracerFromDeterminismGuard,
   runInCommandContext,
 } from "./in-commands.ts"
-import { ATTRIBUTES, MESSAGING_SYSTEM, INSTRUMENTATION_SCOPE, SPANS } from "../names.ts"
+import { ATTRIBUTES, INSTRUMENTATION_SCOPE, MESSAGING_SYSTEM, SPANS } from "../names.ts"
 import { locationAttributes, messagingDestinationOf, type ReplicaLocation } from "../replica-location.ts"
-import type { EffectRequest } from "../../effects/effect-runner.ts"
-import { type RunSpan, startRunSpan } from "./run-span.ts"
+import { type AttemptEnding, type EffectRequest, summarizeError } from "../../effects/effect-runner.ts"
 import { handlerSpanOf, markFailedHandler } from "./handler-span.ts"
 import type { ReplicationTracer } from "./replication-tracer.ts"
 import { decodeTraceContext } from "./traceparent.ts"
+import { formatError } from "../../reports/host-event.ts"
 
 /** Creates the `process` and `apply` spans for the traced commands and messages that one replica executes. */
 export class ExecutionTracer {
@@ -222,3 +222,31 @@ export const UNTRACED_OBSERVATION: CommandTrace = {
 }
 
 const UNTRACED_RUN: RunSpan = { ...UNTRACED_OBSERVATION, end: () => undefined }
+
+/** A span in the trace of a workflow's run, such as that of an effect's attempt. */
+interface RunSpan {
+  /** The context in which the span is active. */
+  readonly context: Context
+  readonly run: <Result>(effect: () => Result) => Result
+  readonly end: (ending: AttemptEnding) => void
+}
+
+function startRunSpan(name: string, attributes: Attributes, parent: Context): RunSpan {
+  const span = trace
+    .getTracer(INSTRUMENTATION_SCOPE)
+    .startSpan(name, { kind: SpanKind.INTERNAL, attributes }, parent)
+  const inside = trace.setSpan(parent, span)
+  const end = (ending: AttemptEnding): void => {
+    if (ending.kind !== "returned") {
+      const { error } = ending
+      const summary = summarizeError(error)
+      span.setAttribute(ATTRIBUTES.errorType, error instanceof ActorError ? error.code : summary.name)
+      if (ending.kind === "failed") {
+        span.recordException({ ...summary, stack: formatError(error) })
+        span.setStatus({ code: SpanStatusCode.ERROR, message: summary.message })
+      }
+    }
+    span.end()
+  }
+  return { context: inside, run: (effect) => context.with(inside, effect), end }
+}
