@@ -44,8 +44,10 @@ export {
   type ActivityQuery,
   type ActivityReport,
   type ActivitySecond,
+  type ExecutedCall,
   RECENT_CALLS_MAX,
   RECENT_ERRORS_MAX,
+  type ThrownError,
 } from "./reports/activity-report.ts"
 export type { HostStatus, ReignReport } from "./reports/deprecated-names.ts"
 export type { HostEvent } from "./reports/host-event.ts"

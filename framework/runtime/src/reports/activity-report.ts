@@ -21,9 +21,11 @@ export interface ActivityReport {
 export interface ExecutionIdentity {
   readonly id: string
   readonly timeMs: number
+  /** The actor's class. */
   readonly type: string
   readonly key: string
   readonly method: string
+  /** The caller's name in the manifest, or else its client id. For a message or a timer: the sending actor. */
   readonly caller: string
   readonly traceId?: string | undefined
 }
@@ -31,13 +33,17 @@ export interface ExecutionIdentity {
 /** @internal */
 export interface ExecutedCall extends ExecutionIdentity {
   readonly kind: "command" | "query" | "message" | "timer"
+  /** The time that a replica took to execute the call. */
   readonly durationMs: number
+  /** `threw` is an ActorError, and `failed` any other exception. `refused` is a refusal by Lockstep. */
   readonly outcome: "returned" | "threw" | "failed" | "refused"
+  /** The ActorError's code, the exception's name, or the reason of the refusal. */
   readonly code?: string | undefined
 }
 
 /** @internal An exception other than an ActorError. */
 export interface ThrownError extends ExecutionIdentity {
+  /** The exception's name and message, followed by its stack. */
   readonly stack: string
 }
 

@@ -1,4 +1,5 @@
 // The data that the console shows about calls. All of it is plain JSON. Times are Unix epoch milliseconds.
+import type { ExecutedCall, ThrownError } from "@lockstep/runtime"
 
 /** Supplies recent calls, errors and figures: from the replicas of a deployment, or from `lockstep dev`. */
 export interface ActivitySource {
@@ -22,34 +23,13 @@ export interface Activity {
   readonly notes: ReadonlyArray<string>
 }
 
-/** Identifies one execution of a method. */
-export interface CallIdentity {
-  /** Unique within an {@link Activity}, and the same in later ones. */
-  readonly id: string
-  readonly timeMs: number
+/** Its `id` is unique within an {@link Activity}, and the same in later ones. */
+export interface RecentCall extends ExecutedCall {
   readonly group: string
-  /** The actor's class. */
-  readonly type: string
-  readonly key: string
-  readonly method: string
-  /** The caller's name in the manifest, or else its client id. For a message or a timer: the sending actor. */
-  readonly caller: string
-  readonly traceId?: string | undefined
 }
 
-export interface RecentCall extends CallIdentity {
-  readonly kind: "command" | "query" | "message" | "timer"
-  /** The time that a replica took to execute the call. */
-  readonly durationMs: number
-  /** `threw` is an ActorError, and `failed` any other exception. `refused` is a refusal by Lockstep. */
-  readonly outcome: "returned" | "threw" | "failed" | "refused"
-  /** The ActorError's code, the exception's name, or the reason of the refusal. */
-  readonly code?: string | undefined
-}
-
-export interface RecentError extends CallIdentity {
-  /** The exception's name and message, followed by its stack. */
-  readonly stack: string
+export interface RecentError extends ThrownError {
+  readonly group: string
   /** The replicas that have reported the exception. */
   readonly replicas: ReadonlyArray<string>
 }
