@@ -105,7 +105,9 @@ describe("lockstep doctor, on two running groups", { timeout: 180_000 }, () => {
     while ((await used()) < 33 * 1024 ** 2)
       for (let i = 0; i < 4; i++) await client.counters[0]?.add(1, "x".repeat(500_000))
     expect(await doctor()).toEqual({
-      truncation: [expect.stringMatching(/group bank uses 3\d MiB of 64 MiB, but is not being truncated/)],
+      truncation: [
+        expect.stringMatching(/group bank uses 3\d(\.\d)? MiB of 64 MiB, but is not being truncated/),
+      ],
     })
     site.supervisor.start("truncation")
     expect(await doctor()).toEqual({})

@@ -114,7 +114,7 @@ describe("lockstep doctor", () => {
     )
     await writeManifest(project, { kubernetes: { image: "bank", storage: "2Gi" } })
     expect(findingsOf(checkReplicaVolumes(readManifest(project.path("lockstep.yaml")), [SURVEY]))).toEqual([
-      "the volume of replica r1 holds 1.0 GiB, but kubernetes.storage is 2.0 GiB",
+      "the volume of replica r1 holds 1 GiB, but kubernetes.storage is 2 GiB",
     ])
   })
 })

@@ -1,6 +1,6 @@
 import { statSync } from "node:fs"
 import { UnknownGroup } from "@lockstep/nats"
-import { Failure } from "@lockstep/operator/text"
+import { Failure, formatBytes } from "@lockstep/operator/text"
 import { SnapshotFailed } from "@lockstep/runtime"
 import { Deployment } from "../deployment/deployment.ts"
 import { describeMissingGroup } from "../deployment/missing-group.ts"
@@ -8,7 +8,7 @@ import { print } from "../subcommand.ts"
 import { type ArchiveRecord, looksLikeArchive, verifyArchive, writeArchive } from "./archive.ts"
 import { ChannelPause } from "./channel-pause.ts"
 import { readLiveGroup } from "./live-group.ts"
-import { formatSize, withProgress } from "./progress.ts"
+import { withProgress } from "./progress.ts"
 import { checkNames, selectNames } from "../deployment/replica-selection.ts"
 
 /** Runs `lockstep backup`. */
@@ -41,7 +41,7 @@ export async function backUp(options: {
     await pause.end()
   }
   const { bytes, digest } = await verifyArchive(file)
-  print(`${file}: ${names.join(", ")}; ${formatSize(bytes)}; digest ${digest}`)
+  print(`${file}: ${names.join(", ")}; ${formatBytes(bytes)}; digest ${digest}`)
   if (pause.mayRemain)
     throw new Failure(
       "unfinished",

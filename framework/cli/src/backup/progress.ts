@@ -1,3 +1,4 @@
+import { formatBytes } from "@lockstep/operator/text"
 import { printStderr } from "../subcommand.ts"
 import type { ArchiveRecord } from "./archive.ts"
 
@@ -24,7 +25,7 @@ export class Progress {
 
   #print(suffix: string): void {
     this.#printedAtMs = performance.now()
-    printStderr(`${this.#task}: ${formatSize(this.#bytes)}${suffix}`)
+    printStderr(`${this.#task}: ${formatBytes(this.#bytes)}${suffix}`)
   }
 }
 
@@ -44,9 +45,4 @@ export async function* withProgress(
     yield record
   }
   progress?.end()
-}
-
-export function formatSize(bytes: number): string {
-  if (bytes < 1024) return `${bytes} bytes`
-  return bytes < 1024 ** 2 ? `${(bytes / 1024).toFixed(1)} KiB` : `${(bytes / 1024 ** 2).toFixed(1)} MiB`
 }

@@ -1,7 +1,8 @@
 import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
+import { formatBytes } from "@lockstep/operator/text"
 import { managesServers } from "../manifest/existing-cluster.ts"
 import type { Manifest } from "../manifest/manifest.ts"
-import { type DoctorFinding, formatBytes } from "./finding.ts"
+import { type DoctorFinding } from "./finding.ts"
 import type { ServerReport } from "./servers.ts"
 
 const FREE_BYTES_MIN = 256 * 1024 ** 2

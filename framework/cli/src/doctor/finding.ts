@@ -46,7 +46,3 @@ export function formatDoctorCheckResult({ check, result, findings, unexamined }:
     ...lines.map((line) => `        ${line.replaceAll(/\p{Cc}+/gu, " ")}`),
   ].join("\n")
 }
-
-export function formatBytes(bytes: number): string {
-  return bytes < 1024 ** 3 ? `${Math.round(bytes / 1024 ** 2)} MiB` : `${(bytes / 1024 ** 3).toFixed(1)} GiB`
-}

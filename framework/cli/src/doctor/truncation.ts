@@ -7,9 +7,10 @@ import {
   pollServers,
   readLog,
 } from "@lockstep/operator/readers"
+import { formatBytes } from "@lockstep/operator/text"
 import { needsTruncation } from "@lockstep/runtime"
 import { printStderr } from "../subcommand.ts"
-import { type DoctorObservation, formatBytes } from "./finding.ts"
+import { type DoctorObservation } from "./finding.ts"
 
 /** The truncation service looks at the logs every 5 s. After this long without a sign of it, it is absent. */
 const IDLE_MS_MAX = 20_000

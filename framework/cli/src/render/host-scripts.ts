@@ -1,4 +1,5 @@
 import { SERVER_VERSION_MIN } from "@lockstep/nats"
+import { quoteForShell } from "@lockstep/operator/text"
 import type { Release } from "../bundle/release.ts"
 import { isSecretFile } from "../keys/login.ts"
 import { GENERATED_NOTICE } from "./files.ts"
@@ -23,7 +24,7 @@ export function installScript(plan: HostPlan): string {
   )
   return `${preamble(plan, "Installs this archive. Run it as root. It restarts no server or replica, and may be repeated.")}
 release=${release.id}
-platform=${quote(release.platform ?? "")}
+platform=${quoteForShell(release.platform ?? "")}
 node_version=${process.versions.node}
 server_version_min=${hasServer ? SERVER_VERSION_MIN : "''"}
 
@@ -48,19 +49,15 @@ function preamble({ group, host, out, units }: HostPlan, purpose: string): strin
 ${GENERATED_NOTICE}
 # ${purpose}
 set -eu
-group=${quote(group)}
-host=${quote(host)}
-out=${quote(out)}
-names=${quote(units.map(({ name }) => name).join(" "))}
+group=${quoteForShell(group)}
+host=${quoteForShell(host)}
+out=${quoteForShell(out)}
+names=${quoteForShell(units.map(({ name }) => name).join(" "))}
 ${COMMON}`
 }
 
 function iterator(name: string, rows: ReadonlyArray<ReadonlyArray<string>>): string {
-  return `${name}() {\n${rows.map((row) => `  "$1" ${row.map(quote).join(" ")}\n`).join("")}}`
-}
-
-function quote(text: string): string {
-  return /^[\w/.-]+$/.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`
+  return `${name}() {\n${rows.map((row) => `  "$1" ${row.map(quoteForShell).join(" ")}\n`).join("")}}`
 }
 
 const COMMON = String.raw`

@@ -1,9 +1,9 @@
 import { type Connection, listGroups, openConnection } from "@lockstep/nats"
-import { errorMessageOf, Failure } from "@lockstep/operator/text"
+import { errorMessageOf, Failure, formatBytes } from "@lockstep/operator/text"
 import { SnapshotFailed } from "@lockstep/runtime"
 import { Deployment, retryWhileUnavailable } from "../deployment/deployment.ts"
 import { type ArchiveRecord, type ArchiveSummary, readArchive, verifyArchive } from "../backup/archive.ts"
-import { formatSize, Progress, withProgress } from "../backup/progress.ts"
+import { Progress, withProgress } from "../backup/progress.ts"
 import { checkNames, selectNames } from "../deployment/replica-selection.ts"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import type { Project } from "../project/project.ts"
@@ -83,7 +83,7 @@ async function verify(file: string): Promise<ArchiveSummary> {
   const progress = new Progress(`Verified ${file}`)
   const summary = await verifyArchive(file, (bytes) => progress.add(bytes))
   const groups = summary.groups.map(({ group }) => group).join(", ")
-  printStderr(`${file} is intact: ${groups}; ${formatSize(summary.bytes)}; digest ${summary.digest}`)
+  printStderr(`${file} is intact: ${groups}; ${formatBytes(summary.bytes)}; digest ${summary.digest}`)
   return summary
 }
 

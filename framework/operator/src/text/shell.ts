@@ -6,10 +6,11 @@ export function flagsOf({
   readonly manifest: string
   readonly servers: string | undefined
 }): string {
-  if (servers !== undefined) return ` --servers ${quote(servers)}`
-  return manifest === "lockstep.yaml" ? "" : ` --manifest ${quote(manifest)}`
+  if (servers !== undefined) return ` --servers ${quoteForShell(servers)}`
+  return manifest === "lockstep.yaml" ? "" : ` --manifest ${quoteForShell(manifest)}`
 }
 
-function quote(word: string): string {
+/** Quotes an argument for a POSIX shell, unless it needs no quotes. */
+export function quoteForShell(word: string): string {
   return /^[\w./:,@=-]+$/.test(word) ? word : `'${word.replaceAll("'", String.raw`'\''`)}'`
 }
