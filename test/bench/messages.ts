@@ -1,7 +1,7 @@
 import { once } from "node:events"
 import { type AddressInfo, createServer } from "node:net"
 import { createGroup, linkGroups } from "lockstep"
-import { ProcessGroup } from "../groups/processes.ts"
+import { ProcessGroup, TYPESCRIPT } from "../groups/processes.ts"
 import { callAll } from "./callers.ts"
 import { type Mailing, Receiver, Sender } from "./messaging-actors.ts"
 import { PeerMissing, startFolder } from "./peers/program.ts"
@@ -192,6 +192,7 @@ async function startLockstep(): Promise<Messenger> {
   const processes = await ProcessGroup.start({
     module: new URL("messaging-actors.ts", import.meta.url),
     disks: true,
+    env: { NODE_OPTIONS: TYPESCRIPT },
     create: (servers) =>
       Promise.all(groups.map((group) => createGroup({ servers, group, replicas: REPLICAS, log, accept }))),
   })

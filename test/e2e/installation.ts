@@ -1,11 +1,11 @@
 import { execFileSync } from "node:child_process"
-import { globSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs"
+import { globSync, mkdtempSync, readFileSync, rmSync } from "node:fs"
 import { createRequire } from "node:module"
 import { tmpdir } from "node:os"
 import { dirname, join } from "node:path"
-import { setTimeout as sleep } from "node:timers/promises"
 import { findServerBinary } from "@lockstep/nats"
 import { afterAll, beforeAll } from "vitest"
+import { buildPackage } from "../package.ts"
 import { root } from "../source.ts"
 
 /** A file, or targets by condition. */
@@ -55,16 +55,11 @@ export function useInstallation(packages: ReadonlyArray<string>): string {
   return folder
 }
 
-/** Writes the package's tarball into a folder. Packing rebuilds dist/, so test files take turns. */
+/** Writes the package's tarball into a folder. */
 export async function pack(folder: string): Promise<void> {
-  // All workers of one vitest run have the same parent, so a run that was killed does not block the next.
-  const lock = join(tmpdir(), `lockstep-pack-${process.ppid}.lock`)
-  while (mkdirSync(lock, { recursive: true }) === undefined) await sleep(200)
-  try {
-    run(root, "npm", "pack", "--silent", "--pack-destination", folder)
-  } finally {
-    rmSync(lock, { recursive: true })
-  }
+  await buildPackage()
+  // The scripts would rebuild dist/ while other test files run it.
+  run(root, "npm", "pack", "--silent", "--ignore-scripts", "--pack-destination", folder)
 }
 
 function pinned(name: string): string {

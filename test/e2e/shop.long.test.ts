@@ -3,8 +3,11 @@ import { once } from "node:events"
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { delimiter, join } from "node:path"
 import { afterAll, beforeAll, expect, it, vi } from "vitest"
+import { buildPackage } from "../package.ts"
 import { root } from "../source.ts"
 import { run } from "./sample.ts"
+
+await buildPackage()
 
 const sample = join(root, "samples/07-shop")
 const tools = join(root, ".cache/http-checkers/bin")

@@ -5,9 +5,15 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { ReplicaProcess } from "lockstep/replica"
 import { type Client, connect, type ConnectOptions } from "lockstep"
 import { type Server, startServer } from "lockstep/develop"
+import { buildPackage } from "../package.ts"
+
+await buildPackage()
 
 /** Node option that lets a replica process load a TypeScript module with decorators. */
 export const TYPESCRIPT = `--import ${new URL("../../infra/scripts/ts-hooks.mjs", import.meta.url).href}`
+
+/** Node options that also make the process run the bundled package, instead of the workspaces. */
+export const ON_PACKAGE = `${TYPESCRIPT} --import ${new URL("package-hooks.mjs", import.meta.url).href}`
 
 /** Settings (named as in the configuration file) and environment of a replica process. */
 export interface Launch {
@@ -94,7 +100,7 @@ export class ProcessGroup implements AsyncDisposable {
         replica,
         module: module.pathname,
       },
-      { NODE_OPTIONS: TYPESCRIPT, ...envOfAll, ...own?.env, ...env },
+      { NODE_OPTIONS: ON_PACKAGE, ...envOfAll, ...own?.env, ...env },
     )
     this.#replicas.set(replica, added)
     return added

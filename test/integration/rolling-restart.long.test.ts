@@ -1,5 +1,5 @@
 import { expect, it, vi } from "vitest"
-import { TYPESCRIPT } from "../groups/processes.ts"
+import { ON_PACKAGE } from "../groups/processes.ts"
 import { Purse } from "./purse.ts"
 import { restart, Savers, started } from "./savers.ts"
 
@@ -41,7 +41,7 @@ it("a new Node version is a new build: its replicas follow until enough run it, 
   const engine = `--import data:text/javascript,${encodeURIComponent(versions)}`
   const again = async (replica: string) => {
     expect(await group.replica(replica).stop()).toBe(0)
-    const running = await group.add(replica, { env: { NODE_OPTIONS: `${TYPESCRIPT} ${engine}` } })
+    const running = await group.add(replica, { env: { NODE_OPTIONS: `${ON_PACKAGE} ${engine}` } })
     await running.start()
     return running
   }

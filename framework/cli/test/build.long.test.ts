@@ -154,7 +154,7 @@ it("bundles the OpenTelemetry SDK for `telemetry`, and refuses `telemetry` witho
   using bare = await projectWith({}, { telemetry: "http://localhost:4318" })
   cpSync(join(folder, "node_modules"), bare.path("tool/node_modules"), { recursive: true })
   symlinkSync(join(REPOSITORY, "node_modules/rolldown"), bare.path("tool/node_modules/rolldown"))
-  rmSync(bare.path("node_modules"))
+  rmSync(bare.path("node_modules"), { recursive: true })
   mkdirSync(bare.path("node_modules"))
   const run = promisify(execFile)(
     process.execPath,

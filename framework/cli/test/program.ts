@@ -1,17 +1,24 @@
 import { spawn } from "node:child_process"
 import { once } from "node:events"
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs"
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { dirname, join } from "node:path"
+import { buildPackage, PACKAGE } from "../../../test/package.ts"
 
-export const PROGRAM = join(import.meta.dirname, "../dist/main.js")
+await buildPackage()
 
-/** A temporary user project in which `lockstep` resolves to the last build of this repository. */
+const PROGRAM = join(PACKAGE, "dist/cli.js")
+const MODULES = join(PACKAGE, "node_modules")
+
+/** A temporary user project in which `lockstep` resolves to the package that this repository builds. */
 export class Project implements Disposable {
   readonly folder = mkdtempSync(join(tmpdir(), "lockstep-project-"))
 
   constructor(files: Record<string, string | Uint8Array> = {}) {
-    symlinkSync(join(import.meta.dirname, "../../../node_modules"), this.path("node_modules"))
+    mkdirSync(join(MODULES, ".cache"), { recursive: true }) // shared, so that one project's bundle serves all
+    mkdirSync(this.path("node_modules"))
+    for (const { name } of readdirSync(MODULES, { withFileTypes: true }))
+      symlinkSync(name === "lockstep" ? PACKAGE : join(MODULES, name), this.path(`node_modules/${name}`))
     for (const [name, text] of Object.entries({ "package.json": '{ "type": "module" }', ...files }))
       this.write(name, text)
   }

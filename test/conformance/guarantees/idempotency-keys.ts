@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from "node:child_process"
 import { once } from "node:events"
 import type { ReplicationMode } from "@lockstep/replication"
 import { expect } from "vitest"
-import { TYPESCRIPT } from "../../groups/processes.ts"
+import { ON_PACKAGE } from "../../groups/processes.ts"
 import { type Bank, errorOf, type Register } from "../bank.ts"
 import { MODES } from "../modes.ts"
 
@@ -40,7 +40,7 @@ async function callIn(mode: ReplicationMode, ...args: ReadonlyArray<string>): Pr
   const child = spawn(
     process.execPath,
     ["--conditions=@lockstep/source", program, servers, name, ...others],
-    { stdio: ["ignore", "pipe", "inherit"], env: { ...process.env, NODE_OPTIONS: TYPESCRIPT } },
+    { stdio: ["ignore", "pipe", "inherit"], env: { ...process.env, NODE_OPTIONS: ON_PACKAGE } },
   )
   await once(child.stdout, "data")
   return child
