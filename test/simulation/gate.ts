@@ -1,8 +1,6 @@
 import { once } from "node:events"
-import { readFile } from "node:fs/promises"
-import { fileURLToPath } from "node:url"
 import { Worker } from "node:worker_threads"
-import { rolldown } from "rolldown"
+import { bundleSimulator } from "./bundle.ts"
 import type { MutantJob, Verdict } from "./mutant.ts"
 import type { Mutant } from "./mutant-list.ts"
 
@@ -16,13 +14,11 @@ export interface MutantResult {
   readonly detail: string
 }
 
-const PROGRAM = fileURLToPath(new URL("mutant.ts", import.meta.url))
-
 /** Runs the mutated simulator in a worker thread, on one world after another, until a rule breaks. */
 export async function testMutant(mutant: Mutant, firstSeed: number): Promise<MutantResult> {
   const { mode = "state-machine", rateLimited = false, seedsMax } = mutant
   const trial: MutantJob = { limits: { mode, rateLimited }, firstSeed, seedsMax }
-  const worker = new Worker(await programWith(mutant), { eval: true, workerData: trial })
+  const worker = new Worker(await bundleSimulator("mutant.ts", mutant), { eval: true, workerData: trial })
   const [verdict] = (await once(worker, "message")) as [Verdict] // posted by mutant.ts
   await worker.terminate()
   return { mutant, ...verdict }
@@ -44,32 +40,4 @@ export async function testMutants(
   }
   await Promise.all([work(), work()])
   return mutants.flatMap((mutant) => results.get(mutant) ?? [])
-}
-
-/**
- * Bundles the mutated simulator. Resolving, transforming and loading two hundred modules would be half the
- * cost of most mutants.
- */
-async function programWith({ name, file, find, replace }: Mutant): Promise<string> {
-  let patched = 0
-  const patch = async (id: string): Promise<string | undefined> => {
-    if (!id.replaceAll("\\", "/").endsWith(`/framework/${file}`)) return undefined
-    const [before = "", after, ...others] = (await readFile(id, "utf8")).split(find)
-    if (after === undefined || others.length > 0)
-      throw new Error(`The patch of ${name} must match ${file} exactly once.`)
-    patched++
-    return before + replace + after
-  }
-  const bundle = await rolldown({
-    input: PROGRAM,
-    platform: "node",
-    resolve: { conditionNames: ["@lockstep/source"] },
-    transform: { decorator: { legacy: true, emitDecoratorMetadata: true } },
-    tsconfig: false,
-    plugins: [{ name: "mutant", load: patch }],
-  })
-  const { output } = await bundle.generate({ format: "cjs", keepNames: true })
-  await bundle.close()
-  if (patched !== 1) throw new Error(`Mutant ${name} changes ${file}, which the simulator does not load.`)
-  return output[0].code
 }

@@ -1,6 +1,6 @@
 import { expect, it } from "vitest"
+import { runJob } from "./bundled-worker.ts"
 import { bySuite, replays, SLICES } from "./slices.ts"
-import { runJob } from "./worker.ts"
 
 it(
   "the leaderless mode breaks no rule under every kind of fault, while rosters change",

@@ -1,6 +1,6 @@
 import { expect, it } from "vitest"
+import { runJob } from "./bundled-worker.ts"
 import { replays, SLICES } from "./slices.ts"
-import { runJob } from "./worker.ts"
 
 it("conserves money between two simulated groups with liars, roster changes and new builds", () => {
   const slice = SLICES["linked-groups"].long

@@ -1,6 +1,7 @@
 import { beforeAll, describe, expect, it } from "vitest"
+import { runJob } from "./bundled-worker.ts"
 import { replays, SLICES } from "./slices.ts"
-import { type Done, runJob } from "./worker.ts"
+import type { Done } from "./worker.ts"
 
 const slice = SLICES["multi-master"].long
 

@@ -1,6 +1,6 @@
 import { expect, it } from "vitest"
+import { runJob } from "./bundled-worker.ts"
 import { replays } from "./slices.ts"
-import { runJob } from "./worker.ts"
 
 it("breaks no rule in simulated state machines whose rate limits change", () => {
   const slice = { from: 0, count: 120, limits: { mode: "state-machine", rateLimited: true } }

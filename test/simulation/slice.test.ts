@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest"
+import { runJob } from "./bundled-worker.ts"
 import { replays, SLICES } from "./slices.ts"
-import { runJob } from "./worker.ts"
 
 describe.each([
   { ...SLICES["state-machine"].quick, answers: 4000, purposes: 3 },

@@ -1,6 +1,6 @@
 import { expect, it } from "vitest"
+import { runJob } from "./bundled-worker.ts"
 import { replays, SLICES } from "./slices.ts"
-import { runJob } from "./worker.ts"
 
 it("completes or undoes every saga between two simulated groups, despite a liar", () => {
   const slice = SLICES.workflows.long
