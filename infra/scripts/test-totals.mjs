@@ -2,8 +2,20 @@
 //
 // Sums vitest's JSON reports and prints "N passed, N failed[, N skipped]", the last line of CI. A missing
 // report counts as a failure, and so does a test file that could not be loaded. Errors outside any test are
-// not in the reports; .ci/run detects them from vitest's exit code. Runs on Node 20.
+// not in the reports; .ci/run detects them from vitest's exit code. A skipped test counts as failed, unless CI
+// cannot be expected to run it. Runs on Node 20.
 import { readFileSync } from "node:fs"
+
+/** The tests that CI may skip, by path and title. */
+const EXCUSED = [
+  // A mode does not give every guarantee.
+  /test\/conformance\/conformance\S* .*: not given, because /,
+  /test\/conformance\/command-rules\S* .*idempotency key/,
+  // Building the collector takes minutes, so the hosted workflow runs this test after each soak.
+  /test\/integration\/collector\./,
+  // Only root can give a file to another user.
+  ...(process.getuid?.() === 0 ? [] : [/keeps a key readable to the user of a running unit/]),
+]
 
 const all = process.argv.slice(2).map(totals)
 const sum = (kind) => all.reduce((count, total) => count + total[kind], 0)
@@ -23,9 +35,19 @@ function totals(file) {
     ({ status, assertionResults }) =>
       status === "failed" && !assertionResults.some((assertion) => assertion.status === "failed"),
   ).length
+  // The tests of a file whose setup has failed are skipped too, and that file is already counted.
+  const unexcused = report.testResults
+    .filter(({ status }) => status !== "failed")
+    .flatMap(({ name, assertionResults }) =>
+      assertionResults
+        .filter(({ status }) => status !== "passed")
+        .map(({ fullName }) => `${name} ${fullName}`),
+    )
+    .filter((test) => !EXCUSED.some((pattern) => pattern.test(test)))
+  for (const test of unexcused) console.error(`skipped, but CI must run it: ${test}`)
   return {
     passed: report.numPassedTests,
-    failed: report.numFailedTests + unloaded,
-    skipped: report.numPendingTests + report.numTodoTests,
+    failed: report.numFailedTests + unloaded + unexcused.length,
+    skipped: report.numPendingTests + report.numTodoTests - unexcused.length,
   }
 }

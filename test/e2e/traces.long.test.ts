@@ -88,7 +88,7 @@ describe("the departures sample, traced into a folder", () => {
   })
 
   it.skipIf(
-    // chromium may be missing, as in CI; the test above checks the structure without a browser
+    // chromium may be missing outside CI; the test above checks the structure without a browser
     chromium === undefined,
   )("renders unchanged in a browser (needs chromium on PATH)", async () => {
     const profile = join(folder, "profile")
