@@ -80,8 +80,9 @@ describe("the CPU time of a process", () => {
     existsSync("/proc/self/schedstat"), // needs /proc; the benchmark omits CPU time elsewhere
   )("grows while the process computes, but not while it sleeps", async () => {
     const before = cpuMs(process.pid) ?? Number.NaN
-    const untilMs = performance.now() + 200
-    while (performance.now() < untilMs);
+    // A busy machine may give the process only a small share of the elapsed time.
+    const start = process.cpuUsage()
+    while (process.cpuUsage(start).user < 200_000);
     const worked = cpuMs(process.pid) ?? Number.NaN
     await sleep(200)
     const slept = cpuMs(process.pid) ?? Number.NaN
