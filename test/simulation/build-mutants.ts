@@ -33,6 +33,16 @@ export const BUILD_MUTANTS: ReadonlyArray<Mutant> = [
     seedsMax: 1500,
   },
   {
+    name: "void-work-attested",
+    bug: "an attestation made with one build counts for the next build",
+    file: STATED,
+    find: "if (this.counts(attestation) && ",
+    replace: "if (",
+    seed: 49,
+    seedsMax: 1000,
+    mode: "slow-cutover",
+  },
+  {
     name: "attestations-left-out",
     bug: "a replica restored from a checkpoint forgets earlier attestations",
     file: STATED,

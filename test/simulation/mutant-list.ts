@@ -11,7 +11,13 @@ export interface Mutant {
   /** The simulator must find the bug within this many worlds, both from `seed` and from seed 0. */
   readonly seedsMax: number
   /** The mode whose worlds must expose the bug. Default: the state machine. */
-  readonly mode?: "primary-backup" | "multi-master" | "leaderless" | "linked-groups" | "workflows"
+  readonly mode?:
+    | "primary-backup"
+    | "multi-master"
+    | "leaderless"
+    | "linked-groups"
+    | "workflows"
+    | "slow-cutover"
   /** If true, the worlds have rate limits. */
   readonly rateLimited?: true
 }

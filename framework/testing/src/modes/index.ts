@@ -5,9 +5,10 @@ import { primaryBackupMode } from "./primary-backup/mode.ts"
 import type { Scenario, ScenarioConstraints } from "../scenario/scenario.ts"
 import { linkedGroupsMode } from "./state-machine/linked/mode.ts"
 import { stateMachineMode } from "./state-machine/mode.ts"
+import { slowCutoverMode } from "./state-machine/slow-cutover.ts"
 import { workflowsMode } from "./state-machine/workflows/mode.ts"
 
-/** The replication modes that the simulator supports, and the simulations of linked groups and workflows. */
+/** The replication modes that the simulator supports, and the simulations of linked groups, workflows and slow cutovers. */
 export const SIMULATED_MODES = [
   stateMachineMode,
   primaryBackupMode,
@@ -15,6 +16,7 @@ export const SIMULATED_MODES = [
   leaderlessMode,
   linkedGroupsMode,
   workflowsMode,
+  slowCutoverMode,
 ] as const satisfies ReadonlyArray<SimulatedMode>
 
 export function simulatedModeOf(kind: string): SimulatedMode {
