@@ -1,11 +1,11 @@
 import {
   BatchWriter,
   ClientId,
-  encodeOpenSessionEntry,
   encodeIntoSharedBuffer,
   GroupName,
   Partition,
   SessionId,
+  CORE_ENTRIES,
 } from "@lockstep/core"
 import {
   type LogAppender,
@@ -55,7 +55,7 @@ export class LogWriter implements AsyncDisposable {
   static async open(servers: ReadonlyArray<string>, group: string, script: Script): Promise<LogWriter> {
     const connection = await openConnection({ servers, name: "lockstep-bench-scribe" })
     const logWriter = new LogWriter(connection, GroupName(group), script)
-    logWriter.#append(encodeOpenSessionEntry({ client: CLIENT, number: 0 }))
+    logWriter.#append(CORE_ENTRIES.encode("Opening", { client: CLIENT, number: 0 }))
     await logWriter.#until(0)
     return logWriter
   }

@@ -5,13 +5,13 @@ import { type ActorClass, defineActor, defineActors } from "@lockstep/actor"
 import {
   BatchWriter,
   ClientId,
-  encodeOpenSessionEntry,
   encodeIntoSharedBuffer,
   initialRoster,
   GroupName,
   Partition,
   ReplicaId,
   SessionId,
+  CORE_ENTRIES,
 } from "@lockstep/core"
 import type { CheckpointChanges, ReplicaProtocol, ReplicationMode } from "@lockstep/replication"
 import { CheckpointStore } from "../../framework/runtime/src/storage/store.ts"
@@ -52,7 +52,7 @@ export class StandalonePartition implements Disposable {
       actorBytesMax,
     })
     this.#replica.step({ _tag: "Attached", logId: "log", firstSeq: 1, lastSeq: 0 })
-    this.#entry(encodeOpenSessionEntry({ client: CLIENT, number: 0 }))
+    this.#entry(CORE_ENTRIES.encode("Opening", { client: CLIENT, number: 0 }))
   }
 
   /**

@@ -3,8 +3,8 @@ import {
   ClientId,
   decodeVoteStatement,
   decodeVote,
-  encodeOpenSessionEntry,
   encodeIntoSharedBuffer,
+  CORE_ENTRIES,
 } from "@lockstep/core"
 import { GroupName, Partition, type SessionId } from "@lockstep/core"
 import { type Connection, openLogAppender, openConnection } from "@lockstep/nats"
@@ -23,7 +23,7 @@ describe("a batch that is resent with the same number", () => {
     const votes = votesOf(connection)
     const append = appenderOf(connection)
 
-    append(encodeOpenSessionEntry({ client, number: 0 }))
+    append(CORE_ENTRIES.encode("Opening", { client, number: 0 }))
     await expect.poll(() => votes.length, { timeout: 60_000 }).toBe(3)
     const [session] = votes.splice(0).map((vote) => vote.session)
     if (session === undefined) throw new Error("the opening was answered")

@@ -3,7 +3,6 @@ import type { Mutant } from "./mutant-list.ts"
 const ROSTER = "core/src/roster.ts"
 const INBOX = "replication/src/modes/state-machine/vote-inbox.ts"
 const PENDING = "replication/src/modes/state-machine/pending-batch.ts"
-const STARTUP = "replication/src/modes/state-machine/startup.ts"
 const ROSTER_NEWS = "replication/src/client/roster-refresh-backoff.ts"
 const STABILITY = "replication/src/modes/state-machine/attestation-tally.ts"
 const CERTIFICATES = "replication/src/modes/state-machine/checkpoint-certificate-scanner.ts"
@@ -49,8 +48,8 @@ export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "roster-left-out",
     bug: "a replica restored from a checkpoint uses the initial roster",
-    file: STARTUP,
-    find: "voter.restore(header.roster)",
+    file: "replication/src/modes/state-machine/partition-state.ts",
+    find: "this.voter.restore(header.roster)",
     replace: "",
     seed: 2,
     seedsMax: 500,

@@ -1,7 +1,6 @@
 import type { Mutant } from "./mutant-list.ts"
 
 const EXECUTOR = "replication/src/modes/state-machine/batch-executor.ts"
-const STARTUP = "replication/src/modes/state-machine/startup.ts"
 
 /** Deliberate bugs in the rate limits of a state machine. */
 export const RATE_LIMIT_MUTANTS: ReadonlyArray<Mutant> = [
@@ -21,8 +20,8 @@ export const RATE_LIMIT_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "rate-limits-not-restored",
     bug: "a replica that starts from a checkpoint forgets the rate limits",
-    file: STARTUP,
-    find: "limiter.restore(header.rateLimits)",
+    file: "replication/src/modes/state-machine/partition-state.ts",
+    find: "this.execution.limiter.restore(header.rateLimits)",
     replace: "",
     seed: 2,
     seedsMax: 200,

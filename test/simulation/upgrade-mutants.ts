@@ -10,8 +10,8 @@ export const UPGRADE_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "old-build-goes-on",
     bug: "a replica executes entries that the log assigns to another build",
-    file: REPLICA,
-    find: 'if (effect === "stops") this.#stoppedAt = { seq, chain }',
+    file: "replication/src/modes/state-machine/partition-state.ts",
+    find: 'if (build === "stops") this.stoppedAt = { seq, chain }',
     replace: "",
     seed: 31,
     seedsMax: 500,

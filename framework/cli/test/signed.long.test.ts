@@ -1,5 +1,5 @@
 import { readFileSync } from "node:fs"
-import { encodeReconfiguration, Epoch, ReplicaId } from "@lockstep/core"
+import { Epoch, ReplicaId, CORE_ENTRIES } from "@lockstep/core"
 import { type Connection, logIdentityOf, openConnection, messageSignerForLog } from "@lockstep/nats"
 import {
   changeMembership,
@@ -141,10 +141,12 @@ describe("a signed group", () => {
   it("ignores rosters that the operator has not signed, and entries injected through a reply subject", async () => {
     await using group = await startSigned()
     const [r0, operator] = [await group.open("replica-r0"), await group.open("operator")]
-    const roster = encodeReconfiguration({
-      epoch: Epoch(2),
-      voters: REPLICAS.map(ReplicaId),
-      standbys: [ReplicaId("x")],
+    const roster = CORE_ENTRIES.encode("Reconfiguration", {
+      roster: {
+        epoch: Epoch(2),
+        voters: REPLICAS.map(ReplicaId),
+        standbys: [ReplicaId("x")],
+      },
     })
     for (const sent of [roster, group.signer(r0).signEntry("operator", roster)])
       operator.publish("cmd.main.0.operator", sent)

@@ -243,6 +243,11 @@ export class ByteReader {
     this.#end = end
   }
 
+  /** All bytes, including those outside the range that is read. */
+  get buffer(): Buffer {
+    return this.#buffer
+  }
+
   get position(): number {
     return this.#at
   }

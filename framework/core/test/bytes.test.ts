@@ -1,7 +1,6 @@
-import { asBuffer, ByteReader, ByteWriter, ClientId, Malformed } from "@lockstep/core"
+import { asBuffer, ByteReader, ByteWriter, ClientId, Malformed, unlessMalformed } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { unlessMalformed } from "./forgery.ts"
 import { wellFormed } from "./text.ts"
 import { runs } from "./runs.ts"
 

@@ -5,17 +5,19 @@ import {
   ByteWriter,
   ClientId,
   decodeEnvelope,
-  encodeOpenSessionEntry,
   type Envelope,
   ACTOR_KEY_LENGTH_MAX,
   Malformed,
   TYPE_OR_METHOD_NAME_LENGTH_MAX,
   SessionId,
   sliceOf,
+  CORE_ENTRIES,
+  type UnknownEntry,
+  unlessMalformed,
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { forged, unlessMalformed } from "./forgery.ts"
+import { forged } from "./forgery.ts"
 import { wellFormed } from "./text.ts"
 import { runs } from "./runs.ts"
 
@@ -102,7 +104,7 @@ describe("a batch", () => {
 describe("a session opening", () => {
   it("round-trips", () => {
     const law = fc.property(header, ({ client, number }) => {
-      const opening = decodeEnvelope(encodeOpenSessionEntry({ client, number }))
+      const opening = decodeEnvelope(CORE_ENTRIES.encode("Opening", { client, number }))
       expect(opening).toEqual({ _tag: "Opening", client, number })
     })
     fc.assert(law)
@@ -112,7 +114,7 @@ describe("a session opening", () => {
 describe("a corrupted envelope", () => {
   const genuine = fc.oneof(
     fc.tuple(header, commands).map(([head, sent]) => fill(new BatchWriter(), sent).seal(head)),
-    header.map(encodeOpenSessionEntry),
+    header.map((opening) => CORE_ENTRIES.encode("Opening", opening)),
   )
 
   it("is malformed or re-encodes to the same bytes", () => {
@@ -120,6 +122,7 @@ describe("a corrupted envelope", () => {
     const law = fc.property(forged(genuine), (bytes) => {
       const envelope = unlessMalformed(() => decodeEnvelope(bytes))
       counts[envelope === undefined ? "malformed" : "understood"]++
+      if (envelope?._tag === "Unknown") return envelope.kind === bytes[1]
       return envelope === undefined || rewritten(envelope).equals(bytes)
     })
     fc.assert(law, { numRuns: runs(4000) })
@@ -197,7 +200,7 @@ function plain(envelope: Envelope): PlainBatch {
   return { ...envelope, commands: received }
 }
 
-function rewritten(envelope: Exclude<Envelope, Batch> | PlainBatch): Buffer {
+function rewritten(envelope: Exclude<Envelope, Batch | UnknownEntry> | PlainBatch): Buffer {
   const writer = new ByteWriter()
   writer.byte(0x4c)
   if (envelope._tag === "Attestation") {
@@ -233,9 +236,7 @@ function rewritten(envelope: Exclude<Envelope, Batch> | PlainBatch): Buffer {
     writer.varint(envelope.answered)
     return writer.take()
   }
-  if (envelope._tag === "BuildAnnouncement") return rewrittenRuns(writer, envelope)
-  if (envelope._tag === "ModeSpecificEntry")
-    return Buffer.concat([Buffer.of(0x4c, envelope.kind), envelope.body])
+  if (envelope._tag === "BuildAnnouncement") return rewrittenAnnouncement(writer, envelope)
   writer.byte(envelope._tag === "Opening" ? 0 : 1)
   writer.string(envelope.client)
   if (envelope._tag === "Batch") {
@@ -257,7 +258,7 @@ function rewritten(envelope: Exclude<Envelope, Batch> | PlainBatch): Buffer {
   return writer.take()
 }
 
-function rewrittenRuns(
+function rewrittenAnnouncement(
   writer: ByteWriter,
   envelope: Envelope & { readonly _tag: "BuildAnnouncement" },
 ): Buffer {

@@ -1,7 +1,7 @@
-import { ErasureCode, Malformed, SHARDS_MAX } from "@lockstep/core"
+import { ErasureCode, Malformed, SHARDS_MAX, unlessMalformed } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { flip, unlessMalformed } from "./forgery.ts"
+import { flip } from "./forgery.ts"
 import { runs } from "./runs.ts"
 
 const END = 0x80

@@ -1,4 +1,3 @@
-import { Malformed } from "@lockstep/core"
 import fc from "fast-check"
 
 /** Generates corrupted bytes: random, or valid ones that are truncated, extended, spliced or bit-flipped. */
@@ -33,14 +32,4 @@ export function flip(bytes: Uint8Array, bit: number): Uint8Array {
   const index = (bit >> 3) % Math.max(1, bytes.length)
   if (bytes.length > 0) flipped[index] = (flipped[index] ?? 0) ^ (1 << (bit & 7))
   return flipped
-}
-
-/** Returns the decoded value, or undefined if the input is malformed. Any other error fails the test. */
-export function unlessMalformed<Value>(read: () => Value): Value | undefined {
-  try {
-    return read()
-  } catch (error) {
-    if (error instanceof Malformed) return undefined
-    throw error
-  }
 }

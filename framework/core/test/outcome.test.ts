@@ -9,11 +9,12 @@ import {
   writeRefusedOutcome,
   writeReturnedOutcome,
   writeThrownErrorOutcome,
+  unlessMalformed,
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { same, value } from "./canonical/value.ts"
-import { forged, unlessMalformed } from "./forgery.ts"
+import { forged } from "./forgery.ts"
 import { text, wellFormed } from "./text.ts"
 import { runs } from "./runs.ts"
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from "vitest"
+import { CORE_ENTRIES } from "@lockstep/core"
 import {
   decodeEnvelope,
-  encodeSchemaUpgradeEntry,
   Malformed,
   OPERATOR_SOURCE,
   schemaRejectionReason,
@@ -45,7 +45,7 @@ describe("a log entry with rate limits", () => {
     const bytes = Buffer.from(
       "L\x04\x03\x03\x18(Lockstep's rate limits)\x03\x10(rate limit) b 7\x64\x01A\x04",
     )
-    expect(encodeSchemaUpgradeEntry(schema)).toEqual(bytes)
+    expect(CORE_ENTRIES.encode("Upgrade", schema)).toEqual(bytes)
     expect(decodeEnvelope(bytes)).toEqual({ _tag: "RateLimits", schema, rateLimits })
   })
 
@@ -55,7 +55,7 @@ describe("a log entry with rate limits", () => {
 
   it("is malformed with a rate of zero", () => {
     const limits = [{ caller: "b", perSecond: 0, burst: 7 }]
-    const bytes = encodeSchemaUpgradeEntry(schemaWithRateLimits(current, { partitions: 1, limits }))
+    const bytes = CORE_ENTRIES.encode("Upgrade", schemaWithRateLimits(current, { partitions: 1, limits }))
     expect(() => decodeEnvelope(bytes)).toThrow(Malformed)
   })
 })

@@ -1,6 +1,5 @@
 import {
   decodeEnvelope,
-  encodeReconfiguration,
   Epoch,
   initialRoster,
   isSameMembership,
@@ -9,10 +8,12 @@ import {
   ReplicaId,
   type Roster,
   ROSTER_REPLICAS_MAX,
+  CORE_ENTRIES,
+  unlessMalformed,
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { forged, unlessMalformed } from "./forgery.ts"
+import { forged } from "./forgery.ts"
 import { runs } from "./runs.ts"
 
 const names = (...list: ReadonlyArray<string>) => list.map(ReplicaId)
@@ -34,16 +35,25 @@ function rejectionOf(change: Partial<Roster>, source = OPERATOR_SOURCE): string 
 describe("a roster in the log", () => {
   it("round-trips", () => {
     const law = fc.property(anyRoster, (roster) => {
-      expect(decodeEnvelope(encodeReconfiguration(roster))).toEqual({ _tag: "Reconfiguration", roster })
+      expect(decodeEnvelope(CORE_ENTRIES.encode("Reconfiguration", { roster }))).toEqual({
+        _tag: "Reconfiguration",
+        roster,
+      })
     })
     fc.assert(law)
   })
 
   it("with corrupted bytes is malformed or re-encodes to the same bytes", () => {
-    const law = fc.property(forged(anyRoster.map(encodeReconfiguration)), (bytes) => {
-      const envelope = unlessMalformed(() => decodeEnvelope(bytes))
-      return envelope?._tag !== "Reconfiguration" || encodeReconfiguration(envelope.roster).equals(bytes)
-    })
+    const law = fc.property(
+      forged(anyRoster.map((roster) => CORE_ENTRIES.encode("Reconfiguration", { roster }))),
+      (bytes) => {
+        const envelope = unlessMalformed(() => decodeEnvelope(bytes))
+        return (
+          envelope?._tag !== "Reconfiguration" ||
+          CORE_ENTRIES.encode("Reconfiguration", { roster: envelope.roster }).equals(bytes)
+        )
+      },
+    )
     fc.assert(law, { numRuns: runs(2000) })
   })
 

@@ -1,16 +1,17 @@
 import {
   decodeEnvelope,
-  encodeSchemaUpgradeEntry,
   areClassVersionsEqual,
   Malformed,
   schemaRejectionReason,
   OPERATOR_SOURCE,
   type Schema,
   SCHEMA_ACTOR_TYPES_MAX,
+  CORE_ENTRIES,
+  unlessMalformed,
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { forged, unlessMalformed } from "./forgery.ts"
+import { forged } from "./forgery.ts"
 import { runs } from "./runs.ts"
 
 const type = fc.stringMatching(/^[A-Za-z][A-Za-z0-9._/-]{0,30}$/)
@@ -34,29 +35,32 @@ function rejectionOf(next: Schema, source = OPERATOR_SOURCE): string | undefined
 describe("a schema in the log", () => {
   it("round-trips, and its bytes do not depend on class order", () => {
     const law = fc.property(anySchema, ({ number, versions }) => {
-      const bytes = encodeSchemaUpgradeEntry({ number, versions })
+      const bytes = CORE_ENTRIES.encode("Upgrade", { number, versions })
       expect(decodeEnvelope(bytes)).toEqual({ _tag: "Upgrade", schema: { number, versions } })
-      expect(encodeSchemaUpgradeEntry({ number, versions: new Map([...versions].toReversed()) })).toEqual(
-        bytes,
-      )
+      expect(
+        CORE_ENTRIES.encode("Upgrade", { number, versions: new Map([...versions].toReversed()) }),
+      ).toEqual(bytes)
     })
     fc.assert(law)
   })
 
   it("with corrupted bytes is malformed or re-encodes to the same bytes", () => {
-    const law = fc.property(forged(anySchema.map(encodeSchemaUpgradeEntry)), (bytes) => {
-      const envelope = unlessMalformed(() => decodeEnvelope(bytes))
-      return envelope?._tag !== "Upgrade" || encodeSchemaUpgradeEntry(envelope.schema).equals(bytes)
-    })
+    const law = fc.property(
+      forged(anySchema.map((schema) => CORE_ENTRIES.encode("Upgrade", schema))),
+      (bytes) => {
+        const envelope = unlessMalformed(() => decodeEnvelope(bytes))
+        return envelope?._tag !== "Upgrade" || CORE_ENTRIES.encode("Upgrade", envelope.schema).equals(bytes)
+      },
+    )
     fc.assert(law, { numRuns: runs(2000) })
   })
 
   it("has limits on the number of classes and the length of their names", () => {
     const many = new Map(Array.from({ length: SCHEMA_ACTOR_TYPES_MAX + 1 }, (_, i) => [`T${i}`, 1]))
-    expect(() => decodeEnvelope(encodeSchemaUpgradeEntry({ number: 1, versions: many }))).toThrow(
+    expect(() => decodeEnvelope(CORE_ENTRIES.encode("Upgrade", { number: 1, versions: many }))).toThrow(
       /more than 1024/,
     )
-    const long = encodeSchemaUpgradeEntry(schema(1, { ["T".repeat(129)]: 1 }))
+    const long = CORE_ENTRIES.encode("Upgrade", schema(1, { ["T".repeat(129)]: 1 }))
     expect(() => decodeEnvelope(long)).toThrow(Malformed)
   })
 

@@ -5,10 +5,11 @@ import {
   encodeVoteRequest,
   Malformed,
   SessionId,
+  unlessMalformed,
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { forged, unlessMalformed } from "./forgery.ts"
+import { forged } from "./forgery.ts"
 import { runs } from "./runs.ts"
 
 const ask: fc.Arbitrary<VoteRequest> = fc.record({

@@ -18,10 +18,11 @@ import {
   VOTE_TRACE_SPAN_IDS_MAX,
   type VoteTraceSpanIds,
   splitVote,
+  unlessMalformed,
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { forged, unlessMalformed } from "./forgery.ts"
+import { forged } from "./forgery.ts"
 import { runs } from "./runs.ts"
 
 const token = fc.stringMatching(/^[A-Za-z0-9_-]{1,64}$/)

@@ -13,7 +13,7 @@ export * from "./protocol/status.ts"
 export * from "./protocol/term.ts"
 export {
   type PrimaryElectionCandidacy,
-  decodeTermEntry,
+  PRIMARY_BACKUP_ENTRIES,
   type Incarnation,
   type LeaseRenewal,
   type TermEntry,
@@ -30,8 +30,13 @@ export type { LogCursorPosition } from "./protocol/log.ts"
 export { LogCursor } from "./replica/log-cursor.ts"
 export { PartAssembler } from "./wire/part-assembler.ts"
 export { CheckpointCertificateScanner } from "./modes/state-machine/checkpoint-certificate-scanner.ts"
-export { encodeCompactionRequest, encodeLogPadding } from "./modes/state-machine/compaction.ts"
-export { encodeCheckpointRequest } from "./modes/state-machine/restore.ts"
+export {
+  encodeCheckpointRequest,
+  encodeCompactionRequest,
+  encodeLogPadding,
+  STATE_MACHINE_ENTRIES,
+  type StateMachineEnvelope,
+} from "./modes/state-machine/entries.ts"
 export { CheckpointShards } from "./modes/state-machine/shards.ts"
 export { type Coding, erasureCoded } from "./storage/erasure-coded.ts"
 export type {
@@ -76,7 +81,6 @@ export {
 export { type TermState, TermTracker } from "./modes/primary-backup/term-tracker.ts"
 export { decodeRecord, encodeRecord, type JournalRecord } from "./modes/primary-backup/record.ts"
 export { CallerRateLimiter } from "./replica/caller-rate-limiter.ts"
-export { decodeAuthenticatedEnvelope } from "./replica/authentic-envelope.ts"
 export { ActiveBuildTracker } from "./modes/state-machine/active-build-tracker.ts"
 export { stateMachine, type StateMachineMode, type StateMachineOptions } from "./modes/state-machine/mode.ts"
 export { compareHlcTimestamps, type HlcTimestamp } from "./crdt/clock.ts"

@@ -6,10 +6,11 @@ import {
   encode,
   encodeState,
   Malformed,
+  unlessMalformed,
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { flip, unlessMalformed } from "../forgery.ts"
+import { flip } from "../forgery.ts"
 import { fields, value } from "./value.ts"
 import { runs } from "../runs.ts"
 

@@ -1,10 +1,10 @@
 import {
-  encodeReconfiguration,
   type GroupName,
   rosterRejectionReason,
   OPERATOR_SOURCE,
   type Partition,
   type Roster,
+  CORE_ENTRIES,
 } from "@lockstep/core"
 import { append, type AppendResult } from "../log/append.ts"
 import { type Connection, LogUnavailable } from "../connection/connection.ts"
@@ -66,7 +66,11 @@ export function appendRosterChange(
   log: LogRef,
   roster: Roster,
 ): Promise<AppendResult> {
-  return append(connection, { ...log, writer: OPERATOR_SOURCE }, encodeReconfiguration(roster))
+  return append(
+    connection,
+    { ...log, writer: OPERATOR_SOURCE },
+    CORE_ENTRIES.encode("Reconfiguration", { roster }),
+  )
 }
 
 /**

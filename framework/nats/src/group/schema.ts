@@ -1,4 +1,4 @@
-import { type Attestation, encodeSchemaUpgradeEntry, OPERATOR_SOURCE, type Schema } from "@lockstep/core"
+import { type Attestation, OPERATOR_SOURCE, type Schema, CORE_ENTRIES } from "@lockstep/core"
 import { append, type AppendResult } from "../log/append.ts"
 import type { Connection } from "../connection/connection.ts"
 import { readEnvelopes } from "../log/envelopes.ts"
@@ -11,7 +11,7 @@ export function appendSchemaUpgrade(
   log: LogRef,
   schema: Schema,
 ): Promise<AppendResult> {
-  return append(connection, { ...log, writer: OPERATOR_SOURCE }, encodeSchemaUpgradeEntry(schema))
+  return append(connection, { ...log, writer: OPERATOR_SOURCE }, CORE_ENTRIES.encode("Upgrade", schema))
 }
 
 /**

@@ -1,4 +1,4 @@
-import { encodeAbandonBuildEntry, GroupName, OPERATOR_SOURCE, Partition } from "@lockstep/core"
+import { GroupName, OPERATOR_SOURCE, Partition, CORE_ENTRIES } from "@lockstep/core"
 import {
   append,
   checkSigningKey,
@@ -55,7 +55,7 @@ export async function abandonBuild(options: AbandonBuildOptions): Promise<void> 
     const result = await append(
       connection,
       { group, partition, writer: OPERATOR_SOURCE },
-      encodeAbandonBuildEntry(options.through),
+      CORE_ENTRIES.encode("AbandonBuild", { answered: options.through }),
     )
     if (result._tag !== "Appended")
       throw new LogUnavailable(

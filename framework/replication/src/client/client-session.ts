@@ -1,12 +1,12 @@
 import {
   clientClosedError,
-  encodeOpenSessionEntry,
   exceededLimitOf,
   FifoMap,
   type LockstepError,
   rateLimitError,
   SessionExpired,
   SessionId,
+  CORE_ENTRIES,
 } from "@lockstep/core"
 import type { ClientBatch, EncodedClientBatch } from "./client-batch.ts"
 import type { ClientCounts, ClientOptions, ClientOutput, Reads, SubmittedCall } from "../protocol/mode.ts"
@@ -193,7 +193,7 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
   #open(nowMs: number): Sent | undefined {
     if (this.inFlight.values().some(({ kind }) => kind === "opening")) return undefined
     const number = this.#number++
-    const payload = encodeOpenSessionEntry({ client: this.#options.client, number })
+    const payload = CORE_ENTRIES.encode("Opening", { client: this.#options.client, number })
     const deadlineMs = nowMs + this.#options.limits.deadlineMs
     const nothing = { session: NO_SESSION, reads: undefined, bytes: 0, calls: [] }
     return this.#trackInFlight({ kind: "opening", number, payload, deadlineMs, ...nothing })

@@ -1,5 +1,5 @@
-import { ByteReader, encodeModeSpecificEntry, type Envelope, Malformed } from "@lockstep/core"
-import { bytes, type CodecValue, flag, list, text, union, varint } from "@lockstep/core/codec"
+import { defineEntries, entryKind, unlessMalformed } from "@lockstep/core"
+import { bytes, type CodecValue, flag, list, text, union, varint, decode } from "@lockstep/core/codec"
 import { WireFormatByte } from "../wire/formats.ts"
 import { addressCodec } from "./address.ts"
 import { positionCodec } from "./batch.ts"
@@ -41,27 +41,30 @@ const entryCodec = union(WireFormatByte.MessagingEntry, {
 /** An input to a partition's outbox. The log's record of its writer says which voter or operator it is from. */
 export type MessagingEntry = CodecValue<typeof entryCodec>
 
-const MESSAGING_KIND = 10
+/**
+ * The row of messaging entries. A malformed one has no `entry`, but is still a messaging entry, because it counts
+ * towards checkpoints and as a call when builds switch. Its writer must be a current voter or an operator.
+ */
+export const MESSAGING_ENTRY = entryKind({
+  kind: 10,
+  writer: undefined,
+  body: {
+    read: (from) => {
+      const rest = from.raw(from.remaining)
+      return { entry: unlessMalformed(() => decode(entryCodec, rest)) }
+    },
+    write: (to, entry: MessagingEntry) => entryCodec.write(to, entry),
+  },
+})
+
+const ENTRIES = defineEntries({ Messaging: MESSAGING_ENTRY })
 
 export function encodeMessagingEntry(entry: MessagingEntry): Buffer {
-  return encodeModeSpecificEntry(MESSAGING_KIND, (writer) => entryCodec.write(writer, entry))
+  return ENTRIES.encode("Messaging", entry)
 }
 
-/** Whether an envelope claims to hold a messaging entry. */
-export function isMessagingEnvelope(envelope: Envelope | undefined): boolean {
-  return envelope?._tag === "ModeSpecificEntry" && envelope.kind === MESSAGING_KIND
-}
-
-/** Returns undefined for any other envelope, and for a malformed entry. */
-export function decodeMessagingEntry(envelope: Envelope | undefined): MessagingEntry | undefined {
-  if (envelope?._tag !== "ModeSpecificEntry" || envelope.kind !== MESSAGING_KIND) return undefined
-  try {
-    const reader = new ByteReader(envelope.body)
-    const entry = entryCodec.read(reader)
-    reader.end()
-    return entry
-  } catch (cause) {
-    if (cause instanceof Malformed) return undefined
-    throw cause
-  }
+/** Returns undefined for any other payload, and for a malformed entry. */
+export function decodeMessagingEntry(payload: Uint8Array): MessagingEntry | undefined {
+  const envelope = unlessMalformed(() => ENTRIES.decode(payload))
+  return envelope?._tag === "Messaging" ? envelope.entry : undefined
 }

@@ -29,7 +29,7 @@ export function writerOf(payload: Uint8Array): string {
   try {
     const envelope = decodeEnvelope(payload)
     if (["Reconfiguration", "Upgrade", "AbandonBuild"].includes(envelope._tag)) return OPERATOR_SOURCE
-    if (envelope._tag === "ModeSpecificEntry") return "replica.anybody"
+    if (envelope._tag === "Unknown") return "replica.anybody"
     return "replica" in envelope
       ? `replica.${envelope.replica}`
       : "client" in envelope

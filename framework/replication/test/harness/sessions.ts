@@ -1,4 +1,4 @@
-import { ClientId, encodeOpenSessionEntry, SESSION_LIMITS } from "@lockstep/core"
+import { ClientId, SESSION_LIMITS, CORE_ENTRIES } from "@lockstep/core"
 import type { Cluster } from "./cluster.ts"
 
 /** Limits that evict sessions and results sooner than in production. */
@@ -10,5 +10,5 @@ export const LITTLE_ROOM = { ...SESSION_LIMITS, answerBytesMax: SESSION_LIMITS.a
 /** Appends enough session openings to evict every existing session under the `FORGETFUL` limits. */
 export function crowdOut(cluster: Cluster): void {
   for (let i = 0; i <= FORGETFUL.sessionsMax; i++)
-    cluster.put(encodeOpenSessionEntry({ client: ClientId(`other-${i}`), number: 0 }))
+    cluster.put(CORE_ENTRIES.encode("Opening", { client: ClientId(`other-${i}`), number: 0 }))
 }

@@ -1,7 +1,6 @@
 import { type ActorClass, defineActor } from "@lockstep/actor"
 import { GroupName, OPERATOR_SOURCE, ReplicaId } from "@lockstep/core"
 import {
-  decodeAuthenticatedEnvelope,
   DEFAULT_MESSAGING_LIMITS,
   encodeMessagingEntry,
   type MessagingLimits,
@@ -128,7 +127,7 @@ function groupOf(world: World, actorClass: ActorClass) {
     /** The writers of the log's messaging entries of one kind. */
     writersOf(kind: string): ReadonlyArray<string> {
       return this.log.entries
-        .filter((entry) => decodeMessagingEntry(decodeAuthenticatedEnvelope(entry))?._tag === kind)
+        .filter((entry) => decodeMessagingEntry(entry.payload)?._tag === kind)
         .map(({ source }) => source)
     }
 

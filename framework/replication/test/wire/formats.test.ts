@@ -19,11 +19,7 @@ import * as pbRecord from "../../src/modes/primary-backup/record.ts"
 import * as pbRequest from "../../src/modes/primary-backup/request.ts"
 import { primaryBackupRulesOf } from "../../src/modes/primary-backup/rules.ts"
 import * as pbSnapshot from "../../src/modes/primary-backup/snapshot.ts"
-import {
-  decodeTermEntry,
-  encodeCandidacy,
-  encodeLeaseRenewal,
-} from "../../src/modes/primary-backup/term-entry.ts"
+import { PRIMARY_BACKUP_ENTRIES, type TermEntry } from "../../src/modes/primary-backup/term-entry.ts"
 import { TermTracker } from "../../src/modes/primary-backup/term-tracker.ts"
 import { decodeCheckpointHeader, encodeCheckpointHeader } from "../../src/modes/state-machine/checkpoint.ts"
 import { actorRowId } from "../../src/storage/row.ts"
@@ -192,11 +188,13 @@ describe("primary-backup", () => {
     lastTerm: 1,
     position: 8,
   } as const
-  pin<ReturnType<typeof decodeTermEntry>>(
+  pin<TermEntry>(
     "log entry",
     (entry) =>
-      entry._tag === "Renewal" ? encodeLeaseRenewal(entry) : encodeCandidacy(entry as typeof candidacy),
-    decodeTermEntry,
+      entry._tag === "Renewal"
+        ? PRIMARY_BACKUP_ENTRIES.encode("Renewal", entry)
+        : PRIMARY_BACKUP_ENTRIES.encode("Candidacy", entry as typeof candidacy),
+    (bytes) => PRIMARY_BACKUP_ENTRIES.decode(bytes),
     [
       [renewal, "4c050272300169010203020272300169027231016a0005060007"],
       [{ ...renewal, successor: r1 }, "4c050272300169010203020272300169027231016a00050602723107"],

@@ -104,7 +104,7 @@ export async function readLoggedFacts(connection: Connection, group: string): Pr
         stream,
         subject: `cmd.${group}.0.${writer}.*`,
       }))
-        return { classes: [], usesLog: true, usesJournal: envelope._tag === "ModeSpecificEntry" }
+        return { classes: [], usesLog: true, usesJournal: envelope._tag === "Unknown" }
     const { state } = (await readStreamInfo(connection, stream)) ?? {}
     // Only replicas that do not use the log leave nothing but start markers in it.
     const hasOnlyMarkers = state?.first_seq === 1 && state.messages > 0

@@ -6,10 +6,10 @@ import {
   decodeVoteStatement,
   decodeVote,
   encode,
-  encodeOpenSessionEntry,
   type Outcome,
   SessionId,
   sliceOf,
+  CORE_ENTRIES,
 } from "@lockstep/core"
 import { type Connection, openConnection } from "@lockstep/nats"
 
@@ -45,7 +45,7 @@ export async function intrude(servers: string): Promise<Intruder> {
     const ack = await connection.nats.request("cmd.main.0.client.intruder", payload, { timeout: 60_000 })
     return ack.json<{ readonly seq: number }>().seq
   }
-  const session = SessionId(await append(encodeOpenSessionEntry({ client, number: 0 })))
+  const session = SessionId(await append(CORE_ENTRIES.encode("Opening", { client, number: 0 })))
   let number = 1
   const batch = (given: Partial<Sent>): Buffer =>
     seal({

@@ -1,12 +1,12 @@
 import {
   decodeEnvelope,
-  encodeReconfiguration,
   Epoch,
   Malformed,
   rosterRejectionReason,
   OPERATOR_SOURCE,
   ReplicaId,
   type Roster,
+  CORE_ENTRIES,
 } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
 import type { SimulatedLog } from "./log.ts"
@@ -128,7 +128,9 @@ export class SimulatedOperator {
   forgeRosterEntry(): Buffer {
     const { epoch, voters } = this.#readLog()
     const unknownVoters = voters.map((voter) => ReplicaId(`not-${voter}`))
-    return encodeReconfiguration({ epoch: Epoch(epoch + 1), voters: unknownVoters, standbys: [] })
+    return CORE_ENTRIES.encode("Reconfiguration", {
+      roster: { epoch: Epoch(epoch + 1), voters: unknownVoters, standbys: [] },
+    })
   }
 
   #publishCopy(): void {
@@ -138,7 +140,7 @@ export class SimulatedOperator {
 
   #propose(roster: Roster, { copiedAfterMs }: Pick<MembershipChange, "copiedAfterMs">): void {
     const { network, log, schedule } = this.#options
-    const entry = encodeReconfiguration(roster)
+    const entry = CORE_ENTRIES.encode("Reconfiguration", { roster })
     this.proposed.push(roster)
     network.send(OPERATOR_SOURCE, "log", "roster", "connection", () => {
       log.append(OPERATOR_SOURCE, OPERATOR_SOURCE, entry)

@@ -11,7 +11,7 @@ import {
   hasOnlyQueries,
   prepareBatchForExecution,
 } from "../../replica/prepared-batch.ts"
-import { encodeCandidacy } from "./term-entry.ts"
+import { PRIMARY_BACKUP_ENTRIES } from "./term-entry.ts"
 
 /**
  * Interval at which a backup repeats its progress report to the primary. During an election, the backup
@@ -311,6 +311,6 @@ export class Backup {
     if (terms.isCandidate(identity) && rules.replication !== "asynchronous") return
     const { last, lastTerm } = store.history
     const candidacy = { candidate: identity, term: term + 1, after: number, lastTerm, position: last }
-    emit({ _tag: "Append", bytes: encodeCandidacy(candidacy) })
+    emit({ _tag: "Append", bytes: PRIMARY_BACKUP_ENTRIES.encode("Candidacy", candidacy) })
   }
 }

@@ -3,7 +3,7 @@ import { acknowledgedPosition, type BackupProgressTracker, durablePositionOf } f
 import type { ReplicaState } from "./replica-state.ts"
 import { InSyncTracker } from "./in-sync-tracker.ts"
 import type { TermState } from "./term-tracker.ts"
-import { encodeLeaseRenewal, type Incarnation } from "./term-entry.ts"
+import { type Incarnation, PRIMARY_BACKUP_ENTRIES } from "./term-entry.ts"
 
 /**
  * With asynchronous replication, each lease renewal declares a horizon: the highest record position that the
@@ -287,6 +287,6 @@ export class Lease {
       successor,
       logBelow: this.#inSync.logBelow(inSync),
     }
-    emit({ _tag: "Append", bytes: encodeLeaseRenewal(renewal) })
+    emit({ _tag: "Append", bytes: PRIMARY_BACKUP_ENTRIES.encode("Renewal", renewal) })
   }
 }

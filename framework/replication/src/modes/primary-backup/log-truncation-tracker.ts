@@ -1,7 +1,7 @@
 import type { Entry, Roster } from "@lockstep/core"
 import type { DurableCheckpointFinder } from "../../protocol/mode.ts"
 import type { PrimaryBackupRules } from "./rules.ts"
-import { decodeAndVerifyTermEntry } from "./term-entry.ts"
+import { PRIMARY_BACKUP_ENTRIES } from "./term-entry.ts"
 import { isSameIncarnation, TermTracker } from "./term-tracker.ts"
 
 /**
@@ -17,7 +17,7 @@ export class LogTruncationTracker implements DurableCheckpointFinder {
 
   read(entries: ReadonlyArray<Entry>): void {
     for (const entry of entries) {
-      const envelope = decodeAndVerifyTermEntry(entry)
+      const envelope = PRIMARY_BACKUP_ENTRIES.read(entry)
       if (envelope === undefined) continue
       const { term, primary } = this.#terms.current
       // the log may have been truncated past this primary's election

@@ -1,6 +1,5 @@
 import { type Entry, Malformed, OPERATOR_SOURCE, ReplicaId, StateTree, unlessMalformed } from "@lockstep/core"
 import { decode } from "@lockstep/core/codec"
-import { decodeMessagingEntry } from "../../outbox/entry.ts"
 import { CheckpointDownload } from "../../storage/checkpoint-download.ts"
 import { actorRowId } from "../../storage/row.ts"
 import type { HaltReport } from "../../protocol/halt.ts"
@@ -13,7 +12,6 @@ import type {
   ReplicaProtocol,
 } from "../../protocol/mode.ts"
 import type { ReplicaStatus } from "../../protocol/status.ts"
-import { decodeAuthenticatedEnvelope } from "../../replica/authentic-envelope.ts"
 import { type LogViolation, LogCursor } from "../../replica/log-cursor.ts"
 import { decodeClientEnvelope } from "../../replica/prepared-batch.ts"
 import { Backup, type CheckpointSource } from "./backup.ts"
@@ -25,7 +23,7 @@ import { decodeMessage, encodeCheckpointOffer } from "./message.ts"
 import type { PrimaryBackupRules } from "./rules.ts"
 import type { PromotionToPrimary } from "./term-report.ts"
 import { Primary } from "./primary.ts"
-import { decodeAndVerifyTermEntry } from "./term-entry.ts"
+import { type TermEntry, PRIMARY_BACKUP_ENTRIES } from "./term-entry.ts"
 import { isSameIncarnation, TermTracker } from "./term-tracker.ts"
 import { createTermStartedEvent } from "./term-report.ts"
 import {
@@ -295,10 +293,10 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
 
   #applyEntry(entry: Entry): void {
     this.#store.countLogEntry(entry)
-    const envelope = decodeAndVerifyTermEntry(entry)
+    const envelope = PRIMARY_BACKUP_ENTRIES.read(entry)
     const before = this.#terms.current
     const change = envelope && this.#terms.apply(envelope, entry.source, entry.timeNs)
-    if (envelope === undefined || change === undefined) return this.#applyOtherEntry(entry)
+    if (envelope === undefined || change === undefined) return this.#applyOtherEntry(entry, envelope)
     this.#state.support.observeLog()
     if (envelope._tag === "Reconfiguration") {
       const role = rosterRoleOf(this.#state)
@@ -313,9 +311,8 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   }
 
   /** Only the primary applies an operator's change to the outbox. The backups receive the result in a record. */
-  #applyOtherEntry(entry: Entry): void {
-    const isOperator = entry.source === OPERATOR_SOURCE
-    const change = isOperator ? decodeMessagingEntry(decodeAuthenticatedEnvelope(entry)) : undefined
+  #applyOtherEntry({ source }: Entry, envelope: TermEntry | undefined): void {
+    const change = envelope?._tag === "Messaging" && source === OPERATOR_SOURCE ? envelope.entry : undefined
     if (change?._tag !== "Change") this.#malformed++
     else if (this.#role instanceof Primary) this.#role.messaging?.handleChange(change)
   }

@@ -1,17 +1,15 @@
 import {
-  decodeEnvelope,
-  encodeModeSpecificEntry,
-  type Entry,
-  type Envelope,
-  Malformed,
-  type ModeSpecificEntry,
   type ReplicaId,
   ROSTER_REPLICAS_MAX,
+  CORE_ENTRIES,
+  defineEntries,
+  entryKind,
+  type EnvelopeOf,
+  replicaSource,
 } from "@lockstep/core"
 import {
   withValidation,
   type Codec,
-  decode,
   list,
   optionalReplica,
   replica as replicaId,
@@ -19,7 +17,7 @@ import {
   text,
   varint,
 } from "@lockstep/core/codec"
-import { decodeAuthenticatedEnvelope } from "../../replica/authentic-envelope.ts"
+import { MESSAGING_ENTRY } from "../../outbox/entry.ts"
 
 // The entries that primary-backup replicas append to the log. The log's consensus thereby decides the primary
 // and the in-sync set, at the same position for all replicas.
@@ -104,11 +102,6 @@ export interface PrimaryElectionCandidacy {
   readonly position: number
 }
 
-/** A decoded log entry of a primary-backup group. */
-export type TermEntry = Exclude<Envelope, ModeSpecificEntry> | LeaseRenewal | PrimaryElectionCandidacy
-
-const RENEWAL = 5
-const CANDIDACY = 6
 const INCARNATION_LENGTH_MAX = 64
 
 export const incarnationCodec: Codec<Incarnation> = struct({
@@ -122,7 +115,7 @@ export const incarnationCodec: Codec<Incarnation> = struct({
 
 export const inSyncSetCodec: Codec<ReadonlyArray<Incarnation>> = list(incarnationCodec, ROSTER_REPLICAS_MAX)
 
-const renewalCodec = struct({
+const renewalCodec: Codec<Omit<LeaseRenewal, "_tag">> = struct({
   primary: incarnationCodec,
   term: varint,
   number: varint,
@@ -143,41 +136,17 @@ export const candidacyCodec: Codec<Omit<PrimaryElectionCandidacy, "_tag">> = str
   position: varint,
 })
 
-/**
- * Decodes a log entry, and verifies that the sender named inside the entry is the one that published it.
- * Returns undefined if the entry is malformed, is forged, or belongs to another replication mode.
- */
-export function decodeAndVerifyTermEntry(entry: Entry): TermEntry | undefined {
-  const envelope = decodeAuthenticatedEnvelope(entry)
-  if (envelope?._tag !== "ModeSpecificEntry") return envelope
-  try {
-    const decoded = readTermEntry(envelope)
-    const { replica } = decoded._tag === "Renewal" ? decoded.primary : decoded.candidate
-    return entry.source === `replica.${replica}` ? decoded : undefined
-  } catch (cause) {
-    if (cause instanceof Malformed) return undefined
-    throw cause
-  }
-}
+/** The entries of a primary-backup group's log. */
+export const PRIMARY_BACKUP_ENTRIES = defineEntries({
+  ...CORE_ENTRIES.kinds,
+  Renewal: entryKind({ kind: 5, writer: ({ primary }) => replicaSource(primary), body: renewalCodec }),
+  Candidacy: entryKind({
+    kind: 6,
+    writer: ({ candidate }) => replicaSource(candidate),
+    body: candidacyCodec,
+  }),
+  Messaging: MESSAGING_ENTRY,
+})
 
-/** Decodes a log entry without verifying its sender. Throws {@link Malformed} if the bytes are invalid. */
-export function decodeTermEntry(payload: Uint8Array): TermEntry {
-  const envelope = decodeEnvelope(payload)
-  return envelope._tag === "ModeSpecificEntry" ? readTermEntry(envelope) : envelope
-}
-
-export function encodeLeaseRenewal(renewal: Omit<LeaseRenewal, "_tag">): Buffer {
-  return encodeModeSpecificEntry(RENEWAL, (writer) => renewalCodec.write(writer, renewal))
-}
-
-export function encodeCandidacy(candidacy: Omit<PrimaryElectionCandidacy, "_tag">): Buffer {
-  return encodeModeSpecificEntry(CANDIDACY, (writer) => candidacyCodec.write(writer, candidacy))
-}
-
-function readTermEntry({ kind, body }: ModeSpecificEntry): LeaseRenewal | PrimaryElectionCandidacy {
-  if (kind === RENEWAL) return { _tag: "Renewal", ...decode(renewalCodec, body) }
-  if (kind === CANDIDACY) return { _tag: "Candidacy", ...decode(candidacyCodec, body) }
-  throw new Malformed(
-    `the log contains an entry of kind ${kind}, which belongs to a replication mode other than primary-backup`,
-  )
-}
+/** A decoded log entry of a primary-backup group. */
+export type TermEntry = EnvelopeOf<typeof PRIMARY_BACKUP_ENTRIES.kinds>

@@ -6,11 +6,9 @@ import {
   ByteReader,
   ByteWriter,
   type Digest,
-  type Envelope,
   invariant,
   areClassVersionsEqual,
   Malformed,
-  OPERATOR_SOURCE,
   readBuild,
   ReplicaId,
   type Roster,
@@ -18,8 +16,8 @@ import {
   type Schema,
   writeBuild,
 } from "@lockstep/core"
-import { isMessagingEnvelope } from "../../outbox/entry.ts"
 import { CheckpointAttestationTally, type StableCheckpoint } from "./attestation-tally.ts"
+import { type StateMachineEnvelope } from "./entries.ts"
 
 /**
  * How long a mix of builds (versions of the application code) must stay unchanged before replicas go back to
@@ -210,25 +208,16 @@ export class ActiveBuildTracker {
    * Processes a log entry. If the entry activates a different build, returns the description of that
    * activation. Otherwise returns undefined.
    */
-  read(
-    seq: number,
-    timeNs: bigint,
-    envelope: Envelope | undefined,
-    source: string,
-  ): BuildActivation | undefined {
+  read(seq: number, timeNs: bigint, envelope: StateMachineEnvelope | undefined): BuildActivation | undefined {
     if (envelope?._tag === "BuildAnnouncement") this.#handleAnnouncement(envelope, seq, timeNs)
     if (this.#stated === undefined)
       return envelope?._tag === "BuildAnnouncement" ? this.#begin(seq, timeNs) : undefined
     // A messaging entry sends messages as a call does, so a new build must not execute it again either.
-    const isMessaging = isMessagingEnvelope(envelope) && this.#stated.build.classes.has(OUTBOX_CLASS.type)
+    const isMessaging = envelope?._tag === "Messaging" && this.#stated.build.classes.has(OUTBOX_CLASS.type)
     if (envelope?._tag === "Batch" || envelope?._tag === "Opening" || isMessaging) {
       if (!this.#hasEnded) this.#lastCall = seq
     } else if (envelope?._tag === "Attestation") this.#attest(envelope)
-    else if (
-      envelope?._tag === "AbandonBuild" &&
-      source === OPERATOR_SOURCE &&
-      envelope.answered === this.#answered
-    )
+    else if (envelope?._tag === "AbandonBuild" && envelope.answered === this.#answered)
       this.#answered = Math.min(this.#answered, this.#certifiedSeq)
     return this.#isImmediate ? undefined : this.#settle(seq, timeNs)
   }

@@ -116,7 +116,7 @@ export class BatchExecutor {
    * returns the stored result instead. Returns undefined for a duplicate whose result the client has already
    * confirmed receiving. A batch that is replayed after a restart is neither traced nor timed.
    */
-  admit(batch: Batch, isReplayed: boolean, semantics: number): StoredBatchResult | undefined {
+  execute(batch: Batch, isReplayed: boolean, semantics: number): StoredBatchResult | undefined {
     const admission = this.#sessions.admit(batch, this.#cursor.seq)
     switch (admission._tag) {
       case "Fresh": {

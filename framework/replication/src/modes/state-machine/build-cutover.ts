@@ -6,14 +6,12 @@ import {
   type ClientId,
   type Digest,
   describeBuildDifferences,
-  encodeBuildAnnouncement,
-  encodeAbandonBuildEntry,
-  type Envelope,
   type ReplicaId,
   type Roster,
   type Schema,
   SEMANTICS_VERSION,
   semanticsVersionOf,
+  CORE_ENTRIES,
 } from "@lockstep/core"
 import type { BuildStatus, ReplicaRole } from "../../protocol/status.ts"
 import type { CheckpointHeader } from "./checkpoint.ts"
@@ -25,6 +23,7 @@ import {
 } from "./active-build-tracker.ts"
 import { BacklogDetector } from "./backlog-detector.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
+import { type StateMachineEnvelope } from "./entries.ts"
 
 /** Retry interval, in ticks, for a build announcement that has not appeared in the log. */
 const ANNOUNCE_RETRY_TICKS = 2
@@ -167,10 +166,10 @@ export class BuildCutover {
    * before executing the entry. If the entry activates another build, returns a description of the change.
    */
   read(
-    entry: { readonly seq: number; readonly timeNs: bigint; readonly source: string },
-    envelope: Envelope | undefined,
+    entry: { readonly seq: number; readonly timeNs: bigint },
+    envelope: StateMachineEnvelope | undefined,
   ): BuildActivation | undefined {
-    const change = this.#stated.read(entry.seq, entry.timeNs, envelope, entry.source)
+    const change = this.#stated.read(entry.seq, entry.timeNs, envelope)
     if (this.#takesOverAt !== undefined) {
       if (entry.seq < this.#takesOverAt) return change
       this.#takesOverAt = undefined
@@ -210,7 +209,7 @@ export class BuildCutover {
    * to another build (code version). All executing replicas take that checkpoint at the same position.
    */
   isMarked(seq: number): boolean {
-    return this.#takesOverAt === undefined && !this.#isFollowing && this.#stated.isMarked(seq)
+    return this.#takesOverAt === undefined && this.#stated.isMarked(seq)
   }
 
   /**
@@ -298,7 +297,7 @@ export class BuildCutover {
       return undefined
     this.#lastAnnounced = wanted
     this.#ticks = 0
-    return encodeBuildAnnouncement({
+    return CORE_ENTRIES.encode("BuildAnnouncement", {
       replica: this.#replica,
       build: this.#own,
       isLeaving: this.#isLeaving,
@@ -316,7 +315,7 @@ export class BuildCutover {
     const { abandonedUpTo } = this.#stated
     if (!this.#mayWaive || abandonedUpTo === undefined || this.#ticks < ANNOUNCE_RETRY_TICKS) return undefined
     this.#ticks = 0
-    return encodeAbandonBuildEntry(abandonedUpTo)
+    return CORE_ENTRIES.encode("AbandonBuild", { answered: abandonedUpTo })
   }
 
   get status(): BuildStatus | undefined {

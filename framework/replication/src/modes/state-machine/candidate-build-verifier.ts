@@ -1,14 +1,11 @@
-import { type ActorDefinition, type ActorMethod, OUTBOX_CLASS, usesMessaging } from "@lockstep/actor"
+import type { ActorDefinition, ActorMethod } from "@lockstep/actor"
 import {
   type StoredBatchResult,
   type Batch,
   type Entry,
   type ReplicaId,
-  type Schema,
   SEMANTICS_VERSION,
-  SessionTable,
 } from "@lockstep/core"
-import { decodeAuthenticatedEnvelope } from "../../replica/authentic-envelope.ts"
 import type { Checkpoint, TransferReply } from "../../protocol/checkpoint.ts"
 import type { LogConnectedInput } from "../../protocol/log.ts"
 import { LogCursor } from "../../replica/log-cursor.ts"
@@ -16,14 +13,11 @@ import { InMemoryStaging } from "../../storage/in-memory-staging.ts"
 import { SchemaTracker } from "./schema-tracker.ts"
 import { Checkpointer, decodeCheckpointHeader } from "./checkpoint.ts"
 import { OutcomeComparator, type MethodOutcomeComparison } from "./outcome-comparator.ts"
-import { BatchExecutor } from "./batch-executor.ts"
 import type { CheckpointQuorum } from "./attestation-tally.ts"
 import { type TransferRequestOutput, StateTransfer } from "./state-transfer.ts"
-import { BuildCutover } from "./build-cutover.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
-import { StateMachineMessaging } from "./messaging.ts"
 import { RecordingActorTable, type RecordedExecutions } from "./recording-actor-table.ts"
-import { Voter } from "./voter.ts"
+import { PartitionState } from "./partition-state.ts"
 
 /**
  * Inputs of a `CandidateBuildVerifier`: log entries, checkpoint transfer replies, the voters' votes, and
@@ -64,8 +58,6 @@ export interface BuildVerifierStatus {
  * that checkpoint without voting, and compares its own results with the results of the voting replicas.
  */
 export class CandidateBuildVerifier {
-  readonly #options: StateMachineReplicaOptions
-  readonly #votes: number
   readonly #transfer: StateTransfer
   readonly #stage = new InMemoryStaging()
   readonly #cursor: LogCursor
@@ -100,16 +92,16 @@ export class CandidateBuildVerifier {
       readonly workflows?: Readonly<Record<string, number>> | undefined
     },
   ) {
-    this.#options = options
-    this.#votes = quorum.votes
     const [holding, build] = [{ ...quorum, coding: undefined }, new SchemaTracker(options.definitions)]
     this.#transfer = new StateTransfer({ ...options, from, holding, build, staged: [] })
     this.#cursor = new LogCursor(options)
     const definitions = new Map(
       Array.from(options.definitions, ([type, definition]) => [type, withVersions(definition, workflows)]),
     )
-    this.#own = new ShadowState({ ...options, definitions }, this.#cursor, quorum.votes)
-    this.#stated = stated && new ShadowState({ ...options, definitions: stated }, this.#cursor, quorum.votes)
+    const setup = { cursor: this.#cursor, votes: quorum.votes }
+    this.#own = new ShadowState({ ...options, definitions }, { ...setup, semantics: SEMANTICS_VERSION })
+    this.#stated =
+      stated && new ShadowState({ ...options, definitions: stated }, { ...setup, semantics: undefined })
     this.#comparison = new OutcomeComparator(options, quorum.votes)
   }
 
@@ -158,19 +150,9 @@ export class CandidateBuildVerifier {
   }
 
   #restore(checkpoint: Checkpoint): void {
-    const header = decodeCheckpointHeader(checkpoint.header)
-    // Apply the same build checks as a replica does at startup.
-    const cutover = new BuildCutover(this.#options, {
-      votes: this.#votes,
-      roster: header.roster,
-      keepsCopies: true,
-    })
-    cutover.restore(header)
-    if (this.#stated !== undefined) this.#stated.semantics = cutover.semantics
     this.#own.restore(checkpoint)
     this.#stated?.restore(checkpoint)
-    this.#cursor.restore(header)
-    this.#checkpoint = header.seq
+    this.#checkpoint = this.#cursor.seq
     this.#lastSeq = Number.POSITIVE_INFINITY
   }
 
@@ -203,81 +185,53 @@ function withVersions(
     : { ...definition, members: new Map([...definition.members, ...changed]) }
 }
 
-/**
- * A private copy of the actors and client sessions, computed by executing the log with one build (code
- * version). The verifier uses the copy only to compare results.
- */
+/** A copy of the partition's state that one build computes, and that records its executions for the comparison. */
 class ShadowState {
-  semantics: number = SEMANTICS_VERSION
   readonly #actors: RecordingActorTable
-  readonly #voter: Voter
-  readonly #messaging: StateMachineMessaging | undefined
-  readonly #sessions = new SessionTable()
-  readonly #execution: BatchExecutor
-  #schema: Schema = { number: 0, versions: new Map() }
+  readonly #state: PartitionState
 
-  constructor(options: StateMachineReplicaOptions, past: LogCursor, votes: number) {
-    const [actors, voter] = [new RecordingActorTable(options), new Voter(options, votes)]
-    this.#actors = actors
-    this.#voter = voter
-    if (usesMessaging(options.definitions))
-      this.#messaging = new StateMachineMessaging(options, {
-        actors,
-        cursor: past,
-        voter,
-        semantics: () => this.semantics,
-      })
-    const state = {
-      log: options.logId,
-      past,
+  constructor(
+    options: StateMachineReplicaOptions,
+    {
+      cursor,
+      votes,
+      semantics,
+    }: { readonly cursor: LogCursor; readonly votes: number; readonly semantics: number | undefined },
+  ) {
+    const actors = (this.#actors = new RecordingActorTable(options))
+    this.#state = new PartitionState(options, {
       actors,
-      sessions: this.#sessions,
-      outbox: this.#messaging?.outbox,
-    }
-    this.#execution = new BatchExecutor({ ...state, observer: undefined, stopwatch: undefined })
+      cursor,
+      votes,
+      keepsCopies: true,
+      shadow: { semantics },
+    })
   }
 
   get executed(): number {
-    return this.#execution.executed
+    return this.#state.execution.executed
   }
 
+  /** Throws WrongBuild if a replica of the candidate build would refuse to start from the checkpoint. */
   restore(checkpoint: Checkpoint): void {
-    const outbox = this.#messaging?.outbox
-    const { header, sessions } = new Checkpointer().restore(checkpoint, (row) =>
-      row.type === OUTBOX_CLASS.type && outbox !== undefined
-        ? outbox.load(row.key, row.bytes)
-        : this.#actors.restore(row),
-    )
-    this.#voter.restore(header.roster)
-    this.#sessions.restore(sessions)
-    this.#schema = header.schema
-    this.#execution.limiter.restore(header.rateLimits)
+    const header = decodeCheckpointHeader(checkpoint.header)
+    this.#state.cutover.restore(header)
+    this.#state.schema.adopt(header)
+    this.#state.restore(checkpoint, new Checkpointer())
   }
 
   /** Returns what the last entry has executed. */
   takeExecutions(): RecordedExecutions {
     this.#actors.takeUncaught() // already part of the outcomes
-    this.#messaging?.outbox.takeChanges() // no checkpoint is taken
+    this.#state.messaging?.outbox.takeChanges() // no checkpoint is taken
     return this.#actors.takeExecutions()
   }
 
-  /**
-   * Executes a log entry. Returns the batch and its result if the entry holds a batch that has not been
-   * executed before. Otherwise returns undefined.
-   */
+  /** Applies an entry. Returns its batch and result, if it holds a batch that has not been executed before. */
   execute(entry: Entry): { readonly batch: Batch; readonly answer: StoredBatchResult } | undefined {
-    const envelope = decodeAuthenticatedEnvelope(entry)
-    if (envelope?._tag === "Opening") this.#execution.open(envelope)
-    if (envelope?._tag === "RateLimits") this.#execution.setRateLimits(envelope, entry.source, this.#schema)
-    if (envelope?._tag === "Reconfiguration" && this.#voter.follow(envelope.roster, entry.source))
-      this.#messaging?.outbox.reconfigured()
-    if (envelope?._tag === "ModeSpecificEntry")
-      this.#messaging?.applyEntry({ envelope, source: entry.source, isReplayed: true }, [])
-    if (envelope?._tag !== "Batch") return undefined
     const before = this.executed
-    this.#messaging?.beginEntry(true)
-    const answer = this.#execution.admit(envelope, true, this.semantics)
-    this.#messaging?.endEntry(true, [])
-    return answer !== undefined && this.executed > before ? { batch: envelope, answer } : undefined
+    const { envelope, result } = this.#state.apply(entry, true, [])
+    const isNew = envelope?._tag === "Batch" && result._tag === "Answered" && this.executed > before
+    return isNew ? { batch: envelope, answer: result.answer } : undefined
   }
 }

@@ -1,11 +1,10 @@
 import {
   type Attestation,
-  decodeEnvelope,
   type Entry,
-  Malformed,
   rosterRejectionReason,
   type ReplicaId,
   type Roster,
+  CORE_ENTRIES,
 } from "@lockstep/core"
 import {
   type CheckpointQuorum,
@@ -109,14 +108,9 @@ export class CheckpointCertificateScanner {
   read(entries: ReadonlyArray<Entry>): void {
     for (const entry of entries) {
       if (this.#next !== undefined && entry.seq >= this.#next.since) this.#adopt(this.#next.roster)
-      try {
-        const envelope = decodeEnvelope(entry.payload)
-        if (envelope._tag === "Reconfiguration") this.#follow(envelope.roster, entry.source)
-        else if (envelope._tag === "Attestation" && entry.source === `replica.${envelope.replica}`)
-          this.#handleAttestation(envelope)
-      } catch (cause) {
-        if (!(cause instanceof Malformed)) throw cause
-      }
+      const envelope = CORE_ENTRIES.read(entry)
+      if (envelope?._tag === "Reconfiguration") this.#follow(envelope.roster, entry.source)
+      else if (envelope?._tag === "Attestation") this.#handleAttestation(envelope)
     }
   }
 

@@ -1,16 +1,14 @@
-import { type ActorTable, type ChangeTracker, OUTBOX_CLASS } from "@lockstep/actor"
-import { isMessagingEnvelope } from "../../outbox/entry.ts"
+import type { ActorTable, ChangeTracker } from "@lockstep/actor"
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
 import type { OutboxRowChange } from "../../outbox/row-store.ts"
 import {
   type Attestation,
   type Digest,
-  encodeAttestation,
   type Entry,
-  type Envelope,
   type Epoch,
   type Roster,
   type SessionTable,
+  CORE_ENTRIES,
 } from "@lockstep/core"
 import {
   RESIDENT_ACTOR_BYTES_MAX,
@@ -24,11 +22,10 @@ import {
 } from "../../protocol/checkpoint.ts"
 import type { Coding } from "../../storage/erasure-coded.ts"
 import { Checkpointer, type CheckpointHeader } from "./checkpoint.ts"
-import { decodeCompactionRequest } from "./compaction.ts"
-import { isCheckpointRequest } from "./restore.ts"
 import type { Voter } from "./voter.ts"
 import { type CheckpointQuorum, CheckpointAttestationTally } from "./attestation-tally.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
+import { type AppliedEntry, type PartitionState } from "./partition-state.ts"
 
 /**
  * Interval, in ticks, at which the replica retries two operations: appending its checkpoint attestation (the
@@ -90,12 +87,9 @@ export interface AttestationComparison {
   readonly truncatable?: number
 }
 
-/** The fields of a checkpoint header that are known before its rows are digested. */
-export type CheckpointHeaderWithoutRoot = Omit<CheckpointHeader, "root">
-
 /** A checkpoint whose rows are still being collected. */
 interface PartialCheckpoint {
-  readonly position: CheckpointHeaderWithoutRoot
+  readonly position: Omit<CheckpointHeader, "root">
   readonly slot: number
   readonly isReplayed: boolean
   readonly isAwaited: boolean
@@ -103,27 +97,16 @@ interface PartialCheckpoint {
   readonly rows: number
 }
 
-/** The state that a checkpoint stores. */
-interface ReplicatedState {
-  readonly actors: ActorTable
-  readonly sessions: SessionTable
-  readonly outbox?: TransactionalOutbox | undefined
-}
-
 /** Schedules and takes this replica's checkpoints, and compares them with the attestations in the log. */
 export class CheckpointTracker {
   readonly #options: StateMachineReplicaOptions
+  readonly #state: PartitionState
   readonly #voter: Voter
   readonly #actors: ActorTable
   readonly #sessions: SessionTable
   readonly #outbox: TransactionalOutbox | undefined
   /** The outbox rows that the checkpoint in progress has yet to collect. */
   #outboxRows: Array<OutboxRowChange> = []
-  /**
-   * Returns the checkpoint header fields as of the last entry read. This is a callback so that the fields are
-   * computed only when a checkpoint begins.
-   */
-  readonly #currentPosition: () => CheckpointHeaderWithoutRoot
   readonly #checkpointer: Checkpointer
   readonly #stability: CheckpointAttestationTally
   /**
@@ -163,19 +146,14 @@ export class CheckpointTracker {
    */
   #unpersisted: CheckpointChanges | undefined
 
-  constructor(
-    options: StateMachineReplicaOptions,
-    holding: CheckpointPolicy,
-    voter: Voter,
-    { actors, sessions, outbox }: ReplicatedState,
-    here: () => CheckpointHeaderWithoutRoot,
-  ) {
+  constructor(options: StateMachineReplicaOptions, holding: CheckpointPolicy, state: PartitionState) {
+    const { voter, actors, sessions } = state
     this.#options = options
-    this.#currentPosition = here
+    this.#state = state
     this.#voter = voter
     this.#actors = actors
     this.#sessions = sessions
-    this.#outbox = outbox
+    this.#outbox = state.messaging?.outbox
     this.#stability = new CheckpointAttestationTally(holding, voter.roster.voters)
     this.#checkpointer = new Checkpointer(holding.coding)
     const { data = 0, parity = 0 } = holding.coding ?? {}
@@ -206,14 +184,9 @@ export class CheckpointTracker {
     return this.#stability.durable?.seq ?? 0
   }
 
-  /** Restores actors and sessions from a checkpoint. Throws Malformed if it is damaged. */
+  /** Restores the state from a checkpoint. Throws Malformed if it is damaged. */
   restore(checkpoint: Checkpoint): CheckpointHeader {
-    const { header, state, sessions } = this.#checkpointer.restore(checkpoint, (row) =>
-      row.type === OUTBOX_CLASS.type && this.#outbox !== undefined
-        ? this.#outbox.load(row.key, row.bytes)
-        : this.#actors.restore(row),
-    )
-    this.#sessions.restore(sessions)
+    const { header, state } = this.#state.restore(checkpoint, this.#checkpointer)
     const { seq, chain, roster, since, builds } = header
     const isAwaited = since === seq || builds !== undefined
     const { epoch } = roster
@@ -230,7 +203,7 @@ export class CheckpointTracker {
    */
   takeInitial(): CheckpointChanges | undefined {
     if (this.#options.checkpointEveryBatches === undefined) return undefined
-    return this.#checkpointer.take(this.#currentPosition(), this.#slot)
+    return this.#checkpointer.take(this.#state.header, this.#slot)
   }
 
   /**
@@ -247,28 +220,22 @@ export class CheckpointTracker {
    * frees.
    *
    * Also advances any checkpoint in progress, fast enough that it finishes before the next one is due.
-   * `messages` is the number of messages that the entry has executed. Returns the checkpoints that this call
-   * completed.
+   * Returns the checkpoints that this call completed.
    */
   read(
     { seq, payload, source }: Entry,
-    envelope: Envelope | undefined,
+    { envelope, result, messages }: AppliedEntry,
     isReplayed: boolean,
-    messages = 0,
   ): ReadonlyArray<CheckpointChanges> {
     const { checkpointEveryBatches, checkpointEveryBytes = Number.POSITIVE_INFINITY } = this.#options
     if (checkpointEveryBatches === undefined || seq === this.#markedAt) return NONE
-    if (isCheckpointRequest(envelope, source)) return this.takeAtMark(isReplayed)
-    const resultsUpTo = decodeCompactionRequest(envelope, source)
-    if (resultsUpTo !== undefined) {
-      this.#sessions.dropResults((answer) => answer.seq <= resultsUpTo)
-      this.#compactedAt = seq
+    if (result._tag === "Compacted") this.#compactedAt = seq
+    if (result._tag === "Compacted" || result._tag === "CheckpointRequested")
       return this.takeAtMark(isReplayed)
-    }
     if (envelope?._tag === "Attestation" && ++this.#attestations <= ATTESTATIONS_FREE) return NONE
     const bytes = payload.length + source.length + ENTRY_OVERHEAD_BYTES
     const isBatch = envelope?._tag === "Batch"
-    const batches = isBatch || (this.#outbox !== undefined && isMessagingEnvelope(envelope)) ? 1 : 0
+    const batches = isBatch || (this.#outbox !== undefined && envelope?._tag === "Messaging") ? 1 : 0
     const commands = messages + (isBatch ? envelope.commands.length : 0)
     const share = Math.max(
       batches / checkpointEveryBatches,
@@ -336,7 +303,7 @@ export class CheckpointTracker {
    * most `rows` rows for it. Returns the checkpoints that this call completed.
    */
   #mark(isReplayed: boolean, rows: number, isAwaited = false): ReadonlyArray<CheckpointChanges> {
-    const position = this.#currentPosition()
+    const position = this.#state.header
     this.#markedAt = position.seq
     this.#batches = this.#commands = this.#bytes = this.#bytesSinceSerialized = this.#attestations = 0
     const before = this.#takeRows(Number.POSITIVE_INFINITY)
@@ -446,7 +413,7 @@ export class CheckpointTracker {
     if (taken.isReplayed && taken.epoch === epoch && !taken.isAwaited) return undefined
     const { replica } = this.#options
     const { chain, state, durable } = taken
-    return encodeAttestation({ replica, epoch, seq, chain, state, durable })
+    return CORE_ENTRIES.encode("Attestation", { replica, epoch, seq, chain, state, durable })
   }
 
   /**

@@ -1,8 +1,8 @@
 import type { ActorTable } from "@lockstep/actor"
-import { type Envelope, OPERATOR_SOURCE } from "@lockstep/core"
+import { OPERATOR_SOURCE } from "@lockstep/core"
 import { deadLetterEventsOf } from "../../messaging/dead-letter-event.ts"
 import { Relay } from "../../messaging/delivery/relay.ts"
-import { decodeMessagingEntry, encodeMessagingEntry } from "../../outbox/entry.ts"
+import { encodeMessagingEntry, type MessagingEntry } from "../../outbox/entry.ts"
 import { TransactionalOutbox } from "../../outbox/outbox.ts"
 import type { MessagingInput } from "../../protocol/messaging.ts"
 import type { ClockReading, ReplicaOutput } from "../../protocol/mode.ts"
@@ -133,15 +133,14 @@ export class StateMachineMessaging {
   /** Executes a messaging entry. Returns false if it is malformed, or from neither a voter nor an operator. */
   applyEntry(
     logged: {
-      readonly envelope: Envelope | undefined
+      readonly entry: MessagingEntry | undefined
       readonly source: string
       readonly isReplayed: boolean
     },
     outputs: Array<ReplicaOutput>,
   ): boolean {
-    const { source, isReplayed } = logged
+    const { entry, source, isReplayed } = logged
     const voter = this.#parts.voter.roster.voters.find((name) => source === `replica.${name}`)
-    const entry = decodeMessagingEntry(logged.envelope)
     if (entry === undefined || (voter === undefined && source !== OPERATOR_SOURCE)) return false
     if (entry._tag === "Results" && !this.outbox.supportsWorkflows) return false
     this.beginEntry(isReplayed, entry._tag === "Tick" && voter === this.#options.replica)

@@ -1,17 +1,12 @@
-import type { ActorTable } from "@lockstep/actor"
+import { ActorTable } from "@lockstep/actor"
 import {
   type StoredBatchResult,
   type ClientId,
-  type Digest,
   digest,
   decodeVoteRequest,
   type Entry,
-  type Envelope,
   Malformed,
-  type RateLimitsEntry,
   type Roster,
-  type Schema,
-  type SessionTable,
   unlessMalformed,
 } from "@lockstep/core"
 import type { CheckpointChanges } from "../../protocol/checkpoint.ts"
@@ -19,22 +14,16 @@ import type { HaltReport } from "../../protocol/halt.ts"
 import type { LogConnectedInput } from "../../protocol/log.ts"
 import type { ClockReading, ReplicaInput, ReplicaOutput, ReplicaProtocol } from "../../protocol/mode.ts"
 import type { ReplicaStatus } from "../../protocol/status.ts"
-import { decodeAuthenticatedEnvelope } from "../../replica/authentic-envelope.ts"
-import type { SchemaTracker } from "./schema-tracker.ts"
-import type { StateMachineMessaging } from "./messaging.ts"
-import { createReplicaParts, restoreReplica } from "./startup.ts"
-import type { AttestationComparison, CheckpointPolicy, CheckpointTracker } from "./checkpoint-tracker.ts"
-import type { BatchExecutor } from "./batch-executor.ts"
+import type { SchemaEntryResult } from "./schema-tracker.ts"
+import { restoreReplica } from "./startup.ts"
+import { type AttestationComparison, type CheckpointPolicy, CheckpointTracker } from "./checkpoint-tracker.ts"
 import type { VotePayloadMode, Voter } from "./voter.ts"
-import type { LogCursor, LogViolation } from "../../replica/log-cursor.ts"
-import type { PeerGossip } from "./peer-gossip.ts"
-import type { BuildActivation } from "./active-build-tracker.ts"
-import { isCompactionEntry } from "./compaction.ts"
-import { isCheckpointRequest } from "./restore.ts"
+import { LogCursor, type LogViolation } from "../../replica/log-cursor.ts"
+import { PeerGossip } from "./peer-gossip.ts"
 import { StateTransfer } from "./state-transfer.ts"
-import { buildEventOf } from "./build-event.ts"
 import type { BuildCutover, DueCheckpoint } from "./build-cutover.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
+import { type EntryResult, PartitionState } from "./partition-state.ts"
 
 /**
  * Replica protocol of the state machine mode, for one partition. The replica executes log entries, and sends
@@ -43,22 +32,15 @@ import type { StateMachineReplicaOptions } from "./options.ts"
  */
 export class StateMachineReplica implements ReplicaProtocol {
   readonly #options: StateMachineReplicaOptions
+  readonly #state: PartitionState
   readonly #voter: Voter
-  readonly #build: SchemaTracker
   /** Tracks whether this replica runs the active build. */
   readonly #cutover: BuildCutover
-  readonly #actors: ActorTable
-  readonly #sessions: SessionTable
-  readonly #execution: BatchExecutor
-  /** Undefined unless a class has `messaging: true`. */
-  readonly #messaging: StateMachineMessaging | undefined
   readonly #peers: PeerGossip
   readonly #checkpoints: CheckpointTracker
   readonly #holding: CheckpointPolicy
   /** The log position from which to search for an attested checkpoint, if one is needed from a peer. */
   #fetchFrom: number | undefined
-  /** The last executed entry, if a schema upgrade that requires another build has stopped the replica. */
-  #stoppedAt: { readonly seq: number; readonly chain: Digest } | undefined
   #reportedWaitReason: string | undefined
   /** Whether the replica has resent its last checkpoint digest, which the log may have missed. */
   #hasAttestedAtStart = false
@@ -85,55 +67,53 @@ export class StateMachineReplica implements ReplicaProtocol {
   constructor(options: StateMachineReplicaOptions, holding: CheckpointPolicy) {
     this.#options = options
     this.#holding = holding
-    const parts = createReplicaParts(options, holding)
-    this.#voter = parts.voter
-    this.#build = parts.schema
-    this.#cutover = parts.cutover
-    this.#peers = parts.peers
-    this.#actors = parts.actors
-    this.#sessions = parts.sessions
-    this.#cursor = parts.cursor
-    this.#messaging = parts.messaging
-    this.#execution = parts.execution
-    this.#checkpoints = parts.checkpoints
-    const start = restoreReplica(options, parts)
+    const [actors, cursor, { votes, coding }] = [new ActorTable(options), new LogCursor(options), holding]
+    const state = new PartitionState(options, { actors, cursor, votes, keepsCopies: coding === undefined })
+    const peers = new PeerGossip(options, state.voter, state.schema, votes)
+    const checkpoints = new CheckpointTracker(options, holding, state)
+    this.#state = state
+    this.#voter = state.voter
+    this.#cutover = state.cutover
+    this.#cursor = cursor
+    this.#peers = peers
+    this.#checkpoints = checkpoints
+    const start = restoreReplica(options, { state, cursor, peers, checkpoints })
     this.#fetchFrom = start.fetchFrom
-    this.#stoppedAt = start.stoppedAt
     this.#toPersist = start.toPersist
   }
 
   get status(): ReplicaStatus {
-    const { seq: applied, chain } = this.#stoppedAt ?? this.#cursor
-    const [messaging, actors] = [this.#messaging, this.#actors]
+    const { actors, sessions, schema, execution, messaging, stoppedAt } = this.#state
+    const { seq: applied, chain } = stoppedAt ?? this.#cursor
     return {
       applied,
       chain,
       from: this.#transfer?.from ?? Math.max(1, this.#cursor.seq),
       caughtUp:
         this.#transfer === undefined &&
-        this.#build.waitReason === undefined &&
+        schema.waitReason === undefined &&
         // A replica on probation announces no build, and no peer waits for it.
         (this.#cutover.isReadyAs(this.#voter.role) || this.#voter.probation === "open") &&
         this.#replayUntil !== undefined &&
         this.#cursor.seq >= this.#replayUntil,
       halted: this.#halted,
-      actors: this.#actors.size,
-      resident: this.#actors.resident,
-      sessions: this.#sessions.size,
-      executed: this.#execution.executed,
+      actors: actors.size,
+      resident: actors.resident,
+      sessions: sessions.size,
+      executed: execution.executed,
       stable: this.#checkpoints.stable,
       durable: this.#checkpoints.durable,
       roster: this.#voter.roster,
       role: this.#voter.role,
       onProbation: this.#voter.probation === "open",
       probation: this.#voter.probation,
-      schema: this.#build.schema,
+      schema: schema.schema,
       waits: this.#reportedWaitReason,
       build: this.#cutover.status,
       mayLeave: this.#cutover.mayLeave,
-      repeated: this.#execution.repeated,
+      repeated: execution.repeated,
       malformed: this.#malformed,
-      rateLimits: this.#execution.limiter.status,
+      rateLimits: execution.limiter.status,
       messaging: messaging && (() => messaging.view),
       stored: () => actors,
       stateDigest: () => (messaging ? digest(actors.digest() + messaging.outbox.digest()) : actors.digest()),
@@ -142,7 +122,7 @@ export class StateMachineReplica implements ReplicaProtocol {
 
   step(input: ReplicaInput, now?: ClockReading): ReadonlyArray<ReplicaOutput> {
     this.#nowMs = now?.monotonicMs ?? this.#nowMs
-    if (now !== undefined) this.#messaging?.observeClock(now)
+    if (now !== undefined) this.#state.messaging?.observeClock(now)
     const outputs: Array<ReplicaOutput> = []
     if (this.#isDone) return outputs
     if (this.#halted !== undefined) {
@@ -154,13 +134,14 @@ export class StateMachineReplica implements ReplicaProtocol {
     else if (this.#fetchFrom === undefined) this.#stepRunning(input, outputs)
     this.#reportWaitReason(outputs)
     if (this.#halted === undefined && !this.#isDone) this.#stepCutover(outputs)
-    this.#messaging?.poll(this.#isExecuting ? this.#cutover.releasedUpTo : undefined, outputs)
+    this.#state.messaging?.poll(this.#isExecuting ? this.#cutover.releasedUpTo : undefined, outputs)
     return outputs
   }
 
   /** Whether the replica has caught up, and executes new entries with the right build. */
   get #isExecuting(): boolean {
-    const isStopped = (this.#halted ?? this.#transfer ?? this.#fetchFrom ?? this.#stoppedAt) !== undefined
+    const isStopped =
+      (this.#halted ?? this.#transfer ?? this.#fetchFrom ?? this.#state.stoppedAt) !== undefined
     return !isStopped && !this.#isDone && this.#hasReadAll && this.#isBuildConfirmed
   }
 
@@ -194,7 +175,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     switch (input._tag) {
       case "Entries":
         for (const entry of input.entries) if (!this.#follow(entry, outputs)) break
-        for (const uncaught of this.#actors.takeUncaught())
+        for (const uncaught of this.#state.actors.takeUncaught())
           outputs.push({ _tag: "Report", event: { event: "actor-threw", ...uncaught } })
         break
       case "Message":
@@ -211,7 +192,7 @@ export class StateMachineReplica implements ReplicaProtocol {
         this.#attest(this.#checkpoints.persisted(input.seq), outputs)
         break
       case "Checkpoint": // for a backup, a log entry requests the checkpoint instead
-        if (input.reason === "log-lost" && this.#isBuildConfirmed && this.#stoppedAt === undefined)
+        if (input.reason === "log-lost" && this.#isBuildConfirmed && this.#state.stoppedAt === undefined)
           this.#persist(this.#checkpoints.takeNow(true), outputs)
         break
       case "Compact":
@@ -220,7 +201,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       case "PeerRosters":
       case "EffectEnded":
       case "Wake":
-        if (this.#messaging?.handle(input) === false) this.#malformed++
+        if (this.#state.messaging?.handle(input) === false) this.#malformed++
         break
       case "Leave":
         this.#cutover.leave()
@@ -242,7 +223,7 @@ export class StateMachineReplica implements ReplicaProtocol {
   #reportWaitReason(outputs: Array<ReplicaOutput>): void {
     // The active build in the restored checkpoint may be long outdated.
     const turn = this.#hasReadAll ? this.#cutover.waitReason : undefined
-    const waits = this.#build.waitReason ?? turn ?? this.#transfer?.waitReason
+    const waits = this.#state.schema.waitReason ?? turn ?? this.#transfer?.waitReason
     if (
       waits !== undefined &&
       waits !== this.#reportedWaitReason &&
@@ -291,7 +272,7 @@ export class StateMachineReplica implements ReplicaProtocol {
    */
   #newTransfer(from: number, due?: DueCheckpoint): StateTransfer {
     const { replica, staged = [] } = this.#options
-    const [roster, holding, build] = [this.#voter.latest, this.#holding, this.#build]
+    const [roster, holding, build] = [this.#voter.latest, this.#holding, this.#state.schema]
     return new StateTransfer({ from, replica, roster, holding, build, staged, due })
   }
 
@@ -371,60 +352,46 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   #execute(entry: Entry, outputs: Array<ReplicaOutput>): void {
-    const envelope = decodeAuthenticatedEnvelope(entry)
-    const { seq, source } = entry
-    const change = this.#cutover.read({ seq, source, timeNs: this.#cursor.timeNs }, envelope)
-    if (change !== undefined) this.#handleBuildChange(change, outputs)
-    this.#apply(envelope, source, outputs)
+    const { seq } = entry
+    const isReplaying = this.#isReplaying
+    const applied = this.#state.apply(entry, isReplaying, outputs)
+    this.#handleResult(applied.result, outputs)
     // The next entry may switch builds, which discards the withheld votes.
-    if (envelope?._tag === "Attestation" && this.#isBuildConfirmed) this.#sendReleased(outputs)
-    const messages = this.#messaging?.takeExecuted()
-    if (this.#stoppedAt !== undefined || this.#fetchFrom !== undefined || this.#cutover.isFollowing) return
-    if (this.#cutover.isMarked(seq)) this.#persist(this.#checkpoints.takeAtMark(this.#isReplaying), outputs)
+    if (applied.envelope?._tag === "Attestation" && this.#isBuildConfirmed) this.#sendReleased(outputs)
+    if (!this.#state.executes || this.#fetchFrom !== undefined) return
+    if (this.#cutover.isMarked(seq)) this.#persist(this.#checkpoints.takeAtMark(isReplaying), outputs)
     else if (!this.#cutover.takesOver)
-      this.#persist(this.#checkpoints.read(entry, envelope, this.#isReplaying, messages), outputs)
+      this.#persist(this.#checkpoints.read(entry, applied, isReplaying), outputs)
     if (this.#checkpoints.markedAt === seq) this.#cutover.checkpointed()
   }
 
-  /**
-   * Handles the group's switch to another build (code version). The switch can be retroactive: the new build
-   * may be responsible for entries that this replica has already executed.
-   */
-  #handleBuildChange(change: BuildActivation, outputs: Array<ReplicaOutput>): void {
-    this.#build.handleBuildChange(change)
-    if (!this.#isReplaying) outputs.push({ _tag: "Report", event: buildEventOf(change) })
+  #handleResult(result: EntryResult, outputs: Array<ReplicaOutput>): void {
+    switch (result._tag) {
+      case "Answered":
+        return this.#handleAnswer(result.client, result.answer, outputs)
+      case "Attested":
+        return this.#handleAttestationResult(this.#checkpoints.handleAttestation(result.attestation), outputs)
+      case "Reconfigured":
+        return this.#handleRoster(result.roster, outputs)
+      case "Upgraded":
+        return this.#handleUpgrade(result.build, outputs)
+      case "RateLimitsSet":
+        // Lockstep 0.0.2 may attest a checkpoint here, which must not be the only one at this position.
+        if (!this.#cutover.takesOver) this.#persist(this.#checkpoints.takeNow(this.#isReplaying), outputs)
+        return
+      case "Rejected":
+        return void this.#malformed++
+      case "CheckpointRequested":
+      case "Compacted": // both are for the checkpoint tracker
+      case "Done":
+    }
   }
 
-  #apply(envelope: Envelope | undefined, source: string, outputs: Array<ReplicaOutput>): void {
-    if (isCheckpointRequest(envelope, source) || isCompactionEntry(envelope, source)) return // for the tracker
-    if (envelope === undefined) return void this.#malformed++
-    if (envelope._tag === "Reconfiguration") return this.#reconfigure(envelope.roster, source, outputs)
-    // A replica whose build is inactive skips commands, but still tracks rosters and attestations.
-    if (envelope._tag === "BuildAnnouncement" || envelope._tag === "AbandonBuild") return // already handled by the cutover
-    if (this.#stoppedAt !== undefined && envelope._tag !== "Attestation") return
-    if (envelope._tag === "Upgrade") return this.#upgrade(envelope.schema, source, outputs)
-    if (this.#cutover.isFollowing) return
-    if (envelope._tag === "RateLimits") return this.#setRateLimits(envelope, source, outputs)
-    if (envelope._tag === "Attestation")
-      return this.#cutover.counts(envelope)
-        ? this.#handleAttestationResult(this.#checkpoints.handleAttestation(envelope), outputs)
-        : undefined
-    // Entries re-executed after a takeover have never been answered, so they get votes.
-    const isReplayed = this.#isReplaying && this.#options.takesOverAt === undefined
-    if (envelope._tag === "ModeSpecificEntry") {
-      if (this.#messaging?.applyEntry({ envelope, source, isReplayed }, outputs) !== true) this.#malformed++
-      return
-    }
-    const [execution, messaging] = [this.#execution, envelope._tag === "Batch" ? this.#messaging : undefined]
-    messaging?.beginEntry(isReplayed)
-    const answer =
-      envelope._tag === "Opening"
-        ? execution.open(envelope)
-        : execution.admit(envelope, isReplayed, this.#cutover.semantics)
-    messaging?.endEntry(isReplayed, outputs)
-    if (answer !== undefined) this.#options.witness?.answered(answer)
-    if (answer === undefined || isReplayed || !this.#cutover.mayReply(envelope.client, answer, true)) return
-    this.#vote(envelope.client, answer, outputs, "designated")
+  #handleAnswer(client: ClientId, answer: StoredBatchResult, outputs: Array<ReplicaOutput>): void {
+    this.#options.witness?.answered(answer)
+    // Entries that are executed again after a takeover have never been answered, so they get votes.
+    if (this.#isReplaying && this.#options.takesOverAt === undefined) return
+    if (this.#cutover.mayReply(client, answer, true)) this.#vote(client, answer, outputs, "designated")
   }
 
   /**
@@ -434,7 +401,7 @@ export class StateMachineReplica implements ReplicaProtocol {
    */
   get #isBuildConfirmed(): boolean {
     if (this.#cutover.isStated) return this.#hasReadAll && !this.#cutover.isFollowing
-    return this.#build.schema.number > 0 || this.#cursor.seq >= (this.#replayUntil ?? 0)
+    return this.#state.schema.schema.number > 0 || this.#cursor.seq >= (this.#replayUntil ?? 0)
   }
 
   /** Whether the replica has read all entries that were in the log when it first connected. */
@@ -446,44 +413,27 @@ export class StateMachineReplica implements ReplicaProtocol {
     return this.#replayUntil !== undefined && this.#cursor.seq <= this.#replayUntil
   }
 
-  /** Applies an operator's schema entry, which sets the class versions for the entries after it. */
-  #upgrade(schema: Schema, source: string, outputs: Array<ReplicaOutput>): void {
-    const { seq, chain } = this.#cursor
-    const effect = this.#build.follow(schema, { source, seq })
-    if (effect === "ignored") return void this.#malformed++
-    this.#cutover.upgraded(schema)
-    if (this.#cutover.isFollowing) return
-    if (effect !== "goes-on" && this.#options.checkpointEveryBatches === undefined)
+  #handleUpgrade(build: SchemaEntryResult, outputs: Array<ReplicaOutput>): void {
+    if (build !== "goes-on" && this.#options.checkpointEveryBatches === undefined)
       return this.#halt(
         outputs,
         "wrong-build",
-        `${this.#build.waitReason}. This replica halted, because changing class versions requires checkpoints, and checkpoints are disabled`,
+        `${this.#state.schema.waitReason}. This replica halted, because changing class versions requires checkpoints, and checkpoints are disabled`,
       )
-    if (effect === "wrong-past") {
-      this.#fetchFrom = seq + 1
+    if (build === "wrong-past") {
+      this.#fetchFrom = this.#cursor.seq + 1
       return void outputs.push({ _tag: "Reattach" })
     }
     this.#persist(this.#checkpoints.takeNow(this.#isReplaying), outputs)
-    if (effect === "stops") this.#stoppedAt = { seq, chain }
   }
 
-  #setRateLimits(entry: RateLimitsEntry, source: string, outputs: Array<ReplicaOutput>): void {
-    if (!this.#execution.setRateLimits(entry, source, this.#build.schema)) return void this.#malformed++
-    // An earlier release may attest a checkpoint here, which must not be the only one at this position.
-    if (!this.#cutover.takesOver) this.#persist(this.#checkpoints.takeNow(this.#isReplaying), outputs)
-  }
-
-  #reconfigure(roster: Roster, source: string, outputs: Array<ReplicaOutput>): void {
-    // e.g. another operator's change came first
-    if (!this.#voter.follow(roster, source)) return void this.#malformed++
-    this.#cutover.reconfigured(roster, this.#cursor.seq, this.#cursor.timeNs)
+  #handleRoster(roster: Roster, outputs: Array<ReplicaOutput>): void {
     this.#checkpoints.reconfigured()
     this.#peers.reconfigured()
-    this.#messaging?.outbox.reconfigured()
     // Withheld results may be waiting for attestations that the old roster made.
     if (this.#cutover.isStated && !this.#isReplaying) this.#attest(this.#checkpoints.last(), outputs)
     // Voters' shard indexes may have changed, and an idle group would take no other checkpoint.
-    if (this.#holding.coding !== undefined && this.#stoppedAt === undefined)
+    if (this.#holding.coding !== undefined && this.#state.stoppedAt === undefined)
       this.#persist(this.#checkpoints.takeNow(this.#isReplaying), outputs)
     outputs.push({ _tag: "Report", event: { event: "membership", ...roster, role: this.#voter.role } })
   }
@@ -523,7 +473,7 @@ export class StateMachineReplica implements ReplicaProtocol {
   #handleVoteRequest(bytes: Uint8Array, outputs: Array<ReplicaOutput>): void {
     const ask = unlessMalformed(() => decodeVoteRequest(bytes))
     if (ask === undefined) return void this.#malformed++
-    const answer = this.#sessions.find(ask.client, ask.session, ask.number)
+    const answer = this.#state.sessions.find(ask.client, ask.session, ask.number)
     if (answer !== undefined && this.#cutover.mayReply(ask.client, answer))
       this.#vote(ask.client, answer, outputs, ask.wants)
   }
@@ -535,7 +485,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     send: VotePayloadMode,
   ): void {
     if (!this.#isBuildConfirmed) return
-    for (const bytes of this.#voter.vote(client, answer, send, this.#execution.spansOf(answer)))
+    for (const bytes of this.#voter.vote(client, answer, send, this.#state.execution.spansOf(answer)))
       outputs.push({ _tag: "Send", to: client, bytes })
   }
 

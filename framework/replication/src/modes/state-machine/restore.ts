@@ -1,4 +1,4 @@
-import { encodeModeSpecificEntry, type Envelope, invariant, OPERATOR_SOURCE } from "@lockstep/core"
+import { invariant } from "@lockstep/core"
 import type { RestoreRules } from "../../protocol/restore.ts"
 import { decodeCheckpointHeader, encodeCheckpointHeader } from "./checkpoint.ts"
 import { SchemaTracker } from "./schema-tracker.ts"
@@ -22,19 +22,4 @@ export const STATE_MACHINE_RESTORE: RestoreRules = {
       seal: (root) => encodeCheckpointHeader({ ...log, timeNs, roster, ...stated, root }),
     }
   },
-}
-
-const CHECKPOINT_REQUEST = 9
-
-/** Encodes the operator's entry at which every replica takes and attests a checkpoint. */
-export function encodeCheckpointRequest(): Buffer {
-  return encodeModeSpecificEntry(CHECKPOINT_REQUEST, () => undefined)
-}
-
-export function isCheckpointRequest(envelope: Envelope | undefined, source: string): boolean {
-  return (
-    envelope?._tag === "ModeSpecificEntry" &&
-    envelope.kind === CHECKPOINT_REQUEST &&
-    source === OPERATOR_SOURCE
-  )
 }

@@ -1,4 +1,4 @@
-import { encodeReconfiguration, Epoch, OutcomeUnknown, ReplicaId } from "@lockstep/core"
+import { Epoch, OutcomeUnknown, ReplicaId, CORE_ENTRIES } from "@lockstep/core"
 import { primaryBackup, type PrimaryBackupOptions } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
 import { decode } from "@lockstep/core/codec"
@@ -136,7 +136,7 @@ describe("an acknowledged write", () => {
     const call = group.call("add", "a", 1)
     group.advance(2500)
     const voters = [primary, second]
-    group.put(encodeReconfiguration({ epoch: Epoch(2), voters, standbys: [] }))
+    group.put(CORE_ENTRIES.encode("Reconfiguration", { roster: { epoch: Epoch(2), voters, standbys: [] } }))
     group.run()
     group.node(primary).disk.isStuck = false
     group.run()
@@ -180,11 +180,11 @@ describe("a group whose only in-sync replica was removed while it was down", () 
     for (const name of [first, second]) group.start(name)
     group.advance(3000)
     const without = { epoch: Epoch(2), voters: [first, second], standbys: [] }
-    group.put(encodeReconfiguration(without))
+    group.put(CORE_ENTRIES.encode("Reconfiguration", { roster: without }))
     group.advance(3000)
     group.start(primary)
     const again = { epoch: Epoch(3), voters: [primary, first, second], standbys: [] }
-    group.put(encodeReconfiguration(again))
+    group.put(CORE_ENTRIES.encode("Reconfiguration", { roster: again }))
     group.advance(20_000)
     const call = group.call("get", "a")
     group.advance(2000)

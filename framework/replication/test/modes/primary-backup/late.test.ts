@@ -1,6 +1,6 @@
 import { defineActor } from "@lockstep/actor"
-import { encodeReconfiguration, Epoch, ReplicaId } from "@lockstep/core"
-import { decodeTermEntry, primaryBackup, type PrimaryBackupOptions } from "@lockstep/replication"
+import { Epoch, ReplicaId, CORE_ENTRIES } from "@lockstep/core"
+import { primaryBackup, type PrimaryBackupOptions, PRIMARY_BACKUP_ENTRIES } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
 import { decodeMessage, encodeCheckpointSearchRequest } from "../../../src/modes/primary-backup/message.ts"
 import { DEFAULT_TIMING } from "../../../src/modes/primary-backup/rules.ts"
@@ -30,7 +30,9 @@ const positionsOf = (group: Cluster, name: ReplicaId) =>
 
 /** Returns the log time at which the lease expires. */
 function leaseEndMs(group: Cluster): number {
-  const renewals = group.log.entries.filter(({ payload }) => decodeTermEntry(payload)._tag === "Renewal")
+  const renewals = group.log.entries.filter(
+    ({ payload }) => PRIMARY_BACKUP_ENTRIES.decode(payload)._tag === "Renewal",
+  )
   return Number((renewals.at(-1)?.timeNs ?? 0n) / 1_000_000n) + DEFAULT_TIMING.leaseMs
 }
 
@@ -99,7 +101,7 @@ describe("a replica that an operator has removed", () => {
     const { group, primary, first, second } = startGroup({ replication: "asynchronous" }, NEVER)
     add(group, 2)
     const voters = [first, second]
-    group.put(encodeReconfiguration({ epoch: Epoch(2), voters, standbys: [] }))
+    group.put(CORE_ENTRIES.encode("Reconfiguration", { roster: { epoch: Epoch(2), voters, standbys: [] } }))
     // All replicas lose power before the removed primary has handed over.
     for (const name of group.names) group.stop(name)
     for (const name of group.names) group.start(name)
@@ -120,7 +122,9 @@ describe("a primary that an operator has removed", () => {
     group.advance(1000)
     const backups = group.names.filter((name) => name !== group.primary)
     for (const backup of backups) group.stop(backup)
-    group.put(encodeReconfiguration({ epoch: Epoch(2), voters: backups, standbys: [] }))
+    group.put(
+      CORE_ENTRIES.encode("Reconfiguration", { roster: { epoch: Epoch(2), voters: backups, standbys: [] } }),
+    )
     group.advance(3000)
     expect(group.call("add", "a", 1)).toEqual(returned(1))
   })
@@ -136,7 +140,11 @@ describe("a primary removed after its lease expired", () => {
     const call = group.call("add", "a", 1)
     while (group.nowMs < leaseEndMs(group) - 50) group.advance(50)
     group.log.aheadMs = 50
-    group.put(encodeReconfiguration({ epoch: Epoch(2), voters: [first, second], standbys: [] }))
+    group.put(
+      CORE_ENTRIES.encode("Reconfiguration", {
+        roster: { epoch: Epoch(2), voters: [first, second], standbys: [] },
+      }),
+    )
     group.run()
     group.node(primary).disk.isStuck = false
     group.run()
@@ -159,7 +167,7 @@ describe("candidates that wait for a permanently dead replica", () => {
     group.advance(5000)
     expect(group.primary).toBe(primary)
     const voters = [first, second]
-    group.put(encodeReconfiguration({ epoch: Epoch(2), voters, standbys: [] }))
+    group.put(CORE_ENTRIES.encode("Reconfiguration", { roster: { epoch: Epoch(2), voters, standbys: [] } }))
     group.advance(1000)
     expect(voters).toContain(group.primary)
     expect(group.term()?.failovers).toBe(1)

@@ -4,13 +4,13 @@ import {
   ClientId,
   decodeVote,
   encode,
-  encodeOpenSessionEntry,
   encodeIntoSharedBuffer,
   encodeVote,
   ReplicaId,
   SESSION_LIMITS,
   SessionId,
   writeReturnedOutcome,
+  CORE_ENTRIES,
 } from "@lockstep/core"
 import { primaryBackup } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
@@ -166,13 +166,13 @@ describe("an executed command whose reply was lost", () => {
       )
     }
     const [first, second] = [ClientId("first"), ClientId("second")]
-    const opened = ask(first, encodeOpenSessionEntry({ client: first, number: 0 }))
+    const opened = ask(first, CORE_ENTRIES.encode("Opening", { client: first, number: 0 }))
     const session = SessionId(opened._tag === "Answered" ? opened.session : 0)
     const writer = new BatchWriter()
     writer.add("Counter", "add", "a", encodeIntoSharedBuffer([1]), undefined)
     const batch = writer.seal({ client: first, session, number: 1, settledBelow: 0 })
     expect(ask(first, batch)).toMatchObject({ _tag: "Answered", number: 1 })
-    ask(second, encodeOpenSessionEntry({ client: second, number: 0 }))
+    ask(second, CORE_ENTRIES.encode("Opening", { client: second, number: 0 }))
     // The primary can no longer write or confirm that it is still the primary.
     group.network.partition([[primary, "c"], group.names.filter((name) => name !== primary)])
     group.advance(3000)

@@ -8,10 +8,9 @@ import {
 import { describe, expect, it } from "vitest"
 import {
   type PrimaryElectionCandidacy,
-  encodeCandidacy,
-  encodeLeaseRenewal,
   type Incarnation,
   type LeaseRenewal,
+  PRIMARY_BACKUP_ENTRIES,
 } from "../../../src/modes/primary-backup/term-entry.ts"
 
 const LEASE_MS = 1000
@@ -112,7 +111,9 @@ describe("the log truncation point", () => {
       envelopes.map((envelope, index) => {
         const writer = envelope._tag === "Candidacy" ? envelope.candidate : envelope.primary
         const payload =
-          envelope._tag === "Candidacy" ? encodeCandidacy(envelope) : encodeLeaseRenewal(envelope)
+          envelope._tag === "Candidacy"
+            ? PRIMARY_BACKUP_ENTRIES.encode("Candidacy", envelope)
+            : PRIMARY_BACKUP_ENTRIES.encode("Renewal", envelope)
         return { seq: index + 1, timeNs: atMs(index * 600), source: `replica.${writer.replica}`, payload }
       }),
     )

@@ -1,14 +1,7 @@
-import {
-  type Build,
-  type Digest,
-  digest,
-  type Envelope,
-  Epoch,
-  initialRoster,
-  ReplicaId,
-} from "@lockstep/core"
+import { type Build, type Digest, digest, Epoch, initialRoster, ReplicaId } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
+import { type StateMachineEnvelope } from "@lockstep/replication"
 import { ActiveBuildTracker } from "../../../src/modes/state-machine/active-build-tracker.ts"
 
 const [r0, r1, r2] = ["r0", "r1", "r2"].map((name) => ReplicaId(name)) as [ReplicaId, ReplicaId, ReplicaId]
@@ -26,8 +19,7 @@ class TestLog {
   seq = 0
 
   append(envelope: object): this {
-    const source = "replica" in envelope ? `replica.${String(envelope.replica)}` : "client.c"
-    this.stated.read(++this.seq, BigInt(this.seq), envelope as Envelope, source)
+    this.stated.read(++this.seq, BigInt(this.seq), envelope as StateMachineEnvelope)
     return this
   }
 
@@ -92,7 +84,7 @@ describe("the active build", () => {
     expect(log.build).toBe(A.digest)
     expect(log.stated.uncertified).toEqual({ from: 4, to: answered })
     expect(log.stated.abandonedUpTo).toBe(answered)
-    log.stated.read(++log.seq, BigInt(log.seq), { _tag: "AbandonBuild", answered }, "operator")
+    log.stated.read(++log.seq, BigInt(log.seq), { _tag: "AbandonBuild", answered })
     expect(log.stated.statement).toMatchObject({ build: B, since: 3 })
   })
 

@@ -1,4 +1,4 @@
-import { type Build, digest, encodeReconfiguration, Epoch, ReplicaId } from "@lockstep/core"
+import { type Build, digest, Epoch, ReplicaId, CORE_ENTRIES } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import { byzantine } from "../../counter.ts"
 import { value } from "../../harness/call.ts"
@@ -26,7 +26,7 @@ function beforeSwitch(): Cluster {
   cluster.call("add", "a", 1)
   restart(cluster, surge, NEW)
   const roster = { epoch: Epoch(2), voters: [r0, r1, r2, surge], standbys: [] }
-  cluster.put(encodeReconfiguration(roster))
+  cluster.put(CORE_ENTRIES.encode("Reconfiguration", { roster }))
   cluster.client.step({ _tag: "Roster", roster, nowMs: 0 })
   cluster.step(r0, { _tag: "Leave" })
   cluster.run(roster.voters)

@@ -12,17 +12,20 @@ import {
   bucketOf,
   ByteReader,
   ByteWriter,
-  decodeEnvelope,
   decodeOutcomes,
   encode,
   OPERATOR_SOURCE,
 } from "@lockstep/core"
-import { encodeCompactionRequest, encodeLogPadding, stateMachine } from "@lockstep/replication"
+import {
+  encodeCompactionRequest,
+  encodeLogPadding,
+  stateMachine,
+  STATE_MACHINE_ENTRIES,
+} from "@lockstep/replication"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "../../../../core/test/runs.ts"
 import { Checkpointer } from "../../../src/modes/state-machine/checkpoint.ts"
-import { decodeCompactionRequest } from "../../../src/modes/state-machine/compaction.ts"
 import { Tallies } from "./tallies.ts"
 
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
@@ -215,8 +218,9 @@ describe("a compaction request", () => {
         "4c0b0007",
       ]
     `)
-    expect(decodeCompactionRequest(decodeEnvelope(request), OPERATOR_SOURCE)).toBe(300)
-    expect(decodeCompactionRequest(decodeEnvelope(request), "replica.r0")).toBeUndefined()
-    expect(decodeCompactionRequest(decodeEnvelope(padding), OPERATOR_SOURCE)).toBeUndefined()
+    const read = (payload: Uint8Array, source: string) => STATE_MACHINE_ENTRIES.read({ payload, source })
+    expect(read(request, OPERATOR_SOURCE)).toMatchObject({ _tag: "Compaction", resultsUpTo: 300 })
+    expect(read(request, "replica.r0")).toBeUndefined()
+    expect(read(padding, OPERATOR_SOURCE)).toMatchObject({ _tag: "Compaction", resultsUpTo: undefined })
   })
 })

@@ -4,9 +4,6 @@ import {
   ClientId,
   decodeEnvelope,
   encodeIntoSharedBuffer,
-  encodeOpenSessionEntry,
-  encodeReconfiguration,
-  encodeSchemaUpgradeEntry,
   type Entry,
   Epoch,
   initialRoster,
@@ -15,6 +12,7 @@ import {
   Partition,
   ReplicaId,
   SessionId,
+  CORE_ENTRIES,
 } from "@lockstep/core"
 import {
   erasureCoded,
@@ -63,7 +61,7 @@ function batch(number = 1): Uint8Array {
 
 /** Returns a checkpoint after entry 2, as a peer with full copies stores it. */
 function checkpoint() {
-  const entries = [entry(1, encodeOpenSessionEntry({ client, number: 0 })), entry(2, batch())]
+  const entries = [entry(1, CORE_ENTRIES.encode("Opening", { client, number: 0 })), entry(2, batch())]
   const outputs = step(replica(byzantine), entries)
   const kept = outputs.find((output) => output._tag === "Persist")
   if (kept === undefined) throw new Error("a checkpoint was due")
@@ -84,7 +82,7 @@ function step(protocol: ReplicaProtocol, entries: ReadonlyArray<Entry>): Readonl
  */
 function claims(mode: ReplicationMode, more: Partial<ReplicaOptions>, kept: "kept" | "not kept"): boolean {
   const restored = replica(mode, { restore: checkpoint(), ...more })
-  const next = encodeReconfiguration({ ...roster, epoch: Epoch(2) })
+  const next = CORE_ENTRIES.encode("Reconfiguration", { roster: { ...roster, epoch: Epoch(2) } })
   step(restored, [entry(2, batch()), entry(3, next, OPERATOR_SOURCE)])
   // With shards, the roster change also causes a checkpoint.
   const told = kept === "kept" ? [2, 3].flatMap((seq) => restored.step({ _tag: "Persisted", seq })) : []
@@ -116,8 +114,8 @@ describe("a checkpoint at an operator entry that fails to persist", () => {
     const keptAgain = (): ReadonlyArray<number> =>
       [1, 2, 3, 4].flatMap((nowMs) => persisted(protocol.step({ _tag: "Tick" }, at(nowMs))))
     step(protocol, [
-      entry(1, encodeOpenSessionEntry({ client, number: 0 })),
-      entry(2, encodeSchemaUpgradeEntry(schema), OPERATOR_SOURCE),
+      entry(1, CORE_ENTRIES.encode("Opening", { client, number: 0 })),
+      entry(2, CORE_ENTRIES.encode("Upgrade", schema), OPERATOR_SOURCE),
     ])
     expect(keptAgain()).toEqual([2])
     expect(persisted(protocol.step({ _tag: "Entries", entries: [entry(3, batch())] }))).toEqual([3])

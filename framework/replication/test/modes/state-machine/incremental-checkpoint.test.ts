@@ -5,9 +5,6 @@ import {
   type Digest,
   digest,
   encodeIntoSharedBuffer,
-  encodeAttestation,
-  encodeOpenSessionEntry,
-  encodeSchemaUpgradeEntry,
   type Entry,
   Epoch,
   initialRoster,
@@ -16,6 +13,7 @@ import {
   Partition,
   ReplicaId,
   SessionId,
+  CORE_ENTRIES,
 } from "@lockstep/core"
 import type { ReplicaOptions, ReplicaOutput, ReplicaProtocol } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
@@ -49,7 +47,7 @@ function replica(
     ...more,
   })
   protocol.step({ _tag: "Attached", logId: "log", firstSeq: 1, lastSeq: 0 })
-  read(protocol, entry(1, encodeOpenSessionEntry({ client, number: 0 })))
+  read(protocol, entry(1, CORE_ENTRIES.encode("Opening", { client, number: 0 })))
   return protocol
 }
 
@@ -120,7 +118,7 @@ describe("an incremental checkpoint", () => {
     const { chain } = by.status
     return ["r1", "r2"].map((name, i) => {
       const said = { replica: ReplicaId(name), epoch: Epoch(1), seq, chain, state, durable: true }
-      return entry(seq + 1 + i, encodeAttestation(said), `replica.${name}`)
+      return entry(seq + 1 + i, CORE_ENTRIES.encode("Attestation", said), `replica.${name}`)
     })
   }
 
@@ -146,7 +144,7 @@ describe("an incremental checkpoint", () => {
     const upgrade = (seq: number, number: number, version: number): Entry =>
       entry(
         seq,
-        encodeSchemaUpgradeEntry({ number, versions: new Map([["Counter", version]]) }),
+        CORE_ENTRIES.encode("Upgrade", { number, versions: new Map([["Counter", version]]) }),
         OPERATOR_SOURCE,
       )
     read(protocol, upgrade(2, 1, 1), batch(3), batch(4))
@@ -174,7 +172,7 @@ describe("a checkpoint triggered by log bytes", () => {
     expect(kept(read(protocol, garbage(2), garbage(3), garbage(4))).map(({ seq }) => seq)).toEqual([4])
     const said = { replica: ReplicaId("r1"), epoch: Epoch(1), seq: 4, chain: digest("c"), state: digest("s") }
     const attested = Array.from({ length: 500 }, (_, i) =>
-      entry(5 + i, encodeAttestation({ ...said, durable: true }), "replica.r1"),
+      entry(5 + i, CORE_ENTRIES.encode("Attestation", { ...said, durable: true }), "replica.r1"),
     )
     expect(kept(read(protocol, ...attested))).toEqual([])
   })
@@ -201,7 +199,7 @@ describe("a checkpoint triggered by log bytes", () => {
     const options = { checkpointEveryBytes: 3 * size }
     const upgrade = entry(
       2,
-      encodeSchemaUpgradeEntry({ number: 1, versions: new Map([["Counter", 1]]) }),
+      CORE_ENTRIES.encode("Upgrade", { number: 1, versions: new Map([["Counter", 1]]) }),
       OPERATOR_SOURCE,
     )
     const protocol = replica(undefined, 1000, options)

@@ -1,13 +1,13 @@
 import {
   decodeVoteStatement,
   decodeVote,
-  encodeReconfiguration,
   encodeVoteStatement,
   encodeVote,
   Epoch,
   OPERATOR_SOURCE,
   ReplicaId,
   type Roster,
+  CORE_ENTRIES,
 } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import { byzantine } from "../../counter.ts"
@@ -38,7 +38,7 @@ function world(): Cluster {
 
 /** Appends a roster change as the operator and delivers it to `readers`. */
 function state(w: Cluster, next: Roster, readers: ReadonlyArray<ReplicaId> = [r0, r1, r2, r3]): void {
-  w.put(encodeReconfiguration(next))
+  w.put(CORE_ENTRIES.encode("Reconfiguration", { roster: next }))
   for (const reader of readers) w.read(reader)
 }
 
@@ -79,7 +79,7 @@ describe("after a roster change, a replica", () => {
 
   it("reports its new role to the shell once", () => {
     const w = world()
-    w.put(encodeReconfiguration(roster(2, [r0, r1], [r3])))
+    w.put(CORE_ENTRIES.encode("Reconfiguration", { roster: roster(2, [r0, r1], [r3]) }))
     const entries = w.log.entries.slice(-1)
     expect(w.replica(r3).step({ _tag: "Entries", entries })).toEqual([
       { _tag: "Report", event: { event: "membership", ...roster(2, [r0, r1], [r3]), role: "standby" } },
@@ -103,11 +103,11 @@ describe("after a roster change, a replica", () => {
 
   it("ignores a roster that is not from an operator, reuses an epoch, or has too few voters", () => {
     const w = world()
-    w.put(encodeReconfiguration(second), "replica.r0")
-    w.put(encodeReconfiguration(second), "client.operator")
-    w.put(encodeReconfiguration(roster(2, [r0], [])))
-    w.put(encodeReconfiguration(second), OPERATOR_SOURCE)
-    w.put(encodeReconfiguration(roster(2, [r1, r2], [])), OPERATOR_SOURCE)
+    w.put(CORE_ENTRIES.encode("Reconfiguration", { roster: second }), "replica.r0")
+    w.put(CORE_ENTRIES.encode("Reconfiguration", { roster: second }), "client.operator")
+    w.put(CORE_ENTRIES.encode("Reconfiguration", { roster: roster(2, [r0], []) }))
+    w.put(CORE_ENTRIES.encode("Reconfiguration", { roster: second }), OPERATOR_SOURCE)
+    w.put(CORE_ENTRIES.encode("Reconfiguration", { roster: roster(2, [r1, r2], []) }), OPERATOR_SOURCE)
     w.read(r0)
     expect(w.replica(r0).status).toMatchObject({ roster: second, malformed: 4 })
   })

@@ -6,10 +6,10 @@ import {
   decodeVote,
   encodeIntoSharedBuffer,
   encodeVoteRequest,
-  encodeOpenSessionEntry,
   type Entry,
   ReplicaId,
   SessionId,
+  CORE_ENTRIES,
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
@@ -36,7 +36,7 @@ const NO_ARGUMENTS = encodeIntoSharedBuffer([])
 
 function opened(): Cluster {
   const w = world()
-  w.put(encodeOpenSessionEntry({ client, number: 0 }))
+  w.put(CORE_ENTRIES.encode("Opening", { client, number: 0 }))
   w.read(r0)
   w.network.toClient.length = 0
   return w

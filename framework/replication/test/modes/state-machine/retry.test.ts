@@ -1,4 +1,4 @@
-import { encodeReconfiguration, Epoch, NoQuorum, ReplicaId, SessionExpired } from "@lockstep/core"
+import { Epoch, NoQuorum, ReplicaId, SessionExpired, CORE_ENTRIES } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import { byzantine } from "../../counter.ts"
 import { type Call, value } from "../../harness/call.ts"
@@ -121,7 +121,7 @@ describe("a retry", () => {
     const second = { epoch: Epoch(2), voters: [r0, r1, r3], standbys: [r2] }
     const all = [r0, r1, r2, r3]
     w.restart(r3)
-    w.put(encodeReconfiguration(second))
+    w.put(CORE_ENTRIES.encode("Reconfiguration", { roster: second }))
     readAll(w, all)
     w.network.toClient.length = 0
     w.client.step({ _tag: "Roster", roster: second, nowMs: w.nowMs })

@@ -7,9 +7,6 @@ import {
   ClientId,
   decodeEnvelope,
   digest,
-  encodeAttestation,
-  encodeOpenSessionEntry,
-  encodeReconfiguration,
   encodeIntoSharedBuffer,
   type Entry,
   Epoch,
@@ -21,6 +18,7 @@ import {
   ReplicaId,
   type Roster,
   SessionId,
+  CORE_ENTRIES,
 } from "@lockstep/core"
 import {
   encodeCheckpointHeader,
@@ -112,13 +110,13 @@ describe("after a change of shard slots, shards", () => {
     attach(protocol)
     const outputs = read(
       protocol,
-      entry(1, encodeOpenSessionEntry({ client, number: 0 })),
+      entry(1, CORE_ENTRIES.encode("Opening", { client, number: 0 })),
       entry(2, batch(1)),
     )
     const kept = outputs.filter((output) => output._tag === "Persist")
     expect(kept.map(({ changes }) => changes.rows.size)).toEqual([0]) // a non-voter stores no shard
     // The roster changes during the disk write.
-    read(protocol, entry(3, encodeReconfiguration(second), OPERATOR_SOURCE))
+    read(protocol, entry(3, CORE_ENTRIES.encode("Reconfiguration", { roster: second }), OPERATOR_SOURCE))
     const said = attestations([...protocol.step({ _tag: "Persisted", seq: 2 }), ...ticks(protocol, 8)])
     expect(said.filter(({ seq, durable }) => seq === 2 && durable)).toEqual([])
   })
@@ -131,7 +129,7 @@ describe("after a change of shard slots, shards", () => {
     const word = (who: ReplicaId, seq: number): Entry => {
       const { chain } = taken
       const said = { replica: who, epoch: Epoch(2), seq: 100, chain, state: digest(header), durable: true }
-      return entry(seq, encodeAttestation(said), `replica.${who}`)
+      return entry(seq, CORE_ENTRIES.encode("Attestation", said), `replica.${who}`)
     }
     const requests = (known: Roster): ReadonlyArray<ReplicaOutput> => {
       const protocol = replica({ roster: known, shardOf: header })
@@ -143,7 +141,7 @@ describe("after a change of shard slots, shards", () => {
           word(r0, 101),
           word(r1, 102),
           word(r3, 103),
-          entry(104, encodeReconfiguration(third), OPERATOR_SOURCE),
+          entry(104, CORE_ENTRIES.encode("Reconfiguration", { roster: third }), OPERATOR_SOURCE),
         ),
         ...ticks(protocol, 40),
       ]

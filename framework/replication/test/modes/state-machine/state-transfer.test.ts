@@ -4,11 +4,11 @@ import {
   STATE_TREE_BUCKET_COUNT,
   type Digest,
   digest,
-  encodeAttestation,
   Epoch,
   type Entry,
   ReplicaId,
   rootDigestOf,
+  CORE_ENTRIES,
 } from "@lockstep/core"
 import {
   transferRepliesTo,
@@ -78,7 +78,7 @@ function attested(
     seq: seq + 1 + i,
     timeNs: 1n,
     source: `replica.${replica}`,
-    payload: encodeAttestation({
+    payload: CORE_ENTRIES.encode("Attestation", {
       replica,
       epoch: Epoch(1),
       seq,

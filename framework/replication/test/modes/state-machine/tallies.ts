@@ -7,11 +7,10 @@ import {
   decodeVoteStatement,
   decodeVote,
   encodeVoteRequest,
-  encodeOpenSessionEntry,
   encodeIntoSharedBuffer,
-  encodeSchemaUpgradeEntry,
   type ReplicaId,
   SessionId,
+  CORE_ENTRIES,
 } from "@lockstep/core"
 import { decodeCheckpointHeader, type ReplicationMode } from "@lockstep/replication"
 import { Cluster } from "../../harness/cluster.ts"
@@ -39,7 +38,7 @@ export class Tallies extends Cluster {
 
   constructor(mode: ReplicationMode, actor: ActorClass, how?: { readonly checkpoints: "none" }) {
     super(mode, { actors: [actor], ...(how === undefined && { checkpointEveryBatches: 3 }) })
-    this.#session = SessionId(this.put(encodeOpenSessionEntry({ client, number: 0 })))
+    this.#session = SessionId(this.put(CORE_ENTRIES.encode("Opening", { client, number: 0 })))
   }
 
   get members(): ReadonlyArray<Node> {
@@ -64,7 +63,10 @@ export class Tallies extends Cluster {
 
   /** Appends a schema with this `Tally` version, from `source` (default: the operator). */
   state(number: number, version: number, source?: string): number {
-    return this.put(encodeSchemaUpgradeEntry({ number, versions: new Map([["Tally", version]]) }), source)
+    return this.put(
+      CORE_ENTRIES.encode("Upgrade", { number, versions: new Map([["Tally", version]]) }),
+      source,
+    )
   }
 
   /** Delivers all messages, including retries. */

@@ -1,5 +1,5 @@
 import { WrongBuild } from "@lockstep/actor"
-import { encodeReconfiguration, Epoch, OPERATOR_SOURCE } from "@lockstep/core"
+import { Epoch, OPERATOR_SOURCE, CORE_ENTRIES } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { keptSchema, Tallies } from "./tallies.ts"
@@ -144,7 +144,10 @@ describe("a replica whose build is older than the log's schema", () => {
     const group = fleet()
     const seq = group.state(2, 2)
     const voters = group.members.map(({ name }) => name)
-    group.put(encodeReconfiguration({ epoch: Epoch(2), voters, standbys: [] }), OPERATOR_SOURCE)
+    group.put(
+      CORE_ENTRIES.encode("Reconfiguration", { roster: { epoch: Epoch(2), voters, standbys: [] } }),
+      OPERATOR_SOURCE,
+    )
     group.settle()
     expect(group.member(0).protocol?.status).toMatchObject({ durable: seq, roster: { epoch: 2 } })
   })

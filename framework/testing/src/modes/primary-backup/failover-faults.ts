@@ -1,4 +1,4 @@
-import { decodeTermEntry, type ReplicaOutput } from "@lockstep/replication"
+import { type ReplicaOutput, PRIMARY_BACKUP_ENTRIES } from "@lockstep/replication"
 import { Random } from "../../scheduler/random.ts"
 import {
   PRIMARY_BACKUP_REPLICA_FAULTS,
@@ -63,7 +63,7 @@ export function failoverStepOf(output: ReplicaOutput): FailoverStep | undefined 
   if (output._tag === "Report" && output.event.event === "term")
     return output.event.isPrimary ? "term" : undefined
   if (output._tag !== "Append") return undefined
-  const { _tag } = decodeTermEntry(output.bytes)
+  const { _tag } = PRIMARY_BACKUP_ENTRIES.decode(output.bytes)
   if (_tag === "Candidacy") return "candidacy"
   return _tag === "Renewal" ? "renewal" : undefined
 }

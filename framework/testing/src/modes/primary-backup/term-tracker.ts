@@ -1,7 +1,6 @@
 import { ByteReader, ByteWriter, Malformed, OPERATOR_SOURCE, type Roster } from "@lockstep/core"
 import {
   type PrimaryElectionCandidacy,
-  decodeTermEntry,
   type Incarnation,
   type LeaseRenewal,
   type PrimaryBackupRules,
@@ -9,6 +8,7 @@ import {
   type TermState,
   type TermEntry,
   TermTracker,
+  PRIMARY_BACKUP_ENTRIES,
 } from "@lockstep/replication"
 import type { SimulatedLog } from "../../cluster/log.ts"
 import { modeOptionsOf, type PrimaryBackupSetting } from "./scenario.ts"
@@ -172,7 +172,7 @@ export class TermObserver {
 
 function tryDecodeTermEntry(payload: Uint8Array): TermEntry | undefined {
   try {
-    return decodeTermEntry(payload)
+    return PRIMARY_BACKUP_ENTRIES.decode(payload)
   } catch (cause) {
     if (cause instanceof Malformed) return undefined
     throw cause

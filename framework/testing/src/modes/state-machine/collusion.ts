@@ -2,12 +2,12 @@ import {
   decodeEnvelope,
   decodeVoteStatement,
   decodeVote,
-  encodeAttestation,
   encodeVoteStatement,
   encodeVote,
   Epoch,
   Malformed,
   type ReplicaId,
+  CORE_ENTRIES,
 } from "@lockstep/core"
 import type { ReplicaOutput } from "@lockstep/replication"
 import type { Random } from "../../scheduler/random.ts"
@@ -40,7 +40,7 @@ export function copyMessageAsColludingReplica(
     if (output._tag === "Append") {
       const attestation = decodeEnvelope(output.bytes)
       if (attestation._tag !== "Attestation") return undefined
-      return { ...output, bytes: encodeAttestation({ ...attestation, replica: accomplice }) }
+      return { ...output, bytes: CORE_ENTRIES.encode("Attestation", { ...attestation, replica: accomplice }) }
     }
     return undefined
   } catch (cause) {

@@ -9,7 +9,6 @@ import {
   decodeVoteStatement,
   decodeVote,
   digest,
-  encodeAttestation,
   encodePeerReport,
   encodeVoteStatement,
   encodeVote,
@@ -20,6 +19,7 @@ import {
   writeRefusedOutcome,
   writeReturnedOutcome,
   writeThrownErrorOutcome,
+  CORE_ENTRIES,
 } from "@lockstep/core"
 import {
   decodeCheckpointHeader,
@@ -161,7 +161,7 @@ export class ByzantineMessageFalsifier {
       const attestation = decodeEnvelope(output.bytes)
       if (attestation._tag !== "Attestation") return [output]
       const state = this.#wrongDigest(attestation.state)
-      return [{ ...output, bytes: encodeAttestation({ ...attestation, state }) }]
+      return [{ ...output, bytes: CORE_ENTRIES.encode("Attestation", { ...attestation, state }) }]
     }
     if (output._tag !== "Send") return [output]
     this.#sentVotes.push(output)

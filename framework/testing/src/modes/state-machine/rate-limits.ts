@@ -1,9 +1,9 @@
 import {
-  encodeSchemaUpgradeEntry,
   type GroupRateLimits,
   OPERATOR_SOURCE,
   type RateLimit,
   schemaWithRateLimits,
+  CORE_ENTRIES,
 } from "@lockstep/core"
 import { Random } from "../../scheduler/random.ts"
 import type { ScenarioConstraints } from "../../scenario/scenario.ts"
@@ -69,6 +69,6 @@ export class SimulatedRateLimits {
   #append(rateLimits: GroupRateLimits, source: string): boolean {
     const { log } = this.#world
     const schema = schemaWithRateLimits(latestSchemaIn(log.entries()).schema, rateLimits)
-    return log.append(source, source, encodeSchemaUpgradeEntry(schema))?._tag === "Appended"
+    return log.append(source, source, CORE_ENTRIES.encode("Upgrade", schema))?._tag === "Appended"
   }
 }

@@ -72,14 +72,19 @@ export class ReferenceMessaging {
   }
 
   /** Calls `execute` for the entry's own work. At a batch or a voter's tick, timers run before it and messages after it. */
-  apply({ seq, source }: Entry, envelope: Envelope | undefined, nowMs: number, execute: () => void): void {
+  apply(
+    { seq, source, payload }: Entry,
+    envelope: Envelope | undefined,
+    nowMs: number,
+    execute: () => void,
+  ): void {
     const { outbox } = this
     if (envelope?._tag === "Reconfiguration") {
       const context = { source, current: this.#roster, quorum: this.#quorum }
       if (rosterRejectionReason(envelope.roster, context) === undefined) this.#roster = envelope.roster
     }
     const voter = this.#roster.voters.find((name) => source === `replica.${name}`)
-    const entry = voter && decodeMessagingEntry(envelope)
+    const entry = voter && decodeMessagingEntry(payload)
     if (envelope?._tag !== "Batch" && entry === undefined) return execute()
     const { perEntry } = outbox.settings.limits
     outbox.begin(nowMs)

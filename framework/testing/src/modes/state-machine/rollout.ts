@@ -7,11 +7,7 @@ import {
   rosterRejectionReason,
   SURGE_REPLICA,
 } from "@lockstep/core"
-import {
-  decodeAuthenticatedEnvelope,
-  ActiveBuildTracker,
-  decodeCheckpointHeader,
-} from "@lockstep/replication"
+import { ActiveBuildTracker, decodeCheckpointHeader, STATE_MACHINE_ENTRIES } from "@lockstep/replication"
 import { stopGracefully } from "../../cluster/graceful-stop.ts"
 import { isReplicaFault } from "../../scenario/membership.ts"
 import { Random } from "../../scheduler/random.ts"
@@ -226,8 +222,8 @@ export function buildDigestByLogPosition(
   let [timeNs, roster] = [0n, of.roster]
   for (const entry of entries) {
     timeNs = entry.timeNs > timeNs ? entry.timeNs : timeNs + 1n
-    const envelope = decodeAuthenticatedEnvelope(entry)
-    const news = stated.read(entry.seq, timeNs, envelope, entry.source)
+    const envelope = STATE_MACHINE_ENTRIES.read(entry)
+    const news = stated.read(entry.seq, timeNs, envelope)
     if (news !== undefined) terms.push({ since: news.since, digest: news.build.digest })
     if (envelope?._tag !== "Reconfiguration") continue
     const context = { source: entry.source, current: roster, quorum: of.votes }

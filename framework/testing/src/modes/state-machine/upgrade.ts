@@ -1,7 +1,6 @@
 import type { ActorDefinition } from "@lockstep/actor"
 import {
   decodeEnvelope,
-  encodeSchemaUpgradeEntry,
   type Entry,
   type Envelope,
   Malformed,
@@ -9,6 +8,7 @@ import {
   OPERATOR_SOURCE,
   type ReplicaId,
   type Schema,
+  CORE_ENTRIES,
 } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
 import type { SimulatedLog } from "../../cluster/log.ts"
@@ -125,7 +125,7 @@ export class SimulatedUpgrade {
   #appendSchemaUpgrade(schema: Schema, source = OPERATOR_SOURCE): void {
     const { network, log } = this.#options
     network.send(source, "log", "schema", "connection", () =>
-      log.append(source, source, encodeSchemaUpgradeEntry(schema)),
+      log.append(source, source, CORE_ENTRIES.encode("Upgrade", schema)),
     )
   }
 

@@ -1,5 +1,5 @@
-import { type Digest, Malformed, OPERATOR_SOURCE, rosterRejectionReason } from "@lockstep/core"
-import { decodeAuthenticatedEnvelope, decodeMessagingEntry, readBatch } from "@lockstep/replication"
+import { type Digest, Malformed, OPERATOR_SOURCE, rosterRejectionReason, CORE_ENTRIES } from "@lockstep/core"
+import { decodeMessagingEntry, readBatch } from "@lockstep/replication"
 import type { World } from "../../../simulator/world.ts"
 
 /**
@@ -12,13 +12,13 @@ export function quorumPositionsOf({ log, genesis, mode: { quorum } }: World): Re
   let [roster, revision, isPaused] = [genesis, 0, false]
   for (const logged of log.entries()) {
     const { source, seq } = logged
-    const envelope = decodeAuthenticatedEnvelope(logged)
+    const envelope = CORE_ENTRIES.read(logged)
     if (envelope?._tag === "Reconfiguration") {
       if (rosterRejectionReason(envelope.roster, { source, current: roster, quorum }) !== undefined) continue
       roster = envelope.roster
       writers.clear()
     }
-    const entry = decodeMessagingEntry(envelope)
+    const entry = decodeMessagingEntry(logged.payload)
     if (entry?._tag === "Change" && source === OPERATOR_SOURCE && entry.revision === revision + 1) {
       revision++
       if (entry.change._tag === "Pause") isPaused = entry.change.isPaused

@@ -1,4 +1,4 @@
-import { decodeEnvelope, type ReplicaId, type Roster } from "@lockstep/core"
+import type { ReplicaId, Roster } from "@lockstep/core"
 import {
   decodeMessagingEntry,
   type PartitionAddress,
@@ -108,5 +108,5 @@ const MONITORED: ReadonlySet<ReplicaOutput["_tag"]> = new Set(["Publish", "Appen
 
 function isAboutChannels(output: ReplicaOutput): boolean {
   if (output._tag !== "Append") return output._tag === "Publish"
-  return decodeMessagingEntry(decodeEnvelope(output.bytes)) !== undefined
+  return decodeMessagingEntry(output.bytes) !== undefined
 }

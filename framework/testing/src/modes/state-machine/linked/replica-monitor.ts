@@ -1,4 +1,3 @@
-import { decodeEnvelope } from "@lockstep/core"
 import {
   type ChannelPosition,
   type CheckpointChanges,
@@ -45,7 +44,7 @@ export class ReplicaMonitor {
   checkOutput(output: ReplicaOutput, view: MessagingView): void {
     if (output._tag === "Publish") return this.#checkPacket(output, view)
     if (output._tag === "Persist") return this.#checkRows(output.changes)
-    const entry = output._tag === "Append" ? decodeMessagingEntry(decodeEnvelope(output.bytes)) : undefined
+    const entry = output._tag === "Append" ? decodeMessagingEntry(output.bytes) : undefined
     if (entry?._tag !== "Ack") return
     const batch = view.outbox.outbound.batch(entry.to, entry.number)
     if (batch !== undefined)

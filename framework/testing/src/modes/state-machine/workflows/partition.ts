@@ -1,5 +1,5 @@
 import { parseRunId, RUN_CANCEL_METHOD } from "@lockstep/actor"
-import { decodeEnvelope, encodeIntoSharedBuffer, type ReplicaId } from "@lockstep/core"
+import { encodeIntoSharedBuffer, type ReplicaId } from "@lockstep/core"
 import {
   decodeMessagingEntry,
   isRunOpen,
@@ -139,5 +139,5 @@ interface Runner {
 }
 
 function isResults(output: ReplicaOutput): boolean {
-  return output._tag === "Append" && decodeMessagingEntry(decodeEnvelope(output.bytes))?._tag === "Results"
+  return output._tag === "Append" && decodeMessagingEntry(output.bytes)?._tag === "Results"
 }

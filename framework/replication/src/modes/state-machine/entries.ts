@@ -1,0 +1,43 @@
+import { CORE_ENTRIES, defineEntries, entryKind, type EnvelopeOf, operatorSource } from "@lockstep/core"
+import { optionalVarint, remainingBytes, struct } from "@lockstep/core/codec"
+import { MESSAGING_ENTRY } from "../../outbox/entry.ts"
+
+/** The entries of a state machine's log. `PartitionState.apply` has a case for each. */
+export const STATE_MACHINE_ENTRIES = defineEntries({
+  ...CORE_ENTRIES.kinds,
+
+  /** Every replica takes and attests a checkpoint. */
+  CheckpointRequest: entryKind({
+    kind: 9,
+    writer: operatorSource,
+    body: struct({ ignored: remainingBytes }),
+  }),
+
+  Messaging: MESSAGING_ENTRY,
+
+  /**
+   * Every replica drops the stored results of the batches up to position `resultsUpTo`, and then takes and attests
+   * a checkpoint. Without a position, the entry only takes up space in the log.
+   */
+  Compaction: entryKind({
+    kind: 11,
+    writer: operatorSource,
+    body: struct({ resultsUpTo: optionalVarint, filler: remainingBytes }),
+  }),
+})
+
+export type StateMachineEnvelope = EnvelopeOf<typeof STATE_MACHINE_ENTRIES.kinds>
+
+export function encodeCheckpointRequest(): Buffer {
+  return STATE_MACHINE_ENTRIES.encode("CheckpointRequest", { ignored: NO_BYTES })
+}
+
+export function encodeCompactionRequest(resultsUpTo: number): Buffer {
+  return STATE_MACHINE_ENTRIES.encode("Compaction", { resultsUpTo, filler: NO_BYTES })
+}
+
+export function encodeLogPadding(filler: Uint8Array): Buffer {
+  return STATE_MACHINE_ENTRIES.encode("Compaction", { resultsUpTo: undefined, filler })
+}
+
+const NO_BYTES = new Uint8Array()

@@ -1,0 +1,269 @@
+import { type ActorTable, OUTBOX_CLASS, usesMessaging } from "@lockstep/actor"
+import {
+  type Attestation,
+  type Batch,
+  type ClientId,
+  type Digest,
+  describeBuildDifferences,
+  type Entry,
+  invariant,
+  type OpenSessionEntry,
+  type Roster,
+  type Schema,
+  SessionTable,
+  type StoredBatchResult,
+} from "@lockstep/core"
+import type { Checkpoint } from "../../protocol/checkpoint.ts"
+import type { ReplicaEvent } from "../../protocol/event.ts"
+import type { ReplicaOutput } from "../../protocol/mode.ts"
+import type { LogCursor } from "../../replica/log-cursor.ts"
+import type { BuildActivation } from "./active-build-tracker.ts"
+import { BatchExecutor } from "./batch-executor.ts"
+import { BuildCutover } from "./build-cutover.ts"
+import type { Checkpointer, CheckpointHeader } from "./checkpoint.ts"
+import { STATE_MACHINE_ENTRIES, type StateMachineEnvelope } from "./entries.ts"
+import { StateMachineMessaging } from "./messaging.ts"
+import type { StateMachineReplicaOptions } from "./options.ts"
+import { type SchemaEntryResult, SchemaTracker } from "./schema-tracker.ts"
+import { Voter } from "./voter.ts"
+
+/** What an entry has done to the state, as far as a replica must act on it. */
+export type EntryResult =
+  /** The entry needs no further action, or this replica's build does not execute it. */
+  | { readonly _tag: "Done" }
+  /** The entry is malformed, has the wrong writer, or has lost against another operator's change. */
+  | { readonly _tag: "Rejected" }
+  | { readonly _tag: "Answered"; readonly client: ClientId; readonly answer: StoredBatchResult }
+  | { readonly _tag: "Attested"; readonly attestation: Attestation }
+  | { readonly _tag: "Reconfigured"; readonly roster: Roster }
+  | { readonly _tag: "Upgraded"; readonly build: Exclude<SchemaEntryResult, "ignored"> }
+  | { readonly _tag: "RateLimitsSet" }
+  | { readonly _tag: "CheckpointRequested" }
+  | { readonly _tag: "Compacted" }
+
+export interface AppliedEntry {
+  /** Undefined if the entry is malformed or has the wrong writer. */
+  readonly envelope: StateMachineEnvelope | undefined
+  readonly result: EntryResult
+  /** The number of messages that have executed at the entry. */
+  readonly messages: number
+}
+
+interface PartitionStateSetup {
+  readonly actors: ActorTable
+  /** The owner advances it before each call of `apply`. */
+  readonly cursor: LogCursor
+  readonly votes: number
+  /** False if checkpoints are stored as shards. */
+  readonly keepsCopies: boolean
+  /**
+   * Set for a copy that only serves to compare builds. It executes every entry, whichever build the log names, and
+   * under the execution rules `semantics`. Default: the rules that the log names.
+   */
+  readonly shadow?: { readonly semantics: number | undefined }
+}
+
+/**
+ * The replicated state of one partition, which is a function of its log. `apply` is the only code that applies an
+ * entry, for replicas and for the upgrade gate.
+ */
+export class PartitionState {
+  readonly actors: ActorTable
+  readonly sessions: SessionTable
+  readonly voter: Voter
+  readonly schema: SchemaTracker
+  readonly cutover: BuildCutover
+  readonly execution: BatchExecutor
+  /** Undefined unless a class has `messaging: true`. */
+  readonly messaging: StateMachineMessaging | undefined
+  /** The last executed entry, if a schema upgrade that requires another build has stopped the execution. */
+  stoppedAt: { readonly seq: number; readonly chain: Digest } | undefined
+  readonly #options: StateMachineReplicaOptions
+  readonly #cursor: LogCursor
+  readonly #shadow: PartitionStateSetup["shadow"]
+  #appliedSeq = 0
+
+  constructor(options: StateMachineReplicaOptions, setup: PartitionStateSetup) {
+    const { definitions, roster, logId: log, observer, stopwatch } = options
+    const { actors, cursor, votes, keepsCopies } = setup
+    const [voter, sessions] = [new Voter(options, votes), new SessionTable(options.sessionLimits)]
+    this.#options = options
+    this.#cursor = cursor
+    this.#shadow = setup.shadow
+    this.actors = actors
+    this.sessions = sessions
+    this.voter = voter
+    this.schema = new SchemaTracker(definitions)
+    this.cutover = new BuildCutover(options, { votes, roster, keepsCopies })
+    this.messaging = usesMessaging(definitions)
+      ? new StateMachineMessaging(options, { actors, cursor, voter, semantics: () => this.#semantics })
+      : undefined
+    const outbox = this.messaging?.outbox
+    this.execution = new BatchExecutor({ log, past: cursor, actors, sessions, outbox, observer, stopwatch })
+  }
+
+  /** Whether this build executes the entries at the cursor. If not, only rosters, builds and schemas are tracked. */
+  get executes(): boolean {
+    return this.stoppedAt === undefined && !this.#isFollowing
+  }
+
+  /** The fields of a checkpoint's header, as of the last entry. */
+  get header(): Omit<CheckpointHeader, "root"> {
+    return {
+      ...this.#cursor.position,
+      ...this.schema.stated,
+      roster: this.voter.roster,
+      builds: this.cutover.encoded,
+      rateLimits: this.execution.limiter.snapshot,
+    }
+  }
+
+  /**
+   * Loads a checkpoint and moves the cursor to it. The caller restores the schema and the builds first, because they
+   * decide whether this build may load it. Returns its header and digest. Throws WrongBuild or Malformed.
+   */
+  restore(
+    checkpoint: Checkpoint,
+    checkpointer: Checkpointer,
+  ): { readonly header: CheckpointHeader; readonly state: Digest } {
+    const outbox = this.messaging?.outbox
+    const { header, state, sessions } = checkpointer.restore(checkpoint, (row) =>
+      row.type === OUTBOX_CLASS.type && outbox !== undefined
+        ? outbox.load(row.key, row.bytes)
+        : this.actors.restore(row),
+    )
+    this.sessions.restore(sessions)
+    this.execution.limiter.restore(header.rateLimits)
+    this.#cursor.restore(header)
+    this.messaging?.restored()
+    this.voter.restore(header.roster)
+    return { header, state }
+  }
+
+  /**
+   * Applies the entry at the cursor. An entry that `isReplayed` is neither traced nor reported. Throws Malformed if
+   * a row on disk is damaged.
+   */
+  apply(entry: Entry, isReplayed: boolean, outputs: Array<ReplicaOutput>): AppliedEntry {
+    const { seq, timeNs } = this.#cursor
+    invariant(entry.seq === seq, "the entry that is applied is the one at the cursor")
+    invariant(
+      this.#appliedSeq === 0 || seq === this.#appliedSeq + 1,
+      "entries are applied once, without gaps",
+    )
+    this.#appliedSeq = seq
+    const envelope = STATE_MACHINE_ENTRIES.read(entry)
+    const activation = this.cutover.read({ seq, timeNs }, envelope)
+    if (activation !== undefined) {
+      this.schema.handleBuildChange(activation)
+      if (!isReplayed) outputs.push({ _tag: "Report", event: buildEventOf(activation) })
+    }
+    // Entries that are executed again after a takeover have never been answered, so they count as new.
+    const wasAnswered = isReplayed && this.#options.takesOverAt === undefined
+    const result =
+      envelope === undefined ? REJECTED : this.#apply(envelope, entry.source, wasAnswered, outputs)
+    return { envelope, result, messages: this.messaging?.takeExecuted() ?? 0 }
+  }
+
+  #apply(
+    envelope: StateMachineEnvelope,
+    source: string,
+    isReplayed: boolean,
+    outputs: Array<ReplicaOutput>,
+  ): EntryResult {
+    switch (envelope._tag) {
+      case "Opening":
+      case "Batch":
+        return this.executes ? this.#answer(envelope, isReplayed, outputs) : DONE
+      case "Messaging":
+        if (!this.executes) return DONE
+        return this.messaging?.applyEntry({ entry: envelope.entry, source, isReplayed }, outputs)
+          ? DONE
+          : REJECTED
+      case "Attestation":
+        // A replica that has stopped at an upgrade still needs its last checkpoint confirmed.
+        if (this.#isFollowing || !this.cutover.counts(envelope)) return DONE
+        return { _tag: "Attested", attestation: envelope }
+      case "Reconfiguration":
+        return this.#reconfigure(envelope.roster, source)
+      case "Upgrade":
+        return this.stoppedAt === undefined ? this.#upgrade(envelope.schema, source) : DONE
+      case "RateLimits":
+        if (!this.executes) return DONE
+        return this.execution.setRateLimits(envelope, source, this.schema.schema)
+          ? { _tag: "RateLimitsSet" }
+          : REJECTED
+      case "BuildAnnouncement":
+      case "AbandonBuild":
+        return DONE // the cutover has read them
+      case "CheckpointRequest":
+        return this.#takesRequests ? { _tag: "CheckpointRequested" } : DONE
+      case "Compaction":
+        return this.#compact(envelope.resultsUpTo)
+      case "Unknown":
+        return this.executes ? REJECTED : DONE
+    }
+  }
+
+  #answer(
+    envelope: OpenSessionEntry | Batch,
+    isReplayed: boolean,
+    outputs: Array<ReplicaOutput>,
+  ): EntryResult {
+    const { client } = envelope
+    if (envelope._tag === "Opening")
+      return { _tag: "Answered", client, answer: this.execution.open(envelope) }
+    this.messaging?.beginEntry(isReplayed)
+    const answer = this.execution.execute(envelope, isReplayed, this.#semantics)
+    this.messaging?.endEntry(isReplayed, outputs)
+    return answer === undefined ? DONE : { _tag: "Answered", client, answer }
+  }
+
+  #reconfigure(roster: Roster, source: string): EntryResult {
+    if (!this.voter.follow(roster, source)) return REJECTED
+    this.cutover.reconfigured(roster, this.#cursor.seq, this.#cursor.timeNs)
+    this.messaging?.outbox.reconfigured()
+    return { _tag: "Reconfigured", roster }
+  }
+
+  /** Sets the class versions for the entries that follow. */
+  #upgrade(schema: Schema, source: string): EntryResult {
+    const { seq, chain } = this.#cursor
+    const build = this.schema.follow(schema, { source, seq })
+    if (build === "ignored") return REJECTED
+    this.cutover.upgraded(schema)
+    if (this.cutover.isFollowing || this.#shadow !== undefined) return DONE
+    if (build === "stops") this.stoppedAt = { seq, chain }
+    return { _tag: "Upgraded", build }
+  }
+
+  #compact(resultsUpTo: number | undefined): EntryResult {
+    if (resultsUpTo === undefined || !this.#takesRequests) return DONE
+    this.sessions.dropResults((answer) => answer.seq <= resultsUpTo)
+    return { _tag: "Compacted" }
+  }
+
+  /** Whether an operator's request for a checkpoint counts at this entry. A switch of builds takes precedence. */
+  get #takesRequests(): boolean {
+    const hasCheckpoints = this.#options.checkpointEveryBatches !== undefined || this.#shadow !== undefined
+    return (
+      hasCheckpoints && this.executes && !this.cutover.takesOver && !this.cutover.isMarked(this.#cursor.seq)
+    )
+  }
+
+  get #isFollowing(): boolean {
+    return this.cutover.isFollowing && this.#shadow === undefined
+  }
+
+  get #semantics(): number {
+    return this.#shadow?.semantics ?? this.cutover.semantics
+  }
+}
+
+const DONE: EntryResult = { _tag: "Done" }
+const REJECTED: EntryResult = { _tag: "Rejected" }
+
+function buildEventOf({ build, since, before }: BuildActivation): ReplicaEvent {
+  const differences = before ? describeBuildDifferences(before, build) : []
+  return { event: "build", build: build.digest, since, differences }
+}
