@@ -8,6 +8,7 @@ import {
   Malformed,
   type Roster,
   unlessMalformed,
+  invariant,
 } from "@lockstep/core"
 import type { CheckpointChanges } from "../../protocol/checkpoint.ts"
 import type { HaltReport } from "../../protocol/halt.ts"
@@ -25,6 +26,27 @@ import type { BuildCutover, DueCheckpoint } from "./build-cutover.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 import { type EntryResult, PartitionState } from "./partition-state.ts"
 
+/** What a replica is doing. `NEXT_PHASES` lists the moves between phases. */
+type Phase =
+  /** The replica reads the log, and executes it if its build is the active one. */
+  | { readonly _tag: "Following" }
+  /** The replica needs a peer's checkpoint at or after `from`, and waits to be attached to the log. */
+  | { readonly _tag: "AwaitingTransfer"; readonly from: number }
+  /** The replica neither executes nor votes. `from` is 0 if any checkpoint that the log continues will do. */
+  | { readonly _tag: "Transferring"; readonly from: number; readonly transfer: StateTransfer }
+  /** The replica only listens to its peers, whose progress may prove that the fault is its own. */
+  | { readonly _tag: "Halted"; readonly report: HaltReport }
+  /** The shell replaces this instance with a new one. `report` is set if the replica had halted. */
+  | { readonly _tag: "Replaced"; readonly report: HaltReport | undefined }
+
+const NEXT_PHASES: Readonly<Record<Phase["_tag"], ReadonlyArray<Phase["_tag"]>>> = {
+  Following: ["AwaitingTransfer", "Transferring", "Halted", "Replaced"],
+  AwaitingTransfer: ["Transferring", "Halted"],
+  Transferring: ["Following", "Halted", "Replaced"],
+  Halted: ["Replaced"],
+  Replaced: [],
+}
+
 /**
  * Replica protocol of the state machine mode, for one partition. The replica executes log entries, and sends
  * each result to the client as a vote. The replica's state depends only on the content of the log, not on
@@ -39,19 +61,14 @@ export class StateMachineReplica implements ReplicaProtocol {
   readonly #peers: PeerGossip
   readonly #checkpoints: CheckpointTracker
   readonly #holding: CheckpointPolicy
-  /** The log position from which to search for an attested checkpoint, if one is needed from a peer. */
-  #fetchFrom: number | undefined
+  #phase: Phase = { _tag: "Following" }
   #reportedWaitReason: string | undefined
   /** Whether the replica has resent its last checkpoint digest, which the log may have missed. */
   #hasAttestedAtStart = false
   /** Describes the mismatch if f+1 other replicas report a checkpoint digest that differs from ours. */
   #divergence: string | undefined
-  /** The state transfer in progress, if any. */
-  #transfer: StateTransfer | undefined
   /** The rows of the checkpoint that the replica starts from, if they still have to be written to disk. */
   #toPersist: CheckpointChanges | undefined
-  /** Set after `Install` or `Rejoin`: the I/O layer then replaces this instance with a new one. */
-  #isDone = false
   readonly #cursor: LogCursor
   /**
    * The position at which the log ended when this replica first connected to it. The replica replays the
@@ -59,7 +76,6 @@ export class StateMachineReplica implements ReplicaProtocol {
    * entries. A client that still needs a vote requests it.
    */
   #replayUntil: number | undefined
-  #halted: HaltReport | undefined
   #malformed = 0
   /** The monotonic time, in milliseconds, that was last passed to `step()`. */
   #nowMs = 0
@@ -78,25 +94,26 @@ export class StateMachineReplica implements ReplicaProtocol {
     this.#peers = peers
     this.#checkpoints = checkpoints
     const start = restoreReplica(options, { state, cursor, peers, checkpoints })
-    this.#fetchFrom = start.fetchFrom
+    if (start.fetchFrom !== undefined) this.#enter({ _tag: "AwaitingTransfer", from: start.fetchFrom })
     this.#toPersist = start.toPersist
   }
 
   get status(): ReplicaStatus {
     const { actors, sessions, schema, execution, messaging, stoppedAt } = this.#state
     const { seq: applied, chain } = stoppedAt ?? this.#cursor
+    const phase = this.#phase
     return {
       applied,
       chain,
-      from: this.#transfer?.from ?? Math.max(1, this.#cursor.seq),
+      from: phase._tag === "Transferring" ? phase.transfer.from : Math.max(1, this.#cursor.seq),
       caughtUp:
-        this.#transfer === undefined &&
+        phase._tag !== "Transferring" &&
+        phase._tag !== "Replaced" &&
         schema.waitReason === undefined &&
         // A replica on probation announces no build, and no peer waits for it.
         (this.#cutover.isReadyAs(this.#voter.role) || this.#voter.probation === "open") &&
-        this.#replayUntil !== undefined &&
-        this.#cursor.seq >= this.#replayUntil,
-      halted: this.#halted,
+        this.#hasReadAll,
+      halted: "report" in phase ? phase.report : undefined,
       actors: actors.size,
       resident: actors.resident,
       sessions: sessions.size,
@@ -124,25 +141,41 @@ export class StateMachineReplica implements ReplicaProtocol {
     this.#nowMs = now?.monotonicMs ?? this.#nowMs
     if (now !== undefined) this.#state.messaging?.observeClock(now)
     const outputs: Array<ReplicaOutput> = []
-    if (this.#isDone) return outputs
-    if (this.#halted !== undefined) {
-      if (input._tag === "Peer") this.#handleReportAfterHalt(this.#halted, input.from, input.bytes, outputs)
-      return outputs
-    }
-    if (this.#transfer !== undefined) this.#stepTransfer(this.#transfer, input, outputs)
+    const phase = this.#phase
+    if (phase._tag === "Halted" && input._tag === "Peer")
+      this.#handleReportAfterHalt(phase.report, input.from, input.bytes, outputs)
+    if (phase._tag === "Halted" || phase._tag === "Replaced") return outputs
+    if (phase._tag === "Transferring") this.#stepTransfer(phase.transfer, input, outputs)
     else if (input._tag === "Attached") this.#attach(input, outputs)
-    else if (this.#fetchFrom === undefined) this.#stepRunning(input, outputs)
+    else if (phase._tag === "Following") this.#stepFollowing(input, outputs)
     this.#reportWaitReason(outputs)
-    if (this.#halted === undefined && !this.#isDone) this.#stepCutover(outputs)
+    if (!this.#hasEnded) this.#stepCutover(outputs)
     this.#state.messaging?.poll(this.#isExecuting ? this.#cutover.releasedUpTo : undefined, outputs)
     return outputs
   }
 
+  #enter(next: Phase): void {
+    const { _tag: current } = this.#phase
+    invariant(NEXT_PHASES[current].includes(next._tag), `a replica may go from ${current} to ${next._tag}`)
+    this.#phase = next
+  }
+
+  #isIn(tag: Phase["_tag"]): boolean {
+    return this.#phase._tag === tag
+  }
+
+  get #hasEnded(): boolean {
+    return this.#isIn("Halted") || this.#isIn("Replaced")
+  }
+
   /** Whether the replica has caught up, and executes new entries with the right build. */
   get #isExecuting(): boolean {
-    const isStopped =
-      (this.#halted ?? this.#transfer ?? this.#fetchFrom ?? this.#state.stoppedAt) !== undefined
-    return !isStopped && !this.#isDone && this.#hasReadAll && this.#isBuildConfirmed
+    return (
+      this.#isIn("Following") &&
+      this.#state.stoppedAt === undefined &&
+      this.#hasReadAll &&
+      this.#isBuildConfirmed
+    )
   }
 
   /**
@@ -152,7 +185,7 @@ export class StateMachineReplica implements ReplicaProtocol {
    */
   #stepCutover(outputs: Array<ReplicaOutput>): void {
     this.#sendReleased(outputs)
-    if (this.#transfer !== undefined || !this.#hasReadAll) return
+    if (this.#isIn("Transferring") || !this.#hasReadAll) return
     if (!this.#hasAttestedAtStart && this.#cutover.isStated) this.#attest(this.#checkpoints.last(), outputs)
     this.#hasAttestedAtStart = true
     const mayAnnounce = this.#voter.role !== "unlisted" && this.#voter.probation !== "open"
@@ -161,9 +194,8 @@ export class StateMachineReplica implements ReplicaProtocol {
     const [due, waiver] = [this.#cutover.dueAs(this.#voter.role), this.#cutover.waiver]
     if (waiver !== undefined) outputs.push({ _tag: "Waive", bytes: waiver })
     if (due === undefined) return
-    this.#fetchFrom = due.certified.seq + 1
-    this.#transfer = this.#newTransfer(this.#fetchFrom, due)
-    outputs.push(...this.#transfer.tick())
+    const from = due.certified.seq + 1
+    outputs.push(...this.#beginTransfer({ from, searchFrom: from, due }).tick())
   }
 
   #sendReleased(outputs: Array<ReplicaOutput>): void {
@@ -171,7 +203,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       this.#vote(client, answer, outputs, "designated")
   }
 
-  #stepRunning(input: ReplicaInput, outputs: Array<ReplicaOutput>): void {
+  #stepFollowing(input: ReplicaInput, outputs: Array<ReplicaOutput>): void {
     switch (input._tag) {
       case "Entries":
         for (const entry of input.entries) if (!this.#follow(entry, outputs)) break
@@ -210,7 +242,7 @@ export class StateMachineReplica implements ReplicaProtocol {
         this.#cutover.tick(this.#hasReadAll ? this.#cursor.timeNs : undefined)
         const standing = this.#cursor.tick(this.#nowMs)
         if (standing !== "wait") this.#handleDiscontinuity(standing, outputs)
-        if (this.#halted !== undefined) return
+        if (this.#hasEnded) return
         this.#sendToPeers(this.#peers.tick(this.status.applied, this.status.chain), outputs)
         this.#persist(this.#checkpoints.persistRetries(), outputs)
         this.#attest(this.#checkpoints.tick(), outputs)
@@ -223,13 +255,9 @@ export class StateMachineReplica implements ReplicaProtocol {
   #reportWaitReason(outputs: Array<ReplicaOutput>): void {
     // The active build in the restored checkpoint may be long outdated.
     const turn = this.#hasReadAll ? this.#cutover.waitReason : undefined
-    const waits = this.#state.schema.waitReason ?? turn ?? this.#transfer?.waitReason
-    if (
-      waits !== undefined &&
-      waits !== this.#reportedWaitReason &&
-      this.#halted === undefined &&
-      !this.#isDone
-    )
+    const fetching = this.#phase._tag === "Transferring" ? this.#phase.transfer.waitReason : undefined
+    const waits = this.#state.schema.waitReason ?? turn ?? fetching
+    if (waits !== undefined && waits !== this.#reportedWaitReason && !this.#hasEnded)
       outputs.push({ _tag: "Report", event: { event: "waits", detail: waits } })
     this.#reportedWaitReason = waits
   }
@@ -241,8 +269,7 @@ export class StateMachineReplica implements ReplicaProtocol {
         "log-recreated",
         `the log was deleted and recreated: the log in NATS has id ${log.logId}, but this replica's data belongs to the log with id ${this.#options.logId}`,
       )
-    const isFetching = this.#transfer !== undefined || this.#fetchFrom !== undefined
-    if (log.firstSeq > Math.max(1, this.#cursor.seq) || isFetching)
+    if (log.firstSeq > Math.max(1, this.#cursor.seq) || !this.#isIn("Following"))
       return this.#catchUpFromPeers(log, outputs)
     if (this.#toPersist !== undefined) outputs.push({ _tag: "Persist", changes: this.#toPersist })
     this.#toPersist = undefined
@@ -253,30 +280,47 @@ export class StateMachineReplica implements ReplicaProtocol {
   /** Starts a state transfer, because the log no longer reaches back. Halts if checkpoints are disabled. */
   #catchUpFromPeers(log: LogConnectedInput, outputs: Array<ReplicaOutput>): void {
     const { checkpointEveryBatches } = this.#options
-    const firstSeq = Math.max(log.firstSeq, this.#fetchFrom ?? 0)
+    const phase = this.#phase
+    const from = "from" in phase ? phase.from : 0
+    const firstSeq = Math.max(log.firstSeq, from)
     if (checkpointEveryBatches === undefined)
       return this.#halt(
         outputs,
         "log-gap",
         `this replica cannot catch up: it needs log entries before entry ${firstSeq}, but those entries were deleted, and checkpoints are disabled`,
       )
-    const known = this.#voter.latest
-    this.#transfer ??= this.#newTransfer(firstSeq)
-    this.#transfer.attached(firstSeq, log.roster ?? known, log.rosterSince)
-    outputs.push(...this.#transfer.tick())
+    const transfer =
+      phase._tag === "Transferring" ? phase.transfer : this.#beginTransfer({ from, searchFrom: firstSeq })
+    transfer.attached(firstSeq, log.roster ?? this.#voter.latest, log.rosterSince)
+    outputs.push(...transfer.tick())
   }
 
   /**
-   * Creates a state transfer that searches the log for a checkpoint, starting at position `from`. Pass `due`
-   * to fetch one specific checkpoint instead, when this replica's build takes over from another build.
+   * Starts a state transfer that searches the log for a checkpoint. With `due`, it fetches that checkpoint instead,
+   * because this replica's build takes over from another.
    */
-  #newTransfer(from: number, due?: DueCheckpoint): StateTransfer {
+  #beginTransfer({
+    from,
+    searchFrom,
+    due,
+  }: {
+    readonly from: number
+    readonly searchFrom: number
+    readonly due?: DueCheckpoint
+  }): StateTransfer {
     const { replica, staged = [] } = this.#options
     const [roster, holding, build] = [this.#voter.latest, this.#holding, this.#state.schema]
-    return new StateTransfer({ from, replica, roster, holding, build, staged, due })
+    const transfer = new StateTransfer({ from: searchFrom, replica, roster, holding, build, staged, due })
+    this.#enter({ _tag: "Transferring", from, transfer })
+    return transfer
   }
 
-  /** Handles an input during a state transfer. The replica neither executes nor votes meanwhile. */
+  /** Reconnects to the log, in order to fetch a checkpoint at or after `from`. */
+  #awaitTransfer(from: number, outputs: Array<ReplicaOutput>): void {
+    this.#enter({ _tag: "AwaitingTransfer", from })
+    outputs.push({ _tag: "Reattach" })
+  }
+
   #stepTransfer(transfer: StateTransfer, input: ReplicaInput, outputs: Array<ReplicaOutput>): void {
     if (input._tag === "Entries") transfer.read(input.entries)
     else if (input._tag === "Answer") {
@@ -289,15 +333,16 @@ export class StateMachineReplica implements ReplicaProtocol {
       if (transfer.isOutdated) return this.#resumeFollowing(outputs)
     } else if (input._tag === "Attached") this.#attach(input, outputs)
     const checkpoint = transfer.complete
-    if (checkpoint === undefined) return
-    this.#isDone = true
+    if (checkpoint === undefined || this.#hasEnded) return
+    this.#enter({ _tag: "Replaced", report: undefined })
     const { takesOverAt } = transfer
     outputs.push({ _tag: "Install", checkpoint, ...(takesOverAt !== undefined && { takesOverAt }) })
   }
 
   /** Abandons a transfer that no peer serves, and reads on: the log may name a later checkpoint to fetch. */
   #resumeFollowing(outputs: Array<ReplicaOutput>): void {
-    this.#transfer = this.#fetchFrom = this.#replayUntil = undefined
+    this.#enter({ _tag: "Following" })
+    this.#replayUntil = undefined
     outputs.push({ _tag: "Reattach" })
   }
 
@@ -323,11 +368,11 @@ export class StateMachineReplica implements ReplicaProtocol {
       this.#rejoin(outputs, "store-damaged", cause.message)
     }
     this.#rejoinIfDiverged(outputs)
-    return this.#halted === undefined && !this.#isDone && this.#fetchFrom === undefined
+    return this.#isIn("Following")
   }
 
   #rejoinIfDiverged(outputs: Array<ReplicaOutput>): void {
-    if (this.#divergence !== undefined && this.#isBuildConfirmed && this.#fetchFrom === undefined)
+    if (this.#divergence !== undefined && this.#isBuildConfirmed && this.#isIn("Following"))
       this.#rejoin(outputs, "state-diverged", this.#divergence)
   }
 
@@ -358,7 +403,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     this.#handleResult(applied.result, outputs)
     // The next entry may switch builds, which discards the withheld votes.
     if (applied.envelope?._tag === "Attestation" && this.#isBuildConfirmed) this.#sendReleased(outputs)
-    if (!this.#state.executes || this.#fetchFrom !== undefined) return
+    if (!this.#state.executes || !this.#isIn("Following")) return
     if (this.#cutover.isMarked(seq)) this.#persist(this.#checkpoints.takeAtMark(isReplaying), outputs)
     else if (!this.#cutover.takesOver)
       this.#persist(this.#checkpoints.read(entry, applied, isReplaying), outputs)
@@ -420,10 +465,7 @@ export class StateMachineReplica implements ReplicaProtocol {
         "wrong-build",
         `${this.#state.schema.waitReason}. This replica halted, because changing class versions requires checkpoints, and checkpoints are disabled`,
       )
-    if (build === "wrong-past") {
-      this.#fetchFrom = this.#cursor.seq + 1
-      return void outputs.push({ _tag: "Reattach" })
-    }
+    if (build === "wrong-past") return this.#awaitTransfer(this.#cursor.seq + 1, outputs)
     this.#persist(this.#checkpoints.takeNow(this.#isReplaying), outputs)
   }
 
@@ -440,6 +482,7 @@ export class StateMachineReplica implements ReplicaProtocol {
 
   #persist(complete: ReadonlyArray<CheckpointChanges>, outputs: Array<ReplicaOutput>): void {
     for (const changes of complete) {
+      invariant(changes.seq <= this.#cursor.seq, "a checkpoint covers only entries that have been applied")
       outputs.push({ _tag: "Persist", changes })
       this.#attest(this.#checkpoints.attestation(changes.seq), outputs)
     }
@@ -484,6 +527,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     outputs: Array<ReplicaOutput>,
     send: VotePayloadMode,
   ): void {
+    invariant(answer.seq <= this.#cursor.seq, "a replica votes only on entries that it has executed")
     if (!this.#isBuildConfirmed) return
     for (const bytes of this.#voter.vote(client, answer, send, this.#state.execution.spansOf(answer)))
       outputs.push({ _tag: "Send", to: client, bytes })
@@ -498,11 +542,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     if (mayBeWhole) outputs.push({ _tag: "Reattach", complaint: this.#report(reason, detail) })
     else if (goesOnAt === undefined || this.#options.checkpointEveryBatches === undefined)
       this.#halt(outputs, reason, detail)
-    else {
-      // A replica that attests a checkpoint past the gap has executed the missing entries.
-      this.#fetchFrom = goesOnAt
-      outputs.push({ _tag: "Reattach" })
-    }
+    else this.#awaitTransfer(goesOnAt, outputs) // a replica that attests past the gap has executed the missing entries
   }
 
   /**
@@ -528,14 +568,15 @@ export class StateMachineReplica implements ReplicaProtocol {
    */
   #rejoin(outputs: Array<ReplicaOutput>, reason: HaltReport["reason"], detail: string): void {
     if (this.#voter.probation !== undefined) return this.#halt(outputs, reason, detail)
-    this.#isDone = true
+    this.#enter({ _tag: "Replaced", report: this.status.halted })
     outputs.push({ _tag: "Rejoin", report: this.#report(reason, detail) })
   }
 
   #halt(outputs: Array<ReplicaOutput>, reason: HaltReport["reason"], detail: string): void {
-    if (this.#halted !== undefined) return
-    this.#halted = this.#report(reason, detail)
-    outputs.push({ _tag: "Halt", report: this.#halted })
+    if (this.#isIn("Halted")) return
+    const report = this.#report(reason, detail)
+    this.#enter({ _tag: "Halted", report })
+    outputs.push({ _tag: "Halt", report })
   }
 
   #report(reason: HaltReport["reason"], detail: string): HaltReport {
