@@ -19,6 +19,7 @@ import {
   partitionOf,
   type ReplicaId,
   unlessMalformed,
+  invariant,
 } from "@lockstep/core"
 import { flag, varint } from "@lockstep/core/codec"
 import type { PartitionAddress } from "./address.ts"
@@ -104,6 +105,7 @@ export class TransactionalOutbox {
   /** The size of the messages from other groups that wait in the inbox. */
   #receivedBytes = 0
   #nowMs = 0
+  #isInStep = false
   #newDeadLetters: Array<DeadLetter> = []
 
   constructor(options: OutboxOptions) {
@@ -203,10 +205,12 @@ export class TransactionalOutbox {
   /** Starts a step at the given time. */
   begin(nowMs: number): void {
     this.#nowMs = Math.floor(nowMs)
+    this.#isInStep = true
   }
 
   /** Ends a step. Returns the dead letters that it has made. */
   seal(): ReadonlyArray<DeadLetter> {
+    this.#isInStep = false
     this.outbound.seal(this.#nowMs)
     this.events.seal(this.#nowMs, this.#settings.limits)
     if (this.#counter !== (this.#counterRow.get("") ?? 0)) this.#counterRow.set("", this.#counter)
@@ -335,11 +339,13 @@ export class TransactionalOutbox {
 
   /** Sets or deletes a row that storage already has in this form, between steps. Throws Malformed. */
   load(key: string, bytes: Uint8Array | undefined): void {
+    invariant(!this.#isInStep, "rows are loaded only between the steps of an outbox")
     this.#store.load(key, bytes)
   }
 
   /** Returns the rows that have changed since the last call. Call it between steps. */
   takeChanges(): Array<OutboxRowChange> {
+    invariant(!this.#isInStep, "storage never takes half of an outbox's step")
     return this.#store.takeChanges()
   }
 
@@ -470,6 +476,7 @@ export class TransactionalOutbox {
 
   /** Returns false if the message has become a dead letter instead. */
   #enqueue(delivery: Delivery): boolean {
+    invariant(delivery.number === this.#counter, "a delivery joins the inbox at its end, under a new number")
     const { hops } = this.#settings.limits
     const isAllowed = delivery.message.hops < hops
     if (isAllowed) this.#inbox.set(delivery.number, delivery)
@@ -495,6 +502,7 @@ export class TransactionalOutbox {
     // The arguments may be a view that retains a whole log entry.
     const message = { ...delivery.message, args: new Uint8Array(delivery.message.args) }
     const letter = { delivery: { ...delivery, timer: 0, message }, failedAtMs: this.#nowMs, code, detail }
+    invariant(this.#deadLetters.get(delivery.number) === undefined, "no dead letter replaces another")
     this.#deadLetters.set(delivery.number, letter)
     this.#newDeadLetters.push(letter)
   }
@@ -550,6 +558,7 @@ export class TransactionalOutbox {
     const isOwn = senderGroup === this.address.group
     this.backlog.add(isOwn ? message.senderType : message.type, bytes)
     if (!isOwn) this.#receivedBytes += bytes
+    invariant(this.#receivedBytes >= 0, "no more bytes leave the inbox than have entered it")
   }
 
   #isLocal({ group, partition }: PartitionAddress): boolean {

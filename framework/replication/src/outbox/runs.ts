@@ -1,5 +1,5 @@
 import type { RunState } from "@lockstep/actor"
-import { asBuffer } from "@lockstep/core"
+import { asBuffer, invariant } from "@lockstep/core"
 import {
   bytes,
   type Codec,
@@ -131,6 +131,12 @@ export class Runs {
   }
 
   set(run: Run): void {
+    const { state, dueMs, isWatching, effects, pending, parents } = run
+    invariant(pending === "" || state === "suspended", "only a suspended run keeps inputs for later")
+    invariant(
+      isOpen(run) || (dueMs !== undefined && !isWatching && effects.length + parents.length === 0),
+      "a run that has ended waits for nothing, owes no reply, and will be forgotten",
+    )
     this.#rows.set(run.token, run)
   }
 
@@ -195,6 +201,10 @@ export class Runs {
     if (run.state === "suspended") this.#suspendedCount += sign
     if (isOpen(run)) this.#openCount += sign
     else this.#endedBytes += sign * (RUN_OVERHEAD_BYTES + run.history.length + run.detail.length)
+    invariant(
+      0 <= this.#suspendedCount && this.#suspendedCount <= this.#openCount && this.#endedBytes >= 0,
+      "the counts of runs follow their rows: 0 ≤ suspended ≤ open",
+    )
   }
 }
 

@@ -25,6 +25,7 @@ import {
   writeRefusedOutcome,
   writeReturnedOutcome,
   unlessMalformed,
+  invariant,
 } from "@lockstep/core"
 import { isSameStep, type StepAddress } from "../../outbox/message.ts"
 import { type Delivery, senderStepOf } from "../../outbox/inbox.ts"
@@ -78,6 +79,7 @@ export class WorkflowEngine implements WorkflowHooks {
   /** Starts an entry, and wakes the runs that are due. */
   begin(entry: WorkflowEntry): void {
     const { runs, settings, isFull } = this.#outbox
+    invariant(entry.seq >= this.#entry.seq, "runs advance in the order of the log")
     this.#entry = entry
     if (runs.size === 0) return
     runs.forget(entry.nowMs, settings.limits.perEntry)
@@ -193,7 +195,8 @@ export class WorkflowEngine implements WorkflowHooks {
       effects: NONE,
       parents: NONE,
     }
-    const live = createLiveRun(run, this.#options) as LiveRun // the workflow's method has just been called
+    const live = createLiveRun(run, this.#options)
+    invariant(typeof live !== "string", "the workflow whose method has just been called exists")
     const update = new RunUpdate(run, live, this.#surroundings())
     update.start()
     this.#store(update.finish(), live)
@@ -236,10 +239,13 @@ export class WorkflowEngine implements WorkflowHooks {
       update.checkConditions()
     }
     change(update)
-    this.#store(update.finish(), live)
+    const next = update.finish()
+    invariant(next.history.length >= run.history.length, "a run's history only grows")
+    this.#store(next, live)
   }
 
   #suspend(run: Run, mismatch: string, input: HistoryEvent | undefined): void {
+    invariant(isOpen(run), "a run that has ended is never opened again")
     const isRepeated = input?._tag === "Cancel" && eventsOf(run.pending).some(({ _tag }) => _tag === "Cancel")
     const ended = input?._tag === "End" ? input.step : undefined
     this.#live.delete(run.token)
