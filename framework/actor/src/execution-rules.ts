@@ -28,7 +28,7 @@ export function executionRulesOf(
   message: ReceivedMessage | undefined,
 ): ExecutionRules {
   if (semantics <= LEGACY_SEMANTICS_VERSION && mayBeLegacy && message === undefined) return RULES_2
-  return RULES_3
+  return semantics <= 3 ? RULES_3 : CURRENT_RULES
 }
 
 const RULES_2: ExecutionRules = {
@@ -49,5 +49,5 @@ const RULES_3: ExecutionRules = {
   backlogRefusesRepetitions: true,
 }
 
-/** The rules of the modes in which one replica executes a command. */
+/** The rules of `SEMANTICS_VERSION`, and of the modes in which one replica executes a command. */
 export const CURRENT_RULES: ExecutionRules = { ...RULES_3, backlogRefusesRepetitions: false }

@@ -103,14 +103,10 @@ export function describeBuildDifferences(from: Build, to: Build): ReadonlyArray<
 
 /**
  * The current version of the rules by which a state machine replica turns log entries into outcomes and
- * state. The version is part of every build's identity. Version 3 added these rules:
- *
- * - Replicas validate arguments.
- * - A query never creates an actor.
- * - An idempotency key belongs to the caller that first used it.
- * - An idempotency key is remembered whenever its command's changes are kept.
+ * state. The version is part of every build's identity. `execution-rules.ts` in the actor package lists the
+ * differences between versions.
  */
-export const SEMANTICS_VERSION = 3
+export const SEMANTICS_VERSION = 4
 
 /**
  * The version of the execution rules that replicas use for a log that does not record a version. Logs written

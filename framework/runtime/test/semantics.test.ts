@@ -2,16 +2,22 @@ import { execFileSync } from "node:child_process"
 import { mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { Command, Query, Replicated } from "@lockstep/actor"
-import { startServer } from "@lockstep/nats"
-import { stateMachine } from "@lockstep/replication"
+import { Command, Query, Replicated, type ActorContext } from "@lockstep/actor"
+import { startServer, openConnection, type Server } from "@lockstep/nats"
+import { stateMachine, DEFAULT_MESSAGING_LIMITS } from "@lockstep/replication"
 import { expect, it, onTestFinished } from "vitest"
 import { z } from "zod"
+import { ActorError } from "@lockstep/core"
+import { changeOutbox } from "@lockstep/operator"
 import { HostGroup } from "../../../test/groups/hosts.ts"
 
-// The fixture is a log of release f919c28, without checkpoints. An older caller paid −500, a query created an
+// The fixture is a log of Lockstep 0.0.2, without checkpoints. An older caller paid −500, a query created an
 // actor, and payAndLog(10) ran three times under one idempotency key. The replicas had this state digest:
-const STATE = "b8098dca96a8fd3afe7233ecf938c8e0eb2e6ad627750b40cccaec48cbe980dd"
+const STATE_2 = "b8098dca96a8fd3afe7233ecf938c8e0eb2e6ad627750b40cccaec48cbe980dd"
+
+// A log of Lockstep 0.1.0. A query read an unused wallet, and payAndLog(10) was called three times under one key.
+// Then order() filled the backlog, and its repetition was refused.
+const STATE_3 = "65413aab73b048ccd45c090e806a3332c30d4a6134b708189f345af6f6e23993"
 
 @Replicated({ name: "second/Wallet", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })
 class Wallet {
@@ -34,16 +40,68 @@ class Wallet {
   }
 }
 
-it("replays an earlier release's log with that release's semantics, and switches once the build is declared", async () => {
-  const folder = mkdtempSync(join(tmpdir(), "lockstep-semantics-"))
-  onTestFinished(() => rmSync(folder, { recursive: true, force: true }))
-  execFileSync("tar", ["-xzf", join(import.meta.dirname, "formats/semantics-2.tar.gz"), "-C", folder])
-  await using server = await startServer({ storeDir: join(folder, "log") })
+@Replicated({
+  name: "third/Shop",
+  version: 1,
+  mode: stateMachine({ faults: 1, faultModel: "byzantine" }),
+  messaging: true,
+})
+class Shop {
+  orders = 0
+
+  @Command()
+  order(context: ActorContext): number {
+    context.send(Shop, "warehouse").ship()
+    return ++this.orders
+  }
+
+  @Command()
+  ship(): void {
+    throw new ActorError("OutOfStock")
+  }
+}
+
+it("replays a log of version 2 under its own rules, and switches once the build is declared", async () => {
+  await using server = await serverWith("semantics-2")
   await using group = await HostGroup.start([Wallet], { server, hosting: { determinism: "guarded" } })
-  expect(group.host("r0").status[0]?.stateDigest()).toBe(STATE)
+  expect(group.host("r0").status[0]?.stateDigest()).toBe(STATE_2)
   await expect.poll(() => group.host("r0").status[0]?.build, { timeout: 60_000 }).toBeDefined()
   await using client = await group.connect()
   const wallet = client.actor(Wallet, "a", { idempotencyKey: "today" })
   for (let i = 0; i < 3; i++) await expect(wallet.payAndLog(10)).rejects.toThrow("Nondeterminism")
   expect(await wallet.balance()).toBe(560)
 })
+
+it.each([
+  ["switches once a build is declared", true, 1],
+  ["keeps them in a group that records no builds", false, "Overloaded"],
+])("replays a log of version 3 under its own rules, and %s", async (_name, disks, repetition) => {
+  await using server = await serverWith("semantics-3")
+  await using group = await HostGroup.start([Shop, Wallet], {
+    server,
+    disks,
+    hosting: { determinism: "guarded" },
+  })
+  expect(group.host("r0").status[0]?.stateDigest()).toBe(STATE_3)
+  await expect.poll(() => group.host("r0").status[0]?.build !== undefined, { timeout: 60_000 }).toBe(disks)
+  await using client = await group.connect()
+  const connection = await openConnection({ servers: server.url, name: "operator" })
+  onTestFinished(() => connection.close())
+  const limit = (classBacklogBytes: number) =>
+    changeOutbox(connection, {
+      group: "main",
+      change: { _tag: "Limits", limits: { ...DEFAULT_MESSAGING_LIMITS, classBacklogBytes } },
+    })
+  const order = () => client.actor(Shop, "b", { idempotencyKey: "today" }).order()
+  await limit(1_000_000)
+  await order()
+  await limit(10)
+  expect(await order().catch((error: Error) => error.name)).toBe(repetition)
+})
+
+function serverWith(fixture: string): Promise<Server> {
+  const folder = mkdtempSync(join(tmpdir(), "lockstep-semantics-"))
+  onTestFinished(() => rmSync(folder, { recursive: true, force: true }))
+  execFileSync("tar", ["-xzf", join(import.meta.dirname, `formats/${fixture}.tar.gz`), "-C", folder])
+  return startServer({ storeDir: join(folder, "log") })
+}
