@@ -1,52 +1,118 @@
-export * from "./actor-class.ts"
-export * from "./actor-table.ts"
-export * from "./arguments.ts"
-export { type ChangeTracker } from "./change-tracker.ts"
-export * from "./client.ts"
-export * from "./context.ts"
+export { accessDenialReason, type CallerIdentityMode, messageDenialReason } from "./access.ts"
+export { type CommandScope, isDeleting } from "./action-context.ts"
+export type { ActorClass, ActorDefinition, ActorMethod } from "./actor-class.ts"
+export type { ActorContext, MessageSender, ParametersWithoutContext } from "./actor-context.ts"
+export { ActorTable, type Determinism, type ResolvedMethod } from "./actor-table.ts"
+export { decodeResult, encodeArguments } from "./arguments.ts"
+export type { ChangeTracker } from "./change-tracker.ts"
+export { type ActorCallTarget, type ActorClient, checkActorKey, createClientMethods } from "./client.ts"
+export { sourceParametersOf } from "./context-parameter.ts"
+export { CommandContext, commandIdentityOf, type CommandPosition } from "./context.ts"
 export type { CrdtAdapter } from "./crdt-adapter.ts"
-export * from "./decorators.ts"
-export * from "./definition.ts"
-export * from "./dependency.ts"
-export { CURRENT_RULES } from "./execution-rules.ts"
-export * from "./executor.ts"
-export * from "./injector.ts"
-export * from "./guard.ts"
-export * from "./observer.ts"
-export { RESULT_BYTES_MAX } from "./outcome.ts"
-export * from "./stopwatch.ts"
-export { type Migration, type Migrations, WrongBuild } from "./migration.ts"
-export { callMethod } from "./rehydrate.ts"
 export {
+  Command,
+  Query,
+  Replicated,
+  type ReplicatedOptions,
+  Workflow,
+  type WorkflowOptions,
+} from "./decorators.ts"
+export {
+  checkFieldsArePlainData,
+  DECLARATION_METADATA_KEY,
+  defineActor,
+  defineActors,
+  DefinitionError,
+  newActor,
+} from "./definition.ts"
+export { DELETED_ROW, isDeletedRow, isTombstone, TombstoneIndex } from "./deletion.ts"
+export { type Dependency, dependency, type InjectionToken, provide, type Provider } from "./dependency.ts"
+export { type Duration, millisecondsOf } from "./duration.ts"
+export { CURRENT_RULES } from "./execution-rules.ts"
+export type { ActorToExecute, ExecutionRequest, ExecutionResult } from "./execution.ts"
+export { decodeActorFromRow, Executor } from "./executor.ts"
+export { determinismGuard, type GuardExemptCallHandler, guardProcess, Nondeterminism } from "./guard.ts"
+export { checkIdempotencyKey, withIdempotencyKey } from "./idempotency.ts"
+export { Injector } from "./injector.ts"
+export type { UncaughtError } from "./invoker.ts"
+export { KeyIndex, type StoredRowIds } from "./key-index.ts"
+export {
+  type BucketKeys,
+  keyListingDenialReason,
+  type KeyPage,
+  keyPageAt,
+  KEYS_CALL_KEY,
+  KEYS_METHOD,
+} from "./key-listing.ts"
+export { outlet } from "./logger.ts"
+export {
+  type Action,
+  classVersionsOf,
+  EXPIRE_METHOD,
+  hasWorkflows,
+  type MessageRoutes,
+  type ReceivedMessage,
+  type SendAction,
+  senderIdOf,
+  senderNameOf,
+  type StartAction,
+  usesMessaging,
+  usesWorkflows,
+} from "./messaging.ts"
+export { findMethod } from "./method-lookup.ts"
+export { type Migration, type Migrations, WrongBuild } from "./migration.ts"
+export {
+  type ActorLogger,
+  type ActorLogLine,
+  type CommandIdentity,
+  type CommandObserver,
+  type CommandTraceHandle,
+  createLogger,
+  handlerTraceOf,
+  isObserved,
+  isSampled,
+  type TracedCommand,
+} from "./observer.ts"
+export { OUTBOX_CLASS } from "./outbox-class.ts"
+export { RESULT_BYTES_MAX } from "./outcome.ts"
+export { mainGlobal } from "./realm.ts"
+export { callMethod } from "./rehydrate.ts"
+export { ACTOR_ROW_PREFIX, actorRowId, actorRowIdPrefix, parseActorRowId } from "./row-id.ts"
+export {
+  actorFromState,
   type ActorRow,
   type ActorRowSource,
-  actorFromState,
   copyOfActor,
   encodedStateOf,
   rowContentsOf,
 } from "./row.ts"
-export type * from "./actor-context.ts"
-export { type Duration, millisecondsOf } from "./duration.ts"
-export { isDeleting, NO_ACTIONS } from "./action-context.ts"
-export * from "./messaging.ts"
-export * from "./outbox-class.ts"
 export type { SendOptions } from "./send-options.ts"
 export type { Overloads } from "./signature.ts"
-export type { CallerIdentityMode } from "./access.ts"
-export type { ActorKeyAndArguments } from "./call.ts"
-export type { UncaughtError } from "./invoker.ts"
+export type { FinishTiming, Stopwatch } from "./stopwatch.ts"
 export { schemaWarnings } from "./validation/enforcement.ts"
-export type * from "./execution.ts"
-export { DELETED_ROW, isDeletedRow, isTombstone, TombstoneIndex } from "./deletion.ts"
-export * from "./key-listing.ts"
-export * from "./key-index.ts"
-export * from "./row-id.ts"
-export { messageDenialReason } from "./access.ts"
-export { findMethod } from "./method-lookup.ts"
-export type { CommandScope } from "./action-context.ts"
-export { mainGlobal } from "./realm.ts"
-export { sourceParametersOf } from "./context-parameter.ts"
-export { checkIdempotencyKey, withIdempotencyKey } from "./idempotency.ts"
-export * from "./workflow/index.ts"
-export { accessDenialReason } from "./access.ts"
-export { outlet } from "./logger.ts"
+export type { RunHandle, RunState, RunStatus, RunStep, StepKind } from "./workflow/run-handle.ts"
+export { formatRunId, parseRunId, type RunAddress } from "./workflow/run-id.ts"
+export { RUN_CANCEL_METHOD, RUN_STATUS_METHOD } from "./workflow/run-methods.ts"
+export {
+  decodeSettled,
+  encodeSettled,
+  failureOutcome,
+  limitOutcome,
+  type Settled,
+  unexecutedOutcome,
+} from "./workflow/step-outcome.ts"
+export { type EffectPolicy, RecordedStep } from "./workflow/task.ts"
+export type {
+  ActorSteps,
+  EffectAttempt,
+  EffectOptions,
+  Step,
+  Steps,
+  WorkflowContext,
+} from "./workflow/workflow-context.ts"
+export {
+  type ExecutionOutput,
+  HISTORY_BYTES_MAX,
+  HISTORY_STEPS_MAX,
+  WorkflowExecution,
+} from "./workflow/workflow-execution.ts"

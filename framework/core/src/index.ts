@@ -1,32 +1,172 @@
-export * from "./vote-request.ts"
-export * from "./batch.ts"
-export * from "./build.ts"
-export * from "./bytes.ts"
-export * from "./canonical.ts"
-export * from "./chain.ts"
-export * from "./credential.ts"
-export * from "./digest.ts"
-export * from "./entry.ts"
-export * from "./entry-table.ts"
-export * from "./envelope.ts"
-export * from "./erasure-code.ts"
-export * from "./errors.ts"
-export * from "./fifo-map.ts"
-export * from "./recent-map.ts"
-export * from "./ids.ts"
-export * from "./invariant.ts"
-export * from "./mode.ts"
-export * from "./outcome.ts"
-export * from "./partition.ts"
-export * from "./peer.ts"
-export * from "./quorum.ts"
-export * from "./rate-limit.ts"
-export * from "./roster.ts"
-export * from "./schema.ts"
-export * from "./session.ts"
-export * from "./signature.ts"
-export * from "./state-tree.ts"
-export * from "./tally.ts"
-export * from "./throttling.ts"
-export * from "./token-bucket.ts"
-export * from "./vote.ts"
+export {
+  ACTOR_KEY_LENGTH_MAX,
+  type Batch,
+  BATCH_HEADER_BYTES_MAX,
+  BatchCommand,
+  BatchWriter,
+  commandTraceOf,
+  TYPE_OR_METHOD_NAME_LENGTH_MAX,
+} from "./batch.ts"
+export {
+  type Build,
+  type ClassSummary,
+  describeBuildDifferences,
+  LEGACY_SEMANTICS_VERSION,
+  readBuild,
+  SEMANTICS_VERSION,
+  semanticsVersionOf,
+  writeBuild,
+} from "./build.ts"
+export {
+  asBuffer,
+  ByteReader,
+  type ByteSlice,
+  bytesOf,
+  ByteWriter,
+  copyString,
+  Malformed,
+  sliceOf,
+  TooLong,
+  unlessMalformed,
+} from "./bytes.ts"
+export {
+  type CanonicalValue,
+  decode,
+  decodeFrom,
+  decodeState,
+  encode,
+  encodeInto,
+  encodeIntoSharedBuffer,
+  encodeState,
+  encodeStateInto,
+  NESTING_DEPTH_MAX,
+  Unsupported,
+} from "./canonical.ts"
+export { extendHashChain, initialChainHash } from "./chain.ts"
+export { issueCredential, publicKeyOf, verifyCredential } from "./credential.ts"
+export { digest, DIGEST_LENGTH } from "./digest.ts"
+export {
+  type EntryKind,
+  type EntryTable,
+  defineEntries,
+  entryKind,
+  type EnvelopeOf,
+  operatorSource,
+  replicaSource,
+  type UnknownEntry,
+} from "./entry-table.ts"
+export type { Entry } from "./entry.ts"
+export {
+  type SchemaUpgradeEntry,
+  type Attestation,
+  type BuildAnnouncementEntry,
+  CORE_ENTRIES,
+  decodeEnvelope,
+  type Envelope,
+  type OpenSessionEntry,
+  type RateLimitsEntry,
+} from "./envelope.ts"
+export { ErasureCode, SHARDS_MAX } from "./erasure-code.ts"
+export {
+  ActorError,
+  clientClosedError,
+  type CommandEffect,
+  Diverged,
+  enableInstanceofAcrossPackageCopies,
+  Forbidden,
+  InvalidArgument,
+  LockstepError,
+  NoQuorum,
+  NotEnoughReplicas,
+  OutcomeUnknown,
+  Overloaded,
+  SessionExpired,
+  type Testimony,
+} from "./errors.ts"
+export { FifoMap } from "./fifo-map.ts"
+export { ClientId, type Digest, Epoch, GroupName, Partition, ReplicaId, SessionId } from "./ids.ts"
+export { invariant, InvariantViolated } from "./invariant.ts"
+export type { Mode, ModeTraits, ReadConsistency } from "./mode.ts"
+export {
+  decodeOutcomes,
+  downgradeOutcomeForOldClient,
+  encodeRefusedOutcome,
+  isOutcomeOfExecutedCommand,
+  isSuccessOutcome,
+  isSuccessOutcomeAtOffset,
+  markOutcomeRolledBack,
+  type Outcome,
+  type RefusalReason,
+  shouldCacheOutcomeForIdempotency,
+  splitOutcomes,
+  writeRefusedOutcome,
+  writeReturnedOutcome,
+  writeThrownErrorOutcome,
+} from "./outcome.ts"
+export { partitionOf } from "./partition.ts"
+export { decodePeerReport, encodePeerReport, type PeerReport } from "./peer.ts"
+export { type FaultModel, voteRequirementFor } from "./quorum.ts"
+export {
+  checkedRateLimits,
+  describeRateLimits,
+  type GroupRateLimits,
+  RATE_LIMIT_MAX,
+  RATE_LIMITED_CALLERS_MAX,
+  type RateLimit,
+  type RateLimitShare,
+  rateLimitsInSchema,
+  schemaWithRateLimits,
+} from "./rate-limit.ts"
+export { ApproximateLruCache } from "./recent-map.ts"
+export {
+  initialRoster,
+  isSameMembership,
+  OPERATOR_SOURCE,
+  type Roster,
+  ROSTER_REPLICAS_MAX,
+  rosterRejectionReason,
+  SURGE_REPLICA,
+} from "./roster.ts"
+export {
+  areClassVersionsEqual,
+  readSchema,
+  type Schema,
+  SCHEMA_ACTOR_TYPES_MAX,
+  schemaRejectionReason,
+  writeSchema,
+} from "./schema.ts"
+export {
+  BATCH_OUTCOME_BYTES_MAX,
+  type BatchDeduplicationResult,
+  SESSION_LIMITS,
+  type SessionLimits,
+  SessionTable,
+  type StoredBatchResult,
+} from "./session.ts"
+export { callerNameOfClientId, MessageSigner, MessageVerifier } from "./signature.ts"
+export { bucketDigest, bucketOf, rootDigestOf, STATE_TREE_BUCKET_COUNT, StateTree } from "./state-tree.ts"
+export { VoteTally, type VoteTallyStatus } from "./tally.ts"
+export {
+  backloggedRefusalFor,
+  exceededLimitOf,
+  rateLimitError,
+  READS_BACKLOGGED_MARK,
+  READS_THROTTLED_MARK,
+  throttledRefusalFor,
+} from "./throttling.ts"
+export { TokenBucket, type TokenBucketLevel } from "./token-bucket.ts"
+export { decodeVoteRequest, encodeVoteRequest, type VoteRequest } from "./vote-request.ts"
+export {
+  decodeVote,
+  decodeVoteStatement,
+  encodeVote,
+  encodeVoteStatement,
+  readDigest,
+  SPAN_ID_LENGTH_MAX,
+  splitVote,
+  type Vote,
+  VOTE_PART_BYTES_MAX,
+  VOTE_TRACE_SPAN_IDS_MAX,
+  type VoteStatement,
+  type VoteTraceSpanIds,
+} from "./vote.ts"

@@ -1,35 +1,69 @@
-export { OrphanedReplica } from "./replica/orphaned-replica.ts"
-export * from "./protocol/contract.ts"
-export { ReplicaContracts } from "./protocol/replica-contracts.ts"
-export * from "./protocol/limits.ts"
-export * from "./protocol/mode.ts"
-export type { Decision, Dissent, LateVote } from "./protocol/decision.ts"
-export * from "./protocol/event.ts"
-export type { ExecutionInput, ExecutionOutput } from "./protocol/execution.ts"
-export type { HaltReport } from "./protocol/halt.ts"
-export type { JournalInput, JournalOutput } from "./protocol/journal.ts"
-export type { LogConnectedInput, LogInput, LogOutput } from "./protocol/log.ts"
-export * from "./protocol/status.ts"
-export * from "./protocol/term.ts"
+export { compareHlcTimestamps, type HlcTimestamp } from "./crdt/clock.ts"
+export { type ClockOptions, type Conflicts, crdt, lastWriteWins } from "./crdt/conflicts.ts"
+export { EWFlag, LWWRegister, MVRegister, ORMap, ORSet, PNCounter } from "./crdt/index.ts"
+export { readableFieldsOf } from "./crdt/readable-fields.ts"
+export { type ChannelPacket, decodeChannelPacket, encodeChannelPacket } from "./messaging/delivery/packet.ts"
+export { parseEventCursor } from "./messaging/events/cursor.ts"
+export { CursorDiverged, CursorExpired } from "./messaging/events/errors.ts"
 export {
-  type PrimaryElectionCandidacy,
-  PRIMARY_BACKUP_ENTRIES,
+  decodeEventReply,
+  encodeEventPoll,
+  encodeEventReply,
+  type EventReply,
+} from "./messaging/events/poll.ts"
+export {
+  EventServer,
+  type EventServerOutput,
+  type ServedEvents,
+  servedEventsOf,
+} from "./messaging/events/server.ts"
+export {
+  EventSubscriber,
+  type EventSubscriberOptions,
+  type SubscriberInput,
+  type SubscriberOutput,
+  type VotedEvent,
+} from "./messaging/events/subscriber.ts"
+export { EffectScheduler } from "./messaging/workflow/effect-scheduler.ts"
+export { eventsOf } from "./messaging/workflow/history.ts"
+export { replayRun, type WorkflowCode } from "./messaging/workflow/replay.ts"
+export { runStatusOf, stepsOf } from "./messaging/workflow/run-status.ts"
+export { WorkflowEngine } from "./messaging/workflow/workflow-engine.ts"
+export type { AnyReplicaOptions } from "./modes/index.ts"
+export { leaderless, type LeaderlessMode } from "./modes/leaderless/mode.ts"
+export type { LeaderlessOptions } from "./modes/leaderless/rules.ts"
+export { decodeCheckpointMergeEntry } from "./modes/multi-master/checkpoint-merge-entry.ts"
+export { multiMaster, type MultiMasterMode, type MultiMasterOptions } from "./modes/multi-master/mode.ts"
+export { decodeRecord as decodeOperationRecord, type OperationRecord } from "./modes/multi-master/record.ts"
+export {
+  ClientRequest as MultiMasterRequest,
+  Reply as MultiMasterReply,
+} from "./modes/multi-master/request.ts"
+export { decodeSnapshot as decodeMultiMasterSnapshot } from "./modes/multi-master/snapshot.ts"
+export { primaryBackup, type PrimaryBackupMode } from "./modes/primary-backup/mode.ts"
+export { decodeRecord, encodeRecord, type JournalRecord } from "./modes/primary-backup/record.ts"
+export {
+  type PrimaryBackupOptions,
+  type PrimaryBackupRules,
+  primaryBackupRulesOf,
+  type Timing,
+} from "./modes/primary-backup/rules.ts"
+export {
   type Incarnation,
   type LeaseRenewal,
+  PRIMARY_BACKUP_ENTRIES,
+  type PrimaryElectionCandidacy,
   type TermEntry,
 } from "./modes/primary-backup/term-entry.ts"
-export { SHUTDOWN_HANDOVER_WAIT_MS_MAX, ShutdownHandoverTimer } from "./replica/graceful-leave.ts"
-export type {
-  RecordReplicationObserver,
-  RecordDeliveryObserver,
-  BackupReplicationObserver,
-} from "./protocol/replication-observer.ts"
-export { bucketOfRow, decodeBucket, encodeBucket } from "./storage/bucket.ts"
-export type { BucketRows, CheckpointSummary, RestoreRules, SeedCheckpoint } from "./protocol/restore.ts"
-export type { LogCursorPosition } from "./protocol/log.ts"
-export { LogCursor } from "./replica/log-cursor.ts"
-export { PartAssembler } from "./wire/part-assembler.ts"
+export { type TermState, TermTracker } from "./modes/primary-backup/term-tracker.ts"
+export { ActiveBuildTracker } from "./modes/state-machine/active-build-tracker.ts"
+export {
+  type BuildVerifierInput,
+  type BuildVerifierStatus,
+  CandidateBuildVerifier,
+} from "./modes/state-machine/candidate-build-verifier.ts"
 export { CheckpointCertificateScanner } from "./modes/state-machine/checkpoint-certificate-scanner.ts"
+export { decodeCheckpointHeader, encodeCheckpointHeader } from "./modes/state-machine/checkpoint.ts"
 export {
   encodeCheckpointRequest,
   encodeCompactionRequest,
@@ -37,80 +71,113 @@ export {
   STATE_MACHINE_ENTRIES,
   type StateMachineEnvelope,
 } from "./modes/state-machine/entries.ts"
+export { stateMachine, type StateMachineMode, type StateMachineOptions } from "./modes/state-machine/mode.ts"
+export type { OutcomeDifference } from "./modes/state-machine/outcome-comparator.ts"
 export { CheckpointShards } from "./modes/state-machine/shards.ts"
-export { type Coding, erasureCoded } from "./storage/erasure-coded.ts"
+export { type ActorMessaging, actorMessagingOf } from "./outbox/actor-messaging.ts"
+export { formatAddress, type PartitionAddress } from "./outbox/address.ts"
+export {
+  CHANNEL_START,
+  type ChannelPosition,
+  createBatch,
+  isSamePosition,
+  type MessageBatch,
+  messagesOf,
+  MESSAGING_ENTRY_BYTES_MIN,
+  readBatch,
+} from "./outbox/batch.ts"
+export {
+  decodeMessagingEntry,
+  encodeMessagingEntry,
+  type MessagingEntry,
+  type OutboxChange,
+} from "./outbox/entry.ts"
+export { failureOf } from "./outbox/failure.ts"
+export { type DeadLetter, type Delivery, receivedMessageOf } from "./outbox/inbox.ts"
+export type { EffectReport, OpenEffect } from "./outbox/open-effect.ts"
+export { TransactionalOutbox } from "./outbox/outbox.ts"
+export { isOpen as isRunOpen, type Run, type Runs } from "./outbox/runs.ts"
+export { DEFAULT_MESSAGING_LIMITS, type Link, type MessagingLimits } from "./outbox/settings.ts"
 export type {
   Checkpoint,
   CheckpointChanges,
-  CheckpointInput,
-  CheckpointOutput,
   CheckpointReader,
   StagedBucket,
   StagedCheckpoint,
   TransferReply,
   TransferRequest,
-  BucketRequest,
 } from "./protocol/checkpoint.ts"
-export { mergeCheckpointDeltas } from "./storage/checkpoint-deltas.ts"
-export { transferRepliesTo, type CheckpointTransferSource } from "./storage/transfer-replies.ts"
-export { InMemoryStaging } from "./storage/in-memory-staging.ts"
 export {
-  type CheckpointHeader,
-  decodeCheckpointHeader,
-  encodeCheckpointHeader,
-} from "./modes/state-machine/checkpoint.ts"
-export { multiMaster, type MultiMasterMode, type MultiMasterOptions } from "./modes/multi-master/mode.ts"
-export { type ClockOptions, type Conflicts, crdt, lastWriteWins } from "./crdt/conflicts.ts"
+  type ClassContract,
+  contractOf,
+  decodeContract,
+  encodeContract,
+  type HostedClassesContract,
+  type MethodContract,
+  type ModeContract,
+} from "./protocol/contract.ts"
+export type { Decision, Dissent, LateVote } from "./protocol/decision.ts"
+export type { EffectInput, EffectOutput } from "./protocol/effects.ts"
+export type { OverwrittenValue, ReplicaEvent } from "./protocol/event.ts"
+export type { HaltReport } from "./protocol/halt.ts"
+export type { ExecutionWitness, StoredActors } from "./protocol/inspection.ts"
+export { type ClientLimits, DEFAULT_CLIENT_LIMITS } from "./protocol/limits.ts"
+export type { LogCursorPosition } from "./protocol/log.ts"
+export type { ChannelInput, ChannelOutput } from "./protocol/messaging.ts"
+export type {
+  ClientCounts,
+  ClientInput,
+  ClientOptions,
+  ClientOutput,
+  ClientProtocol,
+  ClockReading,
+  DiskState,
+  DurableCheckpointFinder,
+  PartitionMembership,
+  QuorumSizes,
+  ReadQuorumOf,
+  Reads,
+  ReadsOf,
+  RebalanceReport,
+  RebalanceRules,
+  ReplicaInput,
+  ReplicaOptions,
+  ReplicaOutput,
+  ReplicaProtocol,
+  ReplicationMode,
+  SubmittedCall,
+} from "./protocol/mode.ts"
+export type { QuorumObserver, QuorumRoundResult, QuorumStatus } from "./protocol/quorum.ts"
+export { ReplicaContracts } from "./protocol/replica-contracts.ts"
+export type {
+  BackupReplicationObserver,
+  RecordDeliveryObserver,
+  RecordReplicationObserver,
+} from "./protocol/replication-observer.ts"
+export type { BucketRows, CheckpointSummary, RestoreRules, SeedCheckpoint } from "./protocol/restore.ts"
 export {
-  ClientRequest as MultiMasterRequest,
-  Reply as MultiMasterReply,
-} from "./modes/multi-master/request.ts"
-export { decodeSnapshot as decodeMultiMasterSnapshot } from "./modes/multi-master/snapshot.ts"
-export { decodeCheckpointMergeEntry } from "./modes/multi-master/checkpoint-merge-entry.ts"
-export { decodeRecord as decodeOperationRecord, type OperationRecord } from "./modes/multi-master/record.ts"
-export { leaderless, type LeaderlessMode } from "./modes/leaderless/mode.ts"
-export type { LeaderlessOptions } from "./modes/leaderless/rules.ts"
-export type { QuorumObserver, QuorumStatus, QuorumRoundResult } from "./protocol/quorum.ts"
-export { primaryBackup, type PrimaryBackupMode } from "./modes/primary-backup/mode.ts"
-export {
-  type PrimaryBackupOptions,
-  type PrimaryBackupRules,
-  primaryBackupRulesOf,
-  type Timing,
-} from "./modes/primary-backup/rules.ts"
-export { type TermState, TermTracker } from "./modes/primary-backup/term-tracker.ts"
-export { decodeRecord, encodeRecord, type JournalRecord } from "./modes/primary-backup/record.ts"
+  type RateLimitStatus,
+  initialStatus,
+  type MessagingView,
+  type ProbationState,
+  type ReplicaRole,
+  type ReplicaStatus,
+  type ReplicationLag,
+} from "./protocol/status.ts"
+export type {
+  InSyncRemovalReason,
+  PrimaryLifecycleEvent,
+  TermReport,
+  TermStarted,
+  TermStatus,
+} from "./protocol/term.ts"
 export { CallerRateLimiter } from "./replica/caller-rate-limiter.ts"
-export { ActiveBuildTracker } from "./modes/state-machine/active-build-tracker.ts"
-export { stateMachine, type StateMachineMode, type StateMachineOptions } from "./modes/state-machine/mode.ts"
-export { compareHlcTimestamps, type HlcTimestamp } from "./crdt/clock.ts"
-export { EWFlag, LWWRegister, MVRegister, ORMap, ORSet, PNCounter } from "./crdt/index.ts"
-export type { OutcomeDifference } from "./modes/state-machine/outcome-comparator.ts"
-export {
-  CandidateBuildVerifier,
-  type BuildVerifierInput,
-  type BuildVerifierStatus,
-} from "./modes/state-machine/candidate-build-verifier.ts"
-export type { AnyReplicaOptions } from "./modes/index.ts"
-export { formatAddress, type PartitionAddress } from "./outbox/address.ts"
-export {
-  type ChannelPosition,
-  isSamePosition,
-  MESSAGING_ENTRY_BYTES_MIN,
-  messagesOf,
-} from "./outbox/batch.ts"
-export { encodeMessagingEntry, type MessagingEntry, type OutboxChange } from "./outbox/entry.ts"
-export { DEFAULT_MESSAGING_LIMITS, type Link, type MessagingLimits } from "./outbox/settings.ts"
-export { failureOf } from "./outbox/failure.ts"
-export type * from "./protocol/messaging.ts"
-export * from "./messaging/events/index.ts"
-export { CHANNEL_START, createBatch, type MessageBatch, readBatch } from "./outbox/batch.ts"
-export { type ChannelPacket, decodeChannelPacket, encodeChannelPacket } from "./messaging/delivery/packet.ts"
-export { decodeMessagingEntry } from "./outbox/entry.ts"
-export { type DeadLetter, type Delivery, receivedMessageOf } from "./outbox/inbox.ts"
-export { TransactionalOutbox } from "./outbox/outbox.ts"
-export type * from "./protocol/inspection.ts"
-export { readableFieldsOf } from "./crdt/readable-fields.ts"
-export { type ActorMessaging, actorMessagingOf } from "./outbox/actor-messaging.ts"
-export * from "./messaging/workflow/index.ts"
-export type * from "./protocol/effects.ts"
+export { SHUTDOWN_HANDOVER_WAIT_MS_MAX, ShutdownHandoverTimer } from "./replica/graceful-leave.ts"
+export { LogCursor } from "./replica/log-cursor.ts"
+export { OrphanedReplica } from "./replica/orphaned-replica.ts"
+export { bucketOfRow, decodeBucket, encodeBucket } from "./storage/bucket.ts"
+export { mergeCheckpointDeltas } from "./storage/checkpoint-deltas.ts"
+export { type Coding, erasureCoded } from "./storage/erasure-coded.ts"
+export { InMemoryStaging } from "./storage/in-memory-staging.ts"
+export { type CheckpointTransferSource, transferRepliesTo } from "./storage/transfer-replies.ts"
+export { PartAssembler } from "./wire/part-assembler.ts"

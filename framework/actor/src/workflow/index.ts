@@ -1,7 +1,0 @@
-export type * from "./run-handle.ts"
-export * from "./run-id.ts"
-export * from "./run-methods.ts"
-export * from "./step-outcome.ts"
-export { type EffectPolicy, RecordedStep, type StepSpec } from "./task.ts"
-export type * from "./workflow-context.ts"
-export * from "./workflow-execution.ts"

@@ -1,5 +1,0 @@
-export { parseEventCursor } from "./cursor.ts"
-export { CursorDiverged, CursorExpired } from "./errors.ts"
-export * from "./poll.ts"
-export * from "./server.ts"
-export * from "./subscriber.ts"

@@ -1,7 +1,0 @@
-export { type EffectPoll, EffectScheduler } from "./effect-scheduler.ts"
-export { eventsOf, type HistoryEvent } from "./history.ts"
-export type { EffectReport, OpenEffect } from "../../outbox/open-effect.ts"
-export { replayRun, type WorkflowCode } from "./replay.ts"
-export { runStatusOf, stepsOf } from "./run-status.ts"
-export { isOpen as isRunOpen, type Run, type Runs } from "../../outbox/runs.ts"
-export { WorkflowEngine } from "./workflow-engine.ts"
