@@ -68,8 +68,8 @@ export const optionalReplica: Codec<ReplicaId | undefined> = {
 const OptionalReplicaId = (name: string): ReplicaId | undefined => (name === "" ? undefined : ReplicaId(name))
 
 /**
- * Codec for a roster (membership list) that omits the roster's `previous` field, which lists the voters
- * before the last membership change.
+ * Codec for a roster that omits the roster's `previous` field, which lists the voters before the last
+ * membership change.
  */
 export const rosterWithoutPreviousCodec: Codec<Roster> = { write: writeRoster, read: readRoster }
 

@@ -36,14 +36,14 @@ export const SURGE_REPLICA = ReplicaId("surge")
 /** Maximum number of replicas in a roster. */
 export const ROSTER_REPLICAS_MAX = 64
 
-/** Returns a new group's first roster (membership list). It has epoch 1, and all its replicas are voters. */
+/** Returns a new group's first roster. It has epoch 1, and all its replicas are voters. */
 export function initialRoster(voters: ReadonlyArray<ReplicaId>): Roster {
   return { epoch: Epoch(1), voters, standbys: [] }
 }
 
 /**
- * Validates a log entry that proposes a new roster (membership list). Returns the reason to reject the entry,
- * or undefined if the new roster takes effect.
+ * Validates a log entry that proposes a new roster. Returns the reason to reject the entry, or undefined if
+ * the new roster takes effect.
  *
  * The decision depends only on the log, so all replicas decide alike. The new roster's epoch must be the
  * current epoch plus one. If two operators change the same roster concurrently, only the first entry

@@ -27,8 +27,8 @@ export const SCHEMA_ACTOR_TYPES_MAX = 1024
 const TYPE_LENGTH_MAX = 128
 
 /**
- * Validates a log entry that proposes a new schema (the version of each actor class). Returns the reason to
- * reject the entry, or undefined if the new schema takes effect.
+ * Validates a log entry that proposes a new schema. Returns the reason to reject the entry, or undefined if
+ * the new schema takes effect.
  *
  * The decision depends only on the log, so all replicas decide alike, whichever code they run. The new
  * schema's number must be the current number plus one. Of two concurrent changes, only the first therefore

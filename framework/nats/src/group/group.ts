@@ -34,10 +34,7 @@ export interface GroupDescriptor {
   readonly group: GroupName
   /** The replicas that the group was created with. */
   readonly replicas: ReadonlyArray<ReplicaId>
-  /**
-   * The current roster (membership list) of each partition, as recorded in the metadata of that partition's
-   * JetStream stream.
-   */
+  /** The current roster of each partition, as recorded in the metadata of that partition's JetStream stream. */
   readonly rosters: ReadonlyArray<Roster>
   /** Number of partitions. */
   readonly partitions: number

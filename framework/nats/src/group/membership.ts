@@ -20,8 +20,8 @@ export interface LogRef {
 }
 
 /**
- * Reads the roster (membership list) that is stored in the metadata of the log's stream. Makes only one
- * attempt, and rejects with LogUnavailable if it fails. The caller is responsible for retrying.
+ * Reads the roster that is stored in the metadata of the log's stream. Makes only one attempt, and rejects
+ * with LogUnavailable if it fails. The caller is responsible for retrying.
  */
 export async function readRosterFromStreamMetadata(connection: Connection, log: LogRef): Promise<Roster> {
   try {
@@ -38,9 +38,9 @@ export async function readRosterFromStreamMetadata(connection: Connection, log: 
 }
 
 /**
- * Returns the current roster (membership list). Starts from `copy`, the possibly outdated roster from the
- * stream metadata, and applies each valid membership change found in the log. Rejects with LogUnavailable if
- * the log cannot be read.
+ * Returns the current roster. Starts from `copy`, the possibly outdated roster from the stream metadata, and
+ * applies each valid membership change found in the log. Rejects with LogUnavailable if the log cannot be
+ * read.
  */
 export async function readCurrentRosterFromLog(
   connection: Connection,

@@ -39,7 +39,7 @@ export interface LogSettings {
 
 /**
  * Lowest allowed value of `maxEntryBytes`. An entry of this size can hold one command with its headers, or
- * the largest possible roster (membership list).
+ * the largest possible roster.
  */
 const ENTRY_BYTES_MIN = 8 * 1024
 

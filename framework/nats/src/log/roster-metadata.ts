@@ -8,15 +8,15 @@ export const INITIAL_REPLICAS_METADATA_KEY = "lockstep.replicas"
 const ROSTER_KEY = "lockstep.roster"
 
 /**
- * A roster (membership list), and in `since` the position of the log entry that introduced it. `since` is
- * undefined if the position is unknown, for example because the log was truncated past that entry.
+ * A roster, and in `since` the position of the log entry that introduced it. `since` is undefined if the
+ * position is unknown, for example because the log was truncated past that entry.
  */
 export interface RosterWithLogPosition {
   readonly roster: Roster
   readonly since: number | undefined
   /**
-   * The roster (membership list) that was in effect before this one. Present only if the roster was read from
-   * the log rather than from stream metadata.
+   * The roster that was in effect before this one. Present only if the roster was read from the log rather
+   * than from stream metadata.
    */
   readonly before?: Roster
 }
@@ -27,17 +27,17 @@ export function initialReplicasOf(metadata: Readonly<Record<string, string>> = {
 }
 
 /**
- * Returns the roster (membership list) that is stored in a stream's metadata. If the metadata holds no
- * roster, returns the roster that the group was created with. Throws Malformed if the metadata is invalid.
+ * Returns the roster that is stored in a stream's metadata. If the metadata holds no roster, returns the
+ * roster that the group was created with. Throws Malformed if the metadata is invalid.
  */
 export function rosterFromMetadata(metadata?: Readonly<Record<string, string>>): Roster {
   return parseRosterMetadata(metadata).roster
 }
 
 /**
- * Parses the copy of the roster (membership list) that is stored in a stream's metadata. Unlike
- * {@link rosterFromMetadata}, also returns the log position at which the roster took effect, if the metadata
- * records it. Throws Malformed if the metadata is invalid.
+ * Parses the copy of the roster that is stored in a stream's metadata. Unlike {@link rosterFromMetadata},
+ * also returns the log position at which the roster took effect, if the metadata records it. Throws Malformed
+ * if the metadata is invalid.
  */
 export function parseRosterMetadata(metadata: Readonly<Record<string, string>> = {}): RosterWithLogPosition {
   const text = metadata[ROSTER_KEY]

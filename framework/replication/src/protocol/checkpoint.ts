@@ -108,8 +108,8 @@ export interface StagedBucket {
 }
 
 /**
- * A checkpoint that has been fetched from peers and is ready to be installed. All of its buckets (hash
- * partitions of the rows) have been verified and put in temporary storage.
+ * A checkpoint that has been fetched from peers and is ready to be installed. All of its buckets have been
+ * verified and put in temporary storage.
  */
 export interface StagedCheckpoint {
   readonly seq: number

@@ -10,11 +10,11 @@ import type { PrimaryLifecycleEvent, TermStarted } from "./term.ts"
 export type ReplicaEvent =
   /** A new roster has taken effect. */
   | ({ readonly event: "membership"; readonly role: ReplicaRole } & Roster)
-  /** The group has switched to a new build (version of the application code). */
+  /** The group has switched to a new build. */
   | ({ readonly event: "build" } & BuildActivationReport)
   /**
-   * The replica has stopped executing commands, for example because the group has switched to another build
-   * (code version). `detail` gives the reason. The replica continues to report its status.
+   * The replica has stopped executing commands, for example because the group has switched to another build.
+   * `detail` gives the reason. The replica continues to report its status.
    */
   | { readonly event: "waits"; readonly detail: string }
   /** A command threw an unexpected error. */

@@ -33,8 +33,8 @@ export type LogOutput =
    */
   | { readonly _tag: "Append"; readonly bytes: Uint8Array }
   /**
-   * Append a waiver entry to the log, with the operator as the writer. A waiver lets a new build (code
-   * version) take over even though too few replicas have checkpointed the old build's last results.
+   * Append a waiver entry to the log, with the operator as the writer. A waiver lets a new build take over
+   * even though too few replicas have checkpointed the old build's last results.
    */
   | { readonly _tag: "Waive"; readonly bytes: Uint8Array }
   /**

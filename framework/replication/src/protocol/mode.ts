@@ -215,8 +215,8 @@ export interface ReplicaOptions extends PartitionMembership {
   /** Approximate memory budget, in bytes, for keeping actors in memory that could be reloaded from disk. */
   readonly actorBytesMax?: number
   /**
-   * Digests of the checkpoint buckets (hash partitions of the rows) that this replica already has, from an
-   * earlier download or from its own checkpoint. A state transfer does not download these buckets again.
+   * Digests of the checkpoint buckets that this replica already has, from an earlier download or from its own
+   * checkpoint. A state transfer does not download these buckets again.
    */
   readonly staged?: Iterable<Digest>
   /** Unique id of this run of the replica, from start to stop. The I/O layer generates it at random. */
@@ -550,8 +550,8 @@ export type ClientOutput<Call> =
       readonly calls?: ReadonlyArray<Call | undefined>
     }
   /**
-   * The group's membership (roster) may have changed. The I/O layer must read the roster from the NATS
-   * stream's metadata, and deliver it in a `Roster` input.
+   * The roster may have changed. The I/O layer must read the roster from the NATS stream's metadata, and
+   * deliver it in a `Roster` input.
    */
   | { readonly _tag: "Refresh" }
   | ({ readonly _tag: "Late" } & LateVote)

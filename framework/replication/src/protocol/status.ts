@@ -177,8 +177,8 @@ export interface PeerLag {
 }
 
 /**
- * Compares this replica's build (code version) with the active build, which is the build that the group uses
- * to execute the log.
+ * Compares this replica's build with the active build, which is the build that the group uses to execute the
+ * log.
  */
 export interface BuildStatus {
   /** Digest of the active build. `own` is the digest of this replica's build. */

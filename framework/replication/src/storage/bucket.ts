@@ -42,8 +42,8 @@ export function bucketOfRow(id: string): number {
 }
 
 /**
- * Returns the id of the checkpoint row that holds one erasure-coded shard of a bucket (group of rows).
- * `index` identifies the bucket, and `slot` is the number of the shard.
+ * Returns the id of the checkpoint row that holds one erasure-coded shard of a bucket. `index` identifies the
+ * bucket, and `slot` is the number of the shard.
  */
 export function shardRowId(index: number, slot: number): string {
   return `${SHARD}${index}\0${slot}`

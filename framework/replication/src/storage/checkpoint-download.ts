@@ -66,8 +66,8 @@ export class CheckpointDownload {
 
   /**
    * Handles a reply from the peer that serves the checkpoint. Returns the actions for the replica to perform:
-   * store a received bucket (group of rows), or request more buckets. Returns `"gone"` if the peer does not
-   * have the checkpoint or sent corrupt data.
+   * store a received bucket, or request more buckets. Returns `"gone"` if the peer does not have the
+   * checkpoint or sent corrupt data.
    */
   handleReply(answer: TransferReply, nowMs: number): ReadonlyArray<ReplicaOutput> | "gone" {
     try {

@@ -58,8 +58,7 @@ export class CheckpointedRows {
    */
   readonly #cache: ApproximateLruCache<string, Uint8Array>
   /**
-   * The new digests of the buckets (groups of rows) that have been rehashed since the last checkpoint began,
-   * by bucket index.
+   * The new digests of the buckets that have been rehashed since the last checkpoint began, by bucket index.
    */
   #buckets = new Map<number, Digest>()
   #actors = 0

@@ -15,8 +15,8 @@ export class InMemoryStaging {
   }
 
   /**
-   * Returns all rows of a checkpoint whose download is complete. Then discards all received buckets (groups
-   * of rows) from this object.
+   * Returns all rows of a checkpoint whose download is complete. Then discards all received buckets from this
+   * object.
    */
   take({ buckets }: StagedCheckpoint): ReadonlyMap<string, Uint8Array> {
     const rows = new Map<string, Uint8Array>()

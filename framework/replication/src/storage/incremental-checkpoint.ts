@@ -22,8 +22,8 @@ export class IncrementalCheckpoint {
     /** The rows changed since the previous checkpoint, as of `position`. */
     readonly rows: ReadonlyArray<CheckpointRow>
     /**
-     * The new digests of the buckets (groups of rows) that have already been rehashed since the previous
-     * checkpoint, by bucket index.
+     * The new digests of the buckets that have already been rehashed since the previous checkpoint, by bucket
+     * index.
      */
     readonly buckets: Map<number, Digest>
     /**

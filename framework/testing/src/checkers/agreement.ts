@@ -13,10 +13,7 @@ export class AgreementChecker {
   readonly #chains = new Map<number, string>()
   /** The list of voting replicas in each membership epoch, as first reported by any replica. */
   readonly #voters = new Map<number, string>()
-  /**
-   * The first state digest that any replica reported, keyed by log position and build (version of the
-   * application code).
-   */
+  /** The first state digest that any replica reported, keyed by log position and build. */
   readonly #digests = new Map<string, string>()
   readonly #checkpoints = new Map<number, string>()
   /** Latest checkpoint of each possibly faulty replica, by replica index. */

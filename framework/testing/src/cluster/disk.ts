@@ -145,18 +145,15 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
     this.#floor = below
   }
 
-  /**
-   * Temporary storage for the buckets (groups of rows) that were fetched from a peer's checkpoint and are not
-   * installed yet.
-   */
+  /** Temporary storage for the buckets that were fetched from a peer's checkpoint and are not installed yet. */
   get stage(): InMemoryStaging {
     return this.#stage
   }
 
   /**
-   * The digests of the checkpoint buckets (groups of rows) that this disk already has, so that the replica
-   * need not fetch them from a peer. Covers the newest checkpoint and the buckets fetched so far. Each
-   * iteration reflects the disk's current contents.
+   * The digests of the checkpoint buckets that this disk already has, so that the replica need not fetch them
+   * from a peer. Covers the newest checkpoint and the buckets fetched so far. Each iteration reflects the
+   * disk's current contents.
    */
   get held(): Iterable<Digest> {
     return { [Symbol.iterator]: () => this.#held().values() }

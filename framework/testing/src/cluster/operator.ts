@@ -59,14 +59,13 @@ export interface SimulatedOperatorOptions {
 }
 
 /**
- * Simulates operators who change the roster (the group's membership list) by appending log entries. This
- * class also maintains the copy of the roster in the log's metadata. It updates that copy some time after
- * each change.
+ * Simulates operators who change the roster by appending log entries. This class also maintains the copy of
+ * the roster in the log's metadata. It updates that copy some time after each change.
  */
 export class SimulatedOperator {
   /**
-   * The copy of the roster (the group's membership list) that is stored in the log's metadata. Processes that
-   * do not read the log's entries see only this copy, which may be out of date.
+   * The copy of the roster that is stored in the log's metadata. Processes that do not read the log's entries
+   * see only this copy, which may be out of date.
    */
   copy: Roster
   /**

@@ -35,8 +35,8 @@ export interface SimulatedReplicaEnvironment {
   toPeer(from: ReplicaId, to: ReplicaId, request: TransferRequest): void
   onTruncatable(below: number): void
   /**
-   * Returns the copy of the roster (the group's membership list) that is stored in the log's metadata, and
-   * the log position at which that roster was appended.
+   * Returns the copy of the roster that is stored in the log's metadata, and the log position at which that
+   * roster was appended.
    */
   rosterCopy(): { readonly roster: Roster; readonly rosterSince: number | undefined }
 }

@@ -79,8 +79,8 @@ export class ReplicaStore {
   }
 
   /**
-   * The group membership (roster) and data-transfer flag that this replica most recently wrote to its
-   * journal. That journal record may not be synced to disk yet.
+   * The group roster and data-transfer flag that this replica most recently wrote to its journal. That
+   * journal record may not be synced to disk yet.
    */
   get rosterState(): RosterState {
     return this.#rosterState

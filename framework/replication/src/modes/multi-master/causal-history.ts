@@ -4,8 +4,8 @@ import { type Dot, VersionVector, type WriterId } from "../../crdt/version.ts"
 import type { IncarnationId } from "./message.ts"
 
 /**
- * Maximum number of incarnations (process lifetimes) that a history remembers for each writer. Records from
- * older incarnations are compared by sequence number only.
+ * Maximum number of incarnations that a history remembers for each writer. Records from older incarnations
+ * are compared by sequence number only.
  */
 const INCARNATIONS_MAX = 16
 
@@ -18,7 +18,7 @@ interface IncarnationStart {
 const incarnationStarts = list(struct({ seq: varint, run: text }))
 
 /**
- * A version vector that also tracks which incarnation (process lifetime) of a replica created each record.
+ * A version vector that also tracks which incarnation of a replica created each record.
  *
  * If a record is lost from every disk, a later incarnation of the same replica reuses its sequence number.
  * The incarnation id lets a client that observed the lost record tell the two records apart. Raft uses terms
@@ -27,8 +27,8 @@ const incarnationStarts = list(struct({ seq: varint, run: text }))
 export class CausalHistory {
   readonly vector: VersionVector
   /**
-   * For each writer, the sequence numbers at which a new incarnation (process lifetime) of the writer began
-   * to create records, in ascending order.
+   * For each writer, the sequence numbers at which a new incarnation of the writer began to create records,
+   * in ascending order.
    */
   readonly #starts = new Map<WriterId, ReadonlyArray<IncarnationStart>>()
 
@@ -49,8 +49,8 @@ export class CausalHistory {
   }
 
   /**
-   * Adds the record `dot`, which must be its writer's next record. `run` identifies the incarnation (process
-   * lifetime) of the writer that created the record.
+   * Adds the record `dot`, which must be its writer's next record. `run` identifies the incarnation of the
+   * writer that created the record.
    */
   advance(dot: Dot, run: IncarnationId): void {
     this.vector.advance(dot)
@@ -61,7 +61,7 @@ export class CausalHistory {
 
   /**
    * Returns whether this history contains every record of `other`. Two records with the same sequence number
-   * are different records if different incarnations (process lifetimes) of the writer created them.
+   * are different records if different incarnations of the writer created them.
    */
   covers(other: CausalHistory): boolean {
     if (!this.vector.covers(other.vector)) return false

@@ -2,7 +2,7 @@ import { invariant, type ReplicaId, type Roster } from "@lockstep/core"
 import { VersionVector } from "../../crdt/version.ts"
 import type { PeerMessage, IncarnationId } from "./message.ts"
 
-/** Maximum number of ids of earlier processes (incarnations) that this replica remembers for each peer. */
+/** Maximum number of ids of earlier incarnations that this replica remembers for each peer. */
 const SUPERSEDED_MAX = 16
 /**
  * A peer that is silent for this long counts as unreachable. Every replica sends a message at least once a
@@ -18,7 +18,7 @@ const REPAIR_RETRY_MS = 250
 
 interface Peer {
   run: IncarnationId
-  /** The ids of the peer's earlier processes (incarnations). `run` is the id of the current process. */
+  /** The ids of the peer's earlier incarnations. `run` is the id of the current process. */
   former: ReadonlyArray<IncarnationId>
   /** How often the peer's incarnation has changed. */
   changes: number
@@ -77,9 +77,9 @@ export class PeerTracker {
   }
 
   /**
-   * Maps each other member of the group to its latest known incarnation (process lifetime). This replica
-   * broadcasts the map, and each entry is a promise to the listed process. The promise is that this replica
-   * will not treat a record as held by all replicas until the listed process has the record too.
+   * Maps each other member of the group to its latest known incarnation. This replica broadcasts the map, and
+   * each entry is a promise to the listed process. The promise is that this replica will not treat a record
+   * as held by all replicas until the listed process has the record too.
    */
   get heard(): ReadonlyMap<ReplicaId, IncarnationId> {
     const members = [...this.#peers].filter(([replica]) => this.#members.includes(replica))
@@ -143,8 +143,7 @@ export class PeerTracker {
   }
 
   /**
-   * Returns the nonce for a `Probe` message, which asks a peer for the id of its current process
-   * (incarnation).
+   * Returns the nonce for a `Probe` message, which asks a peer for the id of its current incarnation.
    *
    * Probing is needed because incarnation ids have no order. A delayed message from a dead process can make
    * this replica switch to the dead process and treat the live one as outdated. The nonce changes at each

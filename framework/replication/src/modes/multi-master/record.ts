@@ -23,7 +23,7 @@ import type { IncarnationId } from "./message.ts"
  * every replica journals it.
  */
 export interface OperationRecord extends ChangeCausalMetadata {
-  /** The id of the replica process (incarnation) that created the record. */
+  /** The id of the incarnation that created the record. */
   readonly run: IncarnationId
   /**
    * The version vector up to which CRDT metadata may be pruned. The replica that created this record knew

@@ -92,7 +92,7 @@ export class BackupProgressTracker {
 
   /**
    * Returns the primary's state for the given backup. Returns undefined if the backup is unknown, or if the
-   * state belongs to a different incarnation (process) of that replica.
+   * state belongs to a different incarnation of that replica.
    */
   get(identity: Incarnation): BackupProgress | undefined {
     const follower = this.#followers.get(identity.replica)

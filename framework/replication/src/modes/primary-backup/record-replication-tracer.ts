@@ -88,8 +88,8 @@ export class RecordReplicationTracer {
   }
 
   /**
-   * Notes the current incarnation (process) of a backup. Ends the tracing spans for records sent to an
-   * earlier process of that backup, because that process will never acknowledge them.
+   * Notes the current incarnation of a backup. Ends the tracing spans for records sent to an earlier process
+   * of that backup, because that process will never acknowledge them.
    */
   observeIncarnation(identity: Incarnation): void {
     const outstanding = this.#outstanding.get(identity.replica)

@@ -168,8 +168,8 @@ export class TermTracker {
 
   /**
    * Applies a log entry to the term state, and returns the entry's effect. `timeNs` is the entry's log
-   * timestamp. Returns undefined for a rejected roster (membership) change, and for an entry that is
-   * unrelated to leases, elections and membership.
+   * timestamp. Returns undefined for a rejected roster change, and for an entry that is unrelated to leases,
+   * elections and membership.
    */
   apply(entry: TermEntry, source: string, timeNs: bigint): TermChange | undefined {
     switch (entry._tag) {

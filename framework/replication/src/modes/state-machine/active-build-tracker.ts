@@ -20,21 +20,18 @@ import { CheckpointAttestationTally, type StableCheckpoint } from "./attestation
 import { type StateMachineEnvelope } from "./entries.ts"
 
 /**
- * How long a mix of builds (versions of the application code) must stay unchanged before replicas go back to
- * replying immediately. Until then, replicas withhold each result until a checkpoint covers it. Immediate
- * replies also require that at least f+1 voters run the active build. The time is measured by log timestamps.
+ * How long a mix of builds must stay unchanged before replicas go back to replying immediately. Until then,
+ * replicas withhold each result until a checkpoint covers it. Immediate replies also require that at least
+ * f+1 voters run the active build. The time is measured by log timestamps.
  */
 const SETTLED_NS = 600_000_000_000n
 
-/**
- * Describes which build (version of the application code) executes the log, and at which log entry that build
- * became active.
- */
+/** Describes which build executes the log, and at which log entry that build became active. */
 export interface BuildActivation {
   readonly build: Build
   /**
-   * Log position of the checkpoint from which the build (version of the application code) takes over. The
-   * build executes all entries after this position. 0 for the group's first build.
+   * Log position of the checkpoint from which the build takes over. The build executes all entries after this
+   * position. 0 for the group's first build.
    */
   readonly since: number
   /** Position of the entry that activated the build. */
@@ -53,9 +50,9 @@ interface BuildAnnouncement {
 }
 
 /**
- * Determines from the log which build (version of the application code) is active. The active build is the
- * one that executes the log's entries. Every replica feeds the same entries to this tracker, whichever build
- * the replica runs. All replicas therefore agree on the active build at every log position.
+ * Determines from the log which build is active. The active build is the one that executes the log's entries.
+ * Every replica feeds the same entries to this tracker, whichever build the replica runs. All replicas
+ * therefore agree on the active build at every log position.
  *
  * While all voters run the same build, replicas send results immediately. While builds differ, replicas
  * withhold each result until a certified checkpoint covers the result's entry. A checkpoint is certified once
@@ -108,17 +105,16 @@ export class ActiveBuildTracker {
   }
 
   /**
-   * The build (version of the application code) that currently executes the log, and the entry at which it
-   * became active. Undefined until the first build is activated. Until then, each replica executes the log
-   * with the build that it runs itself.
+   * The build that currently executes the log, and the entry at which it became active. Undefined until the
+   * first build is activated. Until then, each replica executes the log with the build that it runs itself.
    */
   get statement(): BuildActivation | undefined {
     return this.#stated
   }
 
   /**
-   * The latest checkpoint that f+1 voters have persisted. The checkpoint was taken by the active build
-   * (version of the application code), or by the build that was active before it.
+   * The latest checkpoint that f+1 voters have persisted. The checkpoint was taken by the active build, or by
+   * the build that was active before it.
    */
   get certified(): StableCheckpoint | undefined {
     return this.#certificates.durable
@@ -152,10 +148,9 @@ export class ActiveBuildTracker {
   }
 
   /**
-   * Detects a blocked switch to a new build (version of the application code). The switch must wait until a
-   * checkpoint covers all results that callers have received. If no voter still runs the old build, no
-   * replica can take that checkpoint. In that case, the value is the log position of the last such result.
-   * Otherwise the value is undefined.
+   * Detects a blocked switch to a new build. The switch must wait until a checkpoint covers all results that
+   * callers have received. If no voter still runs the old build, no replica can take that checkpoint. In that
+   * case, the value is the log position of the last such result. Otherwise the value is undefined.
    */
   get abandonedUpTo(): number | undefined {
     const { uncertified } = this
@@ -163,10 +158,7 @@ export class ActiveBuildTracker {
     return uncertified !== undefined && isGone && this.#successor() !== undefined ? uncertified.to : undefined
   }
 
-  /**
-   * Returns the latest announcement in the log of which build (version of the application code) the given
-   * replica runs.
-   */
+  /** Returns the latest announcement in the log of which build the given replica runs. */
   announcementOf(
     replica: ReplicaId,
   ): Pick<BuildAnnouncement, "build" | "isLeaving" | "knowsAll"> | undefined {
@@ -259,8 +251,8 @@ export class ActiveBuildTracker {
   }
 
   /**
-   * Whether a replica's checkpoint report (attestation) comes from the active build, which is the version of
-   * the application code that executes the log. Always true before the first build is active.
+   * Whether a replica's attestation comes from the active build, which is the version of the application code
+   * that executes the log. Always true before the first build is active.
    */
   counts({ replica, seq }: Attestation): boolean {
     if (this.#stated === undefined) return true
@@ -295,9 +287,8 @@ export class ActiveBuildTracker {
   }
 
   /**
-   * Activates the group's first build (version of the application code) if the voters are ready. All voters
-   * must have announced the same build, and every voter must have confirmed reading the other voters'
-   * announcements.
+   * Activates the group's first build if the voters are ready. All voters must have announced the same build,
+   * and every voter must have confirmed reading the other voters' announcements.
    */
   #begin(seq: number, timeNs: bigint): BuildActivation | undefined {
     const { voters } = this.#roster
@@ -320,10 +311,9 @@ export class ActiveBuildTracker {
   }
 
   /**
-   * Counts a replica's checkpoint report (attestation) towards the quorum. The report is ignored if the
-   * replica made it under a different membership (roster). The report is also ignored if the replica does not
-   * run the active version of the application code, because another version's checkpoint does not confirm the
-   * active version's state.
+   * Counts a replica's attestation towards the quorum. The report is ignored if the replica made it under a
+   * different roster. The report is also ignored if the replica does not run the active version of the
+   * application code, because another version's checkpoint does not confirm the active version's state.
    */
   #attest(attestation: Attestation): void {
     if (this.counts(attestation) && attestation.epoch === this.#roster.epoch)
@@ -358,10 +348,10 @@ export class ActiveBuildTracker {
   }
 
   /**
-   * Returns the build (version of the application code) that should replace the active build, or undefined if
-   * there is none. A new build qualifies if a quorum of voters runs it and it can read the active build's
-   * state. The qualifying builds then compete with the active build, and the build that the most voters run
-   * wins. In a tie, the most recently announced build wins.
+   * Returns the build that should replace the active build, or undefined if there is none. A new build
+   * qualifies if a quorum of voters runs it and it can read the active build's state. The qualifying builds
+   * then compete with the active build, and the build that the most voters run wins. In a tie, the most
+   * recently announced build wins.
    */
   #successor(): Build | undefined {
     const stated = this.#stated?.build

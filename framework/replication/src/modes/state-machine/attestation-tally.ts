@@ -57,8 +57,8 @@ export class CheckpointAttestationTally {
   readonly #quorum: CheckpointQuorum
   #voters: ReadonlyArray<ReplicaId>
   /**
-   * The voters' checkpoint reports (attestations), keyed by the checkpoint's log position and then by voter.
-   * A voter cannot change the digests that it first reported for a position.
+   * The voters' attestations, keyed by the checkpoint's log position and then by voter. A voter cannot change
+   * the digests that it first reported for a position.
    */
   readonly #attestations = new Map<number, Map<ReplicaId, Attestation>>()
   #stable: StableCheckpoint | undefined
@@ -173,9 +173,9 @@ export class CheckpointAttestationTally {
   }
 
   /**
-   * Drops checkpoint reports (attestations) to bound memory. First drops all reports for positions before the
-   * latest durable checkpoint. Then keeps only the newest `PENDING_MAX` reports from `replica`. The limit
-   * applies to each voter separately, because a faulty voter could otherwise flood the tally.
+   * Drops attestations to bound memory. First drops all reports for positions before the latest durable
+   * checkpoint. Then keeps only the newest `PENDING_MAX` reports from `replica`. The limit applies to each
+   * voter separately, because a faulty voter could otherwise flood the tally.
    */
   #forget(replica: ReplicaId): void {
     for (const seq of this.#attestations.keys())

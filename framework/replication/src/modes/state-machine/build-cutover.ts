@@ -29,9 +29,8 @@ import { type StateMachineEnvelope } from "./entries.ts"
 const ANNOUNCE_RETRY_TICKS = 2
 
 /**
- * A batch result that the replica withholds from the client while the group switches to a new build (version
- * of the application code). The replica sends the result once enough replicas have persisted a checkpoint
- * that includes the batch.
+ * A batch result that the replica withholds from the client while the group switches to a new build. The
+ * replica sends the result once enough replicas have persisted a checkpoint that includes the batch.
  */
 interface HeldResult {
   readonly client: ClientId
@@ -58,14 +57,14 @@ export class BuildCutover {
   readonly #firstSemantics: number
   readonly #stated: ActiveBuildTracker
   /**
-   * Whether this replica announces in the log which build (code version) it runs. Only replicas that persist
-   * complete checkpoints announce their build, because the next build must start from a complete checkpoint.
+   * Whether this replica announces in the log which build it runs. Only replicas that persist complete
+   * checkpoints announce their build, because the next build must start from a complete checkpoint.
    */
   readonly #participates: boolean
   /**
-   * The log position at which this replica's build (code version) became active. Set only while that build
-   * takes over from the previous build. The replica re-executes the entries up to this position, and sends no
-   * results to clients until it has reached the position.
+   * The log position at which this replica's build became active. Set only while that build takes over from
+   * the previous build. The replica re-executes the entries up to this position, and sends no results to
+   * clients until it has reached the position.
    */
   #takesOverAt: number | undefined
   #isFollowing = false
@@ -93,9 +92,9 @@ export class BuildCutover {
   }
 
   /**
-   * The build (code version) that this replica announces in the log. Normally this is the build that the
-   * replica runs. Exception: with `acceptsEngines`, the replica announces the group's active build if the two
-   * builds differ only in their JavaScript engine.
+   * The build that this replica announces in the log. Normally this is the build that the replica runs.
+   * Exception: with `acceptsEngines`, the replica announces the group's active build if the two builds differ
+   * only in their JavaScript engine.
    */
   get #own(): Build | undefined {
     const stated = this.#stated.statement?.build
@@ -110,8 +109,8 @@ export class BuildCutover {
   /**
    * Whether a rolling restart may proceed to the next replica. Always true if this replica executes the log.
    * A replica that only reads the log must meet two conditions. First, the log contains the replica's
-   * announcement of its build (code version). Second, persisted checkpoints include every result that callers
-   * may have received. A replica outside the roster cannot announce its build, and nobody waits for it.
+   * announcement of its build. Second, persisted checkpoints include every result that callers may have
+   * received. A replica outside the roster cannot announce its build, and nobody waits for it.
    */
   isReadyAs(role: ReplicaRole): boolean {
     if (!this.#isFollowing || role === "unlisted") return true
@@ -120,9 +119,8 @@ export class BuildCutover {
   }
 
   /**
-   * Whether this replica's build (code version) is still taking over from the previous build. During the
-   * takeover, the replica re-executes the log entries that precede the switch, and sends no results to
-   * clients.
+   * Whether this replica's build is still taking over from the previous build. During the takeover, the
+   * replica re-executes the log entries that precede the switch, and sends no results to clients.
    */
   get takesOver(): boolean {
     return this.#takesOverAt !== undefined
@@ -148,8 +146,8 @@ export class BuildCutover {
   }
 
   /**
-   * Restores the record of the active build (the code version that executes the log) from a checkpoint
-   * header. Throws WrongBuild if this replica's build could never load that checkpoint.
+   * Restores the record of the active build from a checkpoint header. Throws WrongBuild if this replica's
+   * build could never load that checkpoint.
    */
   restore({ builds, roster, seq }: CheckpointHeader): void {
     if (builds === undefined) return
@@ -162,8 +160,8 @@ export class BuildCutover {
   }
 
   /**
-   * Passes a log entry to the tracker of the active build (the code version that executes the log). Call it
-   * before executing the entry. If the entry activates another build, returns a description of the change.
+   * Passes a log entry to the tracker of the active build. Call it before executing the entry. If the entry
+   * activates another build, returns a description of the change.
    */
   read(
     entry: { readonly seq: number; readonly timeNs: bigint },
@@ -197,8 +195,8 @@ export class BuildCutover {
   }
 
   /**
-   * Whether an attestation (a replica's report of its checkpoint digest) comes from the group's active build.
-   * The replica ignores attestations from other builds.
+   * Whether an attestation comes from the group's active build. The replica ignores attestations from other
+   * builds.
    */
   counts(attestation: Attestation): boolean {
     return this.#stated.counts(attestation)
@@ -206,7 +204,7 @@ export class BuildCutover {
 
   /**
    * Whether this replica must take a checkpoint at log position `seq`, because the group is about to switch
-   * to another build (code version). All executing replicas take that checkpoint at the same position.
+   * to another build. All executing replicas take that checkpoint at the same position.
    */
   isMarked(seq: number): boolean {
     return this.#takesOverAt === undefined && this.#stated.isMarked(seq)
@@ -214,8 +212,8 @@ export class BuildCutover {
 
   /**
    * Whether the replica may send a batch result to the client now. The answer can be false while the group
-   * switches builds (code versions). Pass `isDue` to queue a result that cannot be sent yet; `released()`
-   * returns the result later. A replica that does not execute the log queues nothing.
+   * switches builds. Pass `isDue` to queue a result that cannot be sent yet; `released()` returns the result
+   * later. A replica that does not execute the log queues nothing.
    */
   mayReply(client: ClientId, answer: StoredBatchResult, isDue = false): boolean {
     if (!this.#isFollowing && this.#takesOverAt === undefined && this.#stated.mayAnswer(answer.seq))
@@ -230,8 +228,8 @@ export class BuildCutover {
   }
 
   /**
-   * Dequeues and returns the batch results that were withheld during a switch of builds (code versions) and
-   * may now be sent to clients.
+   * Dequeues and returns the batch results that were withheld during a switch of builds and may now be sent
+   * to clients.
    */
   *released(): Generator<HeldResult> {
     while (this.#held.length > 0 && this.#takesOverAt === undefined) {
@@ -278,9 +276,9 @@ export class BuildCutover {
   }
 
   /**
-   * Returns a log entry that announces which build (code version) this replica runs. Returns undefined if the
-   * log already contains the announcement, or if the replica sent it very recently. `seen` is the last log
-   * position that the replica has read.
+   * Returns a log entry that announces which build this replica runs. Returns undefined if the log already
+   * contains the announcement, or if the replica sent it very recently. `seen` is the last log position that
+   * the replica has read.
    */
   announcement(seen: number): Uint8Array | undefined {
     if (this.#own === undefined || !this.#participates) return undefined
@@ -307,9 +305,8 @@ export class BuildCutover {
   }
 
   /**
-   * The waiver entry to append to the log now, if any. A waiver lets a new build (code version) take over
-   * even though no checkpoint includes the old build's last results. Always undefined unless the `mayWaive`
-   * option is set.
+   * The waiver entry to append to the log now, if any. A waiver lets a new build take over even though no
+   * checkpoint includes the old build's last results. Always undefined unless the `mayWaive` option is set.
    */
   get waiver(): Uint8Array | undefined {
     const { abandonedUpTo } = this.#stated
@@ -332,7 +329,7 @@ export class BuildCutover {
 
   /**
    * A message that tells operators why this replica executes no commands, and what to do. Undefined if the
-   * replica runs the group's active build (code version).
+   * replica runs the group's active build.
    */
   get waitReason(): string | undefined {
     const { statement, uncertified } = this.#stated

@@ -13,8 +13,8 @@ import {
 } from "./attestation-tally.ts"
 
 /**
- * Interval, in ticks, between rereads of the roster (the group's membership). Applies only while the log
- * contains checkpoint attestations made under a newer roster than the scanner knows.
+ * Interval, in ticks, between rereads of the roster. Applies only while the log contains checkpoint
+ * attestations made under a newer roster than the scanner knows.
  */
 const ROSTER_REFRESH_TICKS = 8
 
@@ -96,9 +96,9 @@ export class CheckpointCertificateScanner {
   }
 
   /**
-   * Returns whether the replica should reread the roster (the group's membership) from the stream's metadata.
-   * A reread is needed if the log contains attestations made under a newer roster, but the entry that
-   * introduced that roster was truncated. Call once per tick.
+   * Returns whether the replica should reread the roster from the stream's metadata. A reread is needed if
+   * the log contains attestations made under a newer roster, but the entry that introduced that roster was
+   * truncated. Call once per tick.
    */
   needsRoster(): boolean {
     return this.#isOutdated && ++this.#outdatedTicks % ROSTER_REFRESH_TICKS === 0

@@ -64,7 +64,7 @@ interface OwnCheckpoint {
    * checkpoint (reports its digest in the log) even if `isReplayed` is true.
    */
   readonly isAwaited: boolean
-  /** The membership epoch (version number of the roster) in which the checkpoint was taken. */
+  /** The membership epoch in which the checkpoint was taken. */
   readonly epoch: Epoch
   /**
    * Whether this replica stores data of the checkpoint for peers to fetch: either a complete copy or an
@@ -285,8 +285,8 @@ export class CheckpointTracker {
   }
 
   /**
-   * Begins a checkpoint at the current log entry, because a backup or a switch to another build (code version)
-   * waits for it. During a switch, replicas withhold results until f+1 of them have persisted it.
+   * Begins a checkpoint at the current log entry, because a backup or a switch to another build waits for it.
+   * During a switch, replicas withhold results until f+1 of them have persisted it.
    */
   takeAtMark(isReplayed: boolean): ReadonlyArray<CheckpointChanges> {
     return this.#mark(isReplayed, this.#options.checkpointRows ?? CHECKPOINT_ROWS_PER_STEP, true)
@@ -366,8 +366,8 @@ export class CheckpointTracker {
   }
 
   /**
-   * Records that the checkpoint at log position `seq` is on this replica's disk. Returns the attestation (a
-   * log entry that reports the checkpoint's digest) to append, if any.
+   * Records that the checkpoint at log position `seq` is on this replica's disk. Returns the attestation to
+   * append, if any.
    */
   persisted(seq: number): Uint8Array | undefined {
     this.#persistedSeq = seq
@@ -390,9 +390,9 @@ export class CheckpointTracker {
   }
 
   /**
-   * Handles a membership change. Discards the attestations (reports of checkpoint digests) that did not reach
-   * a quorum under the old membership. This replica then attests its last checkpoint again, so that replicas
-   * that join later find attestations from current voters.
+   * Handles a membership change. Discards the attestations that did not reach a quorum under the old
+   * membership. This replica then attests its last checkpoint again, so that replicas that join later find
+   * attestations from current voters.
    */
   reconfigured(): void {
     this.#stability.adopt(this.#voter.roster.voters)
@@ -426,8 +426,8 @@ export class CheckpointTracker {
   }
 
   /**
-   * Returns this replica's latest attestation (a log entry that reports a checkpoint's digest) if the
-   * attestation has not appeared in the log and a resend is due. Call once per tick.
+   * Returns this replica's latest attestation if the attestation has not appeared in the log and a resend is
+   * due. Call once per tick.
    */
   tick(): Uint8Array | undefined {
     const [last] = [...this.#taken.keys()].slice(-1)

@@ -62,8 +62,8 @@ export interface CheckpointHeader {
   readonly schema: Schema
   readonly since: number
   /**
-   * The encoded `ActiveBuildTracker`. It records which build (code version) executes the log, and which build
-   * each replica runs. Undefined until the log has named an active build.
+   * The encoded `ActiveBuildTracker`. It records which build executes the log, and which build each replica
+   * runs. Undefined until the log has named an active build.
    */
   readonly builds?: Uint8Array | undefined
   /** The callers' rate limits and what remains of them. Undefined if no caller is limited. */
@@ -112,8 +112,8 @@ export class Checkpointer {
   }
 
   /**
-   * Recomputes the digests of up to `bucketsMax` changed buckets (hash partitions of the rows). Returns true
-   * once all digests are up to date.
+   * Recomputes the digests of up to `bucketsMax` changed buckets. Returns true once all digests are up to
+   * date.
    */
   digestSome(bucketsMax: number): boolean {
     return this.#tree.refresh(bucketsMax)

@@ -239,9 +239,9 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
   }
 
   /**
-   * Switches to a new roster (group membership), and requests fresh votes on every batch that has no quorum
-   * yet. Votes cast under different rosters must not be combined. Otherwise a faulty replica that was removed
-   * and a faulty current voter could together form a quorum.
+   * Switches to a new roster, and requests fresh votes on every batch that has no quorum yet. Votes cast
+   * under different rosters must not be combined. Otherwise a faulty replica that was removed and a faulty
+   * current voter could together form a quorum.
    */
   #adopt(roster: Roster, nowMs: number): void {
     if (roster.epoch <= this.#epoch) return

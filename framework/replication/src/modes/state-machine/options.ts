@@ -10,8 +10,8 @@ export interface StateMachineReplicaOptions extends ReplicaOptions {
    */
   readonly caution?: QuorumSizes
   /**
-   * The build (version of the application code) that this replica runs. If omitted, the replica takes no part
-   * in switching the group from one build to another.
+   * The build that this replica runs. If omitted, the replica takes no part in switching the group from one
+   * build to another.
    */
   readonly build?: Build
   /**
@@ -20,9 +20,9 @@ export interface StateMachineReplicaOptions extends ReplicaOptions {
    */
   readonly acceptsEngines?: boolean
   /**
-   * If true, a new build (code version) takes over automatically once no replica runs the active build. The
-   * takeover happens even if callers have received results that no checkpoint includes. Intended for
-   * development; in production an operator makes this decision.
+   * If true, a new build takes over automatically once no replica runs the active build. The takeover happens
+   * even if callers have received results that no checkpoint includes. Intended for development; in
+   * production an operator makes this decision.
    */
   readonly mayWaive?: boolean
   /**
@@ -32,7 +32,7 @@ export interface StateMachineReplicaOptions extends ReplicaOptions {
   readonly takesOverAt?: number
   /**
    * The version number of the framework's rules for executing commands. Applies only until the log names an
-   * active build (code version), which then determines the number. Default: the current version.
+   * active build, which then determines the number. Default: the current version.
    */
   readonly semantics?: number
   /**

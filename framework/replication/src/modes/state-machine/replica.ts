@@ -179,9 +179,9 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   /**
-   * Advances the switch between builds (code versions). Sends the withheld votes that may now be sent, and
-   * announces this replica's build in the log. If the group has just activated this replica's build, starts
-   * fetching the checkpoint to execute from.
+   * Advances the switch between builds. Sends the withheld votes that may now be sent, and announces this
+   * replica's build in the log. If the group has just activated this replica's build, starts fetching the
+   * checkpoint to execute from.
    */
   #stepCutover(outputs: Array<ReplicaOutput>): void {
     this.#sendReleased(outputs)
@@ -440,9 +440,9 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   /**
-   * Whether this replica knows that it executed the log with the right build (code version). False while an
-   * unread log entry could still name another build. In that case the replica sends no votes, reports no
-   * checkpoint digests, and does not act on a state mismatch with its peers.
+   * Whether this replica knows that it executed the log with the right build. False while an unread log entry
+   * could still name another build. In that case the replica sends no votes, reports no checkpoint digests,
+   * and does not act on a state mismatch with its peers.
    */
   get #isBuildConfirmed(): boolean {
     if (this.#cutover.isStated) return this.#hasReadAll && !this.#cutover.isFollowing
@@ -496,8 +496,8 @@ export class StateMachineReplica implements ReplicaProtocol {
 
   /**
    * Acts on the comparison of this replica's checkpoint digest with the digest that a quorum has reported in
-   * the log. If the digests match, a replica on probation (barred from voting after a fault) may vote again.
-   * If they differ, the mismatch is recorded, and the replica later discards its state or halts.
+   * the log. If the digests match, a replica on probation may vote again. If they differ, the mismatch is
+   * recorded, and the replica later discards its state or halts.
    */
   #handleAttestationResult(
     { confirmed, diverged, truncatable }: AttestationComparison,

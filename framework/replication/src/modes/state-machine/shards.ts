@@ -40,9 +40,9 @@ export class CheckpointShards {
   }
 
   /**
-   * Applies changed rows, and returns this replica's new shards of the affected buckets (hash partitions of
-   * the rows). `slot` is the index of the shard that this replica stores, or −1 if the replica stores none.
-   * If `slot` differs from the previous call, the result replaces the shards of all buckets.
+   * Applies changed rows, and returns this replica's new shards of the affected buckets. `slot` is the index
+   * of the shard that this replica stores, or −1 if the replica stores none. If `slot` differs from the
+   * previous call, the result replaces the shards of all buckets.
    */
   take(
     changes: ReadonlyMap<string, Uint8Array | undefined>,

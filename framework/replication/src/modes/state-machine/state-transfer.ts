@@ -23,10 +23,7 @@ import { cannotCatchUpMessage } from "../../replica/left-behind.ts"
 import type { StableCheckpoint } from "./attestation-tally.ts"
 import type { DueCheckpoint } from "./build-cutover.ts"
 
-/**
- * The replica abandons a checkpoint download after this many ticks in which no bucket (hash partition of the
- * rows) finished downloading.
- */
+/** The replica abandons a checkpoint download after this many ticks in which no bucket finished downloading. */
 const IDLE_TICKS = 4
 
 /**
@@ -106,8 +103,8 @@ export class StateTransfer {
   }
 
   /**
-   * The log position at which this replica's build (code version) became active. Defined only if the
-   * checkpoint being fetched was taken by the previous build.
+   * The log position at which this replica's build became active. Defined only if the checkpoint being
+   * fetched was taken by the previous build.
    */
   get takesOverAt(): number | undefined {
     return this.#due?.takesOverAt
@@ -162,7 +159,7 @@ export class StateTransfer {
 
   /**
    * Handles a peer's reply to a transfer request. Returns the requests to send next. If the reply completes a
-   * bucket (hash partition of the rows), also returns that bucket, to be stored until the transfer ends.
+   * bucket, also returns that bucket, to be stored until the transfer ends.
    */
   handleReply(
     from: ReplicaId,

@@ -68,7 +68,7 @@ export class Voter {
 
   /**
    * Whether this replica may vote on results and report checkpoint digests. True if the replica is listed as
-   * a voter and is not on probation (barred from voting after a fault).
+   * a voter and is not on probation.
    */
   get mayVote(): boolean {
     return this.isVoter && this.#probation !== "open"
@@ -80,8 +80,8 @@ export class Voter {
   }
 
   /**
-   * Records the roster (group membership) found in the header of the checkpoint on this replica's disk. The
-   * replica may store only a shard of that checkpoint.
+   * Records the roster found in the header of the checkpoint on this replica's disk. The replica may store
+   * only a shard of that checkpoint.
    */
   held(roster: Roster): void {
     this.#held = roster

@@ -32,9 +32,8 @@ export class LeaderlessOperator {
   }
 
   /**
-   * The roster (membership list) that a replica or client receives when it starts or asks for an update. To
-   * simulate stale information, 30 % of reads pick a random roster from all rosters so far, instead of the
-   * current roster.
+   * The roster that a replica or client receives when it starts or asks for an update. To simulate stale
+   * information, 30 % of reads pick a random roster from all rosters so far, instead of the current roster.
    */
   get copy(): Roster {
     return this.#random.chance(0.3) ? this.#random.pick(this.#rosters) : this.roster
@@ -63,9 +62,9 @@ export class LeaderlessOperator {
   }
 
   /**
-   * Returns whether the operator may safely change the roster (membership list). Two conditions must hold.
-   * First, at most n − w voters are unreachable, where n is the replication factor and w is the write quorum
-   * size. Second, every reachable voter has fetched all actors that the current roster assigns to that voter.
+   * Returns whether the operator may safely change the roster. Two conditions must hold. First, at most n − w
+   * voters are unreachable, where n is the replication factor and w is the write quorum size. Second, every
+   * reachable voter has fetched all actors that the current roster assigns to that voter.
    */
   #mayChange(): boolean {
     const { replicas, scenario } = this.#world

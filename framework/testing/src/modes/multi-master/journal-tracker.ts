@@ -104,10 +104,10 @@ export class JournalTracker {
   }
 
   /**
-   * Records that the replica was removed from the roster (membership list). The remaining replicas then
-   * prune operations without waiting for the removed replica. A write from the removed replica may
-   * therefore arrive after the operations that it conflicts with were pruned. The checkers accept
-   * additional results for all past and future writes of the removed replica.
+   * Records that the replica was removed from the roster. The remaining replicas then prune operations
+   * without waiting for the removed replica. A write from the removed replica may therefore arrive after the
+   * operations that it conflicts with were pruned. The checkers accept additional results for all past and
+   * future writes of the removed replica.
    */
   onRemoved(replica: number): void {
     this.allowStaleWrites(replica)

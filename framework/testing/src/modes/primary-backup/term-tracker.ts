@@ -128,8 +128,8 @@ export class TermObserver {
   /**
    * Returns the states that the group's leadership (primary, lease and in-sync replicas) could be in after a
    * pending membership change. The first item is the unchanged state `now`. One item follows for each
-   * proposed roster (membership list) that is not in the log yet. Each of those items assumes that its roster
-   * reaches the log just as the primary's lease expires.
+   * proposed roster that is not in the log yet. Each of those items assumes that its roster reaches the log
+   * just as the primary's lease expires.
    */
   #withRosters(now: TermTracker): ReadonlyArray<TermTracker> {
     const stated = this.#rosters().filter(({ epoch }) => epoch > this.#terms.roster.epoch)

@@ -102,8 +102,8 @@ export class SimulatedRollout {
   }
 
   /**
-   * Returns the number of the build (code version) that the replica with this index will run at its next
-   * start. The initial build is 0.
+   * Returns the number of the build that the replica with this index will run at its next start. The initial
+   * build is 0.
    */
   buildOf(index: number): number {
     const isSurge = this.#surge !== undefined && index === this.#surge.index
@@ -116,7 +116,7 @@ export class SimulatedRollout {
 
   /**
    * Starts the rolling restart. First waits until every replica has read the log entry that records the
-   * group's current build (code version), because the code must not change before that entry exists.
+   * group's current build, because the code must not change before that entry exists.
    */
   #begin(): void {
     const voters = this.#replicas().filter(({ replica }) => replica !== SURGE_REPLICA)
@@ -180,9 +180,9 @@ export function createFakeBuildDescriptor(
 }
 
 /**
- * Wraps the class definitions so that results reveal which build (code version) executed each call. Every
- * method result gains two values. The first is the build number `number`. The second is a hash of the numbers
- * of the builds that executed the actor's commands so far.
+ * Wraps the class definitions so that results reveal which build executed each call. Every method result
+ * gains two values. The first is the build number `number`. The second is a hash of the numbers of the builds
+ * that executed the actor's commands so far.
  *
  * If two replicas execute the same log entry with different builds, their results for that actor differ from
  * then on. This also exposes a mismatch that occurred while a replica was replaying the log.
@@ -210,8 +210,8 @@ export function withBuildNumberInResults(
 }
 
 /**
- * Returns a function that maps a log position to the digest of the build (code version) in effect at that
- * position. The function returns undefined for positions before the log first records a build.
+ * Returns a function that maps a log position to the digest of the build in effect at that position. The
+ * function returns undefined for positions before the log first records a build.
  */
 export function buildDigestByLogPosition(
   entries: ReadonlyArray<Entry>,
