@@ -11,7 +11,8 @@ export function isDeletedRow(bytes: Uint8Array): boolean {
 
 /**
  * A tombstone is the row of a deleted actor whose idempotency keys have not expired. It starts like the row of
- * a frozen actor of version 0, which no class has. An earlier release therefore keeps it and refuses all calls.
+ * a frozen actor of version 0, which no class has. An earlier version of Lockstep therefore keeps it and
+ * refuses all calls.
  */
 const TOMBSTONE_PREFIX = Buffer.from("\u0000\u0001\u0014the actor is deleted", "latin1")
 /** Tombstones expire on a full minute, so that a replica searches for expired ones at most once a minute. */

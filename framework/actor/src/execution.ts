@@ -32,7 +32,10 @@ export interface ExecutionRequest {
    * commands' CRDT operations. Each replica has its own id, and gets a new one if its disk is replaced.
    */
   readonly writer?: string | undefined
-  /** The replicas not known to run a release that can delete actors. Without CRDTs, a deletion is then refused. */
+  /**
+   * The replicas not known to run a version of Lockstep that can delete actors. Without CRDTs, a deletion is
+   * then refused.
+   */
   readonly outdated?: ReadonlyArray<string> | undefined
   /** The classes whose backlog is full, each with the detail of the refusal that callers' commands get. */
   readonly overloads?: ReadonlyMap<string, string> | undefined

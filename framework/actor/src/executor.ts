@@ -352,7 +352,7 @@ export class Executor {
     if (isDeletedRow(next) && execution.actors[index]?.row === undefined) return undefined
     const { client, outdated = [] } = execution
     if (outdated.length === 0) return next
-    const detail = `an actor can be deleted only once every replica runs a release that supports deletion, so the changes to this actor were rolled back. Upgrade ${outdated.join(", ")}`
+    const detail = `an actor can be deleted only once every replica runs a version of Lockstep that supports deletion, so the changes to this actor were rolled back. Upgrade ${outdated.join(", ")}`
     return undoCommandsOf(job, index, ...backloggedRefusalFor(client, detail))
   }
 

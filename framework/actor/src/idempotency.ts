@@ -121,8 +121,8 @@ export class IdempotencyCache {
 
   /**
    * Returns an object with the actor's fields plus one internal field that holds the encoded idempotency
-   * cache. The internal field comes first, to match the field order that older Lockstep releases produce.
-   * Those releases treat the internal field as an ordinary field and append new fields after it.
+   * cache. The internal field comes first, to match the field order that older versions of Lockstep produce.
+   * Those versions treat the internal field as an ordinary field and append new fields after it.
    */
   fieldsWith(actor: object): object {
     return Object.defineProperties({ [FIELD]: this.encoded }, Object.getOwnPropertyDescriptors(actor))
@@ -205,7 +205,7 @@ interface CachedOutcome {
 /**
  * The key of a special last entry in the encoded idempotency cache. The special entry records which caller
  * owns each idempotency key. The empty string is safe for this purpose because it is not a valid idempotency
- * key. Older Lockstep releases do not know about owners, and preserve the special entry as if it were an
+ * key. Older versions of Lockstep do not know about owners, and preserve the special entry as if it were an
  * ordinary entry.
  */
 const OWNERS = ""

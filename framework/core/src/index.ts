@@ -43,6 +43,7 @@ export {
   Unsupported,
 } from "./canonical.ts"
 export { extendHashChain, initialChainHash } from "./chain.ts"
+export { CLIENT_CAPABILITY_MARKS } from "./client-capabilities.ts"
 export { issueCredential, publicKeyOf, verifyCredential } from "./credential.ts"
 export { digest, DIGEST_LENGTH } from "./digest.ts"
 export {
@@ -146,14 +147,7 @@ export {
 export { callerNameOfClientId, MessageSigner, MessageVerifier } from "./signature.ts"
 export { bucketDigest, bucketOf, rootDigestOf, STATE_TREE_BUCKET_COUNT, StateTree } from "./state-tree.ts"
 export { VoteTally, type VoteTallyStatus } from "./tally.ts"
-export {
-  backloggedRefusalFor,
-  exceededLimitOf,
-  rateLimitError,
-  READS_BACKLOGGED_MARK,
-  READS_THROTTLED_MARK,
-  throttledRefusalFor,
-} from "./throttling.ts"
+export { backloggedRefusalFor, exceededLimitOf, rateLimitError, throttledRefusalFor } from "./throttling.ts"
 export { TokenBucket, type TokenBucketLevel } from "./token-bucket.ts"
 export { decodeVoteRequest, encodeVoteRequest, type VoteRequest } from "./vote-request.ts"
 export {

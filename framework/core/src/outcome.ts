@@ -1,5 +1,6 @@
 import { asBuffer, ByteReader, ByteWriter, Malformed } from "./bytes.ts"
 import { type CanonicalValue, decodeFrom, encodeInto, Unsupported } from "./canonical.ts"
+import { clientReads } from "./client-capabilities.ts"
 
 /**
  * The result of executing one command. All correct replicas compute the same outcome, and clients compare the
@@ -158,19 +159,10 @@ export function downgradeOutcomeForOldClient(
   start: number,
   client: string | undefined,
 ): void {
-  if (client !== undefined && readsFormat2(client)) return
+  if (client !== undefined && clientReads(client, "DetailedOutcomes")) return
   if (writer.at(start) === Kind.Undone) writer.raw(cut(writer, start).subarray(1))
   else if (writer.at(start) === Kind.Refused && REFUSALS[writer.at(start + 1)] === "Forbidden")
     writer.view()[start + 1] = REFUSALS.indexOf("InvalidArgument")
-}
-
-/**
- * Whether the client understands version 2 of the encoding of command outcomes. Such a client has an id that
- * ends in `_<number>`, or in `memory` for the in-memory test client. Clients signal this support through
- * their id because older replicas accept any id, but would reject a new message field.
- */
-function readsFormat2(client: string): boolean {
-  return /(_\d+|\bmemory)$/.test(client)
 }
 
 function cut(writer: ByteWriter, start: number): Buffer {

@@ -36,7 +36,7 @@ export function describeRateLimits(limits: ReadonlyArray<RateLimit>): string {
 
 /**
  * The pseudo-class that marks a schema as a list of rate limits. No real class name starts with "(". Earlier
- * releases quote this name when they report why they have stopped.
+ * versions of Lockstep quote this name when they report why they have stopped.
  */
 const MARKER = "(Lockstep's rate limits)"
 const LIMIT = /^\(rate limit\) ([\w-]{1,32}) ([1-9]\d{0,7})$/
@@ -44,7 +44,7 @@ const LIMIT = /^\(rate limit\) ([\w-]{1,32}) ([1-9]\d{0,7})$/
 /**
  * Expresses rate limits as a successor of the schema `current` that has extra pseudo-classes.
  *
- * A replica of an earlier release would skip a new kind of log entry, and then execute commands that its
+ * A replica of an earlier version of Lockstep would skip a new kind of log entry, and then execute commands that its
  * peers refuse. It does understand a schema entry, and stops at one that names a class that it lacks.
  */
 export function schemaWithRateLimits(current: Schema, { partitions, limits }: GroupRateLimits): Schema {

@@ -2,39 +2,30 @@ import { Overloaded } from "./errors.ts"
 import type { Outcome, RefusalReason } from "./outcome.ts"
 import type { RateLimitShare } from "./rate-limit.ts"
 import { callerNameOfClientId } from "./signature.ts"
+import { clientReads } from "./client-capabilities.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
 
 /**
- * A client that can read the refusal `Throttled` puts this letter after its caller name: `<caller>--r…`. The
- * ids of earlier releases have a hexadecimal digit there.
- */
-export const READS_THROTTLED_MARK = "r"
-
-/** A client that can read the refusal `Backlogged` puts this letter after {@link READS_THROTTLED_MARK}. */
-export const READS_BACKLOGGED_MARK = "q"
-
-/**
  * Returns the refusal of a command whose class has too many undelivered messages. A client of an earlier
- * release gets `InvalidArgument`, which also tells it that nothing was executed.
+ * version of Lockstep gets `InvalidArgument`, which also tells it that nothing was executed.
  */
 export function backloggedRefusalFor(
   client: string,
   detail: string,
 ): readonly [reason: RefusalReason, detail: string] {
-  const isMarked = client[client.lastIndexOf("--") + 3] === READS_BACKLOGGED_MARK || client.endsWith("memory")
-  return [isMarked ? "Backlogged" : "InvalidArgument", detail]
+  return [clientReads(client, "Backlogged") ? "Backlogged" : "InvalidArgument", detail]
 }
 
 /**
- * Returns the refusal of a command that exceeds its caller's rate limit. A client of an earlier release gets
- * `InvalidArgument`, which also tells it that nothing was executed.
+ * Returns the refusal of a command that exceeds its caller's rate limit. A client of an earlier version of
+ * Lockstep gets `InvalidArgument`, which also tells it that nothing was executed.
  */
 export function throttledRefusalFor(
   client: string,
   { perSecond, burst, partitions }: RateLimitShare,
 ): readonly [reason: RefusalReason, detail: string] {
-  return client[client.lastIndexOf("--") + 2] === READS_THROTTLED_MARK
+  return clientReads(client, "Throttled")
     ? ["Throttled", `${perSecond} ${burst} ${partitions}`]
     : ["InvalidArgument", `the caller has exceeded its rate limit of ${perSecond} calls per second`]
 }

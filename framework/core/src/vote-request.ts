@@ -63,7 +63,7 @@ export function clientIdOfRequest(bytes: Uint8Array): ClientId | undefined {
 const VERSION = 0x41
 /**
  * First byte of a request that asks a replica to resend its vote without large outcome bytes. Replicas of
- * earlier releases ignore such requests.
+ * earlier versions of Lockstep ignore such requests.
  */
 const VOTE_ONLY = 0x42
 const writer = new ByteWriter(128)

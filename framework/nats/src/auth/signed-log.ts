@@ -12,7 +12,7 @@ export interface LogIdentity {
 
 /**
  * Encodes a log's identity as JetStream stream metadata. A log whose entries are signed stores its id under a
- * different key than the usual `log_id`. Older Lockstep releases, which cannot verify signatures, then find
+ * different key than the usual `log_id`. Older versions of Lockstep, which cannot verify signatures, then find
  * no id and refuse to open the log.
  */
 export function logIdentityMetadata({ logId, authority }: LogIdentity): Readonly<Record<string, string>> {

@@ -47,7 +47,7 @@ export interface GroupDescriptor {
   readonly authority?: string
   /**
    * The version of Lockstep's command execution rules (`SEMANTICS_VERSION`) at the time the group was
-   * created. Undefined if that version was below 3, because those releases did not record it.
+   * created. Undefined if that version was below 3, because Lockstep did not record it before 0.1.0.
    */
   readonly semantics?: number
   /** Maximum size of one log entry. */

@@ -39,7 +39,7 @@ export function seedStreamName(group: GroupName): string {
   return `SEED_${group}`
 }
 
-/** Has the form of a checkpoint transfer from the operator, which every release's permissions allow. */
+/** Has the form of a checkpoint transfer from the operator, which the permissions of every version allow. */
 function seedSubject(group: GroupName): string {
   return `transfer.${group}.seed.gate.gate`
 }

@@ -25,7 +25,7 @@ function deleteCounter(ref: NodeRef, outdated: ReadonlyArray<string>): void {
   if (outdated.length === 0) return resetSums(ref)
   ref.draft.refusal ??= new Unsupported(
     `state.${nodeKeyOf(ref.name) as string}`, // a field name
-    `is a PNCounter, and context.delete() cannot reset it yet, because an earlier release of Lockstep would still read the old value. These replicas run an earlier release, or have not been heard from since this replica started: ${outdated.join(", ")}. Upgrade or reconnect them, then delete the actor again`,
+    `is a PNCounter, and context.delete() cannot reset it yet, because an earlier version of Lockstep would still read the old value. These replicas run an earlier version, or have not been heard from since this replica started: ${outdated.join(", ")}. Upgrade or reconnect them, then delete the actor again`,
   )
 }
 

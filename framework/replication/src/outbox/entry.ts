@@ -16,7 +16,10 @@ const changeCodec = union(WireFormatByte.MessagingChange, {
   /** Executes dead letters again, in this order. */
   Retry: { letters: list(varint) },
   Drop: { letters: list(varint) },
-  /** Lets the partition accept the requests of workflows. Earlier releases cannot read this, or a request. */
+  /**
+   * Lets the partition accept the requests of workflows. Earlier versions of Lockstep cannot read this, or a
+   * request.
+   */
   EnableWorkflows: {},
   /** Ends a run without its compensations. */
   Terminate: { token: text },

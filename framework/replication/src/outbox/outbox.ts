@@ -175,7 +175,7 @@ export class TransactionalOutbox {
 
   /**
    * Whether the partition reads the messages and entries of workflows. Until then it treats them as malformed, as an
-   * earlier release does, whose replicas may be among its voters.
+   * earlier version of Lockstep does, whose replicas may be among its voters.
    */
   get supportsWorkflows(): boolean {
     return this.#features.get("workflows") === true || usesWorkflows(this.#options.definitions)

@@ -10,7 +10,7 @@ export interface HostedClassesContract {
   readonly format: 1
   /** The hosted actor classes, sorted by name. All of them use the same kind of replication mode. */
   readonly classes: ReadonlyArray<ClassContract>
-  /** The optional features of the replica's release. Absent in earlier releases. */
+  /** The optional features of the replica's version of Lockstep. Absent before 0.1.0. */
   readonly features?: ReadonlyArray<ReplicaFeature>
 }
 

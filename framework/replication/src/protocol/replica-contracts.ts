@@ -10,10 +10,10 @@ import {
  * Collects the contracts (descriptions of hosted classes and their modes) that a group's replicas report to
  * one client. Derives the group's mode and quorum from them, in a way that is safe even if some replicas lie.
  *
- * Each replica is in one of three states: it has reported its contract, it is absent, or nothing is known
- * about it. A replica is absent if the NATS server found no subscriber for it: it is down, or runs a release
- * that predates contracts. A replica that merely does not reply is never absent, so a timeout cannot lower a
- * quorum.
+ * Each replica is in one of three states: it has reported its contract, it is absent, or nothing is known about
+ * it. A replica is absent if the NATS server found no subscriber for it: it is down, or runs a version of
+ * Lockstep that predates contracts. A replica that merely does not reply is never absent, so a timeout cannot
+ * lower a quorum.
  */
 export class ReplicaContracts {
   readonly #founders: number
@@ -131,7 +131,7 @@ export class ReplicaContracts {
     return count >= needed ? item : undefined
   }
 
-  /** Returns the voters whose contracts show that their release lacks a feature, and the absent voters. */
+  /** Returns the voters whose contracts show that their version of Lockstep lacks a feature, and the absent voters. */
   supportOf(
     feature: ReplicaFeature,
     voters: ReadonlyArray<ReplicaId>,

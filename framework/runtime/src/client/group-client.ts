@@ -4,9 +4,8 @@ import {
   initialRoster,
   type Partition,
   partitionOf,
-  READS_BACKLOGGED_MARK,
-  READS_THROTTLED_MARK,
   type ReplicaId,
+  CLIENT_CAPABILITY_MARKS,
 } from "@lockstep/core"
 import {
   checkSigningKey,
@@ -54,7 +53,7 @@ export class GroupClient implements GroupBackend {
         ? options.callerName
         : connection.key?.issued?.holder.slice("caller-".length)
     const random = randomBytes(12).toString("hex")
-    const marked = `${READS_THROTTLED_MARK}${READS_BACKLOGGED_MARK}${random.slice(2)}`
+    const marked = `${CLIENT_CAPABILITY_MARKS}${random.slice(2)}`
     this.#client = caller === undefined ? `c${marked}` : `${caller}--${marked}`
     const limits = { ...options.limits }
     const batchBytesMax = Math.min(limits.batchBytesMax, group.entryBytesMax - ENTRY_OVERHEAD_BYTES)

@@ -2,10 +2,10 @@ import {
   ClientId,
   type LockstepError,
   type Outcome,
-  READS_THROTTLED_MARK,
   ReplicaId,
   type Roster,
   type ByteSlice,
+  CLIENT_CAPABILITY_MARKS,
 } from "@lockstep/core"
 import {
   type ClientInput,
@@ -263,7 +263,7 @@ export class SimulatedClient {
 
   #newId(): ClientId {
     const { name, callerName } = this.#options
-    const prefix = callerName === undefined ? "" : `${callerName}--${READS_THROTTLED_MARK}`
+    const prefix = callerName === undefined ? "" : `${callerName}--${CLIENT_CAPABILITY_MARKS[0]}` // reads `Throttled`
     return ClientId(`${prefix}${name}-${this.#incarnation}`)
   }
 

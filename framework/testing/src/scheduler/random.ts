@@ -2,7 +2,7 @@
 export const EFFECTIVELY_UNLIMITED = 1_000_000_000
 
 /**
- * A seeded pseudo-random generator. A seed gives the same sequence on every platform and in every release.
+ * A seeded pseudo-random generator. A seed gives the same sequence on every platform and in every version of Lockstep.
  * Not cryptographically secure.
  *
  * @example

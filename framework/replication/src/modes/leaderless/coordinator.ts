@@ -176,7 +176,7 @@ export class Coordinator {
       room: BATCH_OUTCOME_BYTES_MAX,
       kind,
       keysOf: job.listed?.keysOf,
-      outdated: this.#state.releases.outdated,
+      outdated: this.#state.capabilities.outdated,
     }
     this.#state.emit({
       _tag: "Execute",

@@ -56,13 +56,14 @@ export class LeaderlessErasure implements ErasureSteps {
 
   /** A substitute or a former owner may hold a concurrent write that no owner knows yet. */
   get #maySeal(): boolean {
-    const { isReady, isFilled, diskError, releases, placement, peers, replica, isPeerFilled } = this.#state
+    const { isReady, isFilled, diskError, capabilities, placement, peers, replica, isPeerFilled } =
+      this.#state
     const { voters } = placement.roster
     return (
       isReady &&
       isFilled &&
       diskError === undefined &&
-      releases.outdated.length === 0 &&
+      capabilities.outdated.length === 0 &&
       voters.every((voter) => voter === replica || isPeerFilled(voter)) &&
       peers.present.every((peer) => peers.heartbeatOf(peer)?.foreign === 0)
     )

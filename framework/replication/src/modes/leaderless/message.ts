@@ -31,8 +31,9 @@ const digests = list(pair(varint, varint))
 export const LeaderlessPeerMessage = union(WireFormatByte.LeaderlessPeer, {
   /**
    * Broadcast twice a second. `ahead` lists the replicas whose clocks are too far ahead of the sender's.
-   * `foreign` counts the actors that the sender holds but does not own. The sender also lists itself
-   * in `ahead`, as many times as its `CounterResetSupport` says; earlier releases neither send nor read that.
+   * `foreign` counts the actors that the sender holds but does not own. The sender also lists itself in
+   * `ahead`, as many times as its `CounterResetSupport` says; earlier versions of Lockstep neither send nor
+   * read that.
    */
   Heartbeat: {
     run: text,

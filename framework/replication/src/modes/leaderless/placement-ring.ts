@@ -3,7 +3,7 @@ import type { QuorumRules } from "./rules.ts"
 
 /**
  * Actors are hashed into this many ranges, each with `BUCKETS_PER_RANGE` buckets. Clients and replicas of all
- * releases must agree on everything in this file.
+ * versions of Lockstep must agree on everything in this file.
  */
 export const HASH_RANGE_COUNT = 256
 export const BUCKETS_PER_RANGE = 16

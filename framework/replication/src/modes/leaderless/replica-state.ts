@@ -2,7 +2,7 @@ import { type ClientId, digest, encodeVote, type ReplicaId } from "@lockstep/cor
 import { encode } from "@lockstep/core/codec"
 import { WriterId } from "../../crdt/version.ts"
 import type { ReplicaOutput } from "../../protocol/mode.ts"
-import { PeerReleases } from "../../replica/peer-releases.ts"
+import { PeerCapabilities } from "../../replica/peer-capabilities.ts"
 import { ReplicaStore } from "./store.ts"
 import type { LeaderlessLimits } from "./limits.ts"
 import { LeaderlessPeerMessage } from "./message.ts"
@@ -27,7 +27,7 @@ export class LeaderlessReplicaState {
   readonly incarnation: string
   readonly store: ReplicaStore
   readonly peers = new PeerLiveness()
-  readonly releases: PeerReleases
+  readonly capabilities: PeerCapabilities
   readonly sessions: ReplicaSessions
   /** The actor ids of each batch that this replica is currently coordinating. */
   readonly inUse = new Set<ReadonlyArray<string>>()
@@ -73,7 +73,7 @@ export class LeaderlessReplicaState {
     this.store = new ReplicaStore(options, (output) => this.emit(output))
     this.isLost = options.disk === "lost" || this.store.hasGap
     const { roster, isFilled } = this.store.rosterState
-    this.releases = new PeerReleases(this.replica, roster)
+    this.capabilities = new PeerCapabilities(this.replica, roster)
     this.placement = new HashRangePlacement(roster, rules)
     this.isFilled = isFilled || roster.previous === undefined
   }

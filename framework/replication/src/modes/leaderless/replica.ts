@@ -199,7 +199,7 @@ export class LeaderlessReplica implements ReplicaProtocol {
     state.peers.recordMessage(from, message)
     switch (message._tag) {
       case "Heartbeat":
-        state.releases.record(from, message.ahead.filter((replica) => replica === from).length)
+        state.capabilities.record(from, message.ahead.filter((replica) => replica === from).length)
         if (before?.run !== message.run) this.#sendHeartbeat() // a starting peer waits for heartbeats
         // Rows may have moved from the restarted peer's lost disk to a replica that was already compared.
         if (state.isLost && before !== undefined && before.run !== message.run) this.#antiEntropy.restart()
@@ -255,14 +255,14 @@ export class LeaderlessReplica implements ReplicaProtocol {
   }
 
   #sendHeartbeat(): void {
-    const { incarnation, placement, isReady, isFilled, wallMs, nowMs, releases, replica } = this.#state
+    const { incarnation, placement, isReady, isFilled, wallMs, nowMs, capabilities, replica } = this.#state
     const heartbeat = {
       run: incarnation,
       roster: placement.roster,
       isReady,
       isFilled,
       wallMs,
-      ahead: [...this.#ahead, ...Array<ReplicaId>(releases.claim).fill(replica)],
+      ahead: [...this.#ahead, ...Array<ReplicaId>(capabilities.claim).fill(replica)],
     }
     const bytes = encode(LeaderlessPeerMessage, {
       _tag: "Heartbeat",
@@ -292,7 +292,7 @@ export class LeaderlessReplica implements ReplicaProtocol {
     state.store.whenSynced(() => {
       state.placement = new HashRangePlacement(roster, state.rules)
       state.isFilled = false
-      state.releases.updateRoster(roster)
+      state.capabilities.updateRoster(roster)
       this.#antiEntropy.restart()
       this.#handoff.handleRosterChange()
       this.#sendHeartbeat()

@@ -6,7 +6,7 @@ import { VersionVector, WriterId } from "../../crdt/version.ts"
 import type { ClockReading, ReplicaInput, ReplicaOutput, ReplicaProtocol } from "../../protocol/mode.ts"
 import { initialStatus, type PeerLag, type ReplicaStatus } from "../../protocol/status.ts"
 import { ErasureRequest } from "../../replica/erasure-request.ts"
-import { PeerReleases } from "../../replica/peer-releases.ts"
+import { PeerCapabilities } from "../../replica/peer-capabilities.ts"
 import { MultiMasterErasure } from "./erasure.ts"
 import { CheckpointFetch } from "./checkpoint-fetch.ts"
 import { CausalBuffer } from "./causal-buffer.ts"
@@ -103,7 +103,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
       identity: this.#identity,
       store: this.#store,
       peers: this.#peers,
-      releases: new PeerReleases(replica, roster),
+      capabilities: new PeerCapabilities(replica, roster),
       shipments: new RecordReplicationTracer(options.shipments, this.#peers.members),
       stable: new VersionVector(),
       readiness: this.#readiness,
@@ -245,7 +245,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
     this.#roster = roster
     this.#peers.updateRoster(roster)
     this.#readiness.updateRoster(roster)
-    this.#state.releases.updateRoster(roster)
+    this.#state.capabilities.updateRoster(roster)
     this.#state.shipments.updatePeers(this.#peers.members)
     this.#state.emit({
       _tag: "Report",
@@ -283,7 +283,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
     if (message._tag === "Records") this.#handleRecords(from, message)
     else {
       this.#peers.handleSeen(from, message)
-      this.#state.releases.record(from, Number(message.heard.get(from) ?? 0))
+      this.#state.capabilities.record(from, Number(message.heard.get(from) ?? 0))
       this.#erasure?.steps.handleSeen(from, message.seen)
       this.#state.shipments.held(from, message.seen)
       this.#identity.handleSeen(from, message)
@@ -461,7 +461,10 @@ export class MultiMasterReplica implements ReplicaProtocol {
     this.#seenSentAtMs = this.#state.nowMs
     this.#syncedAtLastSeen = this.#store.synced
     const [run, seen] = [this.#identity.run, this.#store.durable]
-    const heard = new Map(this.#peers.heard).set(this.#options.replica, String(this.#state.releases.claim))
+    const heard = new Map(this.#peers.heard).set(
+      this.#options.replica,
+      String(this.#state.capabilities.claim),
+    )
     const since = this.#executor.dependencyFloor(seen)
     const pending = this.#causalBuffer.received(this.#store.applied).difference(seen)
     const due = this.#causalBuffer.due(this.#store.applied).difference(seen)

@@ -280,14 +280,14 @@ export class RequestExecutor {
     lock = this.#locks.add({
       actors,
       begin: () => {
-        const { identity, store, releases, options, nowMs, emit } = this.#state
+        const { identity, store, capabilities, options, nowMs, emit } = this.#state
         const writer = kind === "command" ? identity.writer(store.applied, nowMs) : undefined
         then.begin(actors)
         const rows = actors.map((name) => store.copyForExecution(name))
         const room = store.outcomeBytesMax(batch, kind)
         const listed = ListedKeys.of(prepared, options)
         if (listed !== undefined) store.listKeys(listed)
-        const [keysOf, { outdated }] = [listed?.keysOf, releases]
+        const [keysOf, { outdated }] = [listed?.keysOf, capabilities]
         emit({
           _tag: "Execute",
           execution: {

@@ -125,8 +125,8 @@ export class PrimaryMessaging {
 
   /** The reason why messaging cannot start yet. Once it has started, a replica without it stays behind. */
   get #unsupported(): string | undefined {
-    const { store, support } = this.#state
-    const lacking = store.storedOutbox.isInUse ? [] : support.lacking("messaging")
+    const { store, capabilities } = this.#state
+    const lacking = store.storedOutbox.isInUse ? [] : capabilities.lacking("messaging")
     if (lacking.length === 0) return undefined
     return `messaging starts once every replica runs a build with \`messaging: true\`. Restart ${lacking.join(", ")} with this build`
   }

@@ -199,7 +199,7 @@ export class Primary {
   }
 
   handleAcknowledgement(from: ReplicaId, message: Acknowledgement): void {
-    this.#state.support.observe(from, message.incarnation)
+    this.#state.capabilities.observe(from, message.incarnation)
     this.#followers.handleAcknowledgement(from, message)
     this.#advance()
   }
@@ -240,7 +240,7 @@ export class Primary {
       this.#followers.sendHeartbeats(store.committed, this.#isFresh)
     }
     const expired = store.expiredTombstones(this.#state.wallMs)
-    if (expired.length > 0 && this.#isServing && this.#state.support.lacking("deletion").length === 0)
+    if (expired.length > 0 && this.#isServing && this.#state.capabilities.lacking("deletion").length === 0)
       this.#recordInternally(expired)
     this.#advance()
   }
@@ -452,12 +452,12 @@ export class Primary {
         hasBegun = true
         if (lock !== undefined) this.#waiting.delete(batchKeyOf(batch))
         if (isLongQuery) this.#reading.add(batchKeyOf(batch))
-        const { store, support, emit } = this.#state
+        const { store, capabilities, emit } = this.#state
         startedMs = this.#state.wallMs
         const rows = actors.map(({ type, key, id }) => ({ type, key, id, row: store.row(id, "all") }))
         const room = store.outcomeBytesMax(batch, kind)
         const { keysOf } = store
-        const outdated = support.lacking("deletion")
+        const outdated = capabilities.lacking("deletion")
         const execution = {
           token,
           client,

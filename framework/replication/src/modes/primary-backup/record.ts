@@ -83,7 +83,7 @@ const fields = {
 
 const codec = versionedStruct(WireFormatByte.PrimaryBackupRecord, "record", fields)
 
-/** The same fields under another format byte, for the records that an earlier release would misread. */
+/** The same fields under another format byte, for the records that an earlier version of Lockstep would misread. */
 const extendedCodec = versionedStruct(WireFormatByte.PrimaryBackupExtendedRecord, "record", fields)
 
 export function encodeRecord(record: JournalRecord): Buffer {

@@ -1,7 +1,7 @@
 import type { ReplicaOptions, ReplicaOutput } from "../../protocol/mode.ts"
 import type { LogCursor } from "../../replica/log-cursor.ts"
 import type { ReplicaStore } from "./store.ts"
-import type { ReplicaSupport } from "./replica-support.ts"
+import type { PeerCapabilities } from "./peer-capabilities.ts"
 import type { PrimaryBackupRules } from "./rules.ts"
 import type { TermTracker } from "./term-tracker.ts"
 import type { Incarnation } from "./term-entry.ts"
@@ -14,7 +14,7 @@ export interface ReplicaState {
   readonly logCursor: LogCursor
   readonly terms: TermTracker
   readonly store: ReplicaStore
-  readonly support: ReplicaSupport
+  readonly capabilities: PeerCapabilities
   /** Whether the process is shutting down. */
   isLeaving: boolean
   /** The monotonic clock reading, in milliseconds, for the input that the replica is currently processing. */

@@ -16,7 +16,7 @@ import { type LogViolation, LogCursor } from "../../replica/log-cursor.ts"
 import { decodeClientEnvelope } from "../../replica/prepared-batch.ts"
 import { Backup, type CheckpointSource } from "./backup.ts"
 import { Compaction } from "./compaction.ts"
-import { incarnationIdOf, ReplicaSupport } from "./replica-support.ts"
+import { incarnationIdOf, PeerCapabilities } from "./peer-capabilities.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { ReplicaStore } from "./store.ts"
 import { decodeMessage, encodeCheckpointOffer } from "./message.ts"
@@ -100,7 +100,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
       logCursor: this.#logCursor,
       terms: this.#terms,
       store: this.#store,
-      support: new ReplicaSupport(this.#terms),
+      capabilities: new PeerCapabilities(this.#terms),
       isLeaving: false,
       nowMs: 0,
       wallMs: 0,
@@ -297,7 +297,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     const before = this.#terms.current
     const change = envelope && this.#terms.apply(envelope, entry.source, entry.timeNs)
     if (envelope === undefined || change === undefined) return this.#applyOtherEntry(entry, envelope)
-    this.#state.support.observeLog()
+    this.#state.capabilities.observeLog()
     if (envelope._tag === "Reconfiguration") {
       const role = rosterRoleOf(this.#state)
       this.#state.emit({ _tag: "Report", event: { event: "membership", ...envelope.roster, role } })

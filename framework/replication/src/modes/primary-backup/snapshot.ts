@@ -14,7 +14,7 @@ export interface Snapshot {
   readonly log: LogCursorPosition
   /** Root digest of all rows. */
   readonly root: Digest
-  /** Whether the rows include those of an outbox. An earlier release refuses such a checkpoint. */
+  /** Whether the rows include those of an outbox. An earlier version of Lockstep refuses such a checkpoint. */
   readonly hasOutbox?: boolean | undefined
 }
 

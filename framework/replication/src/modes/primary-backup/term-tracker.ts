@@ -289,7 +289,7 @@ export class TermTracker {
     this.#candidacies = new Map(
       saved.candidacies.map((each) => [each.candidate.replica, { _tag: "Candidacy", ...each }]),
     )
-    if (reader.remaining > 0) this.#leaseNs = reader.uint64() // absent in checkpoints of older releases
+    if (reader.remaining > 0) this.#leaseNs = reader.uint64() // absent in checkpoints of older versions of Lockstep
   }
 
   /**

@@ -63,7 +63,7 @@ interface BuildAnnouncement {
  * caller has seen.
  *
  * The first build becomes active only after every voter has announced its build and confirmed the other
- * voters' announcements. Until then, some replicas may run a Lockstep release that does not support this
+ * voters' announcements. Until then, some replicas may run a version of Lockstep that does not support this
  * protocol.
  */
 export class ActiveBuildTracker {
@@ -217,8 +217,8 @@ export class ActiveBuildTracker {
   /**
    * Handles a checkpoint that is taken before the first build is active. Such a checkpoint holds no
    * announcements, so a replica that restarts from it would miss an activation that rests on earlier ones. The
-   * voters must therefore confirm again. This applies only to builds with messaging, because earlier releases
-   * have activated other builds without it. Returns true if a confirmation was withdrawn.
+   * voters must therefore confirm again. This applies only to builds with messaging, because earlier versions
+   * of Lockstep have activated other builds without it. Returns true if a confirmation was withdrawn.
    */
   withdrawConfirmations(): boolean {
     if (this.#stated !== undefined) return false

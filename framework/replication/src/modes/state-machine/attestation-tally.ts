@@ -162,7 +162,7 @@ export class CheckpointAttestationTally {
   }
 
   readonly #isKept = ({ replica, durable }: Attestation): boolean => {
-    // In a smaller roster, no voter is an extra one: earlier releases did not reserve the name.
+    // In a smaller roster, no voter is an extra one: earlier versions of Lockstep did not reserve the name.
     const isTemporary = replica === SURGE_REPLICA && this.#voters.length >= 2 * this.#quorum.holders
     return durable && (!isTemporary || this.#quorum.countsSurge === true)
   }

@@ -99,7 +99,8 @@ export class BatchExecutor {
 
   /**
    * Applies an entry that replaces the rate limits. Returns false if the entry is ignored. The entry counts
-   * only if a replica of an earlier release would accept it as the successor of `current`, and so stop there.
+   * only if a replica of an earlier version of Lockstep would accept it as the successor of `current`, and so
+   * stop there.
    */
   setRateLimits({ schema, rateLimits }: RateLimitsEntry, source: string, current: Schema): boolean {
     if (schemaRejectionReason(schema, { source, current }) !== undefined) return false

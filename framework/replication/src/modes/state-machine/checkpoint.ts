@@ -150,7 +150,7 @@ export class Checkpointer {
     // Such a checkpoint lacks the limits, and a schema with pseudo-classes fits no build.
     if (rateLimitsInSchema(header.schema) !== undefined)
       throw new Malformed(
-        "the checkpoint is from an earlier release, which stopped at a change of rate limits",
+        "the checkpoint is from an earlier version of Lockstep, which stopped at a change of rate limits",
       )
     const sessions = new Map<SessionId, Uint8Array>()
     let refusal: unknown
@@ -246,6 +246,6 @@ export function decodeCheckpointHeader(bytes: Uint8Array): CheckpointHeader {
 /** Encodes a checkpoint header. Replicas attest the digest of these bytes. */
 export function encodeCheckpointHeader({ builds, rateLimits, ...header }: CheckpointHeader): Buffer {
   if (rateLimits !== undefined) return encode(withRateLimits, { ...header, builds, rateLimits })
-  // The first release reads only `withoutBuilds`, and its replicas may be present until a build is active.
+  // Lockstep 0.0.1 reads only `withoutBuilds`, and its replicas may be present until a build is active.
   return builds === undefined ? encode(withoutBuilds, header) : encode(withBuilds, { ...header, builds })
 }

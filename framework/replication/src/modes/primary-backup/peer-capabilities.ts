@@ -8,7 +8,7 @@ export type RecordFeature = "deletion" | "messaging"
 
 /**
  * A process announces its features with these letters, after a `+` at the end of its incarnation id. Earlier
- * releases accept any id, and the id is in every acknowledgement and in the log's in-sync set.
+ * versions of Lockstep accept any id, and the id is in every acknowledgement and in the log's in-sync set.
  */
 const LETTERS: Readonly<Record<RecordFeature, string>> = { deletion: "d", messaging: "m" }
 
@@ -18,7 +18,7 @@ export function incarnationIdOf(id: string, definitions: ReadonlyMap<string, Act
 }
 
 /** Tracks which features the other replicas have announced, so that a primary leaves none of them behind. */
-export class ReplicaSupport {
+export class PeerCapabilities {
   readonly #terms: TermTracker
   /** The latest known process of each replica, whether or not it still runs. */
   readonly #latest = new Map<ReplicaId, string>()
@@ -43,7 +43,7 @@ export class ReplicaSupport {
 
   /**
    * Returns the members that lack a feature. A replica that has never been heard does not count. If it runs an
-   * earlier release, it cannot decode the new records, and stays out of sync until it is upgraded.
+   * earlier version of Lockstep, it cannot decode the new records, and stays out of sync until it is upgraded.
    */
   lacking(feature: RecordFeature): ReadonlyArray<ReplicaId> {
     return (this.#lacking[feature] ??= this.#findLacking(feature))

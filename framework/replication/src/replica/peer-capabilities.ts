@@ -2,7 +2,7 @@ import type { ReplicaId, Roster } from "@lockstep/core"
 
 /** A replica's claim about deleted counters. Part of the wire format: never renumber. */
 export const CounterResetSupport = {
-  /** The replica runs an earlier release, which would read a deleted counter's old value. */
+  /** The replica runs an earlier version of Lockstep, which would read a deleted counter's old value. */
   None: 0,
   Own: 1,
   /** The replica knows that every voter supports them. A restarted peer need not wait for an absent voter. */
@@ -10,7 +10,7 @@ export const CounterResetSupport = {
 } as const
 
 /** Tracks which peers can read deleted counters, in the modes that merge state. */
-export class PeerReleases {
+export class PeerCapabilities {
   readonly #replica: ReplicaId
   readonly #claims = new Map<ReplicaId, number>()
   #roster: Roster
@@ -22,7 +22,7 @@ export class PeerReleases {
     this.#update()
   }
 
-  /** The members that run an earlier release, and the voters whose release is unknown. */
+  /** The members that run an earlier version of Lockstep, and the voters whose version is unknown. */
   get outdated(): ReadonlyArray<ReplicaId> {
     return this.#outdated
   }
