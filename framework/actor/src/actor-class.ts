@@ -70,7 +70,7 @@ export interface ActorMethod {
   readonly workflow?: WorkflowMethod | undefined
 }
 
-export interface WorkflowMethod {
+interface WorkflowMethod {
   readonly version: number
   /** The generator method. */
   readonly body: ActorMethod["implementation"]

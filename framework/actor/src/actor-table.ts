@@ -79,7 +79,7 @@ export interface ResolvedMethod extends CalledMethod {
  * memory of the checkpointed actors that stay loaded. `rowSource` reads an evicted actor back from the
  * checkpoint.
  */
-export interface ActorEvictionOptions {
+interface ActorEvictionOptions {
   readonly rowSource: ActorRowSource
   readonly bytesMax: number
 }

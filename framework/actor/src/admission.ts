@@ -36,7 +36,7 @@ export interface CallOrigin {
 }
 
 /** A call's decoded arguments, with its idempotency key if it has one. */
-export type SentCall = Array<unknown> | IdempotentCall
+type SentCall = Array<unknown> | IdempotentCall
 
 /** The reason why a call is not executed. */
 export class Refusal {

@@ -56,7 +56,7 @@ type RemoteResult<Result> = 0 extends 1 & Result // detects `any`
     ? RunHandle<Final>
     : Awaited<Result>
 
-export type MethodNames<Instance> = {
+type MethodNames<Instance> = {
   [Name in keyof Instance & string]: Instance[Name] extends (...args: Array<never>) => unknown ? Name : never
 }[keyof Instance & string]
 
@@ -64,7 +64,7 @@ export type MethodNames<Instance> = {
  * Sends one call. `args` is the canonical encoding of the argument array, or of `{ args, key }` for a call
  * with an idempotency key.
  */
-export type SendCall<Result> = (callee: ActorCallTarget, args: ByteSlice) => Promise<Result>
+type SendCall<Result> = (callee: ActorCallTarget, args: ByteSlice) => Promise<Result>
 
 /** The target of a call: one method of one actor. All calls to that method share this object. */
 export interface ActorCallTarget {

@@ -58,7 +58,7 @@ export interface ReplicatedOptions<ClassMode extends Mode = Mode> {
 }
 
 /** Options for {@link Command} and {@link Query}. */
-export interface MethodOptions<
+interface MethodOptions<
   Args extends ReadonlyArray<StandardSchemaV1> = ReadonlyArray<StandardSchemaV1>,
   Returns extends StandardSchemaV1 = StandardSchemaV1,
 > {

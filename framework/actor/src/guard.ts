@@ -191,7 +191,7 @@ function unguarded<Result>(run: () => Result): Result {
 }
 
 /** Returns a description of the running command. Lazy, because it is needed only for error messages. */
-export type DescribeCommand = () => string
+type DescribeCommand = () => string
 
 let installed = false
 let running: DescribeCommand | undefined

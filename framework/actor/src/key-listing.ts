@@ -46,7 +46,7 @@ const PAGE_CHARACTERS_MAX = 64 * 1024
 /** Bounds the work for a page of a class that has few actors. */
 const PAGE_BUCKETS_MAX = 1024
 
-export interface KeyListingRefusal {
+interface KeyListingRefusal {
   readonly reason: RefusalReason
   readonly detail: string
 }

@@ -5,9 +5,6 @@ import { OUTBOX_CLASS } from "./outbox-class.ts"
 // Replicas vote on the `MigrationFailed` reasons in this file. Change these texts only with
 // `SEMANTICS_VERSION`.
 
-/** An actor's state as a plain object of canonical values, by field name. */
-export type ActorFields = { readonly [field: string]: CanonicalValue }
-
 /**
  * Converts an actor's fields from one version to the next. Must be a pure function of the fields: it runs
  * under the same determinism rules as a command, without a context. The argument is a private copy, so the
@@ -20,7 +17,7 @@ export type Migration = Bivariant["migrate"]
 export type Migrations = { readonly [version: number]: Migration }
 
 /** The current version of an actor class and its migrations. */
-export interface VersionedActorClass {
+interface VersionedActorClass {
   readonly type: string
   readonly version: number
   readonly actorClass: new () => object

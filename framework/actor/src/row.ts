@@ -102,7 +102,7 @@ export function checkRowVersion(definition: ActorDefinition, bytes: Uint8Array):
 }
 
 /** The contents of an existing actor's row: its stored fields, or the reason why it is frozen. */
-export type RowContents =
+type RowContents =
   | { readonly version: number; readonly fields: { readonly [field: string]: CanonicalValue } }
   | { readonly version: number; readonly frozen: string }
 

@@ -29,7 +29,7 @@ export interface Batch {
   readonly commands: ReadonlyArray<BatchCommand>
 }
 
-export interface MethodName {
+interface MethodName {
   readonly type: string
   readonly member: string
 }

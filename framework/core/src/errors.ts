@@ -12,7 +12,7 @@ export type CommandEffect = "no" | "yes" | "unknown"
  * Identifies a command whose outcome the client does not know yet, so that the client can ask for the outcome
  * again without executing the command twice.
  */
-export interface CommandId {
+interface CommandId {
   readonly partition: number
   readonly session: number
   readonly number: number
@@ -393,9 +393,6 @@ enableInstanceofAcrossPackageCopies({
   SessionExpired,
   ActorError,
 })
-
-/** The `data` of an {@link ActorError} as the caller receives it. */
-export type ActorErrorData = CanonicalValue
 
 function describeReplies(undecided: UndecidedDetails): string {
   const replied = undecided.testimonies.map(

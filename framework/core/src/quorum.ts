@@ -8,7 +8,7 @@ export type FaultModel = "byzantine" | "crash"
  * The number of replicas that execute every command, and the number of matching votes that decide its
  * outcome.
  */
-export interface VoteRequirement {
+interface VoteRequirement {
   readonly replicas: number
   readonly votes: number
 }

@@ -121,7 +121,7 @@ export function callerNameOfClientId(client: string): string | undefined {
  * source `replica.r0` requires the holder `replica-r0`. Returns undefined if no holder may write with this
  * source.
  */
-export function requiredSignerForEntrySource(source: string): string | undefined {
+function requiredSignerForEntrySource(source: string): string | undefined {
   if (source === OPERATOR_SOURCE) return OPERATOR_SOURCE
   if (source.startsWith("replica.")) return source.replace(".", "-")
   const caller = source.startsWith("client.")

@@ -45,13 +45,10 @@ describe("a schema in the log", () => {
   })
 
   it("with corrupted bytes is malformed or re-encodes to the same bytes", () => {
-    const law = fc.property(
-      forged(anySchema.map((schema) => CORE_ENTRIES.encode("Upgrade", schema))),
-      (bytes) => {
-        const envelope = unlessMalformed(() => decodeEnvelope(bytes))
-        return envelope?._tag !== "Upgrade" || CORE_ENTRIES.encode("Upgrade", envelope.schema).equals(bytes)
-      },
-    )
+    const law = fc.property(forged(anySchema.map((one) => CORE_ENTRIES.encode("Upgrade", one))), (bytes) => {
+      const envelope = unlessMalformed(() => decodeEnvelope(bytes))
+      return envelope?._tag !== "Upgrade" || CORE_ENTRIES.encode("Upgrade", envelope.schema).equals(bytes)
+    })
     fc.assert(law, { numRuns: runs(2000) })
   })
 

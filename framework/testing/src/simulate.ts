@@ -32,7 +32,7 @@ import {
  * `actor`, and can use `random` to generate the arguments. To attach an idempotency key to the call, call the
  * method on `withKey(idempotencyKey)` instead of on `actor`.
  */
-export type SimulatedCommand<Instance> = (
+type SimulatedCommand<Instance> = (
   actor: ActorClient<Instance>,
   random: Random,
   withKey: (idempotencyKey: string) => ActorClient<Instance>,

@@ -29,7 +29,7 @@ export type ExecutionOutput =
   | { readonly _tag: "Threw"; readonly error: unknown }
   | { readonly _tag: "Log"; readonly line: ActorLogLine }
 
-export interface RunEnding {
+interface RunEnding {
   readonly state: "completed" | "failed" | "cancelled"
   readonly outcome: Uint8Array
 }

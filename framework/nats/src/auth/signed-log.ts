@@ -5,7 +5,7 @@ import type { NatsKey } from "./key.ts"
  * A log's unique id and, for a signed group, the public key of the authority that issues the group's
  * credentials.
  */
-export interface LogIdentity {
+interface LogIdentity {
   readonly logId: string
   readonly authority?: string
 }

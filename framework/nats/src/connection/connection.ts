@@ -29,7 +29,7 @@ export interface ConnectionOptions extends LoginOptions {
  * called only once for subjects that share their first three tokens. It also reports a login that fails at a
  * reconnect, with the subject `CONNECT`.
  */
-export type ForbiddenOperationListener = (detail: string, subject: string) => void
+type ForbiddenOperationListener = (detail: string, subject: string) => void
 
 /**
  * A NATS connection that reconnects indefinitely. Messages published while it is down may be lost, so callers

@@ -8,12 +8,12 @@ import {
 import { SocketTransport } from "./socket-transport.ts"
 
 /** A connection to a NATS server that has sent its initial INFO line. Login has not happened yet. */
-export interface Handshake {
+interface Handshake {
   readonly wire: SocketTransport
   readonly info: ServerInfo
 }
 
-export interface HandshakeResult {
+interface HandshakeResult {
   /** The open connection to the server that responded first. Undefined if no acceptable server responded. */
   readonly handshake: Handshake | undefined
   /** The error of each failed attempt, by address. */
@@ -21,7 +21,7 @@ export interface HandshakeResult {
 }
 
 /** The options of the connection that dials, and the signal that closes it. */
-export interface Dialing {
+interface Dialing {
   readonly options: ConnectionOptions
   readonly signal: AbortSignal
 }

@@ -330,7 +330,7 @@ function entryBytesMax({ nats }: Connection, { config }: StreamInfo): number {
 }
 
 /** Maximum number of partitions in a group. Each partition's log is a separate Raft group in JetStream. */
-export const PARTITIONS_MAX = 256
+const PARTITIONS_MAX = 256
 const META = {
   semantics: "lockstep.semantics",
   partitions: "lockstep.partitions",

@@ -171,7 +171,7 @@ export function checkLogConfig(
 /**
  * One JetStream server's fsync setting: whether it syncs before acknowledging an entry, or only periodically.
  */
-export interface ServerFsyncSetting {
+interface ServerFsyncSetting {
   readonly server: string
   /** True for `sync_interval: always`. Undefined if the server replied without its configuration. */
   readonly always: boolean | undefined

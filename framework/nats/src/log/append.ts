@@ -10,7 +10,7 @@ import { entrySubject, entrySourceOf, streamName, type LogEntryAuthor } from "./
  * Why the log rejected an entry: storage is full, the entry is too large, or the log accepts no entries at
  * all.
  */
-export type AppendRefusal = "full" | "too-large" | "closed"
+type AppendRefusal = "full" | "too-large" | "closed"
 
 /** The result of appending one entry to the log. */
 export type AppendResult =

@@ -2,7 +2,7 @@ import type { Entry } from "@lockstep/core"
 import type { Msg } from "@nats-io/transport-node"
 
 /** A log entry with its JetStream delivery metadata. */
-export interface EntryDelivery {
+interface EntryDelivery {
   readonly entry: Entry
   /** The consumer's delivery sequence number, starting at 1. */
   readonly ordinal: number

@@ -17,7 +17,7 @@ export interface LogInfo {
   readonly rosterSince: number | undefined
 }
 
-export interface LogTailHandlers {
+interface LogTailHandlers {
   /**
    * Called with the log's current metadata each time the reader tries to start reading. Right after this
    * call, the reader calls `from()` to get its start position. May be called several times before any entries

@@ -20,7 +20,7 @@ export interface NodeChange {
 }
 
 /** Changes by node name, with at most one per name. */
-export type NodeChanges = Iterable<readonly [NodeName, NodeChange]>
+type NodeChanges = Iterable<readonly [NodeName, NodeChange]>
 
 // The first byte of an encoded change holds the node kind and two flags.
 const KIND_MASK = 0b0111

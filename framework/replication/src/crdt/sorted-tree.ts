@@ -1,5 +1,5 @@
 /** Compares an item with a key: negative if the item comes first. */
-export type KeyComparator<T, Key> = (item: T, key: Key) => number
+type KeyComparator<T, Key> = (item: T, key: Key) => number
 
 /**
  * Defines an aggregate over all items of a tree, such as a sum. Each subtree caches its aggregate value.

@@ -6,12 +6,12 @@ import type { MessagingLimits } from "./settings.ts"
 import type { RowStore, RowTable } from "./row-store.ts"
 
 /** An event as a command has emitted it. */
-export interface EmittedEvent extends ActorEvent {
+interface EmittedEvent extends ActorEvent {
   readonly type: string
 }
 
 /** The events of one class in one partition. The channel keeps the batches after `trimmed`, up to `last`. */
-export interface EventChannel {
+interface EventChannel {
   readonly type: string
   readonly trimmed: ChannelPosition
   readonly last: ChannelPosition

@@ -11,7 +11,7 @@ import {
 import type { RowStore, RowTable } from "./row-store.ts"
 
 /** The receiver's end of a channel. */
-export interface InboundChannel {
+interface InboundChannel {
   readonly from: PartitionAddress
   /** The last batch whose messages the partition has accepted. */
   readonly cursor: ChannelPosition
@@ -25,7 +25,7 @@ interface CopyCount {
 }
 
 /** One voter's copy of a batch, from the log. */
-export interface LoggedCopy {
+interface LoggedCopy {
   readonly from: PartitionAddress
   readonly voter: ReplicaId
   readonly batch: MessageBatch

@@ -57,7 +57,7 @@ export interface OverwrittenValue {
 }
 
 /** Describes a build that has become active in a group. */
-export interface BuildActivationReport {
+interface BuildActivationReport {
   /** Digest of the new build. */
   readonly build: Digest
   /** The new build executes the log entries after this position. */

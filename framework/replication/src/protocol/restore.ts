@@ -28,7 +28,7 @@ export interface CheckpointSummary {
   readonly timeNs?: bigint
 }
 
-export interface CheckpointMerge {
+interface CheckpointMerge {
   /** The header of the combined state. Its root digest has no meaning. */
   readonly header: Uint8Array
   /** Combines one bucket. `copies` has the order of the headers. */
@@ -36,7 +36,7 @@ export interface CheckpointMerge {
 }
 
 /** The replica that starts from a backup. */
-export interface SeedTarget {
+interface SeedTarget {
   readonly replica: ReplicaId
   readonly roster: Roster
   readonly definitions: ReadonlyMap<string, ActorDefinition>

@@ -28,7 +28,7 @@ export type ProbationState = "open" | "passed"
 export type ReplicaRole = "voter" | "standby" | "unlisted"
 
 /** Status fields that replicas of every mode report. */
-export interface CommonReplicaStatus {
+interface CommonReplicaStatus {
   /**
    * Whether the replica believes that it has caught up after starting. The target is the state that its peers
    * had at the time of that start.
@@ -99,7 +99,7 @@ export interface LogStatus {
 }
 
 /** Status fields of a replica that takes checkpoints. */
-export interface CheckpointStatus {
+interface CheckpointStatus {
   /** Position of the latest checkpoint that f+1 replicas agree on; 0 before the first. */
   readonly stable: number
   /** Position of the latest checkpoint that enough replicas have persisted; 0 before the first. */

@@ -1,5 +1,5 @@
 /** A request for exclusive access to some actors. `begin` is called once all of their locks are held. */
-export interface ActorLockRequest {
+interface ActorLockRequest {
   readonly actors: ReadonlyArray<{ readonly id: string }>
   begin(): void
 }

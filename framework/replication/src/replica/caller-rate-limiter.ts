@@ -8,7 +8,7 @@ import {
 import type { RateLimitStatus } from "../protocol/status.ts"
 
 /** One limited caller at one replica. */
-export interface CallerBudget {
+interface CallerBudget {
   readonly caller: string
   readonly bucket: TokenBucket
   /** Number of calls that this replica has refused. Not part of the replicated state. */

@@ -2,7 +2,7 @@
  * How long a replica waits, after connecting to the log, for the server to redeliver the last entry that it
  * executed. After this time the replica reconnects.
  */
-export const REDELIVERY_TIMEOUT_MS = 2000
+const REDELIVERY_TIMEOUT_MS = 2000
 /**
  * Number of consecutive connections to the log that must show missing entries before the entries count as
  * lost. One is not enough, because a server's stream info may be stale.

@@ -15,7 +15,7 @@ export interface ChangedRow {
   readonly bytes: Uint8Array
 }
 
-export function writeRows(writer: ByteWriter, rows: ReadonlyArray<Omit<ChangedRow, "id">>): void {
+function writeRows(writer: ByteWriter, rows: ReadonlyArray<Omit<ChangedRow, "id">>): void {
   writer.varint(rows.length)
   let last: string | undefined
   for (const { type, key, bytes } of rows) {
@@ -27,7 +27,7 @@ export function writeRows(writer: ByteWriter, rows: ReadonlyArray<Omit<ChangedRo
 }
 
 /** Reads rows written by `writeRows`. Throws {@link Malformed}. */
-export function readRows(reader: ByteReader): ReadonlyArray<ChangedRow> {
+function readRows(reader: ByteReader): ReadonlyArray<ChangedRow> {
   const rows: Array<ChangedRow> = []
   let type = ""
   let ids = ""

@@ -9,12 +9,12 @@ import type { TransferReply, TransferRequest } from "../protocol/checkpoint.ts"
  * Maximum number of checkpoint bytes in one transfer message. Stays below the default NATS message limit of 1
  * MB.
  */
-export const TRANSFER_CHUNK_BYTES_MAX = 256 * 1024
+const TRANSFER_CHUNK_BYTES_MAX = 256 * 1024
 /**
  * Approximate limit on the checkpoint bytes sent in reply to one request, so that the requesting peer is not
  * flooded.
  */
-export const TRANSFER_REPLY_BYTES_MAX = 4 * 1024 * 1024
+const TRANSFER_REPLY_BYTES_MAX = 4 * 1024 * 1024
 
 /**
  * Maximum number of checkpoint buckets that a replica serves per request. It ignores any further buckets in

@@ -30,7 +30,7 @@ export interface SequentialModel<State, Input = unknown, Output = unknown> {
  * Lets the linearizability search abandon a state early, if a recorded result can never occur from that
  * state. For example, a counter that only grows can never return less than its current value.
  */
-export interface PruningHints<State, Input = unknown, Output = unknown> {
+interface PruningHints<State, Input = unknown, Output = unknown> {
   /**
    * Returns true if a call with `input` can never return `output`, either in `state` or in any state
    * reachable from `state`. Returning false is always safe.

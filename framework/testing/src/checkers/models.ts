@@ -7,13 +7,13 @@ import type { SequentialModel } from "./linearizability.ts"
 export type MethodOutput = { readonly returned: unknown } | { readonly threw: string }
 
 /** The next state and the output of one method call. */
-export type MethodTransition<State> = readonly [state: State, output: MethodOutput]
+type MethodTransition<State> = readonly [state: State, output: MethodOutput]
 
 /**
  * Describes an object's behaviour as one function per method, for {@link modelFromMethods}. Each function
  * returns the next state and the call's output, or undefined if the arguments are invalid.
  */
-export interface MethodSpecs<State> {
+interface MethodSpecs<State> {
   readonly name: string
   readonly initial: () => State
   readonly methods: {
@@ -128,7 +128,7 @@ export const registerModel: SequentialModel<unknown> = modelFromMethods<unknown>
 })
 
 /** Balance by owner. Zero balances are omitted. */
-export type BankBalances = ReadonlyMap<string, bigint>
+type BankBalances = ReadonlyMap<string, bigint>
 
 /**
  * Model of a bank with bigint balances that start at zero. `deposit(owner, amount)` returns the new balance.
@@ -183,7 +183,7 @@ export const listModel: SequentialModel<ListState> = modelFromMethods<ListState>
  * State of {@link listModel}: a persistent linked list, so that appending and identifying a list take
  * constant time.
  */
-export interface ListState {
+interface ListState {
   /**
    * Identifies the list's contents. Two lists have the same id if they have equal items and were built by
    * appending to the same empty list object.
@@ -224,7 +224,7 @@ function isPrefix(list: ListState, of: ReadonlyArray<unknown>): boolean {
 }
 
 /** State of {@link departureBoardModel}: an airport's departure statistics. */
-export interface DepartureBoardState {
+interface DepartureBoardState {
   readonly departures: number
   /** Number of flights that left at least 15 minutes late. */
   readonly delayed: number

@@ -65,7 +65,7 @@ export interface ClientModeOverride {
   statedBy(replica: ReplicaId): Uint8Array
 }
 
-export interface SimulatedClientOptions {
+interface SimulatedClientOptions {
   readonly name: string
   readonly callerName?: string | undefined
   readonly mode: ReplicationMode

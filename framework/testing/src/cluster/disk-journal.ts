@@ -10,7 +10,7 @@ export interface JournalWrite {
   readonly records: ReadonlyArray<Uint8Array>
 }
 
-export interface SimulatedJournalOptions {
+interface SimulatedJournalOptions {
   readonly schedule: EventSchedule
   readonly random: Random
   readonly name: string

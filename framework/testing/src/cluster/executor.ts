@@ -12,7 +12,7 @@ import type { EventSchedule } from "../scheduler/schedule.ts"
 /** Mean duration of a slow execution. */
 const SLOW_EXECUTION_MEAN_MS = 800
 
-export interface SimulatedExecutorOptions {
+interface SimulatedExecutorOptions {
   readonly schedule: EventSchedule
   readonly replica: ReplicaId
   readonly random: Random

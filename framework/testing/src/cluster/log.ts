@@ -4,14 +4,14 @@ import type { Random } from "../scheduler/random.ts"
 import type { EventSchedule } from "../scheduler/schedule.ts"
 
 /** The simulated log's reply to an append. Undefined means no reply, as when the log's leader dies. */
-export type SimulatedAppendResult =
+type SimulatedAppendResult =
   | { readonly _tag: "Appended"; readonly seq: number }
   | { readonly _tag: "AppendRefused"; readonly detail: string }
   | { readonly _tag: "AppendUnknown" }
   | undefined
 
 /** The log's id and its first and last positions, as reported to a reader that connects to the log. */
-export interface SimulatedLogState {
+interface SimulatedLogState {
   readonly logId: string
   readonly firstSeq: number
   readonly lastSeq: number

@@ -38,7 +38,7 @@ export function generateWideAreaNetworkRates(random: Random): NetworkDelayAndFau
 /**
  * Delivery guarantee of a message: `"connection"` delivers at most once, `"datagram"` may also deliver twice.
  */
-export type DeliveryMode = "connection" | "datagram"
+type DeliveryMode = "connection" | "datagram"
 
 /** A simulated network that delays, reorders, duplicates and drops messages. */
 export class SimulatedNetwork {

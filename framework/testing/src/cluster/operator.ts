@@ -38,7 +38,7 @@ export const MEMBERSHIP_CHANGE_KINDS = ["replace", "add", "remove"] as const
  */
 const BEHIND_ENTRIES_MAX = 20
 
-export interface SimulatedOperatorOptions {
+interface SimulatedOperatorOptions {
   readonly schedule: EventSchedule
   readonly network: SimulatedNetwork
   readonly log: SimulatedLog

@@ -25,7 +25,7 @@ import type { EventSchedule } from "../scheduler/schedule.ts"
  * The parts of the simulation that a replica uses: the event schedule, the network, the log, and functions
  * that send messages to clients and peers.
  */
-export interface SimulatedReplicaEnvironment {
+interface SimulatedReplicaEnvironment {
   readonly schedule: EventSchedule
   readonly network: SimulatedNetwork
   readonly log: SimulatedLog

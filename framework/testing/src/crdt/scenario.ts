@@ -28,7 +28,7 @@ export interface CrdtSetting {
  * Faults specific to CRDT modes: a network partition, a power failure of all replicas at once, and a
  * temporary clock error far beyond the allowed bound.
  */
-export const NETWORK_PARTITION_POWER_AND_CLOCK_FAULTS = ["split", "power-failure", "clock"] as const
+const NETWORK_PARTITION_POWER_AND_CLOCK_FAULTS = ["split", "power-failure", "clock"] as const
 
 export const CRDT_FAULTS = [
   ...REPLICA_FAULTS.filter((kind) => kind !== "consumer-lost"), // these modes read no log

@@ -1,7 +1,7 @@
 import type { Random } from "../scheduler/random.ts"
 
 /** The ways in which the simulated log can violate its guarantees, to test that replicas detect it. */
-export const BROKEN_LOG_KINDS = ["lost-tail", "lost-middle", "rewritten", "recreated", "fork"] as const
+const BROKEN_LOG_KINDS = ["lost-tail", "lost-middle", "rewritten", "recreated", "fork"] as const
 export type BrokenLogKind = (typeof BROKEN_LOG_KINDS)[number]
 
 /** A scheduled violation of the log's guarantees. */

@@ -13,7 +13,7 @@ import { ACK_INTERVAL_MS, type ChannelPort, repeatDelayMs } from "./channel-port
 import { CommitGate } from "./commit-gate.ts"
 
 /** A channel that has made no progress for this long is reported as stalled. */
-export const STALLED_AFTER_MS = 30_000
+const STALLED_AFTER_MS = 30_000
 
 /** Interval at which an idle channel asks for the receiver's cursor. */
 const PROBE_INTERVAL_MS = 10_000

@@ -13,7 +13,7 @@ import { type ChannelPacket, decodeChannelPacket, encodeChannelPacket } from "./
 import { PeerRosters } from "./peer-rosters.ts"
 
 /** The replica as its relay sees it during one poll. */
-export interface RelayHost extends CommitProgress {
+interface RelayHost extends CommitProgress {
   /** Monotonic time. */
   readonly nowMs: number
   /** The epoch of the own partition's roster. */

@@ -17,7 +17,7 @@ export interface EventMark {
   readonly hash: string
 }
 
-export interface EventCursor {
+interface EventCursor {
   /** Identifies the logs in which the marks were last confirmed. A restore changes it. */
   readonly logsTag: string
   /** Empty unless the cursor is from a subscription to one key. */

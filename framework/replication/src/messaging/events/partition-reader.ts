@@ -26,7 +26,7 @@ export interface PartitionReaderOptions {
 }
 
 /** The actions that a reader asks for. */
-export interface ReaderPort {
+interface ReaderPort {
   send(voter: ReplicaId, poll: Pick<EventPoll, "_tag" | "number">): void
   refreshRoster(): void
 }

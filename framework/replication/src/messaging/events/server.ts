@@ -5,7 +5,7 @@ import { PACKET_BYTES_MAX } from "../../outbox/batch.ts"
 import type { EventLog } from "../../outbox/event-log.ts"
 import { decodeEventPoll, encodeEventReply, type EventPoll, type EventReply, POLL_HOLD_MS } from "./poll.ts"
 
-export interface EventServerOptions {
+interface EventServerOptions {
   readonly partition: Partition
   readonly logId: string
   readonly definitions: ReadonlyMap<string, ActorDefinition>

@@ -21,7 +21,7 @@ interface OwnEffect {
   report: EffectReport | undefined
 }
 
-export interface EffectPoll extends CommitProgress {
+interface EffectPoll extends CommitProgress {
   readonly nowMs: number
   emit(output: EffectOutput): void
   propose(reports: ReadonlyArray<EffectReport>): void

@@ -40,7 +40,7 @@ import { isOpen, NONE, orNone, type Run } from "../../outbox/runs.ts"
 
 // Replicas store the texts in this file, and vote on them. Change these texts only with `SEMANTICS_VERSION`.
 
-export interface WorkflowEngineOptions extends WorkflowCode {
+interface WorkflowEngineOptions extends WorkflowCode {
   readonly outbox: TransactionalOutbox
   readonly actors: Pick<ActorTable, "find" | "copyOf" | "report">
   readonly callers?: CallerIdentityMode | undefined
@@ -50,7 +50,7 @@ export interface WorkflowEngineOptions extends WorkflowCode {
 }
 
 /** The log entry at which runs advance. `observer` is undefined while it is replayed. */
-export interface WorkflowEntry {
+interface WorkflowEntry {
   readonly seq: number
   readonly nowMs: number
   readonly observer: CommandObserver | undefined

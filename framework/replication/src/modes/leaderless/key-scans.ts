@@ -16,7 +16,7 @@ type ScanReply = LeaderlessPeerMessage<"Scanned">
 type ScannedActor = ScanReply["actors"][number]
 
 /** A scan for one page of keys. `needed` replicas must reply for each hash range of the page. */
-export interface KeyScan extends KeyScanStart {
+interface KeyScan extends KeyScanStart {
   readonly needed: number
   readonly into: ListedKeys
   readonly onDone: () => void

@@ -14,7 +14,7 @@ const HEDGE_MS = 30
 const TIMEOUT_MS = 1500
 
 /** A read that `needed` replicas must reply to. Their rows are merged into the coordinator's store. */
-export interface QuorumRead {
+interface QuorumRead {
   readonly route: HashRangeReplicas
   readonly ids: ReadonlyArray<string>
   readonly needed: number

@@ -38,7 +38,7 @@ interface Content {
 }
 
 /** The change that one batch made to a row. */
-export interface RowChangeFromBatch {
+interface RowChangeFromBatch {
   readonly writer: WriterId
   readonly wallMs: number
   /**

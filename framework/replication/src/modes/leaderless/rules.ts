@@ -42,7 +42,7 @@ export function checkQuorumSize(name: "r" | "w", size: number, n: number): void 
 }
 
 /** Whether every read quorum intersects every write quorum. */
-export function quorumsOverlap({ n, r, w, sloppy }: QuorumRules): boolean {
+function quorumsOverlap({ n, r, w, sloppy }: QuorumRules): boolean {
   return r + w > n && !sloppy
 }
 

@@ -53,7 +53,7 @@ const deltas = list(delta)
 export type RowDelta = CodecValue<typeof delta>
 
 /** The body of a full row: the actor's hybrid logical clock and its encoded document. */
-export interface RowBody {
+interface RowBody {
   readonly ms: number
   readonly count: number
   readonly document: Uint8Array

@@ -22,7 +22,7 @@ const RESEND_MS_PER_BYTE = 1e-4
 const TIMEOUTS_BEFORE_FORGET = 10
 
 /** The primary's view of one backup. */
-export interface BackupProgress {
+interface BackupProgress {
   readonly identity: Incarnation
   /**
    * The position of the last record that the backup has confirmed as persisted. Only records that match the

@@ -21,7 +21,7 @@ export interface MessageRun {
 }
 
 /** How many more handlers of each kind may start. */
-export interface HandlerBudget {
+interface HandlerBudget {
   sync: number
   async: number
 }

@@ -115,7 +115,7 @@ const PeerMessage = union(WireFormatByte.PrimaryBackupPeer, {
 export type PeerMessage = CodecValue<typeof PeerMessage>
 export type ReplicateRecordsMessage = Extract<PeerMessage, { readonly _tag: "Ship" }>
 export type Acknowledgement = Extract<PeerMessage, { readonly _tag: "Acknowledgement" }>
-export type CheckpointSearchRequest = Extract<PeerMessage, { readonly _tag: "Plea" }>
+type CheckpointSearchRequest = Extract<PeerMessage, { readonly _tag: "Plea" }>
 export type CheckpointOffer = Extract<PeerMessage, { readonly _tag: "Offer" }>
 
 /**

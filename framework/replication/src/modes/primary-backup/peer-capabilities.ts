@@ -4,7 +4,7 @@ import type { Incarnation } from "./term-entry.ts"
 import type { TermTracker } from "./term-tracker.ts"
 
 /** A feature whose records not every replica process can use. */
-export type RecordFeature = "deletion" | "messaging"
+type RecordFeature = "deletion" | "messaging"
 
 /**
  * A process announces its features with these letters, after a `+` at the end of its incarnation id. Earlier

@@ -61,7 +61,7 @@ export interface TermState {
 }
 
 /** The effect of a log entry on the term state. */
-export type TermChange = "elected" | "renewed" | "candidacy" | "membership" | "nothing"
+type TermChange = "elected" | "renewed" | "candidacy" | "membership" | "nothing"
 
 /**
  * How long an election waits for more candidates after the first replica has stood for election. Applies only

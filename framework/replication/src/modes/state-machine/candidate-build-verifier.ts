@@ -34,7 +34,7 @@ export type BuildVerifierInput =
  * Outputs of a `CandidateBuildVerifier`: requests for a peer's checkpoint, and requests to reconnect to the
  * log. The verifier never appends to the log.
  */
-export type BuildVerifierOutput = TransferRequestOutput | { readonly _tag: "Reattach" }
+type BuildVerifierOutput = TransferRequestOutput | { readonly _tag: "Reattach" }
 
 /** A `CandidateBuildVerifier`'s progress and comparison results. */
 export interface BuildVerifierStatus {

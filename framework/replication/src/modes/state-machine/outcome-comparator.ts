@@ -31,7 +31,7 @@ export interface OutcomeDifference {
 }
 
 /** The work of both builds at one log entry. Votes do not cover it, so the running build must be at hand. */
-export interface BothExecutions {
+interface BothExecutions {
   readonly voted: RecordedExecutions
   readonly own: RecordedExecutions
 }

@@ -28,7 +28,7 @@ export type SchemaEntryResult =
   | "wrong-past"
 
 /** How a replica starts, given the checkpoint on its disk. */
-export type CheckpointStartupAction =
+type CheckpointStartupAction =
   /**
    * Start executing from the checkpoint on disk. A replica that stores only an erasure-coded shard starts
    * from the first log entry instead.

@@ -24,7 +24,7 @@ export type VotePayloadMode = "designated" | VoteRequest["wants"]
  * Maximum size of a batch's encoded results that every replica includes in full in its vote. For larger
  * results, one replica sends the full bytes, and the other replicas send only a digest.
  */
-export const INLINE_OUTCOME_BYTES_MAX = 64 * 1024
+const INLINE_OUTCOME_BYTES_MAX = 64 * 1024
 
 /**
  * Encodes this replica's votes (the batch results that it sends to clients), and tracks whether the replica

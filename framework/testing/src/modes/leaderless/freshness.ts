@@ -6,7 +6,7 @@ import type { CallWithSeenWrites } from "./observations.ts"
  * A stale read: a call that did not see a write, although an earlier call had made or seen that write. The
  * earlier call had completed before the stale call started.
  */
-export interface MissedWrite {
+interface MissedWrite {
   readonly record: CallRecord
   readonly detail: string
   /**

@@ -41,7 +41,7 @@ export function executedCommandsOfJournalRecord({
   )
 }
 
-export interface ReplayOptions {
+interface ReplayOptions {
   readonly records: ReadonlyArray<CallRecord>
   /** The class that callers call. */
   readonly definition: ActorDefinition

@@ -56,7 +56,7 @@ export interface PrimaryBackupFault extends Fault {
  */
 export type FailoverStep = "candidacy" | "renewal" | "term"
 
-export interface FaultTrigger {
+interface FaultTrigger {
   readonly upon: FailoverStep
   /** Delay between the failover step that triggers the fault and the injection of the fault. */
   readonly laterMs: number

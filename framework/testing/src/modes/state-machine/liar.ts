@@ -254,7 +254,7 @@ export class ByzantineMessageFalsifier {
 }
 
 /** Returns a plausible value that differs from `value`. Different salts give different values. */
-export function falsifyValue(value: CanonicalValue, salt: number): CanonicalValue {
+function falsifyValue(value: CanonicalValue, salt: number): CanonicalValue {
   switch (typeof value) {
     case "number":
       return value + 1 + salt

@@ -46,7 +46,7 @@ import type { RunInspector } from "./run-inspector.ts"
 import type { WorkloadVersions } from "./upgrade.ts"
 
 /** A violation of a class invariant, with the log position and the actor's key. */
-export interface BrokenInvariant {
+interface BrokenInvariant {
   readonly invariant: string
   readonly seq: number
   readonly type: string
@@ -54,7 +54,7 @@ export interface BrokenInvariant {
 }
 
 /** One execution of a method, for a call or for a message. */
-export interface ReferenceStep {
+interface ReferenceStep {
   readonly seq: number
   readonly type: string
   readonly key: string

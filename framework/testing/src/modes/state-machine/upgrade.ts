@@ -59,7 +59,7 @@ export function maybeAddUpgrade(
   }
 }
 
-export interface SimulatedUpgradeOptions {
+interface SimulatedUpgradeOptions {
   readonly schedule: EventSchedule
   readonly network: SimulatedNetwork
   readonly log: SimulatedLog
