@@ -206,7 +206,7 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
     this.#selector.server = server
     const isValid = decodeAndHandleReply(
       { from, bytes },
-      (bytes) => decode(Reply, bytes),
+      (statement) => decode(Reply, statement),
       (reply, message) => {
         if (reply._tag === "Here") this.#updateDurable(message.replica, reply)
         this.#handleBatchReply(reply, message, nowMs)

@@ -178,7 +178,7 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
   #handleReply(from: string, bytes: Uint8Array, nowMs: number): void {
     const isValid = decodeAndHandleReply(
       { from, bytes },
-      (bytes) => decode(Reply, bytes),
+      (statement) => decode(Reply, statement),
       (reply, message) => {
         this.#updatePrimary(reply, message.replica, nowMs)
         this.#handleBatchReply(reply, message, nowMs)
