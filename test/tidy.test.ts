@@ -97,7 +97,18 @@ describe("types", () => {
 
 describe("source files", () => {
   it("import each other in no circle, types included", () => {
-    expect(circles(typescript)).toEqual([])
+    expect(
+      circles(new Map(typescript.map((source) => [source.path, importsOf(source).map(({ path }) => path)]))),
+    ).toEqual([])
+  })
+
+  it("lie in folders that import each other in no circle", () => {
+    expect(circles(folderImports(within(/^(framework|services)\/[^/]+\/src\//)))).toEqual([])
+  })
+
+  it("name their exports", () => {
+    const files = within(/^(framework|services)\/[^/]+\/src\//)
+    expect(files.flatMap((file) => file.matching(/^export (type )?\* /))).toEqual([])
   })
 })
 
@@ -131,19 +142,33 @@ describe("packages", () => {
   })
 })
 
-/** Each way from a file back to itself: `a.ts → b.ts → a.ts`. */
-function circles(files: ReadonlyArray<Source>): ReadonlyArray<string> {
+/** Each way from a node of the graph back to itself: `a → b → a`. */
+function circles(graph: ReadonlyMap<string, Iterable<string>>): ReadonlyArray<string> {
   const found: Array<string> = []
-  const done = new Set<Source>()
-  const follow = (source: Source, trail: ReadonlyArray<Source>): void => {
-    const start = trail.indexOf(source)
-    if (start >= 0) found.push([...trail.slice(start), source].map(({ path }) => path).join(" → "))
-    if (start >= 0 || done.has(source)) return
-    for (const target of importsOf(source)) follow(target, [...trail, source])
-    done.add(source)
+  const done = new Set<string>()
+  const follow = (node: string, trail: ReadonlyArray<string>): void => {
+    const start = trail.indexOf(node)
+    if (start >= 0) found.push([...trail.slice(start), node].join(" → "))
+    if (start >= 0 || done.has(node)) return
+    for (const target of graph.get(node) ?? []) follow(target, [...trail, node])
+    done.add(node)
   }
-  for (const source of files) follow(source, [])
+  for (const node of graph.keys()) follow(node, [])
   return found
+}
+
+/** For each folder, the sibling folders that it or its subfolders import. */
+function folderImports(files: ReadonlyArray<Source>): ReadonlyMap<string, ReadonlySet<string>> {
+  const graph = new Map<string, Set<string>>()
+  for (const source of files)
+    for (const target of importsOf(source)) {
+      const [from, to] = [dirname(source.path).split("/"), dirname(target.path).split("/")]
+      const depth = from.findIndex((name, index) => name !== to[index]) + 1
+      if (depth === 0 || depth > to.length) continue // one folder contains the other
+      const own = from.slice(0, depth).join("/")
+      graph.set(own, (graph.get(own) ?? new Set()).add(to.slice(0, depth).join("/")))
+    }
+  return graph
 }
 
 /** The files of its package that it names, whether or not anything of them is left at run time. */
@@ -247,11 +272,6 @@ function undocumented(
   if (only === undefined && seen.has(source.path)) return found
   seen.add(source.path)
   for (const node of source.parsed.program.body) {
-    if (node.type === "ExportAllDeclaration") {
-      const target = resolve(source, node.source.value)
-      if (target !== undefined) found.push(...undocumented(target, only, seen))
-      continue
-    }
     if (node.type !== "ExportNamedDeclaration") continue
     if (node.source !== null) {
       const names = node.specifiers.flatMap(({ local, exported }) =>
