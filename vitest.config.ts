@@ -1,8 +1,10 @@
+import { globSync, readFileSync } from "node:fs"
 import { availableParallelism } from "node:os"
 import { join, relative } from "node:path"
 import { configDefaults, defineConfig } from "vitest/config"
 import { BaseSequencer, type TestSpecification } from "vitest/node"
 import { FILES_MAX } from "./infra/vitest/admission.ts"
+import { needsOwnProcess } from "./infra/vitest/isolation.ts"
 import { orderTestFiles } from "./infra/vitest/schedule.ts"
 
 const major = Number(process.versions.node.split(".")[0])
@@ -27,20 +29,33 @@ const LONG = "**/*.long.test.ts"
 /** Tests under real supervisors, which need root. Only `npm run test:hosts` runs them. */
 const HOSTS = "test/hosts/**/*.hosts.test.ts"
 
-/** Tests that modify globals, and therefore need an isolated worker. */
-const ALONE = ["framework/actor/test/actors-twice.test.ts", "framework/actor/test/guard.test.ts"]
+/** The quick tests that may start servers and processes. */
+const REAL = [
+  "framework/{cli,console,lockstep,nats,operator,runtime}/test/**/*.test.ts",
+  "{services,samples}/*/test/**/*.test.ts",
+  "test/**/*.test.ts",
+]
+
+/** Quick tests that change or examine their whole process, and therefore need a worker of their own. */
+const ALONE = [
+  "framework/actor/test/actors-twice.test.ts",
+  "framework/actor/test/guard.test.ts",
+  ...globSync(REAL, { cwd: import.meta.dirname, exclude: [LONG, HOSTS, "**/node_modules"] }).filter((file) =>
+    needsOwnProcess(readFileSync(join(import.meta.dirname, file), "utf8")),
+  ),
+]
 
 /** Limits that only catch hangs. They are generous, because several files share each core. */
 const patient = { hookTimeout: 120_000, expect: { poll: { timeout: 15_000 } } }
 
-/** Isolated files begin when the cores have room for them. */
+/** Files that may wait begin when the cores have room for them. */
 const admitted = {
   maxWorkers: FILES_MAX,
   setupFiles: ["infra/vitest/before-file.ts"],
   sequence: { groupOrder: 2 },
 }
 
-/** Orders the files of each project. Projects stay apart, because `pure` reuses a worker only for its next file. */
+/** Orders the files of each project. Projects stay apart, because a worker is reused only for the very next file. */
 class MixingSequencer extends BaseSequencer {
   override async sort(files: Array<TestSpecification>): Promise<Array<TestSpecification>> {
     // oxlint-disable-next-line unicorn/no-array-sort -- a method of the sequencer, not of an array
@@ -75,14 +90,20 @@ export default defineConfig({
       {
         ...source,
         test: {
+          name: "alone",
+          include: ALONE,
+          ...admitted,
+          ...patient,
+          testTimeout: 120_000,
+        },
+      },
+      {
+        ...source,
+        test: {
           name: "real",
-          include: [
-            ...ALONE,
-            "framework/{cli,console,lockstep,nats,operator,runtime}/test/**/*.test.ts",
-            "{services,samples}/*/test/**/*.test.ts",
-            "test/**/*.test.ts",
-          ],
-          exclude: [...configDefaults.exclude, LONG, HOSTS],
+          include: REAL,
+          exclude: [...configDefaults.exclude, LONG, HOSTS, ...ALONE],
+          isolate: false,
           ...admitted,
           ...patient,
           testTimeout: 120_000,

@@ -1,6 +1,6 @@
 // Decides when each test file may begin. Most files spend much of their time waiting for servers and timers, so a
 // fixed number of workers either leaves cores idle or overloads them. A worker connects before it loads its file
-// (before-file.ts), begins when it receives a byte, and frees its place by exiting.
+// (before-file.ts), begins when it receives a byte, and frees its place by disconnecting.
 import { once } from "node:events"
 import { type AddressInfo, createServer } from "node:net"
 import { cpus } from "node:os"

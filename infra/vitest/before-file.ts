@@ -1,6 +1,6 @@
-// Runs before each isolated test file, in the file's own process, and waits for the file's turn (admission.ts).
+// Runs before each test file, in the file's worker, and waits for the file's turn (admission.ts).
 import { once } from "node:events"
-import { connect } from "node:net"
+import { connect, type Socket } from "node:net"
 import { getPriority, setPriority } from "node:os"
 import { expect, inject } from "vitest"
 import { isComputing } from "./schedule.ts"
@@ -10,6 +10,9 @@ const NICENESS = 5
 // A file that only computes gets a lower priority, so that it uses the time in which the other files wait.
 if (isComputing(expect.getState().testPath ?? "")) setPriority(Math.max(getPriority(), NICENESS))
 
-const admission = connect(inject("admissionPort"), "127.0.0.1")
-await once(admission, "data")
-admission.unref()
+// A worker that runs several files evaluates this module anew for each. The last file's connection holds a place.
+const worker: typeof globalThis & { admission?: Socket } = globalThis
+worker.admission?.destroy()
+worker.admission = connect(inject("admissionPort"), "127.0.0.1")
+await once(worker.admission, "data")
+worker.admission.unref()
