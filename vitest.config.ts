@@ -70,7 +70,7 @@ class MixingSequencer extends BaseSequencer {
 export default defineConfig({
   ...source,
   test: {
-    globalSetup: ["infra/vitest/admission.ts"],
+    globalSetup: ["infra/vitest/admission.ts", "infra/vitest/memory-folder.ts"],
     sequence: { sequencer: MixingSequencer },
     projects: [
       {

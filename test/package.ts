@@ -1,6 +1,5 @@
 import { execFileSync } from "node:child_process"
 import { globSync, mkdirSync, rmSync, statSync } from "node:fs"
-import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 
@@ -13,7 +12,7 @@ export const PACKAGE = join(import.meta.dirname, "..")
  */
 export async function buildPackage(): Promise<void> {
   // All workers of one vitest run have the same parent, so a run that was killed does not block the next.
-  const lock = join(tmpdir(), `lockstep-package-${process.ppid}.lock`)
+  const lock = join(PACKAGE, `.cache/package-${process.ppid}.lock`)
   while (mkdirSync(lock, { recursive: true }) === undefined) await sleep(50)
   try {
     const builtMs = changedMs("dist/manifest.schema.json") // the build's last file
