@@ -35,7 +35,7 @@ beforeAll(async () => {
       module: new URL("../../samples/07-shop/dist/actors.js", import.meta.url),
       disks: true,
       settings: { groups: GROUPS.join(), accept: "unverified-callers" },
-      each: (replica) => ({ env: { NODE_OPTIONS: "", PROVIDER_URL: `${provider.url}/${replica}` } }),
+      each: (replica) => ({ env: { PROVIDER_URL: `${provider.url}/${replica}` } }),
     }),
   )
   await linkGroups({ servers: group.servers, groups: GROUPS })
