@@ -4,11 +4,12 @@ import {
   type CheckpointChanges,
   type ProbationState,
   type ReplicaInput,
-  type AnyReplicaOptions,
   type ReplicationMode,
   InMemoryStaging,
   type StagedBucket,
   type StagedCheckpoint,
+  type ReplicaOptions,
+  type StateMachineReplicaOptions,
 } from "@lockstep/replication"
 import type { HostEvent } from "../reports/host-event.ts"
 import { CheckpointPersister } from "../storage/checkpoint-persister.ts"
@@ -17,7 +18,7 @@ import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
 import { CheckpointTransfers } from "../transport/transfers.ts"
 
 /** The options that tell a new instance of the replica protocol which stored checkpoint to start from. */
-type RestoreOptions = Pick<AnyReplicaOptions, "restore" | "shardOf">
+type RestoreOptions = Pick<StateMachineReplicaOptions, "restore" | "shardOf">
 
 /**
  * Manages the checkpoints of one replica. Writes the replica's own checkpoints to disk if the replica has a
@@ -80,7 +81,7 @@ export class ReplicaCheckpoints {
    * Returns the storage-related options that every new instance of the replica protocol needs, whether or not
    * that instance starts from a checkpoint.
    */
-  protocolOptions(): Pick<AnyReplicaOptions, "shelf" | "staged" | "probation"> {
+  protocolOptions(): Pick<ReplicaOptions, "shelf" | "staged" | "probation"> {
     return { ...this.#fullCopyPersister?.protocolOptions(), ...this.#persister?.probationOptions() }
   }
 

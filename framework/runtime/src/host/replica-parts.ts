@@ -18,10 +18,12 @@ import {
   type Checkpoint,
   OrphanedReplica,
   type ReplicaInput,
-  type AnyReplicaOptions,
   type ReplicaProtocol,
   type ReplicaStatus,
   type ReplicationMode,
+  type OwnOptions,
+  type ReplicaOptions,
+  type StateMachineReplicaOptions,
 } from "@lockstep/replication"
 import { ReplicaCheckpoints } from "./checkpoints.ts"
 import { EffectRunner } from "../effects/effect-runner.ts"
@@ -189,9 +191,9 @@ export class ReplicaComponents {
    * Creates a new instance of the replica protocol (the replica's logic, without I/O). The caller must stop
    * using any previous instance.
    */
-  createProtocol(beginning: Partial<AnyReplicaOptions>): ReplicaProtocol {
-    const { group, definitions, options, determinism, build, environment, times, disk } = this.#setup
-    const { mode, observer, replications } = this.#modeAndObservers
+  createProtocol(beginning: Partial<StateMachineReplicaOptions>): ReplicaProtocol {
+    const { group, definitions, options, determinism, disk } = this.#setup
+    const { mode, replications } = this.#modeAndObservers
     replications.end()
     this.effects.abandonAll("the replica is rebuilding its state")
     if (this.#orphaned !== undefined) return this.#orphaned
@@ -200,28 +202,36 @@ export class ReplicaComponents {
       definitions,
       determinism,
       partitions: group.partitions,
-      build,
       callers: this.callers,
-      semantics: group.semantics ?? LEGACY_SEMANTICS_VERSION,
-      mayWaive: environment === "development",
-      acceptsEngines: options.accept?.includes("other-engine") === true,
-      caution: quorumSizesOf(options.actors, group),
       checkpointEveryBatches: group.checkpointEveryBatches,
       checkpointEveryBytes: group.checkpointEveryBytes,
       incarnation: randomUUID(),
-      witness: this.inspection.witness,
-      observer,
-      ...(times && { stopwatch: times }),
-      ...(this.#setup.ahead && { retainedFromMs: this.#setup.ahead.skipped.retainedFromMs }),
+      ...(mode.traits.executes === "all" && this.#stateMachineOptions()),
       ...(mode.traits.executes !== "all" && { shipments: replications }),
-      ...(mode.traits.decides === "quorum" && { quorums: new QuorumTracer(this.#place) }),
+      ...(mode.checkReadQuorum !== undefined && { quorums: new QuorumTracer(this.#place) }),
       ...(options.actorBytesMax !== undefined && { actorBytesMax: options.actorBytesMax }),
       ...(this.journal && { journal: this.journal.records() }),
       ...this.checkpoints?.protocolOptions(),
       ...this.executedLogs?.protocolOptions(),
       ...disk?.begin({ journalFirst: this.journal?.first, hasCheckpoint: beginning.restore !== undefined }),
       ...beginning,
-    } satisfies AnyReplicaOptions)
+    })
+  }
+
+  /** The options of a mode in which every replica executes every command. */
+  #stateMachineOptions(): OwnOptions<StateMachineReplicaOptions> {
+    const { group, options, build, environment, times, ahead } = this.#setup
+    return {
+      build,
+      semantics: group.semantics ?? LEGACY_SEMANTICS_VERSION,
+      mayWaive: environment === "development",
+      acceptsEngines: options.accept?.includes("other-engine") === true,
+      caution: quorumSizesOf(options.actors, group),
+      witness: this.inspection.witness,
+      observer: this.#modeAndObservers.observer,
+      ...(times && { stopwatch: times }),
+      ...(ahead && { retainedFromMs: ahead.skipped.retainedFromMs }),
+    }
   }
 
   /** Closes the journal and checkpoints. Resolves when all writes are durable. */
@@ -264,7 +274,7 @@ export class ReplicaComponents {
   }
 
   /** The replica's identity, its initial roster and the id of its log. */
-  get #place(): Pick<AnyReplicaOptions, "group" | "partition" | "replica" | "roster" | "logId"> {
+  get #place(): Pick<ReplicaOptions, "group" | "partition" | "replica" | "roster" | "logId"> {
     const { group, partition, replica } = this.#setup
     const first = initialRoster(group.replicas)
     // A replica that reads no log cannot replay roster changes, so it starts with the latest roster.

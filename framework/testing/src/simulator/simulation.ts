@@ -167,7 +167,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
       hooks,
       settings: {
         determinism: workload.determinism,
-        observer: stubTracingObserver(replica),
+        ...(mode.traits.executes === "all" && { observer: stubTracingObserver(replica) }),
         partitions: this.#place.partitions,
         sessionLimits,
         actorBytesMax,
