@@ -113,6 +113,16 @@ describe("source files", () => {
 })
 
 describe("packages", () => {
+  it("ask a mode for its traits, and name its kind only in two tables", () => {
+    const own = /^framework\/(replication|testing)\/src\/modes\/[^/]+\//
+    const tables = ["framework/replication/src/modes/index.ts", "framework/cli/src/contract/module.ts"]
+    const files = within(/^(framework|services)\/[^/]+\/src\//).filter(
+      ({ path }) => !own.test(path) && !tables.includes(path),
+    )
+    const kind = /^(?!\s*(\/?\*|\/\/)).*"(state-machine|primary-backup|multi-master|leaderless)"/
+    expect(files.flatMap((file) => file.matching(kind))).toEqual([])
+  })
+
   it("that are a way to replicate consist of the same files", () => {
     const parts = ["mode.ts", "client.ts", "replica.ts"]
     const folder = /^framework\/replication\/src\/modes\/([^/]+)\/(.+)$/

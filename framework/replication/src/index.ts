@@ -29,7 +29,13 @@ export { eventsOf } from "./messaging/workflow/history.ts"
 export { replayRun, type WorkflowCode } from "./messaging/workflow/replay.ts"
 export { runStatusOf, stepsOf } from "./messaging/workflow/run-status.ts"
 export { WorkflowEngine } from "./messaging/workflow/workflow-engine.ts"
-export type { AnyReplicaOptions, OwnOptions } from "./modes/index.ts"
+export {
+  type AnyReplicaOptions,
+  BUILT_IN_MODE_KINDS,
+  executorsOf,
+  modeFromRules,
+  type OwnOptions,
+} from "./modes/index.ts"
 export type { StateMachineReplicaOptions } from "./modes/state-machine/options.ts"
 export { leaderless, type LeaderlessMode } from "./modes/leaderless/mode.ts"
 export type { LeaderlessOptions } from "./modes/leaderless/rules.ts"

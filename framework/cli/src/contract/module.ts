@@ -1,5 +1,5 @@
 import { type ApiClass, type ApiMethod, declarationOf, isFoundByName } from "@lockstep/runtime/dynamic"
-import { printable, printableJson } from "../terminal.ts"
+import { printableJson, printable } from "../terminal.ts"
 import { propertyNameOf, TypeWriter } from "./typescript-writer.ts"
 
 /** The first line of a generated module. */
@@ -68,15 +68,20 @@ function commentOf(text: string): string {
 
 /** The type decides which `reads` and `r` compile. */
 function modeTypeOf({ mode: { kind, rules } }: ApiClass): string {
-  if (kind !== "leaderless") return MODE_TYPES.get(kind) ?? "unknown"
-  const sizes = ["n", "r", "w"].map((size) => `${size}: ${Number(rules[size])}`).join("; ")
-  return `lockstep.LeaderlessMode<{ ${sizes}; sloppy: ${rules["sloppy"] === true}; conflicts: lockstep.Conflicts }>`
+  return MODE_TYPES.get(kind)?.(rules) ?? "unknown"
 }
 
-const MODE_TYPES: ReadonlyMap<string, string> = new Map([
-  ["state-machine", "lockstep.StateMachineMode"],
-  ["primary-backup", "lockstep.PrimaryBackupMode"],
-  ["multi-master", "lockstep.MultiMasterMode"],
+const MODE_TYPES = new Map<string, (rules: ApiClass["mode"]["rules"]) => string>([
+  ["state-machine", () => "lockstep.StateMachineMode"],
+  ["primary-backup", () => "lockstep.PrimaryBackupMode"],
+  ["multi-master", () => "lockstep.MultiMasterMode"],
+  [
+    "leaderless",
+    (rules) => {
+      const sizes = ["n", "r", "w"].map((size) => `${size}: ${Number(rules[size])}`).join("; ")
+      return `lockstep.LeaderlessMode<{ ${sizes}; sloppy: ${rules["sloppy"] === true}; conflicts: lockstep.Conflicts }>`
+    },
+  ],
 ])
 
 /** The global types that a module uses, which a class must not hide. */

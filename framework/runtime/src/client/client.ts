@@ -28,6 +28,7 @@ import {
   type ReadsOf,
   type ReplicationMode,
   stateMachine,
+  executorsOf,
 } from "@lockstep/replication"
 import type { AgreedReplicationMode, ReplicaContractPoller } from "./contract-watch.ts"
 import {
@@ -117,8 +118,9 @@ export interface Client extends AsyncDisposable {
    * exists throughout appears once, and one that is created or deleted meanwhile may or may not appear. Each page
    * of up to 1,000 keys is one query with the mode's default consistency, and is read when the loop reaches it.
    *
-   * The loop throws the errors of a query. It throws Forbidden unless the caller may call every query of the class
-   * and at least one method, and InvalidArgument or Overloaded if the replicas run an earlier release. It waits for a rate limit.
+   * The loop throws the errors of a query. It throws Forbidden unless the caller may call every query of the
+   * class and at least one method, and InvalidArgument or Overloaded if the replicas run an earlier release. It
+   * waits for a rate limit.
    */
   keys(actorClass: ActorClass): AsyncIterable<string>
   /**
@@ -299,14 +301,14 @@ function classlessRunSenderOf(backend: ClientBackend): SendToRun {
     const votes = group.contracts?.quorumWithoutClass(type) ?? 1
     const mode = stateMachine({ faults: votes - 1, faultModel: "byzantine" })
     const kind = group.agreedMode(mode)?.kind ?? group.group.createdFor?.mode ?? mode.kind
-    if (kind !== mode.kind) return null // only a state machine has runs
+    if (executorsOf(kind) !== "all") return null // runs need the order of a log
     return group.callTo(address, mode)({ definition, member, key }, sliceOf(encode([token])), undefined)
   }
 }
 
 /** Returns a definition that only names a class and its group. */
 function standInFor({ type: name, group }: RunAddress): ActorDefinition {
-  const mode = { kind: "state-machine", rules: { faults: 0, faultModel: "crash" } }
+  const mode = stateMachine({ faults: 0, faultModel: "crash" })
   return defineActor(declareActor({ name, group, version: 1, mode, messaging: true, methods: [] }))
 }
 

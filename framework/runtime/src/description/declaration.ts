@@ -4,14 +4,7 @@ import {
   DECLARATION_METADATA_KEY,
   DefinitionError,
 } from "@lockstep/actor"
-import {
-  leaderless,
-  type ModeContract,
-  multiMaster,
-  primaryBackup,
-  type ReplicationMode,
-  stateMachine,
-} from "@lockstep/replication"
+import { type ModeContract, modeFromRules } from "@lockstep/replication"
 import type { ApiClass } from "./api.ts"
 import type { ClassDescription } from "./description.ts"
 
@@ -74,7 +67,7 @@ export function declareActor<Instance extends object, ClassMode = unknown>(
   declaration: ActorDeclaration,
 ): DeclaredClass<Instance, ClassMode> {
   const { name: type, version, group, messaging } = declaration
-  const mode = modeOf(declaration.mode)
+  const mode = modeFromRules(declaration.mode)
   if (mode === undefined)
     throw new DefinitionError({
       actorClass: type,
@@ -130,7 +123,7 @@ export function apiClassOf(
     group,
     version,
     mode,
-    messaging: messaging ?? "quorum" in (modeOf(mode)?.messaging ?? {}),
+    messaging: messaging ?? "quorum" in (modeFromRules(mode)?.messaging ?? {}),
     methods: methods.map((method) => ({
       ...method,
       target: `${name}/${method.name}`,
@@ -141,24 +134,9 @@ export function apiClassOf(
 
 /** Returns the number of replicas that a command needs. */
 export function writeQuorumOf(contract: ModeContract): number {
-  const mode = modeOf(contract)
+  const mode = modeFromRules(contract)
   return mode?.traits.decides === "quorum" ? mode.holders : contract.quorum
 }
-
-/** Rebuilds a mode from its rules, as far as a client needs it. Returns undefined for an unknown kind. */
-function modeOf({ kind, rules }: ActorDeclaration["mode"]): ReplicationMode | undefined {
-  // JSON has turned the `acknowledgements` of a synchronous mode from Infinity into null, which is never read.
-  const options = { ...rules, conflicts: { kind: rules["conflicts"], clockErrorMs: rules["clockErrorMs"] } }
-  return MODES.get(kind)?.(options as never) // each mode's rules are its options, and it checks them
-}
-
-const MODES = new Map<string, (options: never) => ReplicationMode>([
-  ["state-machine", stateMachine],
-  ["primary-backup", primaryBackup],
-  // The rules lack the number of replicas, which only limits where the class can be hosted.
-  ["multi-master", (options: Parameters<typeof multiMaster>[0]) => multiMaster({ ...options, replicas: 1 })],
-  ["leaderless", leaderless],
-])
 
 function memberOf(type: string, method: ActorDeclaration["methods"][number]): ActorMethod {
   const { name, kind, isAsynchronous = false, parameters = PARAMETERS_MAX, transforms } = method

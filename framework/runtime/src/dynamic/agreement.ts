@@ -1,6 +1,6 @@
 import type { ReplicaId } from "@lockstep/core"
 import type { GroupDescriptor } from "@lockstep/nats"
-import { decodeContract } from "@lockstep/replication"
+import { decodeContract, executorsOf } from "@lockstep/replication"
 import { groupEqual, mapAnswers } from "../control/agree.ts"
 import type { ClassDescription } from "../description/description.ts"
 
@@ -103,8 +103,8 @@ export function votersOf({ rosters }: Pick<Electorate, "rosters">): ReadonlyArra
 const NO_CLASS = ""
 
 function neededIn(group: Electorate): number {
-  const [voters, kind = "state-machine"] = [votersOf(group).length, group.createdFor?.mode]
-  return kind === "state-machine"
+  const [voters, kind] = [votersOf(group).length, group.createdFor?.mode]
+  return kind === undefined || executorsOf(kind) === "all"
     ? Math.min(voters, Math.ceil(Math.max(group.replicas.length, voters) / 2))
     : 1
 }

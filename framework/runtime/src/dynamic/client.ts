@@ -11,6 +11,7 @@ import {
   Overloaded,
 } from "@lockstep/core"
 import { checkSigningKey, type Connection, openConnection } from "@lockstep/nats"
+import { executorsOf } from "@lockstep/replication"
 import { clientSettingsOf, type ConnectOptions } from "../client/connect.ts"
 import { GroupClient } from "../client/group-client.ts"
 import { retry } from "../client/retry.ts"
@@ -69,7 +70,10 @@ export interface DynamicClient extends AsyncDisposable {
     args?: ReadonlyArray<unknown>,
     options?: CallOptions,
   ): Promise<CallResult>
-  /** Returns the handle of a workflow's run, like `Client.run`. Throws InvalidArgument if `id` is not the id of a run. */
+  /**
+   * Returns the handle of a workflow's run, like `Client.run`. Throws InvalidArgument if `id` is not the id of
+   * a run.
+   */
   run(id: string): RunHandle
   /** Resumes a call that failed with an unknown outcome, like `Client.retry`. */
   retry(error: NoQuorum | OutcomeUnknown | Diverged): Promise<CallResult>
@@ -220,7 +224,7 @@ class ProjectClient implements DynamicClient {
   run(id: string): RunHandle {
     return this.#runs.handleOf(id, async (member, { group, type, key, token }) => {
       const known = this.#classes.get(type) ?? (await this.#find(type))
-      if (known.api.group !== group || known.api.mode.kind !== "state-machine") return null
+      if (known.api.group !== group || executorsOf(known.api.mode.kind) !== "all") return null
       return (await this.#remoteOf(known).call(key, member, [token], {})).result
     })
   }

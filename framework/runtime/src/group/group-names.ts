@@ -1,4 +1,5 @@
 import { digest, GroupName, ReplicaId } from "@lockstep/core"
+import { BUILT_IN_MODE_KINDS } from "@lockstep/replication"
 
 /**
  * Returns the name of a group for classes that name no group and cannot join the default group, such as
@@ -19,13 +20,12 @@ export function derivedKindOf(
   defaultGroup: string,
   otherKinds: ReadonlyArray<string>,
 ): string | undefined {
-  return [...BUILT_IN_KINDS, ...otherKinds].find((kind) => {
+  return [...BUILT_IN_MODE_KINDS, ...otherKinds].find((kind) => {
     const first = derivedGroupName(defaultGroup, kind)
     return name.startsWith(first) && /^(-([2-9]|[1-9]\d))?$/.test(name.slice(first.length))
   })
 }
 
-const BUILT_IN_KINDS = ["state-machine", "primary-backup", "multi-master", "leaderless"]
 // 40 + 1 + 20 + 3 characters for the ordinal make 64, the limit of a group's name.
 const STEM_LENGTH_MAX = 40
 const KIND_LENGTH_MAX = 20

@@ -103,13 +103,11 @@ export function eventsOperationOf({ actorClass, names }: Scope): Json {
   }
 }
 
-/** The modes in which any replica may execute a command. They refuse idempotency keys. */
-const CONCURRENT_MODES: ReadonlySet<string> = new Set(["multi-master", "leaderless"])
-
 /** Returns the headers that only commands take, or only queries. */
 function kindHeadersOf({ kind }: ApiMethod, { mode }: ApiClass): ReadonlyArray<Json> {
+  // A mode that resolves conflicts executes commands concurrently, and so refuses idempotency keys.
   if (kind === "command")
-    return CONCURRENT_MODES.has(mode.kind) ? [] : [referenceTo("parameters", "IdempotencyKey")]
+    return "conflicts" in mode.rules ? [] : [referenceTo("parameters", "IdempotencyKey")]
   const schema = { type: "string", enum: mode.reads }
   return [{ name: "Lockstep-Reads", in: "header", description: "The consistency of the query.", schema }]
 }
