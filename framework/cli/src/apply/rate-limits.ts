@@ -16,7 +16,7 @@ import {
 } from "@lockstep/nats"
 import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
-import type { PartitionReport, ReplicaReport } from "@lockstep/runtime"
+import { type PartitionReport, type ReplicaReport, replicaSupports } from "@lockstep/runtime"
 import { rateLimitsOf } from "../manifest/rate-limits.ts"
 import type { Deployment } from "../deployment/deployment.ts"
 import type { ApplyStep } from "./step.ts"
@@ -61,7 +61,7 @@ function describeOutdatedReplicas(
 ): ReadonlyArray<string> {
   return replicas
     .filter(({ replica }) => names.includes(replica))
-    .filter(({ partitions }) => partitions.some((one) => !one.rateLimits && one.lostLog === undefined))
+    .filter((report) => !replicaSupports(report, "RateLimits"))
     .map(({ replica }) => `${replica} runs a release of Lockstep that cannot enforce rate limits`)
 }
 

@@ -5,6 +5,7 @@ import {
   summariseMessaging,
 } from "@lockstep/operator/readers"
 import { formatCountOf } from "@lockstep/operator/text"
+import { replicaSupports } from "@lockstep/runtime"
 import type { DoctorObservation } from "./finding.ts"
 
 type Survey = Pick<GroupStatusSnapshot, "group" | "replicas" | "rosters">
@@ -47,8 +48,8 @@ export function* checkWorkflowLinks(surveys: ReadonlyArray<Survey>): Generator<D
     )
     const caller = links.find(({ group }) => callers.has(group))?.group
     if (caller === undefined) continue
-    const outdated = survey.replicas.flatMap(({ replica, workflows }) =>
-      workflows === undefined ? replica : [],
+    const outdated = survey.replicas.flatMap((report) =>
+      replicaSupports(report, "Workflows") ? [] : report.replica,
     )
     yield {
       found: `group ${survey.group} does not accept the calls of workflows, so the first one from ${caller} stalls its channel`,

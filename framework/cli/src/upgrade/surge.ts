@@ -1,7 +1,7 @@
 import { existsSync } from "node:fs"
 import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
 import { errorMessageOf } from "@lockstep/operator/text"
-import { isClassShapeArray, type ReplicaReport } from "@lockstep/runtime"
+import { isClassShapeArray, type ReplicaReport, replicaSupports } from "@lockstep/runtime"
 import { describeUnreadyReplicas, findReplicaReport } from "../deployment/readiness.ts"
 import { isSurgeVoter } from "../apply/voters.ts"
 import { loginFilesOf } from "../keys/login.ts"
@@ -157,7 +157,7 @@ function wouldPause({ deployment: { names, classes }, before, build }: GroupUpgr
   const { quorum, traits } = classes.mode
   const upgraded = names.filter((name) => findReplicaReport(name, before)?.build === build)
   // Replicas of the first release announce no builds, and all of them vote at all times.
-  const switchesBuilds = before.replicas.some(({ partitions }) => partitions.every((one) => one.build))
+  const switchesBuilds = before.replicas.some((report) => replicaSupports(report, "BuildCutover"))
   return (
     traits.decides === "votes" &&
     switchesBuilds &&

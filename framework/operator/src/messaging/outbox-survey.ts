@@ -9,6 +9,7 @@ import {
   type MessagingReport,
   type ReplicaReport,
   STATUS,
+  replicaSupports,
 } from "@lockstep/runtime"
 
 /** The facts about a group that its links record, as a majority of its voters report them. */
@@ -89,7 +90,10 @@ export class OutboxSurvey implements Disposable {
   /** Returns the voters and standbys, of any partition, that have not reported support for workflows. */
   workflowSupport(): Readonly<Record<"outdated" | "silent", ReadonlyArray<string>>> {
     const members = new Set(this.#group.rosters.flatMap(({ voters, standbys }) => voters.concat(standbys)))
-    const lacking = [...members].filter((name) => this.#inquiry.answers.get(name)?.workflows === undefined)
+    const lacking = [...members].filter((name) => {
+      const report = this.#inquiry.answers.get(name)
+      return report === undefined || !replicaSupports(report, "Workflows")
+    })
     return {
       outdated: lacking.filter((name) => this.#inquiry.answers.has(name)),
       silent: lacking.filter((name) => !this.#inquiry.answers.has(name)),

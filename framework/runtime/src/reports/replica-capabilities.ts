@@ -1,0 +1,24 @@
+import type { ReplicaReport } from "./replica-report.ts"
+
+/**
+ * The features that replicas of earlier versions of Lockstep lack, and how a status report shows each. A command that
+ * needs one asks this table, and names the replicas to upgrade. Add a row when a new feature needs every replica.
+ */
+const REPLICA_CAPABILITIES = {
+  /** Since 0.0.2. Also false until the log records an active build, and in modes that record none. */
+  BuildCutover: ({ partitions }) => partitions.every(({ build }) => build !== undefined),
+  /** Since 0.1.0. A partition whose log is lost reports nothing about itself. */
+  RateLimits: ({ partitions }) =>
+    partitions.every((one) => one.rateLimits !== undefined || one.lostLog !== undefined),
+  /** Since 0.1.0. Earlier `multiMaster` replicas ignore a new roster. */
+  SiteChanges: ({ followsRosters }) => followsRosters === true,
+  /** Since 0.1.0. */
+  Workflows: ({ workflows }) => workflows !== undefined,
+} satisfies Record<string, (report: ReplicaReport) => boolean>
+
+export function replicaSupports(
+  report: ReplicaReport,
+  capability: keyof typeof REPLICA_CAPABILITIES,
+): boolean {
+  return REPLICA_CAPABILITIES[capability](report)
+}
