@@ -51,11 +51,11 @@ export interface PartitionStatus {
    * number of faulty replicas that the group tolerates.
    */
   readonly durable: number
-  /** Version number of the latest membership list (roster) that this replica has read. */
+  /** Version number of the latest roster that this replica has read. */
   readonly epoch: number
   /**
-   * This replica's role in the latest roster (membership list) that it has read. `"unlisted"` means that the
-   * roster does not include this replica.
+   * This replica's role in the latest roster that it has read. `"unlisted"` means that the roster does not
+   * include this replica.
    */
   readonly role: "voter" | "standby" | "unlisted"
   /**

@@ -62,8 +62,8 @@ export function isSurgeVoter(name: string, { manifest }: Deployment): boolean {
 
 /**
  * Whether a change to the group's set of replicas is still in progress. This is true if a replica has read a
- * newer membership list (roster) than the list that is published to callers. It is also true while actors are
- * still moving to the replicas that now own them.
+ * newer roster than the list that is published to callers. It is also true while actors are still moving to
+ * the replicas that now own them.
  */
 export function isMembershipChanging({ replicas, rosters }: GroupStatusSnapshot): boolean {
   return replicas

@@ -1,4 +1,4 @@
-import { decodeEnvelope, type Envelope, Malformed } from "@lockstep/core"
+import { decodeEnvelope, type Envelope, unlessMalformed } from "@lockstep/core"
 import type { Connection } from "../connection/connection.ts"
 import { parseLogIdentity, signatureVerifierForLog } from "../auth/signed-log.ts"
 import { callJetStreamWithRetries, readStreamInfo } from "./stream.ts"
@@ -26,16 +26,9 @@ export async function* readEnvelopes(
     if (message === null) return
     seq = message.seq + 1
     const source = message.subject.split(".").slice(3).join(".")
-    const envelope = tryDecodeEnvelope(verifier?.verifyEntry(source, message.data) ?? message.data)
+    const envelope = unlessMalformed(() =>
+      decodeEnvelope(verifier?.verifyEntry(source, message.data) ?? message.data),
+    )
     if (envelope !== undefined) yield { seq: message.seq, source, envelope }
-  }
-}
-
-function tryDecodeEnvelope(bytes: Uint8Array): Envelope | undefined {
-  try {
-    return decodeEnvelope(bytes)
-  } catch (cause) {
-    if (cause instanceof Malformed) return undefined
-    throw cause
   }
 }

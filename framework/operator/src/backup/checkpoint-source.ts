@@ -1,10 +1,10 @@
 import {
   digest,
   type Digest,
-  Malformed,
   ReplicaId,
   rootDigestOf,
   STATE_TREE_BUCKET_COUNT,
+  unlessMalformed,
 } from "@lockstep/core"
 import type { Connection, LogRef } from "@lockstep/nats"
 import {
@@ -137,10 +137,8 @@ export class CheckpointSource implements Disposable {
 }
 
 function isManifestValid({ header, buckets }: CheckpointManifest, rules: RestoreRules): boolean {
-  try {
-    return buckets.length === STATE_TREE_BUCKET_COUNT && rootDigestOf(buckets) === rules.read(header).root
-  } catch (cause) {
-    if (cause instanceof Malformed) return false
-    throw cause
-  }
+  return (
+    buckets.length === STATE_TREE_BUCKET_COUNT &&
+    rootDigestOf(buckets) === unlessMalformed(() => rules.read(header).root)
+  )
 }

@@ -51,7 +51,7 @@ export interface ChangeMembershipOptions extends Omit<ConnectionOptions, "name">
 
 /**
  * A replica that was requested as a voter, but cannot vote now. The replica is unreachable, has not caught up
- * with the log, or is on probation (waiting for its peers to confirm its rebuilt state).
+ * with the log, or is on probation.
  */
 export interface UnhealthyVoter {
   readonly replica: ReplicaId
@@ -83,7 +83,7 @@ export class MarginTooSmall extends Error {
   readonly margin: number
   /**
    * The requested voters that cannot vote now. Each of these replicas is unreachable, has not caught up with
-   * the log, or is on probation (waiting for its peers to confirm its rebuilt state).
+   * the log, or is on probation.
    */
   readonly unfit: ReadonlyArray<UnhealthyVoter>
 
@@ -318,9 +318,8 @@ function checkVoters(voters: ReadonlyArray<string>, needed: number): void {
 }
 
 /**
- * Returns a placeholder roster (membership list) that has an epoch number but no members. The epoch is the
- * highest one that a quorum of replicas report having reached, so at least one correct replica has reached
- * it.
+ * Returns a placeholder roster that has an epoch number but no members. The epoch is the highest one that a
+ * quorum of replicas report having reached, so at least one correct replica has reached it.
  *
  * The placeholder is needed if the log entry of the latest roster was truncated before that roster was copied
  * to the stream metadata. The members of the latest roster are then unknown, but the next roster must still
@@ -395,15 +394,15 @@ async function collectReports(
 
 /**
  * Whether the replica that sent `report` is able to vote. The replica must have executed the log up to
- * `lastSeq`, and must not be on probation (waiting for its peers to confirm its rebuilt state).
+ * `lastSeq`, and must not be on probation.
  */
 function isFit(report: PeerReport | undefined, lastSeq: number): boolean {
   return report !== undefined && report.seq >= lastSeq && !report.onProbation
 }
 
 /**
- * Appends the requested roster (membership list) to the log, unless the log already has that roster. Then
- * copies the roster to the NATS stream's metadata.
+ * Appends the requested roster to the log, unless the log already has that roster. Then copies the roster to
+ * the NATS stream's metadata.
  */
 async function commitRoster(
   connection: Connection,
@@ -443,9 +442,9 @@ function nextRoster(current: Roster, wanted: Membership): Roster {
 }
 
 /**
- * Copies the latest roster (membership list) from the log to the NATS stream's metadata. After each write,
- * compares the metadata with the log again and repeats if they differ, because a concurrent operator may have
- * written an older roster.
+ * Copies the latest roster from the log to the NATS stream's metadata. After each write, compares the
+ * metadata with the log again and repeats if they differ, because a concurrent operator may have written an
+ * older roster.
  */
 async function copyUntilCurrent(
   connection: Connection,

@@ -95,7 +95,7 @@ export class RebalanceMonitor {
   /**
    * Checks that a rebalance of actors onto `voters` can begin, and rejects with MoveRefused if not. Every new
    * voter must have caught up, and the previous rebalance must be complete. Rebalances cannot overlap,
-   * because a roster (membership list) records only the one membership that preceded it.
+   * because a roster records only the one membership that preceded it.
    */
   async checkCanBegin(current: Roster, voters: ReadonlyArray<ReplicaId>): Promise<void> {
     const obstacles = await this.#waitUntilClear(PEER_REPORT_TIMEOUT_MS, () => {

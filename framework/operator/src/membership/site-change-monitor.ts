@@ -61,8 +61,8 @@ export class MultiMasterMembershipMonitor {
   }
 
   /**
-   * Resolves when every voter in the given roster (membership list) has adopted that roster and has caught
-   * up. Rejects with MoveUnfinished after `deadlineMs`.
+   * Resolves when every voter in the given roster has adopted that roster and has caught up. Rejects with
+   * MoveUnfinished after `deadlineMs`.
    */
   async waitUntilComplete(
     partition: Partition,

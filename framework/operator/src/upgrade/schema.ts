@@ -184,8 +184,8 @@ type Versions = Schema["versions"]
 interface PartitionUpgradeOptions {
   readonly voters: ReadonlyArray<ReplicaId>
   /**
-   * Number of voters that must report the same schema (set of class versions). The same number of voters must
-   * persist the checkpoint that the upgraded code starts from.
+   * Number of voters that must report the same schema. The same number of voters must persist the checkpoint
+   * that the upgraded code starts from.
    */
   readonly needed: number
   readonly deadlineMs: number
@@ -220,9 +220,8 @@ class PartitionUpgrade {
 
   /**
    * Checks that the partition can be upgraded to the class versions `wanted`, and rejects with UpgradeRefused
-   * if not. First determines the current schema (set of class versions). If the log has never recorded a
-   * schema, appends the current one. Then checks that enough replicas have persisted a checkpoint under the
-   * current schema.
+   * if not. First determines the current schema. If the log has never recorded a schema, appends the current
+   * one. Then checks that enough replicas have persisted a checkpoint under the current schema.
    */
   async prepare(wanted: Versions): Promise<void> {
     this.#current = await this.#reportedSchema()
@@ -246,9 +245,9 @@ class PartitionUpgrade {
   }
 
   /**
-   * Appends the new schema (set of class versions) to the log, unless the log already has it. Then waits
-   * until enough voters have persisted a checkpoint that includes the schema's log entry. Returns the
-   * position of that entry, or undefined if the entry has been truncated.
+   * Appends the new schema to the log, unless the log already has it. Then waits until enough voters have
+   * persisted a checkpoint that includes the schema's log entry. Returns the position of that entry, or
+   * undefined if the entry has been truncated.
    */
   async upgrade(wanted: Versions): Promise<number | undefined> {
     if (!areClassVersionsEqual(this.#current.versions, wanted))
@@ -338,8 +337,8 @@ class PartitionUpgrade {
 
   /**
    * Waits until enough voters report that they have persisted the same checkpoint. The checkpoint must have
-   * been taken at or after the log entry that records the current schema (set of class versions). Returns
-   * those voters. If the deadline passes, returns the voters found so far.
+   * been taken at or after the log entry that records the current schema. Returns those voters. If the
+   * deadline passes, returns the voters found so far.
    *
    * A checkpoint after the schema's entry is accepted because a voter that joined after that entry has no
    * earlier checkpoint. Such a checkpoint exists only if replicas have already been running the code for that

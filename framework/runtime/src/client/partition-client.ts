@@ -194,7 +194,10 @@ export class PartitionClient {
     return this.#protocol.adopt?.(session) ?? true
   }
 
-  /** Asks the replicas which writes they have, so that `adopt` may succeed. Calls in quick succession share a request. */
+  /**
+   * Asks the replicas which writes they have, so that `adopt` may succeed. Calls in quick succession share a
+   * request.
+   */
   compare(): void {
     const nowMs = performance.now()
     if (this.#isClosed || nowMs < this.#comparedMs + COMPARE_GAP_MS) return
@@ -341,8 +344,8 @@ export class PartitionClient {
   }
 
   /**
-   * Reads the current roster (membership list) from the NATS stream's metadata, and passes it to the client
-   * protocol. If the log is unavailable, does nothing: the protocol asks for the roster again later.
+   * Reads the current roster from the NATS stream's metadata, and passes it to the client protocol. If the
+   * log is unavailable, does nothing: the protocol asks for the roster again later.
    */
   async #refreshRoster(): Promise<void> {
     if (this.#refreshing) return

@@ -145,10 +145,7 @@ export class ReplicaCheckpoints {
     return { isWhole, begun: this.#fullCopyPersister.restore(make) }
   }
 
-  /**
-   * Records on disk whether the replica is on probation (not voting until peers confirm its state), so that
-   * probation survives a restart.
-   */
+  /** Records on disk whether the replica is on probation, so that probation survives a restart. */
   setProbation(probation: ProbationState): void {
     this.#persister?.setProbation(probation)
   }

@@ -221,8 +221,8 @@ export class ReplicaHost {
   }
 
   /**
-   * Passes the current roster (membership list), which was read from the NATS stream's metadata, to the
-   * protocol. Needed in modes whose replicas do not read the log.
+   * Passes the current roster, which was read from the NATS stream's metadata, to the protocol. Needed in
+   * modes whose replicas do not read the log.
    */
   follow(roster: Roster): void {
     this.#step({ _tag: "Roster", roster })
@@ -376,7 +376,10 @@ export class ReplicaHost {
     this.#log?.stopReading()
   }
 
-  /** The protocol notices only large steps of the clock, and would wait in real time for the many small ones of runs. */
+  /**
+   * The protocol notices only large steps of the clock, and would wait in real time for the many small ones of
+   * runs.
+   */
   #afterAdvance(): void {
     this.#step({ _tag: "Wake" })
     const outbox = this.#currentStatus()?.messaging?.().outbox

@@ -101,8 +101,8 @@ export class ReplicaLogClient {
 
   /**
    * Appends a waiver to the log, under the operator's identity. A waiver is an entry that lets a new build
-   * (code version) take over, although too few replicas of the previous build remain to confirm that build's
-   * last results. If the waiver does not appear in the log, the protocol sends it again.
+   * take over, although too few replicas of the previous build remain to confirm that build's last results.
+   * If the waiver does not appear in the log, the protocol sends it again.
    */
   waive(bytes: Uint8Array): void {
     const { group, partition } = this.#place

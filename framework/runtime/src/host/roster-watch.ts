@@ -14,8 +14,8 @@ interface RosterListeners {
 }
 
 /**
- * Polls the NATS stream metadata for each partition's roster (membership list). A replica that does not read
- * the log learns of membership changes this way.
+ * Polls the NATS stream metadata for each partition's roster. A replica that does not read the log learns of
+ * membership changes this way.
  */
 export class RosterPoller {
   readonly #connection: Connection

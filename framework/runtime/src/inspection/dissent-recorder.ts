@@ -1,4 +1,11 @@
-import { type Batch, copyString, decodeEnvelope, digest, Malformed, splitOutcomes } from "@lockstep/core"
+import {
+  type Batch,
+  copyString,
+  decodeEnvelope,
+  digest,
+  splitOutcomes,
+  unlessMalformed,
+} from "@lockstep/core"
 import { logIdentityOf, signatureVerifierForLog } from "@lockstep/nats"
 import type { ReplicaStatus } from "@lockstep/replication"
 import { RateLimiter } from "../timing/rate-limiter.ts"
@@ -121,13 +128,8 @@ function senderOf(payload: Uint8Array): string {
 }
 
 function batchIn(entry: Uint8Array): Batch | undefined {
-  try {
-    const envelope = decodeEnvelope(entry)
-    return envelope._tag === "Batch" ? envelope : undefined
-  } catch (cause) {
-    if (cause instanceof Malformed) return undefined
-    throw cause
-  }
+  const envelope = unlessMalformed(() => decodeEnvelope(entry))
+  return envelope?._tag === "Batch" ? envelope : undefined
 }
 
 /** Returns copies of the calls at `indexes`, or of the first calls if there are no indexes. */

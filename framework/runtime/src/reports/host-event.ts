@@ -153,8 +153,8 @@ type GroupEvent =
    */
   | ({ readonly event: "rejoining"; readonly partition: number; readonly evidence?: string } & HaltReport)
   /**
-   * The replica has resumed voting after it rebuilt its state. It was on probation (not voting) until f+1
-   * peers reported the same state as its own.
+   * The replica has resumed voting after it rebuilt its state. It was on probation until f+1 peers reported
+   * the same state as its own.
    */
   | { readonly event: "trusted"; readonly partition: number }
   /**

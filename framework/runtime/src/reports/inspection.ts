@@ -1,4 +1,4 @@
-import { decode, Malformed } from "@lockstep/core"
+import { decode, unlessMalformed } from "@lockstep/core"
 import type { ActorMessaging } from "@lockstep/replication"
 
 // The messages and stored evidence of inspection. All are in canonical encoding, and readers ignore unknown fields.
@@ -115,12 +115,7 @@ function propertiesOf(value: unknown): Readonly<Record<string, unknown>> {
 
 /** Returns the properties of an object in canonical encoding, or none for any other bytes. */
 export function decodeObject(bytes: Uint8Array | undefined): Readonly<Record<string, unknown>> {
-  try {
-    return bytes === undefined ? {} : propertiesOf(decode(bytes))
-  } catch (cause) {
-    if (cause instanceof Malformed) return {}
-    throw cause
-  }
+  return (bytes && unlessMalformed(() => propertiesOf(decode(bytes)))) ?? {}
 }
 
 export function isCount(value: unknown): value is number {

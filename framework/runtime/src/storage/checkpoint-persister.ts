@@ -94,8 +94,8 @@ export class CheckpointPersister {
 
   /**
    * Returns the options through which the replica protocol accesses the stored checkpoint. `shelf` reads
-   * actors that were evicted from memory. `staged` lists the digests of the buckets (groups of rows) that are
-   * already on disk and need not be fetched from peers. Each iteration of `staged` queries the disk again.
+   * actors that were evicted from memory. `staged` lists the digests of the buckets that are already on disk
+   * and need not be fetched from peers. Each iteration of `staged` queries the disk again.
    */
   protocolOptions(): { readonly shelf: CheckpointReader; readonly staged: Iterable<Digest> } {
     const store = this.#store
@@ -103,15 +103,14 @@ export class CheckpointPersister {
   }
 
   /**
-   * Returns `{ probation: "open" }` if the replica is on probation (not voting until peers confirm its
-   * state), otherwise an empty object. Probation is recorded in its own file, so it survives a restart and
-   * the loss of the checkpoint database.
+   * Returns `{ probation: "open" }` if the replica is on probation, otherwise an empty object. Probation is
+   * recorded in its own file, so it survives a restart and the loss of the checkpoint database.
    */
   probationOptions(): { readonly probation?: ProbationState } {
     return this.#probationMarker.isOpen ? { probation: "open" } : {}
   }
 
-  /** Records on disk whether the replica is on probation (not voting until peers confirm its state). */
+  /** Records on disk whether the replica is on probation. */
   setProbation(probation: ProbationState): void {
     if (probation === "open") this.#probationMarker.begin()
     else this.#probationMarker.end()
@@ -185,9 +184,9 @@ export class CheckpointPersister {
   }
 
   /**
-   * Whether every bucket (group of rows) of a checkpoint fetched from a peer is on the local disk. A bucket
-   * can be missing because the fetch skips buckets that the replica already has. A local checkpoint write may
-   * then overwrite a skipped bucket before the fetch ends.
+   * Whether every bucket of a checkpoint fetched from a peer is on the local disk. A bucket can be missing
+   * because the fetch skips buckets that the replica already has. A local checkpoint write may then overwrite
+   * a skipped bucket before the fetch ends.
    *
    * As a side effect, this method discards local checkpoint changes that are not yet on disk.
    */

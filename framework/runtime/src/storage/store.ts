@@ -202,8 +202,8 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
   }
 
   /**
-   * Stores one bucket (group of rows) of a checkpoint that is being fetched from a peer, without waiting for
-   * an fsync. If a crash loses or corrupts the bucket, the later check of the checkpoint's digest detects it.
+   * Stores one bucket of a checkpoint that is being fetched from a peer, without waiting for an fsync. If a
+   * crash loses or corrupts the bucket, the later check of the checkpoint's digest detects it.
    */
   stage({ digest, rows }: StagedBucket): void {
     this.#transaction(() => {
@@ -211,26 +211,23 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
     }, "later")
   }
 
-  /**
-   * Returns the digests of the buckets (groups of rows) that have been fetched from peers but not yet
-   * installed.
-   */
+  /** Returns the digests of the buckets that have been fetched from peers but not yet installed. */
   staged(): ReadonlyArray<Digest> {
     const rows = this.#database.prepare("SELECT DISTINCT digest FROM staged").all()
     return rows.map((row) => row["digest"] as Digest) // matches the SQL schema
   }
 
   /**
-   * Returns the digests of all buckets (groups of rows) that are on disk: those of the newest checkpoint, and
-   * those fetched from peers but not yet installed.
+   * Returns the digests of all buckets that are on disk: those of the newest checkpoint, and those fetched
+   * from peers but not yet installed.
    */
   held(): ReadonlySet<Digest> {
     return new Set([...this.staged(), ...this.#newestBuckets])
   }
 
   /**
-   * Replaces the store's contents with a checkpoint fetched from peers. Each bucket (group of rows) of that
-   * checkpoint must already be on disk, either from `stage()` or as part of the newest local checkpoint.
+   * Replaces the store's contents with a checkpoint fetched from peers. Each bucket of that checkpoint must
+   * already be on disk, either from `stage()` or as part of the newest local checkpoint.
    */
   install({ seq, header, buckets }: StagedCheckpoint): void {
     const newest = this.#newestBuckets
@@ -345,7 +342,7 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
     return (this.#prepared ??= new PreparedStatements(this.#database))
   }
 
-  /** The digest of each bucket (group of rows) in the newest checkpoint, indexed by bucket number. */
+  /** The digest of each bucket in the newest checkpoint, indexed by bucket number. */
   get #newestBuckets(): ReadonlyArray<Digest> {
     const { seq } = this.#statements.base.get(Number.MAX_SAFE_INTEGER) as { readonly seq: number | null } // an aggregate row
     return seq === null ? [] : (this.manifest(seq)?.buckets ?? [])

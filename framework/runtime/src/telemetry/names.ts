@@ -33,7 +33,7 @@ export const ATTRIBUTES = {
   channel: "lockstep.channel",
   /** The name of the replica group. */
   group: "lockstep.group",
-  /** The shortened digest that identifies the replica's build (version of the application code). */
+  /** The shortened digest that identifies the replica's build. */
   build: "lockstep.build",
   /** The replication mode of the actor's class, such as `state-machine`. */
   mode: "lockstep.mode",

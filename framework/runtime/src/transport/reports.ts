@@ -1,4 +1,4 @@
-import { decodePeerReport, Malformed, type PeerReport } from "@lockstep/core"
+import { decodePeerReport, type PeerReport, unlessMalformed } from "@lockstep/core"
 import type { Connection, LogRef } from "@lockstep/nats"
 import { allPeersSubject, senderOfPeerSubject } from "./subjects.ts"
 
@@ -25,12 +25,7 @@ export function subscribeToPeerReports(
 }
 
 function reportOf(log: LogRef, subject: string, bytes: Uint8Array): PeerReport | undefined {
-  try {
-    const report = decodePeerReport(bytes)
-    const isOurs = report.group === log.group && report.partition === log.partition
-    return isOurs && report.replica === senderOfPeerSubject(subject) ? report : undefined
-  } catch (cause) {
-    if (cause instanceof Malformed) return undefined
-    throw cause
-  }
+  const report = unlessMalformed(() => decodePeerReport(bytes))
+  if (report?.group !== log.group || report.partition !== log.partition) return undefined
+  return report.replica === senderOfPeerSubject(subject) ? report : undefined
 }

@@ -1,12 +1,12 @@
 import {
   decodeEnvelope,
   Epoch,
-  Malformed,
   rosterRejectionReason,
   OPERATOR_SOURCE,
   ReplicaId,
   type Roster,
   CORE_ENTRIES,
+  unlessMalformed,
 } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
 import type { SimulatedLog } from "./log.ts"
@@ -208,11 +208,6 @@ export class SimulatedOperator {
 }
 
 function rosterIn(payload: Uint8Array): Roster | undefined {
-  try {
-    const envelope = decodeEnvelope(payload)
-    return envelope._tag === "Reconfiguration" ? envelope.roster : undefined
-  } catch (cause) {
-    if (cause instanceof Malformed) return undefined
-    throw cause
-  }
+  const envelope = unlessMalformed(() => decodeEnvelope(payload))
+  return envelope?._tag === "Reconfiguration" ? envelope.roster : undefined
 }

@@ -4,9 +4,9 @@ import {
   decodeVoteStatement,
   decodeVote,
   digest,
-  Malformed,
   splitOutcomes,
   type VoteStatement,
+  unlessMalformed,
 } from "@lockstep/core"
 import { type Connection, readEnvelopes, streamName } from "@lockstep/nats"
 import type { GroupStatusSnapshot } from "./survey.ts"
@@ -146,14 +146,5 @@ async function callsAt(
     )
   } catch {
     return [] // the entry was truncated, or this user may not read the log
-  }
-}
-
-function unlessMalformed<Value>(read: () => Value): Value | undefined {
-  try {
-    return read()
-  } catch (cause) {
-    if (cause instanceof Malformed) return undefined
-    throw cause
   }
 }

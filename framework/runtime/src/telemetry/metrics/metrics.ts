@@ -568,10 +568,7 @@ export const REPLICA_STATES = [
   /** The replica has stopped because it violated an internal invariant. */
   "failed",
   "halted",
-  /**
-   * The replica has paused, because the next log entries must be executed by a different build (version of
-   * the application code).
-   */
+  /** The replica has paused, because the next log entries must be executed by a different build. */
   "waiting",
   /**
    * The replica is rebuilding its state. It executes commands, but does not vote until its peers confirm that

@@ -150,7 +150,7 @@ export class ExecutionTracer {
 type ExecutionTracerOptions = ReplicaLocation & {
   readonly mode: ReplicationMode
   readonly definitions: ReadonlyMap<string, ActorDefinition>
-  /** The digest that identifies the replica's build (version of the application code). */
+  /** The digest that identifies the replica's build. */
   readonly build: string
   /** Whether spans include the actor's key. */
   readonly traceKeys: boolean

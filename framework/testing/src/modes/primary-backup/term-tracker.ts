@@ -1,4 +1,4 @@
-import { ByteReader, ByteWriter, Malformed, OPERATOR_SOURCE, type Roster } from "@lockstep/core"
+import { ByteReader, ByteWriter, OPERATOR_SOURCE, type Roster, unlessMalformed } from "@lockstep/core"
 import {
   type PrimaryElectionCandidacy,
   type Incarnation,
@@ -6,7 +6,6 @@ import {
   type PrimaryBackupRules,
   primaryBackupRulesOf,
   type TermState,
-  type TermEntry,
   TermTracker,
   PRIMARY_BACKUP_ENTRIES,
 } from "@lockstep/replication"
@@ -85,7 +84,7 @@ export class TermObserver {
 
   /** Records an entry that a replica has sent to the log. */
   said(bytes: Uint8Array): void {
-    const envelope = tryDecodeTermEntry(bytes)
+    const envelope = unlessMalformed(() => PRIMARY_BACKUP_ENTRIES.decode(bytes))
     if (envelope?._tag === "Renewal") this.#pendingRenewals.push(envelope)
     else if (envelope?._tag === "Candidacy") this.#candidacies.push(envelope)
   }
@@ -155,7 +154,7 @@ export class TermObserver {
       const entry = entries[this.#read]
       if (entry === undefined) continue
       this.#timeNs = entry.timeNs
-      const envelope = tryDecodeTermEntry(entry.payload)
+      const envelope = unlessMalformed(() => PRIMARY_BACKUP_ENTRIES.decode(entry.payload))
       const { term } = this.#terms.current
       if (envelope === undefined) continue
       const change = this.#terms.apply(envelope, entry.source, this.#timeNs)
@@ -167,14 +166,5 @@ export class TermObserver {
     const { term, number } = this.#terms.current
     this.#pendingRenewals = this.#pendingRenewals.filter((said) => said.term === term && said.number > number)
     this.#candidacies = this.#candidacies.filter((candidacy) => candidacy.term > term)
-  }
-}
-
-function tryDecodeTermEntry(payload: Uint8Array): TermEntry | undefined {
-  try {
-    return PRIMARY_BACKUP_ENTRIES.decode(payload)
-  } catch (cause) {
-    if (cause instanceof Malformed) return undefined
-    throw cause
   }
 }

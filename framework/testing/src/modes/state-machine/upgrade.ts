@@ -3,12 +3,12 @@ import {
   decodeEnvelope,
   type Entry,
   type Envelope,
-  Malformed,
   schemaRejectionReason,
   OPERATOR_SOURCE,
   type ReplicaId,
   type Schema,
   CORE_ENTRIES,
+  unlessMalformed,
 } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
 import type { SimulatedLog } from "../../cluster/log.ts"
@@ -215,10 +215,5 @@ export function latestSchemaIn(entries: ReadonlyArray<Entry>): {
 }
 
 function tryDecodeEnvelope(payload: Uint8Array): Envelope | undefined {
-  try {
-    return decodeEnvelope(payload)
-  } catch (cause) {
-    if (cause instanceof Malformed) return undefined
-    throw cause
-  }
+  return unlessMalformed(() => decodeEnvelope(payload))
 }

@@ -1,5 +1,5 @@
 import type { TracedCommand } from "@lockstep/actor"
-import { type ClientId, digest, Malformed, splitOutcomes } from "@lockstep/core"
+import { type ClientId, digest, splitOutcomes, unlessMalformed } from "@lockstep/core"
 import type { Context, Span } from "@opentelemetry/api"
 import { toWallClockMs } from "../clock.ts"
 import { registeredTracer } from "../in-commands.ts"
@@ -134,10 +134,6 @@ function endSpans(
  * malformed, or the ring buffer does not hold them.
  */
 function outcomesOf({ outcomes, count }: RecentExecution): ReadonlyArray<Uint8Array> {
-  try {
-    return outcomes === undefined ? [] : splitOutcomes(outcomes, count)
-  } catch (cause) {
-    if (cause instanceof Malformed) return [] // telemetry must never stop a replica
-    throw cause
-  }
+  // Telemetry must never stop a replica.
+  return (outcomes && unlessMalformed(() => splitOutcomes(outcomes, count))) ?? []
 }

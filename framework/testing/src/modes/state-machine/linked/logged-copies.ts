@@ -1,4 +1,10 @@
-import { type Digest, Malformed, OPERATOR_SOURCE, rosterRejectionReason, CORE_ENTRIES } from "@lockstep/core"
+import {
+  type Digest,
+  OPERATOR_SOURCE,
+  rosterRejectionReason,
+  CORE_ENTRIES,
+  unlessMalformed,
+} from "@lockstep/core"
 import { decodeMessagingEntry, readBatch } from "@lockstep/replication"
 import type { World } from "../../../simulator/world.ts"
 
@@ -39,10 +45,5 @@ export function quorumPositionsOf({ log, genesis, mode: { quorum } }: World): Re
 }
 
 function hashesOf(bytes: Uint8Array): ReadonlyArray<Digest> {
-  try {
-    return [readBatch(bytes).hash]
-  } catch (cause) {
-    if (cause instanceof Malformed) return []
-    throw cause
-  }
+  return unlessMalformed(() => [readBatch(bytes).hash]) ?? []
 }
