@@ -75,7 +75,7 @@ describe("an archive", () => {
 
   it.each([
     ["group: bank\n", "is not a Lockstep backup"],
-    ["lockstep backup 2\n", "has format 2, but this release reads format 1"],
+    ["lockstep backup 2\n", "has format 2, but this version of Lockstep reads format 1"],
   ])("is told from a file that begins with %j", async (text, message) => {
     using project = new Project({ a: text })
     await expect(verifyArchive(project.path("a"))).rejects.toThrow(message)

@@ -26,7 +26,7 @@ export async function findEvidenceOfGroup({
   const partitions = Array.from({ length: manifest.partitions }, (_, index) => Partition(index))
   const [offers, reports, seeds, ...logs] = await Promise.all([
     inspectSurvivors(connection, manifest, hasRecord ? ANSWER_TIMEOUT_MS : timeoutMs),
-    requestReplicaReports(connection, group, names, ANSWER_TIMEOUT_MS), // earlier releases answer only this
+    requestReplicaReports(connection, group, names, ANSWER_TIMEOUT_MS), // earlier versions of Lockstep answer only this
     readStreamInfo(connection, seedStreamName(group)),
     ...partitions.map((partition) => readStreamInfo(connection, streamName(group, partition))),
   ])

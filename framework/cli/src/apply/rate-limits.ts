@@ -62,7 +62,7 @@ function describeOutdatedReplicas(
   return replicas
     .filter(({ replica }) => names.includes(replica))
     .filter((report) => !replicaSupports(report, "RateLimits"))
-    .map(({ replica }) => `${replica} runs a release of Lockstep that cannot enforce rate limits`)
+    .map(({ replica }) => `${replica} runs a version of Lockstep that cannot enforce rate limits`)
 }
 
 async function hasLimits(

@@ -160,8 +160,8 @@ async function openArchive(file: string): Promise<FileHandle> {
         "name a file that lockstep backup has written, and decompress it first",
       )
     : refusal(
-        `${file} has format ${format}, but this release reads format ${FORMAT}.`,
-        "use the release of Lockstep that wrote it",
+        `${file} has format ${format}, but this version of Lockstep reads format ${FORMAT}.`,
+        "use the version of Lockstep that wrote it",
       )
 }
 

@@ -73,7 +73,7 @@ class LiveGroup {
     if (old.length > 0)
       throw new Failure(
         "refused",
-        `${old.join(", ")} of group ${this.#group} must be upgraded: that release of Lockstep makes no backups. Nothing was written.`,
+        `${old.join(", ")} of group ${this.#group} must be upgraded: that version of Lockstep makes no backups. Nothing was written.`,
         "lockstep upgrade",
       )
     const described = commonDescriptionOf(this.#offers.values())

@@ -80,7 +80,7 @@ function noteOn({ from, to, state, sender, cursor }: ComparedChannel, flags: str
     case "not linked":
       return `Groups ${from.group} and ${to.group} are not linked on both sides. List them under links in the manifest, and run lockstep apply.`
     case "workflows not enabled":
-      return `Group ${to.group} does not accept the calls of workflows yet. Move all its replicas to this release, and run lockstep apply.`
+      return `Group ${to.group} does not accept the calls of workflows yet. Move all its replicas to this version of Lockstep, and run lockstep apply.`
     case "stalled":
       return `Both ends of a stalled channel run, but do not hear each other. Check the servers' permissions with lockstep doctor.`
     case "histories differ":

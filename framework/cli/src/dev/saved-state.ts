@@ -3,7 +3,7 @@ import type { GroupRequirements } from "./probe.ts"
 
 /** File that records the modes and number of replicas, such as `state-machine on 3 replicas`. */
 const SHAPE_FILE = "shape"
-/** File that records every class that has run. Earlier releases, which ran one mode, did not write it. */
+/** File that records every class that has run. Earlier versions of Lockstep, which ran one mode, did not write it. */
 const CLASSES_FILE = "classes.json"
 
 /** Throws if the classes cannot use the saved state. A class of another mode may be added or removed. */

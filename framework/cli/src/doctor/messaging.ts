@@ -55,7 +55,7 @@ export function* checkWorkflowLinks(surveys: ReadonlyArray<Survey>): Generator<D
       found: `group ${survey.group} does not accept the calls of workflows, so the first one from ${caller} stalls its channel`,
       remedy:
         outdated.length > 0
-          ? `move ${outdated.join(", ")} to this release with lockstep upgrade`
+          ? `move ${outdated.join(", ")} to this version of Lockstep with lockstep upgrade`
           : "lockstep apply",
     }
   }

@@ -51,6 +51,6 @@ function readAccount(path: string): Account | string {
   try {
     return AccountSchema.parse(JSON.parse(decodeTextFile(bytes) ?? ""))
   } catch {
-    return "is not the output of `lockstep permissions --format json`, or comes from a newer release"
+    return "is not the output of `lockstep permissions --format json`, or comes from a newer version of Lockstep"
   }
 }

@@ -96,7 +96,7 @@ export function operatorFiles(manifest: Manifest, actors: string): ReadonlyArray
 }
 
 /**
- * Returns the files of the truncation service. It needs no settings of groups, and may run an older release
+ * Returns the files of the truncation service. It needs no settings of groups, and may run an older version of Lockstep
  * whose classes do not know every group.
  */
 export function truncationFiles(manifest: Manifest, actors: string): ReadonlyArray<RenderedFile> {
@@ -104,7 +104,7 @@ export function truncationFiles(manifest: Manifest, actors: string): ReadonlyArr
 }
 
 function commandFiles(manifest: Manifest, actors: string): ReadonlyArray<RenderedFile> {
-  // An earlier release refuses `gateway`, and the gateways have settings of their own.
+  // An earlier version of Lockstep refuses `gateway`, and the gateways have settings of their own.
   const {
     folder: _folder,
     placeOf: _placeOf,
@@ -114,7 +114,7 @@ function commandFiles(manifest: Manifest, actors: string): ReadonlyArray<Rendere
     links,
     ...rest
   } = manifest
-  const settings = links.length === 0 ? rest : { ...rest, links } // an earlier release refuses the key
+  const settings = links.length === 0 ? rest : { ...rest, links } // an earlier version of Lockstep refuses the key
   const certified = tls === undefined || !managesServers(manifest) ? [] : manifest.log.servers
   return [
     yamlFile("lockstep.yaml", { ...settings, actors, keys: ".", tls: tls && { ca: CA_FILE_NAME } }),

@@ -180,6 +180,6 @@ function checkNoneSilent({ group, replicas }: Manifest, offers: ReadonlyMap<stri
   throw new Failure(
     "refused",
     `${silent.join(", ")} of group ${group} did not respond, and may hold the newest data. No group was created.`,
-    `start the replicas with this release of Lockstep, or go on with ${withoutFlagsOf(silent)}`,
+    `start the replicas with this version of Lockstep, or go on with ${withoutFlagsOf(silent)}`,
   )
 }

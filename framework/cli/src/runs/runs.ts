@@ -79,8 +79,8 @@ export function printResult(flags: RunFlags & { readonly json: boolean }): Promi
 }
 
 /**
- * Implements `lockstep runs terminate`. Earlier releases cannot read the change, so it is written only into a
- * partition that has the run. No such release can execute that partition.
+ * Implements `lockstep runs terminate`. Earlier versions of Lockstep cannot read the change, so it is written
+ * only into a partition that has the run. No such release can execute that partition.
  */
 export function terminateRun(flags: RunFlags & { readonly dryRun: boolean }): Promise<void> {
   return withRun(flags, async (run, target) => {

@@ -9,7 +9,7 @@ import type { GroupUpgrade } from "./plan.ts"
 
 /**
  * Throws a `Failure` if the new actor classes would misread the state of existing actors. Compares the new
- * classes with the class descriptions that the running replicas report. Replicas of older Lockstep releases
+ * classes with the class descriptions that the running replicas report. Replicas of older versions of Lockstep
  * report no descriptions. In that case, this function loads the running classes from the module at path
  * `old`. If `old` is also undefined, prints a notice and skips the check.
  */

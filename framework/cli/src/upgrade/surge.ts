@@ -156,7 +156,7 @@ export function describeOtherUpgrade(all: ReadonlyArray<SurveyedGroup>): Readonl
 function wouldPause({ deployment: { names, classes }, before, build }: GroupUpgrade): boolean {
   const { quorum, traits } = classes.mode
   const upgraded = names.filter((name) => findReplicaReport(name, before)?.build === build)
-  // Replicas of the first release announce no builds, and all of them vote at all times.
+  // Replicas of Lockstep 0.0.1 announce no builds, and all of them vote at all times.
   const switchesBuilds = before.replicas.some((report) => replicaSupports(report, "BuildCutover"))
   return (
     traits.decides === "votes" &&

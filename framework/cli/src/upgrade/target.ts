@@ -15,7 +15,7 @@ import { throwIfManifestErrors } from "../manifest/read.ts"
 export interface UpgradeTarget {
   readonly project: Project
   readonly groups: Deployments
-  /** Undefined if the replicas load the project's own module, as the units of earlier releases do. */
+  /** Undefined if the replicas load the project's own module, as the units of earlier versions of Lockstep do. */
   readonly release: Release | undefined
   readonly actorsModule: string
   readonly replicaProgram: string

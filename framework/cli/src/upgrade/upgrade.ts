@@ -61,7 +61,10 @@ export async function upgradeProject(options: UpgradeOptions): Promise<void> {
   if (!options.dryRun) await enableCalledGroups(target.groups)
 }
 
-/** Follows the restarts, because a group can accept the calls of workflows only on a release that has them. */
+/**
+ * Follows the restarts, because a group can accept the calls of workflows only on a version of Lockstep that
+ * has them.
+ */
 async function enableCalledGroups(groups: ReadonlyArray<Deployment>): Promise<void> {
   const { changed, problems } = await acceptWorkflowCalls(groups)
   for (const name of changed) print(`${name} accepts the calls of workflows`)

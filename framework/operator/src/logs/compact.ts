@@ -41,7 +41,7 @@ export interface CompactionReport {
  * `client.retry`.
  *
  * Needs the operator's permissions. Does what it can while a replica or server is down, and reports what
- * remains. Changes nothing while a replica of an earlier release runs. It is safe to call again.
+ * remains. Changes nothing while a replica of an earlier version of Lockstep runs. It is safe to call again.
  *
  * Rejects with LogUnavailable (the group may be partly compacted), ServerTooOld, UnknownGroup or UnsafeSetting.
  *
@@ -155,7 +155,7 @@ class GroupCompaction {
       if (!this.#running.includes(name))
         this.#remains.add(`replica ${name} does not respond, and keeps its files`)
     for (const name of unfit)
-      this.#remains.add(`replica ${name} runs an earlier release, and must be upgraded`)
+      this.#remains.add(`replica ${name} runs an earlier version of Lockstep, and must be upgraded`)
     for (const name of others) this.#remains.add(`replica ${name} does not run the mode ${this.#mode.kind}`)
     return this.#running.length > 0 && unfit.length + others.length === 0
   }

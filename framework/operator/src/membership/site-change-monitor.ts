@@ -81,7 +81,7 @@ export class MultiMasterMembershipMonitor {
     if (report === undefined)
       return `is not responding (it is down, or is not permitted to publish on ${subject})`
     if (!replicaSupports(report, "SiteChanges"))
-      return "runs an earlier release of Lockstep, and must be upgraded first"
+      return "runs an earlier version of Lockstep, and must be upgraded first"
     return report.live ? undefined : "has halted"
   }
 

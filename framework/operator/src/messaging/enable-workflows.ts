@@ -8,7 +8,7 @@ const ANSWER_WAIT_MS = 10_000
 
 /**
  * Lets all partitions of the groups accept the calls of workflows, and returns the groups that did not yet. Earlier
- * releases cannot run such a group, so pass only groups that are linked with one that has workflows.
+ * versions of Lockstep cannot run such a group, so pass only groups that are linked with one that has workflows.
  *
  * Rejects with MessagingRefused, before any change, unless each replica of those groups reports that it can read the
  * change. Otherwise rejects like `changeOutbox`.
@@ -37,7 +37,7 @@ export function acceptsWorkflows({ reports }: CommittedOutbox): boolean {
   return reports.every((report) => report.acceptsWorkflows === true)
 }
 
-/** An earlier release would skip the change, and its state would then differ from that of the others. */
+/** An earlier version of Lockstep would skip the change, and its state would then differ from that of the others. */
 async function checkSupport(connection: Connection, group: string, deadlineMs = Infinity): Promise<void> {
   using survey = new OutboxSurvey(connection, await describeGroup(connection, GroupName(group)))
   await survey.until(
@@ -46,7 +46,7 @@ async function checkSupport(connection: Connection, group: string, deadlineMs = 
   )
   const { outdated, silent } = survey.workflowSupport()
   const causes = [
-    ...(outdated.length > 0 ? [`an earlier release of Lockstep runs on ${outdated.join(", ")}`] : []),
+    ...(outdated.length > 0 ? [`an earlier version of Lockstep runs on ${outdated.join(", ")}`] : []),
     ...(silent.length > 0 ? [`${silent.join(", ")} did not answer`] : []),
   ]
   if (causes.length > 0)

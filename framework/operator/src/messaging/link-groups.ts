@@ -28,7 +28,7 @@ export interface LinkGroupsOptions extends Omit<ConnectionOptions, "name"> {
  * It changes only what differs, and keeps the links to other groups.
  *
  * If one of the groups has workflows, the others begin to accept their calls. All replicas of those groups must then
- * be running a release with workflows, and cannot return to an earlier one. Call this again after a new build has
+ * be running Lockstep 0.1.0 or newer, and cannot return to an earlier version. Call this again after a new build has
  * added a group's first workflow.
  *
  * Needs a majority of each group's voters, and operator permissions in each group: publish on

@@ -46,7 +46,7 @@ export class MessagingRefused extends Error {
   override readonly name = "MessagingRefused"
   /**
    * Whether a group has no class with `messaging: true`, the groups have different authorities, or a replica that
-   * workflows would call has not shown that its release supports them.
+   * workflows would call has not shown that its version of Lockstep supports them.
    */
   readonly reason: "no-messaging" | "other-authority" | "earlier-release"
   /** The problem alone, without the effect and the remedy. */
@@ -56,7 +56,8 @@ export class MessagingRefused extends Error {
     const remedy = {
       "no-messaging": "Set that option on a class of the group, and deploy the new build first",
       "other-authority": "Create linked groups from one manifest, so that they share its authority",
-      "earlier-release": "Run this release on those replicas, or remove them from the group, then try again",
+      "earlier-release":
+        "Run this version of Lockstep on those replicas, or remove them from the group, then try again",
     }[reason]
     super(`Messaging is not possible: ${problem}. Nothing was changed. ${remedy}.`)
     this.reason = reason

@@ -204,7 +204,7 @@ export class GroupRouter implements ClientBackend {
     const tryKnown = (): Promise<unknown> => Promise.all(this.#familyNames(definition).map(tryGroup))
     const listing = this.#list()
     const isListed = await isSoon(listing)
-    // Replicas of earlier releases list no classes, and must stay reachable while the log is unavailable.
+    // Replicas of earlier versions of Lockstep list no classes, and must stay reachable while the log is unavailable.
     if (this.#silentDefaultGroup(definition) !== undefined) {
       this.#presumed.add(definition)
       return failures

@@ -44,8 +44,9 @@ export async function* listKeys(
 }
 
 /**
- * Throws if replicas of an earlier release run. A state machine stores every result for a while, so a replica
- * that refused the query would differ from one that answered it. A faulty minority cannot prevent a listing.
+ * Throws if replicas of an earlier version of Lockstep run. A state machine stores every result for a while, so
+ * a replica that refused the query would differ from one that answered it. A faulty minority cannot prevent a
+ * listing.
  */
 export async function checkReplicasList(
   backend: ListedGroup,
@@ -61,12 +62,12 @@ export async function checkReplicasList(
     if (lacking.length >= needed)
       return new InvalidArgument(
         `the keys of ${type}`,
-        `${lacking.join(", ")} of group ${group.group} must be upgraded: that release of Lockstep cannot list keys`,
+        `${lacking.join(", ")} of group ${group.group} must be upgraded: that version of Lockstep cannot list keys`,
       )
     if (voters.length - others.length >= needed) return undefined
     // The earliest releases send no contract.
     return new Overloaded(
-      `The keys of ${type} cannot be listed: ${others.join(", ")} of group ${group.group} are down, or run an earlier release of Lockstep`,
+      `The keys of ${type} cannot be listed: ${others.join(", ")} of group ${group.group} are down, or run an earlier version of Lockstep`,
       "Nothing was sent; start or upgrade these replicas",
     )
   }

@@ -74,7 +74,7 @@ export interface InspectedPartition {
 
 const [KIB, MIB] = [1024, 1024 * 1024]
 
-/** A status request is at most this long. Earlier releases ignore a longer request on its subject. */
+/** A status request is at most this long. Earlier versions of Lockstep ignore a longer request on its subject. */
 const STATUS_ID_BYTES_MAX = 64
 
 /** Four questions share these subjects, which the servers reserve for the operator and for each replica. */

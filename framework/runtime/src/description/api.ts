@@ -43,8 +43,8 @@ export interface ApiClass {
   /** The replication mode: its `kind`, its options (`rules`), and the `reads` that queries may request. */
   readonly mode: ModeContract
   /**
-   * Whether the class has `messaging: true`, and so can have events. Replicas of an earlier release do not say,
-   * so their classes count if the mode has messaging.
+   * Whether the class has `messaging: true`, and so can have events. Replicas of an earlier version of Lockstep
+   * do not say, so their classes count if the mode has messaging.
    */
   readonly messaging: boolean
   /** The commands and queries, in the order of the class's source. */
@@ -64,8 +64,8 @@ export interface ApiMethod {
   /** The callers that may call the method. Absent if every caller may. */
   readonly allow?: ReadonlyArray<string>
   /**
-   * The parameters in order, without the context. Absent if the replicas run a release that does not describe
-   * them. The arguments are then an array, or an object with the names `arg0`, `arg1` and so on.
+   * The parameters in order, without the context. Absent if the replicas run a version of Lockstep that does
+   * not describe them. The arguments are then an array, or an object with the names `arg0`, `arg1` and so on.
    */
   readonly parameters?: ReadonlyArray<ApiParameter>
   /**

@@ -44,7 +44,7 @@ export interface DeclaredClass<Instance extends object, ClassMode = unknown> {
 /**
  * Returns a class that stands for a remote one, for `client.actor()`, `client.events()` and `client.keys()`. It
  * has no code, so it cannot be hosted. `lockstep contract` writes these calls. Throws DefinitionError for a mode
- * that this release lacks.
+ * that this version of Lockstep lacks.
  *
  * @example
  * ```ts
@@ -113,7 +113,10 @@ export function declarationOf({ name, version, mode, messaging, methods }: ApiCl
   }
 }
 
-/** Completes a replica's description of a class, which lacks some fields if the replica runs an earlier release. */
+/**
+ * Completes a replica's description of a class, which lacks some fields if the replica runs an earlier version
+ * of Lockstep.
+ */
 export function apiClassOf(
   { name, version, mode, messaging, methods }: ClassDescription,
   group: string,

@@ -84,7 +84,7 @@ export class DescriptionAgreement {
     const cause =
       missing.length === 0
         ? "their descriptions differ"
-        : `${missing.join(", ")} ${missing.length === 1 ? "is down, or runs" : "are down, or run"} an earlier release of Lockstep`
+        : `${missing.join(", ")} ${missing.length === 1 ? "is down, or runs" : "are down, or run"} an earlier version of Lockstep`
     return `${needed} of its replicas must describe the classes${needed > 1 ? " alike" : ""}, but ${cause}`
   }
 

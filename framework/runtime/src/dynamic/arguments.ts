@@ -126,6 +126,6 @@ function argumentOf(
 
 function takes(parameters: ApiMethod["parameters"]): string {
   if (parameters === undefined)
-    return "the replicas run a release that names no parameters, so use arg0, arg1 and so on"
+    return "the replicas run a version of Lockstep that names no parameters, so use arg0, arg1 and so on"
   return `the method takes ${parameters.map(({ name }) => name).join(", ") || "no arguments"}`
 }

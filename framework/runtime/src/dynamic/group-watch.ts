@@ -20,7 +20,10 @@ const FIRST_REPLY_WAIT_MS = 3000
 /** How long a replica counts as running after its latest reply. */
 const RUNNING_MS = 3000
 
-/** Asks one group's replicas for their descriptions. A replica of an earlier release gives its contract instead. */
+/**
+ * Asks one group's replicas for their descriptions. A replica of an earlier version of Lockstep gives its
+ * contract instead.
+ */
 export class GroupWatch {
   /** The group's configuration, as last read from the log. */
   group: GroupDescriptor

@@ -71,7 +71,7 @@ export class RemoteClass {
   readonly #partitions: Array<PartitionClient | undefined> = []
   #waiters = 0
 
-  /** Throws DefinitionError if the class has a mode that this release lacks. */
+  /** Throws DefinitionError if the class has a mode that this version of Lockstep lacks. */
   constructor(api: ApiClass, client: GroupClient) {
     const actorClass = declareActor(declarationOf(api))
     this.definition = defineActor(actorClass)

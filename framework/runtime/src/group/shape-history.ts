@@ -153,7 +153,7 @@ function fileOf({ options: { dataDir }, group, replica }: StartingReplica): stri
   return dataDir === undefined ? undefined : join(dataDir, `${group.group}-${replica}.shapes`)
 }
 
-// Both subjects have the form of checkpoint transfers, which every release's server permissions allow.
+// Both subjects have the form of checkpoint transfers, which the server permissions of every version allow.
 
 function requestSubject(group: string, to: string, from: string): string {
   return `transfer.${group}.ask-shapes.${to}.${from}`

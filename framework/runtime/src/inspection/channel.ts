@@ -44,7 +44,7 @@ function resultOf(reply: InspectionReply): Result {
   return reply.error === FORBIDDEN ? { _tag: "Forbidden" } : { _tag: "Failed", error: reply.error }
 }
 
-/** Every release subscribes to checkpoint transfers, and ignores an empty message there. */
+/** Every version of Lockstep subscribes to checkpoint transfers, and ignores an empty message there. */
 async function absenceOf(place: InspectedPartition, replica: string, from: string): Promise<Unanswered> {
   const { connection, group, partition } = place
   let isStopped = false

@@ -18,11 +18,11 @@ export interface MessagingReport {
   readonly timers: number
   /** The number of dead letters. */
   readonly deadLetters: number
-  /** Whether the partition accepts the calls of workflows. Absent in reports from earlier releases. */
+  /** Whether the partition accepts the calls of workflows. Absent before 0.1.0. */
   readonly acceptsWorkflows?: boolean
-  /** The number of workflow runs that have not ended. Absent in reports from earlier releases. */
+  /** The number of workflow runs that have not ended. Absent before 0.1.0. */
   readonly openRuns?: number
-  /** The number of open runs whose history the code does not match. Absent in reports from earlier releases. */
+  /** The number of open runs whose history the code does not match. Absent before 0.1.0. */
   readonly suspendedRuns?: number
   /** The number of messages and timers that the replica has executed since it started. */
   readonly executed: number

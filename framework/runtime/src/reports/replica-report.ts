@@ -67,15 +67,15 @@ export interface ReplicaReport {
   readonly drainMs: number
   /** The status of each partition. */
   readonly partitions: ReadonlyArray<PartitionReport>
-  /** The versions and fields of the replica's classes. Absent in reports from earlier releases. */
+  /** The versions and fields of the replica's classes. Absent before 0.1.0. */
   readonly shapes?: ReadonlyArray<ClassShape>
   /**
-   * Indicates that the replica applies membership changes in `multiMaster` mode. This release always sets it
-   * to true. It is absent in reports from earlier releases, whose `multiMaster` replicas ignore membership
+   * Indicates that the replica applies membership changes in `multiMaster` mode. This version always sets it
+   * to true. It is absent in reports from earlier versions of Lockstep, whose `multiMaster` replicas ignore membership
    * changes.
    */
   readonly followsRosters?: true
-  /** The version of each of the replica's workflows, by `Class.method`. Absent in releases without workflows. */
+  /** The version of each of the replica's workflows, by `Class.method`. Absent before 0.1.0. */
   readonly workflows?: Readonly<Record<string, number>>
   /** Subjects of channels that the servers have forbidden the replica to use since it started. Absent if none. */
   readonly forbiddenChannels?: ReadonlyArray<string>
@@ -115,7 +115,7 @@ export function partitionReportOf(
     repeated: status.repeated,
     malformed: status.malformed,
     quorums: status.quorums?.(),
-    // Absent if the replica cannot enforce rate limits, as in earlier releases.
+    // Absent if the replica cannot enforce rate limits, as in earlier versions of Lockstep.
     rateLimits: status.rateLimits?.(),
     // Absent unless a class has `messaging: true`.
     ...(status.messaging && {

@@ -63,12 +63,12 @@ export class DiskLossMarker {
   static async open(connection: Connection, disk: Disk): Promise<DiskLossMarker> {
     const marker = new DiskLossMarker(disk)
     if (marker.#state === undefined && disk.dataDir !== undefined && hasJournal(disk.dataDir, disk))
-      marker.#set("intact") // written by a release without markers
+      marker.#set("intact") // written by a version of Lockstep without markers
     if (marker.#state === undefined) {
       marker.#isFirstStart = (await recordFirstReplicaStart(connection, disk, disk.replica)) && !disk.mustCopy
       marker.#set(marker.#isFirstStart ? "empty" : `lost-${disk.lossId}`)
     } else {
-      // Record the start in case an earlier release did not. If the log is unavailable, the next start
+      // Record the start in case an earlier version of Lockstep did not. If the log is unavailable, the next start
       // retries.
       recordFirstReplicaStart(connection, disk, disk.replica).catch(() => undefined)
       if (marker.isLost) marker.markLost() // adds an id to a hand-written `lost` marker

@@ -132,7 +132,7 @@ export class LogExecutionHistory {
 
   /**
    * Infers from the checkpoint and journal files which logs this replica has executed. This is the fallback
-   * for a `dataDir` from an earlier release, which did not record that information in a `.logs` file.
+   * for a `dataDir` from an earlier version of Lockstep, which did not record that information in a `.logs` file.
    */
   #inferFromFiles(): Record<string, ExecutedPosition> {
     const logs: Record<string, ExecutedPosition> = {}

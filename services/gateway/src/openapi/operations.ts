@@ -125,7 +125,10 @@ function resultResponsesOf(id: string, { result }: ApiMethod, schemas: Schemas):
   }
 }
 
-/** The body names the arguments, or lists them in order. Replicas of earlier releases describe no parameters. */
+/**
+ * The body names the arguments, or lists them in order. Replicas of earlier versions of Lockstep describe no
+ * parameters.
+ */
 function requestBodyOf(
   id: string,
   parameters: ReadonlyArray<ApiParameter> | undefined,

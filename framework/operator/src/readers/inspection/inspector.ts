@@ -218,7 +218,7 @@ function reasonOf(reply: Unanswered): Omit<UnreadCopy, "replica"> {
     case "EarlierRelease":
       return {
         status: "earlier-release",
-        detail: "runs an earlier release of Lockstep, which cannot be inspected",
+        detail: "runs an earlier version of Lockstep, which cannot be inspected",
       }
     case "Forbidden":
       return { status: "unavailable", detail: "has refused the key" }
