@@ -10,10 +10,16 @@ export async function findFreePorts(count: number): Promise<ReadonlyArray<number
   const ports = new Set<number>()
   while (ports.size < count) {
     const port = randomInt(10_000, 32_768)
+    if (recent.includes(port)) continue
+    recent = [port, ...recent.slice(0, RECENT_MAX)]
     if (await isFree(port)) ports.add(port)
   }
   return [...ports]
 }
+
+/** The ports drawn last. Their servers may not listen yet, as when a cluster draws its routes before its client ports. */
+let recent: ReadonlyArray<number> = []
+const RECENT_MAX = 256
 
 async function isFree(port: number): Promise<boolean> {
   const probe = createServer()
