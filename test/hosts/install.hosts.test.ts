@@ -108,7 +108,7 @@ describe("the install script, step by step", () => {
     await load.progress()
     bank.writeCode({ note: "second" })
     const before = lab.hosts.map(pidsOn)
-    await desk(blocksOf("releases", "Stage a release").join("\n"))
+    await desk(blocksOf("upgrade", "Upgrade to new code").slice(0, 1).join("\n"))
     expect(await installOn(b)).toEqual({
       code: 0,
       output: expect.stringContaining("replica-r1 keeps project"),
@@ -136,7 +136,7 @@ describe("the install script, step by step", () => {
   })
 
   it("moves those hosts to the release in an upgrade", async () => {
-    await desk(blocksOf("releases", "Activate a release").join("\n"))
+    await desk(blocksOf("upgrade", "Upgrade to new code").slice(1).join("\n"))
     const release = `/opt/bank/deploy/releases/${(await desk("npx lockstep build 2>/dev/null")).trim()}`
     expect(lab.hosts.map((host, i) => workingFolderOf(host, `replica-r${i}`))).toEqual([
       release,
