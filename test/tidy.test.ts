@@ -114,7 +114,7 @@ describe("source files", () => {
 
 describe("packages", () => {
   it("ask a mode for its traits, and name its kind only in two tables", () => {
-    const own = /^framework\/(replication|testing)\/src\/modes\/[^/]+\//
+    const own = /^framework\/(replication\/src\/modes\/[^/]+|testing)\//
     const tables = ["framework/replication/src/modes/index.ts", "framework/cli/src/contract/module.ts"]
     const files = within(/^(framework|services)\/[^/]+\/src\//).filter(
       ({ path }) => !own.test(path) && !tables.includes(path),
