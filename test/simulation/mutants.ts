@@ -295,7 +295,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "rollback-skipped",
     bug: "a failed command keeps its changes although its class requires rollback",
-    file: ACTORS,
+    file: "actor/src/call-runner.ts",
     find: "this.#rollBack(definition, resident, undo)",
     replace: "",
     seed: 4,

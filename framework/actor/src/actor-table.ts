@@ -1,6 +1,5 @@
-import { isDeepStrictEqual } from "node:util"
 import {
-  ByteWriter,
+  type ByteWriter,
   digest,
   type Digest,
   downgradeOutcomeForOldClient,
@@ -9,14 +8,13 @@ import {
   shouldCacheOutcomeForIdempotency,
   isSuccessOutcomeAtOffset,
   markOutcomeRolledBack,
-  type RefusalReason,
   SEMANTICS_VERSION,
   Unsupported,
   writeRefusedOutcome,
 } from "@lockstep/core"
 import type { CallerIdentityMode } from "./access.ts"
 import { ActorDirectory, remainsOf } from "./actor-directory.ts"
-import type { ActorKeyAndArguments, ExecutedCall } from "./call.ts"
+import type { ActorKeyAndArguments } from "./call.ts"
 import { ChangeTracker, type ActorsAwaitingCheckpoint } from "./change-tracker.ts"
 import type { CommandPosition } from "./context.ts"
 import type { ActorDefinition } from "./actor-class.ts"
@@ -30,9 +28,8 @@ import { answerKeysCall, type BucketKeys, KEYS_METHOD } from "./key-listing.ts"
 import type { Action, ReceivedMessage } from "./messaging.ts"
 import { findMethod } from "./method-lookup.ts"
 import { WrongBuild } from "./migration.ts"
-import { ModuleVariableTracker } from "./module-state.ts"
 import { writeOutcomeForReturnValue } from "./outcome.ts"
-import { ResidentActor, undoLogOf } from "./resident-actor.ts"
+import { ResidentActor } from "./resident-actor.ts"
 import { EvictionQueue } from "./eviction-queue.ts"
 import {
   type ActorRow,
@@ -41,28 +38,14 @@ import {
   checkRowVersion,
   FrozenActor,
   encodeFrozenActorRow,
-  actorFromState,
   copyOfActor,
   encodeActorRow,
-  encodedStateOf,
 } from "./row.ts"
-import type { UndoLog } from "./undo-log.ts"
 import { Admission, type CalledMethod, Refusal } from "./admission.ts"
-import { CURRENT_RULES, executionRulesOf } from "./execution-rules.ts"
+import { executionRulesOf } from "./execution-rules.ts"
+import { CallRunner, type Determinism } from "./call-runner.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
-
-/**
- * How strictly a replica enforces determinism.
- *
- * - `"guarded"`: reading the clock, time zone or locale, using randomness, and doing I/O all throw.
- * - `"checked"`: in addition, every command runs a second time on a copy of the actor, and both runs must
- *   agree.
- *
- * The two levels give different outcomes for a nondeterministic command, so all replicas must use the same
- * one.
- */
-export type Determinism = "guarded" | "checked"
 
 /** A method together with the in-memory actors of its type. Looked up once per batch. */
 export interface ResolvedMethod extends CalledMethod {
@@ -93,9 +76,9 @@ export class ActorTable {
   readonly #directory = new ActorDirectory(this.#residents)
   #changes: ChangeTracker | undefined
   readonly #checked: boolean
-  readonly #moduleState: ModuleVariableTracker | undefined
   readonly #admission: Admission
   readonly #invoker: ActorMethodInvoker
+  readonly #runner: CallRunner
   readonly #callers: CallerIdentityMode | undefined
   #passivation: { readonly rowSource: ActorRowSource; readonly residents: EvictionQueue } | undefined
   #size = 0
@@ -113,10 +96,7 @@ export class ActorTable {
     this.#invoker = new ActorMethodInvoker(this.#admission, options.callers)
     this.#definitions = options.definitions
     this.#checked = options.determinism === "checked"
-    if (this.#checked)
-      this.#moduleState = new ModuleVariableTracker(
-        [...options.definitions.values()].map(({ actorClass }) => actorClass),
-      )
+    this.#runner = new CallRunner(this.#invoker, options)
     for (const type of options.definitions.keys()) this.#residents.set(type, new Map())
   }
 
@@ -250,14 +230,10 @@ export class ActorTable {
     const args = argumentsOf(sent)
     const keyed = Array.isArray(sent) ? undefined : sent
     const start = writer.length
-    const resident = existing ?? this.#create(writer, target, command.key, position)
+    const resident = existing ?? this.#runner.create(writer, target, command.key, position)
     if (resident === undefined) return markOutcomeRolledBack(writer, start)
     if (inherited !== undefined) resident.answers = inherited
-    let isKept = true
-    if (this.#checked) isKept = this.#executeTwice(writer, target, resident, command, args, position)
-    else if (target.definition.onError === "rollback")
-      isKept = this.#executeAtomically(writer, target, resident, command, args, position)
-    else this.#invoker.run(writer, target, resident, args, position)
+    const isKept = this.#runner.run(writer, target, resident, command, args, position)
     const actions = isKept && member.kind === "command" ? this.#invoker.actions : undefined
     this.#keptActions = actions
     if (!isKept && rules.hasDetailedOutcomes) markOutcomeRolledBack(writer, start)
@@ -417,170 +393,7 @@ export class ActorTable {
     this.#directory.created(definition.type, resident.key)
     if (touched !== undefined && resident.change !== "touched") this.#changes?.touch(touched, resident)
   }
-
-  /**
-   * Constructs a new actor. If the constructor throws or is nondeterministic, writes that as the command's
-   * outcome and returns undefined.
-   */
-  #create(
-    writer: ByteWriter,
-    target: ResolvedMethod,
-    key: string,
-    position: CommandPosition,
-  ): ResidentActor | undefined {
-    const { definition, residents } = target
-    const name = `${definition.type}(${JSON.stringify(key)})`
-    let instance: object
-    let twin: object | undefined
-    determinismGuard.enter(() => `the constructor of ${name} at ${position.seq}`)
-    try {
-      instance = determinismGuard.silently(() => new definition.actorClass())
-      if (this.#checked) twin = determinismGuard.silently(() => new definition.actorClass())
-    } catch (error) {
-      const violation = determinismGuard.leave()
-      if (violation === undefined) this.#invoker.writeError(writer, target, key, position, error)
-      else writeRefusedOutcome(writer, "Nondeterminism", violation.message)
-      return undefined
-    }
-    const violation = determinismGuard.leave()
-    const state = twin && encodedStateOf(instance)
-    if (violation !== undefined) writeRefusedOutcome(writer, "Nondeterminism", violation.message)
-    else if (state instanceof Unsupported) writeRefusedOutcome(writer, "StateUnsupported", state.message)
-    else if (state !== undefined && twin !== undefined && !hasState(twin, state))
-      writeRefusedOutcome(
-        writer,
-        "Nondeterminism",
-        `two new actors like ${name} differ: ${HIDDEN_INPUT_HINT}`,
-      )
-    else return new ResidentActor(residents, key, instance)
-    return undefined
-  }
-
-  /**
-   * Runs a command or query. If a command fails, restores the actor's earlier state. Returns true if the call
-   * ran and was not rolled back.
-   */
-  #executeAtomically(
-    writer: ByteWriter,
-    target: ResolvedMethod,
-    resident: ResidentActor,
-    command: ActorKeyAndArguments,
-    args: Array<unknown>,
-    position: CommandPosition,
-  ): boolean {
-    const start = writer.length
-    const undo = undoLogOf(resident)
-    if (undo instanceof Unsupported) {
-      writeRefusedOutcome(writer, "StateUnsupported", undo.message)
-      return false
-    }
-    const { definition, member } = target
-    this.#invoker.run(writer, target, resident, args, position)
-    if (isSuccessOutcomeAtOffset(writer, start) || member.kind === "query") {
-      // Record queries too: one may change the actor undetected, and replicas start their undo logs at
-      // different calls.
-      undo.calls.push({ member, command, position: { ...position } })
-      return true
-    }
-    this.#rollBack(definition, resident, undo)
-    return false
-  }
-
-  #rollBack(definition: ActorDefinition, resident: ResidentActor, undo: UndoLog<ExecutedCall>): void {
-    resident.actor = actorFromState(definition, undo.state)
-    determinismGuard.withoutConsole(() => {
-      for (const { member, command, position } of undo.calls) {
-        discarded.reset()
-        this.#invoker.rerun(
-          discarded,
-          { definition, member, rules: CURRENT_RULES },
-          resident,
-          command,
-          position,
-        )
-      }
-    })
-    undo.expire()
-  }
-
-  /**
-   * Checks a command for determinism by running it twice: first on the actor, then on a copy of the actor's
-   * earlier state. If the two runs give different results or states, undoes the command and writes a refusal
-   * as its outcome. Returns true if the command's changes to the actor were kept.
-   */
-  #executeTwice(
-    writer: ByteWriter,
-    target: ResolvedMethod,
-    resident: ResidentActor,
-    command: ActorKeyAndArguments,
-    args: Array<unknown>,
-    position: CommandPosition,
-  ): boolean {
-    const start = writer.length
-    // A replica that started later would not have the module's accumulated state.
-    const hasModuleChanged = this.#moduleState?.hasChanged === true
-    const { actor } = resident
-    const { lastState } = resident
-    const before = encodedStateOf(actor)
-    if (before instanceof Unsupported || lastState?.equals(before) === false) {
-      if (lastState !== undefined) resident.actor = actorFromState(target.definition, lastState)
-      const detail = `${target.definition.type}(${JSON.stringify(resident.key)}) has changed since its last command: ${LATE_CHANGE_HINT}`
-      writeRefusedOutcome(writer, "Nondeterminism", detail)
-      return false
-    }
-    resident.lastState = before
-    this.#invoker.run(writer, target, resident, args, position)
-    const isAtomic = target.definition.onError === "rollback" && target.member.kind === "command"
-    if (isAtomic && !isSuccessOutcomeAtOffset(writer, start)) {
-      resident.actor = actorFromState(target.definition, before)
-      return false
-    }
-    const first = Buffer.from(writer.view().subarray(start))
-    const { actions } = this.#invoker
-    const visited = new Set<object>()
-    const after = encodedStateOf(actor, visited)
-    const refuse = (reason: RefusalReason, detail: string): false => {
-      resident.actor = actorFromState(target.definition, before)
-      writer.truncate(start)
-      writeRefusedOutcome(writer, reason, detail)
-      return false
-    }
-    if (after instanceof Unsupported)
-      return refuse("StateUnsupported", `the command was undone: ${after.message}`)
-    if (target.member.kind === "query" && !after.equals(before))
-      return refuse(
-        "QueryChangedState",
-        `${target.member.name} is a query, and changed the actor: make it a command`,
-      )
-    const rerun = (): string | undefined => {
-      const twin = new ResidentActor(resident.home, resident.key, actorFromState(target.definition, before))
-      writer.truncate(start)
-      this.#invoker.rerun(writer, target, twin, command, position)
-      if (!first.equals(writer.view().subarray(start))) return "gave different results"
-      if (!isDeepStrictEqual(actions, this.#invoker.actions)) return "sent different messages or events"
-      return hasState(twin.actor, after, visited) ? undefined : "left different states"
-    }
-    let difference = rerun()
-    if (difference === undefined && hasModuleChanged)
-      this.#moduleState?.withInitialState(() => {
-        difference = rerun()
-      })
-    if (difference !== undefined)
-      return refuse(
-        "Nondeterminism",
-        `${target.member.target} ran twice on equal state and ${difference}: ${HIDDEN_INPUT_HINT}`,
-      )
-    resident.lastState = after
-    return true
-  }
 }
-
-const HIDDEN_INPUT_HINT =
-  "it depends on something that is not in its arguments, state or context (a module variable, a cache, the order in which actors were created, …)"
-const LATE_CHANGE_HINT =
-  "something that an earlier command began went on after it (a callback, an async function in a loop), or another actor shares an object with it"
-/** Receives the outcomes of the calls that a rollback replays. Never read. */
-const discarded = new ByteWriter(1024)
 
 function digestLineOf({ type, key, bytes }: ActorRow): string {
   return `${type} ${JSON.stringify(key)} ${digest(bytes)}`
@@ -590,9 +403,4 @@ function add(residents: Map<string, ResidentActor>, key: string, actor: object):
   const resident = new ResidentActor(residents, key, actor)
   residents.set(resident.key, resident)
   return resident
-}
-
-function hasState(instance: object, state: Buffer, visited?: Set<object>): boolean {
-  const other = encodedStateOf(instance, visited)
-  return !(other instanceof Unsupported) && other.equals(state)
 }

@@ -1,0 +1,239 @@
+import { isDeepStrictEqual } from "node:util"
+import {
+  ByteWriter,
+  isSuccessOutcomeAtOffset,
+  type RefusalReason,
+  Unsupported,
+  writeRefusedOutcome,
+} from "@lockstep/core"
+import type { ActorKeyAndArguments, ExecutedCall } from "./call.ts"
+import type { CommandPosition } from "./context.ts"
+import type { ActorDefinition } from "./actor-class.ts"
+import { determinismGuard } from "./guard.ts"
+import type { ActorMethodInvoker } from "./invoker.ts"
+import { ModuleVariableTracker } from "./module-state.ts"
+import { ResidentActor, undoLogOf } from "./resident-actor.ts"
+import { actorFromState, encodedStateOf } from "./row.ts"
+import type { UndoLog } from "./undo-log.ts"
+import type { CalledMethod } from "./admission.ts"
+import { CURRENT_RULES } from "./execution-rules.ts"
+
+// Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
+
+/**
+ * How strictly a replica enforces determinism.
+ *
+ * - `"guarded"`: reading the clock, time zone or locale, using randomness, and doing I/O all throw.
+ * - `"checked"`: in addition, every command runs a second time on a copy of the actor, and both runs must
+ *   agree.
+ *
+ * The two levels give different outcomes for a nondeterministic command, so all replicas must use the same
+ * one.
+ */
+export type Determinism = "guarded" | "checked"
+
+/** Runs constructors and methods at a state machine. Rolls back failed commands, and checks for determinism. */
+export class CallRunner {
+  readonly #invoker: ActorMethodInvoker
+  readonly #checked: boolean
+  readonly #moduleState: ModuleVariableTracker | undefined
+
+  constructor(
+    invoker: ActorMethodInvoker,
+    options: {
+      readonly definitions: ReadonlyMap<string, ActorDefinition>
+      readonly determinism: Determinism
+    },
+  ) {
+    this.#invoker = invoker
+    this.#checked = options.determinism === "checked"
+    if (this.#checked)
+      this.#moduleState = new ModuleVariableTracker(
+        [...options.definitions.values()].map(({ actorClass }) => actorClass),
+      )
+  }
+
+  /**
+   * Constructs a new actor. If the constructor throws or is nondeterministic, writes that as the command's
+   * outcome and returns undefined.
+   */
+  create(
+    writer: ByteWriter,
+    target: CalledMethod & { readonly residents: Map<string, ResidentActor> },
+    key: string,
+    position: CommandPosition,
+  ): ResidentActor | undefined {
+    const { definition, residents } = target
+    const name = `${definition.type}(${JSON.stringify(key)})`
+    let instance: object
+    let twin: object | undefined
+    determinismGuard.enter(() => `the constructor of ${name} at ${position.seq}`)
+    try {
+      instance = determinismGuard.silently(() => new definition.actorClass())
+      if (this.#checked) twin = determinismGuard.silently(() => new definition.actorClass())
+    } catch (error) {
+      const violation = determinismGuard.leave()
+      if (violation === undefined) this.#invoker.writeError(writer, target, key, position, error)
+      else writeRefusedOutcome(writer, "Nondeterminism", violation.message)
+      return undefined
+    }
+    const violation = determinismGuard.leave()
+    const state = twin && encodedStateOf(instance)
+    if (violation !== undefined) writeRefusedOutcome(writer, "Nondeterminism", violation.message)
+    else if (state instanceof Unsupported) writeRefusedOutcome(writer, "StateUnsupported", state.message)
+    else if (state !== undefined && twin !== undefined && !hasState(twin, state))
+      writeRefusedOutcome(
+        writer,
+        "Nondeterminism",
+        `two new actors like ${name} differ: ${HIDDEN_INPUT_HINT}`,
+      )
+    else return new ResidentActor(residents, key, instance)
+    return undefined
+  }
+
+  /** Runs an admitted call, and writes its outcome. Returns true if its changes to the actor were kept. */
+  run(
+    writer: ByteWriter,
+    target: CalledMethod,
+    resident: ResidentActor,
+    command: ActorKeyAndArguments,
+    args: Array<unknown>,
+    position: CommandPosition,
+  ): boolean {
+    if (this.#checked) return this.#executeTwice(writer, target, resident, command, args, position)
+    if (target.definition.onError === "rollback")
+      return this.#executeAtomically(writer, target, resident, command, args, position)
+    this.#invoker.run(writer, target, resident, args, position)
+    return true
+  }
+
+  /**
+   * Runs a command or query. If a command fails, restores the actor's earlier state. Returns true if the call
+   * ran and was not rolled back.
+   */
+  #executeAtomically(
+    writer: ByteWriter,
+    target: CalledMethod,
+    resident: ResidentActor,
+    command: ActorKeyAndArguments,
+    args: Array<unknown>,
+    position: CommandPosition,
+  ): boolean {
+    const start = writer.length
+    const undo = undoLogOf(resident)
+    if (undo instanceof Unsupported) {
+      writeRefusedOutcome(writer, "StateUnsupported", undo.message)
+      return false
+    }
+    const { definition, member } = target
+    this.#invoker.run(writer, target, resident, args, position)
+    if (isSuccessOutcomeAtOffset(writer, start) || member.kind === "query") {
+      // Record queries too: one may change the actor undetected, and replicas start their undo logs at
+      // different calls.
+      undo.calls.push({ member, command, position: { ...position } })
+      return true
+    }
+    this.#rollBack(definition, resident, undo)
+    return false
+  }
+
+  #rollBack(definition: ActorDefinition, resident: ResidentActor, undo: UndoLog<ExecutedCall>): void {
+    resident.actor = actorFromState(definition, undo.state)
+    determinismGuard.withoutConsole(() => {
+      for (const { member, command, position } of undo.calls) {
+        discarded.reset()
+        this.#invoker.rerun(
+          discarded,
+          { definition, member, rules: CURRENT_RULES },
+          resident,
+          command,
+          position,
+        )
+      }
+    })
+    undo.expire()
+  }
+
+  /**
+   * Checks a command for determinism by running it twice: first on the actor, then on a copy of the actor's
+   * earlier state. If the two runs give different results or states, undoes the command and writes a refusal
+   * as its outcome. Returns true if the command's changes to the actor were kept.
+   */
+  #executeTwice(
+    writer: ByteWriter,
+    target: CalledMethod,
+    resident: ResidentActor,
+    command: ActorKeyAndArguments,
+    args: Array<unknown>,
+    position: CommandPosition,
+  ): boolean {
+    const start = writer.length
+    // A replica that started later would not have the module's accumulated state.
+    const hasModuleChanged = this.#moduleState?.hasChanged === true
+    const { actor } = resident
+    const { lastState } = resident
+    const before = encodedStateOf(actor)
+    if (before instanceof Unsupported || lastState?.equals(before) === false) {
+      if (lastState !== undefined) resident.actor = actorFromState(target.definition, lastState)
+      const detail = `${target.definition.type}(${JSON.stringify(resident.key)}) has changed since its last command: ${LATE_CHANGE_HINT}`
+      writeRefusedOutcome(writer, "Nondeterminism", detail)
+      return false
+    }
+    resident.lastState = before
+    this.#invoker.run(writer, target, resident, args, position)
+    const isAtomic = target.definition.onError === "rollback" && target.member.kind === "command"
+    if (isAtomic && !isSuccessOutcomeAtOffset(writer, start)) {
+      resident.actor = actorFromState(target.definition, before)
+      return false
+    }
+    const first = Buffer.from(writer.view().subarray(start))
+    const { actions } = this.#invoker
+    const visited = new Set<object>()
+    const after = encodedStateOf(actor, visited)
+    const refuse = (reason: RefusalReason, detail: string): false => {
+      resident.actor = actorFromState(target.definition, before)
+      writer.truncate(start)
+      writeRefusedOutcome(writer, reason, detail)
+      return false
+    }
+    if (after instanceof Unsupported)
+      return refuse("StateUnsupported", `the command was undone: ${after.message}`)
+    if (target.member.kind === "query" && !after.equals(before))
+      return refuse(
+        "QueryChangedState",
+        `${target.member.name} is a query, and changed the actor: make it a command`,
+      )
+    const rerun = (): string | undefined => {
+      const twin = new ResidentActor(resident.home, resident.key, actorFromState(target.definition, before))
+      writer.truncate(start)
+      this.#invoker.rerun(writer, target, twin, command, position)
+      if (!first.equals(writer.view().subarray(start))) return "gave different results"
+      if (!isDeepStrictEqual(actions, this.#invoker.actions)) return "sent different messages or events"
+      return hasState(twin.actor, after, visited) ? undefined : "left different states"
+    }
+    let difference = rerun()
+    if (difference === undefined && hasModuleChanged)
+      this.#moduleState?.withInitialState(() => {
+        difference = rerun()
+      })
+    if (difference !== undefined)
+      return refuse(
+        "Nondeterminism",
+        `${target.member.target} ran twice on equal state and ${difference}: ${HIDDEN_INPUT_HINT}`,
+      )
+    resident.lastState = after
+    return true
+  }
+}
+
+const HIDDEN_INPUT_HINT =
+  "it depends on something that is not in its arguments, state or context (a module variable, a cache, the order in which actors were created, …)"
+const LATE_CHANGE_HINT =
+  "something that an earlier command began went on after it (a callback, an async function in a loop), or another actor shares an object with it"
+/** Receives the outcomes of the calls that a rollback replays. Never read. */
+const discarded = new ByteWriter(1024)
+
+function hasState(instance: object, state: Buffer, visited?: Set<object>): boolean {
+  const other = encodedStateOf(instance, visited)
+  return !(other instanceof Unsupported) && other.equals(state)
+}
