@@ -136,7 +136,7 @@ class GroupCompaction {
       { _tag: "Inspect" },
       { replicas, timeoutMs: Math.min(ANSWER_TIMEOUT_MS, this.#timeoutMs) },
     )
-    // The earliest releases answer only status requests.
+    // Replicas of Lockstep 0.0.x answer only status requests.
     let isOver = false
     const [offers, reports] = await Promise.all([
       offering.finally(() => (isOver = true)),

@@ -65,7 +65,7 @@ export async function checkReplicasList(
         `${lacking.join(", ")} of group ${group.group} must be upgraded: that version of Lockstep cannot list keys`,
       )
     if (voters.length - others.length >= needed) return undefined
-    // The earliest releases send no contract.
+    // The earliest versions of Lockstep send no contract.
     return new Overloaded(
       `The keys of ${type} cannot be listed: ${others.join(", ")} of group ${group.group} are down, or run an earlier version of Lockstep`,
       "Nothing was sent; start or upgrade these replicas",

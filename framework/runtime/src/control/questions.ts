@@ -1,5 +1,5 @@
 // The operator's questions to replicas. `ask` sends any of them, and `serve` answers it. Replicas and operators of
-// all releases exchange these bytes, and the permissions of all releases allow these subjects.
+// all versions exchange these bytes, and the permissions of all versions allow these subjects.
 import { randomBytes } from "node:crypto"
 import { ClientId, digest, encode, OPERATOR_SOURCE, Partition, ReplicaId } from "@lockstep/core"
 import {
