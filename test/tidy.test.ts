@@ -115,9 +115,12 @@ describe("source files", () => {
 describe("packages", () => {
   it("ask a mode for its traits, and name its kind only in two tables", () => {
     const own = /^framework\/(replication\/src\/modes\/[^/]+|testing)\//
-    const tables = ["framework/replication/src/modes/index.ts", "framework/cli/src/contract/module.ts"]
+    const tables = new Set([
+      "framework/replication/src/modes/index.ts",
+      "framework/cli/src/contract/module.ts",
+    ])
     const files = within(/^(framework|services)\/[^/]+\/src\//).filter(
-      ({ path }) => !own.test(path) && !tables.includes(path),
+      ({ path }) => !own.test(path) && !tables.has(path),
     )
     const kind = /^(?!\s*(\/?\*|\/\/)).*"(state-machine|primary-backup|multi-master|leaderless)"/
     expect(files.flatMap((file) => file.matching(kind))).toEqual([])

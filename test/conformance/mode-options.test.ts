@@ -26,7 +26,7 @@ it.each(FOUR_MODES)("a %s replica receives no other mode's options", async (name
       this.text = text
     }
   }
-  await using _group = await HostGroup.start([Note])
+  await using _ = await HostGroup.start([Note])
   const specific = Object.values(OWN_OPTIONS).flat()
   expect(specific.filter((key) => received.has(key))).toEqual(OWN_OPTIONS[name] ?? [])
 })

@@ -2,7 +2,6 @@ import type { Mutant } from "./mutant-list.ts"
 
 const BUILD = "replication/src/modes/state-machine/schema-tracker.ts"
 const CHECKPOINTS = "replication/src/modes/state-machine/checkpoint-tracker.ts"
-const REPLICA = "replication/src/modes/state-machine/replica.ts"
 const SCHEMA = "core/src/schema.ts"
 
 /** Deliberate bugs in schema upgrades. */

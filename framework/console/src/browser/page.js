@@ -50,10 +50,16 @@ async function refresh() {
   }
 }
 
-setTimeout(async function poll() {
+async function poll() {
   if (live.checked && !document.hidden) await refresh().catch(markStale)
-  setTimeout(poll, 1000)
-}, 1000)
+  pollSoon()
+}
+
+function pollSoon() {
+  setTimeout(() => void poll(), 1000)
+}
+
+pollSoon()
 
 // A double click must not run a command twice.
 const setBusy = (isBusy) =>
