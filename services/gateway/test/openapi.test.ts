@@ -1,4 +1,4 @@
-import type { ApiClass, ApiMethod } from "lockstep/dynamic"
+import type { ApiMethod } from "lockstep/dynamic"
 import { expect, it } from "vitest"
 import { documentOf } from "../src/openapi/document.ts"
 
@@ -9,7 +9,7 @@ function methodOf(name: string, more: Partial<ApiMethod> = {}): ApiMethod {
 }
 
 function documentFor(classes: Readonly<Record<string, ReadonlyArray<ApiMethod>>>) {
-  const mode = { kind: "state-machine", reads: ["linearizable"] } as unknown as ApiClass["mode"]
+  const mode = { kind: "state-machine", quorum: 2, rules: {}, reads: ["linearizable"] }
   const api = {
     groups: [],
     classes: Object.entries(classes).map(([name, methods]) => ({
