@@ -1,6 +1,6 @@
 export { decodeFrames, encodeFrame } from "./backup/frames.ts"
 export { codingOf, restoreRulesOf, SnapshotFailed, type SnapshotRecord } from "./backup/snapshot.ts"
-export { type CandidateBuild, candidateBuildOf } from "./build/candidate-build.ts"
+export { type CandidateBuild, candidateBuildOf, possibleBuildsOf } from "./build/candidate-build.ts"
 export { checkClassShapes, classShapeOf, isClassShapeArray } from "./classes/class-shape.ts"
 export { quorumSizesOf } from "./classes/hosting.ts"
 export type { ActorOptions, Client } from "./client/client.ts"

@@ -1,6 +1,6 @@
 import { resolve } from "node:path"
 import { type ActorClass, defineActor } from "@lockstep/actor"
-import { type CandidateBuild, candidateBuildOf, isClassShapeArray } from "@lockstep/runtime"
+import { type CandidateBuild, candidateBuildOf, isClassShapeArray, possibleBuildsOf } from "@lockstep/runtime"
 import { activeBuildIdsOf } from "../deployment/readiness.ts"
 import { findRelease } from "../bundle/release.ts"
 import { loadClasses } from "../project/classes.ts"
@@ -40,5 +40,8 @@ async function loadBuild({ deployment, before }: GroupUpgrade, module: string): 
   // a replica that reports no classes hosts only one group
   const isHosted = (actorClass: ActorClass): boolean =>
     !isClassShapeArray(shapes) || shapes.some(({ type }) => type === defineActor(actorClass).type)
-  return candidateBuildOf(actors.filter(isHosted))
+  const hosted = actors.filter(isHosted)
+  // The replicas may run an earlier version of Lockstep, whose execution rules are part of their build.
+  const build = (await possibleBuildsOf(hosted)).find(({ digest }) => executing.has(digest.slice(0, 8)))
+  return build === undefined ? candidateBuildOf(hosted) : { actors: hosted, build }
 }

@@ -19,6 +19,8 @@ export function describeBuild(
   options: {
     readonly determinism: Determinism
     readonly name?: string | undefined
+    /** The version of the execution rules. Default: that of this version of Lockstep. */
+    readonly semantics?: number
     readonly onWarning?: (detail: string) => void
   },
 ): Build {
@@ -29,7 +31,7 @@ export function describeBuild(
       : { files: [], packages: new Map<string, string>(), warnings: [] }
   for (const warning of warnings) options.onWarning?.(warning)
   const code = new Map<string, string>([
-    ["framework", String(SEMANTICS_VERSION)],
+    ["framework", String(options.semantics ?? SEMANTICS_VERSION)],
     ["determinism", options.determinism],
     ...(options.name === undefined ? all.flatMap(methodDigestsOf) : [["build", options.name] as const]),
     ...[...packages].map(([name, version]) => [`package ${name}`, version] as const),

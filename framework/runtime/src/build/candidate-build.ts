@@ -1,5 +1,5 @@
 import { type ActorClass, defineActors } from "@lockstep/actor"
-import type { Build } from "@lockstep/core"
+import { type Build, LEGACY_SEMANTICS_VERSION, SEMANTICS_VERSION } from "@lockstep/core"
 
 /**
  * The new actor classes that an operator wants to test before an upgrade. `build` identifies their code and
@@ -21,4 +21,16 @@ export async function candidateBuildOf(
 ): Promise<CandidateBuild> {
   const { describeBuild } = await import("./build.ts") // slow to load, and clients never need it
   return { actors, build: describeBuild(defineActors(actors), { determinism: "guarded", name }) }
+}
+
+/** Returns the builds that these classes have in each version of Lockstep that replicas may run, newest first. */
+export async function possibleBuildsOf(
+  actors: ReadonlyArray<ActorClass>,
+  name?: string,
+): Promise<ReadonlyArray<Build>> {
+  const { describeBuild } = await import("./build.ts")
+  const builds: Array<Build> = []
+  for (let semantics = SEMANTICS_VERSION; semantics > LEGACY_SEMANTICS_VERSION; semantics--)
+    builds.push(describeBuild(defineActors(actors), { determinism: "guarded", name, semantics }))
+  return builds
 }

@@ -1,0 +1,23 @@
+import { Command, Replicated } from "@lockstep/actor"
+import { stateMachine } from "@lockstep/replication"
+import { candidateBuildOf, possibleBuildsOf } from "@lockstep/runtime"
+import { expect, it } from "vitest"
+
+@Replicated({ name: "Counter", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })
+class Counter {
+  value = 0
+
+  @Command()
+  add(): number {
+    return ++this.value
+  }
+}
+
+/** The digest that Lockstep 0.1.0 gives this class under the name "v1". */
+const CODE_IN_0_1_0 = "25b0f7d55240b3200c7753ed74bb698c0ed1f52b433487c1bc2ae0fef171a4f2"
+
+it("finds the build that a class has in Lockstep 0.1.0, so that the upgrade gate recognises the running code", async () => {
+  const { build: current } = await candidateBuildOf([Counter], "v1")
+  const codes = (await possibleBuildsOf([Counter], "v1")).map(({ code }) => code)
+  expect(codes).toEqual([current.code, CODE_IN_0_1_0])
+})
