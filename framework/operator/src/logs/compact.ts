@@ -130,20 +130,16 @@ class GroupCompaction {
       ...new Set(rosters.flatMap(({ voters, standbys, previous = [] }) => voters.concat(standbys, previous))),
     ]
     const place = { connection: this.#connection, group }
-    const offering = ask(
-      OFFER,
-      place,
-      { _tag: "Inspect" },
-      { replicas, timeoutMs: Math.min(ANSWER_TIMEOUT_MS, this.#timeoutMs) },
-    )
+    const asked = { replicas, timeoutMs: Math.min(ANSWER_TIMEOUT_MS, this.#timeoutMs) }
     // Replicas of Lockstep 0.0.x answer only status requests.
-    let isOver = false
     const [offers, reports] = await Promise.all([
-      offering.finally(() => (isOver = true)),
+      ask(OFFER, place, { _tag: "Inspect" }, asked),
       ask(STATUS, place, undefined, {
-        timeoutMs: Infinity,
+        ...asked,
         resendMs: STATUS_INTERVAL_MS,
-        isEnough: () => isOver,
+        validate: ({ partitions }) => ({
+          isWaiting: partitions.some(({ build }) => build?.executes === false),
+        }),
       }),
     ])
     this.#running = replicas.filter((name) => offers.get(name)?.isRunning ?? reports.has(name))
@@ -157,6 +153,12 @@ class GroupCompaction {
     for (const name of unfit)
       this.#remains.add(`replica ${name} runs an earlier version of Lockstep, and must be upgraded`)
     for (const name of others) this.#remains.add(`replica ${name} does not run the mode ${this.#mode.kind}`)
+    const waiting = this.#running.filter((name) => reports.get(name)?.isWaiting === true)
+    for (const name of waiting)
+      this.#remains.add(
+        `replica ${name} runs a build that is not active, and keeps its files until the upgrade is finished or undone`,
+      )
+    this.#running = this.#running.filter((name) => !waiting.includes(name))
     return this.#running.length > 0 && unfit.length + others.length === 0
   }
 
