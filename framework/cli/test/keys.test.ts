@@ -1,5 +1,5 @@
 import { execFileSync } from "node:child_process"
-import { chmodSync, globSync, readFileSync, rmSync, statSync } from "node:fs"
+import { chmodSync, globSync, readFileSync, rmSync, statSync, copyFileSync } from "node:fs"
 import { describe, expect, it } from "vitest"
 import { generateMissingKeys } from "../src/keys/keys.ts"
 import { operatorConnectionOptionsOf } from "../src/keys/operator.ts"
@@ -43,6 +43,15 @@ describe("lockstep keys", { timeout: 60_000 }, () => {
     chmodSync(project.path("keys/operator.key"), 0o644)
     expect(await project.run("keys")).toMatchObject({ code: 0, stdout: "" })
     expect([filesOf(project), modes()]).toEqual([files, new Set([0o600])])
+  })
+
+  it("has its operator's key checked by the commands that use it", async () => {
+    using project = await withKeys()
+    copyFileSync(project.path("keys/caller-shop.key"), project.path("keys/operator.key"))
+    expect(await project.run("status")).toMatchObject({
+      code: 3,
+      stderr: expect.stringContaining("holds the key of caller-shop, not that of operator"),
+    })
   })
 
   it("rotates and retires only the named key", async () => {

@@ -24,7 +24,9 @@ export async function withProject<Result>(
       throw new Failure(
         "failed",
         `${cause.detail}. Nothing was sent.`,
-        "check that the NATS servers run, and their address",
+        cause.isRefused
+          ? "check that the key and the certificates belong to these servers"
+          : "check that the NATS servers run, and their address",
       )
     throw cause instanceof LockstepError ? failureOf(cause) : cause
   }

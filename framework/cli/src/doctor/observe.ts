@@ -1,4 +1,11 @@
-import { type Connection, openConnection, ServerTooOld, UnknownGroup, UnsafeSetting } from "@lockstep/nats"
+import {
+  type Connection,
+  openConnection,
+  ServerTooOld,
+  UnknownGroup,
+  UnsafeSetting,
+  LogUnavailable,
+} from "@lockstep/nats"
 import { type GroupStatusSnapshot, readLog } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { needsTruncation } from "@lockstep/runtime"
@@ -99,6 +106,12 @@ export function findingOf(cause: unknown, manifest: Manifest): DoctorFinding {
   if (cause instanceof Failure) return { found, remedy: cause.next }
   if (cause instanceof ServerTooOld) return { found, remedy: SERVER_UPGRADE_REMEDY }
   if (cause instanceof UnsafeSetting) return { found, remedy: `set ${cause.setting} to ${cause.wanted}` }
+  if (cause instanceof LogUnavailable && cause.isRefused && managesServers(manifest))
+    return {
+      found,
+      remedy:
+        "use the keys and certificates that the servers were rendered with, or render and reload the servers",
+    }
   return {
     found,
     remedy: managesServers(manifest)

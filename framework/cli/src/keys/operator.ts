@@ -1,5 +1,6 @@
-import { existsSync } from "node:fs"
+import { existsSync, readFileSync } from "node:fs"
 import { Failure } from "@lockstep/operator/text"
+import { parseKey } from "@lockstep/nats"
 import { managesServers } from "../manifest/existing-cluster.ts"
 import { caCertificatePath, type KeyHolder, type Manifest, natsServerUrlOf } from "../manifest/manifest.ts"
 import { missingKeyFailure } from "./files.ts"
@@ -16,7 +17,20 @@ export function operatorConnectionOptionsOf(manifest: Manifest): OperatorConnect
 /** Returns a holder's connection options on this machine. Throws a `Failure` if a file is missing. */
 export function connectionOptionsOf(manifest: Manifest, holder: KeyHolder): OperatorConnectionOptions {
   checkLoginFiles(manifest, holder)
-  return { servers: manifest.log.servers.map(natsServerUrlOf), ...loginOf(manifest, holder) }
+  const login = loginOf(manifest, holder)
+  checkHolder(login.keyFile, holder)
+  return { servers: manifest.log.servers.map(natsServerUrlOf), ...login }
+}
+
+/** The servers would accept another holder's key, and then drop every request, as if the replicas were down. */
+function checkHolder(keyFile: string, holder: KeyHolder): void {
+  const owner = parseKey(readFileSync(keyFile, "utf8")).issued?.holder ?? holder
+  if (owner !== holder)
+    throw new Failure(
+      "refused",
+      `${keyFile} holds the key of ${owner}, not that of ${holder}. Nothing was sent.`,
+      `put back the file that lockstep keys made for ${holder}`,
+    )
 }
 
 /** Throws a `Failure` that says where to get the file, if the holder lacks one or the CA certificate. */
