@@ -30,7 +30,7 @@ export function wholeNumberFlag(name: string, description: string, defaultValue:
 export const addressFlags = {
   manifest: optionalFlag(
     "manifest",
-    "Path of the deployment manifest (default: a running lockstep dev, or else lockstep.yaml)",
+    "Path of the deployment manifest (default: a running lockstep dev, or else lockstep.yaml, unless a caller's key is used)",
   ).pipe(Flag.withAlias("f")),
   servers: optionalFlag("servers", "Connect to these URLs, separated by commas, instead of a manifest's"),
   group: optionalFlag("group", "With --servers: the project's default group (default: main)"),
