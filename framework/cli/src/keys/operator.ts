@@ -24,8 +24,13 @@ export function connectionOptionsOf(manifest: Manifest, holder: KeyHolder): Oper
 
 /** The servers would accept another holder's key, and then drop every request, as if the replicas were down. */
 function checkHolder(keyFile: string, holder: KeyHolder): void {
-  const owner = parseKey(readFileSync(keyFile, "utf8")).issued?.holder ?? holder
-  if (owner !== holder)
+  let owner: string | undefined
+  try {
+    owner = parseKey(readFileSync(keyFile, "utf8")).issued?.holder
+  } catch {
+    return // the login reports a file that is unreadable or corrupt
+  }
+  if (owner !== undefined && owner !== holder)
     throw new Failure(
       "refused",
       `${keyFile} holds the key of ${owner}, not that of ${holder}. Nothing was sent.`,
