@@ -18,3 +18,8 @@ it(
     expect(checked["freshness"]).toBeGreaterThan(bySuite({ long: 2500, soak: 5000 }))
   },
 )
+
+it("names the overload if declined attempts have left a command's last attempt no time", () => {
+  const world = { from: 138_518_002_231, count: 1, limits: { mode: "leaderless" } }
+  expect(replays(runJob(world), world)).toEqual([])
+})

@@ -384,7 +384,9 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
     for (const batch of this.#session.inFlight.values()) {
       if (this.#nowMs < batch.deadlineMs) continue
       const mayTakeEffect = batch.kind === "command" && (batch.attempt !== undefined || batch.isRetried)
-      if (mayTakeEffect) this.#session.giveUp(batch, this.#outcomeUnknown(TOO_FEW_CONFIRMED))
+      // Declined attempts may have used up the time, and left the last one none.
+      const earlier = batch.declined === undefined ? "" : ` In an earlier attempt, ${batch.declined.detail}`
+      if (mayTakeEffect) this.#session.giveUp(batch, this.#outcomeUnknown(TOO_FEW_CONFIRMED + earlier))
       else this.#session.abandon(batch, () => this.#noQuorum(batch))
     }
     this.#session.expireWaiting(this.#nowMs, () => this.#noQuorum())
