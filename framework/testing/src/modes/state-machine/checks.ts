@@ -210,8 +210,10 @@ function checkProgress(run: StateMachineRun): ReadonlyArray<string> {
   const answered = run.world.records.filter(
     ({ returnedAtMs }) => returnedAtMs !== undefined && returnedAtMs < run.world.healedAtMs,
   ).length
+  // while the voters restart, the new build's quorum needs the surge voter
+  const surge = rollout?.surge && run.world.genesis.voters.length
   const cutOffMs = events
-    .filter(({ kind }) => BLOCKING_FAULTS.has(kind))
+    .filter(({ kind, target }) => BLOCKING_FAULTS.has(kind) || (kind === "pause" && target === surge))
     .map((fault): Pick<typeof fault, "atMs" | "durationMs"> => fault)
     // an upgrade blocks calls from its log entry until enough replicas run the next build
     .concat(upgrade === undefined ? [] : [{ atMs: upgrade.atMs, durationMs }])
