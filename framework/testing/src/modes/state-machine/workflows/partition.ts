@@ -53,10 +53,13 @@ export class WorkflowPartition extends LinkedPartition {
       step: (protocol, input, now) => {
         const outputs = hooks.step(protocol, input, now)
         const isNews = input._tag === "Entries" || outputs.some(({ _tag }) => _tag === "RunEffect")
+        // A checkpoint brings attempts too, and the first entries after it may lead far beyond its position.
+        if (input._tag === "Attached") noteAttempts(protocol.status.messaging?.(), sinceSeq)
         const status = isNews && this.hasRightState(index) ? protocol.status : undefined
         const view = status?.messaging?.()
         if (status !== undefined && view !== undefined) {
-          this.#checkRuns(view, sinceSeq)
+          noteAttempts(view, sinceSeq)
+          this.#checkRuns(view)
           for (const output of outputs)
             if (output._tag === "RunEffect") this.#checkStart(output, { name, status, view, sinceSeq })
         }
@@ -77,14 +80,13 @@ export class WorkflowPartition extends LinkedPartition {
         this.#report("results come only from assigned runners", `run ${token} has ${forgery}`)
   }
 
-  #checkRuns({ outbox, position }: MessagingView, sinceSeq: Map<string, number>): void {
+  #checkRuns({ outbox }: MessagingView): void {
     for (const { token, member, state, detail, effects } of outbox.runs.unordered()) {
       if (state === "suspended" && (member !== "lease" || this.rollout === undefined))
         this.#report("no run is suspended under unchanged code", `${member} ${token}: ${detail}`)
       for (const { step, attempt, error } of effects) {
-        const key = `${token} ${step} ${attempt}`
+        const key = attemptKey(token, step, attempt)
         if (error !== "") this.checkForgeries(token, error)
-        if (!sinceSeq.has(key)) sinceSeq.set(key, position)
         if (!this.#noticed.has(key)) this.effectLiar.notice(token, step)
         this.#noticed.add(key)
       }
@@ -104,7 +106,7 @@ export class WorkflowPartition extends LinkedPartition {
     this.#ids.set(effect, id).set(id, effect)
     if (step === undefined || steps.some(({ endedMs }) => endedMs !== undefined))
       return this.#report("no effect starts after its result", subject)
-    if ((sinceSeq.get(`${token} ${step.number} ${attempt}`) ?? Infinity) > (view.committed ?? 0))
+    if ((sinceSeq.get(attemptKey(token, step.number, attempt)) ?? Infinity) > (view.committed ?? 0))
       this.#report("no effect starts before its step is committed", subject)
     const assigned = run?.effects.find((one) => one.step === step.number)?.runners.at(-1)
     if (assigned !== runner.name || !status.caughtUp)
@@ -136,6 +138,20 @@ interface Runner {
   readonly status: ReplicaStatus
   readonly view: MessagingView
   readonly sinceSeq: ReadonlyMap<string, number>
+}
+
+/** Records the view's position for each attempt that is new in it. */
+function noteAttempts(view: MessagingView | undefined, sinceSeq: Map<string, number>): void {
+  if (view === undefined) return
+  for (const { token, effects } of view.outbox.runs.unordered())
+    for (const { step, attempt } of effects) {
+      const key = attemptKey(token, step, attempt)
+      if (!sinceSeq.has(key)) sinceSeq.set(key, view.position)
+    }
+}
+
+function attemptKey(token: string, step: number, attempt: number): string {
+  return `${token} ${step} ${attempt}`
 }
 
 function isResults(output: ReplicaOutput): boolean {
