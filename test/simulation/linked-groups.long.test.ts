@@ -29,3 +29,8 @@ it("delivers to a restored receiver although a sending voter has seen its old cu
   const { limits } = SLICES["linked-groups"].long
   for (const from of [1832, 2757]) expect(runJob({ from, count: 1, limits }).failed).toEqual([])
 })
+
+it("comes to rest although a liar's corrupt state keeps a recurring timer", () => {
+  const { limits } = SLICES["linked-groups"].long
+  expect(runJob({ from: 138_518_001_117, count: 1, limits }).failed).toEqual([])
+})

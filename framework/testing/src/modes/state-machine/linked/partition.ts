@@ -72,7 +72,11 @@ export class LinkedPartition extends StateMachineRun implements ChannelEnd {
         own?.checkState(view)
         for (const output of outputs) own?.checkOutput(output, view)
         if (!this.isLiar(index)) return outputs
-        return outputs.filter((output) => !isAboutChannels(output) || !this.channelLiars.withholds(index))
+        // A corrupt state may keep a recurring timer for ever. Its ticks are lies, and end with the other lies.
+        const mayTick = this.channelLiars.mayAppend || this.hasRightState(index)
+        return outputs
+          .filter((output) => !isAboutChannels(output) || !this.channelLiars.withholds(index))
+          .filter((output) => mayTick || !isTick(output))
       },
       toChannels: (output) => {
         const replica = this.world.replicas[index]
@@ -109,4 +113,8 @@ const MONITORED: ReadonlySet<ReplicaOutput["_tag"]> = new Set(["Publish", "Appen
 function isAboutChannels(output: ReplicaOutput): boolean {
   if (output._tag !== "Append") return output._tag === "Publish"
   return decodeMessagingEntry(output.bytes) !== undefined
+}
+
+function isTick(output: ReplicaOutput): boolean {
+  return output._tag === "Append" && decodeMessagingEntry(output.bytes)?._tag === "Tick"
 }
