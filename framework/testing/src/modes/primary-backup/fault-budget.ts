@@ -14,7 +14,6 @@ export class FaultBudget {
   readonly #succession: TermObserver
   readonly #replicas: () => ReadonlyArray<SimulatedReplica>
   readonly #incarnationOf: (index: number) => string | undefined
-  readonly #nowMs: () => number
   /** Number of active faults, by replica index. */
   readonly #impaired = new Map<number, number>()
   /** Indexes of the replicas whose disks have lost data. */
@@ -29,13 +28,11 @@ export class FaultBudget {
      * changes at every restart.
      */
     readonly incarnationOf: (index: number) => string | undefined
-    readonly nowMs: () => number
   }) {
     this.#scenario = options.scenario
     this.#succession = options.succession
     this.#replicas = options.replicas
     this.#incarnationOf = options.incarnationOf
-    this.#nowMs = options.nowMs
   }
 
   /** Index of the primary, if there is one. */
@@ -68,27 +65,20 @@ export class FaultBudget {
 
   /** Whether a fault of this kind may be injected into this replica now. */
   allows(kind: string, index: number): boolean {
-    if (this.#scenario.purpose !== "survive") return true
-    const isSpare = this.isSpare(index)
+    if (this.#scenario.purpose !== "survive" || this.isSpare(index)) return true
     // asynchronous mode reports its losses, but needs an operator if no replica that has read the log is left
     const isLossy = this.#scenario.setting.replication === "asynchronous"
-    if (isLossy) return isSpare || (!DISK_LOSS_FAULTS.has(kind) && this.#areDisksIntact)
+    if (isLossy) return !DISK_LOSS_FAULTS.has(kind) && this.#areDisksIntact
     // a replica whose disk is intact comes back with all its data
     return !DISK_LOSS_FAULTS.has(kind) || this.#survivesDiskLoss(index)
   }
 
-  /**
-   * Whether every acknowledged write would still be on an intact disk if this replica lost its disk. The disk of
-   * a removed replica does not count while another membership change is to come: without a primary, any change
-   * drops that replica from the in-sync set, and so gives up its data.
-   */
+  /** Whether every acknowledged write would still be on an intact disk if this replica lost its disk. */
   #survivesDiskLoss(index: number): boolean {
     this.#dropRecovered()
     const lostDisks = new Set([...this.#lostDisks, index])
-    const isChangeToCome = this.#scenario.changes.some(({ atMs }) => atMs >= this.#nowMs())
-    return this.#succession.quorums.every(({ inSync, acknowledgements, voters }) => {
-      const staying = isChangeToCome ? inSync.filter(({ replica }) => voters.includes(replica)) : inSync
-      const whole = staying.filter((member) => !lostDisks.has(this.#indexOf(member)))
+    return this.#succession.quorums.every(({ inSync, acknowledgements }) => {
+      const whole = inSync.filter((member) => !lostDisks.has(this.#indexOf(member)))
       return whole.length >= Math.max(1, inSync.length - acknowledgements)
     })
   }

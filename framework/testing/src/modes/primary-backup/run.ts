@@ -84,7 +84,6 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
       succession: this.succession,
       replicas: () => world.replicas,
       incarnationOf: (index) => this.#executors[index]?.incarnation,
-      nowMs: () => world.schedule.nowMs,
     })
   }
 
