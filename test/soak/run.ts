@@ -4,7 +4,7 @@ import { createInterface } from "node:readline"
 import { stripVTControlCharacters } from "node:util"
 import { commandOf, type Step } from "./plan.ts"
 
-/** What became of one step. */
+/** The result of one step of the soak. */
 export interface StepResult {
   readonly name: string
   readonly minutes: number

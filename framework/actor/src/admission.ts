@@ -24,7 +24,7 @@ export interface CalledMethod {
   readonly rules: ExecutionRules
 }
 
-/** Who makes a call, and when. */
+/** The sender of a call, the time of the call, and the state that decides its admission. */
 export interface CallOrigin {
   /** The client's id. */
   readonly caller: string

@@ -27,7 +27,7 @@ import type { StateMachineReplicaOptions } from "./options.ts"
 import { type SchemaEntryResult, SchemaTracker } from "./schema-tracker.ts"
 import { Voter } from "./voter.ts"
 
-/** What an entry has done to the state, as far as a replica must act on it. */
+/** The result of applying a log entry. The replica chooses its next action from this result. */
 export type EntryResult =
   /** The entry needs no further action, or this replica's build does not execute it. */
   | { readonly _tag: "Done" }

@@ -26,7 +26,7 @@ import type { BuildCutover, DueCheckpoint } from "./build-cutover.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 import { type EntryResult, PartitionState } from "./partition-state.ts"
 
-/** What a replica is doing. `NEXT_PHASES` lists the moves between phases. */
+/** A phase in a replica's life cycle. `NEXT_PHASES` lists the allowed transitions. */
 type Phase =
   /** The replica reads the log, and executes it if its build is the active one. */
   | { readonly _tag: "Following" }
