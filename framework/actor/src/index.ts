@@ -91,7 +91,14 @@ export type { SendOptions } from "./send-options.ts"
 export type { Overloads } from "./signature.ts"
 export type { FinishTiming, Stopwatch } from "./stopwatch.ts"
 export { schemaWarnings } from "./validation/enforcement.ts"
-export type { RunHandle, RunState, RunStatus, RunStep, StepKind } from "./workflow/run-handle.ts"
+export {
+  RUN_STATES,
+  type RunHandle,
+  type RunState,
+  type RunStatus,
+  type RunStep,
+  type StepKind,
+} from "./workflow/run-handle.ts"
 export { formatRunId, parseRunId, type RunAddress } from "./workflow/run-id.ts"
 export { RUN_CANCEL_METHOD, RUN_STATUS_METHOD } from "./workflow/run-methods.ts"
 export {

@@ -4,7 +4,6 @@ import { actorLink, badge, formatDuration, link, quiet, table, time, type Tone }
 import { linkToRun } from "./links.ts"
 import type { Markup } from "./markup.ts"
 
-/** The tone of each state, in the order of the filter. */
 export const RUN_TONES: Readonly<Record<RunState, Tone>> = {
   running: "accent",
   compensating: "warn",

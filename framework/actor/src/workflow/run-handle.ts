@@ -29,6 +29,17 @@ export type RunState =
   | "cancelled"
   | "terminated"
 
+/** All states of a run. A stored run holds the index of its state, so a new state goes at the end. */
+export const RUN_STATES = [
+  "running",
+  "compensating",
+  "suspended",
+  "completed",
+  "failed",
+  "cancelled",
+  "terminated",
+] as const satisfies ReadonlyArray<RunState>
+
 /** A run at one position of the log. */
 export interface RunStatus {
   /** The run's id. */

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import type { RunState } from "@lockstep/actor"
-import { findRuns, OPEN_STATES, readRun, RUN_STATES, type RunDetails } from "@lockstep/operator/readers"
+import { RUN_STATES, type RunState } from "@lockstep/actor"
+import { findRuns, OPEN_STATES, readRun, type RunDetails } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import type { RunFilter, RunSummary } from "@lockstep/runtime"
 import { toJson } from "@lockstep/runtime/dynamic"

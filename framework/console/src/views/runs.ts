@@ -1,27 +1,26 @@
+import { RUN_STATES } from "@lockstep/actor"
 import { findRuns, type GroupOutboxes } from "@lockstep/operator/readers"
 import { formatCountOf } from "@lockstep/operator/text"
 import type { RunCursor, RunFilter, RunSummary } from "@lockstep/runtime"
-import type { RunState } from "lockstep"
 import type { ApiClass } from "lockstep/dynamic"
 import { actorLink, card, code, emptyState, link, live, orFailure, remark } from "../components.ts"
 import type { View } from "../layout.ts"
 import { linkTo, type Query } from "../links.ts"
 import { type Content, markup } from "../markup.ts"
-import { RUN_TONES, runTable } from "../run-table.ts"
+import { runTable } from "../run-table.ts"
 import { NotFound, type Sources } from "../sources.ts"
 
 const PAGE_RUNS = 50
 const ACTOR_RUNS_MAX = 10
-const STATES = Object.keys(RUN_TONES) as ReadonlyArray<RunState> // the keys of a record of all states
 
 /** Lists the runs of all groups, newest first. `?state=`, `?class=` and `?key=` select, and `?after=` continues. */
 export async function runsView(sources: Sources, query: Query): Promise<View> {
   const [type, key] = [query["class"] || undefined, query["key"] || undefined]
-  const state = STATES.find((one) => one === query["state"])
+  const state = RUN_STATES.find((one) => one === query["state"])
   if (state === undefined && query["state"])
-    throw new NotFound(`There is no such state. Use one of: ${STATES.join(", ")}.`)
+    throw new NotFound(`There is no such state. Use one of: ${RUN_STATES.join(", ")}.`)
   const linkWith = (more: Query): string => linkTo("/runs", { class: type, key, state, ...more })
-  const tabs = [undefined, ...STATES].map(
+  const tabs = [undefined, ...RUN_STATES].map(
     (one) =>
       markup`<a href="${linkWith({ state: one })}" aria-current="${String(one === state)}">${one ?? "all"}</a>`,
   )

@@ -27,7 +27,6 @@ export type {
   UnreadCopy,
 } from "./inspection/report.ts"
 export { isSamePlace } from "./outbox/agreement.ts"
-export { RUN_STATES } from "./outbox/answers.ts"
 export { type ChannelState, compareChannels, type ComparedChannel, nameOf } from "./outbox/comparison.ts"
 export {
   argumentsOf,

@@ -1,4 +1,4 @@
-import type { RunState } from "@lockstep/actor"
+import { RUN_STATES, type RunState } from "@lockstep/actor"
 import { asBuffer, invariant } from "@lockstep/core"
 import {
   bytes,
@@ -242,15 +242,7 @@ const runCodec: Codec<Run> = struct({
   args: latin1,
   history: latin1,
   pending: latin1,
-  state: enumCodec<RunState>([
-    "running",
-    "compensating",
-    "suspended",
-    "completed",
-    "failed",
-    "cancelled",
-    "terminated",
-  ]),
+  state: enumCodec(RUN_STATES),
   detail: latin1,
   dueMs: optionalVarint,
   isWatching: flag,

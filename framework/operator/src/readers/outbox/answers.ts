@@ -1,3 +1,4 @@
+import { RUN_STATES } from "@lockstep/actor"
 import type { OutboxAnswers } from "@lockstep/runtime"
 import * as z from "zod"
 
@@ -41,16 +42,6 @@ const letter = z.object({
   code: z.string(),
   detail: z.string(),
 })
-
-export const RUN_STATES = [
-  "running",
-  "compensating",
-  "suspended",
-  "completed",
-  "failed",
-  "cancelled",
-  "terminated",
-] as const
 
 const time = count.max(8.64e15)
 
