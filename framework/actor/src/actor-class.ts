@@ -77,3 +77,21 @@ interface WorkflowMethod {
   /** The schema of the run's result. */
   readonly returns: StandardSchemaV1 | undefined
 }
+
+/** Describes a method that replicas answer themselves. It takes one argument, and has no schemas. */
+export function builtInMethod(name: string, kind: ActorMethod["kind"]): ActorMethod {
+  return {
+    name,
+    target: name,
+    kind,
+    isAsynchronous: false,
+    args: undefined,
+    returns: undefined,
+    allow: undefined,
+    lastParameter: "argument",
+    parameters: 1,
+    argumentsMin: 1,
+    hints: [],
+    implementation: () => undefined, // replicas answer without an actor
+  }
+}

@@ -1,6 +1,6 @@
 import { type ByteReader, type RefusalReason, STATE_TREE_BUCKET_COUNT } from "@lockstep/core"
 import { accessDenialReason, type CallerIdentityMode } from "./access.ts"
-import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
+import { type ActorDefinition, builtInMethod } from "./actor-class.ts"
 import { readArguments } from "./argument-bytes.ts"
 
 // Replicas vote on the pages and the refusal details in this file. Change them only with `SEMANTICS_VERSION`.
@@ -9,20 +9,7 @@ import { readArguments } from "./argument-bytes.ts"
  * The built-in query that returns one {@link KeyPage} of a class in one partition. Its only argument is a
  * cursor, which is empty for the first page. No method of a class can be called by this name.
  */
-export const KEYS_METHOD: ActorMethod = {
-  name: "lockstep/keys",
-  target: "lockstep/keys",
-  kind: "query",
-  isAsynchronous: false,
-  args: undefined,
-  returns: undefined,
-  allow: undefined,
-  lastParameter: "argument",
-  parameters: 1,
-  argumentsMin: 1,
-  hints: [],
-  implementation: () => undefined, // replicas answer the query without an actor
-}
+export const KEYS_METHOD = builtInMethod("lockstep/keys", "query")
 
 /** The actor key in a call to {@link KEYS_METHOD}. It names no actor, and does not select the partition. */
 export const KEYS_CALL_KEY = "*"
