@@ -44,6 +44,7 @@ import { ProbationMarker } from "../storage/probation-marker.ts"
 import { CheckpointStore } from "../storage/store.ts"
 import { decodeFrames } from "./frames.ts"
 import { restoreRulesOf, type SnapshotRecord } from "./snapshot.ts"
+import { fileStemOf } from "../storage/file-names.ts"
 
 type StartingPartition = StartingReplica & {
   readonly partition: Partition
@@ -97,7 +98,7 @@ async function installSeed(starting: StartingPartition): Promise<SeedResult> {
   const store = new CheckpointStore(dataDir, place, mode.storage === "shards" ? "large" : "small")
   try {
     if (history.findLostLog([]) !== undefined)
-      new ProbationMarker(join(dataDir, `${group.group}-${partition}-${replica}.trial`)).end()
+      new ProbationMarker(join(dataDir, `${fileStemOf(place)}.trial`)).end()
     if (mode.uses.includes("log")) history.adopt()
     if (mode.storage === "shards") return await seedInMemory(starting, mode, origin)
     if (hasCheckpoint(store)) return {}

@@ -29,6 +29,7 @@ import { CheckpointStore } from "../storage/store.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { CheckpointTransfers } from "../transport/transfers.ts"
 import { type Offer, offeredCheckpointOf, type OfferRequest } from "../reports/offer.ts"
+import { fileStemOf } from "../storage/file-names.ts"
 
 interface WaitingReplica {
   readonly actors: ReadonlyArray<ActorClass>
@@ -194,7 +195,7 @@ function withChanges(
 /** Returns what the marker files say against the partition's data. */
 function doubtAbout(dataDir: string, of: ReplicaLocation & { readonly logId: string }): string | undefined {
   if (of.logId === "") return undefined
-  const lost = `${of.group}-${of.partition}-${of.replica}.disk.${of.logId}.lost`
+  const lost = `${fileStemOf(of)}.disk.${of.logId}.lost`
   return readdirSync(dataDir).some((name) => name.startsWith(lost))
     ? "was recovering from a lost disk"
     : undefined

@@ -4,6 +4,7 @@ import type { ReplicaInput, ReplicaOutput } from "@lockstep/replication"
 import type { ReplicaJournal } from "../storage/journal.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import type { ReplicaCheckpoints } from "./checkpoints.ts"
+import { fileStemOf } from "../storage/file-names.ts"
 
 /** The storage of one partition of a replica. */
 interface PartitionStorage {
@@ -83,8 +84,7 @@ export class ReplicaCompaction {
 
   /** Returns the files that belong to another log, or that are evidence of a divergence. */
   #filesPutAside(dataDir: string): ReadonlyArray<string> {
-    const { group, partition, replica } = this.#place
-    const prefix = `${group}-${partition}-${replica}.`
+    const prefix = `${fileStemOf(this.#place)}.`
     return readdirSync(dataDir)
       .filter((name) => name.startsWith(prefix) && /\.(sqlite|journal)\.(of|diverged-at)-/.test(name))
       .map((name) => join(dataDir, name))

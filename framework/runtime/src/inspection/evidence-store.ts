@@ -3,6 +3,7 @@ import { join } from "node:path"
 import { encode } from "@lockstep/core"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { decodeObject, type Evidence } from "../reports/inspection.ts"
+import { fileStemOf } from "../storage/file-names.ts"
 
 export const EVIDENCE_RECORDS_MAX = 16
 const FORMAT = 1
@@ -23,7 +24,7 @@ export class EvidenceStore {
 
   constructor(of: ReplicaLocation & { readonly dataDir: string | undefined; readonly logId: string }) {
     this.#dataDir = of.dataDir
-    this.#prefix = `${of.group}-${of.partition}-${of.replica}.dissent-`
+    this.#prefix = `${fileStemOf(of)}.dissent-`
     this.#logId = of.logId
   }
 

@@ -1,12 +1,5 @@
 import { join } from "node:path"
-import {
-  type Digest,
-  type GroupName,
-  Malformed,
-  type Partition,
-  type ReplicaId,
-  ROSTER_REPLICAS_MAX,
-} from "@lockstep/core"
+import { type Digest, Malformed, type Partition, ROSTER_REPLICAS_MAX } from "@lockstep/core"
 import {
   transferRepliesTo,
   type Checkpoint,
@@ -26,6 +19,8 @@ import { scheduleNextSlice, TimeSlicer } from "../timing/time-slicer.ts"
 import { CheckpointStore, type HeaderRow } from "./store.ts"
 import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
 import { ProbationMarker } from "./probation-marker.ts"
+import type { ReplicaLocation } from "../telemetry/replica-location.ts"
+import { fileStemOf } from "./file-names.ts"
 
 /** How long a checkpoint is retained after a peer last requested it. */
 const PINNED_MS = 30_000
@@ -71,10 +66,7 @@ export class CheckpointPersister {
 
   constructor(
     dataDir: string,
-    of: {
-      readonly group: GroupName
-      readonly replica: ReplicaId
-      readonly partition: Partition
+    of: ReplicaLocation & {
       readonly logId: string
       readonly storage: ReplicationMode["storage"]
       readonly times?: ReplicaTimings | undefined
@@ -83,9 +75,7 @@ export class CheckpointPersister {
     onPersisted: PersistedListener,
   ) {
     this.#store = new CheckpointStore(dataDir, of, of.storage === "shards" ? "large" : "small")
-    this.#probationMarker = new ProbationMarker(
-      join(dataDir, `${of.group}-${of.partition}-${of.replica}.trial`),
-    )
+    this.#probationMarker = new ProbationMarker(join(dataDir, `${fileStemOf(of)}.trial`))
     this.#partition = of.partition
     this.#times = of.times
     this.#onEvent = onEvent

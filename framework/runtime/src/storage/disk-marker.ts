@@ -5,6 +5,7 @@ import type { ReplicaOptions } from "@lockstep/replication"
 import { hasJournal } from "./journal.ts"
 import { fsyncPath } from "./synced.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
+import { fileStemOf } from "./file-names.ts"
 
 /**
  * State of a replica's disk. `empty`: no data is missing, and no journal has been written yet. `intact`: a
@@ -150,11 +151,6 @@ export function hasDiskMarker(dataDir: string, of: ReplicaLocation & { readonly 
   return existsSync(dataDir) && readdirSync(dataDir).some((file) => file.startsWith(prefixOf(of)))
 }
 
-function prefixOf({
-  group,
-  partition,
-  replica,
-  logId,
-}: ReplicaLocation & { readonly logId: string }): string {
-  return `${group}-${partition}-${replica}.disk.${logId}.`
+function prefixOf(of: ReplicaLocation & { readonly logId: string }): string {
+  return `${fileStemOf(of)}.disk.${of.logId}.`
 }

@@ -1,10 +1,12 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs"
 import { join } from "node:path"
-import { type Digest, type GroupName, type Partition, type ReplicaId } from "@lockstep/core"
+import type { Digest, GroupName, Partition } from "@lockstep/core"
 import type { ReplicaOptions, ReplicaStatus } from "@lockstep/replication"
 import { decodeSegmentHeader } from "./segment.ts"
 import { openSqlite } from "./sqlite.ts"
 import { replaceFileAtomically } from "./synced.ts"
+import type { ReplicaLocation } from "../telemetry/replica-location.ts"
+import { fileStemOf } from "./file-names.ts"
 
 /**
  * A log position up to which a replica is known to have executed. The replica may have executed further.
@@ -36,17 +38,9 @@ export class LogExecutionHistory {
   readonly #logId: string
   #logs: Record<string, ExecutedPosition> | undefined
 
-  constructor(
-    directory: string,
-    of: {
-      readonly group: GroupName
-      readonly replica: ReplicaId
-      readonly partition: Partition
-      readonly logId: string
-    },
-  ) {
+  constructor(directory: string, of: ReplicaLocation & { readonly logId: string }) {
     this.#directory = directory
-    this.#name = `${of.group}-${of.partition}-${of.replica}`
+    this.#name = fileStemOf(of)
     this.#logId = of.logId
   }
 

@@ -2,6 +2,7 @@ import { existsSync, readdirSync, readFileSync } from "node:fs"
 import { join } from "node:path"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { decodeSegmentHeader, framesOf } from "./segment.ts"
+import { fileStemOf } from "./file-names.ts"
 
 /**
  * Reads a journal up to its first damaged record. Unlike opening a `Journal`, this repairs and renames
@@ -11,7 +12,7 @@ export function readJournal(
   directory: string,
   of: ReplicaLocation & { readonly logId: string | undefined },
 ): { readonly logId: string | undefined; readonly records: Iterable<Uint8Array> } {
-  const name = `${of.group}-${of.partition}-${of.replica}`
+  const name = fileStemOf(of)
   const isReset = existsSync(join(directory, `${name}.journal-reset`))
   const files = (isReset ? [] : readdirSync(directory))
     .flatMap((file) => {

@@ -12,11 +12,13 @@ import {
 import { type FileHandle, readFile, rm } from "node:fs/promises"
 import { join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
-import { type GroupName, invariant, type Partition, type ReplicaId } from "@lockstep/core"
+import { invariant } from "@lockstep/core"
 import { swapInDataFilesForLogId } from "./set-aside.ts"
 import { decodeSegmentHeader, encodeFrames, encodeSegmentHeader, framesOf, isTornWrite } from "./segment.ts"
 import { copySegmentTail, isCutFrom } from "./segment-cut.ts"
 import { openForDurableWrites, fsyncDirectory, fsyncPath, writeDurably } from "./synced.ts"
+import type { ReplicaLocation } from "../telemetry/replica-location.ts"
+import { fileStemOf } from "./file-names.ts"
 
 /** A write that replaces everything in the journal from position `from` onwards with `records`. */
 export interface JournalWrite {
@@ -101,10 +103,7 @@ export class Journal {
   /** Opens a partition's journal in `directory`, creating the directory if necessary. */
   constructor(
     directory: string,
-    of: {
-      readonly group: GroupName
-      readonly replica: ReplicaId
-      readonly partition: Partition
+    of: ReplicaLocation & {
       readonly logId: string
       /** Size in bytes at which a new segment file is started. Default: 16 MiB. */
       readonly segmentBytesMax?: number
@@ -113,7 +112,7 @@ export class Journal {
   ) {
     mkdirSync(directory, { recursive: true })
     this.#directory = directory
-    this.#name = `${of.group}-${of.partition}-${of.replica}`
+    this.#name = fileStemOf(of)
     this.#logId = of.logId
     this.#segmentBytesMax = of.segmentBytesMax ?? SEGMENT_BYTES_MAX
     this.#listener = listener
@@ -484,9 +483,7 @@ export class Journal {
 export function hasJournal(directory: string, of: ConstructorParameters<typeof Journal>[1]): boolean {
   if (!existsSync(directory)) return false
   return readdirSync(directory)
-    .filter(
-      (name) => name.startsWith(`${of.group}-${of.partition}-${of.replica}.`) && name.endsWith(".journal"),
-    )
+    .filter((name) => name.startsWith(`${fileStemOf(of)}.`) && name.endsWith(".journal"))
     .some((name) => decodeSegmentHeader(readFileSync(join(directory, name)))?.logId === of.logId)
 }
 

@@ -5,6 +5,7 @@ import { Journal, type ReplicaJournal, type JournalListener } from "./journal.ts
 import { openSqlite } from "./sqlite.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { VolatileJournal } from "./volatile-journal.ts"
+import { fileStemOf } from "./file-names.ts"
 
 /**
  * Opens a replica's journal. If `dataDir` is set, the journal is stored on disk and locked against other
@@ -14,9 +15,9 @@ export function openJournal(
   of: ReplicaLocation & { readonly logId: string; readonly dataDir: string | undefined },
   listener: JournalListener,
 ): ReplicaJournal {
-  const { dataDir, group, partition, replica } = of
+  const { dataDir } = of
   if (dataDir === undefined) return new VolatileJournal((write) => listener.onJournaled(write))
-  const lock = acquireLock(dataDir, `${group}-${partition}-${replica}.lock`)
+  const lock = acquireLock(dataDir, `${fileStemOf(of)}.lock`)
   try {
     return new LockedJournal(lock, dataDir, of, listener)
   } catch (cause) {

@@ -1,7 +1,7 @@
 import { existsSync, mkdirSync, renameSync, rmSync, statSync } from "node:fs"
 import { dirname, join } from "node:path"
 import type { DatabaseSync } from "node:sqlite"
-import { type Digest, type GroupName, type Partition, type ReplicaId } from "@lockstep/core"
+import type { Digest } from "@lockstep/core"
 import {
   type Checkpoint,
   type CheckpointChanges,
@@ -24,6 +24,8 @@ import { fsyncPath } from "./synced.ts"
 import { once } from "node:events"
 import { Worker } from "node:worker_threads"
 import { FULL_FSYNC_SQL } from "./sqlite.ts"
+import type { ReplicaLocation } from "../telemetry/replica-location.ts"
+import { fileStemOf } from "./file-names.ts"
 
 /**
  * Stores a replica's recent checkpoints of one partition in SQLite (`synchronous = FULL`), as versioned rows.
@@ -55,16 +57,11 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
   /** Opens a partition's store in `directory`, creating the directory if necessary. */
   constructor(
     directory: string,
-    of: {
-      readonly group: GroupName
-      readonly replica: ReplicaId
-      readonly partition: Partition
-      readonly logId: string
-    },
+    of: ReplicaLocation & { readonly logId: string },
     rows: RowSizeCategory = "small",
   ) {
     mkdirSync(directory, { recursive: true })
-    this.#file = join(directory, `${of.group}-${of.partition}-${of.replica}.sqlite`)
+    this.#file = join(directory, `${fileStemOf(of)}.sqlite`)
     this.#logId = of.logId
     this.#rows = rows
     removeDatabase(this.#compactedFile)
