@@ -6,7 +6,7 @@ import { type Content, type Markup, markup } from "./markup.ts"
 /** The colour of a badge or a notice. A group's health is a tone too. */
 export type Tone = "good" | "warn" | "bad" | "plain" | "accent" | "healthy" | "degraded" | "down" | "diverged"
 
-/** Marks a region that live updates refresh. A form must lie outside all such regions. */
+/** Marks a region that live updates refresh. A field that the user edits must lie outside all such regions. */
 export function live(id: string, content: Content): Markup {
   return markup`<div id="${id}" class="stack" data-live>${content}</div>`
 }

@@ -1,3 +1,4 @@
+import { isJsonObject } from "@lockstep/runtime/dynamic"
 import {
   type ApiMethod,
   type ApiParameter,
@@ -139,5 +140,5 @@ function variantsOf(schema: JsonSchema): ReadonlyArray<JsonSchema> {
 }
 
 function objectOf(json: Json | undefined): JsonSchema {
-  return typeof json === "object" && json !== null && !Array.isArray(json) ? (json as JsonSchema) : {} // not an array
+  return isJsonObject(json) ? json : {}
 }

@@ -10,11 +10,10 @@ import {
   type Trace,
 } from "@lockstep/operator/readers"
 import { flagsOf } from "@lockstep/operator/text"
+import type { ConnectOptions } from "@lockstep/runtime"
 import { type Api, type ApiClass, type ApiMethod, connectDynamic, type DynamicClient } from "lockstep/dynamic"
 import { CallHistory } from "./call-history.ts"
-
 import { Recent } from "./recent.ts"
-import type { ConnectOptions } from "@lockstep/runtime"
 
 /** The address names something that does not exist. The message says what does. */
 export class NotFound extends Error {
@@ -114,14 +113,7 @@ export class Sources implements AsyncDisposable {
   /** Returns undefined for a group without messaging. Rejects like `inspector`. */
   async outboxes(group: string): Promise<GroupOutboxes | undefined> {
     selectGroup(await this.groups.get(), group)
-    return GroupOutboxes.open(await this.connection(), group, OUTBOX_TIMEOUT_MS)
-  }
-
-  /** Returns the operator's connection. */
-  connection(): Promise<Connection> {
-    return this.#open("operator", () =>
-      openConnection({ ...this.#options.operator, name: "lockstep-console" }),
-    )
+    return GroupOutboxes.open(await this.#connection(), group, OUTBOX_TIMEOUT_MS)
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -136,6 +128,13 @@ export class Sources implements AsyncDisposable {
       replicas.some(({ mode }) => mode.decides === "votes"),
     )
     return Promise.all(voting.map(async ({ group }) => (await this.inspector(group)).dissents()))
+  }
+
+  /** Returns the operator's connection. */
+  #connection(): Promise<Connection> {
+    return this.#open("operator", () =>
+      openConnection({ ...this.#options.operator, name: "lockstep-console" }),
+    )
   }
 
   #open<Resource extends AsyncDisposable>(name: string, open: () => Promise<Resource>): Promise<Resource> {

@@ -1,6 +1,6 @@
 // The console's script. It refetches the page every second, and changes only the nodes that differ within the
-// regions marked `data-live`. That preserves focus, selection and a screen reader's position. Forms lie outside
-// those regions, so an update never touches the user's input.
+// regions marked `data-live`. That preserves focus, selection and a screen reader's position. Editable fields
+// lie outside those regions, so an update never touches the user's input.
 
 const live = document.querySelector("#live")
 live.checked = sessionStorage.getItem("live") !== "false"

@@ -3,7 +3,6 @@ import { formatCount, formatCountOf } from "@lockstep/operator/text"
 import type { ApiClass } from "lockstep/dynamic"
 import { badge, card, code, emptyState, link, orFailure, table } from "../components.ts"
 import { signatureOf } from "../fields.ts"
-
 import type { View } from "../layout.ts"
 import { linkTo, linkToActor, type Query } from "../links.ts"
 import { type Content, type Markup, markup } from "../markup.ts"

@@ -77,11 +77,9 @@ function controlsOf(sources: Sources, method: ApiMethod, form: URLSearchParams |
   const callers = choices.map(
     (one) => markup`<option${one === form?.get("caller") && " selected"}>${one}</option>`,
   )
-
   return [
     mayChoose &&
       markup`<div><label for="caller">Call as</label><select id="caller" name="caller">${callers}</select></div>`,
-
     markup`<div class="submit"><button class="primary">${workflow ? "Start" : "Call"} ${name}</button><small>A ${workflow ? "workflow" : kind}${!mayChoose && `, as ${sources.callerName}`}</small></div>`,
   ]
 }
