@@ -7,10 +7,7 @@ const UNPRINTABLE = /[\p{Cc}\p{Cs}\p{Bidi_Control}\u2028\u2029]/gu
 
 /** Returns text from actors or callers with each unprintable character as an escape, such as `\u001b`. */
 export function printable(text: string): string {
-  return text.replaceAll(
-    UNPRINTABLE,
-    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`,
-  )
+  return text.replaceAll(UNPRINTABLE, escapeOf)
 }
 
 /** Like {@link printable}, but keeps the line breaks. */
