@@ -80,7 +80,7 @@ export class DevReplicaProcess {
   }
 }
 
-/** How long the start of a line waits for its end. */
+/** `forwardLines` completes an unfinished line once the child has written nothing for this long. */
 const PARTIAL_LINE_MS = 250
 
 /**

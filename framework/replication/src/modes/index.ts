@@ -8,7 +8,7 @@ import { multiMaster, type MultiMasterOptions } from "./multi-master/mode.ts"
 import { primaryBackup } from "./primary-backup/mode.ts"
 import { stateMachine } from "./state-machine/mode.ts"
 
-/** How a client that knows only a mode's kind and rules treats each built-in mode. */
+/** A client that knows only a mode's kind and rules finds the built-in mode in this table. */
 const BUILT_IN_MODES = new Map<string, BuiltInMode>([
   ["state-machine", { executes: "all", create: stateMachine }],
   ["primary-backup", { executes: "primary", create: primaryBackup }],
