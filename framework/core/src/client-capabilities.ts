@@ -1,15 +1,17 @@
-// Clients show in their ids which outcomes they can read. Replicas of every version accept any id, but would reject
+// Clients show in their ids which outcomes and replies they can read. Replicas of every version accept any id, but would reject
 // a new field in a batch. Replicas vote on outcomes that depend on these tests, so never change one.
 
-/** A client puts these letters after its caller name: `<caller>--rq…`. Lockstep 0.0.x has hexadecimal digits there. */
-export const CLIENT_CAPABILITY_MARKS = "rq"
+/** A client puts these letters after its caller name: `<caller>--rqh…`. Earlier versions have hexadecimal digits there. */
+export const CLIENT_CAPABILITY_MARKS = "rqh"
 
-/** The outcomes that clients of Lockstep 0.0.x cannot read. The id of the in-memory client ends in `memory`. */
+/** The outcomes and replies that earlier clients cannot read. The id of the in-memory client ends in `memory`. */
 const CLIENT_CAPABILITIES = {
   /** The refusal `Forbidden`, and the flag of a command that was rolled back. */
   DetailedOutcomes: (client: string) => /(_\d+|\bmemory)$/.test(client),
   Throttled: (client: string) => markOf(client, 0) === "r",
   Backlogged: (client: string) => markOf(client, 1) === "q" || client.endsWith("memory"),
+  /** A primary's reply that its predecessor never started a batch. */
+  Unstarted: (client: string) => markOf(client, 2) === "h",
 }
 
 export function clientReads(client: string, capability: keyof typeof CLIENT_CAPABILITIES): boolean {

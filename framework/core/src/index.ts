@@ -43,7 +43,7 @@ export {
   Unsupported,
 } from "./canonical.ts"
 export { extendHashChain, initialChainHash } from "./chain.ts"
-export { CLIENT_CAPABILITY_MARKS } from "./client-capabilities.ts"
+export { CLIENT_CAPABILITY_MARKS, clientReads } from "./client-capabilities.ts"
 export { issueCredential, publicKeyOf, verifyCredential } from "./credential.ts"
 export { digest, DIGEST_LENGTH } from "./digest.ts"
 export {

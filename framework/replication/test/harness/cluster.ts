@@ -80,8 +80,8 @@ export class Cluster implements Surroundings {
   }
 
   /** Replaces the client with a new one. Given `session`, the new client continues that caller's session. */
-  renewClient(session?: Uint8Array): void {
-    this.#callers.unshift(ClientId(`client${this.#callers.length}`))
+  renewClient(session?: Uint8Array, id = `client${this.#callers.length}`): void {
+    this.#callers.unshift(ClientId(id))
     const { reads } = this.client
     this.client = this.#newClient(session)
     this.client.reads = reads

@@ -127,6 +127,7 @@ describe("primary-backup", () => {
     [{ _tag: "Refused", ...reply, reason: "Overloaded", detail: "d" }, "51020103010164"],
     [{ _tag: "Unrecorded", ...reply }, "51030103"],
     [{ _tag: "Stale", ...reply }, "51040103"],
+    [{ _tag: "Unstarted", ...reply }, "51050103"],
   ])
 
   function encodeMessage(message: pbMessage.PeerMessage): Buffer {

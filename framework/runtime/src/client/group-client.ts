@@ -53,7 +53,7 @@ export class GroupClient implements GroupBackend {
         ? options.callerName
         : connection.key?.issued?.holder.slice("caller-".length)
     const random = randomBytes(12).toString("hex")
-    const marked = `${CLIENT_CAPABILITY_MARKS}${random.slice(2)}`
+    const marked = `${CLIENT_CAPABILITY_MARKS}${random.slice(CLIENT_CAPABILITY_MARKS.length)}`
     this.#client = caller === undefined ? `c${marked}` : `${caller}--${marked}`
     const limits = { ...options.limits }
     const batchBytesMax = Math.min(limits.batchBytesMax, group.entryBytesMax - ENTRY_OVERHEAD_BYTES)

@@ -5,7 +5,6 @@ import {
   ReplicaId,
   type Roster,
   type ByteSlice,
-  CLIENT_CAPABILITY_MARKS,
 } from "@lockstep/core"
 import {
   type ClientInput,
@@ -67,7 +66,7 @@ export interface ClientModeOverride {
 
 interface SimulatedClientOptions {
   readonly name: string
-  readonly callerName?: string | undefined
+  readonly idPrefix?: string | undefined
   readonly mode: ReplicationMode
   readonly copy?: ClientModeOverride | undefined
   readonly membership: PartitionMembership
@@ -262,9 +261,8 @@ export class SimulatedClient {
   }
 
   #newId(): ClientId {
-    const { name, callerName } = this.#options
-    const prefix = callerName === undefined ? "" : `${callerName}--${CLIENT_CAPABILITY_MARKS[0]}` // reads `Throttled`
-    return ClientId(`${prefix}${name}-${this.#incarnation}`)
+    const { name, idPrefix = "" } = this.#options
+    return ClientId(`${idPrefix}${name}-${this.#incarnation}`)
   }
 
   #newProtocol(): ClientProtocol<PendingCall> {

@@ -209,7 +209,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
     return new SimulatedClient({
       name,
       mode,
-      callerName: this.modeRun.callerNameOf?.(name),
+      idPrefix: this.modeRun.idPrefixOf?.(name),
       copy: this.modeRun.classCopyOf?.(name),
       membership: this.#membership,
       limits: { ...DEFAULT_CLIENT_LIMITS, deadlineMs, windowMax },

@@ -221,7 +221,10 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
         return pending.handleRedirect(reply) ? this.#send(pending, nowMs) : undefined
       case "Stale":
         return this.#send(pending, nowMs)
+      case "Unstarted":
       case "Unrecorded":
+        if (reply._tag === "Unstarted" && pending.discardCopiesOf(reply.term - 1))
+          return this.#send(pending, nowMs)
         if (pending.kind === "command" && pending.sentInTerm !== undefined && pending.sentInTerm < reply.term)
           this.#session.giveUp(pending, this.#outcomeUnknown(NO_RECORD_OF_COMMAND_MESSAGE))
         return

@@ -78,6 +78,17 @@ export class InFlightBatch<Call> extends ClientBatch<Call> {
   }
 
   /**
+   * Forgets the transmissions to the primary of `term`, which never started the batch. Returns true if there
+   * were any, and the client can therefore send the batch again.
+   */
+  discardCopiesOf(term: number): boolean {
+    if (this.sentInTerm !== term) return false
+    this.copies.clear()
+    this.sentInTerm = undefined
+    return true
+  }
+
+  /**
    * Handles a redirect (`Elsewhere`) reply. The reply may prove that some transmissions of this batch will
    * never be executed, and the method forgets those transmissions. Returns true if the client can send the
    * batch to the new primary immediately. This requires that the reply names a later term, and that no

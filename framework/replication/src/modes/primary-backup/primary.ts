@@ -6,6 +6,7 @@ import {
   type OpenSessionEntry,
   type ReplicaId,
   SessionId,
+  clientReads,
 } from "@lockstep/core"
 import type { InSyncRemovalReason } from "../../protocol/term.ts"
 import { BackupProgressTracker } from "./followers.ts"
@@ -86,6 +87,7 @@ export class Primary {
   readonly #events: PrimaryEventReporter
   readonly #locks = new ActorLocks()
   readonly #sinceMs: number
+  readonly #isHandedOver: boolean
   /** Completion callbacks of running executions, by token. */
   readonly #executing = new Map<number, (executed: ExecutionResult) => void>()
   /** Unacknowledged batches and session openings, by batch key (client, session, number). */
@@ -113,6 +115,7 @@ export class Primary {
     this.#lease = new Lease(state, this.#followers)
     this.#events = new PrimaryEventReporter(state, this.#followers, accession)
     this.#sinceMs = state.nowMs
+    this.#isHandedOver = accession.cause === "hand-over"
     const { history } = state.store
     // the log shows that these records are committed
     for (const _ of state.store.commit(state.terms.current.committed)) void _
@@ -361,8 +364,10 @@ export class Primary {
       return this.#replyWithOutcomes(client, { batch, position, outcomes })
     }
     if (found._tag === "Settled") return
-    if (how === "LookUp" && found._tag === "Fresh")
-      return sendReply(this.#state, client, { _tag: "Unrecorded", term: this.term, number })
+    if (how === "LookUp" && found._tag === "Fresh") {
+      const _tag = this.#isHandedOver && clientReads(client, "Unstarted") ? "Unstarted" : "Unrecorded"
+      return sendReply(this.#state, client, { _tag, term: this.term, number })
+    }
     // another primary, earlier or later, may have opened this session; only a session at a committed position
     // is known to be evicted
     const isUnknown =

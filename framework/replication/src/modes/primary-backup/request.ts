@@ -107,6 +107,11 @@ export const Reply = union(WireFormatByte.PrimaryBackupCall, {
   Unrecorded: { term: varint, number: batchNumber },
   /** The backup cannot serve the query within its staleness bound. */
   Stale: { term: varint, number: batchNumber },
+  /**
+   * Replaces `Unrecorded` in a term that began with a hand-over. The previous primary passed on a record of
+   * every batch that it had started, so this batch was not executed in the previous term, and never will be.
+   */
+  Unstarted: { term: varint, number: batchNumber },
 })
 
 export type Reply = CodecValue<typeof Reply>

@@ -1,4 +1,4 @@
-import { ReplicaId } from "@lockstep/core"
+import { ReplicaId, CLIENT_CAPABILITY_MARKS } from "@lockstep/core"
 import { primaryBackup, type ReplicationMode } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
 import { Cluster } from "../../harness/cluster.ts"
@@ -242,6 +242,46 @@ describe("a planned hand-over", () => {
     group.advance(300)
     expect(group.primary).toBe(first)
     expect(call).toEqual(returned(2))
+  })
+
+  /** Sends a call that reaches the first primary only when the test delivers it. */
+  function callInTransit(mode: ReplicationMode, marks = CLIENT_CAPABILITY_MARKS) {
+    const started = startGroup(mode)
+    const { group, primary } = started
+    group.renewClient(undefined, `c${marks}0`)
+    group.call("add", "a", 1)
+    group.network.isSlow = (to) => to === primary
+    return { ...started, call: group.call("add", "a", 1) }
+  }
+
+  it.each(SETTINGS)("executes a call once that the old primary never answers ($clientKey)", (mode) => {
+    const { group, primary, first, call } = callInTransit(mode)
+    group.tell(primary, { _tag: "HandOver", to: first })
+    group.advance(2000)
+    expect(call).toEqual(returned(2))
+    group.deliver()
+    expect(group.call("get", "a")).toEqual(returned(2))
+  })
+
+  it("leaves a call undecided that was sent to a primary which failed before it", () => {
+    const { group, primary, first, second, call } = callInTransit(synchronous)
+    group.network.cut.add("c")
+    group.stop(primary)
+    group.advance(2000)
+    const [from, to] = group.primary === first ? [first, second] : [second, first]
+    group.tell(from, { _tag: "HandOver", to })
+    group.advance(300)
+    expect(group.term()).toMatchObject({ term: 3, primary: to })
+    group.network.cut.clear()
+    group.advance(2000)
+    expect(call.error).toMatchObject({ _tag: "OutcomeUnknown", message: expect.stringMatching(/no record/) })
+  })
+
+  it("sends a client of 0.1.0 only replies that it can read", () => {
+    const { group, primary, first, call } = callInTransit(synchronous, "rq")
+    group.tell(primary, { _tag: "HandOver", to: first })
+    group.advance(2000)
+    expect(call.error).toMatchObject({ _tag: "OutcomeUnknown", message: expect.stringMatching(/no record/) })
   })
 })
 

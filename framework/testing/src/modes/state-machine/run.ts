@@ -1,5 +1,5 @@
 import { type ActorDefinition, usesMessaging } from "@lockstep/actor"
-import { digest, invariant, type ReplicaId, SURGE_REPLICA } from "@lockstep/core"
+import { digest, invariant, type ReplicaId, SURGE_REPLICA, CLIENT_CAPABILITY_MARKS } from "@lockstep/core"
 import { transferRepliesTo, type ReplicaOutput, type ReplicaStatus } from "@lockstep/replication"
 import { AgreementChecker } from "../../checkers/agreement.ts"
 import type { ClientModeOverride } from "../../cluster/client.ts"
@@ -123,8 +123,9 @@ export class StateMachineRun implements ModeSpecificRunHooks {
     return maybeMisconfigureClientFaultModel(client, this.world, [...this.builds.definitions[0].values()])
   }
 
-  callerNameOf(client: string): string | undefined {
-    return this.#rateLimits?.callerNameOf(client)
+  idPrefixOf(client: string): string | undefined {
+    const caller = this.#rateLimits?.callerNameOf(client)
+    return caller && `${caller}--${CLIENT_CAPABILITY_MARKS[0]}` // reads `Throttled`
   }
 
   schedule(): void {
