@@ -7,6 +7,7 @@ import {
   type ReplicaId,
   SessionId,
   clientReads,
+  ApproximateLruCache,
 } from "@lockstep/core"
 import type { InSyncRemovalReason } from "../../protocol/term.ts"
 import { BackupProgressTracker } from "./followers.ts"
@@ -55,6 +56,9 @@ const EXECUTING_MAX = 4096
  * refuses new batches.
  */
 const UNACKNOWLEDGED_MAX = 16_384
+/** The primary remembers the transmissions of at least half this many recent batches. */
+const STARTED_MAX = 65_536
+
 /** A batch that this primary has accepted but not yet acknowledged. */
 interface InFlight {
   readonly batch: Batch
@@ -93,6 +97,8 @@ export class Primary {
   /** Unacknowledged batches and session openings, by batch key (client, session, number). */
   readonly #inFlight = new Map<string, InFlight>()
   readonly #refused = new RefusedBatches()
+  /** For each recent client, the highest `copy` of a request that has started a batch. */
+  readonly #started = new ApproximateLruCache<ClientId, { readonly copy: number }>(STARTED_MAX, () => 1)
   /**
    * For each batch that is waiting for actor locks, a function that cancels the batch. Keyed by batch key
    * (client, session, number).
@@ -373,6 +379,10 @@ export class Primary {
     const isUnknown =
       found._tag === "Expired" && !this.#isFresh && batch.session > this.#state.store.committed
     if (isUnknown && (how === "LookUp" || this.#refusal() === undefined)) return this.#hold(request)
+    const copy = how === "LookUp" ? Infinity : request.copy
+    const startedCopy = this.#started.get(client)?.copy ?? -1
+    // If the network has duplicated a client's only request, "expired" would make the client issue its calls again.
+    if (found._tag === "Expired" && copy <= startedCopy) return
     if (found._tag !== "Fresh" && !isUnknown)
       return this.#replyWithOutcomes(client, {
         batch,
@@ -388,6 +398,7 @@ export class Primary {
     }
     const inFlight: InFlight = { batch, position: 0 }
     this.#inFlight.set(key, inFlight)
+    this.#started.set(client, { copy: Math.max(copy, startedCopy) })
     this.#launch(batch, "command", (executed, prepared, startedMs) => {
       const { history } = this.#state.store
       const rows = collectChangedRows(prepared.actors, executed.rows)

@@ -157,8 +157,9 @@ describe("an executed command whose reply was lost", () => {
     })
     group.advance(1000)
     const primary = group.primary ?? ReplicaId("none")
+    let copies = 0
     const ask = (client: ClientId, envelope: Uint8Array) => {
-      const bytes = encodeWith(ClientRequest, { _tag: "Execute", client, term: 1, copy: 0, envelope })
+      const bytes = encodeWith(ClientRequest, { _tag: "Execute", client, term: 1, copy: copies++, envelope })
       group.tell(primary, { _tag: "Message", bytes })
       return decode(
         Reply,
@@ -179,5 +180,28 @@ describe("an executed command whose reply was lost", () => {
     const sent = group.seen.sent.length
     expect(ask(first, batch)).toMatchObject({ _tag: "Answered", number: 1 })
     expect(group.seen.sent.length).toBeGreaterThan(sent)
+  })
+
+  it("is not executed again if the network duplicates its request after its session was evicted", () => {
+    const sessionLimits = { ...SESSION_LIMITS, sessionsMax: 1 }
+    const group = new Cluster(primaryBackup({ replication: "synchronous" }), { sessionLimits })
+    group.advance(1000)
+    group.call("add", "a", 1)
+    const primary = group.primary ?? ReplicaId("none")
+    group.network.isSlow = () => true
+    const call = group.call("add", "a", 10)
+    const { slow: request } = group.network
+    group.network.isSlow = () => false
+    group.network.mute = primary
+    group.deliver(request)
+    const client = ClientId("other")
+    const envelope = CORE_ENTRIES.encode("Opening", { client, number: 0 })
+    const bytes = encodeWith(ClientRequest, { _tag: "Execute", client, term: 1, copy: 0, envelope })
+    group.tell(primary, { _tag: "Message", bytes })
+    group.network.mute = undefined
+    group.deliver(request)
+    group.advance(3000)
+    expect(group.call("get", "a")).toEqual(returned(11))
+    expect(call.error).toMatchObject({ _tag: "SessionExpired" })
   })
 })
