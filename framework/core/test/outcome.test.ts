@@ -33,6 +33,7 @@ const refusals = [
   "Postponed",
   "Forbidden",
   "Throttled",
+  "Backlogged",
 ] as const satisfies ReadonlyArray<RefusalReason>
 
 const outcome: fc.Arbitrary<Outcome> = fc.oneof(
