@@ -22,6 +22,7 @@ export {
   MarginTooSmall,
   MembershipConflict,
 } from "./membership/membership.ts"
+export { awaitedReplicasOf } from "./membership/awaited-replicas.ts"
 export { MoveRefused, MoveUnfinished } from "./membership/rebalance.ts"
 export { acceptsWorkflows, enableWorkflows } from "./messaging/enable-workflows.ts"
 export { describeLinks, linkChangeOf, linkGroups, type LinkGroupsOptions } from "./messaging/link-groups.ts"

@@ -178,6 +178,7 @@ export type {
   TermStarted,
   TermStatus,
 } from "./protocol/term.ts"
+export { awaitedReplicas } from "./protocol/term.ts"
 export { CallerRateLimiter } from "./replica/caller-rate-limiter.ts"
 export { SHUTDOWN_HANDOVER_WAIT_MS_MAX, ShutdownHandoverTimer } from "./replica/graceful-leave.ts"
 export { LogCursor } from "./replica/log-cursor.ts"

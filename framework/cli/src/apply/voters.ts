@@ -1,4 +1,4 @@
-import { changeMembership } from "@lockstep/operator"
+import { changeMembership, awaitedReplicasOf } from "@lockstep/operator"
 import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
@@ -39,10 +39,13 @@ export async function planVoterChanges(
   }
   const listed = new Set(rosters.flatMap(({ voters, standbys }) => [...voters, ...standbys]))
   const removed = [...listed].filter((name) => !names.includes(name))
-  if (hasExactlyTheseVoters(names, survey) && removed.length === 0)
+  if (hasExactlyTheseVoters(names, survey) && removed.length === 0) {
+    const awaited = [...new Set(awaitedReplicasOf(survey.replicas, rosters).flat())].join(", ")
+    if (awaited !== "") return [{ text: `finish the removal of ${awaited}, which blocks an election`, run }]
     return isMembershipChanging(survey)
       ? [{ text: "finish the membership change that was started earlier and is still incomplete", run }]
       : []
+  }
   const added = names.filter((name) => rosters.some(({ voters }) => !voters.some((voter) => voter === name)))
   const obstacles = await deployment.waitFor((now) => {
     const [wrong] = added.flatMap((name) => describeMisconfiguration(name, now, deployment) ?? [])

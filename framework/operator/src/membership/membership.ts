@@ -25,8 +25,9 @@ import {
 } from "@lockstep/nats"
 import type { RebalanceRules, ReplicationMode } from "@lockstep/replication"
 import { parseReplicaIds, PEER_REPORT_TIMEOUT_MS, subscribeToPeerReports, until } from "@lockstep/runtime"
-import { RebalanceMonitor } from "./rebalance.ts"
+import { RebalanceMonitor, MoveRefused } from "./rebalance.ts"
 import { MultiMasterMembershipMonitor } from "./site-change-monitor.ts"
+import { findAwaitedReplicas } from "./awaited-replicas.ts"
 
 /** Options for {@link changeMembership}. */
 export interface ChangeMembershipOptions extends Omit<ConnectionOptions, "name"> {
@@ -145,6 +146,10 @@ export class MembershipConflict extends Error {
  * quorum of all requested voters, must be running, caught up and not on probation. Start a new replica with
  * `standby: true` beforehand.
  *
+ * With `primaryBackup`, an election may still wait for a replica that an earlier change has removed. Repeating
+ * that change then gives up the replica's data, and any other change rejects with MoveRefused. To detect this,
+ * the call publishes on `status.<group>` and subscribes to the subjects below it, if it may.
+ *
  * With `leaderless`, actors move to their new owners while calls continue. This needs at least n voters, the
  * previous move to be complete, and at most n − w of the current voters to be unreachable; otherwise the call
  * rejects with MoveRefused. It resolves when the removed replicas can be stopped. If it rejects with
@@ -185,7 +190,7 @@ export async function changeMembership(options: ChangeMembershipOptions): Promis
     checkSigningKey(connection.key, descriptor, "operator")
     const { rosters } = descriptor
     const logs = rosters.map((_, index) => ({ group, partition: Partition(index) }))
-    if (mode.uses.includes("log")) await changeVoters(connection, logs, { wanted, mode, rosters })
+    if (mode.uses.includes("log")) await changeVoters(connection, logs, { wanted, mode, group, rosters })
     else if (mode.moves === undefined) await changeSites(connection, descriptor, { wanted, mode, deadlineMs })
     else await rebalanceActors(connection, logs, { wanted, mode, moves: mode.moves, deadlineMs })
     return await describeGroup(connection, group)
@@ -200,6 +205,8 @@ const POLL_MS = 20
 const MAYBE_RECORDED = "The membership change may or may not have been recorded."
 const RETRY_ADVICE =
   "Check that the NATS servers are running and accept writes from this user, then retry the membership change."
+const STILL_AWAITED =
+  "was removed, but the election of a primary still waits for it, because it may hold acknowledged writes that no voter has (to give up its data, first repeat the change that removed it)"
 /**
  * Maximum number of attempts to append a membership change to the log. An attempt is repeated if the entry
  * does not appear in the log.
@@ -225,7 +232,7 @@ interface MembershipChange {
 async function changeVoters(
   connection: Connection,
   logs: ReadonlyArray<LogRef>,
-  { wanted, mode, rosters }: MembershipChange & Pick<GroupDescriptor, "rosters">,
+  { wanted, mode, group, rosters }: MembershipChange & Pick<GroupDescriptor, "group" | "rosters">,
 ): Promise<void> {
   const { quorum } = mode
   const known = await Promise.all(
@@ -238,8 +245,16 @@ async function changeVoters(
       return current
     }),
   )
-  for (const [index, log] of logs.entries())
-    await commitRoster(connection, log, { wanted, known: known[index] as Roster, mode }) // one per partition
+  const mayAwait = mode.traits.decides === "primary" && known.some(({ epoch }) => epoch > 1)
+  const awaited = mayAwait ? await findAwaitedReplicas({ connection, group }, known, wanted.voters) : []
+  const changes = logs.map((log, index) => {
+    const current = known[index] as Roster // one per partition
+    const givenUp = awaited[index]?.filter((replica) => !wanted.voters.includes(replica)) ?? []
+    if (givenUp.length > 0 && !isSameMembership(wanted, current))
+      throw new MoveRefused(log.partition, new Map(givenUp.map((replica) => [replica, STILL_AWAITED])))
+    return { log, known: current, isRepeated: givenUp.length > 0 }
+  })
+  for (const { log, ...change } of changes) await commitRoster(connection, log, { wanted, mode, ...change })
 }
 
 /** Changes the roster of a `multiMaster` group, whose replicas hold all actors and read no log. */
@@ -401,23 +416,25 @@ function isFit(report: PeerReport | undefined, lastSeq: number): boolean {
 }
 
 /**
- * Appends the requested roster to the log, unless the log already has that roster. Then copies the roster to
- * the NATS stream's metadata.
+ * Appends the requested roster to the log, unless the log already has that roster and `isRepeated` is not set.
+ * Then copies the roster to the NATS stream's metadata.
  */
 async function commitRoster(
   connection: Connection,
   log: LogRef,
-  asked: MembershipChange & { readonly known: Roster },
+  asked: MembershipChange & { readonly known: Roster; readonly isRepeated?: boolean },
 ): Promise<void> {
-  const { wanted, known, mode } = asked
+  const { wanted, known, mode, isRepeated = false } = asked
   const { quorum } = mode
+  const isWanted = (roster: Roster): boolean =>
+    isSameMembership(wanted, roster) && (!isRepeated || roster.epoch > known.epoch)
   const copy = newerRoster(await readRosterFromStreamMetadata(connection, log), known)
   let { roster: current } = await readCurrentRosterFromLog(connection, log, copy, quorum)
   // A rebalance may only start from the roster whose own rebalance was verified as complete.
-  if (mode.moves !== undefined && current.epoch > known.epoch && !isSameMembership(wanted, current))
+  if (mode.moves !== undefined && current.epoch > known.epoch && !isWanted(current))
     throw new MembershipConflict(log.partition, current)
   const before = current
-  for (let left = APPEND_ATTEMPTS_MAX; left > 0 && !isSameMembership(wanted, current); left--) {
+  for (let left = APPEND_ATTEMPTS_MAX; left > 0 && !isWanted(current); left--) {
     // Retrying is safe: a duplicate entry takes effect only once.
     const result = await appendRosterChange(connection, log, nextRoster(before, wanted))
     if (result._tag === "Refused")
@@ -427,14 +444,14 @@ async function commitRoster(
   }
   // Also copies another operator's roster: any operator completes an interrupted change.
   if (current.voters.length > 0) await copyUntilCurrent(connection, log, current, mode)
-  if (current.epoch === before.epoch && !isSameMembership(wanted, current))
+  if (current.epoch === before.epoch && !isWanted(current))
     throw new LogUnavailable(
       connection.nats.getServer(),
       "NATS did not confirm that the membership change was written to the log",
       RETRY_ADVICE,
       MAYBE_RECORDED,
     )
-  if (!isSameMembership(wanted, current)) throw new MembershipConflict(log.partition, current)
+  if (!isWanted(current)) throw new MembershipConflict(log.partition, current)
 }
 
 function nextRoster(current: Roster, wanted: Membership): Roster {

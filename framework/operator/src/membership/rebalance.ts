@@ -10,7 +10,7 @@ import {
 } from "@lockstep/runtime"
 
 /**
- * Actors cannot be moved to the requested voters now, because replicas are missing or the previous move is
+ * The data cannot pass to the requested voters now, because replicas are missing or the previous change is
  * incomplete.
  *
  * Effect: Nothing was changed.

@@ -121,3 +121,20 @@ export interface TermStatus extends TermReport {
    */
   readonly margin: number | undefined
 }
+
+/**
+ * Returns the removed replicas for which the election of a primary still waits, because they may hold acknowledged
+ * writes that no voter has. The next roster in the log gives up their data, unless it makes them voters again.
+ */
+export function awaitedReplicas(
+  statuses: ReadonlyArray<{
+    readonly applied: number
+    readonly term?: Pick<TermStatus, "inSync" | "leased"> | undefined
+  }>,
+  voters: ReadonlyArray<ReplicaId>,
+): ReadonlyArray<ReplicaId> {
+  if (statuses.some(({ term }) => term?.leased === true)) return []
+  const inSync = statuses.toSorted((a, b) => b.applied - a.applied)[0]?.term?.inSync ?? []
+  const removed = inSync.filter((replica) => !voters.includes(replica))
+  return removed.length < inSync.length ? removed : [] // the in-sync set never becomes empty
+}

@@ -8,7 +8,7 @@ import {
   CORE_ENTRIES,
   unlessMalformed,
 } from "@lockstep/core"
-import type { ReplicationMode } from "@lockstep/replication"
+import { type ReplicationMode, awaitedReplicas } from "@lockstep/replication"
 import type { SimulatedLog } from "./log.ts"
 import type { SimulatedNetwork } from "./network.ts"
 import type { Random } from "../scheduler/random.ts"
@@ -148,8 +148,8 @@ export class SimulatedOperator {
   }
 
   /**
-   * Returns the roster after the change, or undefined if the change is impossible or would leave too few
-   * healthy voters.
+   * Returns the roster after the change, or undefined if the change is impossible or `changeMembership` would
+   * refuse it.
    */
   #nextRoster({ kind, target }: MembershipChange, current: Roster): Roster | undefined {
     const { random, mode, replicas } = this.#options
@@ -172,6 +172,10 @@ export class SimulatedOperator {
     }
     const margin = [...voters].filter((voter) => this.#isHealthy(voter)).length - mode.quorum
     if (margin < 0) return undefined
+    const statuses = all.flatMap(({ isUp, protocol }) =>
+      isUp && protocol !== undefined ? [protocol.status] : [],
+    )
+    if (awaitedReplicas(statuses, current.voters).some((replica) => !voters.has(replica))) return undefined
     return { epoch: Epoch(current.epoch + 1), voters: [...voters], standbys: [...standbys] }
   }
 
