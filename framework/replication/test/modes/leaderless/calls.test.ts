@@ -42,6 +42,19 @@ describe("a command", () => {
     expect(value(call)).toBe(1)
   })
 
+  it("that waits for a full window is sent after earlier queries, and before later ones", () => {
+    const group = new Quorums(Tallies, { limits: { windowMax: 1, deadlineMs: 1000 } })
+    group.client.issue("get", "a")
+    group.client.flush()
+    const earlier = group.client.issue("get", "a")
+    group.tick(1)
+    group.client.issue("add", "a", "x")
+    group.tick(200) // the next query is too late to join the earlier query's batch
+    const later = group.client.issue("get", "a")
+    group.run()
+    expect([value(earlier), value(later)]).toEqual([0, 1])
+  })
+
   it("is not executed without a read quorum", () => {
     const group = new Quorums(Tallies)
     for (const name of group.of("a").slice(1)) group.stop(name)
