@@ -19,11 +19,6 @@ it(
   },
 )
 
-it("names the overload if declined attempts have left a command's last attempt no time", () => {
-  const world = { from: 138_518_002_231, count: 1, limits: { mode: "leaderless" } }
-  expect(replays(runJob(world), world)).toEqual([])
-})
-
 it("does not let queries starve a command while the window is full", () => {
   const world = { from: 138_518_003_718, count: 1, limits: { mode: "leaderless" } }
   expect(replays(runJob(world), world)).toEqual([])

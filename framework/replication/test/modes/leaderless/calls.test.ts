@@ -28,6 +28,17 @@ describe("a command", () => {
     expect(group.asks("get", "a")).toBe(1)
   })
 
+  it("whose last attempt runs out of time names the reason why an earlier one was declined", () => {
+    const group = new Quorums(Tallies)
+    group.lose(["Read"])
+    const call = group.call("add", "a", "x")
+    group.advance(4000)
+    group.lose(["Written"])
+    const { error } = group.ended(call)
+    expect(error).toBeInstanceOf(OutcomeUnknown)
+    expect(error?.message).toMatch(/In an earlier attempt, r\d could not read the actor's state/)
+  })
+
   it("completes within a second when its only witness dies", () => {
     const group = new Quorums(Tallies)
     const [, second, third] = group.of("a")
