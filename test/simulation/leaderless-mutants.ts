@@ -111,7 +111,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
     file: "replication/src/crdt/map-node.ts",
     find: "return [name, this.at(name).merged(their, ours, theirs)]",
     replace: "return [name, this.get(name)?.merged(their, ours, theirs) ?? their]",
-    seed: 31,
+    seed: 58,
     seedsMax: 1500,
     mode: "leaderless",
   },
