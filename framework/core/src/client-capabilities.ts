@@ -1,7 +1,7 @@
-// Clients show in their ids which outcomes and replies they can read. Replicas of every version accept any id, but would reject
-// a new field in a batch. Replicas vote on outcomes that depend on these tests, so never change one.
+// Clients show in their ids which outcomes and replies they can read. Replicas of every version accept any id, but
+// would reject a new field in a batch. Replicas vote on outcomes that depend on these tests, so never change one.
 
-/** A client puts these letters after its caller name: `<caller>--rqh…`. Earlier versions have hexadecimal digits there. */
+/** A client puts these letters after its caller name and `--`. In place of newer letters, an id has hex digits. */
 export const CLIENT_CAPABILITY_MARKS = "rqh"
 
 /** The outcomes and replies that earlier clients cannot read. The id of the in-memory client ends in `memory`. */

@@ -140,7 +140,7 @@ export function encodeVote(
  * therefore split at the same offsets.
  */
 export function splitVote(message: Uint8Array, bytesMax: number): ReadonlyArray<Uint8Array> {
-  const vote = bytesMax >= 2 * VOTE_PART_BYTES_MAX ? undefined : tryDecodeVote(message)
+  const vote = bytesMax >= 2 * VOTE_PART_BYTES_MAX ? undefined : unlessMalformed(() => decodeVote(message))
   if (vote === undefined || (vote.parts <= 1 && message.length <= bytesMax)) return [message]
   const { replica, bytes } = vote
   const statement = Buffer.from(vote.statement, "latin1")
@@ -155,10 +155,6 @@ export function splitVote(message: Uint8Array, bytesMax: number): ReadonlyArray<
     // Drop the span ids if they do not fit: tracing must not make a call fail.
     return traced.length <= bytesMax ? traced : encodePart({ ...header, spans: undefined }, piece)
   })
-}
-
-function tryDecodeVote(message: Uint8Array): Vote | undefined {
-  return unlessMalformed(() => decodeVote(message))
 }
 
 /** Decodes a vote message. The returned `bytes` are a view of the input. Throws {@link Malformed}. */

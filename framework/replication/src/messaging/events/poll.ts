@@ -2,7 +2,6 @@ import { unlessMalformed } from "@lockstep/core"
 import {
   bytes,
   client,
-  type Codec,
   type CodecValue,
   decode,
   encode,
@@ -53,7 +52,7 @@ export function encodeEventPoll(poll: EventPoll): Buffer {
 
 /** Returns undefined if the bytes are malformed. */
 export function decodeEventPoll(encoded: Uint8Array): EventPoll | undefined {
-  return tryDecode(pollCodec, encoded)
+  return unlessMalformed(() => decode(pollCodec, encoded))
 }
 
 export function encodeEventReply(reply: EventReply): Buffer {
@@ -62,9 +61,5 @@ export function encodeEventReply(reply: EventReply): Buffer {
 
 /** Returns undefined if the bytes are malformed. */
 export function decodeEventReply(encoded: Uint8Array): EventReply | undefined {
-  return tryDecode(replyCodec, encoded)
-}
-
-function tryDecode<Value>(codec: Codec<Value>, encoded: Uint8Array): Value | undefined {
-  return unlessMalformed(() => decode(codec, encoded))
+  return unlessMalformed(() => decode(replyCodec, encoded))
 }

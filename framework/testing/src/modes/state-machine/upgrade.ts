@@ -2,7 +2,6 @@ import type { ActorDefinition } from "@lockstep/actor"
 import {
   decodeEnvelope,
   type Entry,
-  type Envelope,
   schemaRejectionReason,
   OPERATOR_SOURCE,
   type ReplicaId,
@@ -150,7 +149,7 @@ export class SimulatedUpgrade {
     const held = new Map<string, Set<string>>()
     const voters = this.#options.voters()
     for (const { payload, source } of entries) {
-      const envelope = tryDecodeEnvelope(payload)
+      const envelope = unlessMalformed(() => decodeEnvelope(payload))
       if (envelope?._tag !== "Attestation" || envelope.seq !== upgradeSeq || !envelope.durable) continue
       if (source !== `replica.${envelope.replica}` || !voters.includes(envelope.replica)) continue
       const holders = held.get(envelope.state) ?? new Set()
@@ -205,15 +204,11 @@ export function latestSchemaIn(entries: ReadonlyArray<Entry>): {
   let current: Schema = { number: 0, versions: new Map() }
   let at = 0
   for (const { payload, source, seq } of entries) {
-    const envelope = tryDecodeEnvelope(payload)
+    const envelope = unlessMalformed(() => decodeEnvelope(payload))
     if (envelope?._tag !== "Upgrade") continue
     if (schemaRejectionReason(envelope.schema, { source, current }) !== undefined) continue
     current = envelope.schema
     at = seq
   }
   return { schema: current, seq: at }
-}
-
-function tryDecodeEnvelope(payload: Uint8Array): Envelope | undefined {
-  return unlessMalformed(() => decodeEnvelope(payload))
 }
