@@ -30,6 +30,10 @@ describe("the multi-master mode in hundreds of simulated worlds", () => {
     expect(runJob({ ...slice, from: 8110, count: 1 }).failed).toEqual([])
   })
 
+  it("explains a timeout at a replica that catches up with the session too late", () => {
+    expect(runJob({ ...slice, from: 424_242_001_128, count: 1 }).failed).toEqual([])
+  })
+
   it("encounters every kind of fault", () => {
     const kinds = Object.keys(done.totals.faults)
     expect(kinds.filter((kind) => kind.startsWith("message "))).toHaveLength(3)

@@ -8,7 +8,8 @@ import {
   SESSION_LIMITS,
   SessionExpired,
 } from "@lockstep/core"
-import { MultiMasterReply, MultiMasterRequest } from "@lockstep/replication"
+import { MultiMasterReply, MultiMasterRequest, type ReplicaInput } from "@lockstep/replication"
+import type { VersionVector } from "@lockstep/replication/crdt"
 import { decode } from "@lockstep/core/codec"
 import type { CallRecord } from "../../cluster/caller.ts"
 import type { Findings } from "../../world-checks/findings.ts"
@@ -36,6 +37,12 @@ interface Period {
   untilMs: number
 }
 
+/** A request that waits at a replica for writes that its client has seen. `untilMs` grows while it waits. */
+interface Hold extends Period {
+  readonly client: string
+  readonly seen: VersionVector
+}
+
 /**
  * Checks that every error returned to a caller can be attributed to a fault. A network partition between
  * replicas does not by itself justify an unanswered call, because each replica serves calls independently.
@@ -57,6 +64,9 @@ export class MultiMasterAvailabilityChecker {
    * missing writes that the client had already seen.
    */
   readonly #behindAtMs = new Map<string, Array<number>>()
+  readonly #holds: Array<Hold> = []
+  /** For each replica, the elements of `#holds` that have not ended. */
+  readonly #openHolds = new Map<ReplicaId, ReadonlyArray<Hold>>()
 
   constructor(world: World<CrdtScenario>) {
     this.#world = world
@@ -85,6 +95,25 @@ export class MultiMasterAvailabilityChecker {
     const requests = this.#requests.get(client) ?? []
     requests.push({ replica, atMs: this.#world.schedule.nowMs })
     this.#requests.set(client, requests)
+  }
+
+  /**
+   * Measures how long requests wait for writes that their clients have seen. Call before each step of a
+   * replica. `hasApplied` tells whether that replica has the given writes.
+   */
+  onInput(replica: ReplicaId, input: ReplicaInput, hasApplied: (writes: VersionVector) => boolean): void {
+    const { nowMs } = this.#world.schedule
+    const open = (this.#openHolds.get(replica) ?? []).filter(
+      ({ fromMs, seen }) => nowMs <= fromMs + HOLD_MS && !hasApplied(seen),
+    )
+    for (const hold of open) hold.untilMs = nowMs
+    const request = input._tag === "Message" ? decode(MultiMasterRequest, input.bytes) : undefined
+    if (request?._tag === "Execute" && !hasApplied(request.seen.vector)) {
+      const hold = { client: request.client, seen: request.seen.vector, fromMs: nowMs, untilMs: nowMs }
+      this.#holds.push(hold)
+      open.push(hold)
+    }
+    this.#openHolds.set(replica, open)
   }
 
   onReply(client: string, bytes: Uint8Array): void {
@@ -132,6 +161,18 @@ export class MultiMasterAvailabilityChecker {
     return this.#behindAtMs.get(client)?.some((atMs) => atMs >= fromMs && atMs <= untilMs + HOLD_MS) === true
   }
 
+  /**
+   * Returns whether a replica held one of the client's requests until less than a round trip before the end
+   * of the period. The reply then comes too late, even if the replica catches up and refuses nothing.
+   */
+  #wasHeldToTheEnd(client: string, { untilMs }: Period): boolean {
+    const { latencyMs = 0, delayMeanMs } = this.#world.scenario.network
+    const lastChanceMs = untilMs - 2 * (latencyMs + delayMeanMs)
+    return this.#holds.some(
+      (hold) => hold.client === client && hold.fromMs <= untilMs && hold.untilMs >= lastChanceMs,
+    )
+  }
+
   #explain(error: LockstepError, client: string, period: Period, lossAtMs: number): string | undefined {
     const { replicas, scenario } = this.#world
     if (error instanceof SessionExpired && isDeletingWorld(this.#world))
@@ -150,7 +191,7 @@ export class MultiMasterAvailabilityChecker {
       return "error: the replica serving the call failed"
     if (replicas.every(wasOut)) return "error: no replica is reachable"
     // the deadline passed while the replica held this call, or one that this call was queued behind
-    if (mayLag && this.#wasHeld(client, period)) return BEHIND
+    if (mayLag && (this.#wasHeld(client, period) || this.#wasHeldToTheEnd(client, period))) return BEHIND
     return scenario.sessionLimits.answerBytesMax < SESSION_LIMITS.answerBytesMax ? TABLE_FULL : undefined
   }
 

@@ -132,6 +132,14 @@ export class JournalTracker {
     return from.every((peer) => has.covers(owed.get(this.#disk(peer)) ?? has))
   }
 
+  /** Returns whether the replica has applied all of `writes`, even if its journal has not synced them yet. */
+  hasApplied(replica: number, writes: VersionVector): boolean {
+    const disk = this.#disk(replica)
+    const applied = disk.has.copy()
+    for (const { adds } of disk.writes) applied.merge(adds)
+    return applied.covers(writes)
+  }
+
   #reset(disk: TrackedDisk, has: VersionVector): void {
     const had = disk.has
     disk.has = has

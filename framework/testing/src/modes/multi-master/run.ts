@@ -126,6 +126,7 @@ export class MultiMasterRun implements ModeSpecificRunHooks {
       step: (protocol, input, { monotonicMs }) => {
         const wallMs = this.#sites.wallMs(index)
         journals.onInput(index, input)
+        this.availability.onInput(replica, input, (writes) => journals.hasApplied(index, writes))
         const outputs = protocol.step(input, { monotonicMs, wallMs })
         if (input._tag === "Executed") this.#checkStamps(outputs, wallMs + conflicts.clockErrorMs)
         if (input._tag === "Tick" && this.#starting.has(index)) this.#checkStart(index, protocol.status)
