@@ -23,3 +23,8 @@ it("does not let queries starve a command while the window is full", () => {
   const world = { from: 138_518_003_718, count: 1, limits: { mode: "leaderless" } }
   expect(replays(runJob(world), world)).toEqual([])
 })
+
+it("counts an increment that a substitute makes after the owners have compacted a deletion", () => {
+  const world = { from: 424_242_003_867, count: 1, limits: { mode: "leaderless" } }
+  expect(replays(runJob(world), world)).toEqual([])
+})

@@ -144,6 +144,27 @@ describe.each(Object.entries(MODES))("deletion in the %s mode", (_, create) => {
   })
 })
 
+describe("compaction with sloppy quorums", () => {
+  it("keeps deleted counter sums, so that a substitute's later increment counts", () => {
+    const cluster = new Quorums(Account, { ...OPTIONS, n: 2, r: 1, w: 1, sloppy: true })
+    const [first, second, substitute] = cluster.of("ann")
+    ask(cluster, "add", "ann", 5, "old")
+    ask(cluster, "close", "ann")
+    const caveats = compact(cluster, [first, second])
+    cluster.network.partition([
+      [CLIENT, substitute],
+      [first, second],
+    ])
+    cluster.renewClient()
+    ask(cluster, "add", "ann", 1, "new")
+    cluster.heal()
+    expect(ask(cluster, "get", "ann")).toBe("1 new")
+    expect(caveats).toEqual(
+      Array(2).fill(expect.stringMatching(/sums of 1 deleted actor, .* sloppy quorums/)),
+    )
+  })
+})
+
 describe("listing in the leaderless mode", () => {
   it("gives each key once over several pages, with a stale owner and during a rebalance", () => {
     const cluster = new Quorums(Account, { replicas: 5 })

@@ -8,6 +8,7 @@ import type { QuorumWrite, QuorumWriter } from "./write-rounds.ts"
 /** Maximum number of actors that one tick examines, and the pause before an actor is examined again. */
 const SEALS_PER_TICK = 256
 const RETRY_MS = 250
+const SLOPPY_CAVEAT = "at any time with sloppy quorums"
 
 interface Parts {
   readonly antiEntropy: AntiEntropy
@@ -19,6 +20,9 @@ interface Parts {
  * Prepares a leaderless replica for erasure. The replica first runs anti-entropy with every other voter, and so
  * obtains every deletion. It hands off the rows of other owners. It then seals each deleted counter, once all
  * owners have confirmed that they know of no concurrent write.
+ *
+ * A group with sloppy quorums seals nothing. A substitute may execute a command without the actor's row at any
+ * later time. Its increment is then concurrent with the deletion, and a seal would drop it.
  */
 export class LeaderlessErasure implements ErasureSteps {
   readonly #state: LeaderlessReplicaState
@@ -34,10 +38,11 @@ export class LeaderlessErasure implements ErasureSteps {
 
   prepare(): string | undefined {
     const { antiEntropy, handoff } = this.#parts
-    const { store, nowMs } = this.#state
+    const { store, nowMs, rules } = this.#state
     if (antiEntropy.demanded.length > 0) return unheardCaveat(antiEntropy.demanded)
     if (handoff.foreign > 0) return `still holds ${handoff.foreign} of the actors that other replicas own`
     const unsealed = (this.#unsealed ??= new Map(store.actorsWithDeletedSums().map((id) => [id, nowMs])))
+    if (rules.sloppy && unsealed.size > 0) return `${deletedSumsCaveat(unsealed.size)} ${SLOPPY_CAVEAT}`
     let left = SEALS_PER_TICK
     for (const [id, dueMs] of unsealed) {
       if (nowMs < dueMs || left-- === 0) break
@@ -54,7 +59,7 @@ export class LeaderlessErasure implements ErasureSteps {
     return this.#state.store.erase()
   }
 
-  /** A substitute or a former owner may hold a concurrent write that no owner knows yet. */
+  /** A former owner may hold a concurrent write that no owner knows yet. */
   get #maySeal(): boolean {
     const { isReady, isFilled, diskError, capabilities, placement, peers, replica, isPeerFilled } =
       this.#state
