@@ -28,3 +28,8 @@ it("counts an increment that a substitute makes after the owners have compacted 
   const world = { from: 424_242_003_867, count: 1, limits: { mode: "leaderless" } }
   expect(replays(runJob(world), world)).toEqual([])
 })
+
+it("tells apart two calls that drew the same random name", () => {
+  const world = { from: 424_242_004_733, count: 1, limits: { mode: "leaderless" } }
+  expect(replays(runJob(world), world)).toEqual([])
+})

@@ -150,10 +150,13 @@ function checkEffects(
   observed: ReturnType<LeaderlessRun["recorder"]["lookUp"]>,
   findings: Findings,
 ): ReadonlyArray<CallWithSeenWrites> {
-  const byName = Map.groupBy(observed, ({ name }) => name)
+  // Two calls may draw the same name. All executions of one call also share its actor and other arguments.
+  const byCall = Map.groupBy(observed, ({ key, name, act, of, amount }) =>
+    [key, name, act, of, amount].join(),
+  )
   const commands = records.map((record) => ({
     record,
-    ops: byName.get(String(record.call.args[0])) ?? [],
+    ops: byCall.get([record.call.key, ...record.call.args.map(String)].join()) ?? [],
   }))
   findings.report(
     "no command is applied twice",
