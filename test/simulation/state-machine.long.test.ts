@@ -36,3 +36,8 @@ describe("the state machine mode in hundreds of simulated worlds", () => {
     ])
   })
 })
+
+it("serves calls again if a voter takes its last checkpoint while it replays the entries after a cutover", () => {
+  const world = { from: 424_242_000_847, count: 1, limits: { mode: "state-machine" } }
+  expect(replays(runJob(world), world)).toEqual([])
+})

@@ -349,13 +349,13 @@ export class CheckpointTracker {
     const { epoch } = position.roster
     const { state } = changes
     const isKept = this.#shards === 0 || slot >= 0
-    // Withheld batches may wait for this checkpoint, and in an idle group no call would bring another.
-    const mayReleaseBatches = this.#outbox !== undefined && position.builds !== undefined
+    // Withheld results and messages may wait for this checkpoint, and the next one may be far away.
+    const mayRelease = position.builds !== undefined
     this.#taken.set(seq, {
       chain,
       state,
       isReplayed,
-      isAwaited: isAwaited || since === seq || mayReleaseBatches,
+      isAwaited: isAwaited || since === seq || mayRelease,
       epoch,
       isKept,
       durable: false,
