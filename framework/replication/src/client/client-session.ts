@@ -133,12 +133,12 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
    * many batches are in flight. If commands are queued and no session is open, the returned batch is a
    * request to open a session.
    */
-  next(nowMs: number, order: "queries-first" | "oldest-first" = "queries-first"): Sent | undefined {
+  next(nowMs: number): Sent | undefined {
     const { commands, queries } = this.#queues
     for (const { reads, queue } of queries) {
       if (queue.isEmpty || !this.#window.admits(this.#windowUsed)) continue
       // With a full window, a stream of queries would otherwise starve commands.
-      const defersToCommands = order === "oldest-first" && commands.firstDeadlineMs < queue.firstDeadlineMs
+      const defersToCommands = commands.firstDeadlineMs < queue.firstDeadlineMs
       if (!defersToCommands || !this.#window.admits(this.#windowUsed, this.#countPrompt))
         return this.#seal(queue, NO_SESSION, reads)
     }

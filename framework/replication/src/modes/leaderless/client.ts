@@ -164,8 +164,7 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
     if (!this.busy) return
     if (nowMs >= this.#probeAtMs || this.#replyBytes >= PROBE_BYTES) this.#probe()
     for (const batch of session.inFlight.values()) if (nowMs >= batch.retryAtMs) this.#send(batch)
-    const next = (): InFlightBatch<Call> | undefined => session.next(nowMs, "oldest-first")
-    for (let batch = next(); batch !== undefined; batch = next())
+    for (let batch = session.next(nowMs); batch !== undefined; batch = session.next(nowMs))
       // Replicas deduplicate by attempt, not by command number, so the session opens locally.
       if (batch.kind === "opening") session.handleOpened(batch, SessionId(1))
       else this.#send(batch)

@@ -144,8 +144,7 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
     if (this.#selector.place === undefined) return this.#locate(nowMs)
     if (this.#selector.shouldSearchForLocal(nowMs)) this.#survey(nowMs)
     const session = this.#session
-    const next = (): InFlightBatch<Call> | undefined => session.next(nowMs, "oldest-first")
-    for (let batch = next(); batch !== undefined; batch = next())
+    for (let batch = session.next(nowMs); batch !== undefined; batch = session.next(nowMs))
       // the session id is derived from the client id, so opening a session needs no round trip
       if (batch.kind === "opening")
         session.handleOpened(batch, deriveSessionId(this.#options.client, batch.number))

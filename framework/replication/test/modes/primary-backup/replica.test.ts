@@ -233,6 +233,21 @@ describe("an asynchronous primary", () => {
   })
 })
 
+it("a client with a full window sends a command after earlier queries, and before later ones", () => {
+  const group = new Cluster(synchronous, { limits: { windowMax: 1, deadlineMs: 1000 } })
+  group.advance(1000)
+  group.call("add", "a", 1)
+  group.client.issue("get", "a")
+  group.client.flush()
+  const earlier = group.client.issue("get", "a")
+  group.tick(1)
+  group.client.issue("add", "a", 1)
+  group.tick(200) // the next query is too late to join the earlier query's batch
+  const later = group.client.issue("get", "a")
+  group.run()
+  expect([earlier, later]).toEqual([returned(1), returned(2)])
+})
+
 describe("a planned hand-over", () => {
   it.each(SETTINGS)("loses no write and fails no call ($clientKey)", (mode) => {
     const { group, primary, first } = startGroup(mode)
