@@ -41,3 +41,8 @@ it("serves calls again if a voter takes its last checkpoint while it replays the
   const world = { from: 424_242_000_847, count: 1, limits: { mode: "state-machine" } }
   expect(replays(runJob(world), world)).toEqual([])
 })
+
+it("expects no call during the faults if the only client loses three openings in a row", () => {
+  const world = { from: 424_242_004_527, count: 1, limits: { mode: "state-machine" } }
+  expect(replays(runJob(world), world)).toEqual([])
+})

@@ -227,7 +227,9 @@ function checkProgress(run: StateMachineRun): ReadonlyArray<string> {
     .reduce((sum, fault) => sum + Math.min(4 * fault.durationMs, durationMs - fault.atMs), 0)
   // if every correct replica is needed for a quorum, one delayed message can block a call for seconds
   const { liars, faults, network } = run.world.scenario
-  const mayWait = network.straggling > 0 && liars.length >= faults
+  const mayStraggle = network.straggling > 0 && liars.length >= faults
+  // a client doubles its wait after each lost opening, and only another client could make up for that
+  const mayWait = mayStraggle || (network.loss > 0 && run.world.clients.length === 1)
   const floor = cutOffMs < durationMs / 10 && !mayWait ? run.world.clients.length : 0
   return answered < floor
     ? [`only ${answered} calls completed during the fault phase; expected at least ${floor}`]
