@@ -191,7 +191,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     file: REPLICA,
     find: 'return this.#isIn("Following")\n',
     replace: "return true\n",
-    seed: 44,
+    seed: 175,
     seedsMax: 1500,
   },
   {

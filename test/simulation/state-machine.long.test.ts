@@ -42,7 +42,7 @@ it("serves calls again if a voter takes its last checkpoint while it replays the
   expect(replays(runJob(world), world)).toEqual([])
 })
 
-it("expects no call during the faults if the only client loses three openings in a row", () => {
+it("expects no call during the faults if the only client loses its first openings", () => {
   const world = { from: 424_242_004_527, count: 1, limits: { mode: "state-machine" } }
   expect(replays(runJob(world), world)).toEqual([])
 })
