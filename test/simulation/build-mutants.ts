@@ -48,7 +48,7 @@ export const BUILD_MUTANTS: ReadonlyArray<Mutant> = [
     file: STATED,
     find: "    this.#certificates.read(reader)\n    reader.end()",
     replace: "",
-    seed: 574,
+    seed: 619,
     seedsMax: 3000,
   },
 ]

@@ -15,6 +15,7 @@ import {
   type BuildAnnouncementEntry,
   type Schema,
   writeBuild,
+  semanticsVersionOf,
 } from "@lockstep/core"
 import { CheckpointAttestationTally, type StableCheckpoint } from "./attestation-tally.ts"
 import { type StateMachineEnvelope } from "./entries.ts"
@@ -217,13 +218,14 @@ export class ActiveBuildTracker {
   /**
    * Handles a checkpoint that is taken before the first build is active. Such a checkpoint holds no
    * announcements, so a replica that restarts from it would miss an activation that rests on earlier ones. The
-   * voters must therefore confirm again. This applies only to builds with messaging, because earlier versions
-   * of Lockstep have activated other builds without it. Returns true if a confirmation was withdrawn.
+   * voters must therefore confirm again. Builds of execution rules 3 and earlier do so only if they have messaging.
+   * Returns true if a confirmation was withdrawn.
    */
   withdrawConfirmations(): boolean {
     if (this.#stated !== undefined) return false
     const confirmed = [...this.#announcements].filter(
-      ([, { knowsAll, build }]) => knowsAll && build.classes.has(OUTBOX_CLASS.type),
+      ([, { knowsAll, build }]) =>
+        knowsAll && (semanticsVersionOf(build) >= 4 || build.classes.has(OUTBOX_CLASS.type)),
     )
     for (const [replica, announcement] of confirmed)
       this.#announcements.set(replica, { ...announcement, knowsAll: false })

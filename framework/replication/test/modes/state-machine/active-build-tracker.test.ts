@@ -65,6 +65,20 @@ describe("the active build", () => {
     expect(log.runs(r0, A).stated.statement).toMatchObject({ build: A, since: 0, at: 4 })
   })
 
+  it("is confirmed again after a checkpoint, because a replica that starts from it knows no announcements", () => {
+    const log = new TestLog().runs(r0, A).runs(r1, A)
+    expect(log.stated.withdrawConfirmations()).toBe(true)
+    expect(log.runs(r2, A).build).toBeUndefined()
+    expect(log.runs(r0, A).runs(r1, A).build).toBe(A.digest)
+  })
+
+  it("of Lockstep 0.1.0 is set at the entry at which that version has set it", () => {
+    const old = { ...A, parts: new Map([["framework", "3"]]) }
+    const log = new TestLog().runs(r0, old).runs(r1, old)
+    expect(log.stated.withdrawConfirmations()).toBe(false)
+    expect(log.runs(r2, old).build).toBe(A.digest)
+  })
+
   it("stays the same while too few replicas run another build", () => {
     const log = settled().runs(r0, B).call().hold(5, r1, r2)
     expect(log.build).toBe(A.digest)
