@@ -223,13 +223,19 @@ export class ActiveBuildTracker {
    */
   withdrawConfirmations(): boolean {
     if (this.#stated !== undefined) return false
-    const confirmed = [...this.#announcements].filter(
-      ([, { knowsAll, build }]) =>
-        knowsAll && (semanticsVersionOf(build) >= 4 || build.classes.has(OUTBOX_CLASS.type)),
-    )
-    for (const [replica, announcement] of confirmed)
-      this.#announcements.set(replica, { ...announcement, knowsAll: false })
-    return confirmed.length > 0
+    let isWithdrawn = false
+    for (const [replica, announcement] of this.#announcements) {
+      const isEarlier = semanticsVersionOf(announcement.build) < 4
+      if (isEarlier && !announcement.build.classes.has(OUTBOX_CLASS.type)) continue
+      isWithdrawn ||= announcement.knowsAll
+      // A restarted replica cannot tell which later announcements are stale, so none may count as stale.
+      this.#announcements.set(replica, {
+        ...announcement,
+        knowsAll: false,
+        at: isEarlier ? announcement.at : 0,
+      })
+    }
+    return isWithdrawn
   }
 
   /** Switches to a new roster. */

@@ -72,6 +72,14 @@ describe("the active build", () => {
     expect(log.runs(r0, A).runs(r1, A).build).toBe(A.digest)
   })
 
+  it("is set at the same entry by a replica that starts from a checkpoint, even after a delayed announcement", () => {
+    const whole = new TestLog().runs(r0, A).runs(r1, A)
+    whole.stated.withdrawConfirmations()
+    const restarted = Object.assign(new TestLog(), { seq: whole.seq })
+    for (const log of [whole, restarted]) log.runs(r0, A, { seen: 0 }).runs(r1, A).runs(r2, A)
+    expect([whole.stated.statement?.at, restarted.stated.statement?.at]).toEqual([5, 5])
+  })
+
   it("of Lockstep 0.1.0 is set at the entry at which that version has set it", () => {
     const old = { ...A, parts: new Map([["framework", "3"]]) }
     const log = new TestLog().runs(r0, old).runs(r1, old)
