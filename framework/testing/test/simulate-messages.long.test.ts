@@ -129,7 +129,7 @@ describe.each([
       commands: [(visit) => visit.enter()],
       invariants: { observed: ({ starts }) => seen.add(starts).size > 0 },
       spanMs: 1800 * 24 * 3_600_000,
-      seeds: 1,
+      seeds,
     })
     expect(seen).toContain(2)
   })
