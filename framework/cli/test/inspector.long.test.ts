@@ -155,9 +155,13 @@ describe("inspecting an actor", { timeout: 120_000 }, () => {
     const { client, inspector, hosts } = group
     for (const key of ["ada", "bo", "ben", "gone"]) await client.actor(Alarm, key).set(`wake ${key}`)
     await client.actor(Alarm, "gone").close()
+    // The number of actors does not show that a replica has caught up, because a deletion lowers it.
+    const positions = () =>
+      [...hosts.values()].map(({ status }) => status.map((one) => one.term?.committed ?? one.applied).join())
+    await expect.poll(() => new Set(positions()).size, POLL).toBe(1)
     const actors = () =>
       [...hosts.values()].map(({ status }) => status.reduce((sum, one) => sum + one.actors, 0))
-    await expect.poll(actors, POLL).toEqual([3, 3, 3])
+    expect(actors()).toEqual([3, 3, 3])
     const before = constructed
     const ada = await inspector.actor("Alarm", "ada")
     expect(ada.verdict).toBe("equal")
