@@ -57,7 +57,7 @@ export class Deployed implements AsyncDisposable {
   /** Runs `lockstep`, asserts exit code 0 and returns stdout. */
   async succeed(...args: ReadonlyArray<string>): Promise<string> {
     const { code, stdout, stderr } = await this.project.run(...args)
-    expect({ code, stderr: code === 0 ? "" : stderr }).toEqual({ code: 0, stderr: "" })
+    expect(code, `lockstep ${args.join(" ")}\n${stdout}${stderr}`).toBe(0)
     return stdout
   }
 
