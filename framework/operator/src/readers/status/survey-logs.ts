@@ -26,7 +26,7 @@ export interface LogState {
 export interface LogReading {
   readonly log: LogState
   readonly logId: string
-  /** The servers whose copies are behind, although they are in contact with the leader. */
+  /** The servers whose copies are behind, unless they are offline or have fallen silent. */
   readonly trailing: ReadonlyArray<string>
 }
 
@@ -101,9 +101,9 @@ export async function readLog(connection: Connection, group: string, partition: 
     copiesWanted: config.num_replicas,
     copies: [...(leader ? [{ server: leader, isLeader: true, isCurrent: true, lag: 0 }] : []), ...followers],
   }
-  // `active` is 0 for a follower that the leader has never heard from
+  // An `active` of 0 does not prove silence: the follower may have answered while the leader was reporting.
   const trailing = peers.filter(
-    ({ current, offline, active }) => !current && !offline && active > 0 && active < CONTACT_NS_MAX,
+    ({ current, offline, active }) => !current && !offline && active < CONTACT_NS_MAX,
   )
   return { log, logId: parseLogIdentity(config.metadata).logId, trailing: trailing.map(({ name }) => name) }
 }
