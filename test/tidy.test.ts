@@ -18,6 +18,13 @@ describe("replicated code", () => {
     expect(files.flatMap(ambient)).toEqual([])
   })
 
+  it("enters the determinism guard only through runUserCode", () => {
+    const files = within(/^(framework|services)\/[^/]+\/src\//).filter(
+      ({ path }) => path !== "framework/actor/src/user-code.ts",
+    )
+    expect(files.flatMap((file) => file.matching(/[gG]uard\.(enter|leave)\b/))).toEqual([])
+  })
+
   it("does not wait: core and the protocols are synchronous", () => {
     expect(within(/^framework\/(core|replication)\/src\//).flatMap(waiting)).toEqual([])
   })

@@ -1,8 +1,8 @@
 import { Unsupported } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
-import { determinismGuard } from "./guard.ts"
 import { WrongBuild } from "./migration.ts"
 import { EncodedActor, type ActorDecodedFromRow, FrozenActor, encodeActorRow } from "./row.ts"
+import { constructActor } from "./user-code.ts"
 
 /**
  * Decodes a stored actor (`row`) on a primary replica. The class may have gained fields since the row was
@@ -18,11 +18,11 @@ export function decodeActorAddingMissingFields(
   definition: ActorDefinition,
   row: Uint8Array,
 ): ActorDecodedFromRow & { readonly row: Uint8Array } {
-  const { type, version, actorClass } = definition
+  const { type, version } = definition
   const { actor, answers } = new EncodedActor(row).activate(definition, { runs: 1 })
   const missing = requiredFields(definition).filter((name) => !Object.hasOwn(actor, name))
   if (missing.length === 0 || actor instanceof FrozenActor) return { actor, answers, row }
-  const fresh = determinismGuard.silently(() => new actorClass())
+  const fresh = constructActor(definition)
   const undeclared = Object.keys(actor).find((name) => !Object.hasOwn(fresh, name))
   if (undeclared !== undefined)
     throw new WrongBuild(
@@ -52,7 +52,7 @@ function requiredFields(definition: ActorDefinition): ReadonlyArray<string> {
   for (let at: unknown = definition.actorClass; typeof at === "function"; at = Object.getPrototypeOf(at))
     source += Function.prototype.toString.call(at)
   const deleted = new Set([...source.matchAll(DELETES_FIELD)].map(([, name]) => name))
-  const fresh = DELETES_ANY.test(source) ? {} : determinismGuard.silently(() => new definition.actorClass())
+  const fresh = DELETES_ANY.test(source) ? {} : constructActor(definition)
   const required = Object.entries(fresh).flatMap(([name, value]) =>
     value === undefined || deleted.has(name) ? [] : name,
   )

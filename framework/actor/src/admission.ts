@@ -3,7 +3,6 @@ import { accessDenialReason, type CallerIdentityMode, callerNameOf, messageDenia
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 import { argumentCountProblem, readArguments } from "./argument-bytes.ts"
 import type { ExecutionRules } from "./execution-rules.ts"
-import { determinismGuard } from "./guard.ts"
 import {
   argumentsOf,
   type IdempotencyCache,
@@ -12,7 +11,8 @@ import {
 } from "./idempotency.ts"
 import type { ReceivedMessage } from "./messaging.ts"
 import { FrozenActor } from "./row.ts"
-import { validateArgumentsAtReplica } from "./validation/enforcement.ts"
+import { SCHEMA_THREW, validateArgumentsAtReplica } from "./validation/enforcement.ts"
+import { runUserCode, type UserCodeSite } from "./user-code.ts"
 
 // Replicas vote on the refusals in this file, and so on the order of its checks. Change either only with
 // `SEMANTICS_VERSION`.
@@ -63,8 +63,10 @@ interface AdmissionOptions {
  */
 export class Admission {
   readonly #options: AdmissionOptions
+  readonly #site: SchemaSite
 
   constructor(options: AdmissionOptions) {
+    this.#site = new SchemaSite(options)
     this.#options = options
   }
 
@@ -110,12 +112,11 @@ export class Admission {
   }
 
   /** Applies the method's schemas, and writes default values into `args`. */
-  validate({ member, rules }: CalledMethod, args: Array<unknown>): Refusal | undefined {
+  validate(method: CalledMethod, args: Array<unknown>): Refusal | undefined {
+    const { member, rules } = method
     if (!rules.validatesArguments) return undefined
-    const isGuarded = this.#options.guardsSchemas && member.args !== undefined
-    if (isGuarded) determinismGuard.enter(inSchema)
-    const problem = validateArgumentsAtReplica(member, args)
-    if (isGuarded) determinismGuard.leave()
+    const problem =
+      member.args === undefined ? validateArgumentsAtReplica(member, args) : this.#site.validate(method, args)
     return problem === undefined ? undefined : new Refusal("InvalidArgument", problem)
   }
 }
@@ -126,8 +127,37 @@ function backlogRefusalOf({ kind }: ActorMethod, origin: CallOrigin): Refusal | 
   return new Refusal(...backloggedRefusalFor(origin.caller, backlog))
 }
 
-function inSchema(): string {
-  return "a schema"
+/** The site of the schemas that are running. One instance serves all calls. */
+class SchemaSite implements UserCodeSite {
+  readonly kind = "schema"
+  readonly key = undefined
+  readonly isDeterministic: boolean
+  #method: CalledMethod | undefined
+  #problem: string | undefined
+
+  constructor({ guardsSchemas }: AdmissionOptions) {
+    this.isDeterministic = guardsSchemas
+  }
+
+  get type(): string {
+    return this.#method?.definition.type ?? ""
+  }
+
+  get member(): string | undefined {
+    return this.#method?.member.name
+  }
+
+  /** Returns the reason why the arguments are invalid. The validators themselves judge a violation of determinism. */
+  validate(method: CalledMethod, args: Array<unknown>): string | undefined {
+    if (this.#method !== method) this.#method = method
+    this.#problem = SCHEMA_THREW
+    runUserCode(this, this.#validate, method.member, args)
+    return this.#problem
+  }
+
+  readonly #validate = (member: ActorMethod, args: Array<unknown>): void => {
+    this.#problem = validateArgumentsAtReplica(member, args)
+  }
 }
 
 const NO_KEYS =

@@ -17,6 +17,7 @@ import { actorFromState, encodedStateOf } from "./row.ts"
 import type { UndoLog } from "./undo-log.ts"
 import type { CalledMethod } from "./admission.ts"
 import { CURRENT_RULES } from "./execution-rules.ts"
+import { runUserCode, UserCodeFailure, type UserCodeSite } from "./user-code.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -65,22 +66,27 @@ export class CallRunner {
   ): ResidentActor | undefined {
     const { definition, residents } = target
     const name = `${definition.type}(${JSON.stringify(key)})`
-    let instance: object
-    let twin: object | undefined
-    determinismGuard.enter(() => `the constructor of ${name} at ${position.seq}`)
-    try {
-      instance = determinismGuard.silently(() => new definition.actorClass())
-      if (this.#checked) twin = determinismGuard.silently(() => new definition.actorClass())
-    } catch (error) {
-      const violation = determinismGuard.leave()
-      if (violation === undefined) this.#invoker.writeError(writer, target, key, position, error)
-      else writeRefusedOutcome(writer, "Nondeterminism", violation.message)
+    const site: UserCodeSite = {
+      kind: "constructor",
+      isDeterministic: true,
+      type: definition.type,
+      key,
+      member: undefined,
+      describe: () => `the constructor of ${name} at ${position.seq}`,
+    }
+    const made = runUserCode(site, () =>
+      determinismGuard.silently(() => ({
+        instance: new definition.actorClass(),
+        twin: this.#checked ? new definition.actorClass() : undefined,
+      })),
+    )
+    if (UserCodeFailure.is(made)) {
+      this.#invoker.writeFailure(writer, target, key, position, made)
       return undefined
     }
-    const violation = determinismGuard.leave()
+    const { instance, twin } = made
     const state = twin && encodedStateOf(instance)
-    if (violation !== undefined) writeRefusedOutcome(writer, "Nondeterminism", violation.message)
-    else if (state instanceof Unsupported) writeRefusedOutcome(writer, "StateUnsupported", state.message)
+    if (state instanceof Unsupported) writeRefusedOutcome(writer, "StateUnsupported", state.message)
     else if (state !== undefined && twin !== undefined && !hasState(twin, state))
       writeRefusedOutcome(
         writer,

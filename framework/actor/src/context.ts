@@ -63,6 +63,11 @@ export class CommandContext extends ActionContext implements ActorContext {
     this.#callers = callers
   }
 
+  /** Returns the method of a live context. Static, so that user code does not find it on its context. */
+  static scopeOf(context: CommandContext): CommandScope {
+    return context.scope()
+  }
+
   begin(position: CommandPosition, actor: { readonly key: string }, method: RunningMethod): void {
     // A batch's commands share one position object. Skip the store, whose GC write barrier costs a call into
     // V8.

@@ -5,7 +5,6 @@ import { type ClassMetadata, CLASS_METADATA_KEY, type ReplicatedOptions } from "
 import { classifyContextParameter } from "./context-parameter.ts"
 import { crdtAdapterOf } from "./crdt-adapter.ts"
 import { DURATION_HINT, millisecondsOf } from "./duration.ts"
-import { determinismGuard } from "./guard.ts"
 import { inheritsDecorator, type MethodMetadata, ownMethodMetadata } from "./method-metadata.ts"
 import { readMigrations } from "./migration.ts"
 import { OUTBOX_CLASS } from "./outbox-class.ts"
@@ -13,6 +12,7 @@ import { findPrivateField } from "./private-field.ts"
 import { findUnserializableClassName } from "./rehydrate.ts"
 import { encodedStateOf } from "./row.ts"
 import { asWorkflow, checkWorkflow } from "./workflow/workflow-method.ts"
+import { constructActor } from "./user-code.ts"
 
 /**
  * A class is not a valid actor class, or the group cannot host it. Thrown when the class is first hosted or
@@ -435,7 +435,7 @@ export function checkFieldsArePlainData(actorClass: ActorClass): void {
 /** Constructs an instance of the class. Throws {@link DefinitionError} if the constructor throws. */
 export function newActor(actorClass: ActorClass): object {
   try {
-    return determinismGuard.silently(() => new actorClass())
+    return constructActor({ type: actorClass.name, actorClass })
   } catch (cause) {
     throw new DefinitionError({
       actorClass: actorClass.name,

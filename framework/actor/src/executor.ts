@@ -21,7 +21,6 @@ import type { CrdtAdapter } from "./crdt-adapter.ts"
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 import { answersInTombstone, isDeletedRow, isTombstone, rowOfDeletedActor } from "./deletion.ts"
 import { isDeleting, NO_ACTIONS } from "./action-context.ts"
-import { determinismGuard } from "./guard.ts"
 import { IdempotencyCache, argumentsOf, type IdempotentCall } from "./idempotency.ts"
 import { answerKeysCall, KEYS_METHOD } from "./key-listing.ts"
 import { outlet } from "./logger.ts"
@@ -38,6 +37,15 @@ import { type RestoreActor, Savepoints } from "./savepoints.ts"
 import type { FinishTiming } from "./stopwatch.ts"
 import { Admission, Refusal } from "./admission.ts"
 import { CURRENT_RULES } from "./execution-rules.ts"
+import {
+  constructActor,
+  kindOfCall,
+  runConstructor,
+  runUserCode,
+  UserCodeFailure,
+  type UserCodeKind,
+  type UserCodeSite,
+} from "./user-code.ts"
 
 /** An outcome buffer that grew beyond this size is not reused. */
 const SPARE_BYTES_MAX = 1024 * 1024
@@ -62,6 +70,7 @@ const CACHE_OVERHEAD_BYTES = 4096
 export class Executor {
   readonly #options: ExecutorOptions
   readonly #admission: Admission
+  readonly #site = new UnguardedMethodSite()
   /** Decoded actors as their last execution left them, by actor id. */
   readonly #cache = new ApproximateLruCache<string, CachedActor>(
     CACHE_BYTES_MAX,
@@ -231,10 +240,16 @@ export class Executor {
       index,
     }
     const run = (): Promise<void> | undefined => {
-      let value: unknown
+      const value = runUserCode(
+        this.#site.of(type, member, target.key, message),
+        callMethod,
+        member,
+        actor,
+        args,
+      )
       let isAsync: boolean
       try {
-        value = callMethod(member, actor, args)
+        if (UserCodeFailure.is(value)) throw value.error
         isAsync = isThenable(value)
       } catch (error) {
         this.#fail(running, error)
@@ -407,6 +422,23 @@ export class Executor {
   }
 }
 
+/** The site of the method that an executor is calling. One instance serves all calls. */
+class UnguardedMethodSite implements UserCodeSite {
+  readonly isDeterministic = false
+  kind: UserCodeKind = "command"
+  type = ""
+  key = ""
+  member = ""
+
+  of(type: string, member: ActorMethod, key: string, message: object | undefined): this {
+    this.kind = kindOfCall(member, message)
+    this.type = type
+    this.key = key
+    this.member = member.name
+    return this
+  }
+}
+
 /** A decoded actor, cached between executions. */
 interface CachedActor {
   /**
@@ -491,7 +523,7 @@ function undoCommandsOf(job: Job, actor: number, reason: RefusalReason, detail: 
 /** Returns a new actor, or a `FrozenActor` if its constructor throws. */
 function construct(definition: ActorDefinition): object {
   try {
-    return determinismGuard.silently(() => new definition.actorClass())
+    return constructActor(definition)
   } catch (error) {
     return frozenBy(error)
   }
@@ -513,7 +545,7 @@ function activateCrdtActor(
   writer: string | undefined,
 ): object {
   try {
-    return determinismGuard.silently(() => state.activate(definition, row, writer))
+    return runConstructor(definition.type, () => state.activate(definition, row, writer))
   } catch (error) {
     return new FrozenActor(
       error instanceof WrongBuild ? error.message : `the actor cannot be loaded: ${String(error)}`,

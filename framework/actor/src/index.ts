@@ -90,6 +90,16 @@ export {
 export type { SendOptions } from "./send-options.ts"
 export type { Overloads } from "./signature.ts"
 export type { FinishTiming, Stopwatch } from "./stopwatch.ts"
+export {
+  constructActor,
+  runningUserCode,
+  runUserCode,
+  type UserCode,
+  UserCodeFailure,
+  type UserCodeKind,
+  userCodeProgress,
+  type UserCodeSite,
+} from "./user-code.ts"
 export { schemaWarnings } from "./validation/enforcement.ts"
 export {
   RUN_STATES,

@@ -19,6 +19,13 @@ import { callMethod } from "./rehydrate.ts"
 import type { ResidentActor } from "./resident-actor.ts"
 import { actorFromState, encodedStateOf } from "./row.ts"
 import { type Admission, type CalledMethod } from "./admission.ts"
+import {
+  kindOfCall,
+  runUserCode,
+  UserCodeFailure,
+  type UserCodeKind,
+  type UserCodeSite,
+} from "./user-code.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -35,21 +42,13 @@ export class ActorMethodInvoker {
   actions: ReadonlyArray<Action> = NO_ACTIONS
   readonly #admission: Admission
   readonly #context: CommandContext
-  #running: CalledMethod | undefined
-  /**
-   * Returns a description of the running command, for error messages. Defined once as a field, to avoid
-   * allocating a closure per command.
-   */
-  readonly #where = (): string => {
-    const { definition, member } = this.#running as CalledMethod // only called during a command
-    const { key, seq } = this.#context
-    return `${definition.type}(${JSON.stringify(key)}).${member.name} at ${seq}`
-  }
+  readonly #site: MethodSite
   #uncaught: Array<UncaughtError> = []
 
   constructor(admission: Admission, callers: CallerIdentityMode | undefined) {
     this.#admission = admission
     this.#context = new CommandContext(callers)
+    this.#site = new MethodSite(this.#context)
   }
 
   /** Runs the method with validated arguments. */
@@ -86,7 +85,19 @@ export class ActorMethodInvoker {
     this.#uncaught.length = reported
   }
 
-  writeError(
+  /** Writes the outcome of a constructor or a method that has failed. */
+  writeFailure(
+    writer: ByteWriter,
+    method: CalledMethod,
+    key: string,
+    position: CommandPosition,
+    { error, violation }: UserCodeFailure,
+  ): void {
+    if (violation === undefined) this.#writeError(writer, method, key, position, error)
+    else writeRefusedOutcome(writer, "Nondeterminism", violation.message)
+  }
+
+  #writeError(
     writer: ByteWriter,
     method: CalledMethod,
     key: string,
@@ -118,23 +129,13 @@ export class ActorMethodInvoker {
   ): void {
     const { member } = method
     const start = writer.length
-    let outcome: unknown
-    let thrown: { readonly error: unknown } | undefined
     this.#context.begin(position, resident, method)
-    if (this.#running !== method) this.#running = method
     if (needsContextArgument(member, args) || (!method.rules.validatesArguments && member.args !== undefined))
       args.push(this.#context)
-    determinismGuard.enter(this.#where)
-    try {
-      outcome = callMethod(member, resident.actor, args)
-    } catch (error) {
-      thrown = { error }
-    }
-    const violation = determinismGuard.leave()
+    const outcome = runUserCode(this.#site, callMethod, member, resident.actor, args)
     this.#context.end()
     this.actions = this.#context.takeActions()
-    if (violation !== undefined) return writeRefusedOutcome(writer, "Nondeterminism", violation.message)
-    if (thrown !== undefined) return this.writeError(writer, method, resident.key, position, thrown.error)
+    if (UserCodeFailure.is(outcome)) return this.writeFailure(writer, method, resident.key, position, outcome)
     try {
       if (isThenable(outcome)) {
         ignoreRejection(outcome)
@@ -148,9 +149,39 @@ export class ActorMethodInvoker {
       writeOutcomeForReturnValue(writer, isResultRead(position.message) ? outcome : undefined)
     } catch (cause) {
       writer.truncate(start)
-      this.writeError(writer, method, resident.key, position, cause) // a `then` getter is actor code too
+      this.#writeError(writer, method, resident.key, position, cause) // a `then` getter is actor code too
     }
   }
+}
+
+/** The site of the method whose context is live. One instance serves all calls. */
+class MethodSite implements UserCodeSite {
+  readonly isDeterministic = true
+  readonly #context: CommandContext
+
+  constructor(context: CommandContext) {
+    this.#context = context
+  }
+
+  get kind(): UserCodeKind {
+    const { member, message } = CommandContext.scopeOf(this.#context)
+    return kindOfCall(member, message)
+  }
+
+  get type(): string {
+    return CommandContext.scopeOf(this.#context).definition.type
+  }
+
+  get key(): string {
+    return this.#context.key
+  }
+
+  get member(): string {
+    return CommandContext.scopeOf(this.#context).member.name
+  }
+
+  readonly describe = (): string =>
+    `${this.type}(${JSON.stringify(this.key)}).${this.member} at ${this.#context.seq}`
 }
 
 const NONE: ReadonlyArray<never> = []

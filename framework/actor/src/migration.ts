@@ -1,6 +1,7 @@
 import { type CanonicalValue, decodeState, encodeState, Unsupported } from "@lockstep/core"
 import { determinismGuard } from "./guard.ts"
 import { OUTBOX_CLASS } from "./outbox-class.ts"
+import { constructActor, runUserCode, UserCodeFailure, type UserCodeSite } from "./user-code.ts"
 
 // Replicas vote on the `MigrationFailed` reasons in this file. Change these texts only with
 // `SEMANTICS_VERSION`.
@@ -112,21 +113,23 @@ export function migrate(
         `${versions.type}: ${step} ${problem}. The actor stays as it was, of version ${from.version}, and executes nothing: correct the migration, give the class its next version, and upgrade the group to that`,
         error,
       )
-    const next = runMigration(migration, state, `${versions.type}: ${step}`, fail)
+    const site: UserCodeSite = {
+      kind: "migration",
+      isDeterministic: true,
+      type: versions.type,
+      key: undefined,
+      member: undefined,
+      describe: () => `${versions.type}: ${step}`,
+    }
+    const next = runMigration(migration, state, site, fail)
     if (next instanceof MigrationFailed) return next
     if (options.runs === 2) {
-      const again = runMigration(migration, state, `${versions.type}: ${step}`, fail)
+      const again = runMigration(migration, state, site, fail)
       if (again instanceof MigrationFailed || !again.equals(next))
         return fail("ran twice on equal fields and gave different ones: it depends on something else")
     }
     const isLast = version + 1 === versions.version
-    const complete = isLast
-      ? checkAndOrderFields(
-          next,
-          determinismGuard.silently(() => new versions.actorClass()),
-          fail,
-        )
-      : next
+    const complete = isLast ? checkAndOrderFields(next, constructActor(versions), fail) : next
     if (complete instanceof MigrationFailed) return complete
     state = complete
   }
@@ -194,23 +197,15 @@ type Fail = (problem: string, error?: unknown) => MigrationFailed
 function runMigration(
   migration: Migration,
   state: Uint8Array,
-  where: string,
+  site: UserCodeSite,
   fail: Fail,
 ): Buffer | MigrationFailed {
   const fields = decodeState(state)
-  let made: unknown
-  let thrown: { readonly error: unknown } | undefined
-  determinismGuard.enter(() => where)
-  try {
-    made = determinismGuard.silently(() => migration(fields))
-  } catch (error) {
-    thrown = { error }
-  }
-  const violation = determinismGuard.leave()
-  if (violation !== undefined)
-    return fail(`called ${violation.call}, which differs from replica to replica`, violation)
-  if (thrown !== undefined) return fail(`threw ${nameOf(thrown.error)}`, thrown.error)
-  return encodeMigrated(made, fail)
+  const made = runUserCode(site, () => determinismGuard.silently(() => migration(fields)))
+  if (!UserCodeFailure.is(made)) return encodeMigrated(made, fail)
+  const { error, violation } = made
+  if (violation === undefined) return fail(`threw ${nameOf(error)}`, error)
+  return fail(`called ${violation.call}, which differs from replica to replica`, violation)
 }
 
 function encodeMigrated(made: unknown, fail: Fail): Buffer | MigrationFailed {

@@ -8,9 +8,9 @@ import {
   Unsupported,
 } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
-import { determinismGuard } from "./guard.ts"
 import { IdempotencyCache } from "./idempotency.ts"
 import { checkStoredVersionReadable, migrate, MigrationFailed } from "./migration.ts"
+import { constructActor } from "./user-code.ts"
 
 /** The state of one actor as stored in a checkpoint. */
 export interface ActorRow {
@@ -175,7 +175,7 @@ export function actorFromFields(
   definition: ActorDefinition,
   fields: { readonly [field: string]: CanonicalValue },
 ): object {
-  const instance = determinismGuard.silently(() => new definition.actorClass())
+  const instance = constructActor(definition)
   const [own, names] = [Object.keys(instance), Object.keys(fields)]
   if (own.length === names.length && own.every((name, i) => name === names[i]))
     return Object.assign(instance, fields)
@@ -188,7 +188,7 @@ export function actorFromFields(
 export function copyOfActor(definition: ActorDefinition, actor: object | undefined): object | undefined {
   if (actor instanceof FrozenActor) return undefined
   try {
-    if (actor === undefined) return determinismGuard.silently(() => new definition.actorClass())
+    if (actor === undefined) return constructActor(definition)
     return actorFromState(definition, encodeState(actor))
   } catch {
     return undefined // commands report such an actor

@@ -1,8 +1,8 @@
 import { type CanonicalValue, NESTING_DEPTH_MAX, Unsupported } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
 import type { CrdtAdapter } from "./crdt-adapter.ts"
-import { determinismGuard } from "./guard.ts"
 import { EncodedActor, encodedStateOf, actorFromFields } from "./row.ts"
+import { runConstructor } from "./user-code.ts"
 
 /** Returns a new instance of an actor with the state from before a command. */
 export type RestoreActor = () => object
@@ -46,7 +46,7 @@ export class Savepoints {
     if (state !== undefined) {
       const undo = state.savepoint(actor)
       if (undo instanceof Unsupported) return undo
-      return () => determinismGuard.silently(() => state.activate(definition, undo(), this.#writer))
+      return () => runConstructor(definition.type, () => state.activate(definition, undo(), this.#writer))
     }
     if (row !== undefined) return () => new EncodedActor(row).activate(definition, { runs: 1 }).actor
     try {

@@ -59,18 +59,19 @@ function validate(validator: ArgumentValidator, args: Array<unknown>, index: num
     if (result instanceof Promise) {
       // Zod returns a promise when a check or a default throws.
       result.catch(() => undefined)
-      return THREW
+      return SCHEMA_THREW
     }
     if (result.issues !== undefined) return formatSchemaIssues(result.issues)
     const isUsable = typeof sent !== "object" ? result.value === sent : isSameData(result.value, sent)
     if (!isUsable) args[index] = unshared(result.value)
     return undefined
   } catch {
-    return THREW
+    return SCHEMA_THREW
   }
 }
 
-const THREW = "the schema threw an error on the replica, or has a default that uses the clock or randomness"
+export const SCHEMA_THREW =
+  "the schema threw an error on the replica, or has a default that uses the clock or randomness"
 
 function isSameData(validated: unknown, sent: unknown): boolean {
   return !Object.isFrozen(sent) && isDeepStrictEqual(validated, sent)

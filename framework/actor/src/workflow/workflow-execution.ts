@@ -1,7 +1,6 @@
 import { ActorError, decode } from "@lockstep/core"
 import type { ActorDefinition, ActorMethod } from "../actor-class.ts"
 import { decodeResult } from "../arguments.ts"
-import { determinismGuard } from "../guard.ts"
 import { type ActorLogger, type ActorLogLine, createLogger } from "../logger.ts"
 import { ignoreRejection, isThenable } from "../promise.ts"
 import { callMethod } from "../rehydrate.ts"
@@ -10,6 +9,7 @@ import { type ContextHost, isGenerator, type RunIdentity, StepFactory } from "./
 import { decodeSettled, encodeSettled, type Settled, stepError } from "./step-outcome.ts"
 import { Branch, cancellation, Parallel, type RecordedStep, Task, TaskRequest } from "./task.ts"
 import type { Steps } from "./workflow-context.ts"
+import { runUserCode, UserCodeFailure, type UserCodeSite } from "../user-code.ts"
 
 // Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -45,6 +45,7 @@ export class WorkflowExecution implements ContextHost {
   /** Set once the run has ended, including its compensations. */
   ending: RunEnding | undefined
   readonly #target: string
+  readonly #site: UserCodeSite
   readonly #root: Task
   readonly #queue: Array<() => void> = []
   readonly #compensations: Array<Task> = []
@@ -69,6 +70,14 @@ export class WorkflowExecution implements ContextHost {
     run: RunIdentity & { readonly args: Uint8Array },
   ) {
     this.#target = member.target
+    this.#site = {
+      kind: "workflow",
+      isDeterministic: true,
+      type: definition.type,
+      key: run.key,
+      member: member.name,
+      describe: () => `the workflow ${member.target}`,
+    }
     const self = createActorView(
       definition,
       () => this.#actor,
@@ -226,15 +235,13 @@ export class WorkflowExecution implements ContextHost {
   }
 
   #guarded<Value>(run: () => Value): { readonly value: Value } | { readonly error: unknown } {
-    let result: { readonly value: Value } | { readonly error: unknown }
-    determinismGuard.enter(() => `the workflow ${this.#target}`)
-    try {
-      result = { value: run() }
-    } catch (error) {
-      result = { error }
-    }
-    const violation = determinismGuard.leave()
-    if (violation === undefined) return result
+    const value = runUserCode(
+      this.#actor === undefined ? this.#site : { ...this.#site, kind: "condition" },
+      run,
+    )
+    if (!UserCodeFailure.is(value)) return { value }
+    const { error, violation } = value
+    if (violation === undefined) return { error }
     const failure = { error: stepError("Nondeterminism", `${violation.message}. Do I/O in context.run()`) }
     if (this.#isInBody) this.#break(failure)
     return failure

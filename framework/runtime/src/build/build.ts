@@ -1,7 +1,7 @@
 import {
   type ActorDefinition,
   type Determinism,
-  determinismGuard,
+  constructActor,
   OUTBOX_CLASS,
   usesMessaging,
 } from "@lockstep/actor"
@@ -40,7 +40,7 @@ export function describeBuild(
   const classes = new Map(
     all.map(({ type, version, actorClass }) => [
       type,
-      { version, fields: Object.keys(determinismGuard.silently(() => new actorClass())) },
+      { version, fields: Object.keys(constructActor({ type, actorClass })) },
     ]),
   )
   if (usesMessaging(definitions))

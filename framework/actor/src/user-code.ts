@@ -1,0 +1,145 @@
+import { determinismGuard, type Nondeterminism } from "./guard.ts"
+
+export type UserCodeKind =
+  | "command"
+  | "query"
+  | "handler"
+  | "constructor"
+  | "schema"
+  | "migration"
+  | "workflow"
+  | "condition"
+  | "effect"
+
+/** Names a piece of user code. */
+export interface UserCode {
+  readonly kind: UserCodeKind
+  /** The actor type. */
+  readonly type: string
+  /** The actor's key. Undefined for code that does not depend on it: schemas, migrations and most constructors. */
+  readonly key: string | undefined
+  /** The method. Undefined for constructors and migrations. */
+  readonly member: string | undefined
+}
+
+/**
+ * A place at which the framework calls user code. The names are read only for reports, so a hot path can reuse one
+ * site whose names are getters.
+ */
+export interface UserCodeSite extends UserCode {
+  /** Whether the code runs under the determinism guard. */
+  readonly isDeterministic: boolean
+  /** Names the code in a `Nondeterminism` error. Replicas vote on this text. */
+  readonly describe?: () => string
+}
+
+/**
+ * Calls `code` with the given arguments. This is the only way into user code, in every mode. Returns a
+ * {@link UserCodeFailure} if the code throws or breaks a rule of determinism, and allocates nothing otherwise.
+ */
+export function runUserCode<Result, A = void, B = void, C = void>(
+  site: UserCodeSite,
+  code: (a: A, b: B, c: C) => Result,
+  a?: A,
+  b?: B,
+  c?: C,
+): Result | UserCodeFailure {
+  const outer = shared.site
+  const { isDeterministic } = site
+  let result: Result | UserCodeFailure
+  shared.site = site
+  userCodeProgress[0] = (userCodeProgress[0] ?? 0) + 1
+  if (isDeterministic) determinismGuard.enter(site.describe ?? describeUnknown)
+  try {
+    result = code(a as A, b as B, c as C) // an argument is omitted only if `code` does not take it
+  } catch (error) {
+    result = new UserCodeFailure(error, undefined)
+  }
+  shared.site = outer
+  const violation = isDeterministic ? determinismGuard.leave() : undefined
+  return violation === undefined ? result : new UserCodeFailure(violation, violation)
+}
+
+/** The result of user code that has thrown, or has broken a rule of determinism. */
+export class UserCodeFailure {
+  readonly #error: unknown
+  /** The first call to a nondeterministic API, even if the code caught its error. */
+  readonly violation: Nondeterminism | undefined
+
+  constructor(error: unknown, violation: Nondeterminism | undefined) {
+    this.#error = error
+    this.violation = violation
+  }
+
+  /** Unlike `instanceof`, this test does not run the traps of a proxy that user code has returned. */
+  static is(result: unknown): result is UserCodeFailure {
+    return typeof result === "object" && result !== null && #error in result
+  }
+
+  /** The violation, or else the value that the code threw. */
+  get error(): unknown {
+    return this.#error
+  }
+}
+
+/**
+ * Calls code that constructs an actor whose fields do not become replicated state, or not on every replica. The code
+ * is not guarded, and its spans are suppressed. Rethrows its error.
+ */
+export function runConstructor<Result>(type: string, construct: () => Result): Result {
+  const site = {
+    kind: "constructor",
+    isDeterministic: false,
+    type,
+    key: undefined,
+    member: undefined,
+  } as const
+  const result = runUserCode(site, () => determinismGuard.silently(construct))
+  if (UserCodeFailure.is(result)) throw result.error
+  return result
+}
+
+/** Returns a new instance of the class, through {@link runConstructor}. */
+export function constructActor(definition: {
+  readonly type: string
+  readonly actorClass: new () => object
+}): object {
+  return runConstructor(definition.type, () => new definition.actorClass())
+}
+
+/** Returns the kind of code that a method is for a call. A call with a message runs it as a handler. */
+export function kindOfCall(
+  { kind }: { readonly kind: UserCodeKind },
+  message: object | undefined,
+): UserCodeKind {
+  return message === undefined ? kind : "handler"
+}
+
+/** Names the user code that is on the stack, whichever copy of the framework has called it. */
+export function runningUserCode(): UserCode | undefined {
+  const { site } = shared
+  return site && { kind: site.kind, type: site.type, key: site.key, member: site.member }
+}
+
+function describeUnknown(): string {
+  return `a ${shared.site?.kind}`
+}
+
+/** The state that all copies of the framework share. Other versions read it too, so fields may only be added. */
+interface SharedState {
+  site: UserCodeSite | undefined
+  readonly progress: Int32Array
+  /** For the inspector, which can reach only globals. */
+  readonly running: typeof runningUserCode
+}
+
+const SHARED = Symbol.for("lockstep/user-code")
+const shared: SharedState = Reflect.get(globalThis, SHARED) ?? {
+  site: undefined,
+  progress: new Int32Array(new SharedArrayBuffer(4)),
+  running: runningUserCode,
+}
+Object.defineProperty(globalThis, SHARED, { value: shared, configurable: true })
+
+/** Element 0 counts the entries into user code, and wraps around. Another thread may read it. */
+export const userCodeProgress: Int32Array = shared.progress
