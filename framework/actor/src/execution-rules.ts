@@ -51,3 +51,16 @@ const RULES_3: ExecutionRules = {
 
 /** The rules of `SEMANTICS_VERSION`, and of the modes in which one replica executes a command. */
 export const CURRENT_RULES: ExecutionRules = { ...RULES_3, backlogRefusesRepetitions: false }
+
+/** The points in which the versions differ for runs. */
+export interface WorkflowRules {
+  /** Whether an effect's first claim marks its start, so that the runner's silence from then on is a failure. */
+  readonly countsStartedAttempts: boolean
+}
+
+export function workflowRulesOf(semantics: number): WorkflowRules {
+  return semantics <= 3 ? WORKFLOW_RULES_3 : CURRENT_WORKFLOW_RULES
+}
+
+const WORKFLOW_RULES_3: WorkflowRules = { countsStartedAttempts: false }
+const CURRENT_WORKFLOW_RULES: WorkflowRules = { countsStartedAttempts: true }

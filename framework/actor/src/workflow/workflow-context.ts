@@ -44,7 +44,7 @@ export interface WorkflowContext {
    */
   until<Value>(condition: () => Value, timeout?: Duration): Step<Exclude<Value, Falsy>>
   /**
-   * Runs an outside effect on one replica, at least once. That replica's result is believed. A failed attempt is
+   * Runs an outside effect on one replica, possibly more than once. That replica's result is believed. A failed attempt is
    * repeated on the next replica, unless it throws an ActorError. The result must be data of up to 64 KiB.
    */
   run<Value>(
@@ -104,7 +104,7 @@ export interface EffectAttempt {
 
 /** Options for `context.run()`. */
 export interface EffectOptions {
-  /** The number of attempts that may fail or time out before the step fails. Default: 10. */
+  /** The number of attempts that may fail, time out or end with their replica before the step fails. Default: 10. */
   readonly attempts?: number
   /** The time that one attempt may take. Default: 30 seconds. */
   readonly timeout?: Duration

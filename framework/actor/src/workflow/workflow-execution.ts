@@ -42,6 +42,8 @@ export class WorkflowExecution implements ContextHost {
   nowMs = 0
   /** The steps that have begun and not ended, in the order of their numbers. */
   readonly open = new Map<number, RecordedStep>()
+  /** The number of open steps that are an `until`. */
+  conditionCount = 0
   /** Set once the run has ended, including its compensations. */
   ending: RunEnding | undefined
   readonly #target: string
@@ -111,7 +113,7 @@ export class WorkflowExecution implements ContextHost {
   /** Ends an open step with its encoded outcome. */
   end(number: number, outcome: Uint8Array, nowMs: number): ReadonlyArray<ExecutionOutput> {
     const step = this.open.get(number)
-    this.open.delete(number)
+    if (step !== undefined) this.#close(step)
     this.#historyBytes += outcome.length
     return this.#run(nowMs, () => step?.settle(this.#resultOf(step, outcome)))
   }
@@ -180,6 +182,7 @@ export class WorkflowExecution implements ContextHost {
     step.number = ++this.#stepCount
     this.#historyBytes += STEP_OVERHEAD_BYTES + step.target.length
     this.open.set(step.number, step)
+    if (step.spec.kind === "until") this.conditionCount++
     this.#outputs.push({ _tag: "Begin", step, isUndo: this.isCompensating })
     return undefined
   }
@@ -189,7 +192,7 @@ export class WorkflowExecution implements ContextHost {
     if (kind === "call") return // its outcome decides what to undo
     this.#outputs.push({ _tag: "Abort", step })
     if (kind !== "sleep" && kind !== "until") return
-    this.open.delete(step.number)
+    this.#close(step)
     step.settle(cancellation())
   }
 
@@ -209,6 +212,10 @@ export class WorkflowExecution implements ContextHost {
     if (this.#fault !== undefined) return this.#fault
     const { done, value } = result.value
     return done === true ? { value } : (value as TaskRequest).task // checked above
+  }
+
+  #close({ number, spec }: RecordedStep): void {
+    if (this.open.delete(number) && spec.kind === "until") this.conditionCount--
   }
 
   /** Fails the run for a step that the code has dropped. The generators in `next` may still begin it when they start. */

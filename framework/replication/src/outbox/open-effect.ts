@@ -1,4 +1,4 @@
-import { type EffectPolicy, failureOutcome } from "@lockstep/actor"
+import { type EffectPolicy, failureOutcome, type WorkflowRules } from "@lockstep/actor"
 import type { ReplicaId } from "@lockstep/core"
 import {
   bytes,
@@ -26,12 +26,14 @@ export interface OpenEffect {
   readonly failures: number
   /**
    * - `"assigned"`: the last of `runners` should run the effect. If it says nothing by `dueMs`, it is probably down.
-   * - `"claimed"`: it has said that it is running the effect.
+   * - `"started"`: it has said that it starts the effect. If it says no more by `dueMs`, the attempt has failed.
+   * - `"claimed"`: it has said that it is still running the effect.
    * - `"backoff"`: no attempt runs.
    */
-  readonly phase: "assigned" | "claimed" | "backoff"
+  readonly phase: "assigned" | "started" | "claimed" | "backoff"
   /** Every voter that has been assigned an attempt, the latest last. Only their reports count. */
   readonly runners: ReadonlyArray<ReplicaId>
+  /** The time of the assignment, and then that of the start. */
   readonly assignedMs: number
   readonly dueMs: number
   /** True if the workflow no longer needs the effect. No further attempt begins. */
@@ -45,7 +47,7 @@ export const openEffectCodec: Codec<OpenEffect> = struct({
   policy: struct({ attempts: varint, timeoutMs: varint, backoffMs: varint }),
   attempt: varint,
   failures: varint,
-  phase: enumCodec(["assigned", "claimed", "backoff"]),
+  phase: enumCodec(["assigned", "claimed", "backoff", "started"]),
   runners: list(replica),
   assignedMs: varint,
   dueMs: varint,
@@ -57,7 +59,7 @@ export const effectReportCodec = struct({
   token: text,
   step: varint,
   attempt: varint,
-  /** `"claim"`: the attempt is still running. `"final"`: a result, or an ActorError. `"retry"`: any other error. */
+  /** `"claim"`: the attempt starts, or still runs. `"final"`: a result, or an ActorError. `"retry"`: any other error. */
   kind: enumCodec(["claim", "final", "retry"]),
   /** Empty in a claim. */
   outcome: bytes,
@@ -69,18 +71,26 @@ export type EffectReport = CodecValue<typeof effectReportCodec>
 /** An effect's next state, or the encoded outcome with which its step ends. */
 export type EffectTransition = OpenEffect | Uint8Array
 
-/** The log time, and the voters in the order in which one run tries them. */
+/** The log time, the voters in the order in which one run tries them, and the rules of the entry. */
 export interface EffectClock {
   readonly nowMs: number
   readonly voters: ReadonlyArray<ReplicaId>
+  readonly rules: WorkflowRules
 }
 
-/** A runner claims an attempt that has run for this long. */
+/** A runner claims an attempt again once it has run for this long. */
 export const CLAIM_AFTER_MS = 1000
 /** An unclaimed attempt passes to the next voter after this long. Doubles with each round of all voters. */
 const CLAIM_WINDOW_MS = 3000
 const CLAIM_WINDOW_MS_MAX = 60_000
 const BACKOFF_MS_MAX = 60_000
+
+const REPLICA_ENDED_CODE = "ReplicaEnded"
+/** The outcome of an attempt whose runner has ended, restarted or fallen silent. */
+export const REPLICA_ENDED = failureOutcome(
+  REPLICA_ENDED_CODE,
+  "the replica that ran the effect ended during the attempt, so the effect may have happened. See that replica's log",
+)
 
 export function beginEffect(step: number, policy: EffectPolicy, clock: EffectClock): OpenEffect {
   const idle = { attempt: 0, failures: 0, phase: "backoff", assignedMs: 0, dueMs: 0 } as const
@@ -98,6 +108,7 @@ export function abortEffect(effect: OpenEffect): EffectTransition {
 export function wakeEffect(effect: OpenEffect, clock: EffectClock): EffectTransition {
   const { phase, policy } = effect
   if (effect.isAborted) return cancelled()
+  if (phase === "started") return fail(effect, REPLICA_ENDED, clock)
   // An unclaimed attempt may never have run, so it is no failure, however short its timeout.
   if (phase !== "claimed") return assign(effect, clock)
   return fail(
@@ -118,6 +129,7 @@ export function applyReport(
   if (report.kind === "final") return report.outcome
   if (!isCurrent(effect, voter, report.attempt)) return effect
   if (report.kind === "retry") return effect.isAborted ? cancelled() : fail(effect, report.outcome, clock)
+  if (effect.phase === "assigned" && clock.rules.countsStartedAttempts) return start(effect, clock)
   return { ...effect, phase: "claimed", dueMs: effect.assignedMs + effect.policy.timeoutMs }
 }
 
@@ -128,6 +140,18 @@ export function isCurrent(
   number = attempt,
 ): boolean {
   return phase !== "backoff" && runners.at(-1) === voter && attempt === number
+}
+
+/**
+ * Whether the next attempt should run apart from other suspects, so that one which ends its process does not use up
+ * the attempts of the others. A single crash of a replica makes a suspect only of a last attempt.
+ */
+export function isSuspect(effect: OpenEffect): boolean {
+  return effect.error === REPLICA_ENDED_CODE && (effect.failures >= 2 || isLastAttempt(effect))
+}
+
+function isLastAttempt({ failures, policy }: OpenEffect): boolean {
+  return failures + 1 >= policy.attempts
 }
 
 function assign(effect: OpenEffect, { nowMs, voters }: EffectClock): OpenEffect {
@@ -144,9 +168,18 @@ function assign(effect: OpenEffect, { nowMs, voters }: EffectClock): OpenEffect 
   }
 }
 
+/** A silent runner may only be slow, so the last attempt gets all of its time. */
+function start(effect: OpenEffect, { nowMs }: EffectClock): OpenEffect {
+  const windowMs = Math.max(
+    effect.dueMs - effect.assignedMs,
+    isLastAttempt(effect) ? effect.policy.timeoutMs : 0,
+  )
+  return { ...effect, phase: "started", assignedMs: nowMs, dueMs: nowMs + windowMs }
+}
+
 function fail(effect: OpenEffect, outcome: Uint8Array, { nowMs }: EffectClock): EffectTransition {
   const { failures, policy } = effect
-  if (failures + 1 >= policy.attempts) return outcome
+  if (isLastAttempt(effect)) return outcome
   const pauseMs = Math.min(
     policy.backoffMs * 2 ** Math.min(failures, 30),
     Math.max(policy.backoffMs, BACKOFF_MS_MAX),

@@ -59,6 +59,8 @@ const RETAINED_BYTES_MAX = 128 * 1024 * 1024
 const RUN_OVERHEAD_BYTES = 600
 /** A heap is rebuilt when it holds this many more stale runs than the table has rows. */
 const STALE_MIN = 1024
+/** A stale run counts once more for each this many bytes that it may keep in memory. */
+const STALE_UNIT_BYTES = 16 * 1024
 
 /** The runs of a partition, indexed by due time and by actor. */
 export class Runs {
@@ -74,6 +76,8 @@ export class Runs {
   #openCount = 0
   #suspendedCount = 0
   #endedBytes = 0
+  /** The size of the runs that have entered `#due` since it was rebuilt. */
+  #pushedBytes = 0
 
   constructor(store: RowStore, retainedFromMs = (endedMs: number): number => endedMs) {
     this.#retainedFromMs = retainedFromMs
@@ -175,8 +179,11 @@ export class Runs {
   }
 
   #index(run: Run): void {
-    if (this.#due.size > 2 * this.#openCount + STALE_MIN)
+    this.#pushedBytes += run.history.length + 8 * run.effects.length
+    if (this.#due.size + this.#pushedBytes / STALE_UNIT_BYTES > 2 * this.#openCount + STALE_MIN) {
       this.#due.retain((one) => this.#rows.get(one.token) === one)
+      this.#pushedBytes = 0
+    }
     if (run.dueMs !== undefined) (isOpen(run) ? this.#due : this.#ended).push(run)
     this.#count(run, 1)
     if (!isOpen(run)) return

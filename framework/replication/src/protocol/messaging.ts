@@ -18,6 +18,8 @@ export type ChannelInput =
 export type MessagingInput =
   | ChannelInput
   | EffectInput
+  /** The replica is stopping, and runs no further effects. */
+  | { readonly _tag: "EffectsClosed" }
   /** The time that a `Wake` output has asked for has come. It may also arrive at any other time. */
   | { readonly _tag: "Wake" }
 

@@ -1,8 +1,9 @@
-import { encodeSettled, failureOutcome } from "@lockstep/actor"
-import { ActorError, NESTING_DEPTH_MAX, OPERATOR_SOURCE } from "@lockstep/core"
+import { encodeSettled, failureOutcome, type EffectAttempt, workflowRulesOf } from "@lockstep/actor"
+import { ActorError, NESTING_DEPTH_MAX, OPERATOR_SOURCE, ReplicaId } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import { FlowWorld, outage } from "./flow-world.ts"
-import { near } from "./flow.ts"
+import { near, codeOf } from "./flow.ts"
+import { applyReport, beginEffect, wakeEffect } from "../../src/outbox/open-effect.ts"
 
 /** A world whose workflow has the result of one effect. */
 function mailing(options: { attempts?: number; timeout?: number; backoff?: number } = {}): FlowWorld {
@@ -95,26 +96,99 @@ describe("an effect", () => {
     expect(new Set(world.attempts.map((attempt) => attempt.id)).size).toBe(1)
   })
 
-  it.each([30_000, 2000])("passes on if its runner is down, which uses up no attempt of %i ms", (timeout) => {
-    const world = mailing({ attempts: 1, timeout })
+  it.each(["is down", "is stopping"])("passes on if its runner %s, which uses up no attempt", (how) => {
+    const world = new FlowWorld({
+      *main(context) {
+        const mail = () => context.run("mail", () => "sent", { attempts: 1, timeout: 2000 })
+        return yield* context.all([mail(), mail(), mail()])
+      },
+    })
+    const absent = ReplicaId("r0")
+    if (how === "is down") world.near.stop(absent)
+    else world.near.node(absent).step({ _tag: "EffectsClosed" })
     const id = world.start()
-    const first = world.attempt("mail")
-    world.near.stop(first.replica)
+    for (const { end } of world.attempts.splice(0)) end()
     world.advance(3500)
+    expect(world.attempts).toMatchObject([{ attempt: 2 }])
     world.attempt("mail").end()
-    expect(world.result(id)).toBe("sent")
-    world.near.start(first.replica)
-    expect(world.attempts).toMatchObject([{ id: first.id }, { id: first.id, attempt: 2 }])
+    expect(world.result(id)).toEqual(["sent", "sent", "sent"])
+    world.near.start(absent)
   })
 
   it("runs again with the same id after its runner has restarted", () => {
     const world = mailing()
     const id = world.start()
     world.restart()
+    world.advance(500)
     const [first, second] = world.attempts
-    expect(second).toMatchObject({ id: first?.id, replica: first?.replica })
+    expect(second).toMatchObject({ id: first?.id, attempt: 2 })
     second?.end()
     expect(world.result(id)).toBe("sent")
+  })
+
+  it.each([0, 4000])("that ends its replicas uses up its attempts, with restarts after %i ms", (pauseMs) => {
+    const world = mailing({ attempts: 3 })
+    const id = world.start()
+    for (let deaths = 0; deaths < world.attempts.length && deaths < 9; deaths++) {
+      const { replica } = world.attempt("mail")
+      world.near.stop(replica)
+      world.advance(pauseMs)
+      world.near.start(replica)
+      world.advance(500)
+    }
+    expect(world.attempts).toHaveLength(3)
+    expect(world.status(id)).toMatchObject({ state: "failed", error: { code: "ReplicaEnded" } })
+  })
+
+  it("is not used up by another one that ends every replica on which it runs", () => {
+    const world = new FlowWorld({
+      *main(context) {
+        const names = ["killer", ...Array.from({ length: 6 }, () => "mail")]
+        return yield* context.all(
+          names.map((name) => codeOf(context.run(name, () => "sent", { attempts: 4 }))),
+        )
+      },
+    })
+    const id = world.start()
+    for (let round = 0; round < 40; round++) {
+      const running = world.attempts.splice(0)
+      const dead = running.find(({ name }) => name === "killer")?.replica
+      if (dead !== undefined) world.near.restart(dead)
+      for (const { replica, end } of running) if (replica !== dead) end()
+      world.advance(250)
+    }
+    expect(world.result(id)).toEqual(["ReplicaEnded", ...Array.from({ length: 6 }, () => "sent")])
+  })
+
+  it("keeps the meaning of a claim and of silence under the rules of version 3", () => {
+    const policy = { attempts: 1, timeoutMs: 5000, backoffMs: 0 }
+    const voter = ReplicaId("r0")
+    const clock = { nowMs: 0, voters: [voter], rules: workflowRulesOf(3) }
+    const assigned = beginEffect(1, policy, clock)
+    const claim = { token: "", step: 1, attempt: 1, kind: "claim", outcome: new Uint8Array() } as const
+    const later = { ...clock, nowMs: 3000 }
+    expect(wakeEffect(assigned, later)).toMatchObject({ phase: "assigned", attempt: 2, failures: 0 })
+    expect(applyReport(assigned, voter, claim, later)).toEqual({ ...assigned, phase: "claimed", dueMs: 5000 })
+  })
+
+  it("shares one replay with the effects beside it, and gets a new one for a repetition", () => {
+    let executions = 0
+    const world = new FlowWorld({
+      *main(context) {
+        const own = ++executions
+        yield* context.all(Array.from({ length: 30 }, () => context.run("mail", () => own)))
+      },
+    })
+    world.start()
+    const replays = new Set(world.attempts.map(({ effect }) => effect({} as EffectAttempt)))
+    expect([world.attempts.length, replays.size]).toEqual([30, 3])
+    const { id } = world.attempt("mail")
+    for (let left = 3; left > 0; left--) {
+      world.attempt("mail").end(outage)
+      world.advance(900)
+    }
+    expect(world.attempt("mail")).toMatchObject({ id, attempt: 4 })
+    expect(replays).not.toContain(world.attempt("mail").effect({} as EffectAttempt))
   })
 
   it("that has ended does not run again while its runner reads the log entry by entry", () => {

@@ -25,6 +25,7 @@ export interface Attempt {
   readonly id: string
   readonly name: string
   readonly attempt: number
+  readonly effect: (attempt: EffectAttempt) => unknown
   isAborted: boolean
   /** Calls the effect's function, or the given one, and tells the replica its outcome. */
   readonly end: (effect?: (attempt: EffectAttempt) => unknown) => void
@@ -151,7 +152,7 @@ export class FlowWorld extends World {
       if (node.protocol === protocol) node.step({ _tag: "EffectEnded", id, ...ending })
       this.run()
     }
-    this.attempts.push({ replica, id, name, attempt, isAborted: false, end })
+    this.attempts.push({ replica, id, name, attempt, effect: output.effect, isAborted: false, end })
   }
 }
 

@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto"
 import { encodeSettled } from "@lockstep/actor"
 import { GroupName } from "@lockstep/core"
-import { encodeMessagingEntry, type OutboxChange } from "@lockstep/replication"
+import { encodeMessagingEntry, type OutboxChange, decodeMessagingEntry } from "@lockstep/replication"
 import { expect, it } from "vitest"
 import { encode } from "@lockstep/core/codec"
 import { type Message, messageCodec, replyOf } from "../../src/outbox/message.ts"
@@ -83,8 +83,19 @@ it("keeps the bytes of the rows of runs, and of the packets that carry their ste
   world.near.client.trace = `00-${"1".repeat(32)}-${"2".repeat(16)}-00`
   const rows: Array<string> = []
   const pin = (): number => rows.push(world.near.outbox.digest().slice(0, 16))
+  // The first pin has the effect before its runner's claim.
+  const carryOut = world.near.carryOut
+  const claims: Array<Parameters<typeof carryOut>> = []
+  world.near.carryOut = (node, output) =>
+    output._tag === "Append" && decodeMessagingEntry(output.bytes)?._tag === "Results"
+      ? void claims.push([node, output])
+      : carryOut(node, output)
   const id = world.start()
   pin()
+  world.near.carryOut = carryOut
+  for (const claim of claims) carryOut(...claim)
+  world.run()
+  expect(world.near.outbox.digest().slice(0, 16)).toBe("1674f25ebd53d64d")
   world.attempt("mail").end()
   pin()
   world.cancel(id)

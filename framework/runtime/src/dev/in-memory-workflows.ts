@@ -1,5 +1,5 @@
 import type { ActorDefinition, ActorTable, Injector } from "@lockstep/actor"
-import { ReplicaId } from "@lockstep/core"
+import { ReplicaId, SEMANTICS_VERSION } from "@lockstep/core"
 import {
   type EffectReport,
   EffectScheduler,
@@ -77,7 +77,7 @@ export class InMemoryWorkflows {
 
   /** Starts a step, and wakes the runs that are due. */
   begin(nowMs: number): void {
-    this.engine.begin({ seq: ++this.#seq, nowMs, observer: PRINTING_OBSERVER })
+    this.engine.begin({ seq: ++this.#seq, nowMs, semantics: SEMANTICS_VERSION, observer: PRINTING_OBSERVER })
   }
 
   /** Ends a step: records the attempts that have ended, and starts those that are due. */
@@ -91,6 +91,7 @@ export class InMemoryWorkflows {
   }
 
   close(): void {
+    this.#scheduler.close()
     this.#runner.close()
   }
 

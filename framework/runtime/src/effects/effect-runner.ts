@@ -48,14 +48,14 @@ export class EffectRunner {
     this.#options = options
   }
 
-  /** Calls the effect once the caller's synchronous work has ended. Calls `done` once, unless the runner is closed. */
+  /** Calls the effect once the caller's synchronous work has ended. Calls `done` once. */
   run(request: EffectRequest, done: (ended: EffectEnded) => void): void {
-    if (this.#isClosed) return // an attempt that is never claimed passes to the next voter, and is no failure
     const attempt = new RunningAttempt(request, (ended) => {
       this.#running.delete(request.id)
       done(ended)
     })
     this.#running.set(request.id, attempt)
+    if (this.#isClosed) attempt.abort(namedError("AbortError", "the replica is stopping"))
     queueMicrotask(() => attempt.start(this.#options))
   }
 
@@ -138,8 +138,10 @@ class RunningAttempt {
   }
 
   #retry(kind: "failed" | "aborted", error: unknown): void {
+    // The history reaches callers, so it gets only the name of an exception, as the outcome of a command does.
     const { name, message } = summarizeError(error)
-    this.#end({ kind, error }, false, failureOutcome(name, message))
+    const isOwn = error !== undefined && error === this.#controller.signal.reason
+    this.#end({ kind, error }, false, isOwn ? failureOutcome(name, message) : exceptionOutcome(name))
   }
 
   #end(ending: AttemptEnding, isFinal: boolean, outcome: Uint8Array): void {
@@ -165,12 +167,16 @@ export function summarizeError(error: unknown): { readonly name: string; readonl
   }
 }
 
+function exceptionOutcome(name: string): Uint8Array {
+  return encodeSettled({ error: new ActorError(name, null) })
+}
+
 /** The effect has happened, so a getter that throws in its result must not cause another attempt. */
 function encodeResult(settled: Settled): Uint8Array {
   try {
     return encodeSettled(settled)
   } catch (cause) {
-    const problem = `the result cannot be read (${summarizeError(cause).message}). Return plain data`
+    const problem = `the result cannot be read (${summarizeError(cause).name}). Return plain data`
     return failureOutcome("ResultUnsupported", problem)
   }
 }

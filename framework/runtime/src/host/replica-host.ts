@@ -238,6 +238,7 @@ export class ReplicaHost {
   }
 
   async #close(drainMs: number): Promise<void> {
+    if (this.#channels !== undefined) this.#step({ _tag: "EffectsClosed" })
     this.#parts.effects.close() // first, so that the log learns that other voters should take over
     await announceShutdownToPeers({
       drainMs,

@@ -52,11 +52,11 @@ it("calls the effect after the step, with its id, its number and the replica's d
 it.each<[string, () => unknown, object]>([
   ["an ActorError", throwing(new ActorError("Declined")), { isFinal: true, code: "Declined" }],
   [
-    "another error",
-    throwing(new TypeError("x".repeat(99_999))),
-    { isFinal: false, code: "TypeError", data: "x".repeat(1000) },
+    "only the name of another error",
+    throwing(new TypeError("secret")),
+    { isFinal: false, code: "TypeError", data: null },
   ],
-  ["a thrown text", throwing("no"), { isFinal: false, code: "NonError", data: "no" }],
+  ["a thrown text", throwing("no"), { isFinal: false, code: "NonError", data: null }],
   ["a thrown value without a text", throwing(Object.create(null)), { isFinal: false, code: "NonError" }],
   ["a result that is not data", () => new Response(""), { isFinal: true, code: "ResultUnsupported" }],
   ["a result that is too large", () => "x".repeat(70_000), { isFinal: true, code: "ResultTooLarge" }],
@@ -105,6 +105,7 @@ it("gives up a hanging attempt when it closes, and starts no other", async () =>
   run()
   expect(vi.getTimerCount()).toBe(0)
   await vi.runAllTimersAsync()
-  expect(ends).toEqual([{ isFinal: false, code: "AbortError", data: "the replica is stopping" }])
+  const stopped = { isFinal: false, code: "AbortError", data: "the replica is stopping" }
+  expect(ends).toEqual([stopped, stopped])
   expect([effect.mock.calls.length, kinds]).toEqual([1, ["aborted"]])
 })

@@ -5,6 +5,7 @@ import {
   HISTORY_BYTES_MAX,
   RecordedStep,
   unexecutedOutcome,
+  type WorkflowRules,
 } from "@lockstep/actor"
 import type { GroupName, ReplicaId } from "@lockstep/core"
 import { failureOf } from "../../outbox/failure.ts"
@@ -31,6 +32,7 @@ export interface RunSurroundings {
   readonly outbox: TransactionalOutbox
   readonly nowMs: number
   readonly voters: ReadonlyArray<ReplicaId>
+  readonly rules: WorkflowRules
   /** Returns a copy of the run's actor, or undefined if the actor is frozen. */
   actorOf(run: Run): object | undefined
   /** Receives the outputs that change no replicated state. */
@@ -51,19 +53,19 @@ export class RunUpdate {
   readonly #live: LiveRun
   readonly #around: RunSurroundings
   readonly #clock: EffectClock
-  readonly #effects: Map<number, OpenEffect>
+  readonly #effects: EffectList
   /** Work that the generator's decisions have caused. It follows once all of these decisions are recorded. */
   readonly #followUps: Array<() => void> = []
   readonly #events: Array<string> = []
 
   constructor(run: Run, live: LiveRun, around: RunSurroundings) {
-    const { nowMs, voters } = around
+    const { nowMs, voters, rules } = around
     const first = Number.parseInt(run.token.slice(0, 6), 16) % voters.length
     this.#run = run
     this.#live = live
     this.#around = around
-    this.#clock = { nowMs, voters: [...voters.slice(first), ...voters.slice(0, first)] }
-    this.#effects = new Map(run.effects.map((effect) => [effect.step, effect]))
+    this.#clock = { nowMs, rules, voters: [...voters.slice(first), ...voters.slice(0, first)] }
+    this.#effects = new EffectList(run.effects)
   }
 
   start(): void {
@@ -109,7 +111,7 @@ export class RunUpdate {
     const due = [...deadlines]
       .filter(([, dueMs]) => dueMs <= nowMs)
       .toSorted(([a, x], [b, y]) => x - y || a - b)
-    const effects = [...this.#effects.values()].filter(({ dueMs }) => dueMs <= nowMs)
+    const effects = this.#effects.values.filter(({ dueMs }) => dueMs <= nowMs)
     for (const [step] of due) {
       const isSleep = execution.open.get(step)?.spec.kind === "sleep"
       this.end(
@@ -136,7 +138,7 @@ export class RunUpdate {
     const { ending, open } = execution
     const [run, history] = [this.#run, appendEvents(this.#run.history, this.#events)]
     if (ending !== undefined) return endedRun({ ...run, history }, ending, this.#clock.nowMs)
-    const effects = orNone([...this.#effects.values()])
+    const effects = orNone(this.#effects.values)
     let dueMs = Infinity
     for (const [step, ms] of deadlines)
       if (open.has(step)) dueMs = Math.min(dueMs, ms)
@@ -149,7 +151,7 @@ export class RunUpdate {
       state: execution.isCompensating ? "compensating" : "running",
       detail: "",
       dueMs: dueMs === Infinity ? undefined : dueMs,
-      isWatching: [...open.values()].some(({ spec }) => spec.kind === "until"),
+      isWatching: execution.conditionCount > 0,
       effects,
     }
   }
@@ -171,7 +173,7 @@ export class RunUpdate {
     this.#record({ _tag: "Begin", kind: spec.kind, target, digest: argumentsDigestOf(step), isUndo, dueMs })
     if (dueMs !== undefined) this.#live.deadlines.set(number, dueMs)
     if (spec.kind === "until") this.#followUps.push(() => this.#check(step))
-    else if (spec.kind === "effect") this.#effects.set(number, beginEffect(number, spec.policy, this.#clock))
+    else if (spec.kind === "effect") this.#effects.set(beginEffect(number, spec.policy, this.#clock))
     else if ("member" in spec && !this.#send(step, "request")) {
       const problem = `${spec.definition.type} is neither in this group nor in a linked one. Add both groups to \`links\` in the manifest, and run \`lockstep apply\``
       this.#followUps.push(() => this.end(number, unexecutedOutcome("Unlinked", problem)))
@@ -198,7 +200,7 @@ export class RunUpdate {
 
   #move({ step }: OpenEffect, next: EffectTransition): void {
     if (next instanceof Uint8Array) this.end(step, next)
-    else this.#effects.set(step, next)
+    else this.#effects.set(next)
   }
 
   /** Returns false if the step's actor cannot be reached. */
@@ -252,6 +254,39 @@ export class RunUpdate {
 }
 
 const NO_ARGUMENTS = new Uint8Array()
+
+/** A copy of a run's effects, in the order of their steps. For thousands, it is far cheaper to make than a map. */
+class EffectList {
+  readonly values: Array<OpenEffect>
+
+  constructor(effects: ReadonlyArray<OpenEffect>) {
+    this.values = effects.slice()
+  }
+
+  get(step: number): OpenEffect | undefined {
+    const effect = this.values[this.#indexOf(step)]
+    return effect?.step === step ? effect : undefined
+  }
+
+  set(effect: OpenEffect): void {
+    this.values.splice(this.#indexOf(effect.step), this.get(effect.step) === undefined ? 0 : 1, effect)
+  }
+
+  delete(step: number): void {
+    if (this.get(step) !== undefined) this.values.splice(this.#indexOf(step), 1)
+  }
+
+  /** Returns the index of the first effect that is not before the step. */
+  #indexOf(step: number): number {
+    let [low, high] = [0, this.values.length]
+    while (low < high) {
+      const middle = (low + high) >>> 1
+      if ((this.values[middle]?.step ?? step) < step) low = middle + 1
+      else high = middle
+    }
+    return low
+  }
+}
 
 /** Returns the row of a run that has ended. It no longer needs its arguments. */
 export function endedRun(

@@ -14,6 +14,7 @@ import {
   RUN_STATUS_METHOD,
   type RunStatus,
   type StartAction,
+  workflowRulesOf,
 } from "@lockstep/actor"
 import {
   type ByteReader,
@@ -53,6 +54,7 @@ interface WorkflowEngineOptions extends WorkflowCode {
 interface WorkflowEntry {
   readonly seq: number
   readonly nowMs: number
+  readonly semantics: number
   readonly observer: CommandObserver | undefined
 }
 
@@ -68,7 +70,7 @@ export class WorkflowEngine implements WorkflowHooks {
   readonly #outbox: TransactionalOutbox
   /** Least recently used first. Replicas may hold different ones, because a replay rebuilds the same generator. */
   readonly #live = new Map<string, LiveRun>()
-  #entry: WorkflowEntry = { seq: 0, nowMs: 0, observer: undefined }
+  #entry: WorkflowEntry = { seq: 0, nowMs: 0, semantics: 0, observer: undefined }
 
   constructor(options: WorkflowEngineOptions) {
     this.#options = options
@@ -283,6 +285,7 @@ export class WorkflowEngine implements WorkflowHooks {
       outbox: this.#outbox,
       nowMs,
       voters: this.#options.voters(),
+      rules: workflowRulesOf(this.#entry.semantics),
       actorOf({ type, key, member }) {
         const target = actors.find(type, member)
         return typeof target === "string" ? undefined : (actor ??= actors.copyOf(target, key, { seq }))

@@ -93,8 +93,9 @@ export class StateMachineMessaging {
 
   /** Returns false if the input is malformed. */
   handle(input: MessagingInput): boolean {
-    if (input._tag === "EffectEnded") {
-      this.#effects.handle(input)
+    if (input._tag === "EffectEnded" || input._tag === "EffectsClosed") {
+      if (input._tag === "EffectEnded") this.#effects.handle(input)
+      else this.#effects.close()
       return true
     }
     // Only a poll discards copies, so a replica that may not vote must not collect any.

@@ -232,6 +232,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       case "Channel":
       case "PeerRosters":
       case "EffectEnded":
+      case "EffectsClosed":
       case "Wake":
         if (this.#state.messaging?.handle(input) === false) this.#malformed++
         break

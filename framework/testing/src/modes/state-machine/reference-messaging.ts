@@ -7,6 +7,7 @@ import {
   ReplicaId,
   type Roster,
   rosterRejectionReason,
+  SEMANTICS_VERSION,
 } from "@lockstep/core"
 import {
   decodeMessagingEntry,
@@ -88,7 +89,7 @@ export class ReferenceMessaging {
     if (envelope?._tag !== "Batch" && entry === undefined) return execute()
     const { perEntry } = outbox.settings.limits
     outbox.begin(nowMs)
-    this.#workflows.begin({ seq, nowMs, observer: this.#observer })
+    this.#workflows.begin({ seq, nowMs, semantics: SEMANTICS_VERSION, observer: this.#observer })
     outbox.fireTimers()
     if (outbox.timers.firing > 0) this.#run(Math.min(outbox.inboxSize, perEntry), seq)
     execute()
