@@ -362,7 +362,7 @@ export const MESSAGING_MUTANTS: ReadonlyArray<Mutant> = [
     name: "cancel-races",
     bug: "a cancelled timer whose handler has not run still runs",
     file: OUTBOX,
-    find: "this.#inbox.delete(timer.firing)",
+    find: "this.#dequeue(timer.firing)",
     replace: "",
     seed: 4,
     seedsMax: 600,

@@ -89,6 +89,8 @@ export class TransactionalOutbox {
   readonly timers: Timers
   readonly events: EventLog
   readonly runs: Runs
+  /** The attempts that primaries have recorded for waiting messages, by the number of the delivery. */
+  readonly attempts: RowTable<number, number>
   /** Set in a mode that executes workflows. */
   workflows: WorkflowHooks | undefined
   readonly #options: OutboxOptions
@@ -120,6 +122,7 @@ export class TransactionalOutbox {
     this.timers = new Timers(store, backlog)
     this.events = new EventLog(store, logId)
     this.runs = new Runs(store, options.retainedFromMs)
+    this.attempts = store.numbered("a", varint)
     this.#features = store.named("f", flag)
     this.#inbox = store.numbered("i", deliveryCodec, {
       added: (delivery) => this.#charge(delivery, 1),
@@ -409,7 +412,7 @@ export class TransactionalOutbox {
   /** Removes a timer, and recalls a local firing whose handler has not run. */
   #cancel(timer: Timer | undefined): void {
     if (timer === undefined) return
-    this.#inbox.delete(timer.firing)
+    this.#dequeue(timer.firing)
     this.timers.delete(timer)
   }
 
@@ -488,8 +491,13 @@ export class TransactionalOutbox {
     return isAllowed
   }
 
-  #finish({ number, timer: timerNumber }: Delivery): void {
+  #dequeue(number: number): void {
     this.#inbox.delete(number)
+    if (this.attempts.size > 0) this.attempts.delete(number)
+  }
+
+  #finish({ number, timer: timerNumber }: Delivery): void {
+    this.#dequeue(number)
     const timer = timerNumber === 0 ? undefined : this.timers.get(timerNumber)
     if (timer === undefined) return
     if (timer.everyMs === 0) this.timers.delete(timer)

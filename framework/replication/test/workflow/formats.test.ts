@@ -84,7 +84,7 @@ it("keeps the bytes of the rows of runs, and of the packets that carry their ste
   const rows: Array<string> = []
   const pin = (): number => rows.push(world.near.outbox.digest().slice(0, 16))
   // The first pin has the effect before its runner's claim.
-  const carryOut = world.near.carryOut
+  const carryOut = world.near.carryOut.bind(world.near)
   const claims: Array<Parameters<typeof carryOut>> = []
   world.near.carryOut = (node, output) =>
     output._tag === "Append" && decodeMessagingEntry(output.bytes)?._tag === "Results"

@@ -4,6 +4,7 @@ import type { TransactionalOutbox } from "../../outbox/outbox.ts"
 import type { ActorLocks } from "../../replica/actor-locks.ts"
 import type { BatchActorRef } from "../../replica/prepared-batch.ts"
 import { actorRowId } from "../../storage/row.ts"
+import { type HandlerAttempts } from "./handler-attempts.ts"
 
 /** Maximum number of messages in one execution, and so in one record. */
 const RUN_MESSAGES_MAX = 256
@@ -11,12 +12,12 @@ const RUN_MESSAGES_MAX = 256
 /** Approximate limit on the size of the arguments in one execution. */
 const RUN_BYTES_MAX = 1024 * 1024
 
-/** Messages that execute together, while their actors are locked. An asynchronous handler runs alone. */
+/** Messages that execute together, while their actors are locked. Only `"sync"` runs have several. */
 export interface MessageRun {
   readonly actors: Array<BatchActorRef>
   /** In order for each actor. `actor` is an index into `actors`. */
   readonly messages: Array<{ readonly actor: number; readonly delivery: Delivery }>
-  readonly isAsync: boolean
+  readonly kind: keyof HandlerBudget
   bytes: number
 }
 
@@ -24,6 +25,8 @@ export interface MessageRun {
 interface HandlerBudget {
   sync: number
   async: number
+  /** Handlers that may have ended earlier primaries, whether synchronous or not. */
+  suspect: number
 }
 
 /** The committed messages for one actor, in order. Those that no longer wait are dropped lazily. */
@@ -42,16 +45,19 @@ export class Mailboxes {
   readonly #outbox: TransactionalOutbox
   readonly #locks: ActorLocks
   readonly #definitions: ReadonlyMap<string, ActorDefinition>
+  readonly #attempts: HandlerAttempts
   readonly #byActor = new Map<string, Mailbox>()
   /** The mailboxes that have not asked for their lock, by the kind of their first handler. */
-  readonly #unlocked = { sync: new Set<Mailbox>(), async: new Set<Mailbox>() }
+  readonly #unlocked = { sync: new Set<Mailbox>(), async: new Set<Mailbox>(), suspect: new Set<Mailbox>() }
   #granted: Array<Mailbox> = []
 
   constructor(
     outbox: TransactionalOutbox,
     locks: ActorLocks,
     definitions: ReadonlyMap<string, ActorDefinition>,
+    attempts: HandlerAttempts,
   ) {
+    this.#attempts = attempts
     this.#outbox = outbox
     this.#locks = locks
     this.#definitions = definitions
@@ -74,6 +80,7 @@ export class Mailboxes {
 
   /** Returns the runs to start now, and releases the locks that it cannot use. Reduces `budget`. */
   take(budget: HandlerBudget): ReadonlyArray<MessageRun> {
+    this.#requestLocks(this.#unlocked.suspect, budget.suspect)
     this.#requestLocks(this.#unlocked.sync, budget.sync)
     this.#requestLocks(this.#unlocked.async, budget.async)
     if (this.#granted.length === 0) return NO_RUNS
@@ -85,7 +92,8 @@ export class Mailboxes {
     for (const mailbox of granted) {
       const first = this.#firstOf(mailbox)
       if (isFull(shared)) shared = emptyRun("sync")
-      const run = first !== undefined && this.#kindOf(first) === "async" ? emptyRun("async") : shared
+      const kind = first === undefined ? "sync" : this.#kindOf(first)
+      const run = kind === "sync" ? shared : emptyRun(kind)
       if (!this.#fill(run, mailbox, budget, started)) this.#requeue(mailbox)
       else if (run.actors.length === 1) runs.push(run)
     }
@@ -100,6 +108,11 @@ export class Mailboxes {
     }
   }
 
+  /** Takes back a run that has not started. Its actors keep their locks, and come first in the next `take`. */
+  putBack({ actors }: MessageRun): void {
+    this.#granted = actors.flatMap(({ id }) => this.#byActor.get(id) ?? []).concat(this.#granted)
+  }
+
   #requestLocks(mailboxes: Set<Mailbox>, countMax: number): void {
     let left = countMax
     for (const mailbox of mailboxes) {
@@ -111,7 +124,7 @@ export class Mailboxes {
 
   /** Adds a mailbox's next messages to a run. Returns false if it adds none. */
   #fill(run: MessageRun, mailbox: Mailbox, budget: HandlerBudget, started: Set<string>): boolean {
-    const [kind, before] = [run.isAsync ? "async" : "sync", run.messages.length] as const
+    const [{ kind }, before] = [run, run.messages.length]
     for (const delivery of mailbox.deliveries) {
       if (!this.#outbox.isWaiting(delivery)) continue
       if (isFull(run) || budget[kind] <= 0 || this.#kindOf(delivery) !== kind) break
@@ -145,18 +158,20 @@ export class Mailboxes {
     return undefined
   }
 
-  #kindOf({ message }: Delivery): keyof HandlerBudget {
+  #kindOf(delivery: Delivery): keyof HandlerBudget {
+    if (this.#attempts.isSuspect(delivery)) return "suspect"
+    const { message } = delivery
     const method = this.#definitions.get(message.type)?.members.get(message.member)
     return method?.isAsynchronous === true ? "async" : "sync"
   }
 }
 
 function emptyRun(kind: keyof HandlerBudget): MessageRun {
-  return { actors: [], messages: [], isAsync: kind === "async", bytes: 0 }
+  return { actors: [], messages: [], kind, bytes: 0 }
 }
 
-function isFull({ isAsync, messages, bytes }: MessageRun): boolean {
-  return messages.length >= (isAsync ? 1 : RUN_MESSAGES_MAX) || bytes >= RUN_BYTES_MAX
+function isFull({ kind, messages, bytes }: MessageRun): boolean {
+  return messages.length >= (kind === "sync" ? RUN_MESSAGES_MAX : 1) || bytes >= RUN_BYTES_MAX
 }
 
 const NO_RUNS: ReadonlyArray<MessageRun> = []

@@ -12,12 +12,16 @@ import type { ChangedRow } from "../../storage/changed-row.ts"
 import type { Lease } from "./lease.ts"
 import { Mailboxes, type MessageRun } from "./mailboxes.ts"
 import type { ReplicaState } from "./replica-state.ts"
+import { HANDLER_ENDS_PRIMARIES, HandlerAttempts } from "./handler-attempts.ts"
 
 /** Maximum number of asynchronous handlers that run at once. */
 const ASYNC_HANDLERS_MAX = 1024
 
 /** Maximum number of messages whose results are not committed. It lets callers and heartbeats in between. */
 const UNCOMMITTED_MESSAGES_MAX = 4096
+
+/** The next suspect starts after this long, even if the last one still runs. */
+const ALONE_MS_MAX = 10_000
 
 /** Maximum number of operators' entries that wait for the primary to serve. Operators repeat the others. */
 const CHANGES_MAX = 16
@@ -44,8 +48,10 @@ interface UncommittedStep {
   readonly position: number
   readonly arrivals: ReadonlyArray<Delivery>
   readonly letters: ReadonlyArray<DeadLetter>
-  /** The number of messages whose results the record holds. */
+  /** The number of messages whose results or attempts the record holds. */
   readonly handled: number
+  /** The run whose attempts the record holds. */
+  readonly counted?: MessageRun | undefined
 }
 
 /**
@@ -58,6 +64,7 @@ export class PrimaryMessaging {
   readonly #outbox: TransactionalOutbox
   readonly #host: MessagingHost
   readonly #mailboxes: Mailboxes
+  readonly #attempts: HandlerAttempts
   readonly #steps: Array<UncommittedStep> = []
   readonly #changes: Array<MessagingEntry> = []
   /** The outbox's last number at the last step. Deliveries with higher numbers are new. */
@@ -66,6 +73,8 @@ export class PrimaryMessaging {
   #firedPosition = 0
   #asyncHandlers = 0
   #uncommittedMessages = 0
+  /** The last suspect that was counted or started, until that has ended. */
+  #suspect: { readonly run: MessageRun; readonly sinceMs: number } | undefined
   /** The monotonic time of the `Wake` input that the shell will send. */
   #wakeAtMs = Number.NEGATIVE_INFINITY
 
@@ -75,7 +84,8 @@ export class PrimaryMessaging {
     this.#outbox = outbox
     this.#host = host
     this.relay = new Relay(outbox, state.options.replica)
-    this.#mailboxes = new Mailboxes(outbox, host.locks, state.options.definitions)
+    this.#attempts = new HandlerAttempts(outbox)
+    this.#mailboxes = new Mailboxes(outbox, host.locks, state.options.definitions, this.#attempts)
     this.#awaitCommit({ position: state.store.history.last, letters: [], handled: 0 })
   }
 
@@ -120,7 +130,13 @@ export class PrimaryMessaging {
     const room = isActive && !this.#outbox.isFull ? UNCOMMITTED_MESSAGES_MAX - this.#uncommittedMessages : 0
     // An asynchronous handler could delay a hand-over, so it is left to the successor.
     const asyncRoom = lease.isLeaving ? 0 : Math.min(room, ASYNC_HANDLERS_MAX - this.#asyncHandlers)
-    for (const run of this.#mailboxes.take({ sync: room, async: asyncRoom })) this.#execute(run)
+    const { nowMs } = this.#state
+    const suspect = nowMs - (this.#suspect?.sinceMs ?? -Infinity) < ALONE_MS_MAX ? 0 : Math.min(asyncRoom, 1)
+    for (const run of this.#mailboxes.take({ sync: room, async: asyncRoom, suspect })) {
+      if (run.kind === "suspect") this.#suspect = { run, sinceMs: nowMs }
+      if (this.#needsCount(run)) this.#count(run)
+      else this.#execute(run)
+    }
   }
 
   /** The reason why messaging cannot start yet. Once it has started, a replica without it stays behind. */
@@ -139,6 +155,10 @@ export class PrimaryMessaging {
       for (const delivery of step.arrivals) this.#mailboxes.add(delivery)
       for (const event of deadLetterEventsOf(step.letters)) emit({ _tag: "Report", event })
       this.#uncommittedMessages -= step.handled
+      if (step.counted === undefined) continue
+      // The run is formed again, because a timer may have been cancelled meanwhile.
+      this.#mailboxes.putBack(step.counted)
+      if (this.#suspect?.run === step.counted) this.#suspect = undefined
     }
   }
 
@@ -194,9 +214,25 @@ export class PrimaryMessaging {
     emit({ _tag: "Wake", afterMs })
   }
 
+  /** Attempts are not counted while a replica could not read their rows. */
+  #needsCount({ messages }: MessageRun): boolean {
+    if (!messages.some(({ delivery }) => this.#attempts.isUncounted(delivery))) return false
+    return this.#state.capabilities.lacking("attempts").length === 0
+  }
+
+  /** Records the attempts of a run's inherited messages. Those that have none left become dead letters. */
+  #count(run: MessageRun): void {
+    this.#outbox.begin(this.#state.wallMs)
+    for (const { delivery } of run.messages)
+      if (this.#attempts.isUncounted(delivery) && !this.#attempts.count(delivery))
+        this.#outbox.complete(delivery, { actions: undefined, failure: HANDLER_ENDS_PRIMARIES })
+    this.#uncommittedMessages += run.messages.length
+    this.#host.record(this.#seal(run.messages.length, run))
+  }
+
   #execute(run: MessageRun): void {
     const { store, wallMs: startedMs } = this.#state
-    const running = run.isAsync ? 1 : 0
+    const running = run.kind === "sync" ? 0 : 1
     this.#asyncHandlers += running
     this.#host.lease.executing += running
     this.#uncommittedMessages += run.messages.length
@@ -213,6 +249,7 @@ export class PrimaryMessaging {
       this.#host.lease.executing -= running
       this.#complete(run, executed, startedMs)
       this.#mailboxes.release(run)
+      if (this.#suspect?.run === run) this.#suspect = undefined
     })
   }
 
@@ -242,11 +279,11 @@ export class PrimaryMessaging {
   }
 
   /** Ends a step of the outbox, and returns its rows for the next record. */
-  #seal(handled: number): ReadonlyArray<ChangedRow> {
+  #seal(handled: number, counted?: MessageRun): ReadonlyArray<ChangedRow> {
     const { store, wallMs } = this.#state
     const position = store.history.last + 1
     this.#outbox.begin(wallMs)
-    this.#awaitCommit({ position, letters: this.#outbox.seal(), handled })
+    this.#awaitCommit({ position, letters: this.#outbox.seal(), handled, counted })
     return store.storedOutbox.takeRows(position)
   }
 

@@ -1,0 +1,49 @@
+import type { Delivery } from "../../outbox/inbox.ts"
+import type { Failure } from "../../outbox/outbox-ports.ts"
+import type { TransactionalOutbox } from "../../outbox/outbox.ts"
+
+/** The first attempt is not recorded, so a handler can end one primary more than this. */
+const RECORDED_ATTEMPTS_MAX = 2
+
+/** The failure of a message that has used up its attempts. */
+export const HANDLER_ENDS_PRIMARIES: Failure = {
+  code: "ReplicaEnded",
+  detail:
+    "one primary after another ended before this message's handler had finished, so the handler probably ends its process. Its changes were not kept, but its I/O may have happened. See the replicas' logs",
+}
+
+/**
+ * Counts the attempts of the messages that a primary has inherited, because one of them may have ended its
+ * predecessor. Such an attempt is committed before it starts. Other messages cost nothing.
+ */
+export class HandlerAttempts {
+  readonly #outbox: TransactionalOutbox
+  readonly #lastInherited: number
+  /** The inherited messages that this primary has counted, each with whether it was a suspect before that. */
+  readonly #counted = new WeakMap<Delivery, boolean>()
+
+  constructor(outbox: TransactionalOutbox) {
+    this.#outbox = outbox
+    this.#lastInherited = outbox.lastNumber
+  }
+
+  /** Whether `count` must precede the message's handler. */
+  isUncounted(delivery: Delivery): boolean {
+    return delivery.number <= this.#lastInherited && !this.#counted.has(delivery)
+  }
+
+  /** Whether an earlier primary has recorded an attempt, and no result. Suspects run one at a time. */
+  isSuspect(delivery: Delivery): boolean {
+    if (delivery.number > this.#lastInherited) return false
+    return this.#counted.get(delivery) ?? this.#outbox.attempts.get(delivery.number) !== undefined
+  }
+
+  /** Records an attempt in the outbox's current step. Returns false if the message has none left. */
+  count(delivery: Delivery): boolean {
+    const before = this.#outbox.attempts.get(delivery.number) ?? 0
+    if (before >= RECORDED_ATTEMPTS_MAX) return false
+    this.#counted.set(delivery, before > 0)
+    this.#outbox.attempts.set(delivery.number, before + 1)
+    return true
+  }
+}
