@@ -8,6 +8,7 @@ import type { BucketKeys } from "./key-listing.ts"
 import type { Action, MessageRoutes, ReceivedMessage } from "./messaging.ts"
 import type { CommandObserver } from "./observer.ts"
 import type { Stopwatch } from "./stopwatch.ts"
+import { type StrayErrorListener } from "./async-scope.ts"
 
 /** A batch of commands for the `Executor` to run once, in order, against the given actor states. */
 export interface ExecutionRequest {
@@ -97,6 +98,11 @@ export interface ExecutorOptions {
   readonly random: () => number
   readonly uuid: () => string
   readonly onUncaught: (uncaught: UncaughtError) => void
+  /**
+   * If set, a stray error of a command fails that command if it is still running, and otherwise comes here. If not,
+   * Node handles such errors.
+   */
+  readonly onStray?: StrayErrorListener | undefined
   /**
    * Whether client ids contain authenticated caller names. Default: `"anonymous"`, meaning that they do not.
    */

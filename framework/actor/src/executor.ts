@@ -45,7 +45,16 @@ import {
   UserCodeFailure,
   type UserCodeKind,
   type UserCodeSite,
+  type UserCode,
 } from "./user-code.ts"
+import {
+  nameOf,
+  reportingScopeOf,
+  runInScope,
+  supervise,
+  type AsyncScope,
+  type StrayErrorListener,
+} from "./async-scope.ts"
 
 /** An outcome buffer that grew beyond this size is not reused. */
 const SPARE_BYTES_MAX = 1024 * 1024
@@ -71,6 +80,8 @@ export class Executor {
   readonly #options: ExecutorOptions
   readonly #admission: Admission
   readonly #site = new UnguardedMethodSite()
+  /** The methods that have returned a promise, whether or not they are declared `async`. */
+  readonly #returningPromises = new Set<ActorMethod>()
   /** Decoded actors as their last execution left them, by actor id. */
   readonly #cache = new ApproximateLruCache<string, CachedActor>(
     CACHE_BYTES_MAX,
@@ -93,27 +104,40 @@ export class Executor {
    * same actor must not overlap.
    */
   run(execution: ExecutionRequest, done: (executed: ExecutionResult) => void): void {
+    this.#proceed(() => this.#begin(execution), done)
+  }
+
+  /** Runs a job until it ends or waits. `done` and the continuation are outside the scopes of user code. */
+  #proceed(jobOf: () => Job, done: (executed: ExecutionResult) => void): void {
+    const { onStray } = this.#options
+    const work = (): ExecutionResult | Promise<Job> => this.#runRemaining(jobOf())
+    const next = onStray === undefined ? work() : supervise(onStray, work)
+    if (next instanceof Promise) void next.then((job) => this.#proceed(() => job, done))
+    else done(next)
+  }
+
+  #begin(execution: ExecutionRequest): Job {
     const loadedActors = execution.actors.map((actor) => this.#load(actor, execution.writer))
     const outcomes = this.#spare ?? new OutcomeBuffer()
     this.#spare = undefined
     outcomes.client = execution.client
     const savepoints = new Savepoints(this.#options.state, execution.writer)
-    this.#runRemaining(
-      { execution, loadedActors, outcomes, savepoints, actions: execution.routes && [], next: 0 },
-      done,
-    )
+    const actions = execution.routes && []
+    return { execution, loadedActors, outcomes, savepoints, actions, next: 0, isInterrupted: false }
   }
 
-  #runRemaining(job: Job, done: (executed: ExecutionResult) => void): void {
+  #runRemaining(job: Job): ExecutionResult | Promise<Job> {
     const { commands, room } = job.execution
-    while (job.next < commands.length && job.outcomes.length < room && !job.savepoints.isFull) {
-      const index = job.next++
-      const waiting = this.#runCommand(job, index)
-      if (waiting === undefined) continue
-      void waiting.then(() => this.#runRemaining(job, done))
-      return
+    while (
+      job.next < commands.length &&
+      job.outcomes.length < room &&
+      !job.savepoints.isFull &&
+      !job.isInterrupted
+    ) {
+      const waiting = this.#runCommand(job, job.next++)
+      if (waiting !== undefined) return waiting.then(() => job)
     }
-    done(this.#finish(job))
+    return this.#finish(job)
   }
 
   /**
@@ -240,13 +264,15 @@ export class Executor {
       index,
     }
     const run = (): Promise<void> | undefined => {
-      const value = runUserCode(
-        this.#site.of(type, member, target.key, message),
-        callMethod,
-        member,
-        actor,
-        args,
-      )
+      const site = this.#site.of(type, member, target.key, message)
+      const { onStray } = this.#options
+      // A scope for each synchronous command would slow a batch down.
+      const mayWait = index === 0 || member.isAsynchronous || this.#returningPromises.has(member)
+      const scope = mayWait && onStray !== undefined ? new CommandScope(site, onStray) : undefined
+      const value =
+        scope === undefined
+          ? runUserCode(site, callMethod, member, actor, args)
+          : scope.call(site, member, actor, args)
       let isAsync: boolean
       try {
         if (UserCodeFailure.is(value)) throw value.error
@@ -260,7 +286,8 @@ export class Executor {
         return undefined
       }
       loaded.wasAsync = true
-      return Promise.resolve(value).then(
+      this.#returningPromises.add(member)
+      return (scope?.follow(value, job) ?? Promise.resolve(value)).then(
         (later) => this.#succeed(running, later),
         (error: unknown) => this.#fail(running, error),
       )
@@ -439,6 +466,42 @@ class UnguardedMethodSite implements UserCodeSite {
   }
 }
 
+/** The scope of one command. A stray error fails the command while its promise is pending. */
+class CommandScope implements AsyncScope {
+  readonly code: UserCode
+  readonly #listener: StrayErrorListener
+  #interrupt: ((error: unknown) => void) | undefined
+
+  constructor(site: UserCode, listener: StrayErrorListener) {
+    this.code = nameOf(site)
+    this.#listener = listener
+  }
+
+  call(site: UserCodeSite, member: ActorMethod, actor: object, args: Array<unknown>): unknown {
+    return runInScope(this, () => runUserCode(site, callMethod, member, actor, args))
+  }
+
+  /** Returns the command's result. It does not wait after a stray error, which may have lost the wake-up. */
+  follow(result: unknown, job: Job): Promise<unknown> {
+    const { promise, resolve, reject } = Promise.withResolvers()
+    const ending = (end: (value: unknown) => void) => (value: unknown) => {
+      this.#interrupt = undefined
+      end(value)
+    }
+    this.#interrupt = (error) => {
+      job.isInterrupted = true
+      ending(reject)(error)
+    }
+    Promise.resolve(result).then(ending(resolve), ending(reject))
+    return promise
+  }
+
+  onStray(error: unknown): void {
+    if (this.#interrupt === undefined) reportingScopeOf(this.code, this.#listener).onStray(error)
+    else this.#interrupt(error)
+  }
+}
+
 /** A decoded actor, cached between executions. */
 interface CachedActor {
   /**
@@ -459,6 +522,8 @@ interface Job {
   readonly savepoints: Savepoints
   readonly actions: Array<ReadonlyArray<Action> | undefined> | undefined
   next: number
+  /** True once a command has failed while its code goes on. The remaining ones must not share its actor. */
+  isInterrupted: boolean
 }
 
 /** A command that passed validation. */

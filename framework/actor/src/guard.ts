@@ -3,6 +3,7 @@ import { syncBuiltinESMExports } from "node:module"
 import os from "node:os"
 import timers from "node:timers"
 import { localiseStructuredClone, patchProperty, undoPatchesOfEarlierRealm } from "./realm.ts"
+import { superviseProcess } from "./async-scope.ts"
 
 // Replicas vote on the `Nondeterminism` messages in this file. Change these texts only with
 // `SEMANTICS_VERSION`.
@@ -156,6 +157,7 @@ export const determinismGuard = {
  * ```
  */
 export function guardProcess(): void {
+  superviseProcess()
   determinismGuard.install()
 }
 

@@ -129,8 +129,16 @@ export type {
   WorkflowContext,
 } from "./workflow/workflow-context.ts"
 export {
+  type EffectScope,
   type ExecutionOutput,
   HISTORY_BYTES_MAX,
   HISTORY_STEPS_MAX,
   WorkflowExecution,
 } from "./workflow/workflow-execution.ts"
+export {
+  reportingScopeOf,
+  runInScope,
+  type StrayErrorListener,
+  supervise,
+  superviseProcess,
+} from "./async-scope.ts"

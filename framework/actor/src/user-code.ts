@@ -1,26 +1,14 @@
 import { determinismGuard, type Nondeterminism } from "./guard.ts"
+import {
+  currentScope,
+  enterScopeOf,
+  leaveScope,
+  type UserCode,
+  type UserCodeKind,
+  nameOf,
+} from "./async-scope.ts"
 
-export type UserCodeKind =
-  | "command"
-  | "query"
-  | "handler"
-  | "constructor"
-  | "schema"
-  | "migration"
-  | "workflow"
-  | "condition"
-  | "effect"
-
-/** Names a piece of user code. */
-export interface UserCode {
-  readonly kind: UserCodeKind
-  /** The actor type. */
-  readonly type: string
-  /** The actor's key. Undefined for code that does not depend on it: schemas, migrations and most constructors. */
-  readonly key: string | undefined
-  /** The method. Undefined for constructors and migrations. */
-  readonly member: string | undefined
-}
+export type { UserCode, UserCodeKind }
 
 /**
  * A place at which the framework calls user code. The names are read only for reports, so a hot path can reuse one
@@ -35,7 +23,7 @@ export interface UserCodeSite extends UserCode {
 
 /**
  * Calls `code` with the given arguments. This is the only way into user code, in every mode. Returns a
- * {@link UserCodeFailure} if the code throws or breaks a rule of determinism, and allocates nothing otherwise.
+ * {@link UserCodeFailure} if the code throws or breaks a rule of determinism, and otherwise allocates only an asynchronous scope, if the call gets one.
  */
 export function runUserCode<Result, A = void, B = void, C = void>(
   site: UserCodeSite,
@@ -47,6 +35,7 @@ export function runUserCode<Result, A = void, B = void, C = void>(
   const outer = shared.site
   const { isDeterministic } = site
   let result: Result | UserCodeFailure
+  const scope = enterScopeOf(site)
   shared.site = site
   userCodeProgress[0] = (userCodeProgress[0] ?? 0) + 1
   if (isDeterministic) determinismGuard.enter(site.describe ?? describeUnknown)
@@ -56,6 +45,7 @@ export function runUserCode<Result, A = void, B = void, C = void>(
     result = new UserCodeFailure(error, undefined)
   }
   shared.site = outer
+  if (scope !== undefined) leaveScope(scope)
   const violation = isDeterministic ? determinismGuard.leave() : undefined
   return violation === undefined ? result : new UserCodeFailure(violation, violation)
 }
@@ -115,10 +105,13 @@ export function kindOfCall(
   return message === undefined ? kind : "handler"
 }
 
-/** Names the user code that is on the stack, whichever copy of the framework has called it. */
+/**
+ * Names the user code that is on the stack, whichever copy of the framework has called it. After an `await`, or in
+ * a callback, that is the code which began the work, even if its call has ended.
+ */
 export function runningUserCode(): UserCode | undefined {
   const { site } = shared
-  return site && { kind: site.kind, type: site.type, key: site.key, member: site.member }
+  return site === undefined ? currentScope()?.code : nameOf(site)
 }
 
 function describeUnknown(): string {

@@ -19,7 +19,7 @@ export interface WorkflowContext {
   readonly now: number
   /** The authenticated name of the caller that started the run, as in a command's context. */
   readonly callerName: string | undefined
-  /** Logs a line. A replay logs nothing. */
+  /** Logs a line, also in an effect. A replay logs nothing. */
   readonly log: ActorLogger
   /** Returns a random number in [0, 1). Every replica and every replay computes the same number. */
   random(): number

@@ -10,6 +10,7 @@ import { decodeSettled, encodeSettled, type Settled, stepError } from "./step-ou
 import { Branch, cancellation, Parallel, type RecordedStep, Task, TaskRequest } from "./task.ts"
 import type { Steps } from "./workflow-context.ts"
 import { runUserCode, UserCodeFailure, type UserCodeSite } from "../user-code.ts"
+import { type AsyncScope, currentScope } from "../async-scope.ts"
 
 // Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -28,6 +29,11 @@ export type ExecutionOutput =
   /** The workflow has thrown an error that is probably a bug. */
   | { readonly _tag: "Threw"; readonly error: unknown }
   | { readonly _tag: "Log"; readonly line: ActorLogLine }
+
+/** The scope of an effect's attempt, which receives the lines of `context.log`. */
+export interface EffectScope extends AsyncScope {
+  log(line: ActorLogLine): void
+}
 
 interface RunEnding {
   readonly state: "completed" | "failed" | "cancelled"
@@ -150,7 +156,11 @@ export class WorkflowExecution implements ContextHost {
   }
 
   get log(): ActorLogger {
-    return createLogger((line) => this.#isInBody && this.#outputs.push({ _tag: "Log", line }))
+    return createLogger((line) => {
+      if (this.#isInBody) return void this.#outputs.push({ _tag: "Log", line })
+      const scope: (AsyncScope & Partial<EffectScope>) | undefined = currentScope()
+      if (this.#actor === undefined) scope?.log?.(line)
+    })
   }
 
   later(work: () => void): void {

@@ -53,7 +53,11 @@ export class InMemoryWorkflows {
       voters: () => [REPLICA],
     })
     this.#scheduler = new EffectScheduler(outbox.runs, code, REPLICA)
-    this.#runner = new EffectRunner({ injector, observe: printingObservationOf })
+    this.#runner = new EffectRunner({
+      injector,
+      observe: printingObservationOf,
+      onStray: ({ error }) => void process.stderr.write(`${formatError(error)}\n`),
+    })
   }
 
   /**
@@ -120,9 +124,10 @@ export class InMemoryWorkflows {
   }
 }
 
-function printingObservationOf({ name: effect, attempt, origin }: EffectRequest): AttemptObservation {
+function printingObservationOf({ id, name: effect, attempt, origin }: EffectRequest): AttemptObservation {
   return {
     run: (call) => call(),
+    log: (line) => PRINTING_OBSERVER.log?.({ ...origin, seq: 0, id, client: "" }, line),
     end(ending) {
       if (ending.kind !== "failed") return
       const failed = { target: `${origin.type}/${origin.member}`, effect, attempt }

@@ -7,6 +7,14 @@ import {
   provide,
   type Provider,
   type Settled,
+  type ActorLogLine,
+  type EffectScope,
+  reportingScopeOf,
+  runInScope,
+  runUserCode,
+  type StrayErrorListener,
+  type UserCodeSite,
+  UserCodeFailure,
 } from "@lockstep/actor"
 import { ActorError } from "@lockstep/core"
 import type { ReplicaInput, ReplicaOutput } from "@lockstep/replication"
@@ -24,6 +32,8 @@ export const REPLACED_EFFECTS = dependency<EffectReplacements>("replaced effects
 export interface AttemptObservation {
   /** Calls `effect` once, synchronously, inside the attempt's span. */
   run<Result>(effect: () => Result): Result
+  /** Receives a line of `context.log`, also after the end. */
+  log(line: ActorLogLine): void
   end(ending: AttemptEnding): void
 }
 
@@ -35,6 +45,8 @@ export type AttemptEnding =
 interface EffectRunnerOptions {
   readonly injector: Injector
   readonly observe: (request: EffectRequest) => AttemptObservation
+  /** Receives the stray errors of attempts that have ended. Such an error fails an attempt that is running. */
+  readonly onStray: StrayErrorListener
 }
 
 /** Runs the attempts of outside effects that one partition's protocol asks for. */
@@ -50,13 +62,13 @@ export class EffectRunner {
 
   /** Calls the effect once the caller's synchronous work has ended. Calls `done` once. */
   run(request: EffectRequest, done: (ended: EffectEnded) => void): void {
-    const attempt = new RunningAttempt(request, (ended) => {
+    const attempt = new RunningAttempt(request, this.#options, (ended) => {
       this.#running.delete(request.id)
       done(ended)
     })
     this.#running.set(request.id, attempt)
     if (this.#isClosed) attempt.abort(namedError("AbortError", "the replica is stopping"))
-    queueMicrotask(() => attempt.start(this.#options))
+    queueMicrotask(() => attempt.start())
   }
 
   /** Aborts the attempt's signal. The attempt is still awaited, because it may succeed. */
@@ -82,7 +94,9 @@ const TIMER_MS_MAX = 2 ** 31 - 1
 const NAME_LENGTH_MAX = 256
 const MESSAGE_LENGTH_MAX = 1000
 
-class RunningAttempt {
+class RunningAttempt implements EffectScope {
+  readonly code: UserCodeSite
+  readonly #options: EffectRunnerOptions
   readonly #request: EffectRequest
   readonly #done: (ended: EffectEnded) => void
   readonly #controller = new AbortController()
@@ -90,12 +104,16 @@ class RunningAttempt {
   #timer: NodeJS.Timeout | undefined
   #hasEnded = false
 
-  constructor(request: EffectRequest, done: (ended: EffectEnded) => void) {
+  constructor(request: EffectRequest, options: EffectRunnerOptions, done: (ended: EffectEnded) => void) {
+    const { type, key, member } = request.origin
+    this.code = { kind: "effect", isDeterministic: false, type, key, member }
+    this.#options = options
     this.#request = request
     this.#done = done
   }
 
-  start({ injector, observe }: EffectRunnerOptions): void {
+  start(): void {
+    const { injector, observe } = this.#options
     const { id, attempt, name, effect, timeoutMs } = this.#request
     const { signal } = this.#controller
     if (signal.aborted) return this.#retry("aborted", signal.reason)
@@ -104,14 +122,27 @@ class RunningAttempt {
     const observation = (this.#observation = observe(this.#request))
     const argument: EffectAttempt = { id, attempt, signal, inject: (token) => injector.get(token) }
     this.#timeOutAfter(timeoutMs)
-    new Promise((resolve) => resolve(observation.run(() => call(argument)))).then(
+    const result = observation.run(() => runInScope(this, () => runUserCode(this.code, call, argument)))
+    if (UserCodeFailure.is(result)) return this.#settle({ error: result.error })
+    new Promise((resolve) => resolve(result)).then(
       (value) => this.#settle({ value }),
       (error: unknown) => this.#settle({ error }),
     )
   }
 
+  log(line: ActorLogLine): void {
+    this.#observation?.log(line)
+  }
+
+  onStray(error: unknown): void {
+    if (this.#hasEnded) return reportingScopeOf(this.code, this.#options.onStray).onStray(error)
+    this.abort(namedError("AbortError", "work that the effect began has failed"))
+    this.#retry("failed", error)
+  }
+
+  /** The signal's listeners are the effect's code too. */
   abort(reason: Error): void {
-    this.#controller.abort(reason)
+    runInScope(this, () => this.#controller.abort(reason))
   }
 
   abandon(reason: Error): void {

@@ -1,5 +1,11 @@
 import { randomBytes } from "node:crypto"
-import { type ActorClass, defineActor, defineActors, DefinitionError } from "@lockstep/actor"
+import {
+  type ActorClass,
+  defineActor,
+  defineActors,
+  DefinitionError,
+  superviseProcess,
+} from "@lockstep/actor"
 import { GroupName, Partition, ReplicaId } from "@lockstep/core"
 import {
   checkSigningKey,
@@ -101,6 +107,7 @@ export async function hostWithClockOffsets(
   offsetsOf?: (group: string) => ClockOffsets,
 ): Promise<Host> {
   allowTelemetryInCommands()
+  superviseProcess()
   defineActors(options.actors)
   checkNames(options, ReplicaId(options.replica))
   if (options.truncateMarginEntries !== undefined) checkTruncationMargin(options.truncateMarginEntries)

@@ -1,4 +1,4 @@
-import { type CallerIdentityMode, usesMessaging } from "@lockstep/actor"
+import { type CallerIdentityMode, usesMessaging, supervise } from "@lockstep/actor"
 import { invariant, type ReplicaId, type Roster, splitVote, type MessageVerifier } from "@lockstep/core"
 import { type Connection, logIdentityOf, messageSignerForLog, signatureVerifierForLog } from "@lockstep/nats"
 import {
@@ -283,7 +283,8 @@ export class ReplicaHost {
       const nowMs = performance.now()
       this.#times?.refillBudget(nowMs)
       const now = { monotonicMs: nowMs, wallMs: this.#ahead?.now() ?? Date.now() }
-      for (const output of this.#protocol.step(input, now)) this.#carryOut(output)
+      const outputs = supervise(this.#parts.onStray, () => this.#protocol.step(input, now))
+      for (const output of outputs) this.#carryOut(output)
       this.#events.afterStep(nowMs)
       if (input._tag === "Entries" && this.#caughtUp) this.#times?.applied(input.entries, nowMs)
     } catch (cause) {

@@ -5,6 +5,7 @@ import {
   type Determinism,
   Executor,
   Injector,
+  type StrayErrorListener,
 } from "@lockstep/actor"
 import {
   type Build,
@@ -90,6 +91,8 @@ export class ReplicaComponents {
   readonly inspection: ReplicaInspection
   /** Runs commands in modes in which one replica executes and the others receive the resulting state. */
   readonly executor: Executor | undefined
+  /** Reports the errors of work that user code has left behind. */
+  readonly onStray: StrayErrorListener
   /** Runs the outside effects of workflows. */
   readonly effects: EffectRunner
   /** Enforces rate limits for the executor. Undefined unless the group authenticates its callers. */
@@ -122,6 +125,7 @@ export class ReplicaComponents {
       status,
       checkpoints: () => this.checkpoints?.source,
     })
+    this.onStray = (stray) => onEvent(hostEventOf({ event: "actor-threw", ...stray, seq: 0 }, partition))
     this.effects = this.#createEffectRunner()
     const uses = new Set(mode.uses)
     const place = this.#place
@@ -246,7 +250,11 @@ export class ReplicaComponents {
   #createEffectRunner(): EffectRunner {
     const { injector = new Injector() } = this.#setup.options
     const { observer } = this.#modeAndObservers
-    return new EffectRunner({ injector, observe: (request) => observer.beginEffect(request) })
+    return new EffectRunner({
+      injector,
+      onStray: this.onStray,
+      observe: (request) => observer.beginEffect(request),
+    })
   }
 
   #createExecutor(onEvent: (event: HostEvent) => void): Executor {
@@ -260,6 +268,7 @@ export class ReplicaComponents {
       random: Math.random,
       uuid: randomUUID,
       injector: this.#setup.options.injector,
+      onStray: this.onStray,
       onUncaught: (uncaught) => onEvent(hostEventOf({ event: "actor-threw", ...uncaught }, partition)),
       observer,
       ...(times && { stopwatch: times }),

@@ -188,7 +188,8 @@ type GroupEvent =
       readonly partition: number
     })
   /**
-   * The method `target` threw something other than an ActorError. The caller receives only the error's name.
+   * The method `target` threw something other than an ActorError. The caller receives only the error's name. Also
+   * reports a rejection or an exception in work that the method left behind; `seq` is then 0.
    */
   | { readonly event: "actor-threw"; readonly target: string; readonly seq: number; readonly error: string }
   /**

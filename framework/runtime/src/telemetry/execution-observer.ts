@@ -147,7 +147,12 @@ export class ExecutionObserver implements CommandObserver {
         ...(found.traceId && { traceId: found.traceId }),
       })
     }
-    return { run: span.run, end }
+    const command = { ...origin, seq: 0, id, client: "" }
+    const log = (line: ActorLogLine): void => {
+      if (this.#isDev) trace.getSpan(span.context)?.addEvent("log", logEventOf(line))
+      this.#log.write(command, line, span.context)
+    }
+    return { run: span.run, log, end }
   }
 
   /** A workflow's own code has no span. Under `lockstep dev` a line gets one, because the page shows only spans. */

@@ -14,7 +14,12 @@ function start(effect: (attempt: EffectAttempt) => unknown, timeoutMs = 1000) {
   const [ends, kinds]: [Array<object>, Array<string>] = [[], []]
   const runner = new EffectRunner({
     injector: new Injector([provide(Rate, 7)]),
-    observe: () => ({ run: (call) => call(), end: ({ kind }) => void kinds.push(kind) }),
+    observe: () => ({
+      run: (call) => call(),
+      log: () => undefined,
+      end: ({ kind }) => void kinds.push(kind),
+    }),
+    onStray: () => undefined,
   })
   const run = (): void =>
     runner.run(
