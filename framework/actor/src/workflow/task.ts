@@ -33,6 +33,8 @@ export interface EffectPolicy {
 export interface TaskHost {
   /** Queues work, so that a long chain of tasks needs no deep stack. */
   later(work: () => void): void
+  /** Visits the parts in order, depth first, once the current work has returned and before any queued work. */
+  visit(parts: ReadonlyArray<Task>, visitor: (part: Task, index: number) => void): void
   /** Records that a step begins. Returns the error that ends the run instead, if the history is full. */
   begin(step: RecordedStep): Settled | undefined
   /** Asks for the end of a step that has begun. */
@@ -183,6 +185,8 @@ export class Branch extends Task {
 
 /** An `all` or a `race`. Once its result is decided, it cancels the other parts, and waits until they have ended. */
 export class Parallel extends Task {
+  /** Whether a generator is among the parts, at any depth. */
+  readonly hasGenerator: boolean
   readonly #kind: "all" | "race"
   readonly #parts: ReadonlyArray<Task>
   readonly #values: Array<unknown> = []
@@ -193,26 +197,23 @@ export class Parallel extends Task {
     super(host)
     this.#kind = kind
     this.#parts = parts
+    this.hasGenerator = parts.some(
+      (part) => part instanceof Branch || (part instanceof Parallel && part.hasGenerator),
+    )
   }
 
   get description(): string {
     return `context.${this.#kind}()`
   }
 
-  get hasGenerator(): boolean {
-    return this.#parts.some(
-      (part) => part instanceof Branch || (part instanceof Parallel && part.hasGenerator),
-    )
-  }
-
   protected start(): void {
     this.#running = this.#parts.length
     if (this.#running === 0) return this.settle({ value: [] })
-    for (const [index, part] of this.#parts.entries()) part.follow((result) => this.#partEnded(index, result))
+    this.host.visit(this.#parts, (part, index) => part.follow((result) => this.#partEnded(index, result)))
   }
 
   protected stop(): void {
-    for (const part of this.#parts) part.cancel()
+    this.host.visit(this.#parts, (part) => part.cancel())
   }
 
   #partEnded(index: number, result: Settled): void {

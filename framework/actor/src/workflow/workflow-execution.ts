@@ -56,6 +56,8 @@ export class WorkflowExecution implements ContextHost {
   readonly #site: UserCodeSite
   readonly #root: Task
   readonly #queue: Array<() => void> = []
+  /** Takes the place of the call stack for nested tasks. Each element visits one part, or returns false at its end. */
+  readonly #visits: Array<() => boolean> = []
   readonly #compensations: Array<Task> = []
   /** The tasks that the code has created since it was last resumed. */
   readonly #created: Array<Task> = []
@@ -167,6 +169,15 @@ export class WorkflowExecution implements ContextHost {
     this.#queue.push(work)
   }
 
+  visit(parts: ReadonlyArray<Task>, visitor: (part: Task, index: number) => void): void {
+    const remaining = parts.entries()
+    this.#visits.push(() => {
+      const { done, value } = remaining.next()
+      if (done !== true) visitor(value[1], value[0])
+      return done !== true
+    })
+  }
+
   checkInBody(use: string): void {
     if (!this.#isInBody)
       this.#refuse(`${use} belongs in the workflow's own code, not in a condition or an effect`)
@@ -244,7 +255,11 @@ export class WorkflowExecution implements ContextHost {
   #run(nowMs: number, first: () => void): ReadonlyArray<ExecutionOutput> {
     this.nowMs = nowMs
     this.#queue.push(first)
-    for (const work of this.#queue) work()
+    for (const work of this.#queue) {
+      work()
+      for (let visit = this.#visits.at(-1); visit !== undefined; visit = this.#visits.at(-1))
+        if (!visit()) this.#visits.pop()
+    }
     this.#queue.length = 0
     const outputs = this.#outputs
     this.#outputs = []

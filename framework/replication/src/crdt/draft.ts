@@ -1,4 +1,4 @@
-import { Unsupported } from "@lockstep/core"
+import { Unsupported, NESTING_DEPTH_MAX } from "@lockstep/core"
 import type { NodeChange } from "./change.ts"
 import type { NodeKind } from "./node-kind.ts"
 import type { DottedValue, LeafNode } from "./leaf-node.ts"
@@ -129,11 +129,14 @@ export class NodeRef {
   readonly name: NodeName
   /** The map that contains this node. Undefined for an actor field. */
   readonly #parent: NodeRef | undefined
+  /** The number of maps that contain this node. */
+  readonly #depth: number
 
   constructor(draft: DocumentDraft, name: NodeName, parent?: NodeRef) {
     this.draft = draft
     this.name = name
     this.#parent = parent
+    this.#depth = parent === undefined ? 0 : parent.#depth + 1
   }
 
   /** Creates the reference for a CRDT that is not yet part of an actor or a map. */
@@ -212,6 +215,9 @@ export class NodeRef {
    * already written a value to the node, `value` replaces that one.
    */
   put(value: bigint | string): void {
+    // No replica could decode such a change.
+    if (this.#depth > NESTING_DEPTH_MAX)
+      throw new Unsupported("state", `has maps that are nested deeper than ${NESTING_DEPTH_MAX} levels`)
     this.#replace(this.leaf.with(pending(value)))
     const changes = this.#changes()
     changes.set(this.name, { clears: changes.get(this.name)?.clears ?? false, value })
