@@ -302,7 +302,7 @@ export const MESSAGING_MUTANTS: ReadonlyArray<Mutant> = [
     bug: "a full partition ignores acknowledgements",
     file: OUTBOX,
     find: 'entry._tag === "Ack"',
-    replace: 'entry._tag === "Ack" && !this.isFull',
+    replace: 'entry._tag === "Ack" && this.backlog.bytes < this.#settings.limits.partitionBacklogBytes',
     seed: 63,
     seedsMax: 600,
     mode,

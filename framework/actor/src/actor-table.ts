@@ -11,6 +11,7 @@ import {
   SEMANTICS_VERSION,
   Unsupported,
   writeRefusedOutcome,
+  backloggedRefusalFor,
 } from "@lockstep/core"
 import type { CallerIdentityMode } from "./access.ts"
 import { ActorDirectory, remainsOf } from "./actor-directory.ts"
@@ -40,8 +41,10 @@ import {
   encodeFrozenActorRow,
   copyOfActor,
   encodeActorRow,
+  encodedStateOf,
+  actorFromState,
 } from "./row.ts"
-import { Admission, type CalledMethod, Refusal } from "./admission.ts"
+import { Admission, type CalledMethod, Refusal, isKeptOverBacklog } from "./admission.ts"
 import { executionRulesOf } from "./execution-rules.ts"
 import { CallRunner, type Determinism } from "./call-runner.ts"
 
@@ -233,8 +236,16 @@ export class ActorTable {
     const resident = existing ?? this.#runner.create(writer, target, command.key, position)
     if (resident === undefined) return markOutcomeRolledBack(writer, start)
     if (inherited !== undefined) resident.answers = inherited
+    const backlog = member.kind === "command" ? position.backlog : undefined
+    const before = backlog === undefined ? undefined : encodedStateOf(resident.actor)
+    if (before instanceof Unsupported) return writeRefusedOutcome(writer, "StateUnsupported", before.message)
     const isKept = this.#runner.run(writer, target, resident, command, args, position)
     const actions = isKept && member.kind === "command" ? this.#invoker.actions : undefined
+    if (before !== undefined && !isKeptOverBacklog(actions ?? [], position.recurringTimers)) {
+      resident.revertTo(actorFromState(target.definition, before))
+      writer.truncate(start)
+      return writeRefusedOutcome(writer, ...backloggedRefusalFor(position.caller, backlog ?? ""))
+    }
     this.#keptActions = actions
     if (!isKept && rules.hasDetailedOutcomes) markOutcomeRolledBack(writer, start)
     if (keyed !== undefined) {

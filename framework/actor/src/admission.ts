@@ -9,10 +9,11 @@ import {
   type IdempotentCall,
   idempotencyKeyOwnerOf,
 } from "./idempotency.ts"
-import type { ReceivedMessage } from "./messaging.ts"
+import { type ReceivedMessage, type Action } from "./messaging.ts"
 import { FrozenActor } from "./row.ts"
 import { SCHEMA_THREW, validateArgumentsAtReplica } from "./validation/enforcement.ts"
 import { runUserCode, type UserCodeSite } from "./user-code.ts"
+import { isDeleting } from "./action-context.ts"
 
 // Replicas vote on the refusals in this file, and so on the order of its checks. Change either only with
 // `SEMANTICS_VERSION`.
@@ -31,8 +32,10 @@ export interface CallOrigin {
   /** Set if the call handles a message. It then has no client. */
   readonly message?: ReceivedMessage | undefined
   readonly nowMs: number
-  /** Set if the class has too many undelivered messages to accept a client's command. Describes the limit. */
+  /** Set if the class has too many undelivered messages or open runs to accept the call. Describes the limit. */
   readonly backlog?: string | undefined
+  /** With `backlog`, the names of the actor's recurring timers. If it has any, the command runs, and `isKeptOverBacklog` decides. */
+  readonly recurringTimers?: ReadonlyArray<string> | undefined
 }
 
 /** A call's decoded arguments, with its idempotency key if it has one. */
@@ -121,9 +124,26 @@ export class Admission {
   }
 }
 
-function backlogRefusalOf({ kind }: ActorMethod, origin: CallOrigin): Refusal | undefined {
+/**
+ * Whether a command that has run in spite of a full backlog keeps its changes: it must end one of the actor's
+ * recurring timers, and set none. The executor rolls back any other, and refuses it.
+ */
+export function isKeptOverBacklog(
+  actions: ReadonlyArray<Action>,
+  recurringTimers: ReadonlyArray<string> = [],
+): boolean {
+  if (isDeleting(actions)) return true
+  if (actions.some((action) => action._tag === "Send" && (action.timer?.everyMs ?? 0) > 0)) return false
+  return actions.some((action) => action._tag === "Cancel" && recurringTimers.includes(action.name))
+}
+
+function backlogRefusalOf(member: ActorMethod, origin: CallOrigin): Refusal | undefined {
   const { backlog } = origin
-  if (backlog === undefined || kind !== "command" || origin.message !== undefined) return undefined
+  if (backlog === undefined || member.kind !== "command") return undefined
+  if (origin.message !== undefined) return new Refusal("Backlogged", backlog)
+  // The I/O of an asynchronous command could not be rolled back, and starting a run cancels no timer.
+  const mayCancel = !member.isAsynchronous && member.workflow === undefined
+  if (mayCancel && (origin.recurringTimers?.length ?? 0) > 0) return undefined
   return new Refusal(...backloggedRefusalFor(origin.caller, backlog))
 }
 

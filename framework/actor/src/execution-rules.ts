@@ -31,6 +31,14 @@ export function executionRulesOf(
   return semantics <= 3 ? RULES_3 : CURRENT_RULES
 }
 
+/**
+ * Whether an outbox limits the memory of each class's messages and runs, and merges repeated dead letters. If not,
+ * it limits only the encoded size of messages, and a full backlog stops the whole partition.
+ */
+export function backlogDrainsUnder(semantics: number): boolean {
+  return semantics >= 4
+}
+
 const RULES_2: ExecutionRules = {
   validatesArguments: false,
   hasDetailedOutcomes: false,

@@ -40,6 +40,8 @@ export interface ExecutionRequest {
   readonly outdated?: ReadonlyArray<string> | undefined
   /** The classes whose backlog is full, each with the detail of the refusal that callers' commands get. */
   readonly overloads?: ReadonlyMap<string, string> | undefined
+  /** Returns the names of an actor's recurring timers, which a caller may cancel in spite of `overloads`. */
+  readonly recurringTimersOf?: ((actor: ActorToExecute) => ReadonlyArray<string>) | undefined
   /** Undefined if the group has no outbox. */
   readonly routes?: MessageRoutes | undefined
   /** Finds the existing actors of a class. Without it, calls to `KEYS_METHOD` are refused as unknown. */

@@ -35,7 +35,7 @@ import { callMethod } from "./rehydrate.ts"
 import { EncodedActor, type ActorDecodedFromRow, FrozenActor, encodeActorRow } from "./row.ts"
 import { type RestoreActor, Savepoints } from "./savepoints.ts"
 import type { FinishTiming } from "./stopwatch.ts"
-import { Admission, Refusal } from "./admission.ts"
+import { Admission, Refusal, isKeptOverBacklog } from "./admission.ts"
 import { CURRENT_RULES } from "./execution-rules.ts"
 import {
   constructActor,
@@ -205,7 +205,8 @@ export class Executor {
     const backlog = execution.overloads?.get(definition.type)
     // Only the lookup of a key reads the time, and most actors have no keys.
     const nowMs = loaded.answers === undefined ? 0 : clock()
-    const origin = { caller: execution.client, message, nowMs, backlog }
+    const recurringTimers = backlog === undefined ? undefined : recurringTimersOf(execution, index)
+    const origin = { caller: execution.client, message, nowMs, backlog, recurringTimers }
     const sent = this.#admission.read(method, new ByteReader(command.args), origin)
     if (sent instanceof Refusal) return refuse(sent.reason, sent.detail)
     const keyed = Array.isArray(sent) ? undefined : sent
@@ -217,7 +218,7 @@ export class Executor {
       return undefined
     }
     const restore =
-      definition.onError === "rollback" && member.kind === "command"
+      (definition.onError === "rollback" || backlog !== undefined) && member.kind === "command"
         ? job.savepoints.take(definition, actor, loaded.hasRun === true ? undefined : loaded.row)
         : undefined
     if (restore instanceof Unsupported) return refuse("StateUnsupported", restore.message)
@@ -327,15 +328,21 @@ export class Executor {
   #settle(running: RunningCommand): void {
     const { type, member, loaded, keyed, restore, outcomes, observation, lap } = running
     const actions = running.context?.takeActions() ?? NO_ACTIONS
-    if (restore === undefined || isSuccessOutcome(outcomes.last)) {
+    const refusal = restore && backlogRefusalAfter(running, actions)
+    const isUndone =
+      restore !== undefined &&
+      (refusal !== undefined ||
+        (loaded.definition?.onError === "rollback" && !isSuccessOutcome(outcomes.last)))
+    if (!isUndone) {
       if (loaded.actor !== undefined) this.#options.state?.endCall?.(loaded.actor, member.kind)
       loaded.hasRun = true
       if (member.kind === "command") this.#keep(running, actions)
     } else {
       loaded.actor = restore()
-      outcomes.markUndone()
+      if (refusal === undefined) outcomes.markUndone()
+      else outcomes.refuseLast(...refusal)
     }
-    if (keyed !== undefined && shouldCacheOutcomeForIdempotency(outcomes.last)) {
+    if (keyed !== undefined && refusal === undefined && shouldCacheOutcomeForIdempotency(outcomes.last)) {
       loaded.isWritten = true
       ;(loaded.answers ??= new IdempotencyCache()).add(keyed, outcomes.last, this.#options.clock())
       ;(loaded.answered ??= new Set()).add(keyed.key)
@@ -583,6 +590,22 @@ function undoCommandsOf(job: Job, actor: number, reason: RefusalReason, detail: 
     if (job.actions !== undefined) job.actions[i] = undefined
   }
   return undefined
+}
+
+/** Returns the refusal of a command that has run in spite of a full backlog, unless it may keep its changes. */
+function backlogRefusalAfter(
+  { job: { execution }, index, type }: RunningCommand,
+  actions: ReadonlyArray<Action>,
+): ReturnType<typeof backloggedRefusalFor> | undefined {
+  const backlog = execution.overloads?.get(type)
+  if (backlog === undefined || isKeptOverBacklog(actions, recurringTimersOf(execution, index)))
+    return undefined
+  return backloggedRefusalFor(execution.client, backlog)
+}
+
+function recurringTimersOf(execution: ExecutionRequest, index: number): ReadonlyArray<string> | undefined {
+  const actor = execution.actors[execution.commands[index]?.actor ?? -1]
+  return actor && execution.recurringTimersOf?.(actor)
 }
 
 /** Returns a new actor, or a `FrozenActor` if its constructor throws. */

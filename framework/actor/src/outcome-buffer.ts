@@ -68,6 +68,13 @@ export class OutcomeBuffer {
     this.downgradeLast()
   }
 
+  /** Replaces the last outcome with a refusal, because its command was rolled back. */
+  refuseLast(reason: RefusalReason, detail: string): void {
+    this.#ends.pop()
+    this.#writer.truncate(this.#ends.at(-1) ?? 0)
+    this.refused(reason, detail)
+  }
+
   /** Appends the outcome that a call's idempotency key has led to. */
   repeated(outcome: Uint8Array): void {
     this.#writer.raw(outcome)

@@ -42,6 +42,13 @@ export class ResidentActor {
     this.actor = actor
   }
 
+  /** Undoes the last command, given an instance with the state from before it. */
+  revertTo(actor: object): void {
+    this.actor = actor
+    this.lastState = undefined
+    this.undo = undefined
+  }
+
   /** Replaces this actor's state with that of `other`, and keeps its place in checkpoints. Returns this actor. */
   takeOver(other: ResidentActor): this {
     this.actor = other.actor

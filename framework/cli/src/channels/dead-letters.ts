@@ -137,6 +137,7 @@ function linesOf({ id, letter }: FoundLetter, lengthMax: number): ReadonlyArray<
         ]
       : [`  step       ${shorten(target.method)}`]),
     `  error      ${shorten(detail === "" ? code : `${code}: ${detail}`)}`,
+    ...(letter.others === undefined ? [] : [`  others     ${letter.others}`]),
   ]
 }
 

@@ -44,7 +44,7 @@ const messagingLimits = z.preprocess(
   z
     .strictObject({
       classBacklogBytes: size.describe("Backlog of one class at which its callers' commands are refused."),
-      partitionBacklogBytes: size.describe("Backlog of a partition at which timers and deliveries wait."),
+      partitionBacklogBytes: size.describe("Limit of a partition's backlog, and of its open runs."),
       hops: wholeNumber(1, 1_000_000_000).describe("Longest chain of messages without a delay."),
       perEntry: wholeNumber(1, 1_000_000).describe(
         "Timers, and local messages, that one log entry executes.",

@@ -85,6 +85,7 @@ function entryOf(
     ["To", hasMessage && actorLink(target)],
     ["Arguments", hasMessage && code(shorten(argumentsOf(letter)))],
     ["Error", code(shorten(detail === "" ? letter.code : `${letter.code}: ${detail}`))],
+    ["Others like it", letter.others !== undefined && String(letter.others)],
     [`To ${action}`, code(`lockstep dead-letters ${action} ${name}${show.flags}`)],
   ])
   return markup`<details id="${idOf(`letter ${name}`)}" class="entry"${show.isOpen && " open"}><summary><strong>${target.type}.${target.method}</strong> ${badge(letter.code.slice(0, 40), "bad")} ${quiet([`${kind} ${name} · `, time(failedAtMs)])}</summary>${details}</details>`

@@ -1,41 +1,37 @@
-import { invariant } from "@lockstep/core"
-import type { RowObserver } from "./row-store.ts"
+import { ClassSizes } from "./class-sizes.ts"
 
-/** Bytes that count towards the backlog of a class. */
-export type Charge = readonly [type: string, bytes: number]
+/**
+ * The memory of a message, a batch or a dead letter beyond its encoded size: its objects, its entries in the
+ * indexes, and its row in a checkpoint. Replicas vote on refusals that follow from it, so it is a constant.
+ */
+export const ROW_OVERHEAD_BYTES = 768
 
-/** The size of the messages that a partition holds but has not finished with. Derived from the outbox's rows. */
-export class Backlog {
-  readonly #byClass = new Map<string, number>()
-  #bytes = 0
+/**
+ * Where a message is. The partition can finish with those that are `waiting` by itself. Those that are `stuck`
+ * need a receiver's acknowledgement, or an operator.
+ */
+type Place = "waiting" | "stuck"
 
-  get bytes(): number {
-    return this.#bytes
+/** The memory of the messages that a partition holds but has not finished with. */
+export class Backlog extends ClassSizes {
+  readonly stuck = new ClassSizes()
+  /** The sizes without overhead, which version 3 of the execution rules limits. */
+  readonly encoded = new ClassSizes()
+
+  /** The size of the messages that wait to be executed in this partition. */
+  get waitingBytes(): number {
+    return this.bytes - this.stuck.bytes
   }
 
-  bytesOf(type: string): number {
-    return this.#byClass.get(type) ?? 0
+  /** Counts a row. `sign` is -1 if the row has left. */
+  count(place: Place, type: string, encodedBytes: number, sign: number): void {
+    this.encoded.add(type, sign * encodedBytes)
+    this.reserve(place, type, sign * (encodedBytes + ROW_OVERHEAD_BYTES))
   }
 
-  /** The classes that have a backlog. */
-  get classes(): ReadonlyArray<Charge> {
-    return [...this.#byClass].toSorted(([a], [b]) => (a < b ? -1 : 1))
-  }
-
-  /** Adds to the backlog of a class. `bytes` is negative if messages have left. */
-  add(type: string, bytes: number): void {
-    const total = this.bytesOf(type) + bytes
-    invariant(total >= 0, "no more bytes leave a backlog than have entered it")
-    if (total === 0) this.#byClass.delete(type)
-    else this.#byClass.set(type, total)
-    this.#bytes += bytes
-  }
-
-  /** Returns an observer that counts the rows of a table. */
-  counting<Value>(chargesOf: (value: Value) => ReadonlyArray<Charge>): RowObserver<Value> {
-    return {
-      added: (value) => chargesOf(value).forEach(([type, bytes]) => this.add(type, bytes)),
-      removed: (value) => chargesOf(value).forEach(([type, bytes]) => this.add(type, -bytes)),
-    }
+  /** Counts memory that no row holds yet. */
+  reserve(place: Place, type: string, bytes: number): void {
+    this.add(type, bytes)
+    if (place === "stuck") this.stuck.add(type, bytes)
   }
 }

@@ -55,7 +55,12 @@ export function replyOf(
   }
 }
 
-/** Returns the size with which a message counts towards a backlog: at least its encoded size. */
+/** Whether a message is so far down its chain that it may be part of a loop. */
+export function isLooping({ hops, senderType, type }: Message): boolean {
+  return hops >= (senderType === type ? 2 : 4)
+}
+
+/** Returns at least the encoded size of a message. */
 export function sizeOfMessage(message: Message): number {
   const { senderType, senderKey, type, key, member, args, trace } = message
   const names =

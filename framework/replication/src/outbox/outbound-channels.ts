@@ -10,7 +10,8 @@ import {
   readBatch,
 } from "./batch.ts"
 import { type Message, sizeOfMessage } from "./message.ts"
-import type { Backlog, Charge } from "./backlog.ts"
+import type { Backlog } from "./backlog.ts"
+import type { Charge } from "./class-sizes.ts"
 import type { RowStore, RowTable } from "./row-store.ts"
 
 /** The sender's end of a channel. It keeps the batches after `trimmed`, up to `last`. */
@@ -30,6 +31,7 @@ interface KeptBatch {
 /** The batches that a partition has sent, or will send, and that their receivers have not acknowledged. */
 export class OutboundChannels {
   readonly #logId: string
+  readonly #backlog: Backlog
   readonly #channels: RowTable<string, OutboundChannel>
   readonly #batches: RowTable<string, KeptBatch>
   /** The messages of the current entry, by the address of their receivers. */
@@ -38,11 +40,14 @@ export class OutboundChannels {
   constructor(store: RowStore, backlog: Backlog, logId: string) {
     this.#logId = logId
     this.#channels = store.named("o", channelCodec)
-    this.#batches = store.named(
-      "b",
-      keptBatchCodec,
-      backlog.counting<KeptBatch>(({ charges }) => charges),
-    )
+    this.#backlog = backlog
+    const count = ({ charges }: KeptBatch, sign: number): void => {
+      for (const [type, size] of charges) backlog.count("stuck", type, size, sign)
+    }
+    this.#batches = store.named("b", keptBatchCodec, {
+      added: (kept) => count(kept, 1),
+      removed: (kept) => count(kept, -1),
+    })
   }
 
   all(): Iterable<OutboundChannel> {
@@ -58,6 +63,7 @@ export class OutboundChannels {
   }
 
   push(to: PartitionAddress, message: Message): void {
+    this.#backlog.reserve("stuck", message.senderType, sizeOfMessage(message))
     const key = formatAddress(to)
     const unsealed = this.#unsealed.get(key)
     if (unsealed === undefined) this.#unsealed.set(key, { to, messages: [message] })
@@ -72,6 +78,7 @@ export class OutboundChannels {
       let { last } = channel
       for (const part of splitBySize(messages)) {
         const batch = createBatch(last, nowMs, part.messages)
+        for (const [type, size] of part.charges) this.#backlog.reserve("stuck", type, -size)
         this.#batches.set(batchKeyOf(to, batch.number), { batch, charges: [...part.charges] })
         last = positionOf(batch)
       }

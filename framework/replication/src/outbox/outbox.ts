@@ -7,6 +7,8 @@ import {
   isDeleting,
   usesWorkflows,
   type SendAction,
+  type ActorMethod,
+  backlogDrainsUnder,
 } from "@lockstep/actor"
 import {
   copyString,
@@ -20,24 +22,18 @@ import {
   type ReplicaId,
   unlessMalformed,
   invariant,
+  SEMANTICS_VERSION,
 } from "@lockstep/core"
 import { flag, varint } from "@lockstep/core/codec"
 import type { PartitionAddress } from "./address.ts"
 import { isSamePosition, type MessageBatch, messagesOf, readBatch, WINDOW_BYTES_MAX } from "./batch.ts"
 import type { MessagingEntry, OutboxChange } from "./entry.ts"
-import { type Message, sizeOfMessage, replyOf, type StepAddress } from "./message.ts"
+import { type Message, sizeOfMessage, replyOf, type StepAddress, isLooping } from "./message.ts"
 import { INITIAL_SETTINGS, type Link, type OutboxSettings, settingsCodecFor } from "./settings.ts"
 import { Backlog } from "./backlog.ts"
 import { EventLog } from "./event-log.ts"
 import { InboundChannels } from "./inbound-channels.ts"
-import {
-  type DeadLetter,
-  deadLetterCodec,
-  type Delivery,
-  deliveryCodec,
-  receivedMessageOf,
-  senderStepOf,
-} from "./inbox.ts"
+import { type DeadLetter, type Delivery, receivedMessageOf, senderStepOf } from "./inbox.ts"
 import { OutboundChannels } from "./outbound-channels.ts"
 import { Routes } from "./routes.ts"
 import { type OutboxRowChange, RowStore, type RowTable } from "./row-store.ts"
@@ -48,9 +44,15 @@ import {
   ownerOf,
   type Timer,
   Timers,
+  isLongDelay,
+  LONG_DELAY_MS,
+  ownerTypeOf,
 } from "./timers.ts"
 import { Runs } from "./runs.ts"
 import type { DeliveryResult, ActionOrigin, Failure, WorkflowHooks } from "./outbox-ports.ts"
+import { BacklogPolicy, type SendTerms, USUAL_TERMS } from "./backlog-policy.ts"
+import { DeadLetters, TOO_MANY_HOPS } from "./dead-letters.ts"
+import { WaitingMessages } from "./waiting-messages.ts"
 
 export type { DeliveryResult, ActionOrigin }
 
@@ -67,10 +69,12 @@ export interface OutboxOptions {
   readonly definitions: ReadonlyMap<string, ActorDefinition>
   /** Postpones the retention period of an ended run, in tests that move the clock. Must be equal on all replicas. */
   readonly retainedFromMs?: (endedMs: number) => number
+  /** Returns the version of the execution rules for the current or next step. Default: this build's version. */
+  readonly semantics?: () => number
 }
 
-/** A delay of at least this length starts a new chain of hops, and takes the timer out of the backlog. */
-const LONG_DELAY_MS = 1000
+/** Follows `undo/<group>/` in the id of a message that found no room. Every version retries such an id to its group. */
+const EXCESS_TOKEN = "excess/"
 
 const TRACEPARENT_LENGTH = 55
 
@@ -79,7 +83,7 @@ const TRACEPARENT_LENGTH = 55
  * state, stored as rows beside those of the actors, and it changes in the same step as they do.
  *
  * A step is `begin()`, any number of changes, and `seal()`. The replication mode executes the handlers: it takes
- * them from `ready()`, and reports each to `complete()`.
+ * them from `takeReady()`, and reports each to `complete()`.
  */
 export class TransactionalOutbox {
   readonly address: PartitionAddress
@@ -96,7 +100,9 @@ export class TransactionalOutbox {
   readonly #options: OutboxOptions
   readonly #store = new RowStore()
   readonly #inbox: RowTable<number, Delivery>
-  readonly #deadLetters: RowTable<number, DeadLetter>
+  readonly #waiting: WaitingMessages
+  readonly #deadLetters: DeadLetters
+  readonly #policy: BacklogPolicy
   readonly #settingsRow: RowTable<string, OutboxSettings>
   readonly #counterRow: RowTable<string, number>
   readonly #features: RowTable<string, boolean>
@@ -108,7 +114,6 @@ export class TransactionalOutbox {
   #receivedBytes = 0
   #nowMs = 0
   #isInStep = false
-  #newDeadLetters: Array<DeadLetter> = []
 
   constructor(options: OutboxOptions) {
     const { group, partition, partitions, quorum, logId, definitions } = options
@@ -124,17 +129,18 @@ export class TransactionalOutbox {
     this.runs = new Runs(store, options.retainedFromMs)
     this.attempts = store.numbered("a", varint)
     this.#features = store.named("f", flag)
-    this.#inbox = store.numbered("i", deliveryCodec, {
+    this.#waiting = new WaitingMessages(store, {
       added: (delivery) => this.#charge(delivery, 1),
       removed: (delivery) => this.#charge(delivery, -1),
     })
-    this.#deadLetters = store.numbered(
-      "d",
-      deadLetterCodec,
-      backlog.counting<DeadLetter>(({ delivery: { message }, detail }) => [
-        [message.type, sizeOfMessage(message) + detail.length],
-      ]),
-    )
+    this.#inbox = this.#waiting.rows
+    this.#deadLetters = new DeadLetters(store, backlog)
+    this.#policy = new BacklogPolicy({
+      backlog,
+      timers: this.timers.sizes,
+      limits: () => this.#settings.limits,
+      hasLoopFor: (type) => this.#waiting.hasLoopFor(type),
+    })
     const useSettings = (settings: OutboxSettings): void => {
       this.#settings = settings
       this.#routes = new Routes(own, settings.links)
@@ -163,17 +169,22 @@ export class TransactionalOutbox {
   }
 
   get deadLetterCount(): number {
-    return this.#deadLetters.size
+    return this.#deadLetters.rows.size
   }
 
   /** The dead letters, in the order in which their messages arrived. */
   deadLetters(): Iterable<DeadLetter> {
-    return this.#deadLetters.values()
+    return this.#deadLetters.rows.values()
   }
 
-  /** Whether timers and deliveries wait, because the partition's backlog is at its limit. */
-  get isFull(): boolean {
-    return this.backlog.bytes >= this.#settings.limits.partitionBacklogBytes
+  /** Whether all timers, deliveries and runs wait. A full backlog does that up to version 3 of the execution rules. */
+  get isStopped(): boolean {
+    return this.backlog.encoded.bytes >= this.#settings.limits.partitionBacklogBytes && !this.#drains
+  }
+
+  /** Whether the handlers and timers of a class wait until its channels deliver, or its dead letters are cleared. */
+  isHeld(type: string): boolean {
+    return this.#policy.isHeld(type) && this.#drains
   }
 
   /**
@@ -186,14 +197,18 @@ export class TransactionalOutbox {
 
   /** Whether an `Inbound` entry counts. */
   get acceptsBatches(): boolean {
-    return !this.#settings.isPaused && !this.isFull && this.#receivedBytes < WINDOW_BYTES_MAX
+    const isFull = this.#drains
+      ? this.backlog.waitingBytes >= this.#settings.limits.partitionBacklogBytes
+      : this.isStopped
+    return !this.#settings.isPaused && !isFull && this.#receivedBytes < WINDOW_BYTES_MAX
   }
 
   /** The time from which a step would have work to do. 0 if messages wait, and undefined if nothing does. */
   get dueMs(): number | undefined {
-    if (this.isFull) return undefined
-    if (this.#inbox.size > 0) return 0
-    const [timerMs, trimMs] = [this.timers.next?.dueMs, this.events.trimDueMs(this.#settings.limits)]
+    if (this.isStopped) return undefined
+    if (this.#waiting.first(({ message }) => !this.isHeld(message.type)) !== undefined) return 0
+    const timer = this.timers.nextOf((type) => this.#roomForTimersOf(type) > 0)
+    const [timerMs, trimMs] = [timer?.dueMs, this.events.trimDueMs(this.#settings.limits)]
     const dueMs = Math.min(timerMs ?? Infinity, trimMs ?? Infinity, this.runs.dueMs ?? Infinity)
     return dueMs === Infinity ? undefined : dueMs
   }
@@ -202,7 +217,25 @@ export class TransactionalOutbox {
   overloadOf({ type, messaging }: ActorDefinition): string | undefined {
     const { classBacklogBytes } = this.#settings.limits
     if (!messaging || this.backlog.bytesOf(type) < classBacklogBytes) return undefined
+    if (!this.#drains && this.backlog.encoded.bytesOf(type) < classBacklogBytes) return undefined
     return `the undelivered messages and dead letters of ${type} have reached the limit of ${classBacklogBytes} bytes`
+  }
+
+  /** Returns the reason to refuse a call that would start a run, whether a client or a message makes it. */
+  runLimitOf({ type }: ActorDefinition, { workflow }: ActorMethod): string | undefined {
+    const { limits } = this.#settings
+    if (workflow === undefined || !this.#drains) return undefined
+    const limit = `the limit of ${limits.partitionBacklogBytes} bytes (partitionBacklogBytes), so no run of ${type} can start`
+    if (this.runs.sizes.isOverflowing(type, limits))
+      return `the open runs of this partition have reached ${limit} until some have ended. \`lockstep runs\` lists them`
+    // The steps of a run are never turned away, so a run that starts runs must stop here.
+    return this.backlog.isOverflowing(type, limits) ? `the backlog has reached ${limit}` : undefined
+  }
+
+  /** Returns the names of an actor's recurring timers. A caller may cancel them in spite of `overloadOf`. */
+  recurringTimersOf(actor: Pick<ActionOrigin, "type" | "key">): ReadonlyArray<string> {
+    if (!this.#drains) return NONE
+    return this.timers.ownedBy(ownerOf(actor)).flatMap(({ name, everyMs }) => (everyMs > 0 ? name : NONE))
   }
 
   /** Starts a step at the given time. */
@@ -217,16 +250,14 @@ export class TransactionalOutbox {
     this.outbound.seal(this.#nowMs)
     this.events.seal(this.#nowMs, this.#settings.limits)
     if (this.#counter !== (this.#counterRow.get("") ?? 0)) this.#counterRow.set("", this.#counter)
-    const letters = this.#newDeadLetters
-    if (letters.length > 0) this.#newDeadLetters = []
-    return letters.length > 0 ? letters : NONE
+    return this.#deadLetters.seal(this.#nowMs)
   }
 
   /** Applies the actions of a command whose changes are kept. Call it also if there are none. */
-  record(origin: ActionOrigin, actions: ReadonlyArray<Action>): void {
+  record(origin: ActionOrigin, actions: ReadonlyArray<Action>, terms = USUAL_TERMS): void {
     const { type, key } = origin
     for (const action of actions) {
-      if (action._tag === "Send") this.#send(origin, action)
+      if (action._tag === "Send") this.#send(origin, action, terms)
       else if (action._tag === "Cancel") this.#cancel(this.timers.named(ownerOf(origin), action.name))
       else if (action._tag === "Emit")
         this.events.push({ type, key, event: action.event, trace: traceparentOf(origin) })
@@ -252,7 +283,7 @@ export class TransactionalOutbox {
     this.#route(to.group, replyOf(to, from, outcome), 0)
   }
 
-  /** Makes a dead letter of a compensation that has failed. A retry sends the message to `group`. */
+  /** Makes a dead letter of a compensation that has failed, or of a message without room. A retry sends the message to `group`. */
   buryUnsent(
     group: GroupName,
     message: Message,
@@ -262,20 +293,49 @@ export class TransactionalOutbox {
     this.#bury({ number, id: `undo/${group}/${of.token}`, senderGroup, timer: 0, message }, of.failure)
   }
 
-  /** Fires the timers that are due, by default up to the limit for one entry. Local ones join the inbox. */
-  fireTimers(countMax = this.#settings.limits.perEntry - this.timers.firing): void {
-    for (let left = countMax; left > 0 && !this.isFull; left--) {
-      const timer = this.timers.next
+  /**
+   * Fires the timers that are due. Local ones join the inbox. `roomOf` returns how many timers of a class may
+   * fire. By default, that is the limit for one entry, less those whose handlers have yet to run.
+   */
+  fireTimers(roomOf?: (type: string) => number): void {
+    if ((this.timers.next?.dueMs ?? Infinity) > this.#nowMs) return
+    const room = new Map<string, number>()
+    const isEligible = (type: string): boolean => {
+      if (!room.has(type)) room.set(type, roomOf?.(type) ?? this.#roomForTimersOf(type))
+      return (room.get(type) ?? 0) > 0
+    }
+    // Up to version 3 of the execution rules, all classes share the limit.
+    let left = this.#drains ? Infinity : this.#settings.limits.perEntry - this.timers.firing
+    for (; left > 0 && !this.isStopped; left--) {
+      const timer = this.timers.nextOf(isEligible)
       if (timer === undefined || timer.dueMs > this.#nowMs) return
+      const type = ownerTypeOf(timer)
+      room.set(type, (room.get(type) ?? 0) - 1)
       if (timer.name !== EXPIRY_TIMER || this.#isExpired(timer)) this.#fire(timer)
     }
   }
 
-  /** Iterates over the messages that wait, in order, including those that are added meanwhile. */
-  *ready(): Generator<Delivery> {
+  /** Iterates over all messages that wait, in order, including those that are added meanwhile. */
+  waiting(): Iterable<Delivery> {
+    return this.#inbox.values()
+  }
+
+  /**
+   * Iterates over the next `countMax` messages, including those that are added meanwhile. Each must be completed
+   * before the next. After them, each class gets up to `countMax` turns in all for the messages that had waited
+   * before, so a long queue for one class delays no other.
+   */
+  *takeReady(countMax: number): Generator<Delivery> {
     if (this.#inbox.size === 0) return
-    for (const delivery of this.#inbox.values()) {
-      if (this.isFull) return
+    const [lastWaiting, turns] = [this.#drains ? this.#counter : 0, new Map<string, number>()]
+    let count = 0
+    const isEligible = ({ number, message: { type } }: Delivery): boolean =>
+      (count < countMax || (number <= lastWaiting && (turns.get(type) ?? 0) < countMax)) && !this.isHeld(type)
+    for (; !this.isStopped; count++) {
+      const delivery = this.#waiting.first(isEligible)
+      if (delivery === undefined) return
+      const { type } = delivery.message
+      turns.set(type, (turns.get(type) ?? 0) + 1)
       yield delivery
     }
   }
@@ -299,10 +359,13 @@ export class TransactionalOutbox {
 
   /** Records that a message's handler has run. A timer is removed or rescheduled before the handler's actions. */
   complete(delivery: Delivery, { actions, failure, outcome }: DeliveryResult): void {
+    const terms =
+      actions && this.#drains ? this.#policy.termsFor(delivery.message, actions, this.#nowMs) : USUAL_TERMS
     this.#finish(delivery)
     const { type, key, kind, hops } = delivery.message
     const trace = handlerTraceOf(delivery.message.trace, receivedMessageOf(delivery))
-    if (actions !== undefined) this.record({ type, key, trace, hops: hops + 1 }, actions)
+    if (actions !== undefined)
+      this.record({ type, key, trace, hops: hops + 1 + terms.extraHops }, actions, terms)
     const step = kind === "request" ? senderStepOf(delivery) : undefined
     if (step !== undefined && outcome !== undefined) {
       if (this.workflows?.adopt(delivery, outcome, step) !== true) this.reply(step, delivery.message, outcome)
@@ -358,8 +421,16 @@ export class TransactionalOutbox {
     return digest(lines.toSorted().join("\n"))
   }
 
-  #send(origin: ActionOrigin, { group, type, key, member, args, timer }: SendAction): void {
-    const isLong = timer !== undefined && (timer.everyMs > 0 || timer.dueMs - this.#nowMs >= LONG_DELAY_MS)
+  get #drains(): boolean {
+    return backlogDrainsUnder(this.#options.semantics?.() ?? SEMANTICS_VERSION)
+  }
+
+  #roomForTimersOf(type: string): number {
+    return this.isHeld(type) ? 0 : this.#settings.limits.perEntry - this.timers.firingOf(type)
+  }
+
+  #send(origin: ActionOrigin, { group, type, key, member, args, timer }: SendAction, terms: SendTerms): void {
+    const isLong = isLongDelay(timer, this.#nowMs)
     const message: Message = {
       kind: timer === undefined ? "message" : timer.everyMs > 0 ? "recurring" : "timer",
       senderType: origin.type,
@@ -372,6 +443,9 @@ export class TransactionalOutbox {
       hops: timer !== undefined && timer.dueMs - this.#nowMs >= LONG_DELAY_MS ? 0 : origin.hops,
       missed: 0,
     }
+    const failure = isLong ? terms.timers : terms.messages
+    if (failure !== undefined)
+      return this.buryUnsent(group, message, { token: `${EXCESS_TOKEN}${this.#counter}`, failure })
     if (timer === undefined) return void this.#route(group, message, 0)
     const backlogBytes = isLong ? 0 : sizeOfMessage(message)
     this.#setTimer(origin, { ...timer, backlogBytes, payload: encodeTimerPayload(group, message) })
@@ -485,7 +559,7 @@ export class TransactionalOutbox {
     if (isAllowed) this.#inbox.set(delivery.number, delivery)
     else
       this.#bury(delivery, {
-        code: "TooManyHops",
+        code: TOO_MANY_HOPS,
         detail: `a chain of messages has reached the limit of ${hops} hops without a delay of 1 s`,
       })
     return isAllowed
@@ -504,15 +578,17 @@ export class TransactionalOutbox {
     else this.timers.set({ ...timer, firing: 0 })
   }
 
-  #bury(delivery: Delivery, { code, detail }: Failure): void {
-    const step = delivery.message.kind === "request" ? senderStepOf(delivery) : undefined
-    if (step !== undefined) return this.reply(step, delivery.message, unexecutedOutcome(code, detail))
-    // The arguments may be a view that retains a whole log entry.
-    const message = { ...delivery.message, args: new Uint8Array(delivery.message.args) }
-    const letter = { delivery: { ...delivery, timer: 0, message }, failedAtMs: this.#nowMs, code, detail }
-    invariant(this.#deadLetters.get(delivery.number) === undefined, "no dead letter replaces another")
-    this.#deadLetters.set(delivery.number, letter)
-    this.#newDeadLetters.push(letter)
+  #bury(delivery: Delivery, failure: Failure): void {
+    const [{ message }, letters] = [delivery, this.#deadLetters]
+    const step = message.kind === "request" ? senderStepOf(delivery) : undefined
+    if (step !== undefined) return this.reply(step, message, unexecutedOutcome(failure.code, failure.detail))
+    if (!this.#drains) return letters.add(delivery, failure, this.#nowMs)
+    // A loop is never held, so its failures need a bound as well.
+    const isUnbounded =
+      isLooping(message) && this.#policy.isStuck(message.type) && this.#policy.mayShed(message.type)
+    if (isUnbounded || letters.exceedsBound(delivery, failure, this.#settings.limits))
+      letters.discard(delivery)
+    else letters.merge(delivery, failure, this.#nowMs)
   }
 
   /** Applies a change, and returns the settings that it replaces. */
@@ -541,8 +617,8 @@ export class TransactionalOutbox {
       case "Retry":
       case "Drop":
         for (const number of change.letters) {
-          const delivery = this.#deadLetters.get(number)?.delivery
-          this.#deadLetters.delete(number)
+          const delivery = this.#deadLetters.rows.get(number)?.delivery
+          this.#deadLetters.rows.delete(number)
           if (delivery !== undefined && change._tag === "Retry") this.#retry(delivery)
         }
         return {}
@@ -550,7 +626,8 @@ export class TransactionalOutbox {
   }
 
   #retry(delivery: Delivery): void {
-    const message = { ...delivery.message, hops: 0 }
+    const missed = delivery.message.kind === "recurring" ? delivery.message.missed : 0
+    const message = { ...delivery.message, hops: 0, missed }
     // A timer that fired after its link was removed has never left its sender.
     const isUnsent =
       delivery.senderGroup === this.address.group && !this.#options.definitions.has(message.type)
@@ -562,10 +639,10 @@ export class TransactionalOutbox {
 
   /** A waiting message counts against its sender, so that the callers who cause the backlog are refused. */
   #charge({ senderGroup, message }: Delivery, sign: number): void {
-    const bytes = sign * sizeOfMessage(message)
+    const bytes = sizeOfMessage(message)
     const isOwn = senderGroup === this.address.group
-    this.backlog.add(isOwn ? message.senderType : message.type, bytes)
-    if (!isOwn) this.#receivedBytes += bytes
+    this.backlog.count("waiting", isOwn ? message.senderType : message.type, bytes, sign)
+    if (!isOwn) this.#receivedBytes += sign * bytes
     invariant(this.#receivedBytes >= 0, "no more bytes leave the inbox than have entered it")
   }
 

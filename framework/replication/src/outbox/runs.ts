@@ -19,6 +19,7 @@ import { MinHeap } from "./min-heap.ts"
 import type { RowStore, RowTable } from "./row-store.ts"
 import { SlotMap } from "./slot-map.ts"
 import { type OpenEffect, openEffectCodec } from "./open-effect.ts"
+import { ClassSizes } from "./class-sizes.ts"
 
 /** One run of a workflow. Bytes are Latin-1 strings, which take far less memory than buffers. */
 export interface Run {
@@ -57,6 +58,9 @@ export function isOpen({ state }: Pick<Run, "state">): boolean {
 const RETENTION_MS = 24 * 3_600_000
 const RETAINED_BYTES_MAX = 128 * 1024 * 1024
 const RUN_OVERHEAD_BYTES = 600
+/** An open run is also in the index by actor, and its row is part of checkpoints. */
+const OPEN_RUN_OVERHEAD_BYTES = 1024
+const OPEN_EFFECT_BYTES = 256
 /** A heap is rebuilt when it holds this many more stale runs than the table has rows. */
 const STALE_MIN = 1024
 /** A stale run counts once more for each this many bytes that it may keep in memory. */
@@ -66,6 +70,8 @@ const STALE_UNIT_BYTES = 16 * 1024
 export class Runs {
   /** The tokens of the runs whose effects may have changed. Not replicated. Undefined while nobody takes them. */
   effectChanges: Set<string> | undefined
+  /** The memory of the open runs. */
+  readonly sizes = new ClassSizes()
   readonly #rows: RowTable<string, Run>
   /** Each may hold runs that have since been replaced. They are skipped. */
   readonly #due = new MinHeap<Run>(isDueBefore)
@@ -206,6 +212,7 @@ export class Runs {
   #count(run: Run, sign: number): void {
     if (run.effects.length > 0) this.effectChanges?.add(run.token)
     if (run.state === "suspended") this.#suspendedCount += sign
+    if (isOpen(run)) this.sizes.add(run.type, sign * sizeOfOpenRun(run))
     if (isOpen(run)) this.#openCount += sign
     else this.#endedBytes += sign * (RUN_OVERHEAD_BYTES + run.history.length + run.detail.length)
     invariant(
@@ -213,6 +220,11 @@ export class Runs {
       "the counts of runs follow their rows: 0 ≤ suspended ≤ open",
     )
   }
+}
+
+function sizeOfOpenRun({ key, args, history, pending, effects }: Run): number {
+  const texts = key.length + args.length + history.length + pending.length
+  return OPEN_RUN_OVERHEAD_BYTES + texts + effects.length * OPEN_EFFECT_BYTES
 }
 
 function isDueBefore({ dueMs: a = 0, token }: Run, { dueMs: b = 0, token: other }: Run): boolean {

@@ -28,11 +28,14 @@ export interface Link {
 export interface MessagingLimits {
   /** Beyond this backlog of one class, including its dead letters, its callers' commands are refused. */
   readonly classBacklogBytes: number
-  /** Beyond this backlog of all classes, timers and deliveries wait. */
+  /**
+   * Beyond this backlog of all classes, a class that is over its own limit is held, or its excess becomes dead
+   * letters. The open runs have a limit of the same size.
+   */
   readonly partitionBacklogBytes: number
   /** A longer chain of messages ends in a dead letter. A delay of a second or more starts a new chain. */
   readonly hops: number
-  /** The number of timers, and of local messages, that one log entry executes. */
+  /** The number of timers, and of local messages, that one log entry executes for a class. */
   readonly perEntry: number
   /** The number of batches that a channel sends ahead of its acknowledgements. */
   readonly windowBatches: number

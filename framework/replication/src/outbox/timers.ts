@@ -1,11 +1,13 @@
 import { asBuffer, type GroupName } from "@lockstep/core"
 import { bytes, type Codec, decode, encode, mapCodec, struct, text, varint } from "@lockstep/core/codec"
+import { type SendAction } from "@lockstep/actor"
 import { groupCodec } from "./address.ts"
 import { type Message, messageCodec } from "./message.ts"
 import type { Backlog } from "./backlog.ts"
 import { MinHeap } from "./min-heap.ts"
 import type { RowStore, RowTable } from "./row-store.ts"
 import { SlotMap } from "./slot-map.ts"
+import { ClassSizes } from "./class-sizes.ts"
 
 /** A delayed message. */
 export interface Timer {
@@ -34,30 +36,51 @@ export function ownerOf({ type, key }: { readonly type: string; readonly key: st
   return `${type}\0${key}`
 }
 
-/** The timers of a partition, indexed by due time and by owner. */
-export class Timers {
-  readonly #rows: RowTable<number, Timer>
+/** A delay of at least this length starts a new chain of hops, and takes the timer out of the backlog. */
+export const LONG_DELAY_MS = 1000
+
+/** Whether a timer stays out of the backlog. */
+export function isLongDelay(timer: SendAction["timer"], nowMs: number): boolean {
+  return timer !== undefined && (timer.everyMs > 0 || timer.dueMs - nowMs >= LONG_DELAY_MS)
+}
+
+/** The memory of a timer beyond its payload. */
+const TIMER_OVERHEAD_BYTES = 640
+
+/** The timers that the actors of one class have set. */
+interface ClassTimers {
   /** May hold timers that have since been removed or replaced. They are skipped. */
-  readonly #waiting = new MinHeap<Timer>(
-    (a, b) => a.dueMs < b.dueMs || (a.dueMs === b.dueMs && a.number < b.number),
-  )
+  readonly waiting: MinHeap<Timer>
+  size: number
+  firing: number
+}
+
+/** The timers of a partition, indexed by class and due time, and by owner. */
+export class Timers {
+  /** The memory of the timers that are neither in the backlog nor expire an actor. */
+  readonly sizes = new ClassSizes()
+  readonly #rows: RowTable<number, Timer>
+  readonly #byClass = new Map<string, ClassTimers>()
   /** Most actors have one timer, which needs no map of its own. */
   readonly #byOwner = new SlotMap<Timer | Map<number, Timer>>()
   readonly #byName = new SlotMap<Timer>()
   #firing = 0
 
   constructor(store: RowStore, backlog: Backlog) {
-    const charge = ({ owner, backlogBytes }: Timer, sign: number): void => {
-      if (backlogBytes > 0) backlog.add(owner.slice(0, owner.indexOf("\0")), sign * backlogBytes)
+    const count = ({ name, backlogBytes, payload }: Timer, type: string, sign: number): void => {
+      if (backlogBytes > 0) backlog.count("waiting", type, backlogBytes, sign)
+      else if (name !== EXPIRY_TIMER) this.sizes.add(type, sign * (TIMER_OVERHEAD_BYTES + payload.length))
     }
     this.#rows = store.numbered("t", timerCodec, {
       added: (timer) => {
-        charge(timer, 1)
-        this.#index(timer)
+        const type = ownerTypeOf(timer)
+        count(timer, type, 1)
+        this.#index(timer, this.#timersOf(type))
       },
       removed: (timer) => {
-        charge(timer, -1)
-        this.#unindex(timer)
+        const type = ownerTypeOf(timer)
+        count(timer, type, -1)
+        this.#unindex(timer, this.#timersOf(type))
       },
     })
   }
@@ -73,11 +96,24 @@ export class Timers {
 
   /** The timer that fires next. */
   get next(): Timer | undefined {
-    for (let first = this.#waiting.first; first !== undefined; first = this.#waiting.first) {
-      if (this.#isCurrent(first)) return first
-      this.#waiting.removeFirst()
+    return this.nextOf(() => true)
+  }
+
+  /** Returns the timer that fires next among those of the classes that pass the test. */
+  nextOf(isEligible: (type: string) => boolean): Timer | undefined {
+    let next: Timer | undefined
+    for (const [type, { waiting }] of this.#byClass) {
+      while (waiting.first !== undefined && !this.#isCurrent(waiting.first)) waiting.removeFirst()
+      const { first } = waiting
+      if (first !== undefined && (next === undefined || isDueBefore(first, next)) && isEligible(type))
+        next = first
     }
-    return undefined
+    return next
+  }
+
+  /** Returns the number of a class's timers that have fired, and whose handlers have yet to run. */
+  firingOf(type: string): number {
+    return this.#byClass.get(type)?.firing ?? 0
   }
 
   get(number: number): Timer | undefined {
@@ -112,11 +148,18 @@ export class Timers {
     return this.#rows.get(timer.number) === timer
   }
 
-  #index(timer: Timer): void {
-    if (this.#waiting.size > 2 * this.#rows.size + STALE_MIN)
-      this.#waiting.retain((one) => this.#isCurrent(one))
-    if (timer.firing === 0) this.#waiting.push(timer)
-    else this.#firing++
+  #timersOf(type: string): ClassTimers {
+    let timers = this.#byClass.get(type)
+    if (timers === undefined)
+      this.#byClass.set(type, (timers = { waiting: new MinHeap(isDueBefore), size: 0, firing: 0 }))
+    return timers
+  }
+
+  #index(timer: Timer, ofClass: ClassTimers): void {
+    const { waiting } = ofClass
+    if (waiting.size > 2 * ++ofClass.size + STALE_MIN) waiting.retain((one) => this.#isCurrent(one))
+    if (timer.firing === 0) waiting.push(timer)
+    else this.#countFiring(ofClass, 1)
     const owned = this.#byOwner.get(timer.owner)
     if (owned === undefined) return this.#byOwner.set(timer.owner, timer)
     const all = owned instanceof Map ? owned : new Map<number, Timer>()
@@ -127,8 +170,14 @@ export class Timers {
     }
   }
 
-  #unindex(timer: Timer): void {
-    if (timer.firing !== 0) this.#firing--
+  #countFiring(ofClass: ClassTimers, sign: number): void {
+    ofClass.firing += sign
+    this.#firing += sign
+  }
+
+  #unindex(timer: Timer, ofClass: ClassTimers): void {
+    ofClass.size--
+    if (timer.firing !== 0) this.#countFiring(ofClass, -1)
     const owned = this.#byOwner.get(timer.owner)
     if (owned instanceof Map) {
       owned.delete(timer.number)
@@ -142,6 +191,14 @@ export class Timers {
 
 /** The heap is rebuilt when it holds this many more stale timers than current ones. */
 const STALE_MIN = 1024
+
+export function ownerTypeOf({ owner }: Timer): string {
+  return owner.slice(0, owner.indexOf("\0"))
+}
+
+function isDueBefore(a: Timer, b: Timer): boolean {
+  return a.dueMs < b.dueMs || (a.dueMs === b.dueMs && a.number < b.number)
+}
 
 function nameKeyOf({ owner, name }: Pick<Timer, "owner" | "name">): string {
   return `${name.length}:${name}${owner}`

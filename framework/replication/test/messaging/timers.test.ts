@@ -225,21 +225,6 @@ describe("many timers", () => {
     expect(world.near.stateOf("a").runs).toBe(51)
     expect([...world.near.outbox.deadLetters()]).toMatchObject([{ code: "TooManyHops" }])
   })
-
-  it("stop at the backlog limit if each handler sets two in the past, and queries are still answered", () => {
-    const world = new World()
-    const { near } = world
-    near.limit({ classBacklogBytes: 10_000, partitionBacklogBytes: 50_000 })
-    near.do("a", { again: [{ at: 0 }, { at: 0 }] })
-    const [{ runs }, entries] = [near.stateOf("a"), near.log.entries.length]
-    world.advance(MINUTE)
-    expect(near.log.entries.length - entries).toBeLessThan(10)
-    expect(near.stateOf("a").runs).toBe(runs)
-    expect(near.do("b").outcome).toMatchObject({
-      _tag: "Refused",
-      detail: expect.stringContaining("limit of 10000"),
-    })
-  })
 })
 
 describe("a replica's own clock", () => {

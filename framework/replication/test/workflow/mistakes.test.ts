@@ -231,3 +231,31 @@ it("lets a workflow pass steps to the generators of an all, but notices one that
   const error = { code: "InvalidWorkflow", data: expect.stringMatching(/note\(\) never began/) }
   expect(world.status(world.start("main", "a", true))).toMatchObject({ state: "failed", error })
 })
+
+describe("too many open runs", () => {
+  it("refuse the start of another, but no command, until some have ended", () => {
+    const world = new FlowWorld({ main: (context) => context.sleep("1 minute")[Symbol.iterator]() })
+    world.near.limit({ partitionBacklogBytes: 2000 })
+    for (const key of ["a", "b"]) world.start("main", key)
+    expect(world.near.call("go", "c", "main", null).outcome).toMatchObject({
+      _tag: "Refused",
+      detail: expect.stringContaining("open runs of this partition have reached the limit of 2000 bytes"),
+    })
+    expect(world.call("note", "a", "served")).toBe("served")
+    world.advance(61_000)
+    expect(world.status(world.start("main", "c")).state).toBe("running")
+  })
+
+  it("stop a workflow that starts itself without end", () => {
+    const world = new FlowWorld({
+      *main(context) {
+        yield* context.all(["l", "r"].map((side) => near(context, context.key + side).go("main", null)))
+      },
+    })
+    world.near.limit({ partitionBacklogBytes: 20_000 })
+    const id = world.start()
+    world.advance(5000)
+    expect(world.status(id)).toMatchObject({ state: "failed", error: { code: "Backlogged" } })
+    expect(world.near.outbox.runs.openCount).toBe(0)
+  })
+})

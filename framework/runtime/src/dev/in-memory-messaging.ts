@@ -129,7 +129,7 @@ export class InMemoryMessaging {
   /** Returns whether a message has started. */
   #startReady(): boolean {
     let hasStarted = false
-    for (const delivery of this.outbox.ready()) {
+    for (const delivery of this.outbox.waiting()) {
       if (this.#started.has(delivery)) continue
       this.#started.add(delivery)
       hasStarted = true
@@ -169,7 +169,7 @@ export class InMemoryMessaging {
   /** Returns whether a run was due. No operator looks at the dead letters of a test, so they go to stderr. */
   #step(change: () => void, thrown?: unknown): boolean {
     const nowMs = Math.floor(this.#host.now())
-    const isRunDue = !this.outbox.isFull && (this.outbox.runs.dueMs ?? Infinity) <= nowMs
+    const isRunDue = (this.outbox.runs.dueMs ?? Infinity) <= nowMs
     this.outbox.begin(nowMs)
     this.workflows?.begin(nowMs)
     change()

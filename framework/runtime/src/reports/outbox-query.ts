@@ -64,6 +64,11 @@ export interface DeadLetterReport {
   readonly failedAtMs: number
   readonly code: string
   readonly detail: string
+  /**
+   * The number of other messages that the letter stands for: the earlier periods of a recurring timer, or discarded
+   * messages. Absent if there are none.
+   */
+  readonly others?: number | undefined
 }
 
 /** @internal The place at which a sender's history can continue a receiver's cursor. */
@@ -134,7 +139,7 @@ function deadLetterPageOf({ outbox }: MessagingView, after: number): DeadLetterP
   for (const { delivery, failedAtMs, code, detail } of outbox.deadLetters()) {
     if (delivery.number <= after) continue
     if (letters.length >= PAGE_LETTERS_MAX || bytes >= PAGE_BYTES_MAX) return { letters, isLast: false }
-    const { kind, senderType, senderKey, type, key, member, args } = delivery.message
+    const { kind, senderType, senderKey, type, key, member, args, missed } = delivery.message
     letters.push({
       number: delivery.number,
       messageId: delivery.id,
@@ -145,6 +150,7 @@ function deadLetterPageOf({ outbox }: MessagingView, after: number): DeadLetterP
       failedAtMs,
       code,
       detail,
+      ...(missed > 0 && { others: missed }),
     })
     bytes += args.length + senderKey.length + key.length + code.length + detail.length
   }

@@ -41,6 +41,7 @@ const letter = z.object({
   failedAtMs: count.max(8.64e15),
   code: z.string(),
   detail: z.string(),
+  others: count.optional(),
 })
 
 const time = count.max(8.64e15)

@@ -80,12 +80,12 @@ export class WorkflowEngine implements WorkflowHooks {
 
   /** Starts an entry, and wakes the runs that are due. */
   begin(entry: WorkflowEntry): void {
-    const { runs, settings, isFull } = this.#outbox
+    const { runs, settings, isStopped } = this.#outbox
     invariant(entry.seq >= this.#entry.seq, "runs advance in the order of the log")
     this.#entry = entry
     if (runs.size === 0) return
     runs.forget(entry.nowMs, settings.limits.perEntry)
-    if (isFull) return
+    if (isStopped) return
     for (const token of runs.takeDue(entry.nowMs, settings.limits.perEntry))
       this.#update(token, (update) => update.wake())
   }

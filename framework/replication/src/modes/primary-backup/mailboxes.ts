@@ -47,9 +47,10 @@ export class Mailboxes {
   readonly #definitions: ReadonlyMap<string, ActorDefinition>
   readonly #attempts: HandlerAttempts
   readonly #byActor = new Map<string, Mailbox>()
-  /** The mailboxes that have not asked for their lock, by the kind of their first handler. */
-  readonly #unlocked = { sync: new Set<Mailbox>(), async: new Set<Mailbox>(), suspect: new Set<Mailbox>() }
+  /** The mailboxes that have not asked for their lock, by class and by the kind of their first handler. */
+  readonly #unlocked = new Map<string, Record<keyof HandlerBudget, Set<Mailbox>>>()
   #granted: Array<Mailbox> = []
+  #turn = 0
 
   constructor(
     outbox: TransactionalOutbox,
@@ -63,9 +64,10 @@ export class Mailboxes {
     this.#definitions = definitions
   }
 
-  /** The number of actors whose messages wait only because too many handlers are running. */
-  get queued(): number {
-    return this.#unlocked.sync.size + this.#unlocked.async.size
+  /** Returns the number of a class's actors whose messages wait only because too many handlers are running. */
+  queuedOf(type: string): number {
+    const unlocked = this.#unlocked.get(type)
+    return unlocked === undefined ? 0 : unlocked.sync.size + unlocked.async.size
   }
 
   add(delivery: Delivery): void {
@@ -80,9 +82,7 @@ export class Mailboxes {
 
   /** Returns the runs to start now, and releases the locks that it cannot use. Reduces `budget`. */
   take(budget: HandlerBudget): ReadonlyArray<MessageRun> {
-    this.#requestLocks(this.#unlocked.suspect, budget.suspect)
-    this.#requestLocks(this.#unlocked.sync, budget.sync)
-    this.#requestLocks(this.#unlocked.async, budget.async)
+    if (this.#unlocked.size > 0 && budget.sync + budget.async > 0) this.#requestLocksInTurns(budget)
     if (this.#granted.length === 0) return NO_RUNS
     const granted = this.#granted
     this.#granted = []
@@ -111,6 +111,19 @@ export class Mailboxes {
   /** Takes back a run that has not started. Its actors keep their locks, and come first in the next `take`. */
   putBack({ actors }: MessageRun): void {
     this.#granted = actors.flatMap(({ id }) => this.#byActor.get(id) ?? []).concat(this.#granted)
+  }
+
+  /** The classes take turns to ask first, so a long queue for one class delays no other. */
+  #requestLocksInTurns(budget: HandlerBudget): void {
+    const classes = [...this.#unlocked]
+    const first = this.#turn++ % classes.length
+    for (const [type, unlocked] of [...classes.slice(first), ...classes.slice(0, first)]) {
+      if (this.#outbox.isHeld(type)) continue
+      this.#requestLocks(unlocked.suspect, budget.suspect)
+      this.#requestLocks(unlocked.sync, budget.sync)
+      this.#requestLocks(unlocked.async, budget.async)
+      if (this.queuedOf(type) + unlocked.suspect.size === 0) this.#unlocked.delete(type)
+    }
   }
 
   #requestLocks(mailboxes: Set<Mailbox>, countMax: number): void {
@@ -146,8 +159,11 @@ export class Mailboxes {
     mailbox.lock?.end()
     mailbox.lock = undefined
     const first = this.#firstOf(mailbox)
-    if (first === undefined) this.#byActor.delete(mailbox.actor.id)
-    else this.#unlocked[this.#kindOf(first)].add(mailbox)
+    const { id, type } = mailbox.actor
+    if (first === undefined) return void this.#byActor.delete(id)
+    const unlocked = this.#unlocked.get(type) ?? { sync: new Set(), async: new Set(), suspect: new Set() }
+    unlocked[this.#kindOf(first)].add(mailbox)
+    this.#unlocked.set(type, unlocked)
   }
 
   #firstOf({ deliveries }: Mailbox): Delivery | undefined {

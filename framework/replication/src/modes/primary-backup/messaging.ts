@@ -77,6 +77,13 @@ export class PrimaryMessaging {
   #suspect: { readonly run: MessageRun; readonly sinceMs: number } | undefined
   /** The monotonic time of the `Wake` input that the shell will send. */
   #wakeAtMs = Number.NEGATIVE_INFINITY
+  readonly #recurringTimersOf = (actor: Pick<ActionOrigin, "type" | "key">): ReadonlyArray<string> =>
+    this.#outbox.recurringTimersOf(actor)
+  /** The timers of a class fire only while its handlers keep up. */
+  readonly #roomForTimersOf = (type: string): number => {
+    const { perEntry } = this.#outbox.settings.limits
+    return this.#mailboxes.queuedOf(type) >= perEntry || this.#outbox.isHeld(type) ? 0 : perEntry
+  }
 
   /** The outbox must reflect all records that the primary has inherited. */
   constructor(state: ReplicaState, outbox: TransactionalOutbox, host: MessagingHost) {
@@ -95,13 +102,14 @@ export class PrimaryMessaging {
   }
 
   /** Returns the fields that a batch of commands needs in its `ExecutionRequest`. */
-  executionScope(): Pick<ExecutionRequest, "routes" | "overloads"> {
+  executionScope(): Pick<ExecutionRequest, "routes" | "overloads" | "recurringTimersOf"> {
     const [overloads, unsupported] = [new Map<string, string>(), this.#unsupported]
     for (const definition of this.#state.options.definitions.values()) {
       const reason = definition.messaging ? (unsupported ?? this.#outbox.overloadOf(definition)) : undefined
       if (reason !== undefined) overloads.set(definition.type, reason)
     }
-    return { routes: this.#outbox.routes, overloads }
+    const recurringTimersOf = unsupported === undefined ? this.#recurringTimersOf : undefined
+    return { routes: this.#outbox.routes, overloads, recurringTimersOf }
   }
 
   /** Applies the actions of a client's batch. Returns the outbox rows, which must be part of the next record. */
@@ -127,7 +135,7 @@ export class PrimaryMessaging {
     this.#releaseCommitted()
     if (isActive) this.#step()
     const { lease } = this.#host
-    const room = isActive && !this.#outbox.isFull ? UNCOMMITTED_MESSAGES_MAX - this.#uncommittedMessages : 0
+    const room = isActive ? UNCOMMITTED_MESSAGES_MAX - this.#uncommittedMessages : 0
     // An asynchronous handler could delay a hand-over, so it is left to the successor.
     const asyncRoom = lease.isLeaving ? 0 : Math.min(room, ASYNC_HANDLERS_MAX - this.#asyncHandlers)
     const { nowMs } = this.#state
@@ -181,7 +189,7 @@ export class PrimaryMessaging {
     if (firesTimers || trimsEvents || proposals.length + this.#changes.length > 0) {
       outbox.begin(wallMs)
       for (const entry of this.#changes.splice(0)) outbox.applyOperatorEntry(entry)
-      if (firesTimers) outbox.fireTimers(outbox.settings.limits.perEntry)
+      if (firesTimers) outbox.fireTimers(this.#roomForTimersOf)
       for (const entry of proposals) outbox.applyVoterEntry(entry, options.replica)
       const rows = this.#seal(0)
       if (rows.length > 0) this.#host.record(rows)
@@ -190,19 +198,16 @@ export class PrimaryMessaging {
     this.#scheduleWake()
   }
 
-  /**
-   * The time until the next timer fires. Timers fire in portions, each after the commit of the one before it, and
-   * only while the handlers keep up.
-   */
+  /** The time until the next timer fires. Timers fire in portions, each after the commit of the one before it. */
   get #timerDelayMs(): number {
     const { store, wallMs } = this.#state
-    const { timers, events, isFull, settings } = this.#outbox
-    const isBehind =
-      this.#firedPosition > store.committed || this.#mailboxes.queued >= settings.limits.perEntry
+    const { timers, events, settings } = this.#outbox
     const never = Number.POSITIVE_INFINITY
+    if (this.#firedPosition > store.committed) return never
+    const next = timers.nextOf((type) => this.#roomForTimersOf(type) > 0)
     // Old events are trimmed by the same step, also in an idle group.
-    const dueMs = Math.min(timers.next?.dueMs ?? never, events.trimDueMs(settings.limits) ?? never)
-    return isBehind || isFull ? never : Math.max(0, dueMs - Math.floor(wallMs))
+    const dueMs = Math.min(next?.dueMs ?? never, events.trimDueMs(settings.limits) ?? never)
+    return Math.max(0, dueMs - Math.floor(wallMs))
   }
 
   #scheduleWake(): void {

@@ -162,6 +162,7 @@ export class BatchExecutor {
       observer,
       hasOpenRuns: false,
       backlog: undefined as string | undefined, // set for each command
+      recurringTimers: undefined as ReadonlyArray<string> | undefined, // set with `backlog`
     }
     observer?.batchBegins?.(this.#cursor.seq, nowMs)
     let spans: Map<number, string> | undefined
@@ -181,7 +182,13 @@ export class BatchExecutor {
         this.#answerUnhosted(batch, command, target)
         continue
       }
-      position.backlog = outbox?.overloadOf(target.definition)
+      position.backlog =
+        outbox?.overloadOf(target.definition) ?? outbox?.runLimitOf(target.definition, target.member)
+      if (position.backlog !== undefined)
+        position.recurringTimers = outbox?.recurringTimersOf({
+          type: target.definition.type,
+          key: command.key,
+        })
       position.index = index
       position.hasOpenRuns =
         outbox !== undefined && outbox.runs.hasOpen({ type: target.definition.type, key: command.key })

@@ -38,11 +38,10 @@ export class MessageExecutor {
     this.#outbox = outbox
   }
 
-  /** Executes up to `countMax` messages, including those that their handlers send. Returns their number. */
+  /** Executes the messages of `takeReady(countMax)`, including those that their handlers send. Returns their number. */
   run(countMax: number, entry: MessageEntry): number {
     let count = 0
-    for (const delivery of this.#outbox.ready()) {
-      if (count >= countMax) break
+    for (const delivery of this.#outbox.takeReady(countMax)) {
       this.#outbox.complete(
         delivery,
         this.#workflows.handle(delivery) ? HANDLED : this.#execute(delivery, entry),
@@ -74,6 +73,7 @@ export class MessageExecutor {
       routes,
       message,
       observer,
+      backlog: this.#outbox.runLimitOf(target.definition, target.member),
       hasOpenRuns: this.#outbox.runs.hasOpen(delivery.message),
     }
     const command = { key, readArgs: () => new ByteReader(args) }

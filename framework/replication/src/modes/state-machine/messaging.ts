@@ -53,7 +53,12 @@ export class StateMachineMessaging {
     const { partitions = 1, logId: log } = options
     this.#options = options
     this.#parts = parts
-    this.outbox = new TransactionalOutbox({ ...options, partitions, quorum: parts.voter.quorum })
+    this.outbox = new TransactionalOutbox({
+      ...options,
+      partitions,
+      quorum: parts.voter.quorum,
+      semantics: () => parts.semantics(),
+    })
     this.#relay = new Relay(this.outbox, options.replica)
     const [{ outbox }, { actors, voter }] = [this, parts]
     this.#workflows = new WorkflowEngine({ ...options, outbox, actors, voters: () => voter.roster.voters })

@@ -100,9 +100,7 @@ export class ReferenceMessaging {
   }
 
   #run(countMax: number, seq: number): void {
-    let count = 0
-    for (const delivery of this.outbox.ready()) {
-      if (count++ >= countMax) return
+    for (const delivery of this.outbox.takeReady(countMax)) {
       const isHandled = this.#workflows.handle(delivery)
       this.outbox.complete(
         delivery,
