@@ -16,17 +16,23 @@ import { setTimeout as wait } from "node:timers/promises"
 import { Command, Replicated } from "lockstep"
 import { now } from "./context.ts"`
 
-/** Statements inside a command, each with the name that the rule should report. */
-const statements: ReadonlyArray<readonly [statement: string, reported: string]> = [
+/** Expressions that only methods may use, each with the name that the rule should report elsewhere. */
+const CLOCKS = [
   ["Date.now()", "Date.now"],
   ["globalThis.Date.now()", "Date.now"],
-  ["Date['now']()", "Date.now"],
   ["new Date()", "new Date()"],
   ["Date()", "Date()"],
   ["Math.random()", "Math.random"],
-  ["const { random } = Math", "Math.random"],
-  ["[1, 2].sort(() => Math.random())", "Math.random"],
-  ["const later = Date.now", "Date.now"],
+] as const
+
+/** Statements inside a command, each with the name that the rule should report. */
+const statements: ReadonlyArray<readonly [statement: string, reported: string]> = [
+  ["globalThis.performance.now()", "performance.now"],
+  ["performance['now']()", "performance.now"],
+  ["const { uptime } = process", "process.uptime"],
+  ["[1, 2].sort(() => process.uptime())", "process.uptime"],
+  ["const later = process.uptime", "process.uptime"],
+  ["process.exit(1)", "process.exit"],
   ["performance.now()", "performance.now"],
   ["clock.now()", "clock.now"],
   ["process.hrtime.bigint()", "process.hrtime.bigint"],
@@ -50,9 +56,10 @@ const statements: ReadonlyArray<readonly [statement: string, reported: string]> 
   ["f(async () => 1)", "async"],
   ["await f", "async"],
   ["f.run('a', () => fetch(a))", "fetch()"],
-  ["f(function* () { yield* context.run(Date.now(), () => 1) })", "Date.now"],
+  ["f(function* () { yield* context.run(uuid(), () => 1) })", "uuid"],
   // These must not be reported.
   ["f(function* () { yield* context.run('a', async () => await fetch(a)) })", ""],
+  ...CLOCKS.map(([statement]) => [statement, ""] as const),
   ["new Date(5)", ""],
   ["new Date(context.now)", ""],
   ["Date.UTC(2020)", ""],
@@ -74,6 +81,17 @@ describe("lint", () => {
     const expected = statements.map(([statement, reported]) => `${statement} → ${reported}`)
     expect(lintStatements("@Replicated({ name, version, mode })")).toEqual(expected)
     expect(lintStatements("@lockstep.Replicated({ name, version, mode })")).toEqual(expected)
+  })
+
+  it("reports the clock and Math.random in fields, constructors, schemas and migrations", () => {
+    const all = `[${CLOCKS.map(([expression]) => expression).join()}]`
+    const reports = lint(`@Replicated({ migrations: { 1() { return ${all} } } }) class Account {
+      field = ${all}
+      constructor() { this.field = ${all} }
+      @Command({ args: [schema.refine(() => ${all})] }) change() {}
+    }`)
+    const expected = [1, 2, 3, 4].flatMap((line) => CLOCKS.map(([, name]) => `${line} ${name}`))
+    expect(reports.map(({ line, name }) => `${line} ${name}`).toSorted()).toEqual(expected.toSorted())
   })
 
   it("ignores other classes", () => {

@@ -1,7 +1,8 @@
 // oxlint plugin (ESLint's interface) that reports non-deterministic code in replicated classes. The guard in
 // framework/actor catches the remaining cases at run time.
 //
-// - lockstep/no-ambient: no clock, randomness, timer, I/O or weak reference inside a decorated class.
+// - lockstep/no-ambient: no clock, randomness, timer, I/O or weak reference inside a decorated class. Methods may
+//   use `Date` and `Math.random`, which the guard makes deterministic. Constructors, schemas and migrations may not.
 // - lockstep/no-async: no async function or await inside a decorated class.
 //
 // Both take { decorators: [names] }; the default is Replicated. Only globals and imports from Node's built-in
@@ -36,7 +37,7 @@ const bannedMembers = new Map([
   ["crypto", /^(random|getRandom|generate|prng|pseudoRandom)/],
   [
     "process",
-    /^(hrtime|uptime|nextTick|env|pid|ppid|cwd|argv|cpuUsage|memoryUsage|resourceUsage|availableMemory)$/,
+    /^(hrtime|uptime|nextTick|env|pid|ppid|cwd|argv|cpuUsage|memoryUsage|resourceUsage|availableMemory|exit|abort|kill)$/,
   ],
   ["Atomics", /^(wait|waitAsync|notify)$/],
   ["Temporal", /^Now$/],
@@ -60,6 +61,8 @@ const modules = new Map([
   ["child_process", null],
   ["worker_threads", null],
 ])
+/** The banned names that are deterministic in a method. */
+const allowedInMethods = /(^|[. ])(Date\(\)|Date\.now|Math\.random)($|\.)/
 const holders = new Set(["globalThis", "global", "window", "self"])
 
 const schema = [
@@ -82,7 +85,10 @@ const noAmbient = {
   },
   create(context) {
     const { visitor, inside } = decoratedClasses(context)
-    const report = (node, name) => context.report({ node, messageId: "ambient", data: { name } })
+    const report = (node, name) => {
+      if (allowedInMethods.test(name) && isInMethod(node)) return
+      context.report({ node, messageId: "ambient", data: { name } })
+    }
     const named = (node, use) => bannedName(context, node, use)
     return {
       ...visitor,
@@ -197,6 +203,14 @@ function decoratedClasses(context) {
       "ClassExpression:exit": leave,
     },
   }
+}
+
+/** Returns whether the node is part of a method's parameters or body. A constructor is not a method. */
+function isInMethod(node) {
+  for (let at = node; at.parent; at = at.parent)
+    if (at.parent.type === "MethodDefinition" && at.parent.value === at && at.parent.kind !== "constructor")
+      return true
+  return false
 }
 
 /** Returns whether the node is part of the function that a generator passes to `context.run(name, effect)`. */

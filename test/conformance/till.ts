@@ -31,7 +31,7 @@ export function tillIn(
       this.debits.push(cents)
       if (then === "refuse") throw new ActorError("Declined")
       if (then === "crash") throw new RangeError("a bug")
-      if (then === "log") return Date.now()
+      if (then === "log") return process.uptime()
       if (then === "promise") return Promise.resolve()
       if (then === "function") return () => cents
       return then === "large" ? "x".repeat(2 ** 21) : this.cents

@@ -37,7 +37,7 @@ export function auditedIn(mode: ReplicationMode) {
 
     @Command()
     clock(): number {
-      return tracer.startActiveSpan("clock", () => Date.now())
+      return tracer.startActiveSpan("clock", () => performance.now())
     }
 
     /** Returns a span id, which differs between replicas and between runs. */

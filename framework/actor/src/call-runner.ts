@@ -16,7 +16,6 @@ import { ResidentActor, undoLogOf } from "./resident-actor.ts"
 import { actorFromState, encodedStateOf } from "./row.ts"
 import type { UndoLog } from "./undo-log.ts"
 import type { CalledMethod } from "./admission.ts"
-import { CURRENT_RULES } from "./execution-rules.ts"
 import { runUserCode, UserCodeFailure, type UserCodeSite } from "./user-code.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
@@ -24,7 +23,7 @@ import { runUserCode, UserCodeFailure, type UserCodeSite } from "./user-code.ts"
 /**
  * How strictly a replica enforces determinism.
  *
- * - `"guarded"`: reading the clock, time zone or locale, using randomness, and doing I/O all throw.
+ * - `"guarded"`: `Date`, `Math.random` and `Intl` are deterministic. Timers, I/O and cryptographic randomness throw.
  * - `"checked"`: in addition, every command runs a second time on a copy of the actor, and both runs must
  *   agree.
  *
@@ -136,7 +135,7 @@ export class CallRunner {
     if (isSuccessOutcomeAtOffset(writer, start) || member.kind === "query") {
       // Record queries too: one may change the actor undetected, and replicas start their undo logs at
       // different calls.
-      undo.calls.push({ member, command, position: { ...position } })
+      undo.calls.push({ method: target, command, position: { ...position } })
       return true
     }
     this.#rollBack(definition, resident, undo)
@@ -146,15 +145,9 @@ export class CallRunner {
   #rollBack(definition: ActorDefinition, resident: ResidentActor, undo: UndoLog<ExecutedCall>): void {
     resident.actor = actorFromState(definition, undo.state)
     determinismGuard.withoutConsole(() => {
-      for (const { member, command, position } of undo.calls) {
+      for (const { method, command, position } of undo.calls) {
         discarded.reset()
-        this.#invoker.rerun(
-          discarded,
-          { definition, member, rules: CURRENT_RULES },
-          resident,
-          command,
-          position,
-        )
+        this.#invoker.rerun(discarded, method, resident, command, position)
       }
     })
     undo.expire()

@@ -1,5 +1,5 @@
 import type { ByteReader } from "@lockstep/core"
-import type { ActorMethod } from "./actor-class.ts"
+import type { CalledMethod } from "./admission.ts"
 import type { CommandPosition } from "./context.ts"
 
 /** The actor key and encoded arguments of one command. */
@@ -14,7 +14,7 @@ export interface ActorKeyAndArguments {
 
 /** An executed call, with everything needed to replay it during a rollback. */
 export interface ExecutedCall {
-  readonly member: ActorMethod
+  readonly method: CalledMethod
   readonly command: ActorKeyAndArguments
   readonly position: CommandPosition
 }

@@ -9,6 +9,8 @@ import type { CommandIdentity, CommandObserver } from "./observer.ts"
 import { RandomStream } from "./random-stream.ts"
 import { formatRunId } from "./workflow/run-id.ts"
 import { type CallOrigin } from "./admission.ts"
+import type { ExecutionRules } from "./execution-rules.ts"
+import type { Ambient } from "./guard.ts"
 
 // Replicas vote on this file's error messages if a command catches and returns them. Change these texts only
 // with `SEMANTICS_VERSION`.
@@ -44,7 +46,7 @@ function idOf({ caller, session, number, message }: CommandPosition): string {
   return message?.id ?? `${caller}/${session}/${number}`
 }
 
-type RunningMethod = Pick<CommandScope, "definition" | "member">
+type RunningMethod = Pick<CommandScope, "definition" | "member"> & { readonly rules?: ExecutionRules }
 
 /**
  * The `ActorContext` that commands receive in state machine mode. One instance is reused for all commands, to
@@ -56,6 +58,12 @@ export class CommandContext extends ActionContext implements ActorContext {
   #actor: { readonly key: string } | undefined
   #isLive = false
   #stream: RandomStream | undefined
+  #ambientStream: RandomStream | undefined
+  /** `Math.random` has a stream of its own, so that a library's use of it does not shift `random()` and `uuid()`. */
+  readonly #ambient: Ambient = {
+    now: () => this.now,
+    random: () => (this.#ambientStream ??= new RandomStream(`Math.random ${this.#seed}`)).real(),
+  }
   readonly #callers: CallerIdentityMode | undefined
 
   constructor(callers?: CallerIdentityMode) {
@@ -68,6 +76,11 @@ export class CommandContext extends ActionContext implements ActorContext {
     return context.scope()
   }
 
+  /** Returns the sources of `Date` and `Math.random` for a live context, if the rules of its method have them. */
+  static ambientOf(context: CommandContext): Ambient | undefined {
+    return context.#method?.rules?.hasAmbient === false ? undefined : context.#ambient
+  }
+
   begin(position: CommandPosition, actor: { readonly key: string }, method: RunningMethod): void {
     // A batch's commands share one position object. Skip the store, whose GC write barrier costs a call into
     // V8.
@@ -76,6 +89,7 @@ export class CommandContext extends ActionContext implements ActorContext {
     this.#actor = actor
     this.#isLive = true
     this.#stream = undefined
+    this.#ambientStream = undefined
   }
 
   end(): void {
@@ -161,8 +175,13 @@ export class CommandContext extends ActionContext implements ActorContext {
   }
 
   #random(): RandomStream {
+    this.#live()
+    return (this.#stream ??= new RandomStream(this.#seed))
+  }
+
+  get #seed(): string {
     const { log, seq, index, message } = this.#live()
-    return (this.#stream ??= new RandomStream(message?.id ?? `${log}/${seq}/${index}`))
+    return message?.id ?? `${log}/${seq}/${index}`
   }
 
   #live(): CommandPosition {

@@ -19,6 +19,8 @@ export interface ExecutionRules {
   readonly remembersKeptChanges: boolean
   /** Whether a full backlog also refuses the repetition of an executed command. */
   readonly backlogRefusesRepetitions: boolean
+  /** Whether a method may use `Date`, `Math.random`, and the default time zone and locale. */
+  readonly hasAmbient: boolean
 }
 
 /** Returns the rules of a call at an entry of version `semantics`. Messages have never run under version 2. */
@@ -46,6 +48,7 @@ const RULES_2: ExecutionRules = {
   ownsKeys: false,
   remembersKeptChanges: false,
   backlogRefusesRepetitions: true,
+  hasAmbient: false,
 }
 
 const RULES_3: ExecutionRules = {
@@ -55,13 +58,24 @@ const RULES_3: ExecutionRules = {
   ownsKeys: true,
   remembersKeptChanges: true,
   backlogRefusesRepetitions: true,
+  hasAmbient: false,
 }
 
 /** The rules of `SEMANTICS_VERSION`, and of the modes in which one replica executes a command. */
-export const CURRENT_RULES: ExecutionRules = { ...RULES_3, backlogRefusesRepetitions: false }
+export const CURRENT_RULES: ExecutionRules = {
+  ...RULES_3,
+  backlogRefusesRepetitions: false,
+  hasAmbient: true,
+}
 
-/** The points in which the versions differ for runs. */
+/**
+ * The points in which the versions differ for runs. The engine follows the rules of the current entry. A run's code
+ * keeps the rules under which the run began, because its history must replay.
+ */
 export interface WorkflowRules {
+  readonly version: number
+  /** Whether the code may use `Date`, `Math.random`, and the default time zone and locale. */
+  readonly hasAmbient: boolean
   /** Whether an effect's first claim marks its start, so that the runner's silence from then on is a failure. */
   readonly countsStartedAttempts: boolean
 }
@@ -70,5 +84,5 @@ export function workflowRulesOf(semantics: number): WorkflowRules {
   return semantics <= 3 ? WORKFLOW_RULES_3 : CURRENT_WORKFLOW_RULES
 }
 
-const WORKFLOW_RULES_3: WorkflowRules = { countsStartedAttempts: false }
-const CURRENT_WORKFLOW_RULES: WorkflowRules = { countsStartedAttempts: true }
+const WORKFLOW_RULES_3: WorkflowRules = { version: 3, hasAmbient: false, countsStartedAttempts: false }
+const CURRENT_WORKFLOW_RULES: WorkflowRules = { version: 4, hasAmbient: true, countsStartedAttempts: true }

@@ -4,14 +4,22 @@ import os from "node:os"
 import timers from "node:timers"
 import { localiseStructuredClone, patchProperty, undoPatchesOfEarlierRealm } from "./realm.ts"
 import { superviseProcess } from "./async-scope.ts"
+import { UTC_METHODS, utcArgumentOf, withZone } from "./utc-date.ts"
+import {
+  type DefaultArguments,
+  hasLocales,
+  LOCALE_AND_ZONE,
+  localeArgument,
+  ZONE_HINT,
+} from "./default-locale.ts"
 
 // Replicas vote on the `Nondeterminism` messages in this file. Change these texts only with
 // `SEMANTICS_VERSION`.
 
 /**
- * A command called an API whose result can differ between replicas, such as `Date.now` or `Math.random`. The
+ * A command called an API whose result can differ between replicas, such as `crypto.randomUUID` or `fetch`. The
  * error is thrown inside the command. The caller receives an ActorError with the code `"Nondeterminism"`,
- * even if the command catches it.
+ * even if the command catches it. The replica's `actor-threw` event has the file and line of the call.
  *
  * Effect: The command fails. Its earlier changes are undone if the class has `onError: "rollback"`.
  *
@@ -31,7 +39,16 @@ export class Nondeterminism extends Error {
 }
 
 /**
- * Makes nondeterministic APIs, such as `Date.now` and `Math.random`, throw while a command runs. The global
+ * The replicated sources of `Date` and `Math.random`. Code that has them also gets UTC as its default time zone, and
+ * `en-US` as its default locale. For other guarded code, all four throw.
+ */
+export interface Ambient {
+  now(): number
+  random(): number
+}
+
+/**
+ * Makes nondeterministic APIs throw while a command runs, or answers them from its {@link Ambient}. The global
  * functions are replaced by wrappers once per process. Each wrapper checks a module variable, which adds
  * about 10 ns to calls outside commands. The alternatives are slower: AsyncLocalStorage adds 215 ns, and a vm
  * context makes Math 100 times slower.
@@ -46,8 +63,9 @@ export const determinismGuard = {
     localiseStructuredClone()
   },
 
-  enter(where: DescribeCommand): void {
+  enter(where: DescribeCommand, sources?: Ambient): void {
     running = where
+    if (ambient !== sources) ambient = sources
     violation = undefined
   },
 
@@ -79,6 +97,9 @@ export const determinismGuard = {
       violation = before
     }
   },
+
+  /** Runs code with the guard suspended. */
+  suspended: unguarded,
 
   /** Runs code with the console muted, for replaying commands that have already logged their output. */
   withoutConsole(run: () => void): void {
@@ -139,10 +160,10 @@ export const determinismGuard = {
 }
 
 /**
- * Installs the determinism guard, which makes clocks, randomness, timers and similar APIs throw inside a
- * state machine command.
+ * Installs the determinism guard. Inside a state machine command, the guard makes `Date`, `Math.random` and `Intl`
+ * deterministic, and makes timers, I/O and similar APIs throw.
  *
- * `host` calls this automatically. Call it yourself before importing your actor classes to also catch
+ * `host` calls this automatically. Call it yourself before importing your actor classes to also cover
  * references that their module captures while loading, such as a saved `Date.now` or a formatter that uses
  * the machine's locale.
  *
@@ -197,10 +218,13 @@ type DescribeCommand = () => string
 
 let installed = false
 let running: DescribeCommand | undefined
+/** Valid only while `running` is set. */
+let ambient: Ambient | undefined
 let violation: Nondeterminism | undefined
 
 function refuse(call: string, remedy: string): never {
   const error = new Nondeterminism(call, running?.() ?? "a command", remedy)
+  Error.captureStackTrace(error, refuse)
   violation ??= error // report the first violation
   throw error
 }
@@ -210,9 +234,8 @@ const RANDOM_HINT = "use context.random() or context.uuid()"
 const TIMER_HINT = "a command is synchronous and has no timers"
 const IO_HINT = "a command cannot reach the outside world"
 const MACHINE_HINT = "pass it as an argument"
+const EXIT_HINT = "a command cannot end its replica. Throw an error instead"
 const GC_HINT = "nobody knows when garbage is collected"
-const LOCALE_HINT = "name the locale"
-const ZONE_HINT = "use the UTC methods of Date, or name the time zone"
 
 function patchGlobals(): void {
   patchDate()
@@ -226,7 +249,18 @@ function patchGlobals(): void {
   forbidReading(process, "process", ["pid", "ppid"], MACHINE_HINT)
   forbid(os, "os", OS, MACHINE_HINT)
   forbid(process, "process", ["nextTick"], TIMER_HINT)
-  forbid(Math, "Math", ["random"], RANDOM_HINT)
+  forbid(process, "process", ["exit", "reallyExit", "abort"], EXIT_HINT)
+  // Earlier rules allow `kill`, and a log may hold a call that has survived it.
+  replace(
+    process,
+    "kill",
+    (original) =>
+      function (...args) {
+        if (running !== undefined && ambient !== undefined) refuse("process.kill", IO_HINT)
+        return Reflect.apply(original, this, args)
+      },
+  )
+  substitute(Math, "Math", "random", RANDOM_HINT, (sources) => sources.random())
   forbid(globalThis, "", ["setTimeout", "setInterval", "setImmediate", "queueMicrotask"], TIMER_HINT)
   forbid(timers, "timers", ["setTimeout", "setInterval", "setImmediate"], TIMER_HINT)
   forbid(AbortSignal, "AbortSignal", ["timeout"], TIMER_HINT)
@@ -238,65 +272,105 @@ function patchGlobals(): void {
   forbidReading(nodeCrypto, "crypto", ["pseudoRandomBytes", "prng", "rng"], RANDOM_HINT)
   forbid(WeakRef.prototype, "WeakRef", ["deref"], GC_HINT)
   forbid(FinalizationRegistry.prototype, "FinalizationRegistry", ["register"], GC_HINT)
-  forbidLocal()
+  patchLocalTime()
+  patchLocales()
   allow(console, CONSOLE)
   allow(process, ["emitWarning"])
   syncBuiltinESMExports()
 }
 
-/** Guards the APIs that depend on the machine's time zone or locale. */
-function forbidLocal(): void {
-  forbid(Date.prototype, "Date", LOCAL_TIME, ZONE_HINT)
-  forbidUnless(
+/** Guards the methods of `Date` that use the machine's time zone. */
+function patchLocalTime(): void {
+  for (const [member, inUtc] of Object.entries(UTC_METHODS))
+    substitute(Date.prototype, "Date", member, ZONE_HINT, (_, self, args) => inUtc(self as Date, args)) // throws for other values
+}
+
+/** Guards the APIs that use the machine's locale, and those of them that also use its time zone. */
+function patchLocales(): void {
+  const numbers = localeArgument(Intl.NumberFormat, 0)
+  complete(
     Date.prototype,
     "Date",
     ["toLocaleString", "toLocaleDateString", "toLocaleTimeString"],
-    ZONE_HINT,
-    hasExplicitZone,
+    LOCALE_AND_ZONE,
   )
-  const numbers = explicitLocaleCheck(Intl.NumberFormat, 0)
-  forbidUnless(Number.prototype, "Number", ["toLocaleString"], LOCALE_HINT, numbers)
-  forbidUnless(BigInt.prototype, "BigInt", ["toLocaleString"], LOCALE_HINT, numbers)
-  forbidUnless(Array.prototype, "Array", ["toLocaleString"], LOCALE_HINT, numbers)
-  forbidUnless(String.prototype, "String", ["toLocaleUpperCase", "toLocaleLowerCase"], LOCALE_HINT, numbers)
-  forbidUnless(
-    String.prototype,
-    "String",
-    ["localeCompare"],
-    LOCALE_HINT,
-    explicitLocaleCheck(Intl.Collator, 1),
-  )
+  complete(Number.prototype, "Number", ["toLocaleString"], numbers)
+  complete(BigInt.prototype, "BigInt", ["toLocaleString"], numbers)
+  complete(Array.prototype, "Array", ["toLocaleString"], numbers)
+  complete(String.prototype, "String", ["toLocaleUpperCase", "toLocaleLowerCase"], numbers)
+  complete(String.prototype, "String", ["localeCompare"], localeArgument(Intl.Collator, 1))
   for (const [name, service] of Object.entries(Object.getOwnPropertyDescriptors(Intl))) {
     if (!hasLocales(service.value)) continue
     const isDates = name === "DateTimeFormat"
-    const isExplicit = isDates ? hasExplicitZone : explicitLocaleCheck(service.value, 0)
-    const remedy = isDates ? ZONE_HINT : LOCALE_HINT
-    forbidUnless(Intl, "Intl", [name], remedy, isExplicit, (made) => hostDependent.set(made, remedy))
+    patchIntlConstructor(name, isDates ? LOCALE_AND_ZONE : localeArgument(service.value, 0))
     const made = Object.getOwnPropertyDescriptors(service.value.prototype)
     for (const [member, descriptor] of Object.entries<PropertyDescriptor>(made)) {
       const isCalled = "get" in descriptor || typeof descriptor.value === "function"
-      if (isCalled && !["constructor", "resolvedOptions"].includes(member))
-        forbidHostDependent(service.value.prototype, `Intl.${name}`, member, isDates)
+      if (isCalled && member !== "constructor")
+        patchIntlMethod(service.value.prototype, `Intl.${name}`, member, isDates)
     }
   }
 }
 
-/**
- * The Intl objects that were created outside a command and use the machine's locale or time zone. Maps each
- * object to the advice for the error that is thrown if a command uses it.
- */
-const hostDependent = new WeakMap<object, string>()
+/** An Intl object that leaves its locale or time zone to the default, which differs inside and outside commands. */
+interface DefaultedIntl {
+  readonly remedy: string
+  /** Whether the object itself has the defaults of commands. Its twin has the other ones. */
+  readonly isForCommands: boolean
+  readonly createTwin: () => object
+  twin?: object
+}
 
-/**
- * Wraps a method of an Intl class so that it throws during a command in two cases: the Intl object uses the
- * machine's locale or time zone, or the call omits the date and would therefore format the current time.
- */
-function forbidHostDependent(owner: object, name: string, member: string, isDates: boolean): void {
-  const check = (self: unknown, args: ReadonlyArray<unknown>): void => {
-    if (running === undefined || !isObject(self)) return
-    const remedy = hostDependent.get(self)
-    if (remedy !== undefined) refuse(`${name}.${member}`, remedy)
-    if (isDates && args[0] === undefined) refuse(`${name}.${member} without a date`, CLOCK_HINT)
+/** A module or a library may create such an object on one side of the guard, and use it on the other. */
+const defaulted = new WeakMap<object, DefaultedIntl>()
+
+function patchIntlConstructor(name: string, defaults: DefaultArguments): void {
+  replace(
+    Intl,
+    name,
+    (original) =>
+      function (...args) {
+        const isForCommands = running !== undefined
+        const isExplicit = defaults.areExplicit(args)
+        if (isForCommands && !isExplicit && ambient === undefined) refuse(`Intl.${name}`, defaults.remedy)
+        const used = isForCommands && !isExplicit ? defaults.fill(args) : args
+        const made: object =
+          new.target === undefined
+            ? Reflect.apply(original as () => object, this, used) // an Intl constructor
+            : Reflect.construct(original, used, new.target)
+        if (isExplicit) return made
+        const given = args.map(snapshotOf)
+        const createTwin = (): object =>
+          Reflect.construct(original, isForCommands ? given : defaults.fill(given))
+        defaulted.set(made, { remedy: defaults.remedy, isForCommands, createTwin })
+        return made
+      },
+  )
+}
+
+/** Copies locales or options, which their owner may change before a twin is created. */
+function snapshotOf(argument: unknown): unknown {
+  if (Array.isArray(argument)) return [...argument]
+  if (!isObject(argument) || argument instanceof Intl.Locale) return argument
+  return { __proto__: Object.getPrototypeOf(argument), ...argument }
+}
+
+/** Wraps a method of an Intl class, so that it uses the defaults and the clock of the code that calls it. */
+function patchIntlMethod(owner: object, name: string, member: string, isDates: boolean): void {
+  const call = `${name}.${member}`
+  const receiverOf = (self: unknown): unknown => {
+    const known = isObject(self) ? defaulted.get(self) : undefined
+    if (known === undefined) return self
+    const isInCommand = running !== undefined
+    if (isInCommand && ambient === undefined)
+      return member === "resolvedOptions" ? self : refuse(call, known.remedy)
+    return known.isForCommands === isInCommand ? self : (known.twin ??= known.createTwin())
+  }
+  const readsClock = isDates && member !== "resolvedOptions"
+  const withDate = (args: ReadonlyArray<unknown>): ReadonlyArray<unknown> => {
+    if (running === undefined || !readsClock || args[0] !== undefined) return args
+    const now = (ambient ?? refuse(`${call} without a date`, CLOCK_HINT)).now()
+    return member.startsWith("formatRange") ? args : [now]
   }
   const descriptor = Object.getOwnPropertyDescriptor(owner, member) ?? {}
   if (!("get" in descriptor)) {
@@ -305,24 +379,24 @@ function forbidHostDependent(owner: object, name: string, member: string, isDate
       member,
       (original) =>
         function (...args) {
-          check(this, args)
-          return Reflect.apply(original, this, args)
+          return Reflect.apply(original, receiverOf(this), withDate(args))
         },
     )
     return
   }
   // `format` and `compare` are getters that return the same bound function each time.
   const own: object = Object.defineProperty({}, member, descriptor)
+  const boundTo = (self: unknown): Callable => Reflect.get(own, member, self) as Callable // per ECMA-402
   const bound = new WeakMap<object, Callable>()
   Object.defineProperty(owner, member, {
     ...descriptor,
     get(): unknown {
-      const original = Reflect.get(own, member, this) as Callable // per ECMA-402
+      const original = boundTo(this)
       const known = bound.get(original)
       if (known !== undefined) return known
       const checked: Callable = (...args) => {
-        check(this, args)
-        return original(...args)
+        const receiver = receiverOf(this)
+        return (receiver === this ? original : boundTo(receiver))(...withDate(args))
       }
       bound.set(original, checked)
       return checked
@@ -342,10 +416,6 @@ const CRYPTO = words`randomBytes randomFill randomFillSync randomInt randomUUID 
 const CONSOLE = words`log info warn error debug trace dir dirxml table assert group groupCollapsed groupEnd
   count countReset time timeLog timeEnd`
 
-/** The Date methods that use the machine's time zone. */
-const LOCAL_TIME = words`getFullYear getMonth getDate getHours getMinutes getSeconds getDay getYear getTimezoneOffset
-  setFullYear setMonth setDate setHours setMinutes setSeconds setYear toString toDateString toTimeString`
-
 function words({ raw }: TemplateStringsArray): ReadonlyArray<string> {
   return raw.join("").split(/\s+/)
 }
@@ -355,45 +425,6 @@ function words({ raw }: TemplateStringsArray): ReadonlyArray<string> {
  * a zone.
  */
 const ZONED = /^(\d{4}|[+-]\d{6})(-\d\d){0,2}$|(\d|[\s)])(Z|UTC|GMT)$|:\d\d[^+-]*[+-]\d\d:?\d\d$/i
-
-function hasExplicitZone(args: ReadonlyArray<unknown>): boolean {
-  const options = args[1]
-  return (
-    hasExplicitDateLocale(args) &&
-    typeof options === "object" &&
-    options !== null &&
-    "timeZone" in options &&
-    options.timeZone !== undefined
-  )
-}
-
-/** An Intl constructor, such as `Intl.Collator`. */
-interface HasLocales {
-  readonly supportedLocalesOf: (locales: string | ReadonlyArray<string>) => ReadonlyArray<string>
-  readonly prototype: object
-}
-
-function hasLocales(value: unknown): value is HasLocales {
-  return typeof value === "function" && "supportedLocalesOf" in value
-}
-
-/**
- * Returns a predicate over the arguments of a locale-sensitive call. The predicate is true if the argument at
- * `index` names a locale that `service` supports. The check is needed because Intl falls back to the
- * machine's locale if the locale is missing (`undefined`, `[]`) or unknown.
- */
-function explicitLocaleCheck(service: HasLocales, index: number): (args: ReadonlyArray<unknown>) => boolean {
-  let known: string | undefined // the last valid locale; a sort repeats it
-  return (args) => {
-    const locales = args[index]
-    if (locales === undefined || locales === known) return locales !== undefined
-    const isKnown = service.supportedLocalesOf(locales as string).length > 0 // other types throw, as the call would
-    if (isKnown && typeof locales === "string") known = locales
-    return isKnown
-  }
-}
-
-const hasExplicitDateLocale = explicitLocaleCheck(Intl.DateTimeFormat, 0)
 
 type Callable = (this: unknown, ...args: ReadonlyArray<unknown>) => unknown
 
@@ -451,14 +482,35 @@ function allow(owner: object, members: ReadonlyArray<string>): void {
     )
 }
 
-/** Like {@link forbid}, but permits calls whose arguments make the result independent of the machine. */
-function forbidUnless(
+/** Like {@link forbid}, but `instead` answers the call for code that has ambient sources. */
+function substitute(
+  owner: object,
+  name: string,
+  member: string,
+  remedy: string,
+  instead: (sources: Ambient, self: unknown, args: ReadonlyArray<unknown>) => unknown,
+): void {
+  const call = `${name}.${member}`
+  replace(
+    owner,
+    member,
+    (original) =>
+      function (...args) {
+        if (running === undefined) return Reflect.apply(original, this, args)
+        return instead(ambient ?? refuse(call, remedy), this, args)
+      },
+  )
+}
+
+/**
+ * Wraps methods whose omitted arguments come from the machine. During a command, the wrapper fills them in if the
+ * code has ambient sources, and throws otherwise.
+ */
+function complete(
   owner: object,
   name: string,
   members: ReadonlyArray<string>,
-  remedy: string,
-  isExplicit: (args: ReadonlyArray<unknown>) => boolean,
-  onHostDependent: (made: object) => void = () => undefined,
+  defaults: DefaultArguments,
 ): void {
   for (const member of members)
     replace(
@@ -466,13 +518,10 @@ function forbidUnless(
       member,
       (original) =>
         function (...args) {
-          if (running !== undefined && !isExplicit(args)) refuse(`${name}.${member}`, remedy)
-          const made: unknown =
-            new.target === undefined
-              ? Reflect.apply(original, this, args)
-              : Reflect.construct(original, args, new.target)
-          if (isObject(made) && !isExplicit(args)) onHostDependent(made)
-          return made
+          if (running === undefined) return Reflect.apply(original, this, args)
+          if (ambient !== undefined) return Reflect.apply(original, this, defaults.fill(args))
+          if (!defaults.areExplicit(args)) refuse(`${name}.${member}`, defaults.remedy)
+          return Reflect.apply(original, this, args)
         },
     )
 }
@@ -511,11 +560,14 @@ function isObject(value: unknown): value is object {
  */
 function patchDate(): void {
   const Original = Date
-  function GuardedDate(...args: ReadonlyArray<unknown>): unknown {
+  function GuardedDate(...given: ReadonlyArray<unknown>): unknown {
+    let args = given
     if (running !== undefined) {
-      if (new.target === undefined || args.length === 0)
-        refuse(new.target === undefined ? "Date()" : "new Date()", CLOCK_HINT)
-      if (args.length > 1 || (typeof args[0] === "string" && !ZONED.test(args[0])))
+      if (new.target === undefined)
+        return new Original((ambient ?? refuse("Date()", CLOCK_HINT)).now()).toString()
+      if (given.length === 0) args = [(ambient ?? refuse("new Date()", CLOCK_HINT)).now()]
+      else if (ambient !== undefined) args = [utcArgumentOf(given)]
+      else if (given.length > 1 || (typeof given[0] === "string" && !ZONED.test(given[0])))
         refuse("new Date(local time)", ZONE_HINT)
     }
     if (new.target === undefined) return Original()
@@ -532,6 +584,10 @@ function patchDate(): void {
     configurable: true,
   })
   Object.defineProperty(globalThis, "Date", { value: GuardedDate, writable: true, configurable: true })
-  forbid(GuardedDate, "Date", ["now"], CLOCK_HINT)
-  forbidUnless(GuardedDate, "Date", ["parse"], ZONE_HINT, ([text]) => ZONED.test(String(text)))
+  substitute(GuardedDate, "Date", "now", CLOCK_HINT, (sources) => sources.now())
+  complete(GuardedDate, "Date", ["parse"], {
+    remedy: ZONE_HINT,
+    areExplicit: ([text]) => ZONED.test(String(text)),
+    fill: ([text]) => [withZone(String(text))],
+  })
 }

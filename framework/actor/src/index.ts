@@ -32,7 +32,13 @@ export { type Duration, millisecondsOf } from "./duration.ts"
 export { backlogDrainsUnder, CURRENT_RULES, type WorkflowRules, workflowRulesOf } from "./execution-rules.ts"
 export type { ActorToExecute, ExecutionRequest, ExecutionResult } from "./execution.ts"
 export { decodeActorFromRow, Executor } from "./executor.ts"
-export { determinismGuard, type GuardExemptCallHandler, guardProcess, Nondeterminism } from "./guard.ts"
+export {
+  type Ambient,
+  determinismGuard,
+  type GuardExemptCallHandler,
+  guardProcess,
+  Nondeterminism,
+} from "./guard.ts"
 export { checkIdempotencyKey, withIdempotencyKey } from "./idempotency.ts"
 export { Injector } from "./injector.ts"
 export type { UncaughtError } from "./invoker.ts"

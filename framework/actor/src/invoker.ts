@@ -4,7 +4,7 @@ import { readArguments, needsContextArgument } from "./argument-bytes.ts"
 import type { ActorKeyAndArguments } from "./call.ts"
 import { CommandContext, commandIdentityOf, type CommandPosition } from "./context.ts"
 import { NO_ACTIONS } from "./action-context.ts"
-import { determinismGuard } from "./guard.ts"
+import { type Ambient, determinismGuard } from "./guard.ts"
 import { argumentsOf } from "./idempotency.ts"
 import { outlet } from "./logger.ts"
 import { type Action, isResultRead } from "./messaging.ts"
@@ -93,8 +93,9 @@ export class ActorMethodInvoker {
     position: CommandPosition,
     { error, violation }: UserCodeFailure,
   ): void {
-    if (violation === undefined) this.#writeError(writer, method, key, position, error)
-    else writeRefusedOutcome(writer, "Nondeterminism", violation.message)
+    if (violation === undefined) return this.#writeError(writer, method, key, position, error)
+    writeRefusedOutcome(writer, "Nondeterminism", violation.message)
+    this.#reportError(method, key, position, violation)
   }
 
   #writeError(
@@ -104,7 +105,10 @@ export class ActorMethodInvoker {
     position: CommandPosition,
     error: unknown,
   ): void {
-    if (writeOutcomeForError(writer, error) !== "uncaught") return
+    if (writeOutcomeForError(writer, error) === "uncaught") this.#reportError(method, key, position, error)
+  }
+
+  #reportError(method: CalledMethod, key: string, position: CommandPosition, error: unknown): void {
     this.report({ target: method.member.target, seq: position.seq, error })
     outlet.report(() => position.observer?.threw?.(commandIdentityOf(method, key, position), error))
   }
@@ -161,6 +165,10 @@ class MethodSite implements UserCodeSite {
 
   constructor(context: CommandContext) {
     this.#context = context
+  }
+
+  get ambient(): Ambient | undefined {
+    return CommandContext.ambientOf(this.#context)
   }
 
   get kind(): UserCodeKind {

@@ -1,4 +1,4 @@
-import { determinismGuard, type Nondeterminism } from "./guard.ts"
+import { type Ambient, determinismGuard, type Nondeterminism } from "./guard.ts"
 import {
   currentScope,
   enterScopeOf,
@@ -17,6 +17,8 @@ export type { UserCode, UserCodeKind }
 export interface UserCodeSite extends UserCode {
   /** Whether the code runs under the determinism guard. */
   readonly isDeterministic: boolean
+  /** The clock and randomness of deterministic code. Without them, `Date.now` and `Math.random` throw. */
+  readonly ambient?: Ambient | undefined
   /** Names the code in a `Nondeterminism` error. Replicas vote on this text. */
   readonly describe?: () => string
 }
@@ -38,7 +40,7 @@ export function runUserCode<Result, A = void, B = void, C = void>(
   const scope = enterScopeOf(site)
   shared.site = site
   userCodeProgress[0] = (userCodeProgress[0] ?? 0) + 1
-  if (isDeterministic) determinismGuard.enter(site.describe ?? describeUnknown)
+  if (isDeterministic) determinismGuard.enter(site.describe ?? describeUnknown, site.ambient)
   try {
     result = code(a as A, b as B, c as C) // an argument is omitted only if `code` does not take it
   } catch (error) {
@@ -74,7 +76,7 @@ export class UserCodeFailure {
 
 /**
  * Calls code that constructs an actor whose fields do not become replicated state, or not on every replica. The code
- * is not guarded, and its spans are suppressed. Rethrows its error.
+ * is not guarded, even inside a command, and its spans are suppressed. Rethrows its error.
  */
 export function runConstructor<Result>(type: string, construct: () => Result): Result {
   const site = {
@@ -84,7 +86,9 @@ export function runConstructor<Result>(type: string, construct: () => Result): R
     key: undefined,
     member: undefined,
   } as const
-  const result = runUserCode(site, () => determinismGuard.silently(construct))
+  const result = runUserCode(site, () =>
+    determinismGuard.suspended(() => determinismGuard.silently(construct)),
+  )
   if (UserCodeFailure.is(result)) throw result.error
   return result
 }

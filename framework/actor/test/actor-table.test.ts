@@ -76,10 +76,10 @@ const misbehaviour: Readonly<Record<string, () => unknown>> = {
   instance: () => new Overdrawn("x"),
   proxy: () => proxy,
   getter: () => Object.defineProperty({}, "then", { get: () => raise(new Overdrawn("then")) }), // oxlint-disable-line unicorn/no-thenable
-  clock: () => Date.now(),
+  clock: () => process.uptime(),
   swallowed: () => {
     try {
-      return Date.now()
+      return process.uptime()
     } catch {
       return 0
     }
@@ -160,8 +160,12 @@ describe.each(["guarded", "checked"] as const)("in %s mode, a command", (determi
     ["proxy", "ResultUnsupported", "the command was executed, but its result "],
     ["promise", "AsyncCommand", "misbehave returned a promise: a command is synchronous"],
     ["thenable", "AsyncCommand", "misbehave returned a promise: a command is synchronous"],
-    ["clock", "Nondeterminism", 'bank/Account("alice").misbehave at 1 called Date.now, which differs'],
-    ["swallowed", "Nondeterminism", 'bank/Account("alice").misbehave at 1 called Date.now, which differs'],
+    ["clock", "Nondeterminism", 'bank/Account("alice").misbehave at 1 called process.uptime, which differs'],
+    [
+      "swallowed",
+      "Nondeterminism",
+      'bank/Account("alice").misbehave at 1 called process.uptime, which differs',
+    ],
   ])("that misbehaves (%s) is refused, and the actor stays usable", (how, reason, said) => {
     expect(stage.call(Account, "misbehave", how)).toEqual({
       _tag: "Refused",

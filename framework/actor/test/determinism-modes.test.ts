@@ -70,7 +70,7 @@ class Registry {
   @Command()
   readClock(): number {
     this.#count()
-    return Date.now()
+    return process.uptime()
   }
 
   @Query()

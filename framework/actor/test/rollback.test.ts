@@ -14,7 +14,7 @@ class Items {
   add(n: number, context: ActorContext): number {
     this.items.push({ n, id: context.uuid() })
     if (n === 0) throw new ActorError("Zero")
-    if (n === 1) Date.now()
+    if (n === 1) process.uptime()
     return this.items.length
   }
 

@@ -68,7 +68,7 @@ it("replays a log of version 2 under its own rules, and switches once the build 
   await expect.poll(() => group.host("r0").status[0]?.build, { timeout: 60_000 }).toBeDefined()
   await using client = await group.connect()
   const wallet = client.actor(Wallet, "a", { idempotencyKey: "today" })
-  for (let i = 0; i < 3; i++) await expect(wallet.payAndLog(10)).rejects.toThrow("Nondeterminism")
+  for (let i = 0; i < 3; i++) await wallet.payAndLog(10)
   expect(await wallet.balance()).toBe(560)
 })
 

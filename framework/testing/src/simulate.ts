@@ -26,6 +26,7 @@ import {
   type Workload,
   type WorkloadCall,
 } from "./workloads/workload.ts"
+import { unlessAmbient } from "./checkers/as-command.ts"
 
 /**
  * A function that {@link simulate} uses to generate one call. The function must call exactly one method of
@@ -317,8 +318,8 @@ const STEPS_MAX = 10_000
 
 /**
  * Returns a linearizability checker for the class. The checker skips a history if any called method takes the
- * `context` parameter, because the history does not record the time and random numbers that such a method
- * read. Those histories are still checked against the order of the log.
+ * `context` parameter, or uses `Date` or `Math.random`, because the history does not record the time and random
+ * numbers that such a method read. Those histories are still checked against the order of the log.
  */
 function historyChecker(definition: ActorDefinition): HistoryChecker {
   const check = linearizabilityCheckerFor(classModel(definition))
@@ -328,7 +329,7 @@ function historyChecker(definition: ActorDefinition): HistoryChecker {
     return called !== undefined && (called.args ?? args).length < called.parameters
   }
   return (operations) =>
-    operations.some(usesContext) ? undefined : check(operations, { stepsMax: STEPS_MAX })
+    operations.some(usesContext) ? undefined : unlessAmbient(() => check(operations, { stepsMax: STEPS_MAX }))
 }
 
 /**

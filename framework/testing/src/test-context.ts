@@ -14,6 +14,7 @@ import {
   type SendAction,
 } from "@lockstep/actor"
 import { decode, GroupName } from "@lockstep/core"
+import { runAsCommand } from "./checkers/as-command.ts"
 
 /** Options for {@link createTestContext}. */
 export interface TestContextOptions {
@@ -47,6 +48,11 @@ export interface TestContext<Event = unknown> extends ActorContext<Event> {
   readonly isDeleted: boolean
   /** Moves `now` forward. No timer fires: call its method yourself. */
   advance(duration: Duration): void
+  /**
+   * Calls synchronous `code` as a state machine would: `Date` reads `now`, `Math.random` is seeded, the time zone is
+   * UTC and the locale is `en-US`. Throws `Nondeterminism` for timers, I/O and cryptographic randomness.
+   */
+  execute<Result>(code: () => Result): Result
 }
 
 /** A message or timer that a {@link TestContext} has recorded. */
@@ -154,6 +160,10 @@ class RecordingContext<Event> extends CommandContext implements TestContext<Even
         `advance() needs a duration such as 500 or "2 hours"; got ${JSON.stringify(duration)}.`,
       )
     this.#nowMs += ms
+  }
+
+  execute<Result>(code: () => Result): Result {
+    return runAsCommand(this, code)
   }
 
   get sent(): ReadonlyArray<SentMessage> {

@@ -168,6 +168,21 @@ describe("simulate", () => {
     },
   )
 
+  it("checks a class that uses Date and Math.random", () => {
+    @Replicated({ name: "test/Raffle", version: 1, mode })
+    class Raffle {
+      draws: Array<string> = []
+
+      @Command()
+      draw(): string {
+        const draw = `${new Date().toString()} ${Math.random()}`
+        this.draws.push(draw)
+        return draw
+      }
+    }
+    expect(() => simulate(Raffle, { commands: [(raffle) => raffle.draw()], seeds: 2 })).not.toThrow()
+  })
+
   it("detects a class that depends on external state", () => {
     let calls = 0
     @Replicated({ name: "test/Outside", version: 1, mode })

@@ -70,3 +70,10 @@ describe("a test context", () => {
     expect(() => createTestContext().inject(Pool)).toThrow(/pool has no value.*createTestContext/)
   })
 })
+
+it("executes code with the context's time and a seeded Math.random, and refuses what a replica refuses", () => {
+  const read = (): ReadonlyArray<number> =>
+    createTestContext({ now: 5 }).execute(() => [Date.now(), Math.random()])
+  expect(read()).toEqual([5, read()[1]])
+  expect(() => createTestContext().execute(() => crypto.randomUUID())).toThrow("called crypto.randomUUID")
+})

@@ -71,7 +71,7 @@ describe("the replica program", () => {
     await using replica = start("saved", { MODULE: beside("saved-clock.mjs") })
     await replica.saw("started")
     await using client = await connect({ servers: server.url, group: "saved" })
-    await expect(client.actor(Watch, "w").isRunning()).rejects.toThrow(/called Date\.now/)
+    await expect(client.actor(Watch, "w").isRunning()).rejects.toThrow(/called process\.uptime/)
   })
 
   it("exits even if the actor module left a timer running", async () => {

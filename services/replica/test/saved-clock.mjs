@@ -1,11 +1,11 @@
 import { Command, Replicated, stateMachine } from "lockstep"
 
-const { now } = Date
+const { uptime } = process
 
 export class Watch {
   /** Returns the same result on re-execution, so only the guard can detect the clock read. */
   isRunning() {
-    return now() > 0
+    return uptime() > 0
   }
 }
 Command()(Watch.prototype, "isRunning", Object.getOwnPropertyDescriptor(Watch.prototype, "isRunning"))

@@ -11,6 +11,9 @@ import { Branch, cancellation, Parallel, type RecordedStep, Task, TaskRequest } 
 import type { Steps } from "./workflow-context.ts"
 import { runUserCode, UserCodeFailure, type UserCodeSite } from "../user-code.ts"
 import { type AsyncScope, currentScope } from "../async-scope.ts"
+import type { WorkflowRules } from "../execution-rules.ts"
+import type { Ambient } from "../guard.ts"
+import { RandomStream } from "../random-stream.ts"
 
 // Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -52,7 +55,9 @@ export class WorkflowExecution implements ContextHost {
   conditionCount = 0
   /** Set once the run has ended, including its compensations. */
   ending: RunEnding | undefined
+  readonly rules: WorkflowRules
   readonly #target: string
+  readonly #id: string
   readonly #site: UserCodeSite
   readonly #root: Task
   readonly #queue: Array<() => void> = []
@@ -77,15 +82,18 @@ export class WorkflowExecution implements ContextHost {
   constructor(
     definition: ActorDefinition,
     member: ActorMethod,
-    run: RunIdentity & { readonly args: Uint8Array },
+    run: RunIdentity & { readonly args: Uint8Array; readonly rules: WorkflowRules },
   ) {
     this.#target = member.target
+    this.#id = run.id
+    this.rules = run.rules
     this.#site = {
       kind: "workflow",
       isDeterministic: true,
       type: definition.type,
       key: run.key,
       member: member.name,
+      ambient: this.#ambientOf(run.id),
       describe: () => `the workflow ${member.target}`,
     }
     const self = createActorView(
@@ -135,18 +143,20 @@ export class WorkflowExecution implements ContextHost {
    * Evaluates the condition of an open `until` on a copy of the actor. Returns the step's outcome, or undefined if it
    * must wait on. A replay evaluates no conditions, so this must leave no trace in the execution.
    */
-  check({ spec }: RecordedStep, actor: object, nowMs: number): Uint8Array | undefined {
+  check({ spec, number }: RecordedStep, actor: object, nowMs: number): Uint8Array | undefined {
     if (spec.kind !== "until") return undefined
     const before = this.nowMs
     this.#hasRunCondition = true
     ;[this.#actor, this.nowMs] = [actor, nowMs]
-    const result = this.#guarded(() => {
+    const ambient = this.#ambientOf(`${this.#id}/${number}/${nowMs}`)
+    const site: UserCodeSite = { ...this.#site, kind: "condition", ambient }
+    const result = this.#guarded(site, () => {
       const value = spec.condition()
       if (!isThenable(value)) return value
       ignoreRejection(value)
       return this.#refuse("the condition of context.until() must not be async. Do I/O in context.run()")
     })
-    const outcome = "error" in result || result.value ? this.#encode(result) : undefined
+    const outcome = "error" in result || result.value ? this.#encode(result, site) : undefined
     ;[this.#actor, this.nowMs] = [undefined, before]
     return outcome
   }
@@ -219,7 +229,7 @@ export class WorkflowExecution implements ContextHost {
 
   resume(generator: Steps<unknown>, input: Settled): Task | Settled {
     this.#isInBody = true
-    const result = this.#guarded(() => {
+    const result = this.#guarded(this.#site, () => {
       const next = "error" in input ? generator.throw(input.error) : generator.next(input.value)
       if (next.done !== true && !(next.value instanceof TaskRequest))
         this.#refuse("write `yield*` before a step, with the star. A promise belongs in context.run()")
@@ -266,22 +276,33 @@ export class WorkflowExecution implements ContextHost {
     return outputs
   }
 
-  #guarded<Value>(run: () => Value): { readonly value: Value } | { readonly error: unknown } {
-    const value = runUserCode(
-      this.#actor === undefined ? this.#site : { ...this.#site, kind: "condition" },
-      run,
-    )
+  #guarded<Value>(
+    site: UserCodeSite,
+    run: () => Value,
+  ): { readonly value: Value } | { readonly error: unknown } {
+    const value = runUserCode(site, run)
     if (!UserCodeFailure.is(value)) return { value }
     const { error, violation } = value
     if (violation === undefined) return { error }
     const failure = { error: stepError("Nondeterminism", `${violation.message}. Do I/O in context.run()`) }
+    this.#outputs.push({ _tag: "Threw", error: violation }) // its stack names the file and line
     if (this.#isInBody) this.#break(failure)
     return failure
   }
 
+  /** `Math.random` has a stream of its own, so that a library's use of it does not shift `context.random()`. */
+  #ambientOf(seed: string): Ambient | undefined {
+    if (!this.rules.hasAmbient) return undefined
+    let stream: RandomStream | undefined
+    return {
+      now: () => this.nowMs,
+      random: () => (stream ??= new RandomStream(`Math.random ${seed}`)).real(),
+    }
+  }
+
   /** Encoding runs the traps of a proxy, which are the workflow's code too. */
-  #encode(settled: Settled): Uint8Array {
-    const encoded = this.#guarded(() => encodeSettled(settled))
+  #encode(settled: Settled, site = this.#site): Uint8Array {
+    const encoded = this.#guarded(site, () => encodeSettled(settled))
     return "value" in encoded ? encoded.value : encodeSettled(encoded)
   }
 
@@ -305,7 +326,7 @@ export class WorkflowExecution implements ContextHost {
     const { member } = spec
     const returns = member.workflow === undefined ? member.returns : member.workflow.returns
     if (returns === undefined) return result
-    return this.#guarded(() => {
+    return this.#guarded({ ...this.#site, kind: "schema", ambient: undefined }, () => {
       const value = decodeResult({ ...member, returns }, result.value as never) // a decoded value
       if (!isThenable(value)) return value
       ignoreRejection(value)
@@ -349,7 +370,7 @@ function isUnused({ isUsed }: Task): boolean {
 }
 
 const CANCELLED = encodeSettled({ error: stepError("Cancelled", "the run was cancelled") })
-const BUG_CODES: ReadonlySet<unknown> = new Set(["InvalidWorkflow", "Nondeterminism", "HistoryLimit"])
+const BUG_CODES: ReadonlySet<unknown> = new Set(["InvalidWorkflow", "HistoryLimit"])
 
 /** Calls the method only when the generator first runs, so that schemas and default values run under the guard. */
 function* bodyOf(member: ActorMethod, self: object, args: Array<unknown>): Steps<unknown> {

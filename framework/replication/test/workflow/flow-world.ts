@@ -125,6 +125,18 @@ export class FlowWorld extends World {
     this.run()
   }
 
+  /** Restarts all replicas from a checkpoint, to execute the following entries under these rules. */
+  useRules(semantics: number): void {
+    const { near } = this
+    if (near.outbox.runs.size > 0) for (let i = 0; i < 8; i++) this.call("set", "filler", i)
+    for (const replica of near.names) {
+      const node = near.node(replica)
+      node.options = { ...node.options, semantics }
+      near.start(replica)
+    }
+    this.run()
+  }
+
   expectAgreement(): void {
     const { near, far } = this
     const states = (): ReadonlyArray<string> =>

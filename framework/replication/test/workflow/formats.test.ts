@@ -66,7 +66,7 @@ it("keeps the bytes of a voter's results, and of the operator's changes", () => 
   `)
 })
 
-it("keeps the bytes of the rows of runs, and of the packets that carry their steps", () => {
+it("keeps the bytes of the rows of runs, and of the packets that carry their steps, under rules 3", () => {
   const child = function* (context: Parameters<typeof near>[0], self: { value: unknown }) {
     context.undo(context.sleep(1000))
     yield* context.race([context.until(() => self.value, "1 hour"), context.run("mail", outage)])
@@ -78,6 +78,7 @@ it("keeps the bytes of the rows of runs, and of the packets that carry their ste
     },
     child,
   })
+  world.useRules(3)
   const packets = createHash("sha256")
   world.isLost = ({ bytes }) => packets.update(bytes) === undefined
   world.near.client.trace = `00-${"1".repeat(32)}-${"2".repeat(16)}-00`
@@ -95,7 +96,6 @@ it("keeps the bytes of the rows of runs, and of the packets that carry their ste
   world.near.carryOut = carryOut
   for (const claim of claims) carryOut(...claim)
   world.run()
-  expect(world.near.outbox.digest().slice(0, 16)).toBe("1674f25ebd53d64d")
   world.attempt("mail").end()
   pin()
   world.cancel(id)
@@ -121,4 +121,17 @@ it("keeps the bytes of the rows of runs, and of the packets that carry their ste
       ],
     }
   `)
+})
+
+it("keeps the bytes of a run under rules 4, which records its rules and the start of its effect", () => {
+  const world = new FlowWorld({
+    *main(context) {
+      yield* context.run("mail", outage)
+    },
+  })
+  expect(eventsOf(world.row(world.start()).history)).toMatchObject([
+    { _tag: "Begin" },
+    { _tag: "End", step: 0 },
+  ])
+  expect(world.near.outbox.digest().slice(0, 16)).toMatchInlineSnapshot(`"0bfe00f29ce9712a"`)
 })

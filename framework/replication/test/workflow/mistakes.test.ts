@@ -130,17 +130,17 @@ describe("a run fails with the remedy, and compensates", () => {
       /call a generator function first/,
     ],
     [
-      "calls Math.random()",
+      "calls crypto.randomUUID()",
       function* (context) {
-        yield* context.sleep(Math.random())
+        yield* context.sleep(crypto.randomUUID().length)
       },
       "Nondeterminism",
       /use context.random\(\)/,
     ],
     [
-      "reads the clock in a condition",
+      "reads the machine's clock in a condition",
       function* (context) {
-        yield* context.until(() => Date.now())
+        yield* context.until(() => performance.now())
       },
       "Nondeterminism",
       /use context.now/,
@@ -154,10 +154,10 @@ describe("a run fails with the remedy, and compensates", () => {
       /result.callback.*Return plain data/,
     ],
     [
-      "returns a value that reads the clock while it is encoded",
+      "returns a value that reads the machine's clock while it is encoded",
       function* (context) {
         return new Proxy(yield* context.all([context.all([])]), {
-          get: (list, name) => (name === "0" ? Date.now() : Reflect.get(list, name)),
+          get: (list, name) => (name === "0" ? performance.now() : Reflect.get(list, name)),
         })
       },
       "Nondeterminism",

@@ -17,7 +17,7 @@ import type { SequentialModel } from "./linearizability.ts"
  * `{ threw: code }`. Throws DefinitionError if the class is not an actor class.
  *
  * Model states are the actor's canonical bytes as a string. Only use the model for methods that do not take
- * the context, because a history does not record context values.
+ * the context, and use neither the clock nor `Math.random`, because a history does not record their values.
  *
  * @example
  * ```ts

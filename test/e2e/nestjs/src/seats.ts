@@ -34,7 +34,7 @@ export class Seats {
   /** Wrong on purpose: reads the machine's clock. */
   @Command()
   readClock(): number {
-    return Date.now()
+    return performance.now()
   }
 
   @Command()

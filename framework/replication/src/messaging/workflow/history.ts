@@ -1,4 +1,11 @@
-import type { RecordedStep, StepKind } from "@lockstep/actor"
+import {
+  decodeSettled,
+  encodeSettled,
+  type RecordedStep,
+  type StepKind,
+  type WorkflowRules,
+  workflowRulesOf,
+} from "@lockstep/actor"
 import { ByteReader, digest } from "@lockstep/core"
 import {
   bytes,
@@ -66,6 +73,24 @@ export function eventsOf(history: string): ReadonlyArray<HistoryEvent> {
   const events: Array<HistoryEvent> = []
   while (reader.remaining > 0) events.push(eventCodec.read(reader))
   return events
+}
+
+/**
+ * The end of step 0 records the version of the rules under which a run began. It follows the run's first decisions.
+ * Earlier versions of Lockstep ignore it, and a history without it began under rules 3.
+ */
+export const START_STEP = 0
+
+export function startEventsOf({ version }: WorkflowRules, atMs: number): ReadonlyArray<HistoryEvent> {
+  return version <= 3
+    ? []
+    : [{ _tag: "End", step: START_STEP, atMs, outcome: encodeSettled({ value: version }) }]
+}
+
+export function rulesOfHistory(events: ReadonlyArray<HistoryEvent>): WorkflowRules {
+  const first = events.find((event) => event._tag === "End")
+  const start = first?.step === START_STEP ? decodeSettled(first.outcome) : undefined
+  return workflowRulesOf(start !== undefined && "value" in start ? Number(start.value) : 3)
 }
 
 /** Returns the digest by which a replay compares a step's arguments. Durations and options may change. */

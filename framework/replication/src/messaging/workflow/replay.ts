@@ -5,8 +5,16 @@ import {
   formatRunId,
   type RecordedStep,
   WorkflowExecution,
+  type WorkflowRules,
 } from "@lockstep/actor"
-import { argumentsDigestOf, type BeginEvent, eventsOf, type HistoryEvent } from "./history.ts"
+import {
+  argumentsDigestOf,
+  type BeginEvent,
+  eventsOf,
+  type HistoryEvent,
+  rulesOfHistory,
+  START_STEP,
+} from "./history.ts"
 import type { Run } from "../../outbox/runs.ts"
 
 // Replicas store the texts in this file in runs. Change these texts only with `SEMANTICS_VERSION`.
@@ -31,14 +39,18 @@ export interface WorkflowCode {
 }
 
 /** Returns a run's generator before its start, or the reason why this build has none. */
-export function createLiveRun(run: RecordedRun, { group, definitions }: WorkflowCode): LiveRun | string {
+export function createLiveRun(
+  run: RecordedRun,
+  { group, definitions }: WorkflowCode,
+  rules: WorkflowRules,
+): LiveRun | string {
   const { type, key, token, version, callerName } = run
   const definition = definitions.get(type)
   const member = definition?.members.get(run.member)
   if (definition === undefined || member?.workflow === undefined)
     return `the code has no workflow ${type}/${run.member}`
   const [id, args] = [formatRunId({ group, type, key, token }), Buffer.from(run.args, "latin1")]
-  const execution = new WorkflowExecution(definition, member, { id, key, version, callerName, args })
+  const execution = new WorkflowExecution(definition, member, { id, key, version, callerName, args, rules })
   return { execution, deadlines: new Map() }
 }
 
@@ -47,21 +59,27 @@ export function createLiveRun(run: RecordedRun, { group, definitions }: Workflow
  * decides otherwise than the history says. Changes nothing, and logs nothing.
  */
 export function replayRun(run: RecordedRun, code: WorkflowCode): LiveRun | string {
-  const live = createLiveRun(run, code)
+  const events = eventsOf(run.history)
+  const live = createLiveRun(run, code, rulesOfHistory(events))
   if (typeof live === "string") return live
   let mismatch: string | undefined
   determinismGuard.withoutConsole(() => {
-    mismatch = determinismGuard.silently(() => follow(live, run))
+    mismatch = determinismGuard.silently(() => follow(live, run.startedMs, events))
   })
   return mismatch ?? live
 }
 
 type Decision = ExecutionOutput & { readonly _tag: "Begin" | "Abort" }
 
-function follow({ execution, deadlines }: LiveRun, run: RecordedRun): string | undefined {
-  let decisions = decisionsOf(execution.start(run.startedMs))
+function follow(
+  { execution, deadlines }: LiveRun,
+  startedMs: number,
+  events: ReadonlyArray<HistoryEvent>,
+): string | undefined {
+  let decisions = decisionsOf(execution.start(startedMs))
   let count = 0
-  for (const event of eventsOf(run.history)) {
+  for (const event of events) {
+    if (event._tag === "End" && event.step === START_STEP) continue
     const decision = decisions.pop()
     if (event._tag === "End" || event._tag === "Cancel") {
       if (decision !== undefined) return describeMismatch(count + 1, undefined, decision)

@@ -11,7 +11,7 @@ import type { GroupName, ReplicaId } from "@lockstep/core"
 import { failureOf } from "../../outbox/failure.ts"
 import type { Message } from "../../outbox/message.ts"
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
-import { appendEvents, argumentsDigestOf, encodeEvent, type HistoryEvent } from "./history.ts"
+import { appendEvents, argumentsDigestOf, encodeEvent, type HistoryEvent, startEventsOf } from "./history.ts"
 import {
   abortEffect,
   applyReport,
@@ -69,7 +69,9 @@ export class RunUpdate {
   }
 
   start(): void {
-    this.#carryOut(this.#live.execution.start(this.#run.startedMs))
+    const [{ execution }, { startedMs }] = [this.#live, this.#run]
+    this.#carryOut(execution.start(startedMs))
+    for (const event of startEventsOf(execution.rules, startedMs)) this.#record(event)
   }
 
   /** Ends a step, unless it has ended. */

@@ -197,7 +197,7 @@ export class WorkflowEngine implements WorkflowHooks {
       effects: NONE,
       parents: NONE,
     }
-    const live = createLiveRun(run, this.#options)
+    const live = createLiveRun(run, this.#options, workflowRulesOf(this.#entry.semantics))
     invariant(typeof live !== "string", "the workflow whose method has just been called exists")
     const update = new RunUpdate(run, live, this.#surroundings())
     update.start()

@@ -44,6 +44,7 @@ import type { CallOutput } from "../../workloads/workload.ts"
 import { type DeliveryResult, ReferenceMessaging } from "./reference-messaging.ts"
 import type { RunInspector } from "./run-inspector.ts"
 import type { WorkloadVersions } from "./upgrade.ts"
+import { runAsCommand } from "../../checkers/as-command.ts"
 
 /** A violation of a class invariant, with the log position and the actor's key. */
 interface BrokenInvariant {
@@ -319,7 +320,9 @@ export class ReferenceExecutor {
     const hasOpenRuns = outbox?.runs.hasOpen({ type, key }) === true
     context.begin({ ...position, routes: outbox?.routes, hasOpenRuns }, target, target)
     const output = outcomeOf(() =>
-      callMethodWithRollback(definition, member, actor, withContext(member, args(), context)),
+      runAsCommand(context, () =>
+        callMethodWithRollback(definition, member, actor, withContext(member, args(), context)),
+      ),
     )
     context.end()
     const made = context.takeActions()
