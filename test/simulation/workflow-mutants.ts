@@ -47,4 +47,14 @@ export const WORKFLOW_MUTANTS: ReadonlyArray<Mutant> = [
     seedsMax: 100,
     mode,
   },
+  {
+    name: "attempt-starts-unclaimed",
+    bug: "a runner starts an attempt although its claim has not counted",
+    file: `${WORKFLOW}effect-scheduler.ts`,
+    find: 'effect.phase === "assigned" || !isCurrent(effect, this.#replica, attempt)',
+    replace: "false",
+    seed: 61,
+    seedsMax: 1000,
+    mode,
+  },
 ]

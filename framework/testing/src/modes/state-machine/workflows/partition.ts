@@ -108,8 +108,9 @@ export class WorkflowPartition extends LinkedPartition {
       return this.#report("no effect starts after its result", subject)
     if ((sinceSeq.get(attemptKey(token, step.number, attempt)) ?? Infinity) > (view.committed ?? 0))
       this.#report("no effect starts before its step is committed", subject)
-    const assigned = run?.effects.find((one) => one.step === step.number)?.runners.at(-1)
-    if (assigned !== runner.name || !status.caughtUp)
+    const open = run?.effects.find((one) => one.step === step.number)
+    if (open?.phase === "assigned") this.#report("no attempt starts before the log counts it", subject)
+    if (open?.runners.at(-1) !== runner.name || !status.caughtUp)
       this.#report("an attempt starts only at its runner, once that has caught up", subject)
   }
 
