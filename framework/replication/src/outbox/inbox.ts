@@ -1,6 +1,6 @@
 import type { ReceivedMessage } from "@lockstep/actor"
 import type { GroupName } from "@lockstep/core"
-import { type Codec, struct, text, varint } from "@lockstep/core/codec"
+import { type Codec, struct, text, varint, list, replica, type CodecValue } from "@lockstep/core/codec"
 import { groupCodec } from "./address.ts"
 import { type Message, messageCodec, type StepAddress } from "./message.ts"
 
@@ -24,6 +24,10 @@ export interface DeadLetter {
   readonly code: string
   readonly detail: string
 }
+
+/** The processes that have begun a waiting message's handler as primaries, and are not known to have survived it. */
+export const attemptsCodec = list(struct({ replica, incarnation: text }))
+export type RecordedAttempts = CodecValue<typeof attemptsCodec>
 
 /** Returns what the handler's context shows of a delivery. */
 export function receivedMessageOf({ id, senderGroup, message }: Delivery): ReceivedMessage {

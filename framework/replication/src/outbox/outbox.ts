@@ -33,7 +33,14 @@ import { INITIAL_SETTINGS, type Link, type OutboxSettings, settingsCodecFor } fr
 import { Backlog } from "./backlog.ts"
 import { EventLog } from "./event-log.ts"
 import { InboundChannels } from "./inbound-channels.ts"
-import { type DeadLetter, type Delivery, receivedMessageOf, senderStepOf } from "./inbox.ts"
+import {
+  type DeadLetter,
+  type Delivery,
+  receivedMessageOf,
+  senderStepOf,
+  attemptsCodec,
+  type RecordedAttempts,
+} from "./inbox.ts"
 import { OutboundChannels } from "./outbound-channels.ts"
 import { Routes } from "./routes.ts"
 import { type OutboxRowChange, RowStore, type RowTable } from "./row-store.ts"
@@ -94,7 +101,7 @@ export class TransactionalOutbox {
   readonly events: EventLog
   readonly runs: Runs
   /** The attempts that primaries have recorded for waiting messages, by the number of the delivery. */
-  readonly attempts: RowTable<number, number>
+  readonly attempts: RowTable<number, RecordedAttempts>
   /** Set in a mode that executes workflows. */
   workflows: WorkflowHooks | undefined
   readonly #options: OutboxOptions
@@ -127,7 +134,7 @@ export class TransactionalOutbox {
     this.timers = new Timers(store, backlog)
     this.events = new EventLog(store, logId)
     this.runs = new Runs(store, options.retainedFromMs)
-    this.attempts = store.numbered("a", varint)
+    this.attempts = store.numbered("a", attemptsCodec)
     this.#features = store.named("f", flag)
     this.#waiting = new WaitingMessages(store, {
       added: (delivery) => this.#charge(delivery, 1),

@@ -24,16 +24,27 @@ export function checkDeadLetters(
     "every message can be sent",
     unsent.map(({ call }) => `${call.member} threw InvalidArgument. ${SEND_HINT}`),
   )
-  const views = correct.flatMap(({ protocol }) => protocol?.status.messaging?.() ?? [])
-  const [latest] = views.toSorted((a, b) => b.position - a.position)
-  const letters = [...(latest?.outbox.deadLetters() ?? [])]
-  for (const { code } of letters) if (allowedDeadLetters.has(code)) findings.excuse(`dead letter: ${code}`)
-  const unexpected = letters.filter(({ code }) => !allowedDeadLetters.has(code))
+  const isAllowed = (letter: DeadLetter): boolean =>
+    allowedDeadLetters.has(letter.code) || isCausedByCrashes(letter)
+  const letters = deadLettersOf(correct)
+  for (const { code } of letters.filter(isAllowed)) findings.excuse(`dead letter: ${code}`)
+  const unexpected = letters.filter((letter) => !isAllowed(letter))
   findings.report("no compensation fails", unexpected.filter(isCompensation).map(describe))
   findings.report(
     "no message becomes a dead letter",
     unexpected.filter((one) => !isCompensation(one)).map(describe),
   )
+}
+
+export function deadLettersOf(correct: ReadonlyArray<SimulatedReplica>): ReadonlyArray<DeadLetter> {
+  const views = correct.flatMap(({ protocol }) => protocol?.status.messaging?.() ?? [])
+  const [latest] = views.toSorted((a, b) => b.position - a.position)
+  return [...(latest?.outbox.deadLetters() ?? [])]
+}
+
+/** Whether a primary has given a message up, because the nemesis crashed its predecessors during the handler. */
+export function isCausedByCrashes(letter: DeadLetter): boolean {
+  return letter.code === "ReplicaEnded" && !isCompensation(letter)
 }
 
 function isCompensation({ delivery }: DeadLetter): boolean {

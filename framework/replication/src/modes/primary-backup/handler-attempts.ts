@@ -1,9 +1,15 @@
 import type { Delivery } from "../../outbox/inbox.ts"
 import type { Failure } from "../../outbox/outbox-ports.ts"
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
+import { type Incarnation } from "./term-entry.ts"
 
-/** The first attempt is not recorded, so a handler can end one primary more than this. */
-const RECORDED_ATTEMPTS_MAX = 2
+/** The first attempt is not recorded, so a handler ends at least one process more than this. */
+const DEATHS_MAX = 2
+/** Bounds a row while primaries come and go without a trace. */
+const RECORDED_ATTEMPTS_MAX = 16
+
+/** What a primary knows about another process. It has `"ended"` if its replica now runs as a new one. */
+export type ProcessFate = "alive" | "ended" | "unknown"
 
 /** The failure of a message that has used up its attempts. */
 export const HANDLER_ENDS_PRIMARIES: Failure = {
@@ -15,14 +21,21 @@ export const HANDLER_ENDS_PRIMARIES: Failure = {
 /**
  * Counts the attempts of the messages that a primary has inherited, because one of them may have ended its
  * predecessor. Such an attempt is committed before it starts. Other messages cost nothing.
+ *
+ * Only an attempt whose process is known to have ended counts against a message. A primary that was merely cut off
+ * or paused therefore makes no dead letter.
  */
 export class HandlerAttempts {
   readonly #outbox: TransactionalOutbox
+  readonly #self: Incarnation
+  readonly #fateOf: (process: Incarnation) => ProcessFate
   readonly #lastInherited: number
   /** The inherited messages that this primary has counted, each with whether it was a suspect before that. */
   readonly #counted = new WeakMap<Delivery, boolean>()
 
-  constructor(outbox: TransactionalOutbox) {
+  constructor(outbox: TransactionalOutbox, self: Incarnation, fateOf: (process: Incarnation) => ProcessFate) {
+    this.#self = self
+    this.#fateOf = fateOf
     this.#outbox = outbox
     this.#lastInherited = outbox.lastNumber
   }
@@ -40,10 +53,11 @@ export class HandlerAttempts {
 
   /** Records an attempt in the outbox's current step. Returns false if the message has none left. */
   count(delivery: Delivery): boolean {
-    const before = this.#outbox.attempts.get(delivery.number) ?? 0
-    if (before >= RECORDED_ATTEMPTS_MAX) return false
-    this.#counted.set(delivery, before > 0)
-    this.#outbox.attempts.set(delivery.number, before + 1)
+    const recorded = this.#outbox.attempts.get(delivery.number)
+    const open = recorded?.filter((process) => this.#fateOf(process) !== "alive") ?? []
+    if (open.filter((process) => this.#fateOf(process) === "ended").length >= DEATHS_MAX) return false
+    this.#counted.set(delivery, recorded !== undefined)
+    this.#outbox.attempts.set(delivery.number, [...open, this.#self].slice(-RECORDED_ATTEMPTS_MAX))
     return true
   }
 }

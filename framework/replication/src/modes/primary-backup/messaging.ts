@@ -12,7 +12,8 @@ import type { ChangedRow } from "../../storage/changed-row.ts"
 import type { Lease } from "./lease.ts"
 import { Mailboxes, type MessageRun } from "./mailboxes.ts"
 import type { ReplicaState } from "./replica-state.ts"
-import { HANDLER_ENDS_PRIMARIES, HandlerAttempts } from "./handler-attempts.ts"
+import { HANDLER_ENDS_PRIMARIES, HandlerAttempts, type ProcessFate } from "./handler-attempts.ts"
+import { type Incarnation } from "./term-entry.ts"
 
 /** Maximum number of asynchronous handlers that run at once. */
 const ASYNC_HANDLERS_MAX = 1024
@@ -38,6 +39,7 @@ export interface MessagingHost {
   readonly lease: Lease
   /** Whether the primary holds its lease, has committed all inherited records, and accepts new work. */
   isServing(): boolean
+  readonly fateOf: (process: Incarnation) => ProcessFate
   execute(execution: Omit<ExecutionRequest, "token">, then: (executed: ExecutionResult) => void): void
   /** Creates a record that belongs to no client's batch. */
   record(rows: ReadonlyArray<ChangedRow>): void
@@ -91,7 +93,7 @@ export class PrimaryMessaging {
     this.#outbox = outbox
     this.#host = host
     this.relay = new Relay(outbox, state.options.replica)
-    this.#attempts = new HandlerAttempts(outbox)
+    this.#attempts = new HandlerAttempts(outbox, state.identity, host.fateOf)
     this.#mailboxes = new Mailboxes(outbox, host.locks, state.options.definitions, this.#attempts)
     this.#awaitCommit({ position: state.store.history.last, letters: [], handled: 0 })
   }

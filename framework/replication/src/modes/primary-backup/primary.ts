@@ -48,6 +48,7 @@ import {
   prepareBatchForExecution,
 } from "../../replica/prepared-batch.ts"
 import type { ChangedRow } from "../../storage/changed-row.ts"
+import { isSameIncarnation } from "./term-tracker.ts"
 
 /** Maximum number of batches that are executing or waiting for actor locks. */
 const EXECUTING_MAX = 4096
@@ -299,6 +300,13 @@ export class Primary {
       locks: this.#locks,
       lease: this.#lease,
       isServing: () => this.#isServing,
+      fateOf: (process) => {
+        const { identity } = this.#state
+        if (process.replica === identity.replica)
+          return isSameIncarnation(process, identity) ? "alive" : "ended"
+        if (!this.#followers.has(process.replica)) return "unknown"
+        return this.#followers.get(process) === undefined ? "ended" : "alive"
+      },
       record: (rows) => this.#recordInternally(rows),
       execute: (execution, then) => {
         const token = ++this.#state.executions

@@ -41,6 +41,21 @@ describe("a handler that ends its primary", () => {
     expect([near.outboxOf().attempts.size, near.digests.size]).toEqual([0, 1])
   })
 
+  it("is not suspected of primaries that were only cut off", () => {
+    const world = new LinkedGroups({ isAsync: true })
+    const { near } = world
+    near.slow.add("b")
+    near.do("a", { send: note("slow"), to: "b" })
+    for (let round = 0; round < 4; round++) {
+      near.network.cut.add(near.leader)
+      world.advance(3000)
+      near.network.cut.clear()
+      world.advance(3000)
+    }
+    near.finish()
+    expect([near.handled.length, near.texts("b"), near.outboxOf().deadLetterCount]).toEqual([5, ["slow"], 0])
+  })
+
   it("executes once if its third attempt succeeds", () => {
     const world = new LinkedGroups()
     poison(world.near, 2)

@@ -3,7 +3,7 @@ import { Diverged, type LockstepError, NotEnoughReplicas, SessionExpired } from 
 import { checkBrokenLogDetected } from "../../world-checks/broken-log.ts"
 import type { CallRecord } from "../../cluster/caller.ts"
 import { historyUpTo, type TermAnnouncement } from "./history-recorder.ts"
-import { checkDeadLetters } from "../../world-checks/dead-letters.ts"
+import { checkDeadLetters, deadLettersOf, isCausedByCrashes } from "../../world-checks/dead-letters.ts"
 import { checkConvergence } from "../../checkers/convergence.ts"
 import {
   describeReplicaInvariantFailures,
@@ -122,7 +122,10 @@ function checkResults(run: PrimaryBackupRun, findings: Findings): ReadonlyArray<
   findings.report("each recorded outcome matches a sequential replay of the commands", final.wrong)
   findings.report("a message executes only once it is committed", run.handlers.check(history, definitions))
   if (workload === MAIL_WORKLOAD)
-    findings.report("messages and timers execute exactly once, in order", checkMail(history, records))
+    findings.report(
+      "messages and timers execute exactly once, in order",
+      checkMail(history, records, deadLettersOf(run.world.replicas).filter(isCausedByCrashes)),
+    )
   if (setting.replication !== "asynchronous") {
     const exact = records.filter(({ reads }) => typeof reads !== "object")
     findings.report("each call's result matches a replay of the primary's records", [

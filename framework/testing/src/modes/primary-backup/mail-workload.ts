@@ -7,7 +7,8 @@ import {
   Query,
   Replicated,
 } from "@lockstep/actor"
-import { primaryBackup } from "@lockstep/replication"
+import { primaryBackup, type DeadLetter } from "@lockstep/replication"
+import { decode } from "@lockstep/core"
 import type { CallRecord } from "../../cluster/caller.ts"
 import type { Workload } from "../../workloads/workload.ts"
 import type { HistoryNode } from "./history-recorder.ts"
@@ -97,11 +98,15 @@ export const MAIL_WORKLOAD: Workload = {
   },
 }
 
-/** Checks that each letter of a history has arrived once and in order, and that no alarm is left. */
+/** Checks that each letter of a history has arrived once and in order, and that no alarm is left, except `buried`. */
 export function checkMail(
   history: ReadonlyArray<Pick<HistoryNode, "record">>,
   records: ReadonlyArray<CallRecord>,
+  buried: ReadonlyArray<DeadLetter>,
 ): ReadonlyArray<string> {
+  const lost = new Set(
+    buried.flatMap(({ delivery }) => decode(delivery.message.args) as ReadonlyArray<unknown>),
+  ) // arguments are an array
   const calls = new Map(records.map(({ id, call }) => [id, call]))
   const [posted, received] = [new Map<string, string>(), new Map<string, string>()]
   const offices = new Map<string, Office>()
@@ -109,7 +114,8 @@ export function checkMail(
     for (const { id } of executedCommandsOfJournalRecord(record)) {
       const { member, key = "", args = [] } = calls.get(id) ?? {}
       if (member === "post")
-        for (const letter of lettersOf(key, args[1])) note(posted, letter, String(args[0]))
+        for (const letter of lettersOf(key, args[1]))
+          if (!lost.has(letter)) note(posted, letter, String(args[0]))
     }
     for (const { key, bytes } of record.rows.filter(({ type }) => type === DEFINITION.type)) {
       const office = isDeletedRow(bytes)
@@ -128,7 +134,7 @@ export function checkMail(
           `${route}: posted [${posted.get(route) ?? ""}], but received [${received.get(route) ?? ""}]`,
       ),
     ...[...offices]
-      .filter(([, { alarm }]) => alarm !== null)
+      .filter(([, { alarm }]) => alarm !== null && !lost.has(alarm))
       .map(([key]) => `the alarm of ${key} never rang`),
   ]
 }
