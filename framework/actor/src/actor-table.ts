@@ -12,6 +12,7 @@ import {
   Unsupported,
   writeRefusedOutcome,
   backloggedRefusalFor,
+  ownBytes,
 } from "@lockstep/core"
 import type { CallerIdentityMode } from "./access.ts"
 import { ActorDirectory, remainsOf } from "./actor-directory.ts"
@@ -31,7 +32,7 @@ import { findMethod } from "./method-lookup.ts"
 import { WrongBuild } from "./migration.ts"
 import { writeOutcomeForReturnValue } from "./outcome.ts"
 import { ResidentActor } from "./resident-actor.ts"
-import { EvictionQueue } from "./eviction-queue.ts"
+import { EvictionQueue, type MemoryLevel } from "./eviction-queue.ts"
 import {
   type ActorRow,
   type ActorRowSource,
@@ -152,9 +153,9 @@ export class ActorTable {
    * limit. Call this method once the checkpoint at log position `seq` is readable. An actor stays in memory
    * if a command has used the actor since that checkpoint.
    */
-  evictCheckpointed(seq: number): void {
+  evictCheckpointed(seq: number, memory: MemoryLevel = "enough"): void {
     this.#directory.checkpointStored(seq)
-    this.#passivation?.residents.evict(seq, (resident) => {
+    this.#passivation?.residents.evict(seq, memory, (resident) => {
       if (resident.change !== "none") return false // its current state is not in this checkpoint
       resident.home.delete(resident.key)
       return true
@@ -290,7 +291,11 @@ export class ActorTable {
     invariant(residents !== undefined, "a deleted actor belongs to a class of this table")
     this.#directory.deleted(type, key, row)
     if (touched === undefined && isDeletedRow(row)) return void residents.delete(key)
-    const remains = new ResidentActor(residents, key, new EncodedActor(row))
+    const remains = new ResidentActor(
+      residents,
+      key,
+      new EncodedActor(isDeletedRow(row) ? row : ownBytes(row)),
+    )
     const resident = residents.get(key) ?? remains
     if (touched !== undefined && resident.change !== "touched") this.#changes?.touch(touched, resident)
     residents.set(resident.key, resident.takeOver(remains))

@@ -1,4 +1,4 @@
-import { decode, encode, encodeState, invariant, Unsupported } from "@lockstep/core"
+import { decode, encode, encodeState, invariant, Unsupported, ownBytes } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
 import { isDeletedRow } from "./deletion.ts"
 import type { ResidentActor } from "./resident-actor.ts"
@@ -39,6 +39,7 @@ export class ChangeTracker {
    */
   #saved: Array<ActorRow> = []
   #markedSeq = 0
+  #loaded = 0
 
   constructor(
     definitions: Iterable<ActorDefinition>,
@@ -52,6 +53,11 @@ export class ChangeTracker {
     this.#onUnsupported = onUnsupported
   }
 
+  /** The number of actors that have been created, or read from disk, since the last checkpoint began. */
+  get loaded(): number {
+    return this.#loaded
+  }
+
   of(type: string): ActorsAwaitingCheckpoint | undefined {
     return this.#types.get(type)
   }
@@ -63,6 +69,7 @@ export class ChangeTracker {
    */
   touch(touched: ActorsAwaitingCheckpoint, resident: ResidentActor): void {
     if (resident.change === "owed") this.#saved.push(this.#rowOf(touched.definition, resident))
+    else if (resident.checkpointBytes === 0) this.#loaded++
     resident.change = "touched"
     touched.since.push(resident)
   }
@@ -79,7 +86,7 @@ export class ChangeTracker {
         if (resident.actor instanceof EncodedActor || resident.actor instanceof FrozenActor) continue
         const row = encodeActorRow(definition.version, resident)
         if (row instanceof Unsupported) continue
-        resident.actor = new EncodedActor(row)
+        resident.actor = new EncodedActor(ownBytes(row))
         resident.answers = undefined // now stored in the row
         resident.undo = undefined
       }
@@ -95,6 +102,7 @@ export class ChangeTracker {
       "a new checkpoint must not start until take() has returned every actor row of the previous checkpoint",
     )
     this.#markedSeq = seq
+    this.#loaded = 0
     for (const touched of this.#types.values()) {
       for (const resident of touched.since) resident.change = "owed"
       touched.owed = touched.since.toReversed()

@@ -3,6 +3,9 @@ import type { ResidentActor } from "./resident-actor.ts"
 /** Estimated memory per actor beyond its state: wrapper objects, map and queue entries, and its key. */
 export const IN_MEMORY_ACTOR_OVERHEAD_BYTES = 320
 
+/** Whether the process is short of memory. */
+export type MemoryLevel = "enough" | "low"
+
 /**
  * Chooses which actors to evict from memory. Holds the in-memory actors that have a copy in a checkpoint, and
  * tracks their total size. The actor that was checkpointed longest ago is evicted first, which approximates
@@ -30,11 +33,13 @@ export class EvictionQueue {
   /**
    * Evicts actors until the total size of the queued actors is within the memory limit. Considers only actors
    * that were stored by the checkpoint at log position `seq` or an earlier one. `tryEvict` removes an actor
-   * from memory, or returns false to keep it.
+   * from memory, or returns false to keep it. If memory is low, at least half of the total size goes, because
+   * an object can take many times the size of its row.
    */
-  evict(seq: number, tryEvict: (resident: ResidentActor) => boolean): void {
+  evict(seq: number, memory: MemoryLevel, tryEvict: (resident: ResidentActor) => boolean): void {
+    const bytesMax = memory === "low" ? Math.min(this.#bytesMax, this.#bytes / 2) : this.#bytesMax
     for (const resident of this.#queue) {
-      if (this.#bytes <= this.#bytesMax || resident.checkpointSeq > seq) return
+      if (this.#bytes <= bytesMax || resident.checkpointSeq > seq) return
       if (tryEvict(resident)) this.#forget(resident)
     }
   }

@@ -41,6 +41,11 @@ export function backlogDrainsUnder(semantics: number): boolean {
   return semantics >= 4
 }
 
+/** Whether a voter that is short of memory may ask for the next checkpoint. */
+export function checkpointsEarlyUnder(semantics: number): boolean {
+  return semantics >= 4
+}
+
 const RULES_2: ExecutionRules = {
   validatesArguments: false,
   hasDetailedOutcomes: false,

@@ -93,6 +93,8 @@ export interface ExecutionResult {
 }
 
 export interface ExecutorOptions {
+  /** Approximate memory budget for decoded actors. Default and maximum: 64 MiB. */
+  readonly cacheBytesMax?: number | undefined
   readonly definitions: ReadonlyMap<string, ActorDefinition>
   /** Returns the time in milliseconds since the Unix epoch. */
   readonly clock: () => number

@@ -83,10 +83,7 @@ export class Executor {
   /** The methods that have returned a promise, whether or not they are declared `async`. */
   readonly #returningPromises = new Set<ActorMethod>()
   /** Decoded actors as their last execution left them, by actor id. */
-  readonly #cache = new ApproximateLruCache<string, CachedActor>(
-    CACHE_BYTES_MAX,
-    ({ row }) => CACHE_OVERHEAD_BYTES + (row?.length ?? 0),
-  )
+  readonly #cache: ApproximateLruCache<string, CachedActor>
   /**
    * An outcome buffer left over from a finished execution. The next execution reuses the buffer instead of
    * allocating a new one.
@@ -96,6 +93,10 @@ export class Executor {
   constructor(options: ExecutorOptions) {
     const { callers, state } = options
     this.#options = options
+    this.#cache = new ApproximateLruCache<string, CachedActor>(
+      Math.min(CACHE_BYTES_MAX, options.cacheBytesMax ?? Infinity),
+      ({ row }) => CACHE_OVERHEAD_BYTES + (row?.length ?? 0),
+    )
     this.#admission = new Admission({ callers, guardsSchemas: false, supportsKeys: state === undefined })
   }
 

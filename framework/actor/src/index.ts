@@ -29,7 +29,13 @@ export {
 export { DELETED_ROW, isDeletedRow, isTombstone, TombstoneIndex } from "./deletion.ts"
 export { type Dependency, dependency, type InjectionToken, provide, type Provider } from "./dependency.ts"
 export { type Duration, millisecondsOf } from "./duration.ts"
-export { backlogDrainsUnder, CURRENT_RULES, type WorkflowRules, workflowRulesOf } from "./execution-rules.ts"
+export {
+  backlogDrainsUnder,
+  checkpointsEarlyUnder,
+  CURRENT_RULES,
+  type WorkflowRules,
+  workflowRulesOf,
+} from "./execution-rules.ts"
 export type { ActorToExecute, ExecutionRequest, ExecutionResult } from "./execution.ts"
 export { decodeActorFromRow, Executor } from "./executor.ts"
 export {

@@ -17,7 +17,7 @@ beforeEach(() => actors.clear())
 /** Evicts, and returns the evicted keys in order. */
 function leaving(queue: EvictionQueue, seq: number, stays: ReadonlyArray<string> = []): Array<string> {
   const left: Array<string> = []
-  queue.evict(seq, ({ key }) => {
+  queue.evict(seq, "enough", ({ key }) => {
     if (stays.includes(key)) return false
     left.push(key)
     return true
@@ -31,6 +31,14 @@ describe("the eviction queue", () => {
     for (const [seq, key] of ["a", "b", "c", "d"].entries()) queue.recordCheckpointed(actor(key), 1000, seq)
     expect(leaving(queue, 9)).toEqual(["a", "b"])
     expect(leaving(queue, 9)).toEqual([])
+  })
+
+  it("evicts half of the actors while memory is low, whatever the limit", () => {
+    const queue = new EvictionQueue(Infinity)
+    for (const key of ["a", "b", "c", "d"]) queue.recordCheckpointed(actor(key), 1, 1)
+    const left: Array<string> = []
+    queue.evict(1, "low", ({ key }) => left.push(key) > 0)
+    expect(left).toEqual(["a", "b"])
   })
 
   it("keeps an actor until its checkpoint is on disk", () => {

@@ -409,7 +409,25 @@ function isAscii(bytes: Buffer, start: number, end: number): boolean {
 
 /** Returns a copy of the string that does not retain a larger string that it was sliced from. */
 export function copyString(text: string): string {
-  return Buffer.from(text, "utf8").toString("utf8")
+  return text.length < SLICED_LENGTH_MIN ? text : Buffer.from(text, "utf8").toString("utf8")
+}
+
+/** V8 copies a shorter substring by itself. */
+const SLICED_LENGTH_MIN = 13
+
+/**
+ * Returns the bytes in memory of their own, and copies them if necessary. Use it for bytes that are kept for long:
+ * a view retains its whole buffer, and Node cuts most small buffers from a shared one of 64 kB.
+ */
+export function ownBytes(bytes: Uint8Array): Buffer {
+  return bytes.buffer.byteLength === bytes.length ? asBuffer(bytes) : ownCopyOf(bytes)
+}
+
+/** Returns a copy that retains no other memory. */
+export function ownCopyOf(bytes: Uint8Array): Buffer {
+  const copy = Buffer.allocUnsafeSlow(bytes.length)
+  copy.set(bytes)
+  return copy
 }
 
 /** Returns a Buffer view of the bytes, without copying. Buffer's methods are faster than DataView's. */

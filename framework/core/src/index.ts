@@ -24,6 +24,8 @@ export {
   bytesOf,
   ByteWriter,
   copyString,
+  ownBytes,
+  ownCopyOf,
   Malformed,
   sliceOf,
   TooLong,

@@ -9,6 +9,7 @@
 export class ApproximateLruCache<Key, Value extends object> {
   readonly #generationMax: number
   readonly #weigh: (value: Value) => number
+  readonly #renew: ((value: Value) => Value) | undefined
   #young = new Map<Key, Value>()
   #old = new Map<Key, Value>()
   /**
@@ -17,7 +18,9 @@ export class ApproximateLruCache<Key, Value extends object> {
    */
   #weight = 0
 
-  constructor(weightMax: number, weigh: (value: Value) => number) {
+  /** `renew` replaces a value that outlives its generation, so that it need not retain that generation's memory. */
+  constructor(weightMax: number, weigh: (value: Value) => number, renew?: (value: Value) => Value) {
+    this.#renew = renew
     this.#generationMax = weightMax / 2
     this.#weigh = weigh
   }
@@ -26,17 +29,23 @@ export class ApproximateLruCache<Key, Value extends object> {
     const young = this.#young.get(key)
     if (young !== undefined) return young
     const old = this.#old.get(key)
-    if (old !== undefined) this.set(key, old)
-    return old
+    if (old === undefined) return undefined
+    const value = this.#renew?.(old) ?? old
+    this.set(key, value)
+    return value
+  }
+
+  /** Evicts the old generation. */
+  shrink(): void {
+    this.#weight = 0
+    this.#old = this.#young
+    this.#young = new Map()
   }
 
   /** Stores the value. Call it again whenever the value's weight changes. */
   set(key: Key, value: Value): void {
     this.#young.set(key, value)
     this.#weight += this.#weigh(value)
-    if (this.#weight < this.#generationMax) return
-    this.#weight = 0
-    this.#old = this.#young
-    this.#young = new Map()
+    if (this.#weight >= this.#generationMax) this.shrink()
   }
 }

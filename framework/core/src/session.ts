@@ -1,4 +1,4 @@
-import { ByteReader, ByteWriter } from "./bytes.ts"
+import { ByteReader, ByteWriter, ownBytes, ownCopyOf } from "./bytes.ts"
 import { ClientId, type Digest, SessionId } from "./ids.ts"
 import { invariant } from "./invariant.ts"
 import { readDigest } from "./vote.ts"
@@ -319,7 +319,7 @@ class Session {
         session: SessionId(reader.varint()),
         number: reader.varint(),
         count: reader.varint(),
-        outcomes: Buffer.from(reader.bytes()),
+        outcomes: ownCopyOf(reader.bytes()),
       }
       session.answers.set(answer.number, answer)
       session.answerBytes += answer.outcomes.length
@@ -363,7 +363,8 @@ class Session {
   }
 
   record(answer: StoredBatchResult, limits: SessionLimits): void {
-    this.answers.set(answer.number, answer)
+    const outcomes = ownBytes(answer.outcomes)
+    this.answers.set(answer.number, outcomes === answer.outcomes ? answer : { ...answer, outcomes })
     this.answerBytes += answer.outcomes.length
     this.#next = Math.max(this.#next, answer.number + answer.count)
     if (this.answers.size > limits.answersMax) this.drop(limits)

@@ -361,3 +361,14 @@ describe("merging another replica's copy of a session", () => {
     expect([table.size, look(table, 1)]).toEqual([1, "Answered"])
   })
 })
+
+describe("a stored result", () => {
+  it("does not retain the buffer that it was a part of", () => {
+    const [table, session, owner] = [new SessionTable(), SessionId(1), ClientId("client")]
+    const batch = { session, client: owner, number: 0, settledBelow: 0, commands: { length: 1 } }
+    table.open(session, owner)
+    table.record({ seq: 2, chain: digest(""), session, number: 0, count: 1, outcomes: Buffer.from("done") })
+    const found = table.admit(batch, 3)
+    expect(found._tag === "Answered" && found.answer.outcomes.buffer.byteLength).toBe(4)
+  })
+})

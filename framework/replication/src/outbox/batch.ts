@@ -1,4 +1,4 @@
-import { ByteReader, type Digest, digest, Malformed } from "@lockstep/core"
+import { ByteReader, type Digest, digest, Malformed, ownBytes } from "@lockstep/core"
 import { type Codec, decode, encode, hexDigest, list, struct, varint } from "@lockstep/core/codec"
 import { type Message, messageCodec } from "./message.ts"
 
@@ -53,7 +53,7 @@ export function createBatch(
 ): MessageBatch {
   const [number, previous] = [last.number + 1, last.hash]
   const timeUs = Math.max(last.timeUs + 1, Math.floor(nowMs) * 1000)
-  const bytes = encode(batchCodec, { number, previous, timeUs, messages })
+  const bytes = ownBytes(encode(batchCodec, { number, previous, timeUs, messages }))
   return { number, previous, timeUs, bytes, hash: digest(bytes) }
 }
 

@@ -2,7 +2,7 @@ import { digest, invariant } from "@lockstep/core"
 import { type Backlog, ROW_OVERHEAD_BYTES } from "./backlog.ts"
 import { BACKLOG_FULL } from "./backlog-policy.ts"
 import { ClassSizes, classShareOf } from "./class-sizes.ts"
-import { type DeadLetter, deadLetterCodec, type Delivery } from "./inbox.ts"
+import { type DeadLetter, deadLetterCodec, type Delivery, withOwnArguments } from "./inbox.ts"
 import { sizeOfMessage } from "./message.ts"
 import type { Failure } from "./outbox-ports.ts"
 import type { RowStore, RowTable } from "./row-store.ts"
@@ -95,9 +95,7 @@ export class DeadLetters {
   }
 
   #set(delivery: Delivery, { code, detail }: Failure, failedAtMs: number): DeadLetter {
-    // The arguments may be a view that retains a whole log entry.
-    const message = { ...delivery.message, args: new Uint8Array(delivery.message.args) }
-    const letter = { delivery: { ...delivery, timer: 0, message }, failedAtMs, code, detail }
+    const letter = { delivery: { ...withOwnArguments(delivery), timer: 0 }, failedAtMs, code, detail }
     this.rows.set(delivery.number, letter)
     return letter
   }

@@ -40,6 +40,7 @@ import {
   senderStepOf,
   attemptsCodec,
   type RecordedAttempts,
+  withOwnArguments,
 } from "./inbox.ts"
 import { OutboundChannels } from "./outbound-channels.ts"
 import { Routes } from "./routes.ts"
@@ -82,6 +83,9 @@ export interface OutboxOptions {
 
 /** Follows `undo/<group>/` in the id of a message that found no room. Every version retries such an id to its group. */
 const EXCESS_TOKEN = "excess/"
+
+/** A message that joins a longer queue may wait for long, so it is worth a copy of its arguments. */
+const SHORT_INBOX_SIZE_MAX = 1000
 
 const TRACEPARENT_LENGTH = 55
 
@@ -441,7 +445,7 @@ export class TransactionalOutbox {
     const message: Message = {
       kind: timer === undefined ? "message" : timer.everyMs > 0 ? "recurring" : "timer",
       senderType: origin.type,
-      senderKey: origin.key,
+      senderKey: copyString(origin.key), // may be a slice that retains a whole log entry
       type,
       key,
       member,
@@ -563,7 +567,8 @@ export class TransactionalOutbox {
     invariant(delivery.number === this.#counter, "a delivery joins the inbox at its end, under a new number")
     const { hops } = this.#settings.limits
     const isAllowed = delivery.message.hops < hops
-    if (isAllowed) this.#inbox.set(delivery.number, delivery)
+    const isQueued = this.#inbox.size >= SHORT_INBOX_SIZE_MAX
+    if (isAllowed) this.#inbox.set(delivery.number, isQueued ? withOwnArguments(delivery) : delivery)
     else
       this.#bury(delivery, {
         code: TOO_MANY_HOPS,

@@ -1,5 +1,5 @@
 import { OUTBOX_CLASS } from "@lockstep/actor"
-import { invariant, Malformed } from "@lockstep/core"
+import { invariant, Malformed, ownCopyOf } from "@lockstep/core"
 import { type Codec, decode, encode } from "@lockstep/core/codec"
 
 /** A row of the built-in class `lockstep/Outbox`, as of the moment when the change was taken. */
@@ -121,7 +121,7 @@ export class RowTable<Key extends string | number, Value> {
 
   load(text: string, bytes: Uint8Array | undefined): void {
     const key = this.#parseKey(text)
-    this.#replace(key, bytes && decode(this.#codec, Buffer.from(bytes)))
+    this.#replace(key, bytes && decode(this.#codec, ownCopyOf(bytes)))
     this.#changed.delete(key)
   }
 

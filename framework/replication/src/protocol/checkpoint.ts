@@ -15,6 +15,8 @@ export const ENTRY_OVERHEAD_BYTES = 48
  * this many rows takes about a millisecond.
  */
 export const CHECKPOINT_ROWS_PER_STEP = 128
+/** While memory is low, a step takes this many times as many rows, so that checkpoints outrun the commands. */
+export const LOW_MEMORY_SPEEDUP = 64
 /**
  * Number of bucket digests that a checkpoint computes before yielding to other work. A bucket is a hash
  * partition of the rows, so each digest takes longer as the number of actors grows.

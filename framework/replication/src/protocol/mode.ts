@@ -215,6 +215,11 @@ export interface ReplicaOptions extends PartitionMembership {
   /** Approximate memory budget, in bytes, for keeping actors in memory that could be reloaded from disk. */
   readonly actorBytesMax?: number
   /**
+   * Returns Infinity while the process has enough memory. Otherwise returns the number of actors that the partition
+   * may add to its memory before it needs a checkpoint, which lets it evict them. No result depends on it.
+   */
+  readonly actorHeadroom?: () => number
+  /**
    * Digests of the checkpoint buckets that this replica already has, from an earlier download or from its own
    * checkpoint. A state transfer does not download these buckets again.
    */

@@ -1,11 +1,19 @@
 import { type BucketKeys, isDeletedRow, isTombstone, KeyIndex, TombstoneIndex } from "@lockstep/actor"
-import { type Digest, Malformed, ApproximateLruCache, type SessionId, StateTree } from "@lockstep/core"
+import {
+  type Digest,
+  Malformed,
+  ApproximateLruCache,
+  type SessionId,
+  StateTree,
+  ownBytes,
+} from "@lockstep/core"
 import {
   RESIDENT_ACTOR_BYTES_MAX,
   type Checkpoint,
   COMMANDS_BETWEEN_CHECKPOINTS_MAX,
   CHECKPOINT_ROWS_PER_STEP,
   type CheckpointChanges,
+  LOW_MEMORY_SPEEDUP,
 } from "../protocol/checkpoint.ts"
 import type { ReplicaOptions } from "../protocol/mode.ts"
 import { parseActorRow, damagedRowError, isActorRowId, parseSessionRowId } from "./row.ts"
@@ -92,7 +100,11 @@ export class CheckpointedRows {
   constructor(options: ReplicaOptions) {
     this.#options = options
     this.#every = options.checkpointEveryBatches ?? CHECKPOINT_EVERY
-    this.#cache = new ApproximateLruCache(options.actorBytesMax ?? RESIDENT_ACTOR_BYTES_MAX, bytesInMemory)
+    this.#cache = new ApproximateLruCache(
+      options.actorBytesMax ?? RESIDENT_ACTOR_BYTES_MAX,
+      bytesInMemory,
+      ownBytes,
+    )
     this.#keys = new KeyIndex(options.shelf, () => Array.from(this.#rows.committed(), ([id]) => id))
   }
 
@@ -198,7 +210,9 @@ export class CheckpointedRows {
    * `position` is the journal position of the record that made the change.
    */
   change(id: string, bytes: Uint8Array | undefined, position: number): void {
-    const before = this.#rows.change(id, bytes, position)
+    // Without a disk, the row stays for good, and must not retain the record that it is a part of.
+    const isPermanent = this.#options.shelf === undefined && unlessDeleted(bytes) !== undefined
+    const before = this.#rows.change(id, bytes && isPermanent ? ownBytes(bytes) : bytes, position)
     if (!isActorRowId(id)) return
     const existed = this.#isActor(id, before)
     const exists = bytes !== undefined && this.#isActor(id, bytes)
@@ -234,6 +248,7 @@ export class CheckpointedRows {
    */
   isDue({ position, log }: CheckpointedPositions): boolean {
     if (this.#options.shelf === undefined || this.#isPersisting) return false
+    if (this.#rows.changedCount >= this.#headroom) return true
     return this.wantsCheckpoint || this.#progress(position) >= 1 || log - this.#taken.log >= LOG_ENTRIES_MAX
   }
 
@@ -297,6 +312,7 @@ export class CheckpointedRows {
     this.#lastPersisted = { ...kept, before: this.#lastPersisted.position }
     this.#keys.reset()
     const rows = this.#rows.persisted(position).filter(([id]) => isActorRowId(id))
+    if (this.#headroom < Infinity) this.#cache.shrink()
     for (const [id, bytes] of inOneBuffer(rows)) this.#cache.set(id, bytes)
     return true
   }
@@ -332,8 +348,13 @@ export class CheckpointedRows {
     )
   }
 
+  get #headroom(): number {
+    return this.#options.actorHeadroom?.() ?? Infinity
+  }
+
   get #rowsAtATime(): number {
-    return this.#options.checkpointRows ?? CHECKPOINT_ROWS_PER_STEP
+    const rows = this.#options.checkpointRows ?? CHECKPOINT_ROWS_PER_STEP
+    return this.#headroom < Infinity ? LOW_MEMORY_SPEEDUP * rows : rows
   }
 }
 

@@ -104,6 +104,11 @@ export class DirtyRows {
       .map(({ id, bytes }) => ({ id, bytes: unlessDeleted(bytes) }))
   }
 
+  /** The number of rows that have changed since the last checkpoint began. */
+  get changedCount(): number {
+    return this.#changed.length - this.#forgotten
+  }
+
   /** Returns a snapshot of the changed rows for a new checkpoint, and resets the change list. */
   take(): ReadonlyArray<CheckpointRow> {
     const changed = this.#forgotten > 0 ? this.#changed.filter(({ isChanged }) => isChanged) : this.#changed

@@ -126,6 +126,29 @@ describe("a full backlog", () => {
   })
 })
 
+describe("a message that waits for long", () => {
+  it("retains no shared buffer in a queue, a channel or a dead letter, also after a restart", () => {
+    const rig = new Rig()
+    const pooled = { args: Buffer.from("args") }
+    rig.handlers["Broken"] = () => FAILED
+    rig.command("Shop", [
+      ...sends(1, "Broken", pooled),
+      ...sends(1, "Far", { group: FAR }),
+      ...sends(1500, "Reader", pooled),
+    ])
+    const retained = () => {
+      const batch = rig.outbox.outbound.batch({ group: FAR, partition: Partition(0) }, 1)
+      const messages = [rig.letters[0]?.delivery, [...rig.outbox.waiting()].at(-1)].map(
+        (one) => one?.message.args,
+      )
+      return Math.max(...[batch?.bytes, ...messages].map((bytes) => bytes?.buffer.byteLength ?? Infinity))
+    }
+    expect(retained()).toBeLessThan(200)
+    rig.reload()
+    expect(retained()).toBeLessThan(200)
+  })
+})
+
 describe("handlers that multiply", () => {
   it.each([
     ["messages", {}],

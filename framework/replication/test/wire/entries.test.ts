@@ -20,6 +20,7 @@ describe("the kinds of log entries", () => {
       "9 CheckpointRequest",
       "10 Messaging",
       "11 Compaction",
+      "12 EarlyCheckpoint",
     ])
   })
 

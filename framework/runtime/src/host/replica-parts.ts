@@ -44,6 +44,7 @@ import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
 import type { ReplicationTracer } from "../telemetry/traces/replication-tracer.ts"
 import { QuorumTracer } from "../telemetry/traces/quorum-tracer.ts"
 import type { ClockOffsets } from "../timing/clock-offsets.ts"
+import { processActorHeadroom } from "../storage/memory-limits.ts"
 
 /** Everything needed to start one partition of a replica. */
 export interface ReplicaSetup {
@@ -210,6 +211,7 @@ export class ReplicaComponents {
       checkpointEveryBatches: group.checkpointEveryBatches,
       checkpointEveryBytes: group.checkpointEveryBytes,
       incarnation: randomUUID(),
+      actorHeadroom: processActorHeadroom,
       ...(mode.traits.executes === "all" && this.#stateMachineOptions()),
       ...(mode.traits.executes !== "all" && { shipments: replications }),
       ...(mode.checkReadQuorum !== undefined && { quorums: new QuorumTracer(this.#place) }),
@@ -261,6 +263,7 @@ export class ReplicaComponents {
     const { partition, definitions, times } = this.#setup
     const { mode, observer } = this.#modeAndObservers
     return new Executor({
+      cacheBytesMax: this.#setup.options.actorBytesMax,
       definitions,
       callers: this.callers,
       throttle: this.limiter?.throttle,

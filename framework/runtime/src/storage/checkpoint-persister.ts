@@ -21,9 +21,16 @@ import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
 import { ProbationMarker } from "./probation-marker.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { fileStemOf } from "./file-names.ts"
+import { processActorHeadroom } from "./memory-limits.ts"
 
 /** How long a checkpoint is retained after a peer last requested it. */
 const PINNED_MS = 30_000
+
+/**
+ * Writes while memory is low. Only a written checkpoint frees memory, so callers wait for it. All partitions share
+ * this slicer, so that together they never block the thread for long.
+ */
+const urgentSlicer = new TimeSlicer({ shareMax: 0.9, sliceMsMax: 100 })
 
 /**
  * Called when the checkpoint at `seq` is durable. `fetched` is the position of the oldest checkpoint that a
@@ -267,8 +274,9 @@ export class CheckpointPersister {
     const writing = (this.#writing ??= this.#beginWriting())
     if (writing === undefined) return
     const { changes, parts, written } = writing
+    const slicer = processActorHeadroom() < Infinity ? urgentSlicer : this.#slicer
     try {
-      if (!this.#slicer.runSlice(() => parts.next().done === true)) return this.#scheduleWrite()
+      if (!slicer.runSlice(() => parts.next().done === true)) return this.#scheduleWrite()
     } catch (cause) {
       this.#writing = undefined
       this.#pendingChanges =

@@ -1,10 +1,13 @@
 /** Minimum pause between two slices of background work. */
 const SLICE_GAP_MS = 1
-/**
- * Maximum fraction of the thread's time that background work may use. `SLICE_MS_MAX` limits a single slice.
- */
-const TIME_SHARE_MAX = 1 / 2
-const SLICE_MS_MAX = 5
+
+/** How much of the thread's time background work may use: in all, and in a single slice. */
+export interface SliceLimits {
+  readonly shareMax: number
+  readonly sliceMsMax: number
+}
+
+const UNOBTRUSIVE: SliceLimits = { shareMax: 1 / 2, sliceMsMax: 5 }
 
 /** Schedules the next slice of background work after pending events have been handled. */
 export function scheduleNextSlice(resume: () => void): void {
@@ -17,16 +20,20 @@ export function scheduleNextSlice(resume: () => void): void {
  * replica runs longer slices so that the work still progresses.
  */
 export class TimeSlicer {
+  readonly #limits: SliceLimits
   #endedMs = performance.now()
+
+  constructor(limits = UNOBTRUSIVE) {
+    this.#limits = limits
+  }
 
   /**
    * Calls `part` repeatedly until the slice is used up or `part` returns true. Returns whether the work is
    * finished.
    */
   runSlice(part: () => boolean): boolean {
-    const startMs = performance.now()
-    const untilMs =
-      startMs + Math.min(SLICE_MS_MAX, ((startMs - this.#endedMs) * TIME_SHARE_MAX) / (1 - TIME_SHARE_MAX))
+    const [startMs, { shareMax, sliceMsMax }] = [performance.now(), this.#limits]
+    const untilMs = startMs + Math.min(sliceMsMax, ((startMs - this.#endedMs) * shareMax) / (1 - shareMax))
     let isDone = part()
     while (!isDone && performance.now() < untilMs) isDone = part()
     this.#endedMs = performance.now()

@@ -88,6 +88,7 @@ export interface SimulatedReplicaOptions extends SimulatedReplicaEnvironment {
   readonly settings: Pick<
     AnyReplicaOptions,
     | "actorBytesMax"
+    | "actorHeadroom"
     | "checkpointEveryBatches"
     | "checkpointEveryBytes"
     | "checkpointRows"

@@ -171,6 +171,7 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
         partitions: this.#place.partitions,
         sessionLimits,
         actorBytesMax,
+        ...(new Random(`headroom ${seed}/${index}`).chance(0.1) && { actorHeadroom: () => 2 }),
         ...(checkpointEveryBatches > 0 && {
           checkpointEveryBatches,
           checkpointEveryBytes: new Random(`bytes ${seed}`).pick([

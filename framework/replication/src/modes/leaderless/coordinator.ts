@@ -1,5 +1,11 @@
 import type { ExecutionResult } from "@lockstep/actor"
-import { BATCH_OUTCOME_BYTES_MAX, invariant, ApproximateLruCache, type ReplicaId } from "@lockstep/core"
+import {
+  BATCH_OUTCOME_BYTES_MAX,
+  invariant,
+  ApproximateLruCache,
+  type ReplicaId,
+  ownBytes,
+} from "@lockstep/core"
 import type { Dot, WriterId } from "../../crdt/version.ts"
 import { ActorLocks } from "../../replica/actor-locks.ts"
 import { ListedKeys } from "../../replica/listed-keys.ts"
@@ -195,7 +201,7 @@ export class Coordinator {
     const state = this.#state
     const { request, route, epoch, release } = run.job
     const { client, attempt, witnesses } = request
-    const { outcomes } = executed
+    const outcomes = ownBytes(executed.outcomes)
     const changes = this.#changesOf(run, executed)
     const ids = changes.rows.map(([id]) => id)
     const taken: AppliedBatchAttempt = { _tag: "Taken", ids, outcomes, holders: new Set(), stage: "idle" }

@@ -27,6 +27,7 @@ import {
   VOTE_TRACE_SPAN_IDS_MAX,
   type VoteTraceSpanIds,
   writeRefusedOutcome,
+  ownCopyOf,
 } from "@lockstep/core"
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
 import { CallerRateLimiter } from "../../replica/caller-rate-limiter.ts"
@@ -211,7 +212,12 @@ export class BatchExecutor {
       if (spans.size < VOTE_TRACE_SPAN_IDS_MAX) spans.set(index, observation.span)
     }
     this.#executed += batch.commands.length
-    const answer = this.#resultAtCursor(batch.session, batch.number, batch.commands.length, writer.take())
+    const answer = this.#resultAtCursor(
+      batch.session,
+      batch.number,
+      batch.commands.length,
+      ownCopyOf(writer.view()),
+    )
     if (spans !== undefined) this.#spans.set(answer, spans)
     observer?.batchEnds?.(answer.outcomes, answer.count)
     return answer

@@ -9,6 +9,7 @@ import {
   type Roster,
   type SessionTable,
   CORE_ENTRIES,
+  replicaSource,
 } from "@lockstep/core"
 import {
   RESIDENT_ACTOR_BYTES_MAX,
@@ -19,6 +20,7 @@ import {
   type CheckpointChanges,
   type CheckpointOutput,
   ENTRY_OVERHEAD_BYTES,
+  LOW_MEMORY_SPEEDUP,
 } from "../../protocol/checkpoint.ts"
 import type { Coding } from "../../storage/erasure-coded.ts"
 import { Checkpointer, type CheckpointHeader } from "./checkpoint.ts"
@@ -26,6 +28,7 @@ import type { Voter } from "./voter.ts"
 import { type CheckpointQuorum, CheckpointAttestationTally } from "./attestation-tally.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 import { type AppliedEntry, type PartitionState } from "./partition-state.ts"
+import { STATE_MACHINE_ENTRIES } from "./entries.ts"
 
 /**
  * Interval, in ticks, at which the replica retries two operations: appending its checkpoint attestation (the
@@ -128,6 +131,11 @@ export class CheckpointTracker {
    * checkpoint, because a replica that starts from the checkpoint would not count it either.
    */
   #markedAt = 0
+  /** The position of the last checkpoint in the log's history, which the replica has begun or restored. */
+  #lastSeq = 0
+  /** The number of ticks until the replica may repeat its request for an early checkpoint. */
+  #requestTicks = 0
+  readonly #mayEvict: boolean = false
   /** The position of the last compaction request that this replica has executed. */
   #compactedAt = 0
   /** The position of the last checkpoint that this replica has written to disk. */
@@ -162,6 +170,7 @@ export class CheckpointTracker {
     const { shelf, actorBytesMax: bytesMax = RESIDENT_ACTOR_BYTES_MAX } = options
     // actors cannot be reloaded from a shard
     const mayLeave = shelf !== undefined && holding.coding === undefined
+    this.#mayEvict = mayLeave
     this.#changes = actors.trackChanges(
       mayLeave ? { rowSource: this.#checkpointer.actorsOn(shelf), bytesMax } : undefined,
       mayLeave ? shelf : this.#checkpointer.shardedRows,
@@ -188,6 +197,7 @@ export class CheckpointTracker {
   restore(checkpoint: Checkpoint): CheckpointHeader {
     const { header, state } = this.#state.restore(checkpoint, this.#checkpointer)
     const { seq, chain, roster, since, builds } = header
+    this.#lastSeq = seq
     const isAwaited = since === seq || builds !== undefined
     const { epoch } = roster
     // A whole copy is already on this replica's disk, if it has one. Shards must still be written.
@@ -247,6 +257,7 @@ export class CheckpointTracker {
     this.#bytes += bytes
     this.#batches += batches
     const isDue =
+      (result._tag === "MemoryLow" && result.asOf >= this.#lastSeq) ||
       this.#batches >= checkpointEveryBatches ||
       this.#commands >= COMMANDS_BETWEEN_CHECKPOINTS_MAX ||
       this.#bytes >= checkpointEveryBytes
@@ -254,7 +265,30 @@ export class CheckpointTracker {
       this.#serializeIfLarge(bytes)
       return complete
     }
-    return [...complete, ...this.#mark(isReplayed, this.#options.checkpointRows ?? CHECKPOINT_ROWS_PER_STEP)]
+    return [...complete, ...this.#mark(isReplayed, this.#rowsPerStep)]
+  }
+
+  /**
+   * Returns an `EarlyCheckpoint` entry to append, if the replica needs a checkpoint to evict its actors. It cannot
+   * take one alone, because all replicas must take theirs at the same entry.
+   */
+  earlyRequest(asOf: number): Uint8Array | undefined {
+    const isWriting = this.#persistedSeq < this.#markedAt
+    if (!this.#mayEvict || !this.#voter.mayVote || isWriting || this.#requestTicks > 0) return undefined
+    const loaded = this.#changes?.loaded ?? 0
+    if (loaded === 0 || loaded < this.#headroom) return undefined
+    if (!this.#state.mayAskForCheckpoint(replicaSource(this.#options))) return undefined
+    this.#requestTicks = ATTEST_RETRY_TICKS
+    return STATE_MACHINE_ENTRIES.encode("EarlyCheckpoint", { asOf })
+  }
+
+  get #rowsPerStep(): number {
+    const rows = this.#options.checkpointRows ?? CHECKPOINT_ROWS_PER_STEP
+    return this.#headroom < Infinity ? LOW_MEMORY_SPEEDUP * rows : rows
+  }
+
+  get #headroom(): number {
+    return this.#options.actorHeadroom?.() ?? Infinity
   }
 
   /**
@@ -289,7 +323,7 @@ export class CheckpointTracker {
    * During a switch, replicas withhold results until f+1 of them have persisted it.
    */
   takeAtMark(isReplayed: boolean): ReadonlyArray<CheckpointChanges> {
-    return this.#mark(isReplayed, this.#options.checkpointRows ?? CHECKPOINT_ROWS_PER_STEP, true)
+    return this.#mark(isReplayed, this.#rowsPerStep, true)
   }
 
   /** Call once per tick. Returns the checkpoint whose write should be retried now, if any. */
@@ -304,7 +338,8 @@ export class CheckpointTracker {
    */
   #mark(isReplayed: boolean, rows: number, isAwaited = false): ReadonlyArray<CheckpointChanges> {
     const position = this.#state.header
-    this.#markedAt = position.seq
+    this.#markedAt = this.#lastSeq = position.seq
+    this.#requestTicks = 0
     this.#batches = this.#commands = this.#bytes = this.#bytesSinceSerialized = this.#attestations = 0
     const before = this.#takeRows(Number.POSITIVE_INFINITY)
     this.#actors.removeExpiredTombstones(Number(position.timeNs / 1_000_000n))
@@ -322,7 +357,7 @@ export class CheckpointTracker {
    */
   proceed(): ReadonlyArray<CheckpointChanges> {
     this.#isContinuePending = false
-    return this.#takeRows(this.#options.checkpointRows ?? CHECKPOINT_ROWS_PER_STEP)
+    return this.#takeRows(this.#rowsPerStep)
   }
 
   /**
@@ -375,7 +410,7 @@ export class CheckpointTracker {
     if (taken === undefined) return undefined
     if (this.#unpersisted !== undefined && seq >= this.#unpersisted.seq) this.#unpersisted = undefined
     taken.durable = taken.isKept
-    this.#actors.evictCheckpointed(seq)
+    this.#actors.evictCheckpointed(seq, this.#headroom < Infinity ? "low" : "enough")
     return this.attestation(seq)
   }
 
@@ -430,6 +465,7 @@ export class CheckpointTracker {
    * due. Call once per tick.
    */
   tick(): Uint8Array | undefined {
+    if (this.#requestTicks > 0) this.#requestTicks--
     const [last] = [...this.#taken.keys()].slice(-1)
     if (last === undefined || ++this.#ticks % ATTEST_RETRY_TICKS !== 0) return undefined
     const taken = this.#taken.get(last)

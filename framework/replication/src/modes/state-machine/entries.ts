@@ -1,5 +1,5 @@
 import { CORE_ENTRIES, defineEntries, entryKind, type EnvelopeOf, operatorSource } from "@lockstep/core"
-import { optionalVarint, remainingBytes, struct } from "@lockstep/core/codec"
+import { optionalVarint, remainingBytes, struct, varint } from "@lockstep/core/codec"
 import { MESSAGING_ENTRY } from "../../outbox/entry.ts"
 
 /** The entries of a state machine's log. `PartitionState.apply` has a case for each. */
@@ -24,6 +24,12 @@ export const STATE_MACHINE_ENTRIES = defineEntries({
     writer: operatorSource,
     body: struct({ resultsUpTo: optionalVarint, filler: remainingBytes }),
   }),
+
+  /**
+   * A voter was short of memory at position `asOf`. Every replica takes the next checkpoint now, unless one has begun
+   * since. It counts from version 4 of the execution rules.
+   */
+  EarlyCheckpoint: entryKind({ kind: 12, writer: undefined, body: struct({ asOf: varint }) }),
 })
 
 export type StateMachineEnvelope = EnvelopeOf<typeof STATE_MACHINE_ENTRIES.kinds>

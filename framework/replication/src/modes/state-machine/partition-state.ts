@@ -1,4 +1,4 @@
-import { type ActorTable, OUTBOX_CLASS, usesMessaging } from "@lockstep/actor"
+import { type ActorTable, OUTBOX_CLASS, usesMessaging, checkpointsEarlyUnder } from "@lockstep/actor"
 import {
   type Attestation,
   type Batch,
@@ -12,6 +12,7 @@ import {
   type Schema,
   SessionTable,
   type StoredBatchResult,
+  replicaSource,
 } from "@lockstep/core"
 import type { Checkpoint } from "../../protocol/checkpoint.ts"
 import type { ReplicaEvent } from "../../protocol/event.ts"
@@ -39,6 +40,7 @@ export type EntryResult =
   | { readonly _tag: "Upgraded"; readonly build: Exclude<SchemaEntryResult, "ignored"> }
   | { readonly _tag: "RateLimitsSet" }
   | { readonly _tag: "CheckpointRequested" }
+  | { readonly _tag: "MemoryLow"; readonly asOf: number }
   | { readonly _tag: "Compacted" }
 
 export interface AppliedEntry {
@@ -165,6 +167,15 @@ export class PartitionState {
     return { envelope, result, messages: this.messaging?.takeExecuted() ?? 0 }
   }
 
+  /** Whether an `EarlyCheckpoint` entry from this writer counts. */
+  mayAskForCheckpoint(source: string): boolean {
+    const { voters } = this.voter.roster
+    return (
+      checkpointsEarlyUnder(this.#semantics) &&
+      voters.some((replica) => replicaSource({ replica }) === source)
+    )
+  }
+
   #apply(
     envelope: StateMachineEnvelope,
     source: string,
@@ -198,6 +209,9 @@ export class PartitionState {
         return DONE // the cutover has read them
       case "CheckpointRequest":
         return this.#takesRequests ? { _tag: "CheckpointRequested" } : DONE
+      case "EarlyCheckpoint":
+        if (!this.executes) return DONE
+        return this.mayAskForCheckpoint(source) ? { _tag: "MemoryLow", asOf: envelope.asOf } : REJECTED
       case "Compaction":
         return this.#compact(envelope.resultsUpTo)
       case "Unknown":

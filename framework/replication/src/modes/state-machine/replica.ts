@@ -150,6 +150,8 @@ export class StateMachineReplica implements ReplicaProtocol {
     else if (phase._tag === "Following") this.#stepFollowing(input, outputs)
     this.#reportWaitReason(outputs)
     if (!this.#hasEnded) this.#stepCutover(outputs)
+    const request = this.#isExecuting ? this.#checkpoints.earlyRequest(this.#cursor.seq) : undefined
+    if (request !== undefined) outputs.push({ _tag: "Append", bytes: request })
     this.#state.messaging?.poll(this.#isExecuting ? this.#cutover.releasedUpTo : undefined, outputs)
     return outputs
   }
@@ -428,6 +430,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       case "Rejected":
         return void this.#malformed++
       case "CheckpointRequested":
+      case "MemoryLow":
       case "Compacted": // both are for the checkpoint tracker
       case "Done":
     }

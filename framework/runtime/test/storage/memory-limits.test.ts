@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest"
-import { defaultActorBytesMax } from "../../src/host/memory-limits.ts"
+import { defaultActorBytesMax, actorHeadroomOf } from "../../src/storage/memory-limits.ts"
 
 const MiB = 1024 ** 2
 const GiB = 1024 ** 3
@@ -20,5 +20,17 @@ describe("resident actors", () => {
 
   it("get more than 1 MiB on this machine", () => {
     expect(defaultActorBytesMax(1)).toBeGreaterThan(MiB)
+  })
+})
+
+describe("the headroom for actors", () => {
+  it.each<readonly [what: string, heap: number, total: number, container: number, expected: number]>([
+    ["is unlimited in a heap that is mostly free", 63, 2000, 0, Infinity],
+    ["follows the free part of a fuller heap", 128, 200, 0, 2048],
+    ["counts buffers against the container", 10, 448, 512, 1024],
+    ["always makes a checkpoint worth taking", 300, 300, 0, 64],
+  ])("%s", (_, heap, total, container, expected) => {
+    const use = { heapBytes: heap * MiB, totalBytes: total * MiB }
+    expect(actorHeadroomOf(use, { heapBytes: 256 * MiB, containerBytes: container * MiB })).toBe(expected)
   })
 })

@@ -1,0 +1,88 @@
+import { getHeapSpaceStatistics, getHeapStatistics } from "node:v8"
+
+/**
+ * Upper bound on the default memory budget for one partition's actors. A larger budget gains little even on
+ * large machines, because evicted actors load quickly from disk.
+ */
+const ACTOR_BYTES_MAX = 256 * 1024 * 1024
+/**
+ * Fraction of the process's memory that is budgeted for actors, measured by their encoded size. The fraction
+ * is small because live objects take a few times their encoded size. Checkpointing and the rest of the
+ * process each need about as much memory as those objects.
+ */
+const ACTOR_MEMORY_SHARE = 1 / 8
+
+/**
+ * Memory is low beyond this share of a limit. A checkpoint needs about as much again while it is written, and
+ * V8 spends most of its time on garbage collection long before a small heap is full.
+ */
+const LOW_MEMORY_SHARE = 1 / 4
+/** While memory is low, an actor is assumed to take this much, together with its share of a checkpoint. */
+const ASSUMED_ACTOR_BYTES = 64 * 1024
+/** A checkpoint for fewer actors would free too little. */
+const HEADROOM_ACTORS_MIN = 64
+const MEASURE_EVERY_MS = 10
+/** V8 reports one limit for both generations. The young one takes up to this much of it. */
+const YOUNG_GENERATION_BYTES_MAX = 192 * 1024 * 1024
+
+/** The memory limits of this process: its V8 heap and its container. */
+export interface MemoryLimits {
+  /** The limit of the heap's old generation, which holds everything that lasts. */
+  readonly heapBytes: number
+  /** The container's memory limit. If there is none, this is 0 or an impossibly large number. */
+  readonly containerBytes: number
+}
+
+/**
+ * Returns the default memory budget for actors, in bytes per partition. A bound is essential: all replicas
+ * hold the same actors, so they would run out of memory together.
+ */
+export function defaultActorBytesMax(
+  partitions: number,
+  limits: MemoryLimits = processMemoryLimits(),
+): number {
+  const { heapBytes, containerBytes } = limits
+  const bytes = containerBytes > 0 ? Math.min(heapBytes, containerBytes) : heapBytes
+  return Math.min(ACTOR_BYTES_MAX, Math.floor((bytes * ACTOR_MEMORY_SHARE) / partitions))
+}
+
+/** The memory that this process uses, including garbage. */
+export interface MemoryUse {
+  /** The heap's old generation. */
+  readonly heapBytes: number
+  /** The whole heap, and the buffers outside it. */
+  readonly totalBytes: number
+}
+
+/** Returns the value of the replica option `actorHeadroom`. */
+export function actorHeadroomOf(use: MemoryUse, { heapBytes, containerBytes }: MemoryLimits): number {
+  const totalBytes = containerBytes > 0 ? containerBytes : Infinity
+  if (use.heapBytes < LOW_MEMORY_SHARE * heapBytes && use.totalBytes < LOW_MEMORY_SHARE * totalBytes)
+    return Infinity
+  const freeBytes = Math.min(heapBytes - use.heapBytes, totalBytes - use.totalBytes)
+  return Math.max(HEADROOM_ACTORS_MIN, Math.floor(freeBytes / ASSUMED_ACTOR_BYTES))
+}
+
+let measured: { readonly limits: MemoryLimits; readonly atMs: number; readonly headroom: number } | undefined
+
+/** The option `actorHeadroom` of every partition in this process. They share one heap, so they share one figure. */
+export function processActorHeadroom(): number {
+  const atMs = performance.now()
+  if (measured !== undefined && atMs - measured.atMs < MEASURE_EVERY_MS) return measured.headroom
+  const limits = measured?.limits ?? processMemoryLimits()
+  measured = { limits, atMs, headroom: actorHeadroomOf(processMemoryUse(), limits) }
+  return measured.headroom
+}
+
+function processMemoryUse(): MemoryUse {
+  const { used_heap_size: usedBytes, external_memory: externalBytes } = getHeapStatistics()
+  const young = getHeapSpaceStatistics().filter(({ space_name: name }) => name.startsWith("new_"))
+  const youngBytes = young.reduce((sum, { space_used_size: bytes }) => sum + bytes, 0)
+  return { heapBytes: usedBytes - youngBytes, totalBytes: usedBytes + externalBytes }
+}
+
+function processMemoryLimits(): MemoryLimits {
+  const { heap_size_limit: bytes } = getHeapStatistics()
+  const heapBytes = Math.max(bytes - YOUNG_GENERATION_BYTES_MAX, bytes / 3)
+  return { heapBytes, containerBytes: process.constrainedMemory() }
+}
