@@ -31,6 +31,8 @@ export interface UserCode {
 export interface AsyncScope {
   /** Undefined if many calls share the scope. */
   readonly code: UserCode | undefined
+  /** True if the scope may have begun before promises were marked with their owners. */
+  readonly isUnmarked?: boolean
   /** Called outside every scope. */
   onStray(error: unknown): void
 }
@@ -42,6 +44,7 @@ export type StrayErrorListener = (stray: { readonly target: string; readonly err
 export function runInScope<Result>(scope: AsyncScope, code: () => Result): Result {
   const outer = supervision
   intercept()
+  markPromises()
   supervision = undefined
   try {
     return shared.storage.run(scope, code)
@@ -111,6 +114,7 @@ export function nameOf({ kind, type, key, member }: UserCode): UserCode {
 export function reportingScopeOf(code: UserCode | undefined, listener: StrayErrorListener): AsyncScope {
   return {
     code,
+    isUnmarked: shared.owners === undefined,
     onStray(cause) {
       if (code === undefined) namedMax = Infinity
       const target = code === undefined ? "a call" : `${code.type}/${code.member ?? code.kind}`
@@ -138,23 +142,35 @@ const print: StrayErrorListener = ({ error }) => console.error(error.message, er
 function intercept(): void {
   if (shared.isIntercepting) return
   shared.isIntercepting = true
-  // Node reports a rejection in the scope that has rejected the promise, which may be that of a shared socket.
-  const owners = new WeakMap<object, AsyncScope>()
-  promiseHooks.onInit((promise) => {
-    const scope = currentScope()
-    if (scope !== undefined) owners.set(promise, scope)
-  })
   const { process } = mainGlobal()
   const emit = Reflect.get(process, "emit")
   Reflect.set(process, "emit", function (this: unknown, ...args: Array<unknown>): boolean {
     const [event, error, origin] = args
     const isException = event === "uncaughtException" && origin !== "unhandledRejection"
     const scope =
-      event === "unhandledRejection" ? owners.get(Object(origin)) : isException ? currentScope() : undefined
+      event === "unhandledRejection" ? ownerOf(Object(origin)) : isException ? currentScope() : undefined
     if (scope === undefined) return Reflect.apply(emit, this, args)
     shared.storage.run(undefined, () => void Promise.resolve().then(() => scope.onStray(error)))
     return true
   })
+}
+
+/**
+ * Node reports a rejection in the scope that has rejected the promise, which may be that of a shared socket. So each
+ * promise is marked with its owner, once code that may do I/O has run. That costs a promise about 75 ns.
+ */
+function markPromises(): void {
+  if (shared.owners !== undefined) return
+  const owners = (shared.owners = new WeakMap())
+  promiseHooks.onInit((promise) => {
+    const scope = currentScope()
+    if (scope !== undefined) owners.set(promise, scope)
+  })
+}
+
+function ownerOf(rejected: object): AsyncScope | undefined {
+  const scope = currentScope()
+  return shared.owners?.get(rejected) ?? (scope?.isUnmarked === true ? scope : undefined)
 }
 
 interface Supervision {
@@ -173,6 +189,7 @@ let namedMax = 8
 interface SharedState {
   readonly storage: AsyncLocalStorage<AsyncScope | undefined>
   isIntercepting: boolean
+  owners?: WeakMap<object, AsyncScope>
 }
 
 const SHARED = Symbol.for("lockstep/async-scope")

@@ -64,7 +64,7 @@ it("repeats a failed effect with the same id, and prints each failure", async ()
   await using _ = client
   const run = await plan.send("down", { attempts: 3 })
   time.nowMs += 60_000
-  await expect(run.result()).rejects.toMatchObject({ code: "RangeError", data: "no line" })
+  await expect(run.result()).rejects.toMatchObject({ code: "RangeError", data: null })
   expect(down.mock.calls.map(([{ attempt }]) => attempt)).toEqual([1, 2, 3])
   expect(new Set(down.mock.calls.map(([{ id }]) => id)).size).toBe(1)
   expect(printed[2]).toMatch(

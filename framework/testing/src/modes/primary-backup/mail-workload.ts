@@ -104,9 +104,7 @@ export function checkMail(
   records: ReadonlyArray<CallRecord>,
   buried: ReadonlyArray<DeadLetter>,
 ): ReadonlyArray<string> {
-  const lost = new Set(
-    buried.flatMap(({ delivery }) => decode(delivery.message.args) as ReadonlyArray<unknown>),
-  ) // arguments are an array
+  const lost = new Set<unknown>(buried.flatMap(({ delivery }) => decode(delivery.message.args)))
   const calls = new Map(records.map(({ id, call }) => [id, call]))
   const [posted, received] = [new Map<string, string>(), new Map<string, string>()]
   const offices = new Map<string, Office>()
