@@ -1,4 +1,4 @@
-import { type Client, connect, createGroup, Forbidden, host, type Host } from "lockstep"
+import { type Client, connect, createGroup, Forbidden, host, type Host, httpProblemOf } from "lockstep"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { REPLICAS, startClosed } from "../../framework/cli/test/closed.ts"
 import { caughtUp } from "../groups/hosts.ts"
@@ -84,6 +84,27 @@ describe.each(FOUR_MODES)("a signed %s group", (_name, mode) => {
       expect(await shop.actor(Till, how).state()).toEqual([90, [10]])
     },
   )
+
+  it("rolls back a command that overflows the stack, even without rollback", async () => {
+    const till = shop.actor(Till, "overflow")
+    await till.debit(1, "")
+    const undone = { code: "RangeError", tookEffect: "no" }
+    expect(await errorOf(till.debit(10, "overflow"))).toMatchObject(undone)
+    const batch = [till.debit(2, ""), till.debit(10, "overflow"), till.debit(3, "")]
+    expect(await Promise.all(batch.map(errorOf))).toMatchObject([{ returned: 97 }, undone, { returned: 94 }])
+    expect(await till.state()).toEqual([94, [1, 2, 3]])
+  })
+
+  it("tells a class's own error codes from Lockstep's", async () => {
+    const till = shop.actor(Till, "codes")
+    for (const code of ["Overloaded", "Postponed", "Nondeterminism", "UnknownActor", "Stuck"]) {
+      const error = await errorOf(till.debit(1, `code ${code}`))
+      expect(error).toMatchObject({ _tag: "ActorError", code, isDefect: false })
+      expect(httpProblemOf(error)).toMatchObject({ status: 409, code, data: "mine" })
+    }
+    expect(await till.state()).toEqual([95, [1, 1, 1, 1, 1]])
+    expect(httpProblemOf(await errorOf(till.debit(1, "function")))).toMatchObject({ status: 500 })
+  })
 
   it("executes a failing command at most once under its idempotency key", async () => {
     for (const how of failures) {

@@ -30,7 +30,9 @@ export function tillIn(
       this.cents -= cents
       this.debits.push(cents)
       if (then === "refuse") throw new ActorError("Declined")
+      if (then.startsWith("code ")) throw new ActorError(then.slice(5), "mine")
       if (then === "crash") throw new RangeError("a bug")
+      if (then === "overflow") return this.debit(cents, then)
       if (then === "log") return process.uptime()
       if (then === "promise") return Promise.resolve()
       if (then === "function") return () => cents

@@ -296,7 +296,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     name: "rollback-skipped",
     bug: "a failed command keeps its changes although its class requires rollback",
     file: "actor/src/call-runner.ts",
-    find: "this.#rollBack(definition, resident, undo)",
+    find: "this.#replay(resident, actorFromState(definition, undo.state), undo.calls)",
     replace: "",
     seed: 4,
     seedsMax: 100,

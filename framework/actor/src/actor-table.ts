@@ -145,6 +145,7 @@ export class ActorTable {
           seq,
           error: `the actor's state cannot be stored in a checkpoint unchanged. Lockstep tried to convert the state to plain data; if the conversion failed, the actor now refuses all calls. Cause: ${message}`,
         }),
+      () => this.#runner.journal.clear(),
     ))
   }
 

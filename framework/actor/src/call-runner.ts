@@ -12,11 +12,11 @@ import type { ActorDefinition } from "./actor-class.ts"
 import { determinismGuard } from "./guard.ts"
 import type { ActorMethodInvoker } from "./invoker.ts"
 import { ModuleVariableTracker } from "./module-state.ts"
-import { ResidentActor, undoLogOf } from "./resident-actor.ts"
+import { JournalMark, ResidentActor, undoLogOf } from "./resident-actor.ts"
 import { actorFromState, encodedStateOf } from "./row.ts"
-import type { UndoLog } from "./undo-log.ts"
 import type { CalledMethod } from "./admission.ts"
 import { runUserCode, UserCodeFailure, type UserCodeSite } from "./user-code.ts"
+import { CallJournal } from "./call-journal.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -34,6 +34,7 @@ export type Determinism = "guarded" | "checked"
 
 /** Runs constructors and methods at a state machine. Rolls back failed commands, and checks for determinism. */
 export class CallRunner {
+  readonly journal = new CallJournal()
   readonly #invoker: ActorMethodInvoker
   readonly #checked: boolean
   readonly #moduleState: ModuleVariableTracker | undefined
@@ -92,7 +93,7 @@ export class CallRunner {
         "Nondeterminism",
         `two new actors like ${name} differ: ${HIDDEN_INPUT_HINT}`,
       )
-    else return new ResidentActor(residents, key, instance)
+    else return new ResidentActor(residents, key, instance, JournalMark.New)
     return undefined
   }
 
@@ -108,8 +109,12 @@ export class CallRunner {
     if (this.#checked) return this.#executeTwice(writer, target, resident, command, args, position)
     if (target.definition.onError === "rollback")
       return this.#executeAtomically(writer, target, resident, command, args, position)
+    this.journal.record(target, resident, command, position)
     this.#invoker.run(writer, target, resident, args, position)
-    return true
+    if (!this.#invoker.hasOverflowed) return true
+    const { actor, calls } = this.journal.rewind(target.definition, resident)
+    this.#replay(resident, actor, calls)
+    return false
   }
 
   /**
@@ -132,25 +137,29 @@ export class CallRunner {
     }
     const { definition, member } = target
     this.#invoker.run(writer, target, resident, args, position)
-    if (isSuccessOutcomeAtOffset(writer, start) || member.kind === "query") {
+    if (
+      isSuccessOutcomeAtOffset(writer, start) ||
+      (member.kind === "query" && !this.#invoker.hasOverflowed)
+    ) {
       // Record queries too: one may change the actor undetected, and replicas start their undo logs at
       // different calls.
       undo.calls.push({ method: target, command, position: { ...position } })
       return true
     }
-    this.#rollBack(definition, resident, undo)
+    this.#replay(resident, actorFromState(definition, undo.state), undo.calls)
+    undo.expire()
     return false
   }
 
-  #rollBack(definition: ActorDefinition, resident: ResidentActor, undo: UndoLog<ExecutedCall>): void {
-    resident.actor = actorFromState(definition, undo.state)
+  /** Replaces the actor with an earlier instance, and repeats the calls that have run since. */
+  #replay(resident: ResidentActor, earlier: object, calls: ReadonlyArray<ExecutedCall>): void {
+    resident.actor = earlier
     determinismGuard.withoutConsole(() => {
-      for (const { method, command, position } of undo.calls) {
+      for (const { method, command, position } of calls) {
         discarded.reset()
         this.#invoker.rerun(discarded, method, resident, command, position)
       }
     })
-    undo.expire()
   }
 
   /**
@@ -181,7 +190,7 @@ export class CallRunner {
     resident.lastState = before
     this.#invoker.run(writer, target, resident, args, position)
     const isAtomic = target.definition.onError === "rollback" && target.member.kind === "command"
-    if (isAtomic && !isSuccessOutcomeAtOffset(writer, start)) {
+    if (this.#invoker.hasOverflowed || (isAtomic && !isSuccessOutcomeAtOffset(writer, start))) {
       resident.actor = actorFromState(target.definition, before)
       return false
     }

@@ -1,7 +1,7 @@
 import { decode, encode, encodeState, invariant, Unsupported, ownBytes } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
 import { isDeletedRow } from "./deletion.ts"
-import type { ResidentActor } from "./resident-actor.ts"
+import { JournalMark, type ResidentActor } from "./resident-actor.ts"
 import {
   type ActorRow,
   EncodedActor,
@@ -40,12 +40,15 @@ export class ChangeTracker {
   #saved: Array<ActorRow> = []
   #markedSeq = 0
   #loaded = 0
+  readonly #onMarked: () => void
 
   constructor(
     definitions: Iterable<ActorDefinition>,
     onTaken: (resident: ResidentActor, bytes: number, seq: number) => void,
     onUnsupported: (type: string, resident: ResidentActor, seq: number, problem: Unsupported) => void,
+    onMarked: () => void,
   ) {
+    this.#onMarked = onMarked
     this.#types = new Map(
       [...definitions].map((definition) => [definition.type, { definition, since: [], owed: [] }]),
     )
@@ -101,6 +104,7 @@ export class ChangeTracker {
       this.owed === 0,
       "a new checkpoint must not start until take() has returned every actor row of the previous checkpoint",
     )
+    this.#onMarked()
     this.#markedSeq = seq
     this.#loaded = 0
     for (const touched of this.#types.values()) {
@@ -148,6 +152,7 @@ export class ChangeTracker {
     const { key, actor } = resident
     resident.change = "none"
     resident.undo = undefined
+    resident.lastCall = JournalMark.None
     const row = actor instanceof EncodedActor ? actor.bytes : encodeActorRow(definition.version, resident)
     const bytes = row instanceof Unsupported ? this.#repair(definition, resident, row) : row
     resident.checkpointSeq = this.#markedSeq

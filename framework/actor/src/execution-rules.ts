@@ -19,6 +19,8 @@ export interface ExecutionRules {
   readonly remembersKeptChanges: boolean
   /** Whether a full backlog also refuses the repetition of an executed command. */
   readonly backlogRefusesRepetitions: boolean
+  /** Whether a stack overflow undoes the call, whatever `onError` says. */
+  readonly undoesOverflows: boolean
   /** Whether a method may use `Date`, `Math.random`, and the default time zone and locale. */
   readonly hasAmbient: boolean
 }
@@ -54,6 +56,7 @@ const RULES_2: ExecutionRules = {
   remembersKeptChanges: false,
   backlogRefusesRepetitions: true,
   hasAmbient: false,
+  undoesOverflows: false,
 }
 
 const RULES_3: ExecutionRules = {
@@ -64,6 +67,7 @@ const RULES_3: ExecutionRules = {
   remembersKeptChanges: true,
   backlogRefusesRepetitions: true,
   hasAmbient: false,
+  undoesOverflows: false,
 }
 
 /** The rules of `SEMANTICS_VERSION`, and of the modes in which one replica executes a command. */
@@ -71,6 +75,7 @@ export const CURRENT_RULES: ExecutionRules = {
   ...RULES_3,
   backlogRefusesRepetitions: false,
   hasAmbient: true,
+  undoesOverflows: true,
 }
 
 /**
@@ -79,6 +84,10 @@ export const CURRENT_RULES: ExecutionRules = {
  */
 export interface WorkflowRules {
   readonly version: number
+  /** Whether a stack overflow fails the run, whatever another branch catches. */
+  readonly failsOnOverflow: boolean
+  /** Whether the run's end tells Lockstep's failures from the errors of user code that have the same code. */
+  readonly separatesErrorCodes: boolean
   /** Whether the code may use `Date`, `Math.random`, and the default time zone and locale. */
   readonly hasAmbient: boolean
   /** Whether an effect's first claim marks its start, so that the runner's silence from then on is a failure. */
@@ -89,5 +98,17 @@ export function workflowRulesOf(semantics: number): WorkflowRules {
   return semantics <= 3 ? WORKFLOW_RULES_3 : CURRENT_WORKFLOW_RULES
 }
 
-const WORKFLOW_RULES_3: WorkflowRules = { version: 3, hasAmbient: false, countsStartedAttempts: false }
-const CURRENT_WORKFLOW_RULES: WorkflowRules = { version: 4, hasAmbient: true, countsStartedAttempts: true }
+const WORKFLOW_RULES_3: WorkflowRules = {
+  version: 3,
+  hasAmbient: false,
+  failsOnOverflow: false,
+  separatesErrorCodes: false,
+  countsStartedAttempts: false,
+}
+const CURRENT_WORKFLOW_RULES: WorkflowRules = {
+  version: 4,
+  hasAmbient: true,
+  failsOnOverflow: true,
+  separatesErrorCodes: true,
+  countsStartedAttempts: true,
+}

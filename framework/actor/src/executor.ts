@@ -55,6 +55,7 @@ import {
   type AsyncScope,
   type StrayErrorListener,
 } from "./async-scope.ts"
+import { isStackOverflow } from "./stack-overflow.ts"
 
 /** An outcome buffer that grew beyond this size is not reused. */
 const SPARE_BYTES_MAX = 1024 * 1024
@@ -82,6 +83,8 @@ export class Executor {
   readonly #site = new UnguardedMethodSite()
   /** The methods that have returned a promise, whether or not they are declared `async`. */
   readonly #returningPromises = new Set<ActorMethod>()
+  /** The methods that have overflowed the stack. Each of their calls gets a savepoint. */
+  readonly #overflowing = new Set<ActorMethod>()
   /** Decoded actors as their last execution left them, by actor id. */
   readonly #cache: ApproximateLruCache<string, CachedActor>
   /**
@@ -219,7 +222,8 @@ export class Executor {
       return undefined
     }
     const restore =
-      (definition.onError === "rollback" || backlog !== undefined) && member.kind === "command"
+      ((definition.onError === "rollback" || backlog !== undefined) && member.kind === "command") ||
+      (this.#overflowing.size > 0 && this.#overflowing.has(member))
         ? job.savepoints.take(definition, actor, loaded.hasRun === true ? undefined : loaded.row)
         : undefined
     if (restore instanceof Unsupported) return refuse("StateUnsupported", restore.message)
@@ -313,12 +317,31 @@ export class Executor {
   #fail(running: RunningCommand, error: unknown): void {
     const { context, outcomes, type, member, job, index, keyed, observation } = running
     context?.end()
-    if (outcomes.threw(error) === "uncaught") {
+    const hasOverflowed = isStackOverflow(error)
+    if (outcomes.threw(hasOverflowed ? new RangeError() : error) === "uncaught") {
       this.#options.onUncaught({ target: `${type}/${member.name}`, seq: 0, error })
       const command = executedCommandOf(job.execution, index, keyed)
       outlet.report(() => this.#options.observer?.threw?.(command, error, observation))
     }
-    this.#settle(running)
+    if (hasOverflowed) this.#overflowing.add(member)
+    this.#settle(
+      hasOverflowed
+        ? { ...running, hasOverflowed, restore: running.restore ?? (() => this.#reload(running)) }
+        : running,
+    )
+  }
+
+  /**
+   * Returns the actor as the request has supplied it, to undo a command that has no savepoint. That also undoes the
+   * batch's earlier commands on the actor, which cannot be repeated because they may have done I/O.
+   */
+  #reload({ job, index, loaded }: RunningCommand): object {
+    const { actors, commands, writer } = job.execution
+    const { actor } = commands[index] as CommandToExecute // the command has run
+    if (loaded.isWritten === true) undoCommandsOf(job, actor, "StateUnsupported", UNDONE_BY_OVERFLOW, index)
+    const unused = { hasRun: false, isWritten: false, isDeleted: false, answered: undefined }
+    Object.assign(loaded, unused, this.#load(actors[actor] as ActorToExecute, writer)) // the command names it
+    return loaded.actor as object // it has been loaded before
   }
 
   /**
@@ -329,11 +352,14 @@ export class Executor {
   #settle(running: RunningCommand): void {
     const { type, member, loaded, keyed, restore, outcomes, observation, lap } = running
     const actions = running.context?.takeActions() ?? NO_ACTIONS
-    const refusal = restore && backlogRefusalAfter(running, actions)
+    const refusal = restore && member.kind === "command" ? backlogRefusalAfter(running, actions) : undefined
     const isUndone =
       restore !== undefined &&
       (refusal !== undefined ||
-        (loaded.definition?.onError === "rollback" && !isSuccessOutcome(outcomes.last)))
+        running.hasOverflowed === true ||
+        (loaded.definition?.onError === "rollback" &&
+          member.kind === "command" &&
+          !isSuccessOutcome(outcomes.last)))
     if (!isUndone) {
       if (loaded.actor !== undefined) this.#options.state?.endCall?.(loaded.actor, member.kind)
       loaded.hasRun = true
@@ -548,8 +574,9 @@ interface RunningCommand {
   readonly loaded: LoadedActor
   /** The call's idempotency key and related data. Undefined if the call has no idempotency key. */
   readonly keyed: IdempotentCall | undefined
-  /** Restores the actor's state from before this command. Set only if the class has `onError: "rollback"`. */
+  /** Restores the actor's state from before this command. Set only if the command may have to be undone. */
   readonly restore: RestoreActor | undefined
+  readonly hasOverflowed?: boolean
   readonly context: SingleReplicaActorContext | undefined
   readonly outcomes: OutcomeBuffer
   readonly observation: CommandTraceHandle | undefined
@@ -583,10 +610,19 @@ interface LoadedActor {
   readonly cached: CachedActor | undefined
 }
 
-/** Replaces the outcomes of all calls to one actor with a refusal, and discards their actions. */
-function undoCommandsOf(job: Job, actor: number, reason: RefusalReason, detail: string): undefined {
+const UNDONE_BY_OVERFLOW =
+  "a later call in the same request batch overflowed the stack, so the batch's commands on this actor were rolled back. Call again"
+
+/** Replaces the outcomes of one actor's calls before `end` with a refusal, and discards their actions. */
+function undoCommandsOf(
+  job: Job,
+  actor: number,
+  reason: RefusalReason,
+  detail: string,
+  end = Infinity,
+): undefined {
   for (const [i, command] of job.execution.commands.entries()) {
-    if (command.actor !== actor) continue
+    if (command.actor !== actor || i >= end) continue
     job.outcomes.undo(i, reason, detail)
     if (job.actions !== undefined) job.actions[i] = undefined
   }

@@ -26,6 +26,7 @@ import {
   type UserCodeKind,
   type UserCodeSite,
 } from "./user-code.ts"
+import { isStackOverflow } from "./stack-overflow.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -40,6 +41,8 @@ export interface UncaughtError {
 export class ActorMethodInvoker {
   /** The actions of the last run. */
   actions: ReadonlyArray<Action> = NO_ACTIONS
+  /** Whether the last run ended in a stack overflow that its rules undo. Its changes differ between replicas. */
+  hasOverflowed = false
   readonly #admission: Admission
   readonly #context: CommandContext
   readonly #site: MethodSite
@@ -60,6 +63,7 @@ export class ActorMethodInvoker {
     position: CommandPosition,
   ): void {
     const start = writer.length
+    this.hasOverflowed = false
     this.#call(writer, method, resident, args, position)
     const size = writer.length - start
     if (size <= RESULT_BYTES_MAX) return
@@ -93,7 +97,9 @@ export class ActorMethodInvoker {
     position: CommandPosition,
     { error, violation }: UserCodeFailure,
   ): void {
-    if (violation === undefined) return this.#writeError(writer, method, key, position, error)
+    // Only some replicas may have reached the violation before their stack was full.
+    if (violation === undefined || (method.rules.undoesOverflows && isStackOverflow(error)))
+      return this.#writeError(writer, method, key, position, error)
     writeRefusedOutcome(writer, "Nondeterminism", violation.message)
     this.#reportError(method, key, position, violation)
   }
@@ -105,7 +111,9 @@ export class ActorMethodInvoker {
     position: CommandPosition,
     error: unknown,
   ): void {
-    if (writeOutcomeForError(writer, error) === "uncaught") this.#reportError(method, key, position, error)
+    this.hasOverflowed = method.rules.undoesOverflows && isStackOverflow(error)
+    if (writeOutcomeForError(writer, this.hasOverflowed ? new RangeError() : error) === "uncaught")
+      this.#reportError(method, key, position, error)
   }
 
   #reportError(method: CalledMethod, key: string, position: CommandPosition, error: unknown): void {

@@ -4,6 +4,9 @@ import type { IdempotencyCache } from "./idempotency.ts"
 import { encodedStateOf } from "./row.ts"
 import { UndoLog } from "./undo-log.ts"
 
+/** The values of `lastCall` for an actor without a chain: it is stored, just constructed, or just rolled back. */
+export const JournalMark = { None: -1, New: -2, Broken: -3 } as const
+
 /** An actor in memory, with its bookkeeping for checkpoints, idempotency and rollback. */
 export class ResidentActor {
   /** The map that contains this actor under its key. */
@@ -35,11 +38,19 @@ export class ResidentActor {
    * `onError: "rollback"`. Discarded whenever the actor is encoded for a checkpoint.
    */
   undo: UndoLog<ExecutedCall> | undefined = undefined
+  /** The address of the actor's latest call in the `CallJournal`, or a `JournalMark`. */
+  lastCall: number
 
-  constructor(home: Map<string, ResidentActor>, key: string, actor: object) {
+  constructor(
+    home: Map<string, ResidentActor>,
+    key: string,
+    actor: object,
+    lastCall: number = JournalMark.None,
+  ) {
     this.home = home
     this.key = copyString(key) // a sliced string would retain the whole log entry
     this.actor = actor
+    this.lastCall = lastCall
   }
 
   /** Undoes the last command, given an instance with the state from before it. */
@@ -47,6 +58,7 @@ export class ResidentActor {
     this.actor = actor
     this.lastState = undefined
     this.undo = undefined
+    this.lastCall = JournalMark.Broken
   }
 
   /** Replaces this actor's state with that of `other`, and keeps its place in checkpoints. Returns this actor. */
@@ -55,6 +67,7 @@ export class ResidentActor {
     this.answers = other.answers
     this.lastState = other.lastState
     this.undo = other.undo
+    this.lastCall = other.lastCall
     return this
   }
 }

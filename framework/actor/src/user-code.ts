@@ -25,7 +25,8 @@ export interface UserCodeSite extends UserCode {
 
 /**
  * Calls `code` with the given arguments. This is the only way into user code, in every mode. Returns a
- * {@link UserCodeFailure} if the code throws or breaks a rule of determinism, and otherwise allocates only an asynchronous scope, if the call gets one.
+ * {@link UserCodeFailure} if the code throws or breaks a rule of determinism. Otherwise it allocates only an
+ * asynchronous scope, if the call gets one.
  */
 export function runUserCode<Result, A = void, B = void, C = void>(
   site: UserCodeSite,
@@ -49,7 +50,8 @@ export function runUserCode<Result, A = void, B = void, C = void>(
   shared.site = outer
   if (scope !== undefined) leaveScope(scope)
   const violation = isDeterministic ? determinismGuard.leave() : undefined
-  return violation === undefined ? result : new UserCodeFailure(violation, violation)
+  if (violation === undefined) return result
+  return new UserCodeFailure(UserCodeFailure.is(result) ? result.error : violation, violation)
 }
 
 /** The result of user code that has thrown, or has broken a rule of determinism. */
@@ -68,7 +70,7 @@ export class UserCodeFailure {
     return typeof result === "object" && result !== null && #error in result
   }
 
-  /** The violation, or else the value that the code threw. */
+  /** The value that the code threw. If it threw nothing, its violation. */
   get error(): unknown {
     return this.#error
   }

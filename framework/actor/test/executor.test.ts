@@ -65,6 +65,12 @@ class Shelf {
     return new Uint8Array(bytes)
   }
 
+  @Command()
+  pile(): void {
+    this.items.push("more")
+    this.pile()
+  }
+
   @Query()
   count(): number {
     return this.items.length
@@ -372,4 +378,38 @@ describe("an executor with a CRDT adapter", () => {
     const outcomes = [spoilt, greedy].flatMap((executed) => decodeOutcomes(executed.outcomes, 1))
     expect(outcomes).toMatchObject([{ reason: "StateUnsupported" }, { reason: "QueryChangedState" }])
   })
+})
+
+it("undoes a batch's earlier commands on the actor for a method's first overflow, and only itself later", async () => {
+  const { executor } = stage()
+  const commands = [
+    { actor: 0, member: "put", args: encode(["first"]), trace: undefined },
+    { actor: 1, member: "put", args: encode(["other"]), trace: undefined },
+    { actor: 0, member: "pile", args: encode([]), trace: undefined },
+    { actor: 0, member: "count", args: encode([]), trace: undefined },
+  ]
+  const actors = ["a", "b"].map((key) => ({ type: "Shelf", key, id: key, row: undefined }))
+  const batch = {
+    token: 1,
+    client: "c",
+    session: 1,
+    number: 1,
+    actors,
+    commands,
+    room: ROOM,
+    kind: "command",
+  } as const
+  const run = async () => {
+    const { outcomes, rows } = await new Promise<ExecutionResult>((resolve) => executor.run(batch, resolve))
+    return [...decodeOutcomes(outcomes, commands.length), rows.map((row) => row !== undefined)]
+  }
+  const [put, overflow] = [{ _tag: "Returned" }, { code: "RangeError" }]
+  expect(await run()).toMatchObject([
+    { reason: "StateUnsupported" },
+    put,
+    overflow,
+    { value: 0 },
+    [false, true],
+  ])
+  expect(await run()).toMatchObject([put, put, overflow, { value: 1 }, [true, true]])
 })

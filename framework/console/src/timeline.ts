@@ -44,11 +44,17 @@ function percentOf(part: number): string {
   return `${(100 * part).toFixed(2)}%`
 }
 
-function styleOf({ kind, isUndo, endedMs, error }: RunStep): string {
+function styleOf(step: RunStep): string {
+  const { kind, isUndo, endedMs, error } = step
   const colour = isUndo ? "undo" : kind === "sleep" || kind === "until" ? "second" : "first"
   if (endedMs === undefined) return `${colour} open`
   if (error === undefined) return colour
-  return error === "Cancelled" ? "muted" : "alarm"
+  return isCancelled(step) ? "muted" : "alarm"
+}
+
+/** A call cannot be cancelled, so its method has thrown that code. */
+function isCancelled({ kind, error }: RunStep): boolean {
+  return error === "Cancelled" && kind !== "call"
 }
 
 function marksOf(step: RunStep): Content {
@@ -57,7 +63,7 @@ function marksOf(step: RunStep): Content {
     isUndo && [badge("undo", "warn"), " "],
     endedMs === undefined
       ? [badge("waiting", "accent"), " ", progressOf(step)]
-      : error !== undefined && badge(error, error === "Cancelled" ? "plain" : "bad"),
+      : error !== undefined && badge(error, isCancelled(step) ? "plain" : "bad"),
   ]
 }
 

@@ -289,6 +289,8 @@ interface ActorErrorOptions<Code, Data> {
    * that the command left no changes.
    */
   readonly tookEffect?: "yes" | "no"
+  /** Lockstep sets this when it fails a call for a defect of the class. Default: false. */
+  readonly isDefect?: boolean
 }
 
 /**
@@ -328,6 +330,11 @@ export class ActorError<Code extends string = string, Data = unknown> extends Lo
   readonly code: Code
   /** Plain data that describes the failure. */
   readonly data: Data
+  /**
+   * True if Lockstep has failed the call for a defect of the class, such as `Nondeterminism`. False for an error that
+   * the class has thrown, whatever its code.
+   */
+  readonly isDefect: boolean
 
   constructor(error: ActorErrorOptions<Code, Data>)
   constructor(code: Code, data?: Data)
@@ -337,6 +344,7 @@ export class ActorError<Code extends string = string, Data = unknown> extends Lo
     super(given.message ?? given.code)
     this.tookEffect = given.tookEffect ?? "yes"
     this.code = given.code
+    this.isDefect = given.isDefect ?? false
     this.data = given.data as Data // undefined for errors without data
   }
 }

@@ -95,6 +95,8 @@ export {
   downgradeOutcomeForOldClient,
   encodeRefusedOutcome,
   isOutcomeOfExecutedCommand,
+  isDefect,
+  refusalReasonOf,
   isSuccessOutcome,
   isSuccessOutcomeAtOffset,
   markOutcomeRolledBack,

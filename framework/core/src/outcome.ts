@@ -41,6 +41,20 @@ const REFUSALS = [
 
 export type RefusalReason = (typeof REFUSALS)[number]
 
+const DEFECTS: ReadonlySet<RefusalReason> = new Set([
+  "ResultUnsupported",
+  "ResultTooLarge",
+  "StateUnsupported",
+  "QueryChangedState",
+  "Nondeterminism",
+  "AsyncCommand",
+])
+
+/** Whether a refusal reports a defect of the class. Never pass the code of a thrown error, which user code chooses. */
+export function isDefect(reason: RefusalReason): boolean {
+  return DEFECTS.has(reason)
+}
+
 /**
  * Writes the outcome of a command that returned `value`. If the value cannot be encoded, writes nothing and
  * throws `Unsupported`.
@@ -113,12 +127,17 @@ export function isSuccessOutcome(bytes: Uint8Array): boolean {
   return bytes[0] === Kind.Returned
 }
 
+/** Returns the reason of an encoded refusal that was not rolled back. A thrown error has none, whatever its code. */
+export function refusalReasonOf(bytes: Uint8Array): RefusalReason | undefined {
+  return bytes[0] === Kind.Refused ? REFUSALS[bytes[1] ?? 0] : undefined
+}
+
 /**
  * Whether an encoded outcome belongs to a command that ran to completion, even if its result was too large or
  * could not be encoded.
  */
 export function isOutcomeOfExecutedCommand(bytes: Uint8Array): boolean {
-  const reason = bytes[0] === Kind.Refused ? REFUSALS[bytes[1] ?? 0] : undefined
+  const reason = refusalReasonOf(bytes)
   return reason === undefined || reason === "ResultTooLarge" || reason === "ResultUnsupported"
 }
 

@@ -137,16 +137,6 @@ const KINDS: Readonly<Record<string, ProblemKind>> = {
   },
 }
 
-/** The codes with which Lockstep reports a defect of the class. Their data is a string. */
-const DEFECT_CODES: ReadonlySet<string> = new Set([
-  "Nondeterminism",
-  "AsyncCommand",
-  "ResultTooLarge",
-  "ResultUnsupported",
-  "StateUnsupported",
-  "QueryChangedState",
-])
-
 /** Avoids `instanceof`, because Jest gives its tests another `Error` than Node's own modules have. */
 function isTaggedError(error: unknown): error is Error & { readonly _tag: string } {
   return (
@@ -167,10 +157,10 @@ function detailOf(error: Error, name: string): string {
 function problemNameOf(error: Error, tag: string): string {
   if (tag === "Overloaded") return "callsPerSecond" in error ? "RateLimited" : tag
   if (tag === "ActorError") {
-    const { code, data } = error as ActorError // by its tag
+    const { code, data, isDefect } = error as ActorError // by its tag
     // An unexpected exception arrives as its name, with null as data.
     const isException = data === null && /(?:Error|Exception|^Unsupported)$/.test(code)
-    return isException || DEFECT_CODES.has(code) ? "ActorFailed" : tag
+    return isException || isDefect ? "ActorFailed" : tag
   }
   // Replicas vote on this text, so it never changes. The outcome has no other mark.
   const isReuse =

@@ -61,7 +61,7 @@ export interface RunStatus {
   /** The result of a completed run. */
   readonly result?: unknown
   /** The error of a run that has ended otherwise. */
-  readonly error?: { readonly code: string; readonly data: unknown }
+  readonly error?: { readonly code: string; readonly data: unknown; readonly isDefect?: boolean }
   /** The reason why the run is suspended. */
   readonly mismatch?: string
 }

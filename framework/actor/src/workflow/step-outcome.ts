@@ -5,6 +5,8 @@ import {
   isSuccessOutcome,
   markOutcomeRolledBack,
   type Outcome,
+  isDefect,
+  encodeRefusedOutcome,
   writeThrownErrorOutcome,
 } from "@lockstep/core"
 import { MESSAGE_BYTES_MAX } from "../messaging.ts"
@@ -59,7 +61,15 @@ export function decodeSettled(
   const [code, data] =
     outcome._tag === "Threw" ? [outcome.code, outcome.data] : [outcome.reason, outcome.detail]
   const isKept = outcome.isUndone !== true && (outcome._tag === "Threw" || KEEPS_CHANGES.has(outcome.reason))
-  return { error: stepError(code, data, isKept ? "yes" : "no") }
+  const isRefused = outcome._tag === "Refused"
+  const error = errorOf({
+    code,
+    data,
+    tookEffect: isKept ? "yes" : "no",
+    isDefect: isRefused && isDefect(outcome.reason),
+  })
+  if (isRefused) engineErrors.add(error)
+  return { error }
 }
 
 /** The refusals that follow an execution, whose changes stay unless the class rolls them back. */
@@ -70,13 +80,36 @@ const KEEPS_CHANGES: ReadonlySet<string> = new Set([
   "AsyncCommand",
 ])
 
-export function stepError(code: string, data: unknown, tookEffect: "yes" | "no" = "no"): ActorError {
-  return new ActorError({
-    code,
-    data,
-    tookEffect,
-    message: typeof data === "string" ? `${code}: ${data}` : code,
-  })
+const engineErrors = new WeakSet<object>()
+
+/** Returns an error of the engine itself, to be thrown into a workflow. */
+export function stepError(code: string, data: unknown): ActorError {
+  const error = errorOf({ code, data, tookEffect: "no", isDefect: code === "Nondeterminism" })
+  engineErrors.add(error)
+  return error
+}
+
+/** Whether the engine or a refusal has caused the error. User code can throw the same codes. */
+export function isEngineError(error: unknown): boolean {
+  return typeof error === "object" && error !== null && engineErrors.has(error)
+}
+
+/**
+ * Encodes a run's failure by an engine error as a refusal if it is a defect, so that its caller can tell it from user
+ * code's error. Only these refusals also say that the run has had effects, and fit into a history.
+ */
+export function markDefect(failure: Uint8Array): Uint8Array {
+  const [outcome] = decodeOutcomes(failure, 1)
+  if (outcome?._tag !== "Threw" || typeof outcome.data !== "string") return failure
+  const reason = (["Nondeterminism", "AsyncCommand", "ResultUnsupported"] as const).find(
+    (one) => one === outcome.code,
+  )
+  return reason === undefined ? failure : encodeRefusedOutcome(reason, outcome.data)
+}
+
+function errorOf(fields: Pick<ActorError, "code" | "data" | "tookEffect" | "isDefect">): ActorError {
+  const { code, data } = fields
+  return new ActorError({ ...fields, message: typeof data === "string" ? `${code}: ${data}` : code })
 }
 
 function isTooLargeRefusal(bytes: Uint8Array): boolean {

@@ -6,7 +6,14 @@ import { ignoreRejection, isThenable } from "../promise.ts"
 import { callMethod } from "../rehydrate.ts"
 import { createActorView } from "./actor-view.ts"
 import { type ContextHost, isGenerator, type RunIdentity, StepFactory } from "./step-factory.ts"
-import { decodeSettled, encodeSettled, type Settled, stepError } from "./step-outcome.ts"
+import {
+  decodeSettled,
+  encodeSettled,
+  isEngineError,
+  markDefect,
+  type Settled,
+  stepError,
+} from "./step-outcome.ts"
 import { Branch, cancellation, Parallel, type RecordedStep, Task, TaskRequest } from "./task.ts"
 import type { Steps } from "./workflow-context.ts"
 import { runUserCode, UserCodeFailure, type UserCodeSite } from "../user-code.ts"
@@ -14,6 +21,7 @@ import { type AsyncScope, currentScope } from "../async-scope.ts"
 import type { WorkflowRules } from "../execution-rules.ts"
 import type { Ambient } from "../guard.ts"
 import { RandomStream } from "../random-stream.ts"
+import { isStackOverflow } from "../stack-overflow.ts"
 
 // Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -22,6 +30,7 @@ export const HISTORY_BYTES_MAX = 4 * 1024 * 1024
 /** The size with which a step counts, besides its target and its result. */
 const STEP_OVERHEAD_BYTES = 40
 const REPLAYED_STEPS_MAX = 200
+const OVERFLOW_COMPENSATIONS_MAX = 100
 
 /** A decision of a workflow's code. A replay must make the same `Begin` and `Abort` decisions. */
 export type ExecutionOutput =
@@ -280,12 +289,26 @@ export class WorkflowExecution implements ContextHost {
     site: UserCodeSite,
     run: () => Value,
   ): { readonly value: Value } | { readonly error: unknown } {
+    const compensationCount = this.#compensations.length
     const value = runUserCode(site, run)
     if (!UserCodeFailure.is(value)) return { value }
     const { error, violation } = value
+    if (this.rules.failsOnOverflow && isStackOverflow(error))
+      return this.#overflowed(error, compensationCount)
     if (violation === undefined) return { error }
     const failure = { error: stepError("Nondeterminism", `${violation.message}. Do I/O in context.run()`) }
     this.#outputs.push({ _tag: "Threw", error: violation }) // its stack names the file and line
+    if (this.#isInBody) this.#break(failure)
+    return failure
+  }
+
+  /**
+   * The depth of an overflow differs between replicas, and so does what the code has done until then. The run
+   * therefore fails, and keeps only the first compensations of that code, which every replica has reached.
+   */
+  #overflowed(cause: unknown, compensationCount: number): { readonly error: unknown } {
+    const failure = { error: new RangeError("the workflow's code overflowed the stack", { cause }) }
+    this.#compensations.splice(compensationCount + OVERFLOW_COMPENSATIONS_MAX)
     if (this.#isInBody) this.#break(failure)
     return failure
   }
@@ -340,8 +363,18 @@ export class WorkflowExecution implements ContextHost {
     const decoded = decodeSettled(outcome)
     if ("value" in decoded) return void (this.ending = { state: "completed", outcome })
     this.#reportIfBug(result)
-    const isCancelled = this.#isCancelRequested && decoded.error.code === "Cancelled"
-    this.#failure = isCancelled ? { state: "cancelled", outcome: CANCELLED } : { state: "failed", outcome }
+    const error = "error" in result ? result.error : undefined
+    const { separatesErrorCodes } = this.rules
+    const isCancelled =
+      this.#isCancelRequested &&
+      decoded.error.code === "Cancelled" &&
+      (!separatesErrorCodes || isEngineError(error))
+    this.#failure = isCancelled
+      ? { state: "cancelled", outcome: CANCELLED }
+      : {
+          state: "failed",
+          outcome: separatesErrorCodes && isEngineError(error) ? markDefect(outcome) : outcome,
+        }
     this.#compensateNext()
   }
 
@@ -360,7 +393,7 @@ export class WorkflowExecution implements ContextHost {
   #reportIfBug(result: Settled): void {
     if (!("error" in result)) return
     const { error } = result
-    if (!(error instanceof ActorError) || BUG_CODES.has(error.code))
+    if (!(error instanceof ActorError) || (isEngineError(error) && BUG_CODES.has(error.code)))
       this.#outputs.push({ _tag: "Threw", error })
   }
 }

@@ -1,5 +1,5 @@
 import { defineActor, Replicated, type Steps, Workflow, type WorkflowContext } from "@lockstep/actor"
-import type { ActorError, Mode } from "@lockstep/core"
+import { ActorError, type Mode } from "@lockstep/core"
 import { primaryBackup } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
 import { mode } from "../messaging/agent.ts"
@@ -257,5 +257,53 @@ describe("too many open runs", () => {
     world.advance(5000)
     expect(world.status(id)).toMatchObject({ state: "failed", error: { code: "Backlogged" } })
     expect(world.near.outbox.runs.openCount).toBe(0)
+  })
+})
+
+it("fails a run that overflows the stack, whatever its other code catches, and compensates alike everywhere", () => {
+  const world = new FlowWorld({
+    *main(context) {
+      const descend = (): number => {
+        context.undo(context.all([]))
+        return descend() + 1
+      }
+      function* branch(): Steps<unknown> {
+        context.undo(near(context).note("undone"))
+        return yield* context.sleep(descend())
+      }
+      return yield* codeOf(context.all([branch()]))
+    },
+  })
+  expect(world.status(world.start())).toMatchObject({ state: "failed", error: { code: "RangeError" } })
+  expect(world.notes()).toEqual(["undone"])
+})
+
+describe("a workflow's own error code is not read as Lockstep's:", () => {
+  it("Cancelled after a cancellation fails the run, and keeps its data", () => {
+    const world = new FlowWorld({
+      *main(context) {
+        yield* codeOf(context.sleep(1000))
+        yield* near(context).fail("Cancelled")
+      },
+    })
+    const id = world.start()
+    world.cancel(id)
+    expect(world.status(id)).toMatchObject({
+      state: "failed",
+      error: { code: "Cancelled", data: { amount: 5n } },
+    })
+  })
+
+  it("Nondeterminism is no defect", () => {
+    const world = new FlowWorld({
+      *main(context, _, isOwn) {
+        yield* context.all([])
+        if (isOwn === true) throw new ActorError("Nondeterminism", "mine")
+        return process.uptime()
+      },
+    })
+    const [own, real] = [true, false].map((isOwn) => world.status(world.start("main", "a", isOwn)).error)
+    expect(own).toEqual({ code: "Nondeterminism", data: "mine" })
+    expect(real).toMatchObject({ code: "Nondeterminism", isDefect: true })
   })
 })

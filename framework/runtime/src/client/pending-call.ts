@@ -9,6 +9,7 @@ import {
   Overloaded,
   SessionExpired,
   type ByteSlice,
+  isDefect,
 } from "@lockstep/core"
 import type { Reads, SubmittedCall } from "@lockstep/replication"
 import type { Context } from "@opentelemetry/api"
@@ -173,6 +174,7 @@ function refusalErrorOf(
       return new ActorError({
         code: reason,
         data: detail,
+        isDefect: isDefect(reason),
         message: `${describeCallee(callee)}: ${reason}: ${detail}${callee.member.kind === "query" ? "" : `. ${effect}`}`,
         tookEffect: isKept ? "yes" : "no",
       })

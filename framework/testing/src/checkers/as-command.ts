@@ -17,6 +17,6 @@ function runGuarded<Result>(ambient: Ambient | undefined, code: () => Result): R
   guardProcess()
   const names = { kind: "command", type: "", key: undefined, member: undefined } as const
   const result = runUserCode({ ...names, isDeterministic: true, ambient }, code)
-  if (UserCodeFailure.is(result)) throw result.error
+  if (UserCodeFailure.is(result)) throw result.violation ?? result.error
   return result
 }

@@ -27,7 +27,13 @@ export function runStatusOf(run: Run, group: string): RunStatus {
   const ending = decodeSettled(detail)
   const outcome =
     "error" in ending
-      ? { error: { code: ending.error.code, data: ending.error.data } }
+      ? {
+          error: {
+            code: ending.error.code,
+            data: ending.error.data,
+            ...(ending.error.isDefect && { isDefect: true }),
+          },
+        }
       : { result: ending.value }
   return { ...status, endedMs: run.dueMs ?? 0, waitsFor: [], ...outcome }
 }

@@ -1,5 +1,5 @@
 import { type Action, type ExecutionRequest, type ExecutionResult, isDeleting } from "@lockstep/actor"
-import { asBuffer, BATCH_OUTCOME_BYTES_MAX, splitOutcomes } from "@lockstep/core"
+import { asBuffer, BATCH_OUTCOME_BYTES_MAX, splitOutcomes, refusalReasonOf } from "@lockstep/core"
 import { deadLetterEventsOf } from "../../messaging/dead-letter-event.ts"
 import { Relay } from "../../messaging/delivery/relay.ts"
 import type { MessagingEntry } from "../../outbox/entry.ts"
@@ -264,8 +264,8 @@ export class PrimaryMessaging {
     const outcomes = splitOutcomes(executed.outcomes, messages.length)
     for (const [index, { delivery }] of messages.entries()) {
       const [outcome, actions] = [outcomes[index], executed.actions?.[index]]
+      if (outcome !== undefined && refusalReasonOf(outcome) === "Postponed") break // the others stay in the inbox
       const failure = outcome && failureOf(outcome)
-      if (failure?.code === "Postponed" && actions === undefined) break // the others stay in the inbox
       this.#outbox.begin(startedMs)
       this.#outbox.complete(delivery, { actions, failure, outcome })
       if (actions !== undefined) this.#prolong({ ...delivery.message, hops: 0 }, actions, startedMs)

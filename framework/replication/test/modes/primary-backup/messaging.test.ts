@@ -123,6 +123,12 @@ describe("messages at a primary", () => {
     },
   )
 
+  it("become dead letters if their handler throws a code that Lockstep uses too", () => {
+    const { near } = new LinkedGroups()
+    near.do("a", { send: [{ fail: "Postponed" }] }, { send: note("next") })
+    expect([near.texts("a"), near.outboxOf().deadLetterCount]).toEqual([["next"], 1])
+  })
+
   it("become dead letters that survive a failover, and that an operator retries once", () => {
     const world = new LinkedGroups()
     const { near } = world

@@ -34,7 +34,8 @@ function mistakeOf(run: Run): RuleFailure | undefined {
       detail: `${nameOf(run)} was suspended at ${mismatch}. A workflow may depend only on its arguments, its context and the results of its steps`,
     }
   const unlinked = stepsOf(run).find((step) => step.error === "Unlinked")
-  if (unlinked !== undefined)
+  // A class may throw that code too, but not with the engine's explanation.
+  if (unlinked !== undefined && run.history.includes("is neither in this group nor in a linked one"))
     return {
       rule: "every step can be sent",
       detail: `${nameOf(run)} calls ${unlinked.target}. List that class in the option \`classes\``,
