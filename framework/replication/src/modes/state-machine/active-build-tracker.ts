@@ -413,7 +413,7 @@ export class ActiveBuildTracker {
   }
 
   #newCertificates(): CheckpointAttestationTally {
-    const quorum = { votes: this.#votes, holders: this.#votes, countsSurge: true }
+    const quorum = { votes: this.#votes, holders: this.#votes, countsSurge: true, isReplicated: true }
     return new CheckpointAttestationTally(quorum, this.#roster.voters)
   }
 

@@ -40,6 +40,12 @@ export interface CheckpointQuorum {
    * not, so the log is never truncated on the strength of that disk.
    */
   readonly countsSurge?: boolean
+  /**
+   * Whether a voter's excess attestations are dropped in the order in which their positions first appeared, as in all
+   * versions of Lockstep, which replicated state must keep to. Default: the lowest positions are dropped, so that the
+   * latest attestation of a voter that has lagged counts.
+   */
+  readonly isReplicated?: boolean
 }
 
 /**
@@ -181,6 +187,7 @@ export class CheckpointAttestationTally {
     for (const seq of this.#attestations.keys())
       if (seq < (this.#durable?.seq ?? 0)) this.#attestations.delete(seq)
     const own = [...this.#attestations].filter(([, byReplica]) => byReplica.has(replica))
+    if (this.#quorum.isReplicated !== true) own.sort(([a], [b]) => a - b)
     for (const [seq, byReplica] of own.slice(0, Math.max(0, own.length - PENDING_MAX))) {
       byReplica.delete(replica)
       if (byReplica.size === 0) this.#attestations.delete(seq)

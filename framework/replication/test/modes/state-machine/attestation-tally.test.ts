@@ -45,6 +45,15 @@ describe("an attestation tally", () => {
     expect(durableAmong([r0, r1, surge])).toBe(10) // an ordinary replica that has this name
   })
 
+  it("counts the latest attestation of a voter that has lagged by many checkpoints", () => {
+    const tally = new CheckpointAttestationTally({ votes: 2, holders: 2 }, [r0, r1, r2])
+    for (const replica of [r0, r1])
+      for (let seq = 1; seq <= 40; seq++) tally.add({ ...attestation(replica, "right", seq), durable: false })
+    tally.add(attestation(r0, "right", 40))
+    tally.add(attestation(r1, "right", 40))
+    expect(tally.durable?.seq).toBe(40)
+  })
+
   it("counts only a voter's first attestation for a position", () => {
     const tally = new CheckpointAttestationTally({ votes: 2, holders: 2 }, [r0, r1, r2])
     for (const state of ["wrong", "right"]) tally.add(attestation(r2, state))
