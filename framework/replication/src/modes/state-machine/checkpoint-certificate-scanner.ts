@@ -28,6 +28,8 @@ export class CheckpointCertificateScanner {
   from: number
   readonly #quorum: CheckpointQuorum
   readonly #stability: CheckpointAttestationTally
+  /** Counts a checkpoint as durable once it has enough shards to be read. Undefined for whole copies. */
+  readonly #readable: CheckpointAttestationTally | undefined
   #roster: Roster
   /** The next roster, and the position at which it takes effect. */
   #next: { readonly roster: Roster; readonly since: number } | undefined
@@ -43,11 +45,16 @@ export class CheckpointCertificateScanner {
     readonly from: number
     readonly roster: Roster
     readonly quorum: CheckpointQuorum
+    /** The number of shards that restore a checkpoint, if replicas store shards. */
+    readonly dataShards?: number | undefined
   }) {
     this.from = options.from
     this.#quorum = options.quorum
     this.#roster = options.roster
     this.#stability = new CheckpointAttestationTally(options.quorum, options.roster.voters)
+    const { quorum, dataShards: holders, roster } = options
+    if (holders !== undefined)
+      this.#readable = new CheckpointAttestationTally({ ...quorum, holders }, roster.voters)
   }
 
   /** The latest checkpoint that enough replicas have persisted. */
@@ -59,15 +66,16 @@ export class CheckpointCertificateScanner {
    * The checkpoints that a replica may fetch, in order of preference:
    *
    * 1. The latest checkpoint that enough replicas have persisted.
-   * 2. The latest checkpoint whose digest a quorum agrees on.
+   * 2. The latest checkpoint that has just enough shards.
+   * 3. The latest checkpoint whose digest a quorum agrees on.
    *
-   * The second is a fallback, because a membership change may have left too few shards of the first.
+   * The others are fallbacks, because a membership change may have left too few shards of the first.
    */
   get all(): ReadonlyArray<StableCheckpoint> {
     const { durable, stable } = this.#stability
-    const known = durable?.seq === stable?.seq ? [durable] : [durable, stable]
+    const known = new Map([durable, this.#readable?.durable, stable].map((one) => [one?.seq, one])).values()
     // The log must continue right after the checkpoint. It may still hold attestations of older ones.
-    return known.flatMap((certificate) =>
+    return [...known].flatMap((certificate) =>
       certificate === undefined || certificate.seq + 1 < this.from ? [] : [certificate],
     )
   }
@@ -116,7 +124,9 @@ export class CheckpointCertificateScanner {
 
   #handleAttestation(attestation: Attestation): void {
     if (attestation.epoch > this.#roster.epoch) this.#isOutdated = true
-    else if (attestation.epoch === this.#roster.epoch) this.#stability.add(attestation)
+    if (attestation.epoch !== this.#roster.epoch) return
+    this.#stability.add(attestation)
+    this.#readable?.add(attestation)
   }
 
   #follow(next: Roster, source: string): void {
@@ -129,5 +139,6 @@ export class CheckpointCertificateScanner {
     this.#next = undefined
     this.#isOutdated = false
     this.#stability.adopt(roster.voters)
+    this.#readable?.adopt(roster.voters)
   }
 }

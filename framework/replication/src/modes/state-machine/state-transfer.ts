@@ -93,7 +93,12 @@ export class StateTransfer {
     this.#build = options.build
     this.#due = options.due
     this.#shards = holding.coding && new CheckpointShards(holding.coding)
-    this.#certificates = new CheckpointCertificateScanner({ from, roster, quorum: holding })
+    this.#certificates = new CheckpointCertificateScanner({
+      from,
+      roster,
+      quorum: holding,
+      dataShards: holding.coding?.data,
+    })
     this.#staged = new Set(options.staged)
   }
 
