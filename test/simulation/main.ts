@@ -32,6 +32,7 @@ Runs the protocols in simulated worlds, one per seed, and reports the rules that
   --purpose PURPOSE    only worlds of this kind: survive, exceed or broken-log
   --workload NAME      only worlds with this workload, such as counter
   --rate-limited       an operator limits a caller's rate (state machine only)
+  --stuck-calls        calls never end, and voters time out wrongly (state machine only)
   --history FILE       write the calls as JSON lines (docs/reference/history-format.md)
   --traces FILE        write each world's trace hash; a pure refactoring changes none of them
   --workers N          number of threads (default: one per core)
@@ -51,6 +52,7 @@ const { values: options } = commandLine(USAGE, {
     purpose: { type: "string" },
     workload: { type: "string" },
     "rate-limited": { type: "boolean", default: false },
+    "stuck-calls": { type: "boolean", default: false },
     history: { type: "string" },
     workers: { type: "string", default: String(availableParallelism()) },
     traces: { type: "string" },
@@ -68,6 +70,7 @@ const limits: ScenarioConstraints = {
   }),
   ...(options.workload !== undefined && { workload: options.workload }),
   ...(options["rate-limited"] && { rateLimited: true }),
+  ...(options["stuck-calls"] && { stuckCalls: true }),
 }
 
 if (options.scenario !== undefined) replay(JSON.parse(readFileSync(options.scenario, "utf8")) as Scenario)

@@ -20,4 +20,6 @@ export interface Mutant {
     | "slow-cutover"
   /** If true, the worlds have rate limits. */
   readonly rateLimited?: true
+  /** If true, the worlds have calls that exceed the limit of the watchdog. */
+  readonly stuckCalls?: true
 }

@@ -9,6 +9,7 @@ import { PRIMARY_BACKUP_MUTANTS } from "./primary-backup-mutants.ts"
 import { RATE_LIMIT_MUTANTS } from "./rate-limit-mutants.ts"
 import { UPGRADE_MUTANTS } from "./upgrade-mutants.ts"
 import { WORKFLOW_MUTANTS } from "./workflow-mutants.ts"
+import { STUCK_MUTANTS } from "./stuck-mutants.ts"
 
 const CLIENT = "replication/src/modes/state-machine/client.ts"
 const CLIENT_SESSION = "replication/src/client/client-session.ts"
@@ -34,6 +35,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   ...WORKFLOW_MUTANTS,
   ...UPGRADE_MUTANTS,
   ...RATE_LIMIT_MUTANTS,
+  ...STUCK_MUTANTS,
   ...BUILD_MUTANTS,
   ...PRIMARY_BACKUP_MUTANTS,
   ...MULTI_MASTER_MUTANTS,

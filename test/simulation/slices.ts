@@ -45,12 +45,16 @@ export function replays({ failed }: Done, { limits }: Job): ReadonlyArray<string
 }
 
 /** Returns the command that runs one world. The world depends on the constraints as well as on the seed. */
-export function replayCommand(seed: number, { mode, purpose, workload, rateLimited }: Job["limits"]): string {
+export function replayCommand(
+  seed: number,
+  { mode, purpose, workload, rateLimited, stuckCalls }: Job["limits"],
+): string {
   const flags = [
     mode !== undefined && `--mode ${mode}`,
     purpose !== undefined && `--purpose ${purpose}`,
     workload !== undefined && `--workload ${workload}`,
     rateLimited === true && "--rate-limited",
+    stuckCalls === true && "--stuck-calls",
   ]
   return ["npm run simulate --", ...flags.filter(Boolean), `--seed ${seed}`].join(" ")
 }

@@ -62,7 +62,11 @@ export function planSoak(seed: number): ReadonlyArray<Step> {
       "primary-backup",
       (minutes) => `--replication ${replication} --strikes ${Math.ceil(minutes * STRIKES_PER_MINUTE)}`,
     ),
-    ...[...SIMULATED_MODES.map(({ kind }) => kind), "state-machine --rate-limited"].map(simulator),
+    ...[
+      ...SIMULATED_MODES.map(({ kind }) => kind),
+      "state-machine --rate-limited",
+      "state-machine --stuck-calls",
+    ].map(simulator),
   ]
 }
 

@@ -112,3 +112,8 @@ const CURRENT_WORKFLOW_RULES: WorkflowRules = {
   separatesErrorCodes: true,
   countsStartedAttempts: true,
 }
+
+/** Whether voters can agree to skip a stuck call. Earlier rules may have replicas that cannot read their entries. */
+export function votesOnStuckCalls(semantics: number): boolean {
+  return semantics > 3
+}

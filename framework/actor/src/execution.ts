@@ -9,6 +9,7 @@ import type { Action, MessageRoutes, ReceivedMessage } from "./messaging.ts"
 import type { CommandObserver } from "./observer.ts"
 import type { Stopwatch } from "./stopwatch.ts"
 import { type StrayErrorListener } from "./async-scope.ts"
+import { type CallGate } from "./quarantine.ts"
 
 /** A batch of commands for the `Executor` to run once, in order, against the given actor states. */
 export interface ExecutionRequest {
@@ -116,6 +117,8 @@ export interface ExecutorOptions {
    * exceeds it. The executor then refuses the call.
    */
   readonly throttle?: ((client: string) => RateLimitShare | undefined) | undefined
+  /** Refuses the methods whose calls have been stuck. */
+  readonly gate?: CallGate | undefined
   /** The source of `context.inject()`. Undefined in a simulation. */
   readonly injector?: Injector | undefined
   readonly observer?: CommandObserver

@@ -7,6 +7,7 @@ import {
   type RefusalReason,
   throttledRefusalFor,
   Unsupported,
+  stuckRefusalFor,
 } from "@lockstep/core"
 import { decodeActorAddingMissingFields } from "./added-fields.ts"
 import { needsContextArgument } from "./argument-bytes.ts"
@@ -121,7 +122,7 @@ export class Executor {
   }
 
   #begin(execution: ExecutionRequest): Job {
-    const loadedActors = execution.actors.map((actor) => this.#load(actor, execution.writer))
+    const loadedActors = this.#loadAll(execution)
     const outcomes = this.#spare ?? new OutcomeBuffer()
     this.#spare = undefined
     outcomes.client = execution.client
@@ -142,6 +143,18 @@ export class Executor {
       if (waiting !== undefined) return waiting.then(() => job)
     }
     return this.#finish(job)
+  }
+
+  /** Leaves out an actor whose calls are all in quarantine, because its constructor or migration may be the cause. */
+  #loadAll({ actors, commands, writer }: ExecutionRequest): ReadonlyArray<LoadedActor> {
+    const loaded: Array<LoadedActor | undefined> = actors.map(() => undefined)
+    for (const { actor: index, member } of commands) {
+      const actor = actors[index]
+      if (actor === undefined || (loaded[index] !== undefined && loaded[index].stuck === undefined)) continue
+      const stuck = this.#options.gate?.admit(actor.type, actor.key, member)
+      loaded[index] = stuck === undefined ? this.#load(actor, writer) : { ...NOT_LOADED, stuck }
+    }
+    return Array.from(loaded, (one) => one ?? { ...NOT_LOADED })
   }
 
   /**
@@ -192,6 +205,12 @@ export class Executor {
     const { message } = command
     const exceeded = message === undefined ? this.#options.throttle?.(execution.client) : undefined
     if (exceeded !== undefined) return refuse(...throttledRefusalFor(execution.client, exceeded))
+    const { type, key } = execution.actors[command.actor] as ActorToExecute // the caller checked the index
+    const stuck = this.#options.gate?.admit(type, key, command.member) ?? loaded.stuck
+    if (stuck !== undefined)
+      return message === undefined
+        ? refuse(...stuckRefusalFor(execution.client, stuck))
+        : refuse("Stuck", stuck)
     if (command.member === KEYS_METHOD.name && message === undefined && definition && execution.keysOf) {
       const call = { args: new ByteReader(command.args), client: execution.client, callers }
       const page = answerKeysCall(definition, call, execution.keysOf(definition.type))
@@ -203,7 +222,7 @@ export class Executor {
     if (definition === undefined || actor === undefined || member === undefined)
       return refuse(
         definition === undefined ? "UnknownActor" : "UnknownMethod",
-        `this group hosts no ${execution.actors[command.actor]?.type}/${command.member}`,
+        `this group hosts no ${type}/${command.member}`,
       )
     const method = { definition, member, rules: CURRENT_RULES }
     const backlog = execution.overloads?.get(definition.type)
@@ -585,7 +604,17 @@ interface RunningCommand {
   readonly index: number
 }
 
+const NOT_LOADED: LoadedActor = {
+  definition: undefined,
+  actor: undefined,
+  answers: undefined,
+  row: undefined,
+  cached: undefined,
+}
+
 interface LoadedActor {
+  /** The reason why the actor was not loaded. */
+  readonly stuck?: string
   readonly definition: ActorDefinition | undefined
   actor: object | undefined
   /** True if a command or query of this batch ran on the actor and was not rolled back. */

@@ -33,6 +33,7 @@ export {
   backlogDrainsUnder,
   checkpointsEarlyUnder,
   CURRENT_RULES,
+  votesOnStuckCalls,
   type WorkflowRules,
   workflowRulesOf,
 } from "./execution-rules.ts"
@@ -154,3 +155,10 @@ export {
   supervise,
   superviseProcess,
 } from "./async-scope.ts"
+export {
+  type ActorCall,
+  type CallGate,
+  Quarantine,
+  type QuarantinedMethod,
+  SKIPPED_DETAIL,
+} from "./quarantine.ts"

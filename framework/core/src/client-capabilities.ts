@@ -12,6 +12,7 @@ const CLIENT_CAPABILITIES = {
   Backlogged: (client: string) => markOf(client, 1) === "q" || client.endsWith("memory"),
   /** A primary's reply that its predecessor never started a batch. */
   Unstarted: (client: string) => markOf(client, 2) === "h",
+  Stuck: (client: string) => markOf(client, 2) === "h" || client.endsWith("memory"),
 }
 
 export function clientReads(client: string, capability: keyof typeof CLIENT_CAPABILITIES): boolean {

@@ -104,6 +104,7 @@ export {
   type RefusalReason,
   shouldCacheOutcomeForIdempotency,
   splitOutcomes,
+  stuckRefusalFor,
   writeRefusedOutcome,
   writeReturnedOutcome,
   writeThrownErrorOutcome,

@@ -37,6 +37,7 @@ const REFUSALS = [
   "Forbidden",
   "Throttled",
   "Backlogged",
+  "Stuck",
 ] as const
 
 export type RefusalReason = (typeof REFUSALS)[number]
@@ -48,6 +49,7 @@ const DEFECTS: ReadonlySet<RefusalReason> = new Set([
   "QueryChangedState",
   "Nondeterminism",
   "AsyncCommand",
+  "Stuck",
 ])
 
 /** Whether a refusal reports a defect of the class. Never pass the code of a thrown error, which user code chooses. */
@@ -91,6 +93,17 @@ export function writeRefusedOutcome(writer: ByteWriter, reason: RefusalReason, d
   writer.byte(Kind.Refused)
   writer.byte(REFUSALS.indexOf(reason))
   writer.string(detail.toWellFormed())
+}
+
+/**
+ * Returns the refusal of a call that is skipped or in quarantine. A client of an earlier version of Lockstep gets
+ * `InvalidArgument`, which also tells it that nothing was executed.
+ */
+export function stuckRefusalFor(
+  client: string,
+  detail: string,
+): readonly [reason: RefusalReason, detail: string] {
+  return [clientReads(client, "Stuck") ? "Stuck" : "InvalidArgument", detail]
 }
 
 export function encodeRefusedOutcome(reason: RefusalReason, detail: string): Buffer {

@@ -159,6 +159,7 @@ export {
   type Host,
   type HostEvent,
   type HostOptions,
+  type WatchdogSettings,
   type HostStatus,
   type ReceivedEvent,
   type ReignReport,

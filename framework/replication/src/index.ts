@@ -63,7 +63,7 @@ export {
   type TermEntry,
 } from "./modes/primary-backup/term-entry.ts"
 export { type TermState, TermTracker } from "./modes/primary-backup/term-tracker.ts"
-export { ActiveBuildTracker } from "./modes/state-machine/active-build-tracker.ts"
+export { ActiveBuildTracker, type BuildActivation } from "./modes/state-machine/active-build-tracker.ts"
 export {
   type BuildVerifierInput,
   type BuildVerifierStatus,
@@ -73,6 +73,8 @@ export { CheckpointCertificateScanner } from "./modes/state-machine/checkpoint-c
 export { decodeCheckpointHeader, encodeCheckpointHeader } from "./modes/state-machine/checkpoint.ts"
 export {
   encodeCheckpointRequest,
+  encodeLift,
+  encodeSkip,
   encodeCompactionRequest,
   encodeLogPadding,
   STATE_MACHINE_ENTRIES,
@@ -189,3 +191,16 @@ export { type Coding, erasureCoded } from "./storage/erasure-coded.ts"
 export { InMemoryStaging } from "./storage/in-memory-staging.ts"
 export { type CheckpointTransferSource, transferRepliesTo } from "./storage/transfer-replies.ts"
 export { PartAssembler } from "./wire/part-assembler.ts"
+export {
+  type Execution,
+  type ExecutionWatch,
+  formatExecution,
+  isSameExecution,
+  type QuarantineStatus,
+  type RunningExecution,
+  type StuckRecord,
+  type StuckStatus,
+  type WatchdogOptions,
+} from "./protocol/stuck.ts"
+export { ExecutionGate } from "./modes/state-machine/execution-gate.ts"
+export { ReadAhead } from "./modes/state-machine/read-ahead.ts"

@@ -51,6 +51,7 @@ export const readConfig = Effect.fnUntraced(function* (env: Environment) {
       Config.schema(Natural, "TRUNCATE_MARGIN_ENTRIES"),
     ),
     drainMs: optional("DRAIN_MS", Config.schema(Natural, "DRAIN_MS")),
+    watchdogCpuMsMax: optional("WATCHDOG_CPU_MS_MAX", Config.schema(Natural, "WATCHDOG_CPU_MS_MAX")),
     determinism: optional("DETERMINISM", Config.Literals(["guarded", "checked"], "DETERMINISM")),
     build: optional("BUILD", Config.String("BUILD")),
     traceKeys: optional("TRACE_KEYS", Config.Boolean("TRACE_KEYS")),
@@ -115,6 +116,8 @@ const SETTINGS = {
     "a non-negative integer: when this replica deletes old log entries, the number of entries to keep from just before the checkpoint",
   DRAIN_MS:
     "a non-negative integer: how long a stopping replica waits for running asynchronous commands to finish, in milliseconds",
+  WATCHDOG_CPU_MS_MAX:
+    "a non-negative integer: the CPU time that one call may take before the replica ends its process, in milliseconds (default: 5000; 0 for no limit)",
   DETERMINISM:
     '"guarded" or "checked": how strictly commands are checked for nondeterminism. Use the same value on all replicas',
   BUILD:

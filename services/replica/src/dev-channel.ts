@@ -11,6 +11,7 @@ const READY_POLL_MS = 20
 export class DevChannel {
   /** The replicas of this process: one, or all of them under a debugger. */
   readonly replicas: ReadonlyArray<string>
+  readonly isDebugged = inspectorUrl() !== undefined
 
   /** Returns undefined if another program started this process. */
   static open(env: NodeJS.ProcessEnv): DevChannel | undefined {

@@ -110,6 +110,11 @@ function hostOptions(config: ReplicaConfig, actors: ReadonlyArray<ActorClass>): 
     standby,
     actors,
     accept,
+    watchdog: {
+      // Under a debugger, the developer will want to look at the code that is stuck.
+      endsProcess: dev?.isDebugged !== true,
+      ...(config.watchdogCpuMsMax === undefined ? {} : { cpuMsMax: config.watchdogCpuMsMax }),
+    },
     ...(config.groups === undefined ? {} : { groups: config.groups }),
     ...(dataDir === undefined ? {} : { dataDir }),
     ...(config.forgetLogs === undefined ? {} : { forgetLogs: config.forgetLogs }),

@@ -255,6 +255,7 @@ function stderrReporterFor(
     if (logs.take(event.replica, event)) return
     const notice = notices.take(event.replica, event)
     if (notice !== undefined) process.stderr.write(`${notice}\n`)
+    if (event.event === "stuck") process.stderr.write(`${event.error}\n`)
     const isFirst = event.replica === "r0"
     if (event.event === "mode-warning" && isFirst) process.stderr.write(`${event.detail}\n`)
     if (event.event === "actor-threw" && (isFirst || !doAllExecute(event.target)))

@@ -2,6 +2,7 @@ import type { UncaughtError } from "@lockstep/actor"
 import type { CanonicalValue, Digest, ReplicaId, Roster } from "@lockstep/core"
 import type { ReplicaRole } from "./status.ts"
 import type { PrimaryLifecycleEvent, TermStarted } from "./term.ts"
+import { type StuckRecord } from "./stuck.ts"
 
 /**
  * An event that a replica reports to operators. It is purely informational: the I/O layer publishes it and
@@ -19,6 +20,8 @@ export type ReplicaEvent =
   | { readonly event: "waits"; readonly detail: string }
   /** A command threw an unexpected error. */
   | ({ readonly event: "actor-threw" } & UncaughtError)
+  /** The group has skipped an execution at which this replica was stuck. */
+  | ({ readonly event: "skipped"; readonly target: string } & Pick<StuckRecord, "seq" | "index" | "cause">)
   /** A new term has started, with a new primary. */
   | ({ readonly event: "term" } & TermStarted)
   | PrimaryLifecycleEvent

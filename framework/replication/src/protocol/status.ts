@@ -13,6 +13,7 @@ import type { HaltReport } from "./halt.ts"
 import type { StoredActors } from "./inspection.ts"
 import type { TermStatus } from "./term.ts"
 import type { QuorumStatus } from "./quorum.ts"
+import { type QuarantineStatus, type StuckStatus } from "./stuck.ts"
 
 /**
  * The state of a replica that rejoined the group after its state or log was found to be wrong.
@@ -130,6 +131,12 @@ export interface ReplicaStatus extends CommonReplicaStatus, LogStatus, Checkpoin
   readonly quorums?: () => QuorumStatus
   /** Returns the rate limits that the replica enforces. Undefined if the replica cannot enforce any. */
   readonly rateLimits?: () => ReadonlyArray<RateLimitStatus>
+  /** The execution before which the replica has stopped, until the group decides whether to skip it. */
+  readonly stuck?: StuckStatus | undefined
+  /** @internal No incarnation of this replica has finished an entry from this position on. */
+  readonly provenFrom?: number | undefined
+  /** Returns the methods that are refused at the given Unix time, because their calls have been stuck. */
+  readonly quarantine?: (nowMs: number) => ReadonlyArray<QuarantineStatus>
   /** @internal Returns the partition's messages, timers and events. Undefined if no class uses messaging. */
   readonly messaging?: (() => MessagingView) | undefined
   /** @internal Returns the partition's actors, for an operator to read. */

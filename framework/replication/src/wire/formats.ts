@@ -9,6 +9,7 @@ export const WireFormatByte = {
   StateMachineCheckpoint: 0x43,
   StateMachineCheckpointWithBuilds: 0x44,
   StateMachineCheckpointWithRateLimits: 0x45,
+  StateMachineCheckpointWithVerdicts: 0x46,
 
   /** Format byte of client requests and their replies in the primary-backup mode. */
   PrimaryBackupCall: 0x51,

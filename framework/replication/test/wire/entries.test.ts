@@ -21,6 +21,10 @@ describe("the kinds of log entries", () => {
       "10 Messaging",
       "11 Compaction",
       "12 EarlyCheckpoint",
+      "13 Stuck",
+      "14 Finished",
+      "15 Skip",
+      "16 Lift",
     ])
   })
 

@@ -158,6 +158,14 @@ function refusalErrorOf(
         `${describeCallee(callee)}: ${detail}`,
         "The command was not executed; retry later, and run `lockstep channels` and `lockstep dead-letters` to see what waits",
       )
+    case "Stuck":
+      return new ActorError({
+        code: reason,
+        data: detail,
+        message: `${describeCallee(callee)}: ${reason}: ${detail}. This call has changed nothing. Correct the arguments or the code; \`lockstep status\` shows the stack`,
+        isDefect: true,
+        tookEffect: "no",
+      })
     case "Forbidden":
       return new Forbidden(describeCallee(callee), detail)
     case "SessionExpired":

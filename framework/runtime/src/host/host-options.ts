@@ -1,6 +1,7 @@
 import type { ActorClass, Determinism, Provider } from "@lockstep/actor"
 import type { AcceptedRisk, ConnectionOptions, Environment, LogSettings } from "@lockstep/nats"
 import type { HostEvent } from "../reports/host-event.ts"
+import { type WatchdogSettings } from "../watchdog/watchdog.ts"
 
 /** Options for `host()`, which runs one replica. */
 export interface HostOptions extends Omit<ConnectionOptions, "name"> {
@@ -96,6 +97,11 @@ export interface HostOptions extends Omit<ConnectionOptions, "name"> {
    * 10,000.
    */
   readonly drainMs?: number
+  /**
+   * Limits the CPU time and the memory of each call. Set `endsProcess` if a supervisor restarts this process: the group
+   * then skips a call that never ends, without an operator. Default: a limit of 5 s, which is only reported.
+   */
+  readonly watchdog?: WatchdogSettings
   /** If true, command spans include the actor's key. Default: false, because keys may be personal data. */
   readonly traceKeys?: boolean
   /**

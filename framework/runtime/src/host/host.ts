@@ -54,6 +54,7 @@ import { FailoverTracer } from "../telemetry/traces/failover-tracer.ts"
 import { ReplayTracer } from "../telemetry/traces/replay-tracer.ts"
 import { HostEventLogger } from "../telemetry/logs/records.ts"
 import { ReplicaMetrics } from "../telemetry/metrics/replica-metrics.ts"
+import { checkWatchdogSettings } from "../watchdog/partition-watch.ts"
 
 export type { Host, HostReport, WaitingGroup } from "./running-host.ts"
 
@@ -111,6 +112,7 @@ export async function hostWithClockOffsets(
   defineActors(options.actors)
   checkNames(options, ReplicaId(options.replica))
   if (options.truncateMarginEntries !== undefined) checkTruncationMargin(options.truncateMarginEntries)
+  checkWatchdogSettings(options.watchdog)
   return HostedGroups.start(options, {
     host: (one) => hostGroup(one, needsLog(one) ? offsetsOf?.(one.group) : undefined),
     create: (connection, one) => createOrDescribeGroup(connection, one, () => undefined),

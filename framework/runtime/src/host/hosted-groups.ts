@@ -142,6 +142,8 @@ export class HostedGroups {
       isCacheStale: this.#retired.has(group) || this.#stored.serves(group),
       onEvent: (event) => {
         if (event.event === "retired" && options.wait !== undefined) this.#retire(group, event.detail)
+        // A blocked process answers no question, so this may be the only sign of the cause.
+        if (event.event === "stuck" && onEvent === undefined) console.error(event.error)
         onEvent?.(isOnlyGroup ? event : { ...event, group })
       },
     })

@@ -174,8 +174,12 @@ export class ReplicaHost {
     this.#failed ? undefined : this.#protocol.status
 
   get status(): ReplicaStatus {
-    const { limiter } = this.#parts
-    const status = limiter ? { ...this.#protocol.status, rateLimits: limiter.status } : this.#protocol.status
+    const { limiter, watch } = this.#parts
+    const status = {
+      quarantine: watch.quarantine,
+      ...this.#protocol.status,
+      ...(limiter && { rateLimits: limiter.status }),
+    }
     if (this.#journalError !== undefined) {
       const waits = `journal writes are failing (${this.#journalError}). Free up space or repair the disk; the replica resumes automatically`
       return { ...status, caughtUp: false, waits }
@@ -284,11 +288,13 @@ export class ReplicaHost {
       this.#times?.refillBudget(nowMs)
       const now = { monotonicMs: nowMs, wallMs: this.#ahead?.now() ?? Date.now() }
       const outputs = supervise(this.#parts.onStray, () => this.#protocol.step(input, now))
+      this.#parts.watch.stepEnded()
       for (const output of outputs) this.#carryOut(output)
       this.#events.afterStep(nowMs)
       if (input._tag === "Entries" && this.#caughtUp) this.#times?.applied(input.entries, nowMs)
     } catch (cause) {
       this.#failed = true
+      this.#parts.watch.close()
       this.#onEvent({ event: "failed", partition: this.#place.partition, error: String(cause) })
       this.#parts.effects.close()
       this.#log?.stopReading()
@@ -350,12 +356,12 @@ export class ReplicaHost {
         return this.#install(output)
       case "Append":
         return requirePart(this.#log).append(output.bytes)
+      case "ForgetStuck":
+        return this.#parts.watch.forget(output.seq)
       case "Waive":
         return requirePart(this.#log).waive(output.bytes)
       case "Truncatable":
-        // With a journal, checkpoints use journal positions, so a log position cannot release them.
-        if (this.#parts.journal === undefined) this.#parts.checkpoints?.release(output.below)
-        return requirePart(this.#log).truncateBelow(output.below)
+        return this.#truncateBelow(output.below)
       case "Reattach":
         return requirePart(this.#log).reattach(output.complaint)
       case "Report":
@@ -368,6 +374,12 @@ export class ReplicaHost {
       case "Halt":
         return this.#halt(output.report)
     }
+  }
+
+  #truncateBelow(seq: number): void {
+    // With a journal, checkpoints use journal positions, so a log position cannot release them.
+    if (this.#parts.journal === undefined) this.#parts.checkpoints?.release(seq)
+    requirePart(this.#log).truncateBelow(seq)
   }
 
   #halt(report: HaltReport): void {
@@ -427,6 +439,7 @@ export class ReplicaHost {
         ...(takesOverAt !== undefined && { takesOverAt }),
       }),
     )
+    this.#log?.forgetAppends()
     this.#protocol = begun ?? this.#parts.createProtocol(probationOptions)
     const { applied: seq, actors } = this.#protocol.status
     if (isWhole) this.#onEvent({ event: "installed", partition: this.#place.partition, seq, actors })
@@ -452,6 +465,7 @@ export class ReplicaHost {
     // Without a log to replay, keep the current roster. Otherwise the replica would revert to the roster from
     // process start.
     const { roster } = this.#protocol.status
+    this.#log?.forgetAppends()
     this.#protocol = this.#parts.createProtocol({
       probation: "open",
       ...(this.#log === undefined && { roster }),

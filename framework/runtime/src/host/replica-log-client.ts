@@ -39,6 +39,7 @@ export class ReplicaLogClient {
   #isAway = false
   /** True while the log rejects the entries in which this replica reports its checkpoints (attestations). */
   #isRefused = false
+  #generation = 0
   #isClosed = false
 
   constructor(
@@ -70,7 +71,7 @@ export class ReplicaLogClient {
     this.#attestations = openLogAppender(
       connection,
       { group: place.group, partition, writer: { replica: place.replica }, signer: options.signer },
-      (_, result) => this.#handleAttestResult(result), // the protocol resends a lost attestation
+      (token, result) => this.#handleAppendResult(token, result), // the protocol resends a lost attestation
     )
     this.#tail = this.#openTail()
   }
@@ -96,7 +97,12 @@ export class ReplicaLogClient {
   }
 
   append(bytes: Uint8Array): void {
-    this.#attestations.append(bytes, 0)
+    this.#attestations.append(bytes, this.#generation)
+  }
+
+  /** Call it when the protocol is replaced. The acknowledgement of an earlier append proves nothing to the new one. */
+  forgetAppends(): void {
+    this.#generation++
   }
 
   /**
@@ -160,7 +166,8 @@ export class ReplicaLogClient {
    * the `log-refuses` event when the log starts rejecting these appends. In an idle group, no other append
    * would reveal the problem.
    */
-  #handleAttestResult(result: AppendResult): void {
+  #handleAppendResult(generation: number, result: AppendResult): void {
+    if (result._tag === "Appended" && generation === this.#generation) this.#listener.onInput(result)
     if (result._tag === "Refused" && !this.#isRefused)
       this.#listener.onEvent({
         event: "log-refuses",

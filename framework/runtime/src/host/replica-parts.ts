@@ -45,6 +45,8 @@ import type { ReplicationTracer } from "../telemetry/traces/replication-tracer.t
 import { QuorumTracer } from "../telemetry/traces/quorum-tracer.ts"
 import type { ClockOffsets } from "../timing/clock-offsets.ts"
 import { processActorHeadroom } from "../storage/memory-limits.ts"
+import { PartitionWatch } from "../watchdog/partition-watch.ts"
+import { StuckFile } from "../storage/stuck-file.ts"
 
 /** Everything needed to start one partition of a replica. */
 export interface ReplicaSetup {
@@ -82,6 +84,12 @@ interface ModeAndObservers {
   readonly replications: ReplicationTracer
 }
 
+interface ComponentListener {
+  readonly onInput: (input: ReplicaInput) => void
+  readonly onEvent: (event: HostEvent) => void
+  readonly status: () => ReplicaStatus | undefined
+}
+
 /**
  * Opens the local components that a replica's mode uses (journal, checkpoints, executor), and creates
  * protocol instances on top of them.
@@ -94,6 +102,7 @@ export class ReplicaComponents {
   readonly executor: Executor | undefined
   /** Reports the errors of work that user code has left behind. */
   readonly onStray: StrayErrorListener
+  readonly watch: PartitionWatch
   /** Runs the outside effects of workflows. */
   readonly effects: EffectRunner
   /** Enforces rate limits for the executor. Undefined unless the group authenticates its callers. */
@@ -108,15 +117,7 @@ export class ReplicaComponents {
   readonly #setup: ReplicaSetup
   readonly #modeAndObservers: ModeAndObservers
 
-  constructor(
-    setup: ReplicaSetup,
-    modeAndObservers: ModeAndObservers,
-    listener: {
-      readonly onInput: (input: ReplicaInput) => void
-      readonly onEvent: (event: HostEvent) => void
-      readonly status: () => ReplicaStatus | undefined
-    },
-  ) {
+  constructor(setup: ReplicaSetup, modeAndObservers: ModeAndObservers, listener: ComponentListener) {
     this.#setup = setup
     this.#modeAndObservers = modeAndObservers
     const { mode } = modeAndObservers
@@ -155,6 +156,7 @@ export class ReplicaComponents {
           onCut: (cut) => onEvent({ event: "journal-cut", partition, ...cut }),
         },
       )
+    this.watch = this.#createWatch(dataDir, listener)
     if (mode.traits.executes !== "all") {
       if (setup.group.authority !== undefined) this.limiter = new ExecutorRateLimiter(setup.connection, place)
       this.executor = this.#createExecutor(onEvent)
@@ -164,6 +166,7 @@ export class ReplicaComponents {
       const kept = { ...place, dataDir, storage: mode.storage, times }
       this.checkpoints = new ReplicaCheckpoints(setup.connection, kept, listener)
     } catch (cause) {
+      this.watch.close()
       this.limiter?.close()
       void this.journal?.close() // release the lock for a retry in this process
       throw cause
@@ -185,6 +188,7 @@ export class ReplicaComponents {
       const restored = this.checkpoints?.restore((beginning) => this.createProtocol(seeded ?? beginning))
       return { protocol: restored ?? this.createProtocol(seeded ?? {}), isRestored: restored !== undefined }
     } catch (cause) {
+      this.watch.close()
       this.limiter?.close()
       this.checkpoints?.close()
       void this.journal?.close()
@@ -233,6 +237,7 @@ export class ReplicaComponents {
       mayWaive: environment === "development",
       acceptsEngines: options.accept?.includes("other-engine") === true,
       caution: quorumSizesOf(options.actors, group),
+      watchdog: this.watch.protocolOptions(),
       witness: this.inspection.witness,
       observer: this.#modeAndObservers.observer,
       ...(times && { stopwatch: times }),
@@ -243,10 +248,26 @@ export class ReplicaComponents {
   /** Closes the journal and checkpoints. Resolves when all writes are durable. */
   async close(): Promise<void> {
     this.#modeAndObservers.replications.end()
+    this.watch.close()
     this.limiter?.close()
     await this.journal?.close()
     await this.inspection.flush()
     this.checkpoints?.close()
+  }
+
+  #createWatch(dataDir: string | undefined, { status, onEvent }: ComponentListener): PartitionWatch {
+    const { partition, options, build, definitions, environment } = this.#setup
+    return new PartitionWatch({
+      partition,
+      settings: options.watchdog ?? {},
+      build: build.digest,
+      isVoted: this.#modeAndObservers.mode.traits.executes === "all",
+      types: definitions,
+      file: dataDir === undefined ? undefined : new StuckFile(dataDir, this.#place),
+      showsKeys: options.traceKeys === true || environment === "development",
+      status,
+      onEvent,
+    })
   }
 
   #createEffectRunner(): EffectRunner {
@@ -266,6 +287,7 @@ export class ReplicaComponents {
       cacheBytesMax: this.#setup.options.actorBytesMax,
       definitions,
       callers: this.callers,
+      gate: this.watch,
       throttle: this.limiter?.throttle,
       clock: this.#setup.ahead?.now ?? Date.now,
       random: Math.random,

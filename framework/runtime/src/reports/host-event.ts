@@ -188,6 +188,23 @@ type GroupEvent =
       readonly partition: number
     })
   /**
+   * User code has exceeded the watchdog's limit of time or memory. `target` is its class and method, and `error` has
+   * its stack. In a state machine, `seq` and `index` name the call for `lockstep skip`. `key` is present in development
+   * or with `traceKeys`. The listener is called in the middle of that code, so only its synchronous work takes effect.
+   */
+  | {
+      readonly event: "stuck"
+      readonly partition: number
+      readonly target: string
+      readonly key?: string
+      readonly seq?: number
+      readonly index?: number
+      readonly cause: "time" | "memory"
+      readonly error: string
+    }
+  /** The group has skipped the call at which this replica was stuck. `seq` and `index` are those of `stuck`. */
+  | (Extract<ReplicaEvent, { readonly event: "skipped" }> & { readonly partition: number })
+  /**
    * The method `target` threw something other than an ActorError. The caller receives only the error's name. Also
    * reports a rejection or an exception in work that the method left behind; `seq` is then 0.
    */
@@ -264,6 +281,7 @@ export function hostEventOf(event: ReplicaEvent, partition: Partition): HostEven
       return { ...event, error: formatError(event.error) }
     case "membership":
     case "waits":
+    case "skipped":
     case "overwritten":
     case "clock-ahead":
     case "dead-letter":

@@ -117,6 +117,10 @@ export function partitionReportOf(
     quorums: status.quorums?.(),
     // Absent if the replica cannot enforce rate limits, as in earlier versions of Lockstep.
     rateLimits: status.rateLimits?.(),
+    // The call before which a state machine has stopped.
+    stuck: status.stuck,
+    // The methods that are refused because their calls have been stuck. Absent before 0.2.0.
+    quarantine: status.quarantine?.(Date.now()),
     // Absent unless a class has `messaging: true`.
     ...(status.messaging && {
       messaging: messagingReportOf(status.messaging(), Math.floor(REPORTED_CHANNELS_MAX / partitions)),

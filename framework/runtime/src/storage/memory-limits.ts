@@ -81,7 +81,7 @@ function processMemoryUse(): MemoryUse {
   return { heapBytes: usedBytes - youngBytes, totalBytes: usedBytes + externalBytes }
 }
 
-function processMemoryLimits(): MemoryLimits {
+export function processMemoryLimits(): MemoryLimits {
   const { heap_size_limit: bytes } = getHeapStatistics()
   const heapBytes = Math.max(bytes - YOUNG_GENERATION_BYTES_MAX, bytes / 3)
   return { heapBytes, containerBytes: process.constrainedMemory() }

@@ -8,8 +8,8 @@ const DIGEST_EVERY = 32
  * of voting replicas, state digests and checkpoints.
  */
 export class AgreementChecker {
-  /** Descriptions of the disagreements found so far. */
-  readonly disagreements: Array<string> = []
+  /** The disagreements found so far. Those about states have a position. */
+  readonly #found: Array<{ readonly detail: string; readonly seq?: number }> = []
   readonly #chains = new Map<number, string>()
   /** The list of voting replicas in each membership epoch, as first reported by any replica. */
   readonly #voters = new Map<number, string>()
@@ -18,6 +18,11 @@ export class AgreementChecker {
   readonly #checkpoints = new Map<number, string>()
   /** Latest checkpoint of each possibly faulty replica, by replica index. */
   readonly #suspects = new Map<number, { readonly seq: number; readonly state: string }>()
+
+  /** Describes the disagreements, except those about the states at positions for which `mayDiffer` is true. */
+  disagreements(mayDiffer: (seq: number) => boolean = () => false): ReadonlyArray<string> {
+    return this.#found.filter(({ seq }) => seq === undefined || !mayDiffer(seq)).map(({ detail }) => detail)
+  }
 
   /**
    * The possibly faulty replicas whose latest checkpoint differs from the correct replicas' checkpoint at the
@@ -46,7 +51,7 @@ export class AgreementChecker {
     const known = this.#checkpoints.get(seq)
     if (known === undefined) this.#checkpoints.set(seq, state)
     else if (known !== state)
-      this.disagreements.push(`the replicas' checkpoints differ at log position ${seq}`)
+      this.#found.push({ seq, detail: `the replicas' checkpoints differ at log position ${seq}` })
   }
 
   /**
@@ -59,12 +64,14 @@ export class AgreementChecker {
     const actual = `${chain} in ${roster.epoch}`
     if (known === undefined) this.#chains.set(seq, actual)
     else if (known !== actual)
-      this.disagreements.push(`the replicas' log hash chains or roster epochs differ at log position ${seq}`)
+      this.#found.push({
+        detail: `the replicas' log hash chains or roster epochs differ at log position ${seq}`,
+      })
     const voters = roster.voters.join()
     const others = this.#voters.get(roster.epoch)
     if (others === undefined) this.#voters.set(roster.epoch, voters)
     else if (others !== voters)
-      this.disagreements.push(`the replicas' voter lists differ in roster epoch ${roster.epoch}`)
+      this.#found.push({ detail: `the replicas' voter lists differ in roster epoch ${roster.epoch}` })
   }
 
   /**
@@ -79,6 +86,6 @@ export class AgreementChecker {
     const knownDigest = this.#digests.get(place)
     if (knownDigest === undefined) this.#digests.set(place, digest)
     else if (knownDigest !== digest)
-      this.disagreements.push(`the replicas' states differ at log position ${seq}`)
+      this.#found.push({ seq, detail: `the replicas' states differ at log position ${seq}` })
   }
 }

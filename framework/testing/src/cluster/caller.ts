@@ -9,6 +9,7 @@ import {
   OutcomeUnknown,
   type ByteSlice,
   sliceOf,
+  ActorError,
 } from "@lockstep/core"
 import type { Reads } from "@lockstep/replication"
 import type { SimulatedClientCommand, SimulatedCommandResult, SimulatedClient } from "./client.ts"
@@ -177,6 +178,19 @@ export class SimulatedCaller {
     settlement: SimulatedCommandResult,
   ): void {
     const { client, schedule, random, name, isHopeless } = this.#options
+    if (
+      settlement._tag === "Settled" &&
+      settlement.outcome._tag === "Refused" &&
+      settlement.outcome.reason === "Stuck"
+    ) {
+      const error = new ActorError({
+        code: "Stuck",
+        data: null,
+        message: settlement.outcome.detail,
+        tookEffect: "no",
+      })
+      return this.#handleSettlement(record, command, { _tag: "Failed", error })
+    }
     if (settlement._tag === "Failed") {
       const { error } = settlement
       record.errors.push(error)

@@ -10,6 +10,7 @@ import {
   InMemoryStaging,
   type StagedCheckpoint,
   mergeCheckpointDeltas,
+  type StuckRecord,
 } from "@lockstep/replication"
 import { SimulatedJournal } from "./disk-journal.ts"
 import type { Random } from "../scheduler/random.ts"
@@ -60,6 +61,10 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
    * not vote. Undefined if the replica was never on probation.
    */
   probation: ProbationState | undefined
+  /** The watchdog's records, with the limit and the number of the build that they were made under. */
+  stuck: ReadonlyArray<Omit<StuckRecord, "isOutdated"> & { readonly limit: number; readonly build: number }> =
+    []
+  #backupStuck: SimulatedDisk["stuck"] = []
 
   constructor(options: {
     readonly schedule: EventSchedule
@@ -198,6 +203,7 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
   /** Erases the checkpoints and the journal. */
   wipe(): void {
     this.forgetCheckpoints()
+    this.stuck = []
     this.journal.clear()
   }
 
@@ -230,6 +236,7 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
   backUp(): void {
     this.#backup = this.#checkpoints.map((kept) => ({ ...kept, rows: new Map(kept.rows) }))
     this.#backupState = this.state
+    this.#backupStuck = this.stuck
     this.journal.backUp()
   }
 
@@ -237,6 +244,7 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
   rollBack(): void {
     this.#checkpoints = this.#backup.map((kept) => ({ ...kept, rows: new Map(kept.rows) }))
     this.state = this.#backupState
+    this.stuck = this.#backupStuck
     this.journal.rollBack()
   }
 

@@ -64,6 +64,8 @@ export interface SimulatedReplicaHooks {
    * message or writing to disk.
    */
   onOutput?(output: ReplicaOutput): void
+  /** Whether the protocol is told where the log has stored its entries. */
+  readonly needsAcks?: boolean
   /** Called after the protocol has processed log entries. */
   onEntriesRead?(status: ReplicaStatus): void
   /**

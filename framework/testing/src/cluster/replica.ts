@@ -278,6 +278,9 @@ export class SimulatedReplica {
         return this.#options.disk.stage.add(output.bucket)
       case "Install":
         return this.#install(output)
+      case "ForgetStuck":
+        this.#options.disk.stuck = this.#options.disk.stuck.filter(({ seq }) => seq > output.seq)
+        return
       case "Waive":
         return this.#append("waiver", "operator", output.bytes)
       case "Reattach":
@@ -355,7 +358,14 @@ export class SimulatedReplica {
 
   #append(label: string, source: string, bytes: Uint8Array): void {
     const { network, log } = this.#options
-    network.send(this.replica, "log", label, "connection", () => log.append(this.replica, source, bytes))
+    const protocol = this.#options.hooks.needsAcks === true ? this.#protocol : undefined
+    network.send(this.replica, "log", label, "connection", () => {
+      const result = log.append(this.replica, source, bytes)
+      if (protocol === undefined || result?._tag !== "Appended") return
+      network.send("log", this.replica, "ack", "connection", () =>
+        this.#receive("an ack", () => protocol === this.#protocol && this.#step(result)),
+      )
+    })
   }
 
   #journal(output: ReplicaOutput & { readonly _tag: "Journal" }): void {

@@ -103,6 +103,8 @@ export interface ScenarioConstraints {
   readonly oneBuild?: boolean
   /** If true, an operator sets and changes a caller's rate limit. Only the state machine supports this. */
   readonly rateLimited?: boolean
+  /** If true, some calls never end, and replicas give up on others wrongly. Only the state machine supports this. */
+  readonly stuckCalls?: boolean
   /**
    * The replication options that the simulated class declares, such as quorum sizes. The scenario uses these
    * options instead of randomly generated ones.

@@ -61,7 +61,7 @@ export interface ModeSpecificRunHooks {
    * Length of the final phase of the run, in which no calls are made and no faults are injected. The default
    * is long enough for the slowest message to arrive.
    */
-  readonly quietMs?: number
+  readonly quietMs?: number | undefined
   /**
    * A simulated operator that changes the roster and supplies the roster to clients. Set only in replication
    * modes that do not record roster changes in the log.

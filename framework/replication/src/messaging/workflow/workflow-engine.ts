@@ -15,6 +15,7 @@ import {
   type RunStatus,
   type StartAction,
   workflowRulesOf,
+  type CallGate,
 } from "@lockstep/actor"
 import {
   type ByteReader,
@@ -44,6 +45,8 @@ import { isOpen, NONE, orNone, type Run } from "../../outbox/runs.ts"
 interface WorkflowEngineOptions extends WorkflowCode {
   readonly outbox: TransactionalOutbox
   readonly actors: Pick<ActorTable, "find" | "copyOf" | "report">
+  /** Begins each change of a run, and returns the reason if its code may not run. Default: it always may. */
+  readonly gate?: CallGate
   readonly callers?: CallerIdentityMode | undefined
   /** `"checked"` replays a short history before every input, so that development finds a workflow that cannot replay. */
   readonly determinism: "guarded" | "checked"
@@ -197,11 +200,7 @@ export class WorkflowEngine implements WorkflowHooks {
       effects: NONE,
       parents: NONE,
     }
-    const live = createLiveRun(run, this.#options, workflowRulesOf(this.#entry.semantics))
-    invariant(typeof live !== "string", "the workflow whose method has just been called exists")
-    const update = new RunUpdate(run, live, this.#surroundings())
-    update.start()
-    this.#store(update.finish(), live)
+    this.#advance(run, () => undefined)
   }
 
   #cancel(token: string): void {
@@ -220,20 +219,39 @@ export class WorkflowEngine implements WorkflowHooks {
     this.#outbox.reply(parent, message, failureOutcome("Cancelled", "the step was cancelled"))
   }
 
-  /** Changes an open run. If the code does not match its history, suspends the run, and keeps `input` for later. */
   #update(
     token: string,
     change: (update: RunUpdate) => void,
     input?: HistoryEvent,
-    around = this.#surroundings(),
+    around?: RunSurroundings,
   ): void {
     const run = this.#outbox.runs.get(token)
-    if (run === undefined || !isOpen(run)) return
+    if (run !== undefined && isOpen(run)) this.#advance(run, change, input, around)
+  }
+
+  /**
+   * Changes an open run. If its code is stuck or does not match its history, suspends the run, and keeps `input` for
+   * later.
+   */
+  #advance(
+    run: Run,
+    change: (update: RunUpdate) => void,
+    input?: HistoryEvent,
+    around = this.#surroundings(),
+  ): void {
+    const { token } = run
+    const stuck = this.#options.gate?.admit(run.type, run.key, run.member)
+    if (stuck !== undefined) return this.#suspend(run, `Stuck: ${stuck}`, input)
+    // A run that has started has either ended or begun a step.
+    const isNew = run.history === ""
     const isChecked =
       this.#options.determinism === "checked" && run.history.length <= CHECKED_HISTORY_BYTES_MAX
-    const live = (isChecked ? undefined : this.#live.get(token)) ?? replayRun(run, this.#options)
+    const live = isNew
+      ? createLiveRun(run, this.#options, around.rules)
+      : ((isChecked ? undefined : this.#live.get(token)) ?? replayRun(run, this.#options))
     if (typeof live === "string") return this.#suspend(run, live, input)
     const update = new RunUpdate(run, live, around)
+    if (isNew) update.start()
     if (run.state === "suspended") {
       for (const event of eventsOf(run.pending))
         if (event._tag === "End") update.end(event.step, event.outcome)

@@ -28,10 +28,12 @@ import {
   type VoteTraceSpanIds,
   writeRefusedOutcome,
   ownCopyOf,
+  stuckRefusalFor,
 } from "@lockstep/core"
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
 import { CallerRateLimiter } from "../../replica/caller-rate-limiter.ts"
 import type { LogCursor } from "../../replica/log-cursor.ts"
+import { type ExecutionGate } from "./execution-gate.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -46,6 +48,7 @@ export class BatchExecutor {
   readonly #cursor: LogCursor
   readonly #actors: ActorTable
   readonly #sessions: SessionTable
+  readonly #gate: ExecutionGate
   readonly #outbox: TransactionalOutbox | undefined
   readonly #observer: CommandObserver | undefined
   readonly #stopwatch: Stopwatch | undefined
@@ -63,6 +66,7 @@ export class BatchExecutor {
     readonly past: LogCursor
     readonly actors: ActorTable
     readonly sessions: SessionTable
+    readonly gate: ExecutionGate
     readonly outbox?: TransactionalOutbox | undefined
     readonly observer: CommandObserver | undefined
     readonly stopwatch: Stopwatch | undefined
@@ -71,6 +75,7 @@ export class BatchExecutor {
     this.#cursor = options.past
     this.#actors = options.actors
     this.#sessions = options.sessions
+    this.#gate = options.gate
     this.#outbox = options.outbox
     this.#observer = options.observer
     this.#stopwatch = options.stopwatch
@@ -181,6 +186,11 @@ export class BatchExecutor {
       const target = targets[command.method] as ResolvedMethod | "UnknownActor" | "UnknownMethod" // the decoder checked the index
       if (typeof target === "string") {
         this.#answerUnhosted(batch, command, target)
+        continue
+      }
+      const stuck = this.#gate.admit(target.definition.type, command.key, target.member.name)
+      if (stuck !== undefined) {
+        writeRefusedOutcome(writer, ...stuckRefusalFor(caller, stuck))
         continue
       }
       position.backlog =

@@ -240,7 +240,7 @@ export class CheckpointTracker {
     const { checkpointEveryBatches, checkpointEveryBytes = Number.POSITIVE_INFINITY } = this.#options
     if (checkpointEveryBatches === undefined || seq === this.#markedAt) return NONE
     if (result._tag === "Compacted") this.#compactedAt = seq
-    if (result._tag === "Compacted" || result._tag === "CheckpointRequested")
+    if (result._tag === "Compacted" || result._tag === "CheckpointRequested" || result._tag === "Skipped")
       return this.takeAtMark(isReplayed)
     if (envelope?._tag === "Attestation" && ++this.#attestations <= ATTESTATIONS_FREE) return NONE
     const bytes = payload.length + source.length + ENTRY_OVERHEAD_BYTES

@@ -39,6 +39,8 @@ import {
 } from "../../storage/row.ts"
 import { WireFormatByte } from "../../wire/formats.ts"
 import { CheckpointShards } from "./shards.ts"
+import { type GateState, gateStateCodec } from "./execution-gate.ts"
+import { type Verdicts, verdictsCodec } from "./verdict-tally.ts"
 
 /**
  * A checkpoint's metadata: the log position, the group's membership and class versions at that position, and
@@ -68,6 +70,8 @@ export interface CheckpointHeader {
   readonly builds?: Uint8Array | undefined
   /** The callers' rate limits and what remains of them. Undefined if no caller is limited. */
   readonly rateLimits?: RateLimiterSnapshot | undefined
+  /** The verdicts on stuck calls, and their consequences. Undefined until the log has an entry about one. */
+  readonly stuck?: { readonly verdicts: Verdicts; readonly gate: GateState } | undefined
   /** Root digest of all rows. */
   readonly root: Digest
 }
@@ -226,25 +230,35 @@ const withBuilds = versionedStruct(WireFormatByte.StateMachineCheckpointWithBuil
   builds: copiedBytes,
   root: hexDigest,
 })
+const rateLimitsCodec = struct({
+  partitions: varint,
+  limits: list(struct({ caller: text, perSecond: varint, burst: varint, credits: varint, atMs: varint })),
+})
 const withRateLimits = versionedStruct(WireFormatByte.StateMachineCheckpointWithRateLimits, "checkpoint", {
   ...commonFields,
   builds: optional(copiedBytes),
-  rateLimits: struct({
-    partitions: varint,
-    limits: list(struct({ caller: text, perSecond: varint, burst: varint, credits: varint, atMs: varint })),
-  }),
+  rateLimits: rateLimitsCodec,
+  root: hexDigest,
+})
+const withVerdicts = versionedStruct(WireFormatByte.StateMachineCheckpointWithVerdicts, "checkpoint", {
+  ...commonFields,
+  builds: optional(copiedBytes),
+  rateLimits: optional(rateLimitsCodec),
+  stuck: struct({ verdicts: verdictsCodec, gate: gateStateCodec }),
   root: hexDigest,
 })
 
 /** Decodes a checkpoint header. Throws Malformed. */
 export function decodeCheckpointHeader(bytes: Uint8Array): CheckpointHeader {
+  if (bytes[0] === WireFormatByte.StateMachineCheckpointWithVerdicts) return decode(withVerdicts, bytes)
   if (bytes[0] === WireFormatByte.StateMachineCheckpointWithRateLimits) return decode(withRateLimits, bytes)
   if (bytes[0] === WireFormatByte.StateMachineCheckpointWithBuilds) return decode(withBuilds, bytes)
   return { ...decode(withoutBuilds, bytes), builds: undefined }
 }
 
 /** Encodes a checkpoint header. Replicas attest the digest of these bytes. */
-export function encodeCheckpointHeader({ builds, rateLimits, ...header }: CheckpointHeader): Buffer {
+export function encodeCheckpointHeader({ builds, rateLimits, stuck, ...header }: CheckpointHeader): Buffer {
+  if (stuck !== undefined) return encode(withVerdicts, { ...header, builds, rateLimits, stuck })
   if (rateLimits !== undefined) return encode(withRateLimits, { ...header, builds, rateLimits })
   // Lockstep 0.0.1 reads only `withoutBuilds`, and its replicas may be present until a build is active.
   return builds === undefined ? encode(withoutBuilds, header) : encode(withBuilds, { ...header, builds })

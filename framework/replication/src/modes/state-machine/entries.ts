@@ -1,6 +1,8 @@
 import { CORE_ENTRIES, defineEntries, entryKind, type EnvelopeOf, operatorSource } from "@lockstep/core"
 import { optionalVarint, remainingBytes, struct, varint } from "@lockstep/core/codec"
 import { MESSAGING_ENTRY } from "../../outbox/entry.ts"
+import { VERDICT_ENTRIES } from "./verdict-entries.ts"
+import { type Execution } from "../../protocol/stuck.ts"
 
 /** The entries of a state machine's log. `PartitionState.apply` has a case for each. */
 export const STATE_MACHINE_ENTRIES = defineEntries({
@@ -30,6 +32,7 @@ export const STATE_MACHINE_ENTRIES = defineEntries({
    * since. It counts from version 4 of the execution rules.
    */
   EarlyCheckpoint: entryKind({ kind: 12, writer: undefined, body: struct({ asOf: varint }) }),
+  ...VERDICT_ENTRIES,
 })
 
 export type StateMachineEnvelope = EnvelopeOf<typeof STATE_MACHINE_ENTRIES.kinds>
@@ -44,6 +47,14 @@ export function encodeCompactionRequest(resultsUpTo: number): Buffer {
 
 export function encodeLogPadding(filler: Uint8Array): Buffer {
   return STATE_MACHINE_ENTRIES.encode("Compaction", { resultsUpTo: undefined, filler })
+}
+
+export function encodeSkip(execution: Execution): Buffer {
+  return STATE_MACHINE_ENTRIES.encode("Skip", { execution })
+}
+
+export function encodeLift(): Buffer {
+  return STATE_MACHINE_ENTRIES.encode("Lift", {})
 }
 
 const NO_BYTES = new Uint8Array()

@@ -12,6 +12,7 @@ import { failureOf } from "../../outbox/failure.ts"
 import { type Delivery, receivedMessageOf } from "../../outbox/inbox.ts"
 import type { DeliveryResult, TransactionalOutbox } from "../../outbox/outbox.ts"
 import type { WorkflowEngine } from "../../messaging/workflow/workflow-engine.ts"
+import { type ExecutionGate } from "./execution-gate.ts"
 
 // Replicas store the texts in this file in dead letters. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -29,13 +30,20 @@ const HANDLED: DeliveryResult = { actions: undefined, failure: undefined }
 export class MessageExecutor {
   readonly #actors: ActorTable
   readonly #outbox: TransactionalOutbox
+  readonly #gate: ExecutionGate
   readonly #workflows: WorkflowEngine
   readonly #outcome = new ByteWriter(1024)
 
-  constructor(actors: ActorTable, outbox: TransactionalOutbox, workflows: WorkflowEngine) {
-    this.#workflows = workflows
-    this.#actors = actors
-    this.#outbox = outbox
+  constructor(parts: {
+    readonly actors: ActorTable
+    readonly outbox: TransactionalOutbox
+    readonly gate: ExecutionGate
+    readonly workflows: WorkflowEngine
+  }) {
+    this.#actors = parts.actors
+    this.#outbox = parts.outbox
+    this.#gate = parts.gate
+    this.#workflows = parts.workflows
   }
 
   /** Executes the messages of `takeReady(countMax)`, including those that their handlers send. Returns their number. */
@@ -61,6 +69,8 @@ export class MessageExecutor {
         actions: undefined,
         failure: { code: target, detail: `this group hosts no ${type}/${member}` },
       }
+    const stuck = this.#gate.admit(type, key, member)
+    if (stuck !== undefined) return { actions: undefined, failure: { code: "Stuck", detail: stuck } }
     const { routes } = this.#outbox
     const position = {
       log,

@@ -14,6 +14,7 @@ import { EffectScheduler } from "../../messaging/workflow/effect-scheduler.ts"
 import { WorkflowEngine } from "../../messaging/workflow/workflow-engine.ts"
 import { TickScheduler } from "./tick-scheduler.ts"
 import type { Voter } from "./voter.ts"
+import { type ExecutionGate } from "./execution-gate.ts"
 
 /** A longer wait needs no `Wake` output, because a `Tick` input comes first. */
 const WAKE_MS_MAX = 750
@@ -23,6 +24,7 @@ interface ReplicaParts {
   readonly actors: ActorTable
   readonly cursor: LogCursor
   readonly voter: Voter
+  readonly gate: ExecutionGate
   /** Returns the version of the execution rules at the cursor. */
   semantics(): number
 }
@@ -60,10 +62,16 @@ export class StateMachineMessaging {
       semantics: () => parts.semantics(),
     })
     this.#relay = new Relay(this.outbox, options.replica)
-    const [{ outbox }, { actors, voter }] = [this, parts]
-    this.#workflows = new WorkflowEngine({ ...options, outbox, actors, voters: () => voter.roster.voters })
+    const [{ outbox }, { actors, voter, gate }] = [this, parts]
+    this.#workflows = new WorkflowEngine({
+      ...options,
+      outbox,
+      actors,
+      gate,
+      voters: () => voter.roster.voters,
+    })
     this.#effects = new EffectScheduler(outbox.runs, options, options.replica)
-    this.#executor = new MessageExecutor(actors, outbox, this.#workflows)
+    this.#executor = new MessageExecutor({ actors, outbox, gate, workflows: this.#workflows })
     this.#entry = { log, seq: 0, nowMs: 0, semantics: 0, observer: undefined, stopwatch: undefined }
   }
 

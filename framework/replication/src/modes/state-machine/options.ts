@@ -2,6 +2,7 @@ import type { CommandObserver, Stopwatch } from "@lockstep/actor"
 import type { Build } from "@lockstep/core"
 import type { ExecutionWitness } from "../../protocol/inspection.ts"
 import type { QuorumSizes, ReplicaOptions } from "../../protocol/mode.ts"
+import { type WatchdogOptions } from "../../protocol/stuck.ts"
 
 export interface StateMachineReplicaOptions extends ReplicaOptions {
   /**
@@ -47,5 +48,7 @@ export interface StateMachineReplicaOptions extends ReplicaOptions {
   readonly stopwatch?: Stopwatch
   /** See `OutboxOptions`. */
   readonly retainedFromMs?: (endedMs: number) => number
+  /** Without it, the replica neither reads ahead for verdicts nor takes part in them. */
+  readonly watchdog?: WatchdogOptions | undefined
   readonly witness?: ExecutionWitness | undefined
 }

@@ -1,4 +1,10 @@
-import { type ActorTable, OUTBOX_CLASS, usesMessaging, checkpointsEarlyUnder } from "@lockstep/actor"
+import {
+  type ActorTable,
+  OUTBOX_CLASS,
+  usesMessaging,
+  checkpointsEarlyUnder,
+  votesOnStuckCalls,
+} from "@lockstep/actor"
 import {
   type Attestation,
   type Batch,
@@ -27,6 +33,10 @@ import { StateMachineMessaging } from "./messaging.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 import { type SchemaEntryResult, SchemaTracker } from "./schema-tracker.ts"
 import { Voter } from "./voter.ts"
+import { ExecutionGate } from "./execution-gate.ts"
+import { NO_VERDICTS, VerdictTally } from "./verdict-tally.ts"
+import { type VerdictEntry } from "./verdict-entries.ts"
+import { type ReadAheadStart } from "./read-ahead.ts"
 
 /** The result of applying a log entry. The replica chooses its next action from this result. */
 export type EntryResult =
@@ -42,6 +52,8 @@ export type EntryResult =
   | { readonly _tag: "CheckpointRequested" }
   | { readonly _tag: "MemoryLow"; readonly asOf: number }
   | { readonly _tag: "Compacted" }
+  /** The entry decides a verdict. Unless it `isReflected`, the state holds the changes of the skipped execution. */
+  | { readonly _tag: "Skipped"; readonly isReflected: boolean }
 
 export interface AppliedEntry {
   /** Undefined if the entry is malformed or has the wrong writer. */
@@ -76,6 +88,8 @@ export class PartitionState {
   readonly schema: SchemaTracker
   readonly cutover: BuildCutover
   readonly execution: BatchExecutor
+  readonly gate = new ExecutionGate()
+  verdicts = new VerdictTally()
   /** Undefined unless a class has `messaging: true`. */
   readonly messaging: StateMachineMessaging | undefined
   /** The last executed entry, if a schema upgrade that requires another build has stopped the execution. */
@@ -97,11 +111,21 @@ export class PartitionState {
     this.voter = voter
     this.schema = new SchemaTracker(definitions)
     this.cutover = new BuildCutover(options, { votes, roster, keepsCopies })
+    const { gate } = this
     this.messaging = usesMessaging(definitions)
-      ? new StateMachineMessaging(options, { actors, cursor, voter, semantics: () => this.#semantics })
+      ? new StateMachineMessaging(options, { actors, cursor, voter, gate, semantics: () => this.#semantics })
       : undefined
     const outbox = this.messaging?.outbox
-    this.execution = new BatchExecutor({ log, past: cursor, actors, sessions, outbox, observer, stopwatch })
+    this.execution = new BatchExecutor({
+      log,
+      past: cursor,
+      actors,
+      sessions,
+      gate,
+      outbox,
+      observer,
+      stopwatch,
+    })
   }
 
   /** Whether this build executes the entries at the cursor. If not, only rosters, builds and schemas are tracked. */
@@ -117,7 +141,24 @@ export class PartitionState {
       roster: this.voter.roster,
       builds: this.cutover.encoded,
       rateLimits: this.execution.limiter.snapshot,
+      stuck: this.#stuck,
     }
+  }
+
+  get #stuck(): CheckpointHeader["stuck"] {
+    const [verdicts, gate] = [this.verdicts.state, this.gate.state]
+    return verdicts === NO_VERDICTS && gate.anticipated.length === 0 ? undefined : { verdicts, gate }
+  }
+
+  /** The state from which to look for the verdicts on later entries. */
+  get readAheadStart(): ReadAheadStart {
+    const { roster, quorum } = this.voter
+    return { seq: this.#cursor.seq, roster, quorum, verdicts: this.verdicts.state }
+  }
+
+  /** Whether the watchdog watches the entries at the cursor, and the voters' statements count. */
+  get votesOnStuckCalls(): boolean {
+    return votesOnStuckCalls(this.#semantics)
   }
 
   /**
@@ -136,6 +177,8 @@ export class PartitionState {
     )
     this.sessions.restore(sessions)
     this.execution.limiter.restore(header.rateLimits)
+    this.verdicts = new VerdictTally(header.stuck?.verdicts)
+    if (header.stuck !== undefined) this.gate.restore(header.stuck.gate)
     this.#cursor.restore(header)
     this.messaging?.restored()
     this.voter.restore(header.roster)
@@ -158,12 +201,15 @@ export class PartitionState {
     const activation = this.cutover.read({ seq, timeNs }, envelope)
     if (activation !== undefined) {
       this.schema.handleBuildChange(activation)
+      if (activation.before !== undefined) this.gate.quarantine.lift()
       if (!isReplayed) outputs.push({ _tag: "Report", event: buildEventOf(activation) })
     }
     // Entries that are executed again after a takeover have never been answered, so they count as new.
     const wasAnswered = isReplayed && this.#options.takesOverAt === undefined
+    this.gate.beginEntry(this.#cursor, this.votesOnStuckCalls ? this.#options.watchdog?.watch : undefined)
     const result =
       envelope === undefined ? REJECTED : this.#apply(envelope, entry.source, wasAnswered, outputs)
+    this.gate.endEntry()
     return { envelope, result, messages: this.messaging?.takeExecuted() ?? 0 }
   }
 
@@ -214,6 +260,14 @@ export class PartitionState {
         return this.mayAskForCheckpoint(source) ? { _tag: "MemoryLow", asOf: envelope.asOf } : REJECTED
       case "Compaction":
         return this.#compact(envelope.resultsUpTo)
+      case "Stuck":
+      case "Finished":
+        return this.votesOnStuckCalls ? this.#count(envelope) : DONE
+      case "Skip":
+        return this.#count(envelope)
+      case "Lift":
+        this.gate.quarantine.lift()
+        return DONE
       case "Unknown":
         return this.executes ? REJECTED : DONE
     }
@@ -237,6 +291,7 @@ export class PartitionState {
     if (!this.voter.follow(roster, source)) return REJECTED
     this.cutover.reconfigured(roster, this.#cursor.seq, this.#cursor.timeNs)
     this.messaging?.outbox.reconfigured()
+    this.verdicts.reconfigured(roster)
     return { _tag: "Reconfigured", roster }
   }
 
@@ -249,6 +304,12 @@ export class PartitionState {
     if (this.cutover.isFollowing || this.#shadow !== undefined) return DONE
     if (build === "stops") this.stoppedAt = { seq, chain }
     return { _tag: "Upgraded", build }
+  }
+
+  #count(entry: Exclude<VerdictEntry, { _tag: "Lift" }>): EntryResult {
+    const execution = this.verdicts.read(entry, this.#cursor.seq, this.voter.roster)
+    if (execution === undefined || !this.executes) return DONE
+    return { _tag: "Skipped", isReflected: this.gate.settle(execution) }
   }
 
   #compact(resultsUpTo: number | undefined): EntryResult {

@@ -25,11 +25,23 @@ import { StateTransfer } from "./state-transfer.ts"
 import type { BuildCutover, DueCheckpoint } from "./build-cutover.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 import { type EntryResult, PartitionState } from "./partition-state.ts"
+import { VerdictSearch } from "./verdict-search.ts"
+import { stuckStatusOf, VerdictVoter } from "./verdict-voter.ts"
+import { type StuckRecord, type StuckStatus, formatExecution } from "../../protocol/stuck.ts"
 
 /** A phase in a replica's life cycle. `NEXT_PHASES` lists the allowed transitions. */
 type Phase =
   /** The replica reads the log, and executes it if its build is the active one. */
   | { readonly _tag: "Following" }
+  /**
+   * The replica looks for verdicts without executing: before it replays the log, and before the entry of a `record`.
+   * `search` is undefined until the replica is attached to the log.
+   */
+  | {
+      readonly _tag: "ReadingAhead"
+      readonly record: StuckRecord | undefined
+      readonly search: VerdictSearch | undefined
+    }
   /** The replica needs a peer's checkpoint at or after `from`, and waits to be attached to the log. */
   | { readonly _tag: "AwaitingTransfer"; readonly from: number }
   /** The replica neither executes nor votes. `from` is 0 if any checkpoint that the log continues will do. */
@@ -40,7 +52,8 @@ type Phase =
   | { readonly _tag: "Replaced"; readonly report: HaltReport | undefined }
 
 const NEXT_PHASES: Readonly<Record<Phase["_tag"], ReadonlyArray<Phase["_tag"]>>> = {
-  Following: ["AwaitingTransfer", "Transferring", "Halted", "Replaced"],
+  Following: ["ReadingAhead", "AwaitingTransfer", "Transferring", "Halted", "Replaced"],
+  ReadingAhead: ["ReadingAhead", "Following", "AwaitingTransfer", "Transferring", "Halted", "Replaced"],
   AwaitingTransfer: ["Transferring", "Halted"],
   Transferring: ["Following", "Halted", "Replaced"],
   Halted: ["Replaced"],
@@ -60,6 +73,7 @@ export class StateMachineReplica implements ReplicaProtocol {
   readonly #cutover: BuildCutover
   readonly #peers: PeerGossip
   readonly #checkpoints: CheckpointTracker
+  readonly #verdicts: VerdictVoter
   readonly #holding: CheckpointPolicy
   #phase: Phase = { _tag: "Following" }
   #reportedWaitReason: string | undefined
@@ -93,13 +107,14 @@ export class StateMachineReplica implements ReplicaProtocol {
     this.#cursor = cursor
     this.#peers = peers
     this.#checkpoints = checkpoints
+    this.#verdicts = new VerdictVoter(options, state.gate)
     const start = restoreReplica(options, { state, cursor, peers, checkpoints })
     if (start.fetchFrom !== undefined) this.#enter({ _tag: "AwaitingTransfer", from: start.fetchFrom })
     this.#toPersist = start.toPersist
   }
 
   get status(): ReplicaStatus {
-    const { actors, sessions, schema, execution, messaging, stoppedAt } = this.#state
+    const { actors, sessions, schema, execution, messaging, gate, stoppedAt } = this.#state
     const { seq: applied, chain } = stoppedAt ?? this.#cursor
     const phase = this.#phase
     return {
@@ -108,6 +123,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       from: phase._tag === "Transferring" ? phase.transfer.from : Math.max(1, this.#cursor.seq),
       caughtUp:
         phase._tag !== "Transferring" &&
+        phase._tag !== "ReadingAhead" &&
         phase._tag !== "Replaced" &&
         schema.waitReason === undefined &&
         // A replica on probation announces no build, and no peer waits for it.
@@ -127,7 +143,11 @@ export class StateMachineReplica implements ReplicaProtocol {
       schema: schema.schema,
       waits: this.#reportedWaitReason,
       build: this.#cutover.status,
-      mayLeave: this.#cutover.mayLeave,
+      // A replica that only reads ahead could not see its own announcement.
+      mayLeave: phase._tag === "ReadingAhead" || this.#cutover.mayLeave,
+      stuck: this.#stuck,
+      provenFrom: gate.provenFrom && Math.max(gate.provenFrom, this.#cursor.seq + 1),
+      quarantine: this.#quarantine,
       repeated: execution.repeated,
       malformed: this.#malformed,
       rateLimits: execution.limiter.status,
@@ -136,6 +156,19 @@ export class StateMachineReplica implements ReplicaProtocol {
       stateDigest: () => (messaging ? digest(actors.digest() + messaging.outbox.digest()) : actors.digest()),
     }
   }
+
+  get #stuck(): StuckStatus | undefined {
+    const phase = this.#phase
+    if (phase._tag !== "ReadingAhead" || phase.record === undefined || !phase.search?.hasReadAll)
+      return undefined
+    return stuckStatusOf(phase.record, phase.search.ahead)
+  }
+
+  readonly #quarantine: ReplicaStatus["quarantine"] & {} = (nowMs) =>
+    Array.from(this.#state.executes ? this.#state.gate.quarantine.activeAt(nowMs) : [], (method) => ({
+      ...method,
+      stack: this.#verdicts.stackOf(method),
+    }))
 
   step(input: ReplicaInput, now?: ClockReading): ReadonlyArray<ReplicaOutput> {
     this.#nowMs = now?.monotonicMs ?? this.#nowMs
@@ -148,10 +181,13 @@ export class StateMachineReplica implements ReplicaProtocol {
     if (phase._tag === "Transferring") this.#stepTransfer(phase.transfer, input, outputs)
     else if (input._tag === "Attached") this.#attach(input, outputs)
     else if (phase._tag === "Following") this.#stepFollowing(input, outputs)
+    else if (phase._tag === "ReadingAhead") this.#stepReadingAhead(phase, input, outputs)
     this.#reportWaitReason(outputs)
-    if (!this.#hasEnded) this.#stepCutover(outputs)
+    if (!this.#hasEnded && !this.#isIn("ReadingAhead")) this.#stepCutover(outputs)
     const request = this.#isExecuting ? this.#checkpoints.earlyRequest(this.#cursor.seq) : undefined
     if (request !== undefined) outputs.push({ _tag: "Append", bytes: request })
+    if (this.#state.verdicts.state.statements.length > 0 && this.#isExecuting && this.#voter.mayVote)
+      this.#verdicts.claimFinished(this.#state.verdicts, { seq: this.#cursor.seq + 1, index: 0 }, outputs)
     this.#state.messaging?.poll(this.#isExecuting ? this.#cutover.releasedUpTo : undefined, outputs)
     return outputs
   }
@@ -190,14 +226,17 @@ export class StateMachineReplica implements ReplicaProtocol {
     if (this.#isIn("Transferring") || !this.#hasReadAll) return
     if (!this.#hasAttestedAtStart && this.#cutover.isStated) this.#attest(this.#checkpoints.last(), outputs)
     this.#hasAttestedAtStart = true
-    const mayAnnounce = this.#voter.role !== "unlisted" && this.#voter.probation !== "open"
-    const announcement = mayAnnounce ? this.#cutover.announcement(this.#cursor.seq) : undefined
+    const announcement = this.#mayAppend ? this.#cutover.announcement(this.#cursor.seq) : undefined
     if (announcement !== undefined) outputs.push({ _tag: "Append", bytes: announcement })
     const [due, waiver] = [this.#cutover.dueAs(this.#voter.role), this.#cutover.waiver]
     if (waiver !== undefined) outputs.push({ _tag: "Waive", bytes: waiver })
     if (due === undefined) return
     const from = due.certified.seq + 1
     outputs.push(...this.#beginTransfer({ from, searchFrom: from, due }).tick())
+  }
+
+  get #mayAppend(): boolean {
+    return this.#voter.role !== "unlisted" && this.#voter.probation !== "open"
   }
 
   #sendReleased(outputs: Array<ReplicaOutput>): void {
@@ -207,6 +246,9 @@ export class StateMachineReplica implements ReplicaProtocol {
 
   #stepFollowing(input: ReplicaInput, outputs: Array<ReplicaOutput>): void {
     switch (input._tag) {
+      case "Appended":
+        this.#verdicts.appended(input.seq)
+        break
       case "Entries":
         for (const entry of input.entries) if (!this.#follow(entry, outputs)) break
         for (const uncaught of this.#state.actors.takeUncaught())
@@ -249,17 +291,54 @@ export class StateMachineReplica implements ReplicaProtocol {
         this.#sendToPeers(this.#peers.tick(this.status.applied, this.status.chain), outputs)
         this.#persist(this.#checkpoints.persistRetries(), outputs)
         this.#attest(this.#checkpoints.tick(), outputs)
+        this.#verdicts.tick()
+        if (this.#isExecuting && this.#state.votesOnStuckCalls && this.#mayAppend)
+          this.#verdicts.seekProof(outputs)
         break
       }
       default: // attachment and transfer inputs are handled in step(); the rest belong to other modes
     }
   }
 
+  #stepReadingAhead(
+    { record, search }: Phase & { readonly _tag: "ReadingAhead" },
+    input: ReplicaInput,
+    outputs: Array<ReplicaOutput>,
+  ): void {
+    if (input._tag === "Entries") search?.read(input.entries)
+    else if (input._tag !== "Tick") return this.#stepFollowing(input, outputs)
+    else {
+      search?.tick()
+      this.#verdicts.tick()
+      this.#sendToPeers(this.#peers.tick(this.#cursor.seq, this.#cursor.chain), outputs)
+    }
+    if (search === undefined || !(search.hasReadAll || search.hasGap)) return
+    if (record === undefined || this.#verdicts.awaitVerdict(record, search.ahead, outputs))
+      return this.#endSearch(search, outputs)
+    if (search.isOvertaken(record)) return this.#awaitTransfer(record.seq + 1, outputs)
+    if (search.hasGap) return this.#stopAt(record, outputs)
+    if (this.#voter.mayVote) this.#verdicts.claimFinished(search.ahead.tally, record, outputs)
+  }
+
+  /** Reconnects to the log, in order to read from the entry of the record without executing it. */
+  #stopAt(record: StuckRecord, outputs: Array<ReplicaOutput>): void {
+    this.#enter({ _tag: "ReadingAhead", record, search: undefined })
+    outputs.push({ _tag: "Reattach" })
+  }
+
+  #endSearch({ ahead, delivered }: VerdictSearch, outputs: Array<ReplicaOutput>): void {
+    this.#verdicts.learn(ahead, this.#cursor.seq)
+    this.#enter({ _tag: "Following" })
+    if (delivered === undefined) outputs.push({ _tag: "Reattach" })
+    else this.#stepFollowing({ _tag: "Entries", entries: delivered }, outputs)
+  }
+
   #reportWaitReason(outputs: Array<ReplicaOutput>): void {
     // The active build in the restored checkpoint may be long outdated.
     const turn = this.#hasReadAll ? this.#cutover.waitReason : undefined
     const fetching = this.#phase._tag === "Transferring" ? this.#phase.transfer.waitReason : undefined
-    const waits = this.#state.schema.waitReason ?? turn ?? fetching
+    const record = this.#phase._tag === "ReadingAhead" ? this.#phase.record : undefined
+    const waits = this.#state.schema.waitReason ?? turn ?? fetching ?? (record && waitReasonOf(record))
     if (waits !== undefined && waits !== this.#reportedWaitReason && !this.#hasEnded)
       outputs.push({ _tag: "Report", event: { event: "waits", detail: waits } })
     this.#reportedWaitReason = waits
@@ -272,10 +351,16 @@ export class StateMachineReplica implements ReplicaProtocol {
         "log-recreated",
         `the log was deleted and recreated: the log in NATS has id ${log.logId}, but this replica's data belongs to the log with id ${this.#options.logId}`,
       )
-    if (log.firstSeq > Math.max(1, this.#cursor.seq) || !this.#isIn("Following"))
+    const phase = this.#phase
+    if (log.firstSeq > Math.max(1, this.#cursor.seq) || "from" in phase)
       return this.#catchUpFromPeers(log, outputs)
     if (this.#toPersist !== undefined) outputs.push({ _tag: "Persist", changes: this.#toPersist })
     this.#toPersist = undefined
+    const replays = this.#replayUntil === undefined && log.lastSeq > this.#cursor.seq && this.#state.executes
+    if (phase._tag === "ReadingAhead" || (replays && this.#options.watchdog !== undefined)) {
+      const search = new VerdictSearch(this.#state.readAheadStart, this.#holding, log)
+      this.#enter({ _tag: "ReadingAhead", record: "record" in phase ? phase.record : undefined, search })
+    }
     this.#replayUntil ??= this.#cursor.replayUntil(log)
     this.#cursor.attached(log, this.#nowMs)
   }
@@ -358,6 +443,12 @@ export class StateMachineReplica implements ReplicaProtocol {
 
   /** Executes the entry if it is the log's next one. Returns false if no further entry may be passed. */
   #follow(entry: Entry, outputs: Array<ReplicaOutput>): boolean {
+    const isNext = entry.seq === this.#cursor.seq + 1 && this.#state.executes
+    const record = isNext ? this.#verdicts.recordBefore(entry.seq, outputs) : undefined
+    if (record !== undefined) {
+      this.#stopAt(record, outputs)
+      return false
+    }
     this.#options.witness?.entryArrives(entry)
     const continuation = this.#cursor.follow(entry)
     if (continuation === "again") return true
@@ -427,6 +518,9 @@ export class StateMachineReplica implements ReplicaProtocol {
         // Lockstep 0.0.2 may attest a checkpoint here, which must not be the only one at this position.
         if (!this.#cutover.takesOver) this.#persist(this.#checkpoints.takeNow(this.#isReplaying), outputs)
         return
+      case "Skipped":
+        // Any certified checkpoint will do, and the transfer reuses the rows that this replica has on disk.
+        return result.isReflected ? undefined : this.#awaitTransfer(0, outputs)
       case "Rejected":
         return void this.#malformed++
       case "CheckpointRequested":
@@ -586,4 +680,9 @@ export class StateMachineReplica implements ReplicaProtocol {
   #report(reason: HaltReport["reason"], detail: string): HaltReport {
     return { reason, detail, applied: this.#cursor.seq, chain: this.#cursor.chain }
   }
+}
+
+function waitReasonOf(record: StuckRecord): string {
+  const call = record.type === "" ? "a call" : `a call of ${record.type}.${record.member}`
+  return `${call} has exceeded the limit of ${record.cause} at ${formatExecution(record)}. This partition executes nothing until the voters agree to skip the call. If they cannot, \`lockstep status\` says why`
 }

@@ -245,6 +245,8 @@ export const INITIAL_HOST_EVENT_COUNTS: Readonly<
   "dead-letter": 0,
   "channel-stalled": 0,
   "channel-resumed": 0,
+  stuck: 0,
+  skipped: 0,
   "actor-threw": 0,
   "effect-failed": 0,
   "actor-log": 0,

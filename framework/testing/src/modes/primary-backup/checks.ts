@@ -41,7 +41,7 @@ export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
   if (scenario.purpose === "broken-log")
     findings.report("replicas detect a corrupted log and halt", checkBrokenLogDetected(world))
   else {
-    findings.report("replicas that read the same log agree on its contents", run.agreement.disagreements)
+    findings.report("replicas that read the same log agree on its contents", run.agreement.disagreements())
     findings.report(
       "replicas that store the same record agree on its bytes and on all earlier records",
       recorder.disagreements,

@@ -7,7 +7,9 @@ import {
   OutcomeUnknown,
   Overloaded,
   SessionExpired,
+  ActorError,
 } from "@lockstep/core"
+import { type BuildActivation } from "@lockstep/replication"
 import { checkBrokenLogDetected } from "../../world-checks/broken-log.ts"
 import type { CallRecord } from "../../cluster/caller.ts"
 import { checkConvergence, type ReplicaFinalState } from "../../checkers/convergence.ts"
@@ -26,14 +28,15 @@ import { checkLogOrder } from "../../world-checks/order.ts"
 import { LIMITED_CALLER } from "./rate-limits.ts"
 import { ReferenceExecutor } from "./reference.ts"
 import type { StateMachineScenario } from "./scenario.ts"
-import { withBuildNumberInResults, createFakeBuildDescriptor, buildDigestByLogPosition } from "./rollout.ts"
+import { withBuildNumberInResults, createFakeBuildDescriptor, buildActivationsIn } from "./rollout.ts"
 import { canSessionLimitsEvictResults } from "../../scenario/session-limits.ts"
 import type { StateMachineRun } from "./run.ts"
 import { checkTail } from "../../checkers/tail.ts"
+import { ReferenceVerdicts, verdictsIn, type Verdict } from "./reference-verdicts.ts"
 
 /** Runs all checkers on a finished state machine simulation. */
 export function checkStateMachineRun(run: StateMachineRun): CheckReport {
-  const { world, agreement } = run
+  const { world } = run
   const { scenario, records } = world
   const findings = new Findings()
   const survives = scenario.purpose === "survive"
@@ -46,7 +49,7 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
   findings.report("no internal assertion of the framework fails", describeReplicaInvariantFailures(world))
   if (survives) findings.report("no command is rejected by the framework", describeRefusedCommands(records))
   checkDeadLetters(world, run.correctReplicas, findings)
-  findings.report("correct replicas have the same state at every log position", agreement.disagreements)
+  findings.report("correct replicas have the same state at every log position", findDisagreements(run))
   if (reference !== undefined) {
     compareWithReference(records, reference, findings)
     if (survives)
@@ -92,6 +95,18 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
   }
 }
 
+/** Counts the verdicts too. A replica may finish an execution before it reads the verdict, so it may differ until then. */
+function findDisagreements(run: StateMachineRun): ReadonlyArray<string> {
+  const [{ world, agreement }, verdicts] = [run, verdictsOf(run)]
+  for (const { at } of verdicts)
+    world.count(
+      `stuck: skipped by ${world.log.entries()[at - 1]?.source === "operator" ? "an operator" : "the voters"}`,
+    )
+  return agreement.disagreements((seq) =>
+    verdicts.some(({ execution, at }) => execution.seq <= seq && seq < at),
+  )
+}
+
 function compareWithReference(
   records: ReadonlyArray<CallRecord>,
   reference: ReferenceExecutor,
@@ -119,9 +134,26 @@ export function replayLogOnReferenceExecutor(
     genesis: run.world.genesis,
     quorum: run.world.mode.quorum,
     definitionsAt: definitionsAt(run),
+    verdicts: new ReferenceVerdicts(
+      verdictsOf(run),
+      activationsOf(run)
+        .slice(1)
+        .map(({ at }) => at),
+    ),
   })
   reference.replay(run.world.log.entries().filter(({ seq }) => seq <= lastSeq))
   return reference
+}
+
+function verdictsOf({ world }: StateMachineRun): ReadonlyArray<Verdict> {
+  const { scenario, log, genesis: roster, mode } = world
+  return scenario.stuck === undefined ? [] : verdictsIn(log.entries(), { roster, quorum: mode.quorum })
+}
+
+function activationsOf({ world, rollout }: StateMachineRun): ReadonlyArray<BuildActivation> {
+  return rollout === undefined
+    ? []
+    : buildActivationsIn(world.log.entries(), { votes: world.mode.quorum, roster: world.genesis })
 }
 
 /**
@@ -133,7 +165,6 @@ function definitionsAt(
 ): ((seq: number) => ReadonlyMap<string, ActorDefinition>) | undefined {
   if (run.rollout === undefined) return undefined
   const [definitions] = run.builds.definitions
-  const { quorum: votes } = run.world.mode
   const builds = new Map(
     [0, 1, 2].map((number) => [
       createFakeBuildDescriptor(definitions, number).digest,
@@ -141,8 +172,9 @@ function definitionsAt(
     ]),
   )
   const first = withBuildNumberInResults(definitions, 0)
-  const buildAt = buildDigestByLogPosition(run.world.log.entries(), { votes, roster: run.world.genesis })
-  return (seq) => builds.get(buildAt(seq) as Digest) ?? first // undefined until the log records a build
+  const activations = activationsOf(run)
+  return (seq) =>
+    builds.get(activations.findLast(({ since }) => since < seq)?.build.digest as Digest) ?? first // undefined until the log records a build
 }
 
 /**
@@ -229,11 +261,16 @@ function checkProgress(run: StateMachineRun): ReadonlyArray<string> {
   const { liars, faults, network } = run.world.scenario
   const mayStraggle = network.straggling > 0 && liars.length >= faults
   // a client doubles its wait after each lost opening, and only another client could make up for that
-  const mayWait = mayStraggle || (network.loss > 0 && run.world.clients.length === 1)
+  const mayWait =
+    mayStraggle || hasStuckCalls(run.world.scenario) || (network.loss > 0 && run.world.clients.length === 1)
   const floor = cutOffMs < durationMs / 10 && !mayWait ? run.world.clients.length : 0
   return answered < floor
     ? [`only ${answered} calls completed during the fault phase; expected at least ${floor}`]
     : []
+}
+
+function hasStuckCalls({ stuck }: StateMachineScenario): boolean {
+  return stuck !== undefined && stuck.incidents.length > 0
 }
 
 /** Faults during which no call can complete. */
@@ -252,13 +289,14 @@ function findUnexplainedErrors(
   // until callers can read the new roster, they get no replies from replicas that they trust
   const isLate = scenario.changes.some(({ copiedAfterMs }) => copiedAfterMs > scenario.deadlineMs / 4)
   // calls wait for the next build
-  const waits = scenario.upgrade !== undefined || scenario.rollout !== undefined
+  const waits = scenario.upgrade !== undefined || scenario.rollout !== undefined || hasStuckCalls(scenario)
   const networkFails =
     waits || isLate || network.loss > 0 || network.straggling > 0 || scenario.deadlineMs < 5000
   const evicts = canSessionLimitsEvictResults(sessionLimits)
   const isExplained = (error: LockstepError, client: string): boolean => {
     if (purpose !== "survive") return true
     if (error instanceof Diverged) return false
+    if (error instanceof ActorError) return hasStuckCalls(scenario)
     if (error instanceof Overloaded && client.startsWith(`${LIMITED_CALLER}--`)) return true
     if (error instanceof SessionExpired) return evicts || logFails || networkFails
     if (error instanceof NoQuorum) return logFails || networkFails || evicts

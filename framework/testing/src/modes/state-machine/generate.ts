@@ -14,6 +14,7 @@ import { maybeAddRollingRestart } from "./rollout.ts"
 import { type LyingReplica, MEMORY_BIT_FLIP_FAULT, type StateMachineScenario } from "./scenario.ts"
 import { maybeAddSurgeVoter } from "./surge.ts"
 import { maybeAddUpgrade } from "./upgrade.ts"
+import { maybeAddStuckCalls } from "./stuck-calls.ts"
 
 /** Time allowed for a replica to recover fully after its fault has ended. */
 const RECOVERY_MS = 5000
@@ -25,7 +26,8 @@ export function generateStateMachineScenario(
 ): StateMachineScenario {
   const random = new Random(seed)
   const dice = random.real()
-  const purpose = limits.purpose ?? (dice < 0.7 ? "survive" : dice < 0.85 ? "exceed" : "broken-log")
+  const survives = dice < 0.7 || limits.stuckCalls === true
+  const purpose = limits.purpose ?? (survives ? "survive" : dice < 0.85 ? "exceed" : "broken-log")
   // the crash fault model trusts the replicas, and therefore the log too, so it is never tested with a broken
   // log
   const faultModel = purpose === "survive" && random.chance(0.15) ? "crash" : "byzantine"
@@ -74,12 +76,23 @@ export function generateStateMachineScenario(
     sparesFromMs: 0,
     changes: [],
   }
+  return withOperations(scenario, replicas, limits)
+}
+
+/** Adds the changes that operators make, and the calls that exceed the watchdog's limit. */
+function withOperations(
+  scenario: StateMachineScenario,
+  replicas: number,
+  limits: ScenarioConstraints,
+): StateMachineScenario {
   const workload = WORKLOADS.find(({ name }) => name === scenario.workload)
   const changed = withMembershipChanges(scenario, replicas, (drawn) =>
     withSuccessorLiar(scenario, replicas, drawn),
   )
   const upgraded = maybeAddUpgrade(maybeAddRateLimits(changed, limits), replicas, workload)
-  return limits.oneBuild === true ? upgraded : maybeAddSurgeVoter(maybeAddRollingRestart(upgraded, replicas))
+  const rolled =
+    limits.oneBuild === true ? upgraded : maybeAddSurgeVoter(maybeAddRollingRestart(upgraded, replicas))
+  return maybeAddStuckCalls(rolled, limits)
 }
 
 export function generateLiars(

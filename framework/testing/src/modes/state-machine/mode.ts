@@ -28,11 +28,16 @@ export function replicationOf({
 }
 
 export function* smallerScenariosOf(scenario: StateMachineScenario): Generator<StateMachineScenario> {
-  const { rollout } = scenario
+  const { rollout, stuck } = scenario
   if (rollout !== undefined)
     yield* shrinkByRemovingChunks(rollout.restarts, (restarts) => ({
       ...scenario,
       rollout: { ...rollout, restarts },
+    }))
+  if (stuck !== undefined)
+    yield* shrinkByRemovingChunks(stuck.incidents, (incidents) => ({
+      ...scenario,
+      stuck: { ...stuck, incidents },
     }))
   if (scenario.upgrade !== undefined) yield { ...scenario, upgrade: undefined }
   yield* shrinkByRemovingChunks(scenario.liars, (liars) => ({ ...scenario, liars }))

@@ -14,6 +14,7 @@ import {
   type Delivery,
   TransactionalOutbox,
   WorkflowEngine,
+  type ExecutionGate,
 } from "@lockstep/replication"
 import { stubTracingObserver } from "../../cluster/command-trace.ts"
 import { RunInspector } from "./run-inspector.ts"
@@ -41,6 +42,7 @@ export class ReferenceMessaging {
     readonly definitions: ReadonlyMap<string, ActorDefinition>
     readonly genesis: Roster
     readonly quorum: number
+    readonly gate: ExecutionGate
     readonly handle: (delivery: Delivery, seq: number) => DeliveryResult
     readonly actorOf: (actor: { readonly type: string; readonly key: string }) => object | undefined
   }) {
@@ -54,6 +56,7 @@ export class ReferenceMessaging {
       ...place,
       definitions,
       outbox: this.outbox,
+      gate: options.gate,
       callers: "unrestricted",
       determinism: "checked",
       voters: () => this.#roster.voters,

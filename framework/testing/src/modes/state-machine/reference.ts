@@ -35,6 +35,7 @@ import {
   commandTraceOf,
   markOutcomeRolledBack,
   writeThrownErrorOutcome,
+  encodeRefusedOutcome,
 } from "@lockstep/core"
 import { type Delivery, receivedMessageOf } from "@lockstep/replication"
 import { callMethodWithRollback } from "../../checkers/atomically.ts"
@@ -45,6 +46,7 @@ import { type DeliveryResult, ReferenceMessaging } from "./reference-messaging.t
 import type { RunInspector } from "./run-inspector.ts"
 import type { WorkloadVersions } from "./upgrade.ts"
 import { runAsCommand } from "../../checkers/as-command.ts"
+import { type ReferenceVerdicts } from "./reference-verdicts.ts"
 
 /** A violation of a class invariant, with the log position and the actor's key. */
 interface BrokenInvariant {
@@ -84,6 +86,7 @@ export class ReferenceExecutor {
   readonly broken: Array<BrokenInvariant> = []
   readonly steps: Array<ReferenceStep> = []
   readonly #messaging: ReferenceMessaging | undefined
+  readonly #verdicts: ReferenceVerdicts
   readonly #builds: WorkloadVersions
   /** The class definitions in action at the current position. */
   #definitions: ReadonlyMap<string, ActorDefinition>
@@ -112,9 +115,11 @@ export class ReferenceExecutor {
     readonly limits: SessionLimits
     readonly genesis: Roster
     readonly quorum: number
+    readonly verdicts: ReferenceVerdicts
     /** Returns the class definitions in action at a position. Set only if the code changes during the run. */
     readonly definitionsAt?: ((seq: number) => ReadonlyMap<string, ActorDefinition>) | undefined
   }) {
+    this.#verdicts = options.verdicts
     this.#builds = options.builds
     this.#definitions = options.builds.definitions[0]
     this.#invariants = options.invariants
@@ -125,6 +130,7 @@ export class ReferenceExecutor {
       this.#messaging = new ReferenceMessaging({
         ...options,
         definitions,
+        gate: options.verdicts.gate,
         handle: (delivery, seq) => this.#handle(delivery, seq),
         actorOf: (actor) => this.actorOf(actor),
       })
@@ -138,6 +144,7 @@ export class ReferenceExecutor {
   replay(entries: ReadonlyArray<Entry>): void {
     for (const entry of entries) {
       this.#timeNs = entry.timeNs > this.#timeNs ? entry.timeNs : this.#timeNs + 1n
+      this.#verdicts.beginEntry(entry, this.#timeNs)
       const envelope = tryDecode(entry.payload)
       if (this.#definitionsAt !== undefined) this.#definitions = this.#definitionsAt(entry.seq)
       if (this.#messaging === undefined) this.#apply(entry, envelope)
@@ -249,6 +256,11 @@ export class ReferenceExecutor {
       const member = method && definition?.members.get(method.member)
       if (definition === undefined || member === undefined) continue
       const { key } = command
+      const stuck = this.#verdicts.gate.admit(definition.type, key, member.name)
+      if (stuck !== undefined) {
+        answer.bytes += encodeRefusedOutcome("Stuck", stuck).length
+        continue
+      }
       const trace = commandTraceOf(batch, command)
       const id = trace === undefined ? `${seq}/${index}` : decodeCommandIdFromTraceparent(trace)
       const { client: caller, session, number: first } = batch
@@ -291,6 +303,8 @@ export class ReferenceExecutor {
     const member = definition && findMethod(definition, name, message)
     // the checkers read the dead letters of the replicas
     if (definition === undefined || member === undefined) return refusal("UnknownMethod", "")
+    const stuck = this.#verdicts.gate.admit(type, key, name)
+    if (stuck !== undefined) return { actions: undefined, failure: { code: "Stuck", detail: stuck } }
     const denial = messageDenialReason(member, message)
     if (denial !== undefined) return refusal("Forbidden", denial)
     const position = {

@@ -7,7 +7,12 @@ import {
   rosterRejectionReason,
   SURGE_REPLICA,
 } from "@lockstep/core"
-import { ActiveBuildTracker, decodeCheckpointHeader, STATE_MACHINE_ENTRIES } from "@lockstep/replication"
+import {
+  ActiveBuildTracker,
+  decodeCheckpointHeader,
+  STATE_MACHINE_ENTRIES,
+  type BuildActivation,
+} from "@lockstep/replication"
 import { stopGracefully } from "../../cluster/graceful-stop.ts"
 import { isReplicaFault } from "../../scenario/membership.ts"
 import { Random } from "../../scheduler/random.ts"
@@ -209,27 +214,24 @@ export function withBuildNumberInResults(
   )
 }
 
-/**
- * Returns a function that maps a log position to the digest of the build in effect at that position. The
- * function returns undefined for positions before the log first records a build.
- */
-export function buildDigestByLogPosition(
+/** Returns the builds that a log activates, in order. */
+export function buildActivationsIn(
   entries: ReadonlyArray<Entry>,
   of: { readonly votes: number; readonly roster: Roster },
-): (seq: number) => string | undefined {
+): ReadonlyArray<BuildActivation> {
   const stated = new ActiveBuildTracker(of.votes, of.roster)
-  const terms: Array<{ readonly since: number; readonly digest: string }> = []
+  const activations: Array<BuildActivation> = []
   let [timeNs, roster] = [0n, of.roster]
   for (const entry of entries) {
     timeNs = entry.timeNs > timeNs ? entry.timeNs : timeNs + 1n
     const envelope = STATE_MACHINE_ENTRIES.read(entry)
     const news = stated.read(entry.seq, timeNs, envelope)
-    if (news !== undefined) terms.push({ since: news.since, digest: news.build.digest })
+    if (news !== undefined) activations.push(news)
     if (envelope?._tag !== "Reconfiguration") continue
     const context = { source: entry.source, current: roster, quorum: of.votes }
     if (rosterRejectionReason(envelope.roster, context) !== undefined) continue
     roster = envelope.roster
     stated.reconfigured(roster, entry.seq, timeNs)
   }
-  return (seq) => terms.findLast(({ since }) => since < seq)?.digest
+  return activations
 }

@@ -1,6 +1,11 @@
 import { type ActorDefinition, usesMessaging } from "@lockstep/actor"
 import { digest, invariant, type ReplicaId, SURGE_REPLICA, CLIENT_CAPABILITY_MARKS } from "@lockstep/core"
-import { transferRepliesTo, type ReplicaOutput, type ReplicaStatus } from "@lockstep/replication"
+import {
+  transferRepliesTo,
+  type ReplicaOutput,
+  type ReplicaStatus,
+  STATE_MACHINE_ENTRIES,
+} from "@lockstep/replication"
 import { AgreementChecker } from "../../checkers/agreement.ts"
 import type { ClientModeOverride } from "../../cluster/client.ts"
 import type { SimulatedReplica } from "../../cluster/replica.ts"
@@ -24,6 +29,7 @@ import { MEMORY_BIT_FLIP_FAULT, type StateMachineScenario } from "./scenario.ts"
 import { SimulatedSurgeVoter } from "./surge.ts"
 import { WorkloadVersions, SimulatedUpgrade } from "./upgrade.ts"
 import { maybeMisconfigureClientFaultModel } from "./misconfigured-client.ts"
+import { SimulatedStuckCalls } from "./stuck-calls.ts"
 
 /** Time for the last entries of a healthy log to reach every replica. */
 const LAST_ENTRIES_MS = 2000
@@ -40,6 +46,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
   readonly logSkewMs = 20_000
   readonly #upgrade: SimulatedUpgrade | undefined
   readonly #rateLimits: SimulatedRateLimits | undefined
+  readonly #stuck: SimulatedStuckCalls | undefined
   readonly #fastForward: FastForward | undefined
   readonly #diskLossBudget: DiskLossBudget
   readonly #random: Random
@@ -66,6 +73,9 @@ export class StateMachineRun implements ModeSpecificRunHooks {
       ]),
     )
     this.#rateLimits = scenario.rateLimitChanges && new SimulatedRateLimits(world)
+    this.#stuck =
+      scenario.stuck &&
+      new SimulatedStuckCalls(world, scenario.stuck, (index) => this.#liars.get(index)?.isActive() === true)
     this.#fastForward = scenario.spanMs === undefined ? undefined : new FastForward(this, scenario.spanMs)
     this.#diskLossBudget = new DiskLossBudget(scenario, replicas)
     const voters = (): ReadonlyArray<ReplicaId> => world.operator.stated.voters
@@ -74,6 +84,11 @@ export class StateMachineRun implements ModeSpecificRunHooks {
     const surge = rolling?.surge && new SimulatedSurgeVoter(world, rolling.surge)
     this.rollout =
       rolling && new SimulatedRollout({ schedule, rolling, replicas, surge, isOver: () => world.isOver })
+  }
+
+  /** A slow replica may end its process several times before it has caught up. */
+  get quietMs(): number | undefined {
+    return (this.world.scenario.stuck?.incidents.length ?? 0) > 0 ? 90_000 : undefined
   }
 
   generateClockRate(random: Random): number {
@@ -86,7 +101,9 @@ export class StateMachineRun implements ModeSpecificRunHooks {
     const liar = this.#liars.get(index)
     const conspire = this.#collusionOf(index)
     return {
+      needsAcks: this.#stuck !== undefined,
       onStart: () => ({
+        ...this.#stuck?.optionsOf(index, rollout?.buildOf(index) ?? 0),
         definitions: definitions(),
         ...(rollout && {
           build: createFakeBuildDescriptor(this.builds.definitions[0], rollout.buildOf(index)),
@@ -94,11 +111,10 @@ export class StateMachineRun implements ModeSpecificRunHooks {
       }),
       step: (protocol, input, now) => {
         const lies = liar?.isActive() === true
-        const outputs = protocol.step(input, now)
+        const outputs = this.#stuck?.step(index, () => protocol.step(input, now)) ?? protocol.step(input, now)
         const isSilent = world.disks[index]?.probation === "open" && protocol.status.onProbation
-        const speaks = outputs.some(({ _tag }) => _tag === "Send" || _tag === "Append")
         invariant(
-          !isSilent || !speaks,
+          !isSilent || !outputs.some(isVoteOrAttestation),
           "a replica on probation must not send votes or checkpoint attestations",
         )
         return lies ? liar.distort(outputs) : outputs
@@ -125,6 +141,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
 
   idPrefixOf(client: string): string | undefined {
     const caller = this.#rateLimits?.callerNameOf(client)
+    if (this.#stuck !== undefined) return `${caller ?? "caller"}--${CLIENT_CAPABILITY_MARKS}` // reads `Stuck`
     return caller && `${caller}--${CLIENT_CAPABILITY_MARKS[0]}` // reads `Throttled`
   }
 
@@ -142,6 +159,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
     this.#upgrade?.schedule()
     this.rollout?.schedule()
     this.#rateLimits?.schedule()
+    this.#stuck?.schedule()
     this.#fastForward?.start()
   }
 
@@ -171,6 +189,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
   heal(): void {
     this.#upgrade?.heal()
     this.#rateLimits?.heal()
+    this.#stuck?.heal()
   }
 
   /** Recurring timers would keep the log growing, so that no replica would be at its end. */
@@ -305,4 +324,11 @@ export class StateMachineRun implements ModeSpecificRunHooks {
     // the state is invalid if the replica does not run the build that is in effect
     if (status.build?.executes !== false) this.agreement.state(status)
   }
+}
+
+/** Counts every entry but a statement that the replica is stuck. */
+function isVoteOrAttestation(output: ReplicaOutput): boolean {
+  return output._tag === "Append"
+    ? STATE_MACHINE_ENTRIES.decode(output.bytes)._tag !== "Stuck"
+    : output._tag === "Send"
 }

@@ -15,6 +15,26 @@ export interface StateMachineScenario extends Scenario {
   /** A rolling restart that changes the code during the run. */
   readonly rollout?: RollingRestart | undefined
   readonly rateLimitChanges?: ReadonlyArray<RateLimitChange> | undefined
+  /** Undefined if the replicas have no watchdog. */
+  readonly stuck?: StuckPlan | undefined
+}
+
+/** The calls that exceed the watchdog's limit, and how liars and the operator react. */
+export interface StuckPlan {
+  readonly incidents: ReadonlyArray<StuckIncident>
+  /** The liars' answer to a statement: that they are stuck too, while they vote, or that they have finished. */
+  readonly lie: "states" | "finished" | "none"
+  /** The operator acts once a replica has been stuck for this long. */
+  readonly operatorAfterMs: number
+}
+
+export interface StuckIncident {
+  /**
+   * The next call never ends, takes too long on all correct voters, or takes too long on some of them. With
+   * `"slower-machines"`, all replicas restart and take too long for the last call.
+   */
+  readonly kind: "endless" | "slow" | "slow-on-some" | "slower-machines"
+  readonly atMs: number
 }
 
 /** A log entry that replaces the rate limits. */

@@ -53,7 +53,7 @@ export function checkReplicas(
     report("no internal assertion of the framework fails", describeReplicaInvariantFailures(world))
     // a restored log has two histories at the same positions
     if (!scenario.incidents.some(({ kind, target }) => kind === "restore" && target === index))
-      report("correct replicas have the same state at every log position", agreement.disagreements)
+      report("correct replicas have the same state at every log position", agreement.disagreements())
     const halts = world.replicas.flatMap((replica, i) => (partition.isLiar(i) ? [] : replica.halts))
     report(
       "no replica halts while the log is intact",

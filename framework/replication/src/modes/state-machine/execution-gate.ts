@@ -1,0 +1,155 @@
+import {
+  type ActorCall,
+  Quarantine,
+  type QuarantinedMethod,
+  SKIPPED_DETAIL,
+  type CallGate,
+} from "@lockstep/actor"
+import { copyString } from "@lockstep/core"
+import { type Codec, list, optionalVarint, struct, text, varint } from "@lockstep/core/codec"
+import {
+  compareExecutions,
+  type Execution,
+  type ExecutionWatch,
+  isSameExecution,
+  type RunningExecution,
+} from "../../protocol/stuck.ts"
+import { executionCodec } from "./verdict-entries.ts"
+import { type LogCursorPosition } from "../../protocol/log.ts"
+
+/** The replicated state of a gate. */
+export interface GateState {
+  /** The skips that the state reflects, although their verdicts come later in the log. */
+  readonly anticipated: ReadonlyArray<Execution>
+  readonly quarantine: ReadonlyArray<QuarantinedMethod>
+}
+
+export const gateStateCodec: Codec<GateState> = struct({
+  anticipated: list(executionCodec),
+  quarantine: list(struct({ type: text, key: text, member: text, strikes: varint, untilMs: optionalVarint })),
+})
+
+/**
+ * The round of an execution that the replica has finished before. Otherwise each slow call would end the process
+ * again in the replay after every later one.
+ */
+const FINISHED_ROUND = 8
+
+/**
+ * Numbers the executions of each entry, and refuses those that are skipped or in quarantine. Every call, message and
+ * step of a run passes here before any user code runs for it. The gate is also the `RunningExecution` that the
+ * watchdog reads, which saves an allocation for each call.
+ */
+export class ExecutionGate implements CallGate, RunningExecution {
+  seq = 0
+  index = 0
+  type = ""
+  key = ""
+  member = ""
+  provenFrom: number | undefined
+  /** An earlier incarnation has finished the executions before this one with the same code. */
+  finishedBefore: Execution | undefined
+  #timeNs = 0n
+  /** Undefined for an entry that is not watched. */
+  #watch: ExecutionWatch | undefined
+  #quarantine = new Quarantine()
+  #anticipated: ReadonlyArray<Execution> = []
+  /** The verdicts on entries that have yet to be executed. Not replicated. */
+  #ahead: ReadonlyArray<Execution> = []
+  /** The execution that the replica tries again, with its round. Not replicated. */
+  #retried: (Execution & { readonly round: number }) | undefined
+  /** False on the hot path: nothing in this entry can be refused. */
+  #mayRefuse = false
+
+  get round(): number {
+    if (this.#retried !== undefined && isSameExecution(this.#retried, this)) return this.#retried.round
+    return this.finishedBefore !== undefined && compareExecutions(this, this.finishedBefore) < 0
+      ? FINISHED_ROUND
+      : 0
+  }
+
+  get quarantine(): Quarantine {
+    return this.#quarantine
+  }
+
+  get state(): GateState {
+    return { anticipated: this.#anticipated, quarantine: this.#quarantine.methods }
+  }
+
+  restore({ anticipated, quarantine }: GateState): void {
+    this.#anticipated = anticipated
+    this.#quarantine = new Quarantine(quarantine)
+  }
+
+  /** Takes verdicts that were read ahead. Their entries must not have been executed. */
+  expect(skipped: ReadonlyArray<Execution>): void {
+    const added = skipped.filter((one) => !this.expects(one))
+    this.#ahead = [...this.#ahead, ...added].toSorted(compareExecutions)
+  }
+
+  expects(execution: Execution): boolean {
+    return this.#ahead.some((one) => isSameExecution(one, execution))
+  }
+
+  anticipates(execution: Execution): boolean {
+    return this.#anticipated.some((one) => isSameExecution(one, execution))
+  }
+
+  /** Gives an execution the limit of a later round. */
+  retry({ seq, index }: Execution, round: number): void {
+    this.#retried = { seq, index, round }
+  }
+
+  beginEntry(
+    { seq, timeNs }: Pick<LogCursorPosition, "seq" | "timeNs">,
+    watch: ExecutionWatch | undefined,
+  ): void {
+    this.seq = seq
+    this.index = -1
+    this.#timeNs = timeNs
+    this.#watch = watch
+    this.#mayRefuse = this.#quarantine.methods.length > 0
+    if ((this.#ahead[0]?.seq ?? Infinity) > seq) return
+    this.#anticipated = [...this.#anticipated, ...this.#ahead.filter((one) => one.seq === seq)]
+    this.#ahead = this.#ahead.filter((one) => one.seq > seq)
+    this.#mayRefuse = true
+  }
+
+  admit(type: string, key: string, member: string): string | undefined {
+    this.index++
+    this.type = type
+    this.key = key
+    this.member = member
+    const refusal = this.#mayRefuse ? this.#refusal() : undefined
+    if (refusal === undefined) this.#watch?.begin(this)
+    return refusal
+  }
+
+  endEntry(): void {
+    if (this.index >= 0) this.#watch?.end()
+  }
+
+  /**
+   * Handles the entry that decides a verdict. The quarantine's period begins only now, so that it covers the retries
+   * that have queued up meanwhile. Returns false if the state does not reflect the skip, and is therefore wrong.
+   */
+  settle(skipped: Execution): boolean {
+    const isReflected = this.anticipates(skipped)
+    this.#anticipated = this.#anticipated.filter((one) => !isSameExecution(one, skipped))
+    this.#quarantine.beginPeriods(this.#nowMs)
+    return isReflected
+  }
+
+  get #nowMs(): number {
+    return Number(this.#timeNs / 1_000_000n)
+  }
+
+  #refusal(): string | undefined {
+    const refusal = this.#quarantine.refusalOf(this, this.#nowMs)
+    if (refusal !== undefined || !this.anticipates(this)) return refusal
+    // The key may be a slice that retains a whole log entry.
+    const call: ActorCall = { type: this.type, key: copyString(this.key), member: this.member }
+    this.#quarantine.strike(call, this.#nowMs)
+    return SKIPPED_DETAIL
+  }
+}

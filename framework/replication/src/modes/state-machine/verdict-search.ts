@@ -1,0 +1,65 @@
+import type { Entry } from "@lockstep/core"
+import type { LogConnectedInput } from "../../protocol/log.ts"
+import type { StuckRecord } from "../../protocol/stuck.ts"
+import type { CheckpointQuorum } from "./attestation-tally.ts"
+import { CheckpointCertificateScanner } from "./checkpoint-certificate-scanner.ts"
+import { ReadAhead, type ReadAheadStart } from "./read-ahead.ts"
+
+/** A replay that is no larger is executed from memory, and a larger one is read a second time. */
+const KEPT_BYTES_MAX = 1024 * 1024
+/** The reported end of the log may not exist, so the search ends after this many ticks without an entry. */
+const IDLE_TICKS_MAX = 4
+
+/**
+ * One pass over the log ahead of a replica, on one connection. Before a replay, it ends with the log. At a record of
+ * the watchdog, it goes on until the replica may execute that entry.
+ */
+export class VerdictSearch {
+  readonly ahead: ReadAhead
+  readonly #certificates: CheckpointCertificateScanner
+  readonly #lastSeq: number
+  #kept: Array<Entry> | undefined = []
+  #keptBytes = 0
+  #idleTicks = 0
+  #hasGap = false
+
+  constructor(start: ReadAheadStart, quorum: CheckpointQuorum, log: Pick<LogConnectedInput, "lastSeq">) {
+    this.ahead = new ReadAhead(start)
+    this.#certificates = new CheckpointCertificateScanner({ from: start.seq, roster: start.roster, quorum })
+    this.#lastSeq = log.lastSeq
+  }
+
+  /** Whether the server has left out an entry. The search then reads no further. */
+  get hasGap(): boolean {
+    return this.#hasGap
+  }
+
+  get hasReadAll(): boolean {
+    return this.ahead.seq >= this.#lastSeq || this.#idleTicks >= IDLE_TICKS_MAX
+  }
+
+  /** Everything that the connection has delivered, or undefined if that was too much to keep. */
+  get delivered(): ReadonlyArray<Entry> | undefined {
+    return this.#kept
+  }
+
+  /** Whether a quorum has stored a checkpoint that covers the record's entry, so that nobody will skip it. */
+  isOvertaken({ seq }: StuckRecord): boolean {
+    return (this.#certificates.durable?.seq ?? 0) >= seq
+  }
+
+  read(entries: ReadonlyArray<Entry>): void {
+    this.#idleTicks = 0
+    this.#hasGap ||= !this.ahead.read(entries)
+    this.#certificates.read(entries.filter(({ source }) => !source.startsWith("client.")))
+    for (const entry of entries) {
+      this.#keptBytes += entry.payload.length
+      this.#kept?.push(entry)
+    }
+    if (this.#keptBytes > KEPT_BYTES_MAX) this.#kept = undefined
+  }
+
+  tick(): void {
+    this.#idleTicks++
+  }
+}

@@ -1,0 +1,184 @@
+import { invariant, type ReplicaId } from "@lockstep/core"
+import type { ReplicaOutput } from "../../protocol/mode.ts"
+import {
+  compareExecutions,
+  type Execution,
+  formatExecution,
+  isSameExecution,
+  type StuckRecord,
+  type StuckStatus,
+} from "../../protocol/stuck.ts"
+import { STATE_MACHINE_ENTRIES } from "./entries.ts"
+import type { StateMachineReplicaOptions } from "./options.ts"
+import type { ExecutionGate } from "./execution-gate.ts"
+import type { ReadAhead } from "./read-ahead.ts"
+import type { VerdictTally } from "./verdict-tally.ts"
+
+/** An entry that has not appeared in the log is sent again after this many ticks. */
+const RETRY_TICKS = 2
+/** No statement names this execution, so a claim to have finished it only earns an acknowledgement. */
+const NO_EXECUTION: Execution = { seq: 0, index: 0 }
+
+/**
+ * One replica's part in the verdicts: the watchdog's records, its proof, and the entries that it writes. None of this
+ * is replicated.
+ *
+ * A replica with a record does not execute that entry until the log has either skipped the execution, or shown that
+ * no proven statement of this replica stands.
+ */
+export class VerdictVoter {
+  readonly #replica: ReplicaId
+  readonly #incarnation: string
+  readonly #gate: ExecutionGate
+  readonly #hasDisk: boolean
+  /** In the order of the log, and at most one for each entry. */
+  #records: ReadonlyArray<StuckRecord>
+  /** The stack of the last skipped call of each method. */
+  readonly #stacks = new Map<string, string>()
+  /** The tick at which each recent entry was sent. */
+  readonly #sentAt = new Map<string, number>()
+  #ticks = 0
+
+  constructor({ replica, incarnation = "", watchdog }: StateMachineReplicaOptions, gate: ExecutionGate) {
+    this.#replica = replica
+    this.#incarnation = incarnation
+    this.#gate = gate
+    this.#hasDisk = watchdog?.records !== undefined
+    this.#records = (watchdog?.records ?? []).toSorted(compareExecutions)
+    gate.finishedBefore = this.#records.findLast(({ isOutdated }) => !isOutdated)
+    gate.provenFrom = watchdog?.provenFrom
+    for (const { seq, provenFrom } of this.#records)
+      if (provenFrom !== undefined) this.#prove(Math.max(seq, provenFrom))
+  }
+
+  /** An earlier incarnation had ended before this one wrote the entry at `seq`, so it has seen no later entry. */
+  appended(seq: number): void {
+    this.#prove(seq + 1)
+  }
+
+  #prove(from: number): void {
+    this.#gate.provenFrom = Math.min(from, this.#gate.provenFrom ?? from)
+  }
+
+  tick(): void {
+    this.#ticks++
+    for (const [name, at] of this.#sentAt) if (this.#ticks - at >= RETRY_TICKS) this.#sentAt.delete(name)
+  }
+
+  /** Call it before an entry is executed. Returns the record that forbids this, if there is one. */
+  recordBefore(seq: number, outputs: Array<ReplicaOutput>): StuckRecord | undefined {
+    if ((this.#records[0]?.seq ?? Infinity) > seq) return undefined
+    const record = this.#records.find((one) => one.seq === seq)
+    if (record !== undefined && !this.#gate.expects(record)) return record
+    this.#forget(seq, outputs)
+    if (record === undefined) return undefined
+    const [{ index, cause, stack }, target] = [record, `${record.type}/${record.member}`]
+    this.#stacks.set(target, stack)
+    outputs.push({ _tag: "Report", event: { event: "skipped", target, seq, index, cause } })
+    return undefined
+  }
+
+  #forget(seq: number, outputs: Array<ReplicaOutput>): void {
+    this.#records = this.#records.filter((record) => record.seq > seq)
+    outputs.push({ _tag: "ForgetStuck", seq })
+  }
+
+  /**
+   * Takes the verdicts that a reader has found after the position `seq`. A replica that has lost its disk may also
+   * find a statement of its own, which it must withdraw before it executes that entry.
+   */
+  learn({ tally, skipped }: ReadAhead, seq: number): void {
+    this.#gate.expect(skipped)
+    const own = tally.statementOf(this.#replica)
+    if (own === undefined || !own.isProven || !tally.stands(own) || own.execution.seq <= seq) return
+    if (this.#records.some((record) => record.seq === own.execution.seq)) return
+    const record = { ...UNKNOWN_CALL, ...own.execution, round: own.round }
+    this.#records = [...this.#records, record].toSorted(compareExecutions)
+  }
+
+  /** Writes this replica's statement on a record. Returns true once the replica may execute the entry. */
+  awaitVerdict(record: StuckRecord, ahead: ReadAhead, outputs: Array<ReplicaOutput>): boolean {
+    const { tally, roster, voters, seq: seen } = ahead
+    if (ahead.skipped.some((skipped) => isSameExecution(skipped, record))) return true
+    const own = tally.statementOf(this.#replica)
+    // The log ignores every statement that this replica has sent before it read its latest one.
+    const isCounted = own?.incarnation === this.#incarnation && isSameExecution(own.execution, record)
+    if (isCounted && tally.stands(own) && !record.isOutdated) return false
+    if (isCounted) {
+      invariant(
+        !own.isProven || !tally.stands(own),
+        "a replica executes no entry while its proven statement stands",
+      )
+      this.#gate.retry(record, tally.finishersOf(record).length)
+      this.#forget(record.seq, outputs)
+      return true
+    }
+    if (!this.#isDue(`stuck ${formatExecution(record)} ${roster.epoch}`)) return false
+    const isProven = !record.isOutdated && record.seq >= (record.provenFrom ?? Infinity)
+    const writer = { replica: this.#replica, incarnation: this.#incarnation, epoch: roster.epoch, seen }
+    const statement = { ...writer, execution: record, round: record.round, isProven, voters }
+    outputs.push({ _tag: "Append", bytes: STATE_MACHINE_ENTRIES.encode("Stuck", statement) })
+    return false
+  }
+
+  /** Answers the statements on executions before `next`, which this voter has finished. */
+  claimFinished(tally: VerdictTally, next: Execution, outputs: Array<ReplicaOutput>): void {
+    for (const statement of tally.state.statements) {
+      const { execution } = statement
+      if (compareExecutions(execution, next) >= 0 || !tally.stands(statement)) continue
+      if (this.#gate.anticipates(execution) || tally.finishersOf(execution).includes(this.#replica)) continue
+      this.#sendFinished(execution, outputs)
+    }
+  }
+
+  /** Appends an entry for the sake of its acknowledgement, unless the replica has had one. Call it once per tick. */
+  seekProof(outputs: Array<ReplicaOutput>): void {
+    if (this.#hasDisk && this.#gate.provenFrom === undefined) this.#sendFinished(NO_EXECUTION, outputs)
+  }
+
+  #sendFinished(execution: Execution, outputs: Array<ReplicaOutput>): void {
+    if (!this.#isDue(`finished ${formatExecution(execution)}`)) return
+    const bytes = STATE_MACHINE_ENTRIES.encode("Finished", { replica: this.#replica, execution })
+    outputs.push({ _tag: "Append", bytes })
+  }
+
+  #isDue(name: string): boolean {
+    if (this.#sentAt.has(name)) return false
+    this.#sentAt.set(name, this.#ticks)
+    return true
+  }
+
+  stackOf({ type, member }: { readonly type: string; readonly member: string }): string | undefined {
+    return this.#stacks.get(`${type}/${member}`)
+  }
+}
+
+const UNKNOWN_CALL = {
+  type: "",
+  key: "",
+  member: "",
+  cause: "time",
+  stack: "",
+  provenFrom: undefined,
+  isOutdated: true,
+} as const
+
+/** Describes how far the verdict on a record has come. */
+export function stuckStatusOf(record: StuckRecord, { tally, voters }: ReadAhead): StuckStatus {
+  const { seq, index, type, key, member, cause, stack } = record
+  const standing = tally.statementsOn(record)
+  return {
+    seq,
+    index,
+    type,
+    key,
+    member,
+    cause,
+    stack,
+    missing: voters.filter((voter) => !standing.some(({ replica }) => replica === voter)),
+    unproven: standing.flatMap(({ replica, isProven }) =>
+      isProven || !voters.includes(replica) ? [] : replica,
+    ),
+    finished: tally.finishersOf(record),
+  }
+}

@@ -1,0 +1,91 @@
+import type { ActorCall, QuarantinedMethod } from "@lockstep/actor"
+import type { ReplicaId } from "@lockstep/core"
+
+// The interface between a state machine replica and the watchdog of its process.
+
+/** One call, message or step of a run: the position of its log entry, and its number within that entry. */
+export interface Execution {
+  readonly seq: number
+  readonly index: number
+}
+
+/** The execution that a replica is running. */
+export interface RunningExecution extends Execution, ActorCall {
+  /** The number of voters that claim to have finished it. Each of them doubles the limit of time. */
+  readonly round: number
+  /**
+   * No incarnation of this replica has finished an entry from this position on, except those that the current one
+   * has passed. Undefined if the replica knows no such position.
+   */
+  readonly provenFrom: number | undefined
+}
+
+/** Tells the watchdog what a replica executes. */
+export interface ExecutionWatch {
+  /** `running` changes with the next execution, so the watchdog must copy what it keeps. */
+  begin(running: RunningExecution): void
+  /** The entry has no further execution. */
+  end(): void
+}
+
+/**
+ * An execution that has exceeded a limit, as the watchdog has stored it. While the record exists, no incarnation has
+ * finished its entry since.
+ */
+export interface StuckRecord extends RunningExecution {
+  readonly cause: "time" | "memory"
+  readonly stack: string
+  /** Whether the build has changed or the limit has been raised since, so that another attempt may succeed. */
+  readonly isOutdated: boolean
+}
+
+export interface WatchdogOptions {
+  readonly watch: ExecutionWatch
+  /** The records on disk. Undefined if the replica has no disk. */
+  readonly records: ReadonlyArray<StuckRecord> | undefined
+  /**
+   * The `provenFrom` of the previous incarnation's status, if its process ended while it was blocked.
+   * Only one instance may receive it, because that instance may finish these entries.
+   */
+  readonly provenFrom?: number | undefined
+}
+
+/** The log has acknowledged an `Append` of this protocol instance. */
+export interface AppendedInput {
+  readonly _tag: "Appended"
+  readonly seq: number
+}
+
+/** Delete the watchdog's records up to the entry `seq`, durably, before carrying out the next output. */
+export interface ForgetStuckOutput {
+  readonly _tag: "ForgetStuck"
+  readonly seq: number
+}
+
+/** The execution before which a replica has stopped. */
+export interface StuckStatus extends Execution, ActorCall, Pick<StuckRecord, "cause" | "stack"> {
+  /** The replicas that have yet to state that they are stuck there. */
+  readonly missing: ReadonlyArray<ReplicaId>
+  /** The replicas that have stated it, but may have finished the entry before a restart. */
+  readonly unproven: ReadonlyArray<ReplicaId>
+  /** The voters that claim to have finished it. */
+  readonly finished: ReadonlyArray<ReplicaId>
+}
+
+/** A method in quarantine, with the last stack that this replica has seen, if any. */
+export interface QuarantineStatus extends QuarantinedMethod {
+  readonly stack?: string | undefined
+}
+
+export function isSameExecution(a: Execution, b: Execution): boolean {
+  return a.seq === b.seq && a.index === b.index
+}
+
+export function compareExecutions(a: Execution, b: Execution): number {
+  return a.seq - b.seq || a.index - b.index
+}
+
+/** Returns the name by which operators refer to an execution. */
+export function formatExecution({ seq, index }: Execution): string {
+  return `${seq}/${index}`
+}

@@ -1,0 +1,215 @@
+import { type ActorCall, type CallGate, Quarantine, type UserCode } from "@lockstep/actor"
+import type {
+  ExecutionWatch,
+  QuarantineStatus,
+  ReplicaStatus,
+  RunningExecution,
+  WatchdogOptions,
+} from "@lockstep/replication"
+import type { HostEvent } from "../reports/host-event.ts"
+import type { StuckConditions, StuckFile } from "../storage/stuck-file.ts"
+import { type Overrun, type Watched, watchdog, type WatchdogSettings } from "./watchdog.ts"
+import { memoryBytesMax } from "./usage-meter.ts"
+
+const CPU_MS_MAX = 5000
+
+/** Throws RangeError for an invalid limit. */
+export function checkWatchdogSettings({ cpuMsMax = CPU_MS_MAX }: WatchdogSettings = {}): void {
+  if (!Number.isSafeInteger(cpuMsMax) || cpuMsMax < 0)
+    throw new RangeError(
+      `\`watchdog.cpuMsMax\` must be a whole number of milliseconds, or 0 for no limit, not ${String(cpuMsMax)}.`,
+    )
+}
+
+interface PartitionWatchSetup {
+  readonly partition: number
+  readonly settings: WatchdogSettings
+  readonly build: string
+  /** Whether every replica executes every call. */
+  readonly isVoted: boolean
+  readonly types: Pick<ReadonlySet<string>, "has">
+  /** Undefined without a `dataDir`. */
+  readonly file: StuckFile | undefined
+  /** Whether events may name an actor's key. */
+  readonly showsKeys: boolean
+  readonly status: () => ReplicaStatus | undefined
+  readonly onEvent: (event: HostEvent) => void
+}
+
+/**
+ * Connects one partition to the watchdog. A state machine's protocol uses it as its `ExecutionWatch`, and decides
+ * through the log. An executor uses it as its `CallGate`: no other replica has run the call, so the replica puts the
+ * method into a quarantine of its own.
+ */
+export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
+  readonly endsProcess: boolean
+  readonly #setup: PartitionWatchSetup
+  readonly #conditions: StuckConditions
+  readonly #quarantine: Quarantine
+  #execution: RunningExecution | undefined
+  /** The call that the executor has begun last. */
+  readonly #call = { type: "", key: "", member: "" }
+  /** The entry of a record that was made during the current step, if the process has gone on. */
+  #recordedSeq: number | undefined
+
+  constructor(setup: PartitionWatchSetup) {
+    const [{ settings, build, file }, heapBytesMax] = [setup, memoryBytesMax()]
+    this.#setup = setup
+    this.#conditions = {
+      build,
+      heapBytesMax,
+      cpuMsMax: (settings.cpuMsMax ?? CPU_MS_MAX) || Number.MAX_SAFE_INTEGER,
+    }
+    this.endsProcess = settings.endsProcess === true
+    this.#quarantine = new Quarantine(file?.facts.quarantine.filter((one) => !this.#isOutdated(one)))
+    if (settings.cpuMsMax !== 0) watchdog.add(this)
+  }
+
+  get cpuMsMax(): number {
+    return this.#conditions.cpuMsMax * 2 ** (this.#execution?.round ?? 0)
+  }
+
+  hosts(type: string): boolean {
+    return this.#setup.types.has(type)
+  }
+
+  /** Returns the options of a new instance of a state machine's protocol, which uses up the proof on disk. */
+  protocolOptions(): WatchdogOptions {
+    const { file } = this.#setup
+    const provenFrom = this.#takeProof()
+    const records =
+      file &&
+      Array.from(file.facts.records, (record) => ({ ...record, isOutdated: this.#isOutdated(record) }))
+    return { watch: this, records, provenFrom }
+  }
+
+  saveProof(): void {
+    const { file, status } = this.#setup
+    const { seq = 0, provenFrom: from } = this.#execution ?? { provenFrom: status()?.provenFrom }
+    const provenFrom = from && Math.max(from, seq)
+    if (provenFrom !== file?.facts.provenFrom) file?.change({ provenFrom })
+  }
+
+  #takeProof(): number | undefined {
+    const { file } = this.#setup
+    const provenFrom = file?.facts.provenFrom
+    if (provenFrom !== undefined) file?.change({ provenFrom: undefined })
+    return provenFrom
+  }
+
+  #isOutdated({ build, cpuMsMax, heapBytesMax }: StuckConditions): boolean {
+    const now = this.#conditions
+    return build !== now.build || cpuMsMax < now.cpuMsMax || heapBytesMax < now.heapBytesMax
+  }
+
+  begin(running: RunningExecution): void {
+    this.#execution = running
+    if (this.#setup.settings.cpuMsMax !== 0) watchdog.beginExecution(this)
+  }
+
+  end(): void {
+    this.#execution = undefined
+    watchdog.endExecutions()
+  }
+
+  /** Call it before the outputs of a step are carried out. The step has finished any entry that it was stuck in. */
+  stepEnded(): void {
+    if (this.#execution !== undefined) this.end() // the entry has failed on a damaged row
+    if (this.#recordedSeq !== undefined) this.forget(this.#recordedSeq)
+    this.#recordedSeq = undefined
+    this.#takeProof()
+  }
+
+  forget(upToSeq: number): void {
+    const { file } = this.#setup
+    file?.change({ records: file.facts.records.filter(({ seq }) => seq > upToSeq) })
+  }
+
+  admit(type: string, key: string, member: string): string | undefined {
+    const call = this.#call
+    call.type = type
+    call.key = key
+    call.member = member
+    watchdog.beginCall(this)
+    return this.#quarantine.methods.length === 0 ? undefined : this.#quarantine.refusalOf(call, Date.now())
+  }
+
+  /** Returns the methods that this replica's executor refuses. */
+  readonly quarantine = (nowMs: number): ReadonlyArray<QuarantineStatus> =>
+    this.#quarantine.activeAt(nowMs).map(({ type, key, member, strikes, untilMs }) => {
+      return { type, key, member, strikes, untilMs, stack: this.#stackOf({ type, member }) }
+    })
+
+  /** Ends this replica's quarantine. */
+  lift(): void {
+    if (this.#quarantine.methods.length > 0) this.#setup.file?.change({ quarantine: [] })
+    this.#quarantine.lift()
+  }
+
+  record({ cause, stack, code }: Overrun, role: "culprit" | "bystander"): void {
+    const { file, isVoted } = this.#setup
+    if (file === undefined) return
+    if (this.#execution !== undefined) {
+      const { seq, index, type, key, member, round, provenFrom } = this.#execution
+      const record = { seq, index, type, key, member, round, provenFrom, cause, stack, ...this.#conditions }
+      this.#recordedSeq = seq
+      return file.change({ records: [record, ...file.facts.records.filter((later) => later.seq > seq)] })
+    }
+    // An actor's continuation may belong to any partition of its group, so each of them refuses the method.
+    const call = this.endsProcess && !isVoted ? this.#callOf(code, role) : undefined
+    if (call !== undefined) this.#strike(call, stack)
+  }
+
+  /** Schemas, constructors and migrations do not know their call, but run directly after `admit`. */
+  #callOf(code: UserCode | undefined, role: "culprit" | "bystander"): ActorCall | undefined {
+    if (code === undefined || !this.hosts(code.type)) return undefined
+    const { type, key, member } = code
+    if (key !== undefined && member !== undefined) return { type, key, member }
+    return role === "culprit" && this.#call.type === type ? this.#call : undefined
+  }
+
+  #strike(call: ActorCall, stack: string): void {
+    const nowMs = Date.now()
+    this.#quarantine.strike(call, nowMs)
+    this.#quarantine.beginPeriods(nowMs)
+    const quarantine = this.#quarantine.methods.map((method) => {
+      const isStruck = method.type === call.type && method.member === call.member
+      return { ...method, ...this.#conditions, stack: isStruck ? stack : (this.#stackOf(method) ?? "") }
+    })
+    this.#setup.file?.change({ quarantine })
+  }
+
+  #stackOf({ type, member }: Omit<ActorCall, "key">): string | undefined {
+    return this.#setup.file?.facts.quarantine.find((one) => one.type === type && one.member === member)?.stack
+  }
+
+  report({ cause, stack, code }: Overrun): void {
+    const { partition, showsKeys, onEvent } = this.#setup
+    const {
+      type = "",
+      key,
+      member = code?.kind,
+    } = this.#execution ?? this.#callOf(code, "culprit") ?? code ?? {}
+    const { seq, index } = this.#execution ?? {}
+    const what = code === undefined ? "a call" : `${/^[aeiou]/.test(code.kind) ? "an" : "a"} ${code.kind}`
+    const limit =
+      cause === "time" ? `has taken more than ${this.cpuMsMax} ms of CPU time` : "is filling the memory"
+    const reaction = this.endsProcess
+      ? "The watchdog ends the process"
+      : "The process is blocked until that code ends. If it never does, restart the process"
+    const error = `${what} of ${type}.${member} ${limit}. ${reaction}.\n${stack}`.trimEnd()
+    onEvent({
+      event: "stuck",
+      partition,
+      target: `${type}/${member}`,
+      ...(showsKeys && key !== undefined && { key }),
+      ...(seq !== undefined && index !== undefined && { seq, index }),
+      cause,
+      error,
+    })
+  }
+
+  close(): void {
+    watchdog.remove(this)
+  }
+}

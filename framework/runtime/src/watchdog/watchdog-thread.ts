@@ -1,0 +1,92 @@
+import { randomUUID } from "node:crypto"
+import { Worker } from "node:worker_threads"
+import { determinismGuard, userCodeProgress } from "@lockstep/actor"
+
+/** The elements of the array that the main thread shares with the watchdog's thread. */
+const Signal = {
+  /** Changes with every execution of a state machine, and is 0 between them. */
+  Execution: 0,
+  /** Changes once the event loop has turned after a check. */
+  Turn: 1,
+  /** 1 from the request for a check until the main thread has begun it. */
+  Requested: 2,
+  /** 1 asks the thread to end the process. */
+  End: 3,
+} as const
+
+/** Short, because a runaway allocation fills a small heap within a few tenths of a second. */
+const POLL_MS = 25
+
+/**
+ * The thread's program. It is a string, so that it needs no file in a bundle and loads nothing. The inspector's
+ * session is closed at once, because Node waits for an open one at exit.
+ */
+const PROGRAM = `
+const { signals, userCode, expression } = require("node:worker_threads").workerData
+const session = new (require("node:inspector").Session)()
+let [mark, cpuUs] = ["", 0]
+setInterval(() => {
+  if (Atomics.load(signals, ${Signal.End}) === 1) process.kill(process.pid, "SIGKILL")
+  const [markBefore, cpuUsBefore, { user, system }] = [mark, cpuUs, process.cpuUsage()]
+  mark = Atomics.load(signals, ${Signal.Execution}) || Atomics.load(userCode, 0) + " " + Atomics.load(signals, ${Signal.Turn})
+  cpuUs = user + system
+  const isBusy = cpuUs - cpuUsBefore > ${POLL_MS * 100}
+  if (mark !== markBefore || !isBusy || Atomics.exchange(signals, ${Signal.Requested}, 1) === 1) return
+  session.connectToMainThread()
+  session.post("Runtime.evaluate", { expression, silent: true })
+  session.disconnect()
+}, ${POLL_MS})
+`
+
+/**
+ * A thread that notices when the main thread is busy without making progress, and then interrupts it to call `check`.
+ * The check runs on top of the interrupted code, so it can read that code's stack and the framework's state.
+ */
+export class WatchdogThread {
+  readonly #signals = new Int32Array(new SharedArrayBuffer(16))
+  #executions = 0
+  #awaitsTurn = false
+
+  /** Checks with the same `mark` have interrupted the same piece of work. */
+  constructor(check: (mark: string) => void, onError: (error: unknown) => void) {
+    const name = `lockstep/watchdog/${randomUUID()}` // a process may hold two copies of the framework
+    Object.defineProperty(globalThis, Symbol.for(name), {
+      value: () => determinismGuard.suspended(() => check(this.#beginCheck())),
+    })
+    const expression = `globalThis[Symbol.for("${name}")]()`
+    const workerData = { signals: this.#signals, userCode: userCodeProgress, expression }
+    try {
+      // Without the environment, the thread ignores the modules that NODE_OPTIONS preloads.
+      const worker = new Worker(PROGRAM, { eval: true, workerData, execArgv: [], env: {}, name: "watchdog" })
+      worker.on("error", onError).unref()
+    } catch (cause) {
+      onError(cause)
+    }
+  }
+
+  beginExecution(): void {
+    this.#signals[Signal.Execution] = this.#executions = (this.#executions & 0x3fffffff) + 1
+  }
+
+  endExecutions(): void {
+    this.#signals[Signal.Execution] = 0
+  }
+
+  /** Never returns. The thread sends the signal, because the main thread would wait for the inspector. */
+  endProcess(): void {
+    Atomics.store(this.#signals, Signal.End, 1)
+    Atomics.wait(this.#signals, Signal.End, 1)
+  }
+
+  #beginCheck(): string {
+    const signals = this.#signals
+    Atomics.store(signals, Signal.Requested, 0)
+    if (!this.#awaitsTurn)
+      setImmediate(() => {
+        this.#awaitsTurn = false
+        Atomics.add(signals, Signal.Turn, 1)
+      })
+    this.#awaitsTurn = true
+    return `${signals[Signal.Execution] || `${userCodeProgress[0]} ${signals[Signal.Turn]}`}`
+  }
+}

@@ -1,0 +1,242 @@
+import { OPERATOR_SOURCE, invariant } from "@lockstep/core"
+import {
+  encodeLift,
+  encodeSkip,
+  type Execution,
+  formatExecution,
+  type ReplicaOutput,
+  type RunningExecution,
+  STATE_MACHINE_ENTRIES,
+  type StuckStatus,
+  type WatchdogOptions,
+} from "@lockstep/replication"
+import type { ScenarioConstraints } from "../../scenario/scenario.ts"
+import { Random } from "../../scheduler/random.ts"
+import type { World } from "../../simulator/world.ts"
+import type { StateMachineScenario, StuckIncident, StuckPlan } from "./scenario.ts"
+
+const OPERATOR_POLL_MS = 1000
+/** The time of the slowest call that ends, in multiples of the default limit. */
+const COST_MAX = 20
+
+/** Gives the replicas of some worlds a watchdog. If asked to, adds calls that exceed its limit. */
+export function maybeAddStuckCalls(
+  scenario: StateMachineScenario,
+  { stuckCalls }: ScenarioConstraints,
+): StateMachineScenario {
+  const random = new Random(`stuck calls ${scenario.seed}`)
+  const quiet: StuckPlan = { incidents: [], lie: "none", operatorAfterMs: 0 }
+  if (stuckCalls !== true)
+    return scenario.checkpointEveryBatches > 0 && random.chance(0.2)
+      ? { ...scenario, stuck: quiet }
+      : scenario
+  const { durationMs, changes } = scenario
+  const incidents = Array.from({ length: random.integer(1, 4) }, (): StuckIncident => {
+    // A change of the roster should often fall between an entry and its verdict.
+    const change = changes.length > 0 && random.chance(0.5) ? random.pick(changes) : undefined
+    return {
+      kind: random.pick(["endless", "slow", "slow-on-some", "slow-on-some", "slower-machines"]),
+      atMs: change ? Math.max(0, change.atMs - random.exponential(400)) : random.integer(0, durationMs),
+    }
+  })
+  const lie = random.pick(["states", "states", "states", "finished", "none"] as const)
+  return {
+    ...scenario,
+    checkpointEveryBatches: scenario.checkpointEveryBatches || 100,
+    stuck: { incidents, lie, operatorAfterMs: random.pick([0, 3000, 6000]) },
+  }
+}
+
+/** Unwinds a protocol's step, as the end of its process would. */
+class ProcessEnded extends Error {}
+
+/**
+ * Simulates the watchdogs, the supervisor that restarts their processes, and the operator who decides when the voters
+ * cannot. An execution takes no simulated time: it either fits into the replica's limit or ends its process.
+ */
+export class SimulatedStuckCalls {
+  readonly #world: World<StateMachineScenario>
+  readonly #plan: StuckPlan
+  readonly #random: Random
+  readonly #isLiar: (replica: number) => boolean
+  /** The time that an execution takes on each replica, in multiples of the default limit. Others take none. */
+  readonly #costs = new Map<string, ReadonlyArray<number>>()
+  /** The replicas whose limit the operator has raised, with the multiple. */
+  readonly #limits = new Map<number, number>()
+  /** The incidents that strike the next new execution. */
+  readonly #armed: Array<StuckIncident["kind"]> = []
+  /** The execution that is furthest in the log, of all that any replica has begun. */
+  #latest: Execution = { seq: 0, index: 0 }
+  readonly #stuckSinceMs = new Map<string, number>()
+  /** The proof that each replica's next incarnation receives. */
+  readonly #proofs = new Map<number, number | undefined>()
+  #starts = 0
+
+  constructor(world: World<StateMachineScenario>, plan: StuckPlan, isLiar: (replica: number) => boolean) {
+    this.#world = world
+    this.#plan = plan
+    this.#random = new Random(`watchdog ${world.scenario.seed}`)
+    this.#isLiar = isLiar
+  }
+
+  /** Returns the options of a new instance of a replica's protocol. */
+  optionsOf(
+    replica: number,
+    build: number,
+  ): { readonly watchdog: WatchdogOptions; readonly incarnation: string } {
+    const limit = this.#limits.get(replica) ?? 1
+    const records = Array.from(this.#world.disks[replica]?.stuck ?? [], (record) => ({
+      ...record,
+      isOutdated: record.limit < limit || record.build !== build,
+    }))
+    const provenFrom = this.#proofs.get(replica)
+    this.#proofs.delete(replica)
+    const begin = (running: RunningExecution): void => this.#begin(running, { replica, limit, build })
+    return {
+      watchdog: { records, provenFrom, watch: { begin, end: () => undefined } },
+      incarnation: `${++this.#starts}`,
+    }
+  }
+
+  /** Runs one step of a replica's protocol, and restarts the replica if its watchdog ends the process. */
+  step(index: number, step: () => ReadonlyArray<ReplicaOutput>): ReadonlyArray<ReplicaOutput> {
+    try {
+      return step().filter((output) => this.#observe(index, output))
+    } catch (cause) {
+      if (!(cause instanceof ProcessEnded)) throw cause
+      this.#world.count("stuck: process ended")
+      this.#restart(index)
+      return []
+    }
+  }
+
+  schedule(): void {
+    const { schedule } = this.#world
+    for (const { kind, atMs } of this.#plan.incidents)
+      schedule.after(atMs, `a call is ${kind}`, () => {
+        if (kind === "slower-machines") this.#slowDownMachines()
+        else this.#armed.push(kind)
+      })
+    if (this.#plan.incidents.length > 0) this.#poll()
+  }
+
+  heal(): void {
+    this.#armed.length = 0
+  }
+
+  #begin(
+    running: RunningExecution,
+    { replica, limit, build }: Readonly<Record<"replica" | "limit" | "build", number>>,
+  ): void {
+    const { seq, index, type, key, member, round, provenFrom } = running
+    if ((seq - this.#latest.seq || index - this.#latest.index) > 0) {
+      this.#latest = { seq, index }
+      const kind = this.#armed.shift()
+      if (kind !== undefined) this.#strike(kind)
+    }
+    const cost = this.#costs.get(formatExecution(running))?.[replica] ?? 0
+    invariant(
+      Number.isFinite(round) || Number.isFinite(cost),
+      "the watchdog ends every execution that never ends",
+    )
+    if (cost <= limit * 2 ** round) return
+    const record = { seq, index, type, key, member, round, provenFrom, cause: "time", stack: "" } as const
+    const disk = this.#world.disks[replica]
+    if (disk !== undefined)
+      disk.stuck = [{ ...record, limit, build }, ...disk.stuck.filter((one) => one.seq > seq)]
+    throw new ProcessEnded()
+  }
+
+  /** Makes the latest execution expensive. Liars and spare replicas often have faster machines. */
+  #strike(kind: StuckIncident["kind"]): void {
+    const { replicas, genesis } = this.#world
+    const random = this.#random
+    const costOn = (replica: number): number => {
+      if (kind === "endless") return Number.POSITIVE_INFINITY
+      const isFast = this.#isLiar(replica) || (replica >= genesis.voters.length && random.chance(0.7))
+      return isFast || (kind === "slow-on-some" && random.chance(0.5))
+        ? 0
+        : random.pick([1.02, 1.02, 3, COST_MAX])
+    }
+    this.#world.count(`stuck: ${kind}`)
+    this.#costs.set(
+      formatExecution(this.#latest),
+      replicas.map((_, replica) => costOn(replica)),
+    )
+  }
+
+  /** Restarts every replica on a machine that is too slow for a call that may have been answered. */
+  #slowDownMachines(): void {
+    if (this.#costs.has(formatExecution(this.#latest))) return
+    this.#strike("slower-machines")
+    const isWatchdog = this.#random.chance(0.3) // of another partition in the same process
+    for (const [index, replica] of this.#world.replicas.entries()) {
+      if (!replica.isUp) continue
+      if (isWatchdog) this.#proofs.set(index, replica.protocol?.status.provenFrom)
+      this.#restart(index)
+    }
+  }
+
+  #restart(index: number): void {
+    const replica = this.#world.replicas[index]
+    replica?.crash()
+    const delayMs = 50 + this.#random.exponential(400)
+    this.#world.schedule.after(delayMs, `a supervisor starts ${replica?.replica}`, () => replica?.start())
+  }
+
+  /** Lets the liars answer a correct replica's statement. Returns false to suppress the output. */
+  #observe(index: number, output: ReplicaOutput): boolean {
+    const { lie } = this.#plan
+    if (output._tag !== "Append" || lie === "none") return true
+    const entry = STATE_MACHINE_ENTRIES.decode(output.bytes)
+    if (this.#isLiar(index)) return entry._tag !== "Finished" || entry.execution.seq === 0
+    if (entry._tag !== "Stuck") return true
+    for (const [liar, { replica }] of this.#world.replicas.entries()) {
+      if (!this.#isLiar(liar)) continue
+      const forge = (): Buffer =>
+        lie === "finished"
+          ? STATE_MACHINE_ENTRIES.encode("Finished", { ...entry, replica })
+          : STATE_MACHINE_ENTRIES.encode("Stuck", {
+              ...entry,
+              replica,
+              isProven: true,
+              voters: [],
+              seen: 2 ** 40,
+            })
+      this.#world.count(`stuck: a liar ${lie === "finished" ? "claims to have finished" : "states it too"}`)
+      this.#world.schedule.after(this.#random.exponential(100), `${replica} lies`, () => {
+        this.#world.log.append(replica, `replica.${replica}`, forge())
+      })
+    }
+    return true
+  }
+
+  /** The operator looks for replicas that have been stuck for long. After the faults, it also lifts the quarantine. */
+  #poll(): void {
+    const { replicas, schedule, log, healedAtMs, isOver } = this.#world
+    for (const [index, { protocol }] of replicas.entries()) {
+      const { stuck, quarantine } = protocol?.status ?? {}
+      if (stuck !== undefined) this.#attend(index, stuck)
+      if (healedAtMs > 0 && !isOver && (quarantine?.(log.nowMs).length ?? 0) > 0) this.#append(encodeLift())
+    }
+    schedule.after(OPERATOR_POLL_MS, "an operator looks for stuck calls", () => this.#poll())
+  }
+
+  /** The operator knows the code, and so skips only a call that never ends. For any other, it raises the limit. */
+  #attend(replica: number, stuck: StuckStatus): void {
+    const [name, { nowMs }] = [formatExecution(stuck), this.#world.schedule]
+    const sinceMs = this.#stuckSinceMs.get(name) ?? nowMs
+    this.#stuckSinceMs.set(name, sinceMs)
+    if (nowMs - sinceMs < this.#plan.operatorAfterMs) return
+    const cost = this.#costs.get(name)?.[replica] ?? 0
+    if (Number.isFinite(cost) && this.#limits.has(replica)) return
+    this.#world.count(`stuck: an operator ${Number.isFinite(cost) ? "raises the limit" : "skips"}`)
+    if (!Number.isFinite(cost)) return this.#append(encodeSkip(stuck))
+    this.#limits.set(replica, COST_MAX)
+    this.#restart(replica)
+  }
+
+  #append(bytes: Uint8Array): void {
+    this.#world.log.append(OPERATOR_SOURCE, OPERATOR_SOURCE, bytes)
+  }
+}
