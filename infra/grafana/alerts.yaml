@@ -178,7 +178,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The backlog of {{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} is at {{ $value | humanizePercentage }} of its limit"
-          description: At the limit, the partition's timers and deliveries wait. Run `lockstep channels` and `lockstep dead-letters` to find the cause.
+          description: At the limit, the classes over their own limit wait, or lose the messages that they multiply. Run `lockstep channels` and `lockstep dead-letters` to find the cause.
       - alert: LockstepDeadLetters
         expr: max by (lockstep_group, lockstep_partition) (lockstep_messaging_dead_letters) > 0
         for: 5m

@@ -238,7 +238,7 @@ export class TransactionalOutbox {
     if (workflow === undefined || !this.#drains) return undefined
     const limit = `the limit of ${limits.partitionBacklogBytes} bytes (partitionBacklogBytes), so no run of ${type} can start`
     if (this.runs.sizes.isOverflowing(type, limits))
-      return `the open runs of this partition have reached ${limit} until some have ended. \`lockstep runs\` lists them`
+      return `the open runs of this partition have reached ${limit} until some have ended (\`lockstep runs\` lists them)`
     // The steps of a run are never turned away, so a run that starts runs must stop here.
     return this.backlog.isOverflowing(type, limits) ? `the backlog has reached ${limit}` : undefined
   }

@@ -88,7 +88,7 @@ export function fullLimitsOf({
       of: `partition ${partition}`,
       bytes: backlogBytes,
       limit: limits.partitionBacklogBytes,
-      effect: "timers and deliveries wait",
+      effect: "the classes over their own limit wait, or lose the messages that they multiply",
     },
     ...Object.entries(classBacklogBytes).map(([type, bytes]) => ({
       of: `${type} in partition ${partition}`,

@@ -501,7 +501,8 @@ export const METRICS = {
     name: "lockstep.messaging.backlog.limit",
     kind: "gauge",
     unit: "By",
-    meaning: "Backlog of a partition at which its timers and deliveries wait.",
+    meaning:
+      "Backlog of a partition at which the classes over their own limit wait, or lose the messages that they multiply.",
     attributes: REPLICA,
   },
   classBacklog: {
