@@ -15,6 +15,7 @@ import { keysCommand, permissionsCommand } from "./keys/command.ts"
 import { renderCommand, truncateCommand } from "./render/command.ts"
 import { restoreCommand } from "./restore/command.ts"
 import { runsCommand } from "./runs/command.ts"
+import { skipCommand } from "./skip/command.ts"
 import { statusCommand } from "./status/command.ts"
 import { upgradeCommand } from "./upgrade/command.ts"
 
@@ -39,6 +40,7 @@ export const SUBCOMMANDS = [
   statusCommand,
   inspectCommand,
   doctorCommand,
+  skipCommand,
   channelsCommand,
   deadLettersCommand,
   backupCommand,

@@ -1,4 +1,5 @@
 import { pathToFileURL } from "node:url"
+import { stuckCallsOf } from "@lockstep/operator/readers"
 import { type ActorClass, connect } from "lockstep"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { operatorConnectionOptionsOf } from "../src/keys/operator.ts"
@@ -58,5 +59,40 @@ describe("a signed group under a supervisor", () => {
     for (const key of keys.slice(1)) expect(await caller.report(key).count(50)).toBe(4)
     await expect(caller.report("a").count(50)).rejects.toThrow("in quarantine for this actor")
     expect(bank.supervisor.output["replica-r0"]).toMatch(/"event":"stuck".*Report\.count \(.*actors\.js:\d+/)
+  }, 240_000)
+
+  it("shows the quarantine with its stack, and lets the operator lift it", async () => {
+    expect(await bank.succeed("status")).toMatch(
+      /Report\.count is in quarantine for actor "a" on .* until 2.*\n +at Report\.count \(.*actors\.js:\d+/,
+    )
+    expect(await bank.succeed("skip", "--lift")).toBe("bank: lifted the quarantine\n")
+    expect(await caller.report("a").count(50)).toBe(4)
+    expect(await bank.project.run("skip", "--at", "1/0", "--partition", "0", "--accept-risk")).toMatchObject({
+      code: 3,
+      stderr: expect.stringContaining("so skipping it could stop the group"),
+    })
+  }, 240_000)
+
+  it("names the call on which a stopped voter prevents a verdict, and lets the operator skip it", async () => {
+    await bank.supervisor.stop("replica-r2")
+    const outcome = caller
+      .report("b")
+      .count(0)
+      .catch((error: unknown) => error)
+    const findMissing = async () => stuckCallsOf(await bank.survey()).map(({ missing }) => missing)
+    await expect.poll(findMissing, POLL).toEqual([["r2"]])
+    const call = /Report\.count on actor "b" .* no statement from r2 .*\n +at Report\.count \(/
+    const [status, doctor, unconfirmed] = await Promise.all(
+      ["status", "doctor", "skip"].map((name) => bank.project.run(name)),
+    )
+    expect(status).toMatchObject({ code: 1, stdout: expect.stringMatching(call) })
+    expect(doctor).toMatchObject({ code: 1, stdout: expect.stringMatching(call) })
+    expect(unconfirmed).toMatchObject({ code: 3, stdout: expect.stringMatching(call) })
+    expect(unconfirmed?.stdout).toContain("a caller may have received results that will now change")
+    expect(await findMissing()).toEqual([["r2"]])
+    const [flags = ""] = /--at .* --accept-risk/.exec(unconfirmed?.stderr ?? "") ?? []
+    expect(await bank.succeed("skip", ...flags.split(" "))).toContain("the log now skips the call")
+    expect(await outcome).toMatchObject({ code: "Stuck", tookEffect: "no" })
+    for (const key of ["a", "c", "d"]) expect(await caller.report(key).count(50)).toBe(6)
   }, 240_000)
 })

@@ -9,6 +9,7 @@ export {
 export { releaseSeeds, SeedWriter } from "./backup/seed-writer.ts"
 export { createGroup, type CreateGroupOptions } from "./create.ts"
 export { compactGroup, compactGroupOver, type CompactionReport, type CompactOptions } from "./logs/compact.ts"
+export { checkLiftMode, checkSkipMode, liftQuarantine, skipCall, type SkipTarget } from "./logs/skip.ts"
 export {
   type TruncatedLog,
   truncateLogs,

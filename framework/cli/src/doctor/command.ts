@@ -1,6 +1,7 @@
 import { Failure } from "@lockstep/operator/text"
 import { Command, Flag } from "effect/cli"
 import { toCommandHandler, manifestFlag, print } from "../subcommand.ts"
+import { printableJson } from "../terminal.ts"
 import { formatDoctorCheckResult } from "./finding.ts"
 
 export const doctorCommand = Command.make(
@@ -20,7 +21,7 @@ export const doctorCommand = Command.make(
     const { readManifest } = await import("../manifest/read.ts")
     const { runDoctorChecks } = await import("./run-checks.ts")
     const checks = await runDoctorChecks(readManifest(manifest), out)
-    print(json ? JSON.stringify(checks) : checks.map(formatDoctorCheckResult).join("\n"))
+    print(json ? printableJson(checks) : checks.map(formatDoctorCheckResult).join("\n"))
     const failed = checks.filter(({ result }) => result === "failed").map(({ check }) => check)
     if (failed.length > 0)
       throw new Failure(

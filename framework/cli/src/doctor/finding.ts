@@ -1,7 +1,11 @@
+import { printable } from "../terminal.ts"
+
 /** A current or imminent problem that `lockstep doctor` found, and how to fix it. */
 export interface DoctorFinding {
   readonly found: string
   readonly remedy: string
+  /** The frames of a stuck call, innermost first. */
+  readonly stack?: ReadonlyArray<string>
 }
 
 /** Something that a check could not examine, and why. It does not make the check fail. */
@@ -37,12 +41,17 @@ export function toDoctorCheckResult(check: string, observed: Iterable<DoctorObse
 
 export function formatDoctorCheckResult({ check, result, findings, unexamined }: DoctorCheckResult): string {
   const lines = [
-    ...findings.flatMap(({ found, remedy }) => [found, `  Remedy: ${remedy}`]),
+    ...findings.flatMap(({ found, stack = [], remedy }) =>
+      [found].concat(
+        stack.map((frame) => `    ${frame}`),
+        `  Remedy: ${remedy}`,
+      ),
+    ),
     ...(unexamined ?? []).map((reason) => `Not checked: ${reason}`),
   ]
   // parts of the text come from replicas and servers, so strip terminal control characters
   return [
     `${result.padEnd(8)}${check}`,
-    ...lines.map((line) => `        ${line.replaceAll(/\p{Cc}+/gu, " ")}`),
+    ...lines.map((line) => `        ${printable(line.replaceAll(/\p{Cc}+/gu, " "))}`),
   ].join("\n")
 }

@@ -1,13 +1,16 @@
 import type { Connection } from "@lockstep/nats"
 import {
   collectGroupStatus,
+  describeQuarantines,
+  describeStuckCall,
+  stuckCallsOf,
   type GroupStatusSnapshot,
   requestReplicaReports,
 } from "@lockstep/operator/readers"
 import { type PartitionReport, type ReplicaReport, until } from "@lockstep/runtime"
 import { isSurgeNameFree, SURGE_NAME } from "../keys/permissions.ts"
 import type { Manifest } from "../manifest/manifest.ts"
-import type { DoctorFinding } from "./finding.ts"
+import type { DoctorFinding, DoctorWarning } from "./finding.ts"
 import { REPLY_TIMEOUT_MS } from "./servers.ts"
 
 /** How long a replica may take to reach the position that the log had when the survey began. */
@@ -45,7 +48,9 @@ function mayCatchUp(report: ReplicaReport, logs: GroupStatusSnapshot["logs"]): b
 export function* checkReplicaHealth(
   manifest: Manifest,
   { replicas, silent, rosters, logs }: GroupStatusSnapshot,
-): Generator<DoctorFinding> {
+): Generator<DoctorFinding | DoctorWarning> {
+  yield* stuckCallsOf({ replicas }).map(describeStuckCall)
+  for (const notice of describeQuarantines({ replicas })) yield { ...notice, isWarning: true }
   // `checkBuilds` reports the extra voter of an upgrade
   const isRegular = (name: string): boolean => name !== SURGE_NAME || !isSurgeNameFree(manifest)
   for (const name of silent.filter(isRegular))
@@ -98,9 +103,11 @@ function troubleOf(
 /** Describes how a replica is behind, or returns undefined if it is not. */
 function lagOf(
   { replica, mode }: ReplicaReport,
-  { partition, caughtUp, waits, applied, role, term }: PartitionReport,
+  { partition, caughtUp, waits, applied, role, term, stuck }: PartitionReport,
   logs: GroupStatusSnapshot["logs"],
 ): string | undefined {
+  // A stuck call has a finding of its own, and waiting does not help.
+  if (stuck !== undefined) return undefined
   if (!caughtUp) return waits === undefined ? "has not caught up" : `is waiting: ${waits}`
   const lastSeq = logs[partition]?.lastSeq ?? 0
   if (mode.usesLog && applied < lastSeq) return `is behind: it has executed ${applied} of ${lastSeq} entries`

@@ -14,6 +14,7 @@ import type { Manifest } from "../manifest/manifest.ts"
 import { readManifest } from "../manifest/read.ts"
 import { shutdownSignal, print, printStderr } from "../subcommand.ts"
 import { selectGroups } from "../deployment/group-selection.ts"
+import { printableJson } from "../terminal.ts"
 import { formatOverview } from "./terminal.ts"
 
 interface StatusOptions {
@@ -65,7 +66,7 @@ export async function showStatus(options: StatusOptions): Promise<void> {
   const signal = watch ? shutdownSignal() : undefined
   while (await sleep(POLL_INTERVAL_MS, true, { signal }).catch(() => false)) {
     overviews = await observer.look()
-    if (json) for (const overview of overviews) print(JSON.stringify(overview))
+    if (json) for (const overview of overviews) print(printableJson(overview))
     else {
       const text = overviews.map(formatOverview).join("\n\n\n")
       print(watch ? `${process.stdout.isTTY ? CLEAR_SCREEN : ""}${text}\n` : text)

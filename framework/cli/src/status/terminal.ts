@@ -1,19 +1,30 @@
-import { type GroupOverview, statusTablesOf, summaryFiguresOf } from "@lockstep/operator/readers"
-import { formatTable } from "../terminal.ts"
+import {
+  type GroupOverview,
+  statusTablesOf,
+  stuckNoticesOf,
+  summaryFiguresOf,
+} from "@lockstep/operator/readers"
+import { formatTable, printable } from "../terminal.ts"
 
 /**
  * Formats the overview for a terminal. Strips control characters, because some of the text comes from
  * replicas and callers.
  */
 export function formatOverview(overview: GroupOverview): string {
+  const details = new Map(
+    stuckNoticesOf(overview).map(({ found, stack, remedy }) => [
+      found,
+      [...stack.map((frame) => `      ${frame}`), `    Remedy: ${remedy}`],
+    ]),
+  )
   return [
     `${overview.group}: ${overview.health}`,
-    ...overview.problems.map((problem) => `  ${problem}`),
+    ...overview.problems.flatMap((problem) => [`  ${problem}`].concat(details.get(problem) ?? [])),
     summaryFiguresOf(overview)
       .map(([name, value]) => `${name}: ${value}`)
       .join("   "),
     ...statusTablesOf(overview).flatMap((table) => [""].concat(formatTable(table))),
   ]
-    .map((line) => line.replaceAll(/\p{Cc}/gu, " "))
+    .map((line) => printable(line.replaceAll(/\p{Cc}/gu, " ")))
     .join("\n")
 }

@@ -43,6 +43,14 @@ export { GroupOutboxes } from "./outbox/group-outboxes.ts"
 export { findRuns, OPEN_STATES, readRun, type RunDetails } from "./outbox/run-listing.ts"
 export { describeStall, fullLimitsOf, summariseMessaging } from "./status/messaging.ts"
 export { type GroupOverview, type GroupsObserver, observeGroups } from "./status/observer.ts"
+export {
+  describeQuarantines,
+  describeStuckCall,
+  SLOW_CALL_ADVICE,
+  stuckCallsOf,
+  type StuckNotice,
+  stuckNoticesOf,
+} from "./status/stuck.ts"
 export { type LogReading, readLog } from "./status/survey-logs.ts"
 export { findLogCopy, pollServers } from "./status/survey-servers.ts"
 export {

@@ -12,6 +12,9 @@ const REPLICA_CAPABILITIES = {
     partitions.every((one) => one.rateLimits !== undefined || one.lostLog !== undefined),
   /** Since 0.1.0. Earlier `multiMaster` replicas ignore a new roster. */
   SiteChanges: ({ followsRosters }) => followsRosters === true,
+  /** Since 0.2.0. Earlier replicas ignore the entries that skip a call or lift a quarantine. */
+  StuckCalls: ({ partitions }) =>
+    partitions.every((one) => one.quarantine !== undefined || one.lostLog !== undefined),
   /** Since 0.1.0. */
   Workflows: ({ workflows }) => workflows !== undefined,
 } satisfies Record<string, (report: ReplicaReport) => boolean>

@@ -1,6 +1,7 @@
 import { SURGE_REPLICA } from "@lockstep/core"
 import type { PartitionReport } from "@lockstep/runtime"
 import type { Dissent } from "./dissents.ts"
+import { describeQuarantines, describeStuckCall, type StuckCall, stuckCallsOf } from "./stuck.ts"
 import type { LogState } from "./survey-logs.ts"
 import type { GroupStatusSnapshot, ReplicaReportWithClockSkew } from "./survey.ts"
 
@@ -35,12 +36,14 @@ export function assessHealth(
 ): HealthAssessment {
   const all: Array<HealthProblem> = [
     ...known,
+    ...stuckCallsOf(survey).map((call) => stuckProblemOf(survey, call)),
     ...survey.rosters.flatMap((_, partition) => [...partitionProblems(survey, partition)]),
     ...survey.silent.map((name) =>
       degraded(`${name} does not respond${name === SURGE_REPLICA ? SURGE_ADVICE : ""}`),
     ),
     ...survey.replicas.flatMap((replica) => [...replicaProblems(replica)]),
     ...survey.logs.flatMap((log) => [...logProblems(log)]),
+    ...describeQuarantines(survey).map(({ found }) => degraded(found)),
   ]
   const recent = dissents.find(({ heardMs }) => Date.now() - heardMs < DISSENT_WINDOW_MS)
   if (recent !== undefined)
@@ -55,8 +58,20 @@ export function notServingReasonOf(report: PartitionReport): string | undefined 
   const { halted, waits, caughtUp } = report
   if (halted !== undefined) return "halted"
   if (report.onProbation) return "on probation"
+  if (report.stuck !== undefined) return "stuck"
   if (waits !== undefined) return "waiting"
   return caughtUp ? undefined : "catching up"
+}
+
+/** A partition is down if too few of its responding voters are free to execute. */
+function stuckProblemOf({ replicas, rosters }: GroupStatusSnapshot, call: StuckCall): HealthProblem {
+  const free = (rosters[call.partition]?.voters ?? []).filter((voter) =>
+    replicas.some(
+      ({ replica, partitions }) => replica === voter && partitions[call.partition]?.stuck === undefined,
+    ),
+  )
+  const isDown = free.length < (replicas[0]?.mode.quorum ?? 1)
+  return { health: isDown ? "down" : "degraded", text: describeStuckCall(call).found }
 }
 
 function* partitionProblems(
@@ -95,7 +110,8 @@ function* replicaProblems({
     yield degraded(`${replica} has failed; see that replica's output for the cause`)
   for (const report of partitions) {
     const [reason, why] = [notServingReasonOf(report), report.halted?.detail ?? report.waits]
-    if (reason === undefined) continue
+    // `stuckProblemOf` describes a stuck call once for all replicas.
+    if (reason === undefined || reason === "stuck") continue
     const health =
       report.onProbation || DIVERGENCES.has(report.halted?.reason ?? "") ? "diverged" : "degraded"
     yield { health, text: `${replica} is ${reason}${why === undefined ? "" : `: ${why}`}` }

@@ -102,6 +102,8 @@ const PATIENCE_MS = 2000
  */
 const UNLISTED_GRACE_MS = 50
 
+const CALL_FIELDS = { type: z.string(), key: z.string(), member: z.string() }
+
 /** Validates the report fields that the CLI relies on, because a faulty replica can send anything. */
 const ReplicaReportSchema = z.looseObject({
   replica: z.string(),
@@ -124,6 +126,28 @@ const ReplicaReportSchema = z.looseObject({
       halted: z.looseObject({ reason: z.string(), detail: z.string() }).optional(),
       rateLimits: z
         .array(z.object({ caller: z.string(), perSecond: z.int(), burst: z.int(), throttled: z.int() }))
+        .optional(),
+      stuck: z
+        .object({
+          ...CALL_FIELDS,
+          seq: z.int().positive(),
+          index: z.int().nonnegative(),
+          cause: z.string(),
+          stack: z.string(),
+          missing: z.array(z.string()),
+          unproven: z.array(z.string()),
+          finished: z.array(z.string()),
+        })
+        .optional(),
+      quarantine: z
+        .array(
+          z.object({
+            ...CALL_FIELDS,
+            strikes: z.int(),
+            untilMs: z.number().optional(),
+            stack: z.string().optional(),
+          }),
+        )
         .optional(),
       messaging: MessagingReportSchema.optional(),
       term: z

@@ -1,0 +1,137 @@
+import { GroupName, Partition } from "@lockstep/core"
+import { checkSigningKey, type Connection, describeGroup } from "@lockstep/nats"
+import {
+  encodeLift,
+  encodeSkip,
+  type Execution,
+  formatExecution,
+  type ReplicationMode,
+} from "@lockstep/replication"
+import { replicaSupports } from "@lockstep/runtime"
+import { collectGroupStatus, type GroupStatusSnapshot } from "../readers/status/survey.ts"
+import { Failure } from "../text/failure.ts"
+import { readCertificates } from "./log-certificates.ts"
+import { appendAsOperator } from "./log-padding.ts"
+
+interface GroupInMode {
+  readonly group: string
+  readonly mode: ReplicationMode
+}
+
+/** An execution in a partition's log. */
+export interface SkipTarget extends Execution {
+  readonly partition: number
+}
+
+/** The entries that a log holds, and the position of its latest durable checkpoint. */
+interface LogExtent {
+  readonly firstSeq: number
+  readonly lastSeq: number
+  readonly durableSeq: number
+}
+
+/** How long a healthy but busy replica may take to answer. */
+const ANSWER_TIMEOUT_MS = 4000
+
+/**
+ * Appends the operator's verdict on a stuck call, unless `dryRun` is set. Returns the replicas that did not respond.
+ * Rejects with a `Failure` if skipping could stop the group, and with LogUnavailable. It is safe to call again.
+ */
+export async function skipCall(
+  connection: Connection,
+  { group, mode, target, dryRun }: GroupInMode & { readonly target: SkipTarget; readonly dryRun: boolean },
+): Promise<ReadonlyArray<string>> {
+  checkSkipMode({ group, mode })
+  const descriptor = await describeGroup(connection, GroupName(group))
+  checkSigningKey(connection.key, descriptor, "operator")
+  if (target.partition >= descriptor.partitions)
+    throw new Failure(
+      "usage",
+      `group ${group} has no partition ${target.partition}. Nothing was changed.`,
+      `give --partition a number from 0 to ${descriptor.partitions - 1}`,
+    )
+  const log = { group: descriptor.group, partition: Partition(target.partition) }
+  const { certificates, firstSeq, lastSeq } = await readCertificates(connection, log, mode)
+  // The replicas are asked last, because a slow call may finish while the log is read.
+  const survey = await collectGroupStatus(connection, { group, patienceMs: ANSWER_TIMEOUT_MS })
+  checkSkip(target, mode, survey, { firstSeq, lastSeq, durableSeq: certificates.durable?.seq ?? 0 })
+  if (!dryRun) await appendAsOperator(connection, log, encodeSkip(target))
+  return survey.silent
+}
+
+/** Ends the quarantine of all methods in all partitions. Rejects with a `Failure` or LogUnavailable. */
+export async function liftQuarantine(
+  connection: Connection,
+  { group, mode, survey }: GroupInMode & { readonly survey: GroupStatusSnapshot },
+): Promise<void> {
+  checkLiftMode({ group, mode })
+  checkVersions(survey)
+  const descriptor = await describeGroup(connection, GroupName(group))
+  checkSigningKey(connection.key, descriptor, "operator")
+  for (let index = 0; index < descriptor.partitions; index++)
+    await appendAsOperator(connection, { group: descriptor.group, partition: Partition(index) }, encodeLift())
+}
+
+/** Throws a `Failure` unless the group is a state machine. */
+export function checkSkipMode({ group, mode }: GroupInMode): void {
+  if (mode.kind !== "state-machine")
+    throw refusal(
+      `group ${group} runs the mode ${mode.kind}, and only a state machine has calls to skip`,
+      "lockstep status lists the methods whose calls were stuck",
+    )
+}
+
+/** Throws a `Failure` unless the group is a state machine. */
+export function checkLiftMode({ group, mode }: GroupInMode): void {
+  if (mode.kind !== "state-machine")
+    throw refusal(
+      `group ${group} runs the mode ${mode.kind}, whose quarantine cannot be lifted: it ends by itself or with a new build`,
+      "lockstep status shows when the quarantine ends",
+    )
+}
+
+/** Throws a `Failure` if the call must not be skipped. */
+export function checkSkip(
+  target: SkipTarget,
+  { quorum }: Pick<ReplicationMode, "quorum">,
+  survey: GroupStatusSnapshot,
+  log: LogExtent,
+): void {
+  checkVersions(survey)
+  const { seq, partition } = target
+  const call = `${formatExecution(target)} of partition ${partition}`
+  if (seq > log.lastSeq)
+    throw refusal(
+      `there is no call ${call}, because the log ends at entry ${log.lastSeq}`,
+      "copy the position and the partition from the replica's stuck event",
+    )
+  const next =
+    "if a replica is still stuck there, raise its LOCKSTEP_WATCHDOG_CPU_MS_MAX and restart it; otherwise, run lockstep status"
+  if (seq <= log.durableSeq || seq < log.firstSeq)
+    throw refusal(`a durable checkpoint covers the call ${call}, so skipping it could stop the group`, next)
+  const past = (survey.rosters[partition]?.voters ?? []).filter((voter) => {
+    const report = survey.replicas.find(({ replica }) => replica === voter)?.partitions[partition]
+    // A replica whose build is not active reads entries without executing them.
+    return report !== undefined && report.applied >= seq && report.build?.executes !== false
+  })
+  if (past.length >= quorum)
+    throw refusal(
+      `a quorum of voters (${past.join(", ")}) has already applied the entry of the call ${call}, so skipping it could stop the group`,
+      next,
+    )
+}
+
+function checkVersions({ replicas }: GroupStatusSnapshot): void {
+  const old = replicas
+    .filter((report) => !replicaSupports(report, "StuckCalls"))
+    .map(({ replica }) => replica)
+  if (old.length > 0)
+    throw refusal(
+      `a version of Lockstep before 0.2.0 runs on ${old.join(", ")}, and would ignore the operator's entry`,
+      "upgrade Lockstep on every replica, then run the same command again",
+    )
+}
+
+function refusal(problem: string, next: string): Failure {
+  return new Failure("refused", `${problem}. Nothing was changed.`, next)
+}
