@@ -52,6 +52,32 @@ describe("the kinds of log entries", () => {
     expect(tagsOf(waiver)).toEqual([undefined, undefined, "AbandonBuild"])
   })
 
+  it("keep the bytes of verdicts", () => {
+    const [replica, execution] = [ReplicaId("r0"), { seq: 18, index: 3 }]
+    const statement = {
+      replica,
+      incarnation: "a",
+      execution,
+      round: 1,
+      isProven: true,
+      voters: [replica],
+      epoch: 2,
+      seen: 20,
+    }
+    const entries = [
+      STATE_MACHINE_ENTRIES.encode("Stuck", statement),
+      STATE_MACHINE_ENTRIES.encode("Finished", { replica, execution }),
+      STATE_MACHINE_ENTRIES.encode("Skip", { execution }),
+      STATE_MACHINE_ENTRIES.encode("Lift", {}),
+    ]
+    expect(entries.map((bytes) => bytes.toString("hex"))).toEqual([
+      "4c0d027230016112030101010272300214",
+      "4c0e0272301203",
+      "4c0f1203",
+      "4c10",
+    ])
+  })
+
   it.each([
     ["a checkpoint request with trailing bytes", "4c09ffff", { _tag: "CheckpointRequest" }],
     ["a compaction with trailing bytes", "4c0b06ffff", { _tag: "Compaction", resultsUpTo: 5 }],
