@@ -68,7 +68,7 @@ class Behaviour {
 class Voted extends Behaviour {
   @Command()
   ask(): number {
-    return Date.now()
+    return performance.now()
   }
 }
 

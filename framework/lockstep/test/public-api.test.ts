@@ -176,6 +176,7 @@ const TYPES = {
     "TruncateOptions",
     "TruncatedLog",
     "UpgradeOptions",
+    "WatchdogSettings",
   ],
   develop: ["DevelopedSites", "Development", "DevelopOptions", "Server"],
   testing: [

@@ -42,7 +42,7 @@ class Report {
   }
 
   @Workflow()
-  *publish(context: WorkflowContext<Report>) {
+  *publish(context: WorkflowContext) {
     yield* context.sleep(1000)
   }
 
