@@ -45,6 +45,19 @@ groups:
         annotations:
           summary: "{{ $labels.lockstep_replica }} is waiting for an operator"
           description: The replica's `waits` event gives the reason. Either the next entries need another build, which you must start, or the log that the replica executed is gone.
+      - alert: LockstepCallStuck
+        expr: max by (lockstep_group, lockstep_partition) (lockstep_replica_stuck) == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Replicas of {{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} have stopped before a stuck call"
+          description: The voters have not agreed to skip the call. `lockstep status` says why, and `lockstep skip` lets you decide.
+      - alert: LockstepMethodInQuarantine
+        expr: max by (lockstep_group, lockstep_partition) (lockstep_replica_quarantined_methods) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} has {{ $value }} methods in quarantine"
+          description: Calls of these methods are refused, because an earlier call was stuck. `lockstep status` shows the stack.
       - alert: LockstepNoMaster
         expr: max by (lockstep_group, lockstep_partition) (lockstep_reign_master) == 0
         for: 30s

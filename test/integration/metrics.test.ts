@@ -48,6 +48,8 @@ describe("state machine metrics", () => {
     const [{ applied } = { applied: 0 }] = run.group.hosts[0]?.status ?? []
     expect(await values(meters, METRICS.applied)).toEqual({ r0: applied, r1: applied, r2: applied })
     expect(await values(meters, METRICS.state)).toMatchObject({ "r0 following": 1, "r0 halted": 0 })
+    for (const gauge of [METRICS.stuck, METRICS.quarantinedMethods])
+      expect(await values(meters, gauge)).toEqual({ r0: 0, r1: 0, r2: 0 })
     expect(await values(meters, METRICS.role)).toMatchObject({ "r1 voter": 1, "r1 standby": 0 })
     expect(await values(meters, METRICS.events)).toMatchObject({ "r2 caught-up": 1, "r2 rejoining": 0 })
   })

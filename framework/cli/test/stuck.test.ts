@@ -1,6 +1,7 @@
 import { describeQuarantines, type GroupOverview, stuckNoticesOf } from "@lockstep/operator/readers"
 import { primaryBackup, stateMachine } from "lockstep"
 import { describe, expect, it } from "vitest"
+import { renderOverview } from "../../console/src/views/overview.ts"
 import { checkLiftMode, checkSkip, checkSkipMode } from "../../operator/src/logs/skip.ts"
 import { assessHealth } from "../../operator/src/readers/status/health.ts"
 import { formatDoctorCheckResult, toDoctorCheckResult } from "../src/doctor/finding.ts"
@@ -112,5 +113,12 @@ describe("lockstep status and doctor", () => {
       expect(output).toContain(String.raw`\u202e`)
       expect(output.replaceAll("\n", "")).not.toMatch(/[\p{Cc}\p{Bidi_Control}]/u)
     }
+  })
+})
+
+describe("the console's overview", () => {
+  it("shows a stuck call with its remedy and its escaped stack", () => {
+    const { source } = renderOverview(groupOf({ stuck: { ...STUCK, stack: "    at <b>" } }), [])
+    expect(source).toMatch(/stuck at 18\/0 .* run lockstep skip.*<pre> {2}at &#60;b&#62;/)
   })
 })

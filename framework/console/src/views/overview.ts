@@ -3,13 +3,15 @@ import {
   type GroupOverview,
   type SeriesPoint,
   type StatusTable,
+  type StuckNotice,
   statusTablesOf,
+  stuckNoticesOf,
   summaryFiguresOf,
   type TableCell,
 } from "@lockstep/operator/readers"
 import { formatCountOf } from "@lockstep/operator/text"
 import { renderCharts } from "../chart.ts"
-import { badge, card, code, facts, link, live, remark, table } from "../components.ts"
+import { badge, card, code, facts, link, live, remark, stackTrace, table } from "../components.ts"
 import type { View } from "../layout.ts"
 import type { Query } from "../links.ts"
 import { type Content, type Markup, markup } from "../markup.ts"
@@ -45,7 +47,8 @@ export function renderOverview(
   kept: DissentList["dissents"] = [],
 ): Markup {
   const { problems, health, timeMs } = overview
-  const items = problems.map((problem) => markup`<li>${problem}</li>`)
+  const notices = new Map(stuckNoticesOf(overview).map((notice) => [notice.found, notice]))
+  const items = problems.map((problem) => markup`<li>${problem}${adviceOf(notices.get(problem))}</li>`)
   const details: Readonly<Record<string, Content>> = {
     Messages: link("/dead-letters", "Dead letters →"),
     Dissents:
@@ -73,4 +76,13 @@ function cardOf({ title, columns, rows, empty }: StatusTable, aside: Content): M
 function cellOf(cell: TableCell): Content {
   if (typeof cell === "string") return cell
   return cell.tone === "code" ? code(cell.text) : badge(cell.text, cell.tone)
+}
+
+function adviceOf(notice: StuckNotice | undefined): Content {
+  if (notice === undefined) return undefined
+  const { remedy, stack } = notice
+  return [
+    `. Remedy: ${remedy}.`,
+    stack.length > 0 && stackTrace(stack.map((frame) => `  ${frame}`).join("\n")),
+  ]
 }

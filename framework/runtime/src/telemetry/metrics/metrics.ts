@@ -145,6 +145,20 @@ export const METRICS = {
       "Current role of the replica. There is one time series per role: the current role's series is 1, and the others are 0.",
     attributes: [...REPLICA, ATTRIBUTES.role],
   },
+  stuck: {
+    name: "lockstep.replica.stuck",
+    kind: "gauge",
+    unit: "{call}",
+    meaning: "1 while the replica waits for the verdict on a stuck call, and otherwise 0.",
+    attributes: REPLICA,
+  },
+  quarantinedMethods: {
+    name: "lockstep.replica.quarantined_methods",
+    kind: "gauge",
+    unit: "{method}",
+    meaning: "Methods that the replica refuses for a while, because their calls were stuck.",
+    attributes: REPLICA,
+  },
   applied: {
     name: "lockstep.replica.applied",
     kind: "gauge",

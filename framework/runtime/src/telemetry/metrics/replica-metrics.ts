@@ -84,6 +84,8 @@ export class ReplicaMetrics {
     report("checkpointStable", status.stable, attributes)
     report("checkpointDurable", status.durable, attributes)
     report("pending", replicaHost.pending, attributes)
+    report("stuck", status.stuck === undefined ? 0 : 1, attributes)
+    report("quarantinedMethods", status.quarantine?.(Date.now()).length ?? 0, attributes)
     this.#collectCheckpoints(report, replicaHost.keptBytes)
     const state = stateOf(replicaHost)
     for (const each of REPLICA_STATES)
