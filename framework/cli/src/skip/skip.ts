@@ -44,7 +44,7 @@ export async function skip(options: SkipOptions): Promise<void> {
     all.map(({ manifest }) => manifest.group),
   )
   const selected = all.filter(({ manifest }) => names.includes(manifest.group))
-  const machines = selected.filter(({ classes }) => classes.mode.kind === "state-machine")
+  const machines = selected.filter(({ classes }) => classes.mode.traits.executes === "all")
   if (machines.length === 0)
     for (const { manifest, classes } of selected)
       (options.lift ? checkLiftMode : checkSkipMode)({ group: manifest.group, mode: classes.mode })

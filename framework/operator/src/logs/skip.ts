@@ -74,7 +74,7 @@ export async function liftQuarantine(
 
 /** Throws a `Failure` unless the group is a state machine. */
 export function checkSkipMode({ group, mode }: GroupInMode): void {
-  if (mode.kind !== "state-machine")
+  if (mode.traits.executes !== "all")
     throw refusal(
       `group ${group} runs the mode ${mode.kind}, and only a state machine has calls to skip`,
       "lockstep status lists the methods whose calls were stuck",
@@ -83,7 +83,7 @@ export function checkSkipMode({ group, mode }: GroupInMode): void {
 
 /** Throws a `Failure` unless the group is a state machine. */
 export function checkLiftMode({ group, mode }: GroupInMode): void {
-  if (mode.kind !== "state-machine")
+  if (mode.traits.executes !== "all")
     throw refusal(
       `group ${group} runs the mode ${mode.kind}, whose quarantine cannot be lifted: it ends by itself or with a new build`,
       "lockstep status shows when the quarantine ends",

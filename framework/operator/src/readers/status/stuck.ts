@@ -70,7 +70,7 @@ export function describeQuarantines({ replicas }: Reports): ReadonlyArray<StuckN
       quarantine.map((method) => ({
         ...method,
         replica,
-        canLift: mode.kind === "state-machine",
+        canLift: mode.usesLog,
         subject: `in partition ${partition}, ${method.type}.${method.member} is in quarantine for ${scopeOf(method)}`,
       })),
     ),
