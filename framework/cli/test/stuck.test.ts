@@ -106,6 +106,13 @@ describe("lockstep status and doctor", () => {
     expect(notice?.found).toContain("all actors of the class on r0 for a period that has not begun")
   })
 
+  it("suggest --lift only for a state machine", () => {
+    const { replicas } = groupOf({ quarantine: [METHOD] })
+    expect(describeQuarantines({ replicas })[0]?.remedy).toContain("--lift")
+    for (const { mode } of replicas) Object.assign(mode, { decides: "primary" })
+    expect(describeQuarantines({ replicas })[0]?.remedy).toMatch(/by itself or with a new build$/)
+  })
+
   it("print no character of a key or stack that a terminal obeys", () => {
     const text = { key: "\u001B[2J\u009B\u202E", stack: "at \u001B[2J\r\u202E" }
     const group = groupOf({ stuck: { ...STUCK, ...text }, quarantine: [{ ...METHOD, ...text }] })

@@ -70,7 +70,7 @@ export function describeQuarantines({ replicas }: Reports): ReadonlyArray<StuckN
       quarantine.map((method) => ({
         ...method,
         replica,
-        canLift: mode.usesLog,
+        canLift: mode.decides === "votes",
         subject: `in partition ${partition}, ${method.type}.${method.member} is in quarantine for ${scopeOf(method)}`,
       })),
     ),
