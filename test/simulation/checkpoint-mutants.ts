@@ -55,7 +55,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     bug: "a checkpoint captures an actor's current state instead of its state at the checkpoint's position",
     file: CHANGES,
     find: 'if (resident.change === "owed") this.#saved.push(this.#rowOf(touched.definition, resident))',
-    replace: "",
+    replace: 'if (resident.change === "owed") {}',
     seed: 2,
     seedsMax: 500,
   },
@@ -74,7 +74,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     file: ACTORS,
     find: 'resident.change !== "none"',
     replace: 'resident.change === "touched"',
-    seed: 108,
+    seed: 109,
     seedsMax: 500,
   },
   {
@@ -110,7 +110,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     file: TRANSFER,
     find: "find((known) => known.state === state)",
     replace: "find((known) => known.state !== undefined)",
-    seed: 560,
+    seed: 894,
     seedsMax: 4000,
   },
   {

@@ -24,7 +24,7 @@ export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
     file: "replication/src/protocol/replica-contracts.ts",
     find: "smaller >= Math.min(votes, majorityOf(voters))",
     replace: "smaller >= 1",
-    seed: 58,
+    seed: 64,
     seedsMax: 500,
   },
   {
@@ -87,7 +87,7 @@ export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
     file: PENDING,
     find: "this.ballot = this.#newBallot()\n    this.requests",
     replace: "this.requests",
-    seed: 20,
+    seed: 79,
     seedsMax: 500,
   },
   {

@@ -354,7 +354,7 @@ export const MESSAGING_MUTANTS: ReadonlyArray<Mutant> = [
     file: OUTBOX,
     find: "timer.dueMs > this.#nowMs",
     replace: "timer.dueMs > this.#nowMs + 50",
-    seed: 0,
+    seed: 14,
     seedsMax: 600,
     mode,
   },

@@ -21,7 +21,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
     file: PARTS,
     find: "a.count - b.count || compareWriters(a.writer, b.writer)",
     replace: "a.count - b.count",
-    seed: 48,
+    seed: 66,
     seedsMax: 1000,
     mode: "multi-master",
   },

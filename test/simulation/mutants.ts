@@ -65,7 +65,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     find: 'if (earlier === statement) return "repeated"',
     replace:
       'if (earlier === statement) { this.#votes.set(`${replica}/${this.#votes.size}` as ReplicaId, statement); this.#status = this.#evaluate(statement); return "counted" }',
-    seed: 20,
+    seed: 79,
     seedsMax: 300,
   },
   {
@@ -102,7 +102,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     file: CLIENT_SESSION,
     find: "for (const batches of [this.inFlight.values(), open])",
     replace: "for (const batches of [open])",
-    seed: 13,
+    seed: 29,
     seedsMax: 300,
   },
   {
@@ -156,7 +156,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     file: PAST,
     find: "if (extendHashChain(this.#chainBefore, entry) !== this.#chain)",
     replace: "if (entry.seq < 0)",
-    seed: 16,
+    seed: 51,
     seedsMax: 500,
   },
   {

@@ -69,7 +69,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
     file: TERMS,
     find: "allAreCandidates\n      ? candidacies\n      : candidacies.filter(({ candidate }) => this.isInSync(candidate))",
     replace: "candidacies",
-    seed: 167,
+    seed: 182,
     seedsMax: 1000,
     mode: "primary-backup",
   },

@@ -21,7 +21,7 @@ export const UPGRADE_MUTANTS: ReadonlyArray<Mutant> = [
     file: BUILD,
     find: 'this.adopt(header)\n      return "goes-on"',
     replace: 'return "goes-on"',
-    seed: 85,
+    seed: 160,
     seedsMax: 1500,
   },
   {

@@ -33,7 +33,7 @@ export const WORKFLOW_MUTANTS: ReadonlyArray<Mutant> = [
     file: `${WORKFLOW}workflow-engine.ts`,
     find: "if (effect?.runners.includes(voter) !== true ||",
     replace: "voter = effect?.runners.at(-1) ?? voter; if (effect === undefined ||",
-    seed: 8,
+    seed: 9,
     seedsMax: 100,
     mode,
   },

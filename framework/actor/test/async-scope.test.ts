@@ -33,7 +33,7 @@ it("names every call of a large batch once an unnamed one has had a stray error"
     supervise(
       ({ target }) => targets.push(target),
       () => {
-        for (let i = 0; i < 100; i++) runUserCode(site, () => i === 99 && Promise.reject(new Error()))
+        for (let i = 0; i < 100; i++) void runUserCode(site, () => i === 99 && Promise.reject(new Error()))
       },
     )
     await vi.waitFor(() => expect(targets).toHaveLength(count))

@@ -1,6 +1,6 @@
 import { Command, Replicated, stateMachine } from "lockstep"
 
-const { uptime } = process
+const uptime = Reflect.get(process, "uptime")
 
 export class Watch {
   /** Returns the same result on re-execution, so only the guard can detect the clock read. */

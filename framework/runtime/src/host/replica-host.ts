@@ -367,8 +367,7 @@ export class ReplicaHost {
       case "Report":
         return this.#onEvent(hostEventOf(output.event, partition))
       case "Trusted":
-        this.#parts.checkpoints?.setProbation("passed")
-        return this.#onEvent({ event: "trusted", partition })
+        return this.#markTrusted()
       case "Rejoin":
         return this.#rejoin(output.report)
       case "Halt":
@@ -416,6 +415,11 @@ export class ReplicaHost {
   #runEffect(request: EffectRequest): void {
     const protocol = this.#protocol
     this.#parts.effects.run(request, (ended) => this.#step(ended, protocol))
+  }
+
+  #markTrusted(): void {
+    this.#parts.checkpoints?.setProbation("passed")
+    this.#onEvent({ event: "trusted", partition: this.#place.partition })
   }
 
   #markRecovered(): void {
