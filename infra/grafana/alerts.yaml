@@ -44,7 +44,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.lockstep_replica }} is waiting for an operator"
-          description: The replica's `waits` event gives the reason. Either the next entries need another build, which you must start, or the log that the replica executed is gone.
+          description: The replica's `waits` event gives the reason. The next entries need another build, which you must start, or a call is stuck, or the log that the replica executed is gone.
       - alert: LockstepCallStuck
         expr: max by (lockstep_group, lockstep_partition) (lockstep_replica_stuck) == 1
         for: 2m
