@@ -2,7 +2,7 @@ import { describeQuarantines, type GroupOverview, stuckNoticesOf } from "@lockst
 import { primaryBackup, stateMachine } from "lockstep"
 import { describe, expect, it } from "vitest"
 import { renderOverview } from "../../console/src/views/overview.ts"
-import { checkLiftMode, checkSkip, checkSkipMode } from "../../operator/src/logs/skip.ts"
+import { checkLiftMode, checkSkip, checkSkipMode } from "../src/skip/decision.ts"
 import { assessHealth } from "../../operator/src/readers/status/health.ts"
 import { formatDoctorCheckResult, toDoctorCheckResult } from "../src/doctor/finding.ts"
 import { checkReplicaHealth } from "../src/doctor/replicas.ts"

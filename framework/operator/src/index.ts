@@ -9,7 +9,8 @@ export {
 export { releaseSeeds, SeedWriter } from "./backup/seed-writer.ts"
 export { createGroup, type CreateGroupOptions } from "./create.ts"
 export { compactGroup, compactGroupOver, type CompactionReport, type CompactOptions } from "./logs/compact.ts"
-export { checkLiftMode, checkSkipMode, liftQuarantine, skipCall, type SkipTarget } from "./logs/skip.ts"
+export { readCertificates } from "./logs/log-certificates.ts"
+export { appendAsOperator } from "./logs/log-padding.ts"
 export {
   type TruncatedLog,
   truncateLogs,

@@ -1,5 +1,4 @@
 import { UnknownGroup } from "@lockstep/nats"
-import { checkLiftMode, checkSkipMode, liftQuarantine, skipCall, type SkipTarget } from "@lockstep/operator"
 import {
   describeQuarantines,
   describeStuckCall,
@@ -13,6 +12,7 @@ import { Deployment } from "../deployment/deployment.ts"
 import { describeMissingGroup } from "../deployment/missing-group.ts"
 import { selectNames } from "../deployment/replica-selection.ts"
 import { printEscaped } from "../terminal.ts"
+import { checkLiftMode, checkSkipMode, liftQuarantine, skipCall, type SkipTarget } from "./decision.ts"
 
 interface SkipOptions {
   readonly manifest: string

@@ -8,10 +8,9 @@ import {
   type ReplicationMode,
 } from "@lockstep/replication"
 import { replicaSupports } from "@lockstep/runtime"
-import { collectGroupStatus, type GroupStatusSnapshot } from "../readers/status/survey.ts"
-import { Failure } from "../text/failure.ts"
-import { readCertificates } from "./log-certificates.ts"
-import { appendAsOperator } from "./log-padding.ts"
+import { appendAsOperator, readCertificates } from "@lockstep/operator"
+import { collectGroupStatus, type GroupStatusSnapshot } from "@lockstep/operator/readers"
+import { Failure } from "@lockstep/operator/text"
 
 interface GroupInMode {
   readonly group: string
