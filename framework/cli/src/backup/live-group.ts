@@ -14,7 +14,7 @@ import { printStderr } from "../subcommand.ts"
 import type { ArchiveRecord } from "./archive.ts"
 import { commonDescriptionOf, withoutFlagsOf } from "../deployment/replica-selection.ts"
 
-/** How long a healthy but busy replica may take to answer. */
+/** The time that a healthy but busy replica may take to answer. */
 const ANSWER_TIMEOUT_MS = 4000
 /** How long a backup waits for a failover, a restart or a handoff to end. */
 const SETTLE_TIMEOUT_MS = 15_000

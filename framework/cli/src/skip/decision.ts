@@ -29,7 +29,7 @@ interface LogExtent {
   readonly durableSeq: number
 }
 
-/** How long a healthy but busy replica may take to answer. */
+/** The time that a healthy but busy replica may take to answer. */
 const ANSWER_TIMEOUT_MS = 4000
 
 /**

@@ -75,7 +75,7 @@ export async function compactGroupOver(
   return { isComplete: remains.length === 0, remains }
 }
 
-/** How long a healthy but busy replica may take to answer. */
+/** The time that a healthy but busy replica may take to answer. */
 const ANSWER_TIMEOUT_MS = 4000
 const STATUS_INTERVAL_MS = 1000
 /** The time that results get to reach their callers before replicas drop them. */

@@ -25,7 +25,7 @@ const MULTIPLYING_FACTOR = 1.5
 const LOST_HOPS_SHARE = 3 / 4
 const LARGE_BACKLOG_SHARE = 1 / 4
 
-/** What happens to the messages that one command or handler sends. */
+/** The backlog's terms for the messages that one command or handler sends. */
 export interface SendTerms {
   /** Added to each message's hops. */
   readonly extraHops: number

@@ -1,7 +1,7 @@
 /** Minimum pause between two slices of background work. */
 const SLICE_GAP_MS = 1
 
-/** How much of the thread's time background work may use: in all, and in a single slice. */
+/** The thread's time that background work may use: in all, and in a single slice. */
 export interface SliceLimits {
   readonly shareMax: number
   readonly sliceMsMax: number

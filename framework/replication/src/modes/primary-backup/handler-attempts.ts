@@ -8,7 +8,7 @@ const DEATHS_MAX = 2
 /** Bounds a row while primaries come and go without a trace. */
 const RECORDED_ATTEMPTS_MAX = 16
 
-/** What a primary knows about another process. It has `"ended"` if its replica now runs as a new one. */
+/** The state of another process, as the primary knows it. `"ended"` means that its replica has restarted. */
 export type ProcessFate = "alive" | "ended" | "unknown"
 
 /** The failure of a message that has used up its attempts. */
