@@ -1,5 +1,5 @@
 import { type ActorClass, ActorTable, Command, defineActors, Executor, Replicated } from "@lockstep/actor"
-import { ActorError, ByteReader, ByteWriter, decodeOutcomes, encode, invariant } from "@lockstep/core"
+import { ActorError, ByteWriter, decodeOutcomes, encode, invariant, sliceOf } from "@lockstep/core"
 import { z } from "zod"
 import { MODES } from "./counter.ts"
 import { median } from "./statistics.ts"
@@ -101,8 +101,7 @@ function stateMachineOf(actorClass: ActorClass): Engine {
   const position = { log: "log", seq: 1, index: 0, nowMs: 0, caller: "c", session: 1, number: 0 }
   return (batch) => {
     writer.reset()
-    for (const args of batch)
-      actors.execute(writer, target, { key: "a", readArgs: () => new ByteReader(args) }, position)
+    for (const args of batch) actors.execute(writer, target, { key: "a", ...sliceOf(args) }, position)
     return countExecuted(writer.view(), batch.length)
   }
 }

@@ -13,6 +13,7 @@ import {
   writeRefusedOutcome,
   backloggedRefusalFor,
   ownBytes,
+  readerOf,
 } from "@lockstep/core"
 import type { CallerIdentityMode } from "./access.ts"
 import { ActorDirectory, remainsOf } from "./actor-directory.ts"
@@ -215,7 +216,7 @@ export class ActorTable {
     position: CommandPosition,
   ): void {
     const { member, rules } = target
-    const sent = this.#admission.read(target, command.readArgs(), position)
+    const sent = this.#admission.read(target, readerOf(command), position)
     if (sent instanceof Refusal) return writeRefusedOutcome(writer, sent.reason, sent.detail)
     const found = this.#load(target, command.key, position)
     const remains = found && remainsOf(found)
@@ -277,7 +278,7 @@ export class ActorTable {
     command: ActorKeyAndArguments,
     client: string,
   ): void {
-    const call = { args: command.readArgs(), client, callers: this.#callers }
+    const call = { args: readerOf(command), client, callers: this.#callers }
     const page = answerKeysCall(definition, call, this.#directory.keysOf(definition.type))
     if ("reason" in page) writeRefusedOutcome(writer, page.reason, page.detail)
     else writeOutcomeForReturnValue(writer, page)

@@ -60,16 +60,17 @@ export function currentScope(): AsyncScope | undefined {
 /**
  * Calls `work`, and reports the stray errors of the user code that it enters. Only the first few calls get scopes of
  * their own, and the others share one, so that a large batch pays almost nothing for each call. Once a shared scope
- * has had an error, all calls in this process get their own.
+ * has had an error, all calls in this process get their own. After a large batch, all calls of the next one share.
  */
 export function supervise<Result>(listener: StrayErrorListener, work: () => Result): Result {
   const outer = supervision
-  const own: Supervision = { listener, namedLeft: namedMax, shared: undefined }
+  const own: Supervision = { listener, calls: 0, shared: undefined }
   supervision = own
   try {
     return work()
   } finally {
     supervision = outer
+    if (own.calls > 0) isBatching = own.calls > namedMax
     if (own.shared !== undefined) leaveScope(own.shared)
   }
 }
@@ -93,8 +94,9 @@ export function enterScopeOf(site: UserCode): ScopeEntry | undefined {
     const isLoading = isProcessSupervised && (site.kind === "constructor" || site.kind === "migration")
     return isLoading ? enter(reportingScopeOf(nameOf(site), print)) : undefined
   }
+  const isNamed = ++supervision.calls <= namedMax && !isBatching
   if (supervision.shared !== undefined) return undefined
-  if (supervision.namedLeft-- > 0) return enter(reportingScopeOf(nameOf(site), supervision.listener))
+  if (isNamed) return enter(reportingScopeOf(nameOf(site), supervision.listener))
   // A nested call would take the shared scope away with its caller's.
   if (currentScope()?.code === undefined)
     supervision.shared = enter(reportingScopeOf(undefined, supervision.listener))
@@ -116,7 +118,7 @@ export function reportingScopeOf(code: UserCode | undefined, listener: StrayErro
     code,
     isUnmarked: shared.owners === undefined,
     onStray(cause) {
-      if (code === undefined) namedMax = Infinity
+      if (code === undefined) [namedMax, isBatching] = [Infinity, false]
       const target = code === undefined ? "a call" : `${code.type}/${code.member ?? code.kind}`
       const origin = code === undefined ? "one of many calls in a batch" : `the ${code.kind} ${target}`
       const message = `work that ${origin} left behind has failed, and nothing handled the error. No result has changed. Await each promise, or catch its error`
@@ -175,7 +177,7 @@ function ownerOf(rejected: object): AsyncScope | undefined {
 
 interface Supervision {
   readonly listener: StrayErrorListener
-  namedLeft: number
+  calls: number
   /** Set once the remaining calls share a scope. */
   shared: ScopeEntry | undefined
 }
@@ -184,6 +186,8 @@ let supervision: Supervision | undefined
 let isProcessSupervised = false
 /** The number of calls in one supervision that get scopes of their own. */
 let namedMax = 8
+/** Whether the last supervision has had more calls than that. */
+let isBatching = false
 
 /** The state that all copies of the framework share. Other versions read it too, so fields may only be added. */
 interface SharedState {

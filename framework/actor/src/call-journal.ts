@@ -1,4 +1,4 @@
-import { ByteReader, ByteWriter, encodeState } from "@lockstep/core"
+import { ByteWriter, encodeState, sliceOf } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
 import type { CalledMethod } from "./admission.ts"
 import type { ActorKeyAndArguments, ExecutedCall } from "./call.ts"
@@ -10,19 +10,26 @@ import { constructActor } from "./user-code.ts"
 /**
  * The recent calls of all actors that keep their changes on an error, so that a stack overflow can still be undone.
  * An actor's records form a chain from its latest call back to a snapshot. An `UndoLog` is built for frequent
- * rollbacks. This journal is built for none: it appends a few bytes per call, and takes snapshots rarely.
+ * rollbacks. This journal is built for none: it stores five numbers per call, and takes snapshots rarely.
  *
  * All replicas clear their journals at the same calls, because only replicated facts decide it.
  */
 export class CallJournal {
-  #records = new ByteWriter(CAPACITY_BYTES)
+  /** The records, as rows of `WORDS` numbers. */
+  #words = new Int32Array(CAPACITY_RECORDS * WORDS)
+  #length = 0
   /** The address of the first record. Addresses only grow, so clearing the journal invalidates every chain. */
   #firstAddress = 0
+  /** The snapshots, and a copy of each buffer that holds arguments. A reference could retain a larger buffer. */
+  #bytes = new ByteWriter(CAPACITY_BYTES)
   #frames: Array<Frame> = []
   /** The position object of the current batch, and the index of its first frame. */
   #batch: CommandPosition | undefined
   #batchSeq = 0
   #batchFrame = 0
+  /** The buffer that was copied last, and the offset of its copy. */
+  #source: Buffer | undefined
+  #sourceAt = 0
   /** The snapshots of the states that cannot be encoded. */
   #clones: Array<object | undefined> = []
   /** The size of each actor's first snapshot. */
@@ -33,9 +40,13 @@ export class CallJournal {
 
   /** Forgets all calls. A checkpoint does that, because a restarted replica knows no earlier ones. */
   clear(): void {
-    this.#firstAddress += this.#records.length
-    if (this.#records.length > 2 * CALL_BYTES_MIN) this.#records = new ByteWriter(CAPACITY_BYTES)
-    else this.#records.reset()
+    if (this.#size > 2 * CALL_BYTES_MIN) {
+      this.#words = new Int32Array(CAPACITY_RECORDS * WORDS)
+      this.#bytes = new ByteWriter(CAPACITY_BYTES)
+    }
+    this.#bytes.reset()
+    this.#firstAddress += this.#length
+    this.#length = 0
     this.#frames = []
     this.#batch = undefined
     this.#clones = []
@@ -57,16 +68,11 @@ export class CallJournal {
       resident.lastCall === JournalMark.Broken
     )
       this.#beginBatch(position)
-    const frame = this.#frameOf(method, position)
     if (resident.lastCall < this.#firstAddress) this.#snapshot(resident)
-    const records = this.#records
-    const address = this.#firstAddress + records.length
-    records.varint(Kind.Call + frame)
-    records.varint(address - resident.lastCall)
-    records.varint(position.index)
-    const args = command.readArgs()
-    records.slice({ buffer: args.buffer, start: args.position, end: args.position + args.remaining })
-    resident.lastCall = address
+    const { buffer, start, end } = command
+    if (buffer !== this.#source) this.#copy(buffer)
+    const kind = Kind.Call + this.#frameOf(method, position)
+    this.#append(resident, kind, position.index, this.#sourceAt + start, end - start)
   }
 
   /** Returns the actor as of its snapshot, and the calls since then except the last. Ends the actor's chain. */
@@ -74,36 +80,45 @@ export class CallJournal {
     definition: ActorDefinition,
     resident: ResidentActor,
   ): { readonly actor: object; readonly calls: ReadonlyArray<ExecutedCall> } {
-    const bytes = this.#records.view()
     const calls: Array<ExecutedCall> = []
-    let offset = resident.lastCall - this.#firstAddress
+    let at = resident.lastCall - this.#firstAddress
     resident.lastCall = JournalMark.Broken
     for (;;) {
-      const reader = new ByteReader(bytes, offset)
-      const kind = reader.varint()
+      const record = this.#words.subarray(at * WORDS, (at + 1) * WORDS)
+      const [previous = 0, kind = 0, index = 0, start = 0, length = 0] = record
+      const bytes = this.#bytes.view().subarray(start, start + length)
       if (kind < Kind.Call) {
-        const actor = this.#actorOf(definition, kind, reader)
+        const actor = this.#actorOf(definition, kind, index, bytes)
         return { actor, calls: actor instanceof FrozenActor ? [] : calls.slice(1).toReversed() }
       }
       const { method, position } = this.#frames[kind - Kind.Call] as Frame // recorded with this call
-      offset -= reader.varint()
-      const [index, args] = [reader.varint(), reader.bytes()]
       const number = position.number + index - position.index
-      const command = { key: resident.key, readArgs: () => new ByteReader(args) }
+      const command = { key: resident.key, ...sliceOf(bytes) }
       calls.push({ method, command, position: { ...position, index, number } })
+      at = previous
     }
+  }
+
+  get #size(): number {
+    return this.#bytes.length + this.#length * WORDS * 4 + this.#frames.length * FRAME_BYTES
   }
 
   /** Clears the journal once it is large or old, relative to the snapshots that must then be taken again. */
   #beginBatch(position: CommandPosition): void {
-    const callBytes = this.#records.length - this.#snapshotBytes + FRAME_BYTES * this.#frames.length
-    const isLarge = callBytes > Math.min(CALL_BYTES_MIN + 2 * this.#snapshotCost, CALL_BYTES_MAX)
+    const bytesMax = Math.min(CALL_BYTES_MIN + 8 * this.#snapshotCost, CALL_BYTES_MAX)
     const isOld = position.nowMs - this.#startedMs > AGE_MS_MIN + this.#snapshotCost / SNAPSHOT_BYTES_PER_MS
-    if (isLarge || isOld) this.clear()
+    if (this.#size - this.#snapshotBytes > bytesMax || isOld) this.clear()
     if (this.#frames.length === 0) this.#startedMs = position.nowMs
+    if (position !== this.#batch || position.seq !== this.#batchSeq) this.#source = undefined
     this.#batch = position
     this.#batchSeq = position.seq
     this.#batchFrame = this.#frames.length
+  }
+
+  #copy(buffer: Buffer): void {
+    this.#source = buffer
+    this.#sourceAt = this.#bytes.length
+    this.#bytes.raw(buffer)
   }
 
   #frameOf(method: CalledMethod, position: CommandPosition): number {
@@ -115,29 +130,44 @@ export class CallJournal {
     return frames.push({ method, position: { ...position } }) - 1
   }
 
-  #snapshot(resident: ResidentActor): void {
-    const [records, mark] = [this.#records, resident.lastCall]
-    const start = records.length
-    resident.lastCall = this.#firstAddress + start
-    if (mark === JournalMark.New) return records.varint(Kind.New)
-    try {
-      records.varint(Kind.State)
-      records.bytes(encodeState(resident.actor))
-    } catch {
-      // A checkpoint would repair this state. Until then, commands can observe that two fields share an object.
-      records.truncate(start)
-      records.varint(Kind.Clone)
-      records.varint(this.#clones.push(cloneOf(resident.actor)) - 1)
-    }
-    if (mark === JournalMark.Broken) return
-    this.#snapshotBytes += records.length - start
-    this.#snapshotCost += records.length - start + SNAPSHOT_OVERHEAD_BYTES
+  /** Adds a record to the actor's chain. `start` and `length` locate its arguments or its state. */
+  #append(resident: ResidentActor, kind: number, index: number, start: number, length: number): void {
+    const at = this.#length * WORDS
+    if (at === this.#words.length) this.#grow()
+    const words = this.#words
+    words[at] = resident.lastCall - this.#firstAddress
+    words[at + 1] = kind
+    words[at + 2] = index
+    words[at + 3] = start
+    words[at + 4] = length
+    resident.lastCall = this.#firstAddress + this.#length++
   }
 
-  #actorOf(definition: ActorDefinition, kind: number, reader: ByteReader): object {
+  #grow(): void {
+    const words = new Int32Array(2 * this.#words.length)
+    words.set(this.#words)
+    this.#words = words
+  }
+
+  #snapshot(resident: ResidentActor): void {
+    const [mark, start] = [resident.lastCall, this.#bytes.length]
+    if (mark === JournalMark.New) return this.#append(resident, Kind.New, 0, 0, 0)
+    try {
+      this.#bytes.raw(encodeState(resident.actor))
+      this.#append(resident, Kind.State, 0, start, this.#bytes.length - start)
+    } catch {
+      // A checkpoint would repair this state. Until then, commands can observe that two fields share an object.
+      this.#append(resident, Kind.Clone, this.#clones.push(cloneOf(resident.actor)) - 1, 0, 0)
+    }
+    if (mark === JournalMark.Broken) return
+    this.#snapshotBytes += this.#bytes.length - start
+    this.#snapshotCost += this.#bytes.length - start + SNAPSHOT_OVERHEAD_BYTES
+  }
+
+  #actorOf(definition: ActorDefinition, kind: number, index: number, state: Buffer): object {
     if (kind === Kind.New) return constructActor(definition)
-    if (kind === Kind.State) return actorFromState(definition, reader.bytes())
-    const fields = this.#clones[reader.varint()]
+    if (kind === Kind.State) return actorFromState(definition, state)
+    const fields = this.#clones[index]
     return fields === undefined ? new FrozenActor(NO_SNAPSHOT) : actorFromFields(definition, { ...fields })
   }
 }
@@ -145,14 +175,17 @@ export class CallJournal {
 /** The parts of a call that it shares with the other calls of its method in its batch, whose numbers follow their indexes. */
 type Frame = Pick<ExecutedCall, "method" | "position">
 
-/** A record's first number. For a call, it is `Call` plus the index of its frame. */
+/** The kind of a record. For a call, it is `Call` plus the index of its frame. */
 const Kind = { New: 0, State: 1, Clone: 2, Call: 3 } as const
 
+/** A record holds its predecessor, its kind, an index, and the start and length of its bytes. */
+const WORDS = 5
+const CAPACITY_RECORDS = 256
 const CAPACITY_BYTES = 4096
 /** The estimated memory of a frame. */
 const FRAME_BYTES = 512
 const SNAPSHOT_OVERHEAD_BYTES = 64
-const CALL_BYTES_MIN = 1024 * 1024
+const CALL_BYTES_MIN = 2 * 1024 * 1024
 const CALL_BYTES_MAX = 32 * 1024 * 1024
 /** The age limit bounds the time of a replay. It grows so that snapshots take about 1 % of the time. */
 const AGE_MS_MIN = 2000

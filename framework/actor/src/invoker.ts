@@ -1,4 +1,4 @@
-import { type ByteWriter, Unsupported, writeRefusedOutcome } from "@lockstep/core"
+import { type ByteWriter, Unsupported, writeRefusedOutcome, readerOf } from "@lockstep/core"
 import type { CallerIdentityMode } from "./access.ts"
 import { readArguments, needsContextArgument } from "./argument-bytes.ts"
 import type { ActorKeyAndArguments } from "./call.ts"
@@ -79,7 +79,7 @@ export class ActorMethodInvoker {
     command: ActorKeyAndArguments,
     position: CommandPosition,
   ): void {
-    const sent = readArguments(method.member, command.readArgs())
+    const sent = readArguments(method.member, readerOf(command))
     if (typeof sent === "string") return writeRefusedOutcome(writer, "InvalidArgument", sent)
     const args = argumentsOf(sent)
     const refusal = this.#admission.validate(method, args)

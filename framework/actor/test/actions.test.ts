@@ -14,7 +14,7 @@ import {
   type ReplicatedOptions,
   type SendOptions,
 } from "@lockstep/actor"
-import { ByteReader, ByteWriter, decode, decodeOutcomes, encode, GroupName, type Mode } from "@lockstep/core"
+import { ByteWriter, decode, decodeOutcomes, encode, GroupName, type Mode, sliceOf } from "@lockstep/core"
 import { describe, expect, expectTypeOf, it } from "vitest"
 import { z } from "zod"
 import { mode as plainMode, START_MS } from "./stage.ts"
@@ -73,7 +73,7 @@ function execute(type: string, member: string, args: ReadonlyArray<unknown>, mes
   if (typeof target === "string") throw new Error(target)
   const writer = new ByteWriter()
   const position = { log: "log", seq: 1, index: 0, nowMs: START_MS, caller: "c_0", session: 1, number: 0 }
-  const command = { key: "17", readArgs: () => new ByteReader(encode(args)) }
+  const command = { key: "17", ...sliceOf(encode(args)) }
   const actions = actors.execute(writer, target, command, { ...position, routes, message })
   return {
     actions,

@@ -8,7 +8,6 @@ import {
   type Determinism,
 } from "@lockstep/actor"
 import {
-  ByteReader,
   ByteWriter,
   type CanonicalValue,
   decodeOutcomes,
@@ -16,6 +15,7 @@ import {
   encode,
   type Mode,
   type Outcome,
+  sliceOf,
 } from "@lockstep/core"
 
 export const mode: Mode = {
@@ -82,7 +82,7 @@ export class Stage {
       session: 1,
       number: seq,
     }
-    this.actors.execute(writer, target, { key, readArgs: () => new ByteReader(args) }, position)
+    this.actors.execute(writer, target, { key, ...sliceOf(args) }, position)
     const [outcome] = decodeOutcomes(writer.take(), 1)
     if (outcome === undefined) throw new Error("no outcome was written")
     return outcome

@@ -48,27 +48,23 @@ export class BatchCommand {
   readonly key: string
   /** Index into the batch's `traces`, or −1 if the command is not traced. */
   readonly trace: number
-  readonly #bytes: Buffer
-  readonly #start: number
-  readonly #end: number
+  /** The batch's bytes. The arguments lie between `start` and `end`. */
+  readonly buffer: Buffer
+  readonly start: number
+  readonly end: number
 
   constructor(method: number, key: string, trace: number, bytes: Buffer, start: number, end: number) {
     this.method = method
     this.key = key
     this.trace = trace
-    this.#bytes = bytes
-    this.#start = start
-    this.#end = end
+    this.buffer = bytes
+    this.start = start
+    this.end = end
   }
 
   /** The canonical encoding of the argument array. May be malformed. */
   get args(): Buffer {
-    return this.#bytes.subarray(this.#start, this.#end)
-  }
-
-  /** Returns a reader over the encoded arguments. */
-  readArgs(): ByteReader {
-    return new ByteReader(this.#bytes, this.#start, this.#end)
+    return this.buffer.subarray(this.start, this.end)
   }
 }
 

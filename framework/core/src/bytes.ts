@@ -46,6 +46,10 @@ export function bytesOf({ buffer, start, end }: ByteSlice): Buffer {
   return buffer.subarray(start, end)
 }
 
+export function readerOf({ buffer, start, end }: ByteSlice): ByteReader {
+  return new ByteReader(buffer, start, end)
+}
+
 /**
  * A growable buffer for encoding. Reuse one writer for many values: `reset`, write, then `take` or `view`.
  */

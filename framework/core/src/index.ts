@@ -22,6 +22,7 @@ export {
   ByteReader,
   type ByteSlice,
   bytesOf,
+  readerOf,
   ByteWriter,
   copyString,
   ownBytes,

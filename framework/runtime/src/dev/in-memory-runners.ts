@@ -12,7 +12,7 @@ import {
   type ReceivedMessage,
   type Injector,
 } from "@lockstep/actor"
-import { ByteReader, ByteWriter, ReplicaId, SEMANTICS_VERSION, writeRefusedOutcome } from "@lockstep/core"
+import { ByteWriter, ReplicaId, SEMANTICS_VERSION, writeRefusedOutcome, sliceOf } from "@lockstep/core"
 import type { ReplicationMode, TransactionalOutbox } from "@lockstep/replication"
 import { CrdtDocument, HybridClock, VersionVector, WriterId } from "@lockstep/replication/crdt"
 import { PRINTING_OBSERVER } from "./actor-log-printer.ts"
@@ -75,7 +75,7 @@ export class StateMachineRunner implements InMemoryRunner {
       observer: PRINTING_OBSERVER,
       hasOpenRuns: outbox?.runs.hasOpen(call) === true,
     }
-    const command = { key, readArgs: () => new ByteReader(args) }
+    const command = { key, ...sliceOf(args) }
     let actions: InMemoryResult["actions"]
     this.#writer.reset()
     if (typeof target === "string")

@@ -29,6 +29,7 @@ import {
   writeRefusedOutcome,
   ownCopyOf,
   stuckRefusalFor,
+  readerOf,
 } from "@lockstep/core"
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
 import { CallerRateLimiter } from "../../replica/caller-rate-limiter.ts"
@@ -259,7 +260,7 @@ export class BatchExecutor {
   #answerUnhosted({ methods, client }: Batch, command: BatchCommand, reason: RefusalReason): void {
     const { type = "", member = "" } = methods[command.method] ?? {}
     const call = { type, member, key: command.key, client }
-    if (this.#outbox?.workflows?.answer(this.#outcomes, call, command.readArgs()) !== true)
+    if (this.#outbox?.workflows?.answer(this.#outcomes, call, readerOf(command)) !== true)
       writeRefusedOutcome(this.#outcomes, reason, `this group hosts no ${type}/${member}`)
   }
 

@@ -43,12 +43,11 @@ const FINISHED_ROUND = 8
 export class ExecutionGate implements CallGate, RunningExecution {
   seq = 0
   index = 0
-  type = ""
-  key = ""
-  member = ""
   provenFrom: number | undefined
   /** An earlier incarnation has finished the executions before this one with the same code. */
   finishedBefore: Execution | undefined
+  /** A new object for each entry, because storing a new key in an old object costs a call into V8. */
+  #call = { type: "", key: "", member: "" }
   #timeNs = 0n
   /** Undefined for an entry that is not watched. */
   #watch: ExecutionWatch | undefined
@@ -60,6 +59,18 @@ export class ExecutionGate implements CallGate, RunningExecution {
   #retried: (Execution & { readonly round: number }) | undefined
   /** False on the hot path: nothing in this entry can be refused. */
   #mayRefuse = false
+
+  get type(): string {
+    return this.#call.type
+  }
+
+  get key(): string {
+    return this.#call.key
+  }
+
+  get member(): string {
+    return this.#call.member
+  }
 
   get round(): number {
     if (this.#retried !== undefined && isSameExecution(this.#retried, this)) return this.#retried.round
@@ -106,6 +117,7 @@ export class ExecutionGate implements CallGate, RunningExecution {
   ): void {
     this.seq = seq
     this.index = -1
+    this.#call = { type: "", key: "", member: "" }
     this.#timeNs = timeNs
     this.#watch = watch
     this.#mayRefuse = this.#quarantine.methods.length > 0
@@ -116,10 +128,11 @@ export class ExecutionGate implements CallGate, RunningExecution {
   }
 
   admit(type: string, key: string, member: string): string | undefined {
+    const call = this.#call
     this.index++
-    this.type = type
-    this.key = key
-    this.member = member
+    call.type = type
+    call.key = key
+    call.member = member
     const refusal = this.#mayRefuse ? this.#refusal() : undefined
     if (refusal === undefined) this.#watch?.begin(this)
     return refusal

@@ -7,7 +7,7 @@ import {
   isObserved,
   type Stopwatch,
 } from "@lockstep/actor"
-import { ByteReader, ByteWriter } from "@lockstep/core"
+import { ByteWriter, sliceOf } from "@lockstep/core"
 import { failureOf } from "../../outbox/failure.ts"
 import { type Delivery, receivedMessageOf } from "../../outbox/inbox.ts"
 import type { DeliveryResult, TransactionalOutbox } from "../../outbox/outbox.ts"
@@ -86,7 +86,7 @@ export class MessageExecutor {
       backlog: this.#outbox.runLimitOf(target.definition, target.member),
       hasOpenRuns: this.#outbox.runs.hasOpen(delivery.message),
     }
-    const command = { key, readArgs: () => new ByteReader(args) }
+    const command = { key, ...sliceOf(args) }
     const writer = this.#outcome
     writer.reset()
     const execute = (): ReadonlyArray<Action> | undefined =>

@@ -10,11 +10,11 @@ import {
 import {
   ActorError,
   bucketOf,
-  ByteReader,
   ByteWriter,
   decodeOutcomes,
   encode,
   OPERATOR_SOURCE,
+  sliceOf,
 } from "@lockstep/core"
 import {
   encodeCompactionRequest,
@@ -75,7 +75,7 @@ class Table {
     const [target, writer] = [this.actors.find("Tally", member), new ByteWriter()]
     if (typeof target === "string") throw new Error(target)
     const position = { log: "log", seq: 1, index: 0, nowMs, caller: "c_1", session: 1, number: 0 }
-    this.actors.execute(writer, target, { key, readArgs: () => new ByteReader(encode(args)) }, position)
+    this.actors.execute(writer, target, { key, ...sliceOf(encode(args)) }, position)
     return decodeOutcomes(writer.take(), 1)[0]
   }
 
