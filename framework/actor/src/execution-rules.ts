@@ -19,6 +19,8 @@ export interface ExecutionRules {
   readonly remembersKeptChanges: boolean
   /** Whether a full backlog also refuses the repetition of an executed command. */
   readonly backlogRefusesRepetitions: boolean
+  /** Whether a result's getters run under the determinism guard. */
+  readonly guardsResults: boolean
   /** Whether a stack overflow undoes the call, whatever `onError` says. */
   readonly undoesOverflows: boolean
   /** Whether a method may use `Date`, `Math.random`, and the default time zone and locale. */
@@ -57,6 +59,7 @@ const RULES_2: ExecutionRules = {
   backlogRefusesRepetitions: true,
   hasAmbient: false,
   undoesOverflows: false,
+  guardsResults: false,
 }
 
 const RULES_3: ExecutionRules = {
@@ -68,6 +71,7 @@ const RULES_3: ExecutionRules = {
   backlogRefusesRepetitions: true,
   hasAmbient: false,
   undoesOverflows: false,
+  guardsResults: false,
 }
 
 /** The rules of `SEMANTICS_VERSION`, and of the modes in which one replica executes a command. */
@@ -76,6 +80,7 @@ export const CURRENT_RULES: ExecutionRules = {
   backlogRefusesRepetitions: false,
   hasAmbient: true,
   undoesOverflows: true,
+  guardsResults: true,
 }
 
 /**

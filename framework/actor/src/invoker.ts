@@ -144,25 +144,56 @@ export class ActorMethodInvoker {
     this.#context.begin(position, resident, method)
     if (needsContextArgument(member, args) || (!method.rules.validatesArguments && member.args !== undefined))
       args.push(this.#context)
-    const outcome = runUserCode(this.#site, callMethod, member, resident.actor, args)
-    this.#context.end()
+    const value = runUserCode(this.#site, callMethod, member, resident.actor, args)
+    // Getters and proxies in a result are user code too. A primitive has none, and is spared the guard.
+    const isGuarded = method.rules.guardsResults && mayRunCode(value)
+    if (!isGuarded) this.#context.end()
+    const isRead = isResultRead(position.message)
+    const outcome = UserCodeFailure.is(value)
+      ? value
+      : isGuarded
+        ? runUserCode(this.#site, writeResult, writer, value, isRead)
+        : tryWriteResult(writer, value, isRead)
+    if (isGuarded) this.#context.end()
     this.actions = this.#context.takeActions()
+    if (outcome === "written") return
+    writer.truncate(start)
     if (UserCodeFailure.is(outcome)) return this.writeFailure(writer, method, resident.key, position, outcome)
     try {
-      if (isThenable(outcome)) {
-        ignoreRejection(outcome)
-        detach(method, resident)
-        return writeRefusedOutcome(
-          writer,
-          "AsyncCommand",
-          `${member.name} returned a promise: a ${member.kind} is synchronous`,
-        )
-      }
-      writeOutcomeForReturnValue(writer, isResultRead(position.message) ? outcome : undefined)
+      detach(method, resident)
+      writeRefusedOutcome(
+        writer,
+        "AsyncCommand",
+        `${member.name} returned a promise: a ${member.kind} is synchronous`,
+      )
     } catch (cause) {
-      writer.truncate(start)
-      this.#writeError(writer, method, resident.key, position, cause) // a `then` getter is actor code too
+      this.#writeError(writer, method, resident.key, position, cause)
     }
+  }
+}
+
+function mayRunCode(value: unknown): boolean {
+  return typeof value === "object" ? value !== null : typeof value === "function"
+}
+
+function writeResult(writer: ByteWriter, value: unknown, isRead: boolean): "written" | "promise" {
+  if (isThenable(value)) {
+    ignoreRejection(value)
+    return "promise"
+  }
+  writeOutcomeForReturnValue(writer, isRead ? value : undefined)
+  return "written"
+}
+
+function tryWriteResult(
+  writer: ByteWriter,
+  value: unknown,
+  isRead: boolean,
+): "written" | "promise" | UserCodeFailure {
+  try {
+    return writeResult(writer, value, isRead)
+  } catch (error) {
+    return new UserCodeFailure(error, undefined)
   }
 }
 

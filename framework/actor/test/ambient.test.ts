@@ -45,6 +45,11 @@ class Raffle {
     return [Date.now(), new Date().getTime(), Date(), new Intl.DateTimeFormat().format()]
   }
 
+  @Query()
+  lazy(): unknown {
+    return new Proxy([0], { get: (list, name) => (name === "0" ? Date.now() : Reflect.get(list, name)) })
+  }
+
   @Command()
   leave(how: string): void {
     if (how === "kill") process.kill(0, 0) // signal 0 only checks that a process exists
@@ -62,6 +67,10 @@ describe.each(["guarded", "checked"] as const)("in %s mode", (determinism) => {
   it("Date and Intl read the time of the log", () => {
     const text = "Tue Nov 14 2023 22:13:20 GMT+0000 (Coordinated Universal Time)"
     expect(stage().call(Raffle, "clocks")).toEqual(returned([START_MS + 1, START_MS + 1, text, "11/14/2023"]))
+  })
+
+  it("code that runs while a result is encoded reads the time of the log too", () => {
+    expect(stage().call(Raffle, "lazy")).toEqual(returned([START_MS + 1]))
   })
 
   it("Math.random is equal on all replicas, and differs between commands", () => {
