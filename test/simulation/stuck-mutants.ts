@@ -30,7 +30,7 @@ export const STUCK_MUTANTS: ReadonlyArray<Mutant> = [
     name: "proof-used-twice",
     bug: "the watchdog's record stays on disk after the replica has gone on, and gives its proof to a later incarnation",
     file: VOTER,
-    find: 'outputs.push({ _tag: "ForgetStuck", seq })',
+    find: 'outputs.push({ _tag: "ForgetStuck", seq, skipped: this.#skipped })',
     replace: "",
     seed: 9,
     seedsMax: 1000,

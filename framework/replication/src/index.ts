@@ -195,6 +195,7 @@ export {
   type Execution,
   type ExecutionWatch,
   formatExecution,
+  type ForgetStuckOutput,
   isSameExecution,
   type QuarantineStatus,
   type RunningExecution,

@@ -324,6 +324,8 @@ export type ReplicaOutput =
    * state.
    */
   | { readonly _tag: "Rejoin"; readonly report: HaltReport }
+  /** Replace this protocol instance with one that starts from the disk, as after a restart. */
+  | { readonly _tag: "Reload" }
   /** The replica has stopped, because continuing could produce wrong results. */
   | { readonly _tag: "Halt"; readonly report: HaltReport }
   /** Publish this event to operators. */

@@ -43,6 +43,8 @@ export interface WatchdogOptions {
   readonly watch: ExecutionWatch
   /** The records on disk. Undefined if the replica has no disk. */
   readonly records: ReadonlyArray<StuckRecord> | undefined
+  /** The `skipped` of the last `ForgetStuck`. */
+  readonly skipped?: ReadonlyArray<Execution> | undefined
   /**
    * The `provenFrom` of the previous incarnation's status, if its process ended while it was blocked.
    * Only one instance may receive it, because that instance may finish these entries.
@@ -60,6 +62,11 @@ export interface AppendedInput {
 export interface ForgetStuckOutput {
   readonly _tag: "ForgetStuck"
   readonly seq: number
+  /**
+   * The recent verdicts on this replica's records, to be stored in the same write. A later incarnation must not
+   * execute them, even if a stale server hides the end of the log from it.
+   */
+  readonly skipped: ReadonlyArray<Execution>
 }
 
 /** The execution before which a replica has stopped. */
@@ -79,6 +86,10 @@ export interface QuarantineStatus extends QuarantinedMethod {
 
 export function isSameExecution(a: Execution, b: Execution): boolean {
   return a.seq === b.seq && a.index === b.index
+}
+
+export function includesExecution(executions: ReadonlyArray<Execution>, wanted: Execution): boolean {
+  return executions.some((one) => isSameExecution(one, wanted))
 }
 
 export function compareExecutions(a: Execution, b: Execution): number {

@@ -38,6 +38,8 @@ export class Node {
   build: Build
   /** Offset of the machine's wall clock. */
   clockAheadMs = 0
+  /** The end of the log that this replica's server reports, if that server lags. */
+  staleLastSeq: number | undefined
   /** Option overrides for subsequent starts. */
   options: Partial<AnyReplicaOptions> = {}
   readonly #around: Surroundings
@@ -138,7 +140,7 @@ export class Node {
     const { log } = this.#around
     const { firstSeq, entries } = log
     this.#isAttached = true
-    this.step({ _tag: "Attached", logId: "log", firstSeq, lastSeq: entries.length })
+    this.step({ _tag: "Attached", logId: "log", firstSeq, lastSeq: this.staleLastSeq ?? entries.length })
     this.#read = Math.max(this.protocol?.status.from ?? 1, firstSeq) - 1
   }
 
@@ -157,6 +159,8 @@ export class Node {
         this.#around.carryOut(this, output)
         return this.#begin(fetched, output.takesOverAt)
       }
+      case "Reload":
+        return this.#begin()
       case "Reattach":
         this.#isAttached = false
         return this.#around.carryOut(this, output)

@@ -357,7 +357,9 @@ export class ReplicaHost {
       case "Append":
         return requirePart(this.#log).append(output.bytes)
       case "ForgetStuck":
-        return this.#parts.watch.forget(output.seq)
+        return this.#parts.watch.forget(output)
+      case "Reload":
+        return this.#reload()
       case "Waive":
         return requirePart(this.#log).waive(output.bytes)
       case "Truncatable":
@@ -447,6 +449,13 @@ export class ReplicaHost {
     this.#protocol = begun ?? this.#parts.createProtocol(probationOptions)
     const { applied: seq, actors } = this.#protocol.status
     if (isWhole) this.#onEvent({ event: "installed", partition: this.#place.partition, seq, actors })
+    this.#log?.reattach()
+  }
+
+  #reload(): void {
+    const begin = (beginning = {}): ReplicaProtocol => this.#parts.createProtocol(beginning)
+    this.#log?.forgetAppends()
+    this.#protocol = this.#parts.checkpoints?.restore(begin) ?? begin()
     this.#log?.reattach()
   }
 

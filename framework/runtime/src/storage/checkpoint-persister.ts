@@ -120,6 +120,7 @@ export class CheckpointPersister {
    * rethrown unless it indicates corruption.
    */
   restore<Protocol>(make: (checkpoint: Checkpoint) => Protocol | undefined): Protocol | undefined {
+    this.#dropChanges() // they belong to the previous instance
     try {
       const checkpoint = this.#store.load()
       const { aside: file } = this.#store

@@ -1,6 +1,6 @@
 import { existsSync, readFileSync } from "node:fs"
 import { join } from "node:path"
-import type { QuarantineStatus, StuckRecord } from "@lockstep/replication"
+import type { Execution, QuarantineStatus, StuckRecord } from "@lockstep/replication"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { fileStemOf } from "./file-names.ts"
 import { replaceFileAtomically } from "./synced.ts"
@@ -16,14 +16,15 @@ export interface StuckConditions {
 export interface StuckFacts {
   /** The executions of a state machine. */
   readonly records: ReadonlyArray<Omit<StuckRecord, "isOutdated"> & StuckConditions>
-  /** See `WatchdogOptions`. */
+  /** See `WatchdogOptions` for this field and the next. */
+  readonly skipped: ReadonlyArray<Execution>
   readonly provenFrom?: number | undefined
   /** The methods that the replica refuses, in the modes in which one replica executes a call. */
   readonly quarantine: ReadonlyArray<QuarantineStatus & StuckConditions>
 }
 
 const FORMAT = 1
-const NO_FACTS: StuckFacts = { records: [], quarantine: [] }
+const NO_FACTS: StuckFacts = { records: [], skipped: [], quarantine: [] }
 
 /** The watchdog's file in `dataDir`. It exists only after a call has been stuck. */
 export class StuckFile {
@@ -55,7 +56,7 @@ export class StuckFile {
 
 function factsIn(text: string, logId: string): StuckFacts {
   try {
-    const { format, logId: own, records, provenFrom, quarantine } = JSON.parse(text)
+    const { format, logId: own, records, skipped = [], provenFrom, quarantine } = JSON.parse(text)
     const isValid =
       format === FORMAT &&
       own === logId &&
@@ -63,9 +64,10 @@ function factsIn(text: string, logId: string): StuckFacts {
         (one: StuckRecord) =>
           isCall(one) && [one.seq, one.index, one.round, one.provenFrom ?? 0].every(isCount),
       ) &&
+      skipped.every((one: Execution) => isCount(one.seq) && isCount(one.index)) &&
       isCount(provenFrom ?? 0) &&
       quarantine.every((one: QuarantineStatus) => isCall(one) && [one.strikes, one.untilMs].every(isCount))
-    return isValid ? { records, provenFrom, quarantine } : NO_FACTS
+    return isValid ? { records, skipped, provenFrom, quarantine } : NO_FACTS
   } catch {
     return NO_FACTS
   }

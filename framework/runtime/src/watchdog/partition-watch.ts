@@ -1,13 +1,14 @@
 import { type ActorCall, type CallGate, Quarantine, type UserCode } from "@lockstep/actor"
 import type {
   ExecutionWatch,
+  ForgetStuckOutput,
   QuarantineStatus,
   ReplicaStatus,
   RunningExecution,
   WatchdogOptions,
 } from "@lockstep/replication"
 import type { HostEvent } from "../reports/host-event.ts"
-import type { StuckConditions, StuckFile } from "../storage/stuck-file.ts"
+import type { StuckConditions, StuckFacts, StuckFile } from "../storage/stuck-file.ts"
 import { type Overrun, type Watched, watchdog, type WatchdogSettings } from "./watchdog.ts"
 import { memoryBytesMax } from "./usage-meter.ts"
 
@@ -80,7 +81,7 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
     const records =
       file &&
       Array.from(file.facts.records, (record) => ({ ...record, isOutdated: this.#isOutdated(record) }))
-    return { watch: this, records, provenFrom }
+    return { watch: this, records, skipped: file?.facts.skipped, provenFrom }
   }
 
   saveProof(): void {
@@ -115,14 +116,20 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
   /** Call it before the outputs of a step are carried out. The step has finished any entry that it was stuck in. */
   stepEnded(): void {
     if (this.#execution !== undefined) this.end() // the entry has failed on a damaged row
-    if (this.#recordedSeq !== undefined) this.forget(this.#recordedSeq)
+    if (this.#recordedSeq !== undefined)
+      this.#setup.file?.change({ records: this.#recordsBesides(this.#recordedSeq) })
     this.#recordedSeq = undefined
     this.#takeProof()
   }
 
-  forget(upToSeq: number): void {
+  forget({ seq: upToSeq, skipped }: ForgetStuckOutput): void {
     const { file } = this.#setup
-    file?.change({ records: file.facts.records.filter(({ seq }) => seq > upToSeq) })
+    file?.change({ records: file.facts.records.filter(({ seq }) => seq > upToSeq), skipped })
+  }
+
+  /** An earlier record still holds, because nothing has left the step that would have deleted it. */
+  #recordsBesides(seq: number): StuckFacts["records"] {
+    return this.#setup.file?.facts.records.filter((record) => record.seq !== seq) ?? []
   }
 
   admit(type: string, key: string, member: string): string | undefined {
@@ -153,7 +160,7 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
       const { seq, index, type, key, member, round, provenFrom } = this.#execution
       const record = { seq, index, type, key, member, round, provenFrom, cause, stack, ...this.#conditions }
       this.#recordedSeq = seq
-      return file.change({ records: [record, ...file.facts.records.filter((later) => later.seq > seq)] })
+      return file.change({ records: [record, ...this.#recordsBesides(seq)] })
     }
     // An actor's continuation may belong to any partition of its group, so each of them refuses the method.
     const call = this.endsProcess && !isVoted ? this.#callOf(code, role) : undefined

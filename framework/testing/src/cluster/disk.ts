@@ -11,6 +11,7 @@ import {
   type StagedCheckpoint,
   mergeCheckpointDeltas,
   type StuckRecord,
+  type Execution,
 } from "@lockstep/replication"
 import { SimulatedJournal } from "./disk-journal.ts"
 import type { Random } from "../scheduler/random.ts"
@@ -64,7 +65,8 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
   /** The watchdog's records, with the limit and the number of the build that they were made under. */
   stuck: ReadonlyArray<Omit<StuckRecord, "isOutdated"> & { readonly limit: number; readonly build: number }> =
     []
-  #backupStuck: SimulatedDisk["stuck"] = []
+  skipped: ReadonlyArray<Execution> = []
+  #backupStuck: Pick<SimulatedDisk, "stuck" | "skipped"> = { stuck: [], skipped: [] }
 
   constructor(options: {
     readonly schedule: EventSchedule
@@ -204,6 +206,7 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
   wipe(): void {
     this.forgetCheckpoints()
     this.stuck = []
+    this.skipped = []
     this.journal.clear()
   }
 
@@ -236,7 +239,7 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
   backUp(): void {
     this.#backup = this.#checkpoints.map((kept) => ({ ...kept, rows: new Map(kept.rows) }))
     this.#backupState = this.state
-    this.#backupStuck = this.stuck
+    this.#backupStuck = { stuck: this.stuck, skipped: this.skipped }
     this.journal.backUp()
   }
 
@@ -244,7 +247,7 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
   rollBack(): void {
     this.#checkpoints = this.#backup.map((kept) => ({ ...kept, rows: new Map(kept.rows) }))
     this.state = this.#backupState
-    this.stuck = this.#backupStuck
+    Object.assign(this, this.#backupStuck)
     this.journal.rollBack()
   }
 

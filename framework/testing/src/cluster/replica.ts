@@ -216,12 +216,9 @@ export class SimulatedReplica {
     const { hooks } = this.#options
     try {
       const outputs = hooks.step(this.#protocol, input, this.#now())
-      const end = outputs.findIndex(({ _tag }) => _tag === "Halt" || _tag === "Rejoin" || _tag === "Install")
+      const end = outputs.findIndex(({ _tag }) => ENDING_OUTPUTS.has(_tag))
       const isLast = end < 0 || outputs.slice(end + 1).every(({ _tag }) => _tag === "Report")
-      invariant(
-        isLast,
-        "after a protocol step emits a Halt, Rejoin or Install output, the step may emit only Report outputs",
-      )
+      invariant(isLast, "only reports follow an output that ends a protocol instance")
       for (const output of outputs) {
         hooks.onOutput?.(output)
         this.emit(output)
@@ -280,7 +277,13 @@ export class SimulatedReplica {
         return this.#install(output)
       case "ForgetStuck":
         this.#options.disk.stuck = this.#options.disk.stuck.filter(({ seq }) => seq > output.seq)
+        this.#options.disk.skipped = output.skipped
         return
+      case "Reload":
+        this.#options.schedule.note(`${this.replica} reloads its checkpoint`)
+        this.#options.disk.crash()
+        this.#protocol = this.#restoreProtocol()
+        return this.#reattach()
       case "Waive":
         return this.#append("waiver", "operator", output.bytes)
       case "Reattach":
@@ -497,3 +500,5 @@ export class SimulatedReplica {
     }
   }
 }
+
+const ENDING_OUTPUTS: ReadonlySet<ReplicaOutput["_tag"]> = new Set(["Halt", "Rejoin", "Install", "Reload"])

@@ -183,6 +183,11 @@ export class CheckpointTracker {
     return this.#markedAt
   }
 
+  /** Position of the last checkpoint that this replica has begun or restored. */
+  get lastSeq(): number {
+    return this.#lastSeq
+  }
+
   /** Position of the latest checkpoint that f+1 replicas agree on; 0 before the first. */
   get stable(): number {
     return this.#stability.stable?.seq ?? 0

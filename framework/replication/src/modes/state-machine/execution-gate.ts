@@ -11,6 +11,7 @@ import {
   compareExecutions,
   type Execution,
   type ExecutionWatch,
+  includesExecution,
   isSameExecution,
   type RunningExecution,
 } from "../../protocol/stuck.ts"
@@ -94,16 +95,16 @@ export class ExecutionGate implements CallGate, RunningExecution {
 
   /** Takes verdicts that were read ahead. Their entries must not have been executed. */
   expect(skipped: ReadonlyArray<Execution>): void {
-    const added = skipped.filter((one) => !this.expects(one))
+    const added = skipped.filter((one) => !includesExecution(this.#ahead, one))
     this.#ahead = [...this.#ahead, ...added].toSorted(compareExecutions)
   }
 
-  expects(execution: Execution): boolean {
-    return this.#ahead.some((one) => isSameExecution(one, execution))
+  expectedIn(seq: number): ReadonlyArray<Execution> {
+    return this.#ahead.filter((one) => one.seq === seq)
   }
 
   anticipates(execution: Execution): boolean {
-    return this.#anticipated.some((one) => isSameExecution(one, execution))
+    return includesExecution(this.#anticipated, execution)
   }
 
   /** Gives an execution the limit of a later round. */
@@ -122,7 +123,7 @@ export class ExecutionGate implements CallGate, RunningExecution {
     this.#watch = watch
     this.#mayRefuse = this.#quarantine.methods.length > 0
     if ((this.#ahead[0]?.seq ?? Infinity) > seq) return
-    this.#anticipated = [...this.#anticipated, ...this.#ahead.filter((one) => one.seq === seq)]
+    this.#anticipated = [...this.#anticipated, ...this.expectedIn(seq)]
     this.#ahead = this.#ahead.filter((one) => one.seq > seq)
     this.#mayRefuse = true
   }

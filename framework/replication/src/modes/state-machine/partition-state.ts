@@ -37,6 +37,7 @@ import { ExecutionGate } from "./execution-gate.ts"
 import { NO_VERDICTS, VerdictTally } from "./verdict-tally.ts"
 import { type VerdictEntry } from "./verdict-entries.ts"
 import { type ReadAheadStart } from "./read-ahead.ts"
+import { type Execution } from "../../protocol/stuck.ts"
 
 /** The result of applying a log entry. The replica chooses its next action from this result. */
 export type EntryResult =
@@ -53,7 +54,7 @@ export type EntryResult =
   | { readonly _tag: "MemoryLow"; readonly asOf: number }
   | { readonly _tag: "Compacted" }
   /** The entry decides a verdict. Unless it `isReflected`, the state holds the changes of the skipped execution. */
-  | { readonly _tag: "Skipped"; readonly isReflected: boolean }
+  | { readonly _tag: "Skipped"; readonly execution: Execution; readonly isReflected: boolean }
 
 export interface AppliedEntry {
   /** Undefined if the entry is malformed or has the wrong writer. */
@@ -308,8 +309,11 @@ export class PartitionState {
 
   #count(entry: Exclude<VerdictEntry, { _tag: "Lift" }>): EntryResult {
     const execution = this.verdicts.read(entry, this.#cursor.seq, this.voter.roster)
-    if (execution === undefined || !this.executes) return DONE
-    return { _tag: "Skipped", isReflected: this.gate.settle(execution) }
+    if (execution === undefined || this.#isFollowing) return DONE
+    if (this.stoppedAt === undefined)
+      return { _tag: "Skipped", execution, isReflected: this.gate.settle(execution) }
+    const isReflected = execution.seq > this.stoppedAt.seq || this.gate.anticipates(execution)
+    return { _tag: "Skipped", execution, isReflected }
   }
 
   #compact(resultsUpTo: number | undefined): EntryResult {

@@ -27,7 +27,7 @@ import type { StateMachineReplicaOptions } from "./options.ts"
 import { type EntryResult, PartitionState } from "./partition-state.ts"
 import { VerdictSearch } from "./verdict-search.ts"
 import { stuckStatusOf, VerdictVoter } from "./verdict-voter.ts"
-import { type StuckRecord, type StuckStatus, formatExecution } from "../../protocol/stuck.ts"
+import { type StuckRecord, type StuckStatus, formatExecution, type Execution } from "../../protocol/stuck.ts"
 
 /** A phase in a replica's life cycle. `NEXT_PHASES` lists the allowed transitions. */
 type Phase =
@@ -519,8 +519,7 @@ export class StateMachineReplica implements ReplicaProtocol {
         if (!this.#cutover.takesOver) this.#persist(this.#checkpoints.takeNow(this.#isReplaying), outputs)
         return
       case "Skipped":
-        // Any certified checkpoint will do, and the transfer reuses the rows that this replica has on disk.
-        return result.isReflected ? undefined : this.#awaitTransfer(0, outputs)
+        return result.isReflected ? undefined : this.#undo(result.execution, outputs)
       case "Rejected":
         return void this.#malformed++
       case "CheckpointRequested":
@@ -528,6 +527,15 @@ export class StateMachineReplica implements ReplicaProtocol {
       case "Compacted": // both are for the checkpoint tracker
       case "Done":
     }
+  }
+
+  /** Returns to a state without the changes of a skipped execution, which this replica has finished. */
+  #undo({ seq }: Execution, outputs: Array<ReplicaOutput>): void {
+    // Any certified checkpoint will do, and the transfer reuses the rows that this replica has on disk.
+    if (this.#checkpoints.lastSeq >= seq || this.#options.watchdog === undefined)
+      return this.#awaitTransfer(0, outputs)
+    this.#enter({ _tag: "Replaced", report: undefined })
+    outputs.push({ _tag: "Reload" })
   }
 
   #handleAnswer(client: ClientId, answer: StoredBatchResult, outputs: Array<ReplicaOutput>): void {

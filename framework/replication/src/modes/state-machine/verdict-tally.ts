@@ -1,6 +1,6 @@
 import { invariant, type ReplicaId, type Roster } from "@lockstep/core"
 import { type Codec, type CodecValue, list, replica, struct, varint } from "@lockstep/core/codec"
-import { type Execution, isSameExecution } from "../../protocol/stuck.ts"
+import { type Execution, includesExecution, isSameExecution } from "../../protocol/stuck.ts"
 import { executionCodec, REPLICAS_MAX, statementFields, type VerdictEntry } from "./verdict-entries.ts"
 
 const statementCodec = struct({ ...statementFields, at: varint })
@@ -30,7 +30,7 @@ export const verdictsCodec: Codec<Verdicts> = struct({
 })
 
 /** A verdict is remembered so that late copies of its entries do not repeat it. */
-const SKIPPED_MAX = 100
+export const SKIPPED_MAX = 100
 
 /**
  * Decides from the log which executions are skipped. It never looks at what a replica has executed, so it reaches
@@ -81,7 +81,7 @@ export class VerdictTally {
   }
 
   isSkipped(execution: Execution): boolean {
-    return this.#state.skipped.some((skipped) => isSameExecution(skipped, execution))
+    return includesExecution(this.#state.skipped, execution)
   }
 
   /** Whether a statement has been neither voided nor decided. */

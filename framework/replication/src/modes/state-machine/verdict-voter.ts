@@ -4,6 +4,7 @@ import {
   compareExecutions,
   type Execution,
   formatExecution,
+  includesExecution,
   isSameExecution,
   type StuckRecord,
   type StuckStatus,
@@ -12,7 +13,7 @@ import { STATE_MACHINE_ENTRIES } from "./entries.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 import type { ExecutionGate } from "./execution-gate.ts"
 import type { ReadAhead } from "./read-ahead.ts"
-import type { VerdictTally } from "./verdict-tally.ts"
+import { SKIPPED_MAX, type VerdictTally } from "./verdict-tally.ts"
 
 /** An entry that has not appeared in the log is sent again after this many ticks. */
 const RETRY_TICKS = 2
@@ -33,6 +34,7 @@ export class VerdictVoter {
   readonly #hasDisk: boolean
   /** In the order of the log, and at most one for each entry. */
   #records: ReadonlyArray<StuckRecord>
+  #skipped: ReadonlyArray<Execution>
   /** The stack of the last skipped call of each method. */
   readonly #stacks = new Map<string, string>()
   /** The tick at which each recent entry was sent. */
@@ -45,6 +47,8 @@ export class VerdictVoter {
     this.#gate = gate
     this.#hasDisk = watchdog?.records !== undefined
     this.#records = (watchdog?.records ?? []).toSorted(compareExecutions)
+    this.#skipped = watchdog?.skipped ?? []
+    gate.expect(this.#skipped)
     gate.finishedBefore = this.#records.findLast(({ isOutdated }) => !isOutdated)
     gate.provenFrom = watchdog?.provenFrom
     for (const { seq, provenFrom } of this.#records)
@@ -69,7 +73,7 @@ export class VerdictVoter {
   recordBefore(seq: number, outputs: Array<ReplicaOutput>): StuckRecord | undefined {
     if ((this.#records[0]?.seq ?? Infinity) > seq) return undefined
     const record = this.#records.find((one) => one.seq === seq)
-    if (record !== undefined && !this.#gate.expects(record)) return record
+    if (record !== undefined && !includesExecution(this.#gate.expectedIn(seq), record)) return record
     this.#forget(seq, outputs)
     if (record === undefined) return undefined
     const [{ index, cause, stack }, target] = [record, `${record.type}/${record.member}`]
@@ -80,7 +84,9 @@ export class VerdictVoter {
 
   #forget(seq: number, outputs: Array<ReplicaOutput>): void {
     this.#records = this.#records.filter((record) => record.seq > seq)
-    outputs.push({ _tag: "ForgetStuck", seq })
+    const added = this.#gate.expectedIn(seq).filter((one) => !includesExecution(this.#skipped, one))
+    this.#skipped = [...this.#skipped, ...added].slice(-SKIPPED_MAX)
+    outputs.push({ _tag: "ForgetStuck", seq, skipped: this.#skipped })
   }
 
   /**
@@ -99,7 +105,8 @@ export class VerdictVoter {
   /** Writes this replica's statement on a record. Returns true once the replica may execute the entry. */
   awaitVerdict(record: StuckRecord, ahead: ReadAhead, outputs: Array<ReplicaOutput>): boolean {
     const { tally, roster, voters, seq: seen } = ahead
-    if (ahead.skipped.some((skipped) => isSameExecution(skipped, record))) return true
+    this.#gate.expect(ahead.skipped)
+    if (includesExecution(ahead.skipped, record)) return true
     const own = tally.statementOf(this.#replica)
     // The log ignores every statement that this replica has sent before it read its latest one.
     const isCounted = own?.incarnation === this.#incarnation && isSameExecution(own.execution, record)

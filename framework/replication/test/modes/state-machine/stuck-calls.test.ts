@@ -14,12 +14,14 @@ import {
   type RunningExecution,
   STATE_MACHINE_ENTRIES,
   type StuckRecord,
+  type Execution,
 } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
 import { byzantine } from "../../counter.ts"
 import { type Call, value } from "../../harness/call.ts"
 import { Cluster } from "../../harness/cluster.ts"
 import type { Node } from "../../harness/node.ts"
+import { Disk } from "../../harness/disk.ts"
 
 @Replicated({ name: "Report", version: 1, mode: byzantine, messaging: true })
 class Report {
@@ -60,6 +62,7 @@ class ProcessEnded extends Error {}
 /** Returns a group with a watchdog and a supervisor. `costOf` gives an execution's time in multiples of the limit. */
 function watchedGroup(costOf: (running: RunningExecution, replica: ReplicaId) => number) {
   const records = new Map<ReplicaId, ReadonlyArray<StuckRecord>>()
+  const skips = new Map<ReplicaId, ReadonlyArray<Execution>>()
   const deaths: Array<ReplicaId> = []
   const machines = { costOf, isLimitRaised: false }
   class WatchedCluster extends Cluster {
@@ -85,11 +88,15 @@ function watchedGroup(costOf: (running: RunningExecution, replica: ReplicaId) =>
         ...one,
         isOutdated: machines.isLimitRaised,
       }))
-      return { ...super.options(node), watchdog: { watch: { begin, end: () => undefined }, records: own } }
+      const watch = { begin, end: () => undefined }
+      return { ...super.options(node), watchdog: { watch, records: own, skipped: skips.get(node.name) } }
     }
 
     override carryOut(node: Node, output: ReplicaOutput): void {
-      if (output._tag === "ForgetStuck") return void records.delete(node.name)
+      if (output._tag === "ForgetStuck") {
+        skips.set(node.name, output.skipped)
+        return void records.delete(node.name)
+      }
       super.carryOut(node, output)
       if (output._tag === "Append") node.inbox.push({ _tag: "Appended", seq: this.log.entries.length })
     }
@@ -228,6 +235,29 @@ describe("a call that is only slow", () => {
       member === "render" && replica !== r2 ? 1.02 : 0,
     )
     expect([value(group.settle(group.call("render", "a"))), deaths]).toEqual([101, [r0, r1]])
+  })
+
+  it("stays skipped on a replica that restarts on a faster machine, and whose server hides the verdict", () => {
+    const { group, machines } = watchedGroup(endless)
+    const node = group.node(r0)
+    const [seq, { disk }] = [group.log.entries.length + 1, node]
+    node.disk = new Disk()
+    group.settle(group.call("render", "a"))
+    machines.costOf = () => 0
+    Object.assign(node, { disk, staleLastSeq: seq })
+    group.restart(r0)
+    node.read(seq)
+    const [own, others] = [group.replica(r0).status, group.replica(r1).status]
+    expect([own.applied, own.stateDigest()]).toEqual([seq, others.stateDigest()])
+  })
+
+  it("is undone from its own disk by a replica that has finished it, if an operator skips it", () => {
+    const { group } = watchedGroup((running, replica) => (replica === r2 ? 0 : endless(running)))
+    group.stop(r1)
+    const seq = group.log.entries.length + 1
+    group.settle(group.call("render", "a"))
+    group.put(encodeSkip({ seq, index: 0 }), OPERATOR_SOURCE)
+    expect([value(group.settle(group.call("get", "a"))), group.seen.installed]).toEqual([1, 0])
   })
 
   it("keeps its answer when all replicas restart on slower machines", () => {

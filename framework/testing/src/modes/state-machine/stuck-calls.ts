@@ -1,4 +1,4 @@
-import { OPERATOR_SOURCE, invariant } from "@lockstep/core"
+import { OPERATOR_SOURCE, invariant, SURGE_REPLICA } from "@lockstep/core"
 import {
   encodeLift,
   encodeSkip,
@@ -93,7 +93,12 @@ export class SimulatedStuckCalls {
     this.#proofs.delete(replica)
     const begin = (running: RunningExecution): void => this.#begin(running, { replica, limit, build })
     return {
-      watchdog: { records, provenFrom, watch: { begin, end: () => undefined } },
+      watchdog: {
+        records,
+        skipped: this.#world.disks[replica]?.skipped,
+        provenFrom,
+        watch: { begin, end: () => undefined },
+      },
       incarnation: `${++this.#starts}`,
     }
   }
@@ -143,7 +148,9 @@ export class SimulatedStuckCalls {
     const record = { seq, index, type, key, member, round, provenFrom, cause: "time", stack: "" } as const
     const disk = this.#world.disks[replica]
     if (disk !== undefined)
-      disk.stuck = [{ ...record, limit, build }, ...disk.stuck.filter((one) => one.seq > seq)]
+      disk.stuck = [{ ...record, limit, build }, ...disk.stuck.filter((one) => one.seq !== seq)]
+    // The extra voter of an upgrade starts again without its disk, so its operator must raise the limit.
+    if (this.#world.replicas[replica]?.replica === SURGE_REPLICA) this.#limits.set(replica, COST_MAX)
     throw new ProcessEnded()
   }
 
