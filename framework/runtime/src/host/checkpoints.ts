@@ -18,7 +18,7 @@ import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
 import { CheckpointTransfers } from "../transport/transfers.ts"
 
 /** The options that tell a new instance of the replica protocol which stored checkpoint to start from. */
-type RestoreOptions = Pick<StateMachineReplicaOptions, "restore" | "shardOf">
+type RestoreOptions = Pick<StateMachineReplicaOptions, "restore" | "shardOf" | "shardHeaders">
 
 /**
  * Manages the checkpoints of one replica. Writes the replica's own checkpoints to disk if the replica has a
@@ -91,7 +91,11 @@ export class ReplicaCheckpoints {
    */
   restore<Protocol>(make: (beginning: RestoreOptions) => Protocol): Protocol | undefined {
     return this.#persister?.restore((kept) =>
-      make(this.#fullCopyPersister === undefined ? { shardOf: kept.header } : { restore: kept }),
+      make(
+        this.#fullCopyPersister === undefined
+          ? { shardOf: kept.header, shardHeaders: Array.from(this.headers ?? [], ({ header }) => header) }
+          : { restore: kept },
+      ),
     )
   }
 

@@ -315,12 +315,9 @@ export class ReplicaHost {
   }
 
   #carryOut(output: ReplicaOutput): void {
-    const { group, partition, replica } = this.#place
     switch (output._tag) {
       case "Send":
-        for (const part of splitVote(output.bytes, this.#connection.payloadBytesMax))
-          this.#connection.publishUnlessCongested(voteSubject(group, replica, output.to), part)
-        return
+        return this.#sendVote(output)
       case "SendToPeer":
         return this.#peers.send(output.bytes, output.to)
       case "Publish":
@@ -367,7 +364,7 @@ export class ReplicaHost {
       case "Reattach":
         return requirePart(this.#log).reattach(output.complaint)
       case "Report":
-        return this.#onEvent(hostEventOf(output.event, partition))
+        return this.#onEvent(hostEventOf(output.event, this.#place.partition))
       case "Trusted":
         return this.#markTrusted()
       case "Rejoin":
@@ -375,6 +372,12 @@ export class ReplicaHost {
       case "Halt":
         return this.#halt(output.report)
     }
+  }
+
+  #sendVote({ to, bytes }: ReplicaOutput & { readonly _tag: "Send" }): void {
+    const { group, replica } = this.#place
+    for (const part of splitVote(bytes, this.#connection.payloadBytesMax))
+      this.#connection.publishUnlessCongested(voteSubject(group, replica, to), part)
   }
 
   #truncateBelow(seq: number): void {

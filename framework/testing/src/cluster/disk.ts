@@ -12,6 +12,7 @@ import {
   mergeCheckpointDeltas,
   type StuckRecord,
   type Execution,
+  type ForgetStuckOutput,
 } from "@lockstep/replication"
 import { SimulatedJournal } from "./disk-journal.ts"
 import type { Random } from "../scheduler/random.ts"
@@ -202,6 +203,11 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
     this.journal.crash()
   }
 
+  forgetStuck({ seq: upToSeq, skipped }: ForgetStuckOutput): void {
+    this.stuck = this.stuck.filter(({ seq }) => seq > upToSeq)
+    this.skipped = skipped
+  }
+
   /** Erases the checkpoints and the journal. */
   wipe(): void {
     this.forgetCheckpoints()
@@ -257,6 +263,10 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
    */
   get lastPosition(): number {
     return Math.max(this.#newest?.seq ?? 0, this.journal.last)
+  }
+
+  get headers(): ReadonlyArray<Uint8Array> {
+    return this.#checkpoints.map(({ header }) => header)
   }
 
   /** The header of the newest checkpoint, if there is one. */

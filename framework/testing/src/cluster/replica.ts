@@ -109,7 +109,8 @@ export class SimulatedReplica {
     try {
       const takesOver = takesOverAt === undefined ? {} : { takesOverAt }
       return this.#createProtocol(
-        kept && (isWhole ? { restore: kept, ...takesOver } : { shardOf: kept.header }),
+        kept &&
+          (isWhole ? { restore: kept, ...takesOver } : { shardOf: kept.header, shardHeaders: disk.headers }),
       )
     } catch (cause) {
       if (!(cause instanceof Malformed)) throw cause
@@ -140,7 +141,7 @@ export class SimulatedReplica {
   }
 
   #createProtocol(
-    from: Pick<AnyReplicaOptions, "restore" | "shardOf" | "takesOverAt"> | undefined,
+    from: Pick<AnyReplicaOptions, "restore" | "shardOf" | "shardHeaders" | "takesOverAt"> | undefined,
   ): ReplicaProtocol {
     const { mode, membership, settings, disk, replica, hooks } = this.#options
     const { state } = disk
@@ -246,8 +247,7 @@ export class SimulatedReplica {
       case "Journal":
         return this.#journal(output)
       case "Recovered":
-        this.#options.disk.state = "intact"
-        return
+        return void (this.#options.disk.state = "intact")
       case "Trim":
         this.#options.disk.journal.trim(output.below)
         return this.#options.disk.release(output.below)
@@ -276,14 +276,9 @@ export class SimulatedReplica {
       case "Install":
         return this.#install(output)
       case "ForgetStuck":
-        this.#options.disk.stuck = this.#options.disk.stuck.filter(({ seq }) => seq > output.seq)
-        this.#options.disk.skipped = output.skipped
-        return
+        return this.#options.disk.forgetStuck(output)
       case "Reload":
-        this.#options.schedule.note(`${this.replica} reloads its checkpoint`)
-        this.#options.disk.crash()
-        this.#protocol = this.#restoreProtocol()
-        return this.#reattach()
+        return this.#reload()
       case "Waive":
         return this.#append("waiver", "operator", output.bytes)
       case "Reattach":
@@ -298,6 +293,14 @@ export class SimulatedReplica {
       case "Report":
         return this.#report(output.event)
     }
+  }
+
+  /** Like production, this drops the checkpoints that have not been written. */
+  #reload(): void {
+    this.#options.schedule.note(`${this.replica} reloads its checkpoint`)
+    this.#options.disk.crash()
+    this.#protocol = this.#restoreProtocol()
+    this.#reattach()
   }
 
   #complain(complaint: HaltReport): void {

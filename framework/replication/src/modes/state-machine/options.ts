@@ -42,6 +42,8 @@ export interface StateMachineReplicaOptions extends ReplicaOptions {
    * the active build from the header.
    */
   readonly shardOf?: Uint8Array
+  /** The headers of all shards on disk. Their rosters may have certified a checkpoint that the latest has not. */
+  readonly shardHeaders?: ReadonlyArray<Uint8Array>
   /** An observer that the replica notifies when it executes a traced command. */
   readonly observer?: CommandObserver
   /** Measures how long commands take to execute. */

@@ -377,8 +377,13 @@ export class StateMachineReplica implements ReplicaProtocol {
         "log-gap",
         `this replica cannot catch up: it needs log entries before entry ${firstSeq}, but those entries were deleted, and checkpoints are disabled`,
       )
+    // The new voters may not have certified a checkpoint yet.
+    const roster =
+      log.rosterSince === undefined ? undefined : log.roster && this.#voter.predecessorOf(log.roster)
     const transfer =
-      phase._tag === "Transferring" ? phase.transfer : this.#beginTransfer({ from, searchFrom: firstSeq })
+      phase._tag === "Transferring"
+        ? phase.transfer
+        : this.#beginTransfer({ from, searchFrom: firstSeq, roster })
     transfer.attached(firstSeq, log.roster ?? this.#voter.latest, log.rosterSince)
     outputs.push(...transfer.tick())
   }
@@ -390,14 +395,16 @@ export class StateMachineReplica implements ReplicaProtocol {
   #beginTransfer({
     from,
     searchFrom,
+    roster = this.#voter.latest,
     due,
   }: {
     readonly from: number
     readonly searchFrom: number
+    readonly roster?: Roster | undefined
     readonly due?: DueCheckpoint
   }): StateTransfer {
     const { replica, staged = [] } = this.#options
-    const [roster, holding, build] = [this.#voter.latest, this.#holding, this.#state.schema]
+    const [holding, build] = [this.#holding, this.#state.schema]
     const transfer = new StateTransfer({ from: searchFrom, replica, roster, holding, build, staged, due })
     this.#enter({ _tag: "Transferring", from, transfer })
     return transfer

@@ -1,3 +1,4 @@
+import { unlessMalformed } from "@lockstep/core"
 import type { CheckpointChanges } from "../../protocol/checkpoint.ts"
 import type { LogCursor } from "../../replica/log-cursor.ts"
 import { decodeCheckpointHeader } from "./checkpoint.ts"
@@ -23,7 +24,7 @@ interface StartupPlan {
 
 /** Loads as much of a replica's own checkpoint as its build may use. Throws WrongBuild or Malformed. */
 export function restoreReplica(
-  { restore, shardOf }: StateMachineReplicaOptions,
+  { restore, shardOf, shardHeaders = [] }: StateMachineReplicaOptions,
   { state, cursor, peers, checkpoints }: ReplicaParts,
 ): StartupPlan {
   const { voter, schema, cutover } = state
@@ -32,7 +33,10 @@ export function restoreReplica(
   const found = decodeCheckpointHeader(kept)
   // A checkpoint at position 0 has nothing to restore, but still keeps a different build from executing.
   if (found.seq === 0 && schema.fits(found)) return {}
-  voter.held(found.roster)
+  for (const header of [...shardHeaders, kept]) {
+    const { roster } = unlessMalformed(() => decodeCheckpointHeader(header)) ?? found
+    voter.held(roster)
+  }
   cutover.restore(found)
   if (cutover.isStated) schema.adopt(found)
   if (cutover.isFollowing) {

@@ -36,7 +36,7 @@ export class Voter {
   /** Number of equal votes that a decision needs. */
   readonly quorum: number
   #roster: Roster
-  #held: Roster | undefined
+  readonly #held: Array<Roster> = []
   #probation: ProbationState | undefined
   /** Cached digests of large outcomes. */
   readonly #digests = new WeakMap<StoredBatchResult, Digest>()
@@ -80,11 +80,11 @@ export class Voter {
   }
 
   /**
-   * Records the roster found in the header of the checkpoint on this replica's disk. The replica may store
+   * Records the roster found in the header of a checkpoint on this replica's disk. The replica may store
    * only a shard of that checkpoint.
    */
   held(roster: Roster): void {
-    this.#held = roster
+    this.#held.push(roster)
   }
 
   /**
@@ -92,7 +92,12 @@ export class Voter {
    * replica could not restore.
    */
   get latest(): Roster {
-    return this.#held !== undefined && this.#held.epoch > this.#roster.epoch ? this.#held : this.#roster
+    return this.#held.reduce((latest, held) => (held.epoch > latest.epoch ? held : latest), this.#roster)
+  }
+
+  /** Returns the roster that `next` has replaced, if this replica knows it. */
+  predecessorOf(next: Roster): Roster | undefined {
+    return [this.#roster, ...this.#held].find(({ epoch }) => epoch + 1 === next.epoch)
   }
 
   get isVoter(): boolean {

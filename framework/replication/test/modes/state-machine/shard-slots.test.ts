@@ -131,8 +131,8 @@ describe("after a change of shard slots, shards", () => {
       const said = { replica: who, epoch: Epoch(2), seq: 100, chain, state: digest(header), durable: true }
       return entry(seq, CORE_ENTRIES.encode("Attestation", said), `replica.${who}`)
     }
-    const requests = (known: Roster): ReadonlyArray<ReplicaOutput> => {
-      const protocol = replica({ roster: known, shardOf: header })
+    const requests = (known: Roster, shardOf = header): ReadonlyArray<ReplicaOutput> => {
+      const protocol = replica({ roster: known, shardOf, shardHeaders: [header, shardOf] })
       const outputs = [
         ...attach(protocol, { firstSeq: 100, lastSeq: 104, roster: third, rosterSince: 104 }),
         ...read(
@@ -149,6 +149,8 @@ describe("after a change of shard slots, shards", () => {
     }
     expect(requests(second)).not.toEqual([]) // the group was created in the previous epoch
     expect(requests(first)).not.toEqual([]) // the header on disk still names that epoch
+    const unattested = encodeCheckpointHeader({ ...taken, seq: 104, roster: third, root: digest("root") })
+    expect(requests(first, unattested)).not.toEqual([]) // an earlier header on disk does
   })
 
   it("are stored for the replica's slot after a restart, with no stale shard taking precedence", () => {
