@@ -105,6 +105,7 @@ export type { Overloads } from "./signature.ts"
 export type { FinishTiming, Stopwatch } from "./stopwatch.ts"
 export {
   constructActor,
+  abandonUserCode,
   runningUserCode,
   runUserCode,
   type UserCode,

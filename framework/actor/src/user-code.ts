@@ -54,6 +54,12 @@ export function runUserCode<Result, A = void, B = void, C = void>(
   return new UserCodeFailure(UserCodeFailure.is(result) ? result.error : violation, violation)
 }
 
+/** Leaves the user code that V8 has terminated, which runs no `finally` block. */
+export function abandonUserCode(): void {
+  shared.site = undefined
+  determinismGuard.leave()
+}
+
 /** The result of user code that has thrown, or has broken a rule of determinism. */
 export class UserCodeFailure {
   readonly #error: unknown

@@ -68,6 +68,20 @@ describe("a state-machine group", { timeout: 480_000 }, () => {
     expect(group.restarts).toEqual([])
   })
 
+  it("blocks an upgrade whose code never ends a past call", async () => {
+    await writeManifest(project, {
+      ...manifest,
+      log: { ...manifest.log, maxBytes: "128MiB" },
+      watchdogCpuMsMax: 300,
+    })
+    expect(await group.upgrade(counter({ add: "for (;;);" })).ended).toMatchObject(
+      refused(
+        /Counter.add on actor "ada" took more than 300 ms of CPU time. Nothing was changed.\n +at .*add /,
+      ),
+    )
+    await writeManifest(project, { ...manifest, log: { ...manifest.log, maxBytes: "128MiB" } })
+  })
+
   it("stops an upgrade if the restart command fails", async () => {
     const { ended } = group.upgrade(NEW, "--restart", "exit 7 # {replica}", "--no-surge")
     expect(await ended).toMatchObject({

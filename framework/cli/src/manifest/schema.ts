@@ -146,6 +146,11 @@ export const ManifestSchema = z.strictObject({
   drainMs: wholeNumber(0, 3_600_000)
     .default(10_000)
     .describe("How long a stopping replica or gateway waits for running commands, in milliseconds."),
+  watchdogCpuMsMax: wholeNumber(0, 3_600_000)
+    .optional()
+    .describe(
+      "The CPU time after which a call counts as stuck, in milliseconds. 0 is no limit. Default: 5000.",
+    ),
   kubernetes: z
     .strictObject({ image: line, storage: size.prefault("10Gi"), namespace: namespace.optional() })
     .optional(),

@@ -27,7 +27,7 @@ export function replicaEnvironment(
   manifest: Manifest,
   own: Readonly<Record<"name" | "module" | "data" | "key" | "ca", string>>,
 ): Record<string, string> {
-  const { group, telemetry, drainMs } = manifest
+  const { group, telemetry, drainMs, watchdogCpuMsMax } = manifest
   const accepted = acceptedRisksOf(manifest)
   return {
     NODE_ENV: "production",
@@ -39,6 +39,7 @@ export function replicaEnvironment(
     LOCKSTEP_DATA_DIR: own.data,
     ...loginEnvironmentOf(loginOf(manifest, `replica-${own.name}`, own)),
     LOCKSTEP_DRAIN_MS: String(drainMs),
+    ...(watchdogCpuMsMax !== undefined && { LOCKSTEP_WATCHDOG_CPU_MS_MAX: String(watchdogCpuMsMax) }),
     LOCKSTEP_STANDBY: "true", // the replica may start before it is in the roster, and votes once it is added
     ...(accepted.length > 0 && { LOCKSTEP_ACCEPT: accepted.join(",") }),
     ...(telemetry !== undefined && { OTEL_EXPORTER_OTLP_ENDPOINT: telemetry }),

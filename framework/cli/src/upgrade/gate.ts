@@ -5,13 +5,13 @@ import { describeGroup } from "@lockstep/nats"
 import { PreUpgradeCheckRunner } from "@lockstep/operator"
 import { Failure, errorMessageOf } from "@lockstep/operator/text"
 import type { OutcomeDifference, BuildVerifierStatus } from "@lockstep/replication"
-import { type CandidateBuild, until } from "@lockstep/runtime"
+import { type CandidateBuild, until, TrialOverrun } from "@lockstep/runtime"
 import type { Deployment } from "../deployment/deployment.ts"
 import { activeBuildIdsOf, findReplicaReport } from "../deployment/readiness.ts"
 import { hasMessaging } from "../manifest/links.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { replayOpenRuns } from "./open-runs.ts"
-import { type GroupUpgrade, permanentVotersOf, refusal } from "./plan.ts"
+import { type GroupUpgrade, permanentVotersOf, refusal, stuckRefusal } from "./plan.ts"
 import { loadRunningBuild } from "./running-build.ts"
 
 export interface GateOptions {
@@ -94,6 +94,7 @@ async function compareBuilds(
       `${label}Comparing only the results of calls. To compare messages, timers and events too, pass --old with the actors module that the replicas run now.`,
     )
   const statuses = await runComparison(deployment, candidate, options).catch((cause: unknown) => {
+    if (cause instanceof TrialOverrun) throw stuckRefusal(label, cause)
     throw cause instanceof WrongBuild
       ? new Failure(
           "refused",
@@ -140,6 +141,7 @@ async function runComparison(
         from,
         stated: options.stated,
         workflows: options.workflows,
+        cpuMsMax: manifest.watchdogCpuMsMax,
       }),
   )
   const readStatuses = (): ReadonlyArray<BuildVerifierStatus> => {

@@ -2,10 +2,10 @@ import { defineActors, type RunState } from "@lockstep/actor"
 import { findRuns, GroupOutboxes, OPEN_STATES } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure, formatCount, formatCountOf } from "@lockstep/operator/text"
 import { replayRun, type WorkflowCode } from "@lockstep/replication"
-import type { RunSummary } from "@lockstep/runtime"
+import { type RunSummary, Trial, TrialOverrun } from "@lockstep/runtime"
 import { printable } from "../terminal.ts"
 import { print, printStderr } from "../subcommand.ts"
-import { type GroupUpgrade, refusal } from "./plan.ts"
+import { type GroupUpgrade, refusal, stuckRefusal } from "./plan.ts"
 
 /** A run whose history the new code does not follow. */
 interface Mismatch {
@@ -28,6 +28,7 @@ export async function replayOpenRuns(group: GroupUpgrade, accept: ReadonlyArray<
   const reports = before.replicas.flatMap(({ partitions }) => partitions)
   if (reports.every(({ messaging }) => messaging?.openRuns === undefined)) return
   const { count, mismatches } = await replayAll(group).catch((cause: unknown) => {
+    if (cause instanceof TrialOverrun) throw stuckRefusal(label, cause)
     throw refusal(
       `${label}could not replay the open runs: ${errorMessageOf(cause)}`,
       "check lockstep status, then run the same command again",
@@ -61,9 +62,10 @@ async function replayAll({
   const code = { group: manifest.group, definitions: defineActors(candidate.actors) }
   const outboxes = await GroupOutboxes.open(connection, manifest.group, timeoutMs)
   const mismatches: Array<Mismatch> = []
+  using trial = new Trial(manifest.watchdogCpuMsMax)
   let count = 0
   for await (const run of findRuns(outboxes ? [outboxes] : [], { states: OPEN_STATES, withHistory: true })) {
-    const [{ id, state, type, key, workflow }, reason] = [run, mismatchOf(run, code)]
+    const [{ id, state, type, key, workflow }, reason] = [run, trial.run(() => mismatchOf(run, code))]
     if (reason !== undefined) mismatches.push({ id, state, method: `${type}.${workflow}`, key, reason })
     count++
   }

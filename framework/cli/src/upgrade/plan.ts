@@ -1,11 +1,17 @@
 import { UnknownGroup } from "@lockstep/nats"
-import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
+import { type GroupStatusSnapshot, describeStuckCall, stuckCallsOf } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
-import { type CandidateBuild, candidateBuildOf, type ReplicaReport } from "@lockstep/runtime"
+import {
+  type CandidateBuild,
+  candidateBuildOf,
+  type ReplicaReport,
+  type TrialOverrun,
+} from "@lockstep/runtime"
 import type { Deployment } from "../deployment/deployment.ts"
 import { findReplicaReport, hasExactlyTheseVoters } from "../deployment/readiness.ts"
 import { isSurgeVoter } from "../apply/voters.ts"
 import type { UpgradeTarget } from "./target.ts"
+import { printable } from "../terminal.ts"
 
 /** One existing group of an upgrade. */
 export interface GroupUpgrade {
@@ -83,6 +89,10 @@ export function checkRollable(group: GroupUpgrade): void {
   const { deployment, before, label } = group
   const { mode } = deployment.classes
   checkVoters(group)
+  const [stuck] = stuckCallsOf(before).map(describeStuckCall)
+  // The running build must finish its part of the log before another can take over.
+  if (stuck !== undefined)
+    throw refusal(`${label}${printable(stuck.found)}`, `${stuck.remedy}. Then run the same command again`)
   if (
     before.replicas.length > 0 &&
     !before.replicas.some((one) => one.mode.kind === mode.kind && one.mode.quorum === mode.quorum)
@@ -119,4 +129,13 @@ function checkVoters(group: GroupUpgrade): void {
 
 export function refusal(why: string, next: string): Failure {
   return new Failure("refused", `${why}. Nothing was changed.`, next)
+}
+
+export function stuckRefusal(label: string, { message }: TrialOverrun): Failure {
+  const [call, ...stack] = message.split("\n").map(printable)
+  return new Failure(
+    "refused",
+    [`${label}the gate has interrupted a call: ${call}. Nothing was changed.`, ...stack].join("\n"),
+    "fix the code, then run the same command again. If the call is merely slow, raise the manifest's watchdogCpuMsMax",
+  )
 }

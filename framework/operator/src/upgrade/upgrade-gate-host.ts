@@ -12,6 +12,7 @@ import {
   CheckpointTransfers,
   quorumSizesOf,
   voteSenderOf,
+  Trial,
 } from "@lockstep/runtime"
 
 /**
@@ -28,6 +29,7 @@ const TICK_MS = 250
  */
 export class PreUpgradeCheckRunner implements Disposable {
   readonly #gate: CandidateBuildVerifier
+  readonly #trial: Trial
   readonly #tail: LogTail
   readonly #transfers: CheckpointTransfers
   readonly #stops: ReadonlyArray<() => void>
@@ -51,6 +53,7 @@ export class PreUpgradeCheckRunner implements Disposable {
       readonly stated: CandidateBuild | undefined
       /** The running build's version of each workflow, by `Class.method`. */
       readonly workflows?: Readonly<Record<string, number>> | undefined
+      readonly cpuMsMax?: number | undefined
     },
   ) {
     allowTelemetryInCommands()
@@ -77,6 +80,7 @@ export class PreUpgradeCheckRunner implements Disposable {
       },
       { votes, holders, from, workflows, stated: stated && defineActors(stated.actors) },
     )
+    this.#trial = new Trial(of.cpuMsMax)
     this.#transfers = new CheckpointTransfers(connection, place, undefined, (peer, answer) =>
       this.#step({ _tag: "Answer", from: peer, answer }),
     )
@@ -101,7 +105,7 @@ export class PreUpgradeCheckRunner implements Disposable {
 
   /**
    * Returns the progress of the pre-upgrade check. If the check has failed, throws the error that stopped it,
-   * such as WrongBuild.
+   * such as WrongBuild or TrialOverrun.
    */
   status(): BuildVerifierStatus {
     if (this.#failure !== undefined) throw this.#failure.cause
@@ -112,12 +116,15 @@ export class PreUpgradeCheckRunner implements Disposable {
     for (const stop of this.#stops) stop()
     this.#transfers.close()
     this.#tail.close()
+    this.#trial[Symbol.dispose]()
   }
 
   #step(input: BuildVerifierInput): void {
     if (this.#failure !== undefined) return
     try {
-      for (const output of this.#gate.step(input))
+      const step = (): ReturnType<CandidateBuildVerifier["step"]> => this.#gate.step(input)
+      // Votes are frequent, and run no user code.
+      for (const output of input._tag === "Reply" ? step() : this.#trial.run(step))
         if (output._tag === "Request") this.#transfers.ask(output.to, output.request)
         else this.#tail.reattach()
     } catch (cause) {

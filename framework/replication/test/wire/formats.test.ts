@@ -75,6 +75,7 @@ const batch = { client, session: SessionId(3), number: 300, count: 4, settledBel
 describe("state machine", () => {
   const schema = { number: 3, versions: new Map([["A", 4]]) }
   const header = { seq: 300, chain, chainBefore, timeNs: 1n, roster, schema, since: 5, root }
+  const execution = { seq: 7, index: 8 }
   pin("checkpoint header", encodeCheckpointHeader, decodeCheckpointHeader, [
     [
       { ...header, builds: undefined },
@@ -91,6 +92,28 @@ describe("state machine", () => {
         rateLimits: { partitions: 2, limits: [{ caller: "b", perSecond: 3, burst: 4, credits: 5, atMs: 6 }] },
       },
       `45ac02${CHAINS}0000000000000001020102723001027231030101410405000201016203040506${ROOT}`,
+    ],
+    [
+      {
+        ...header,
+        builds: undefined,
+        rateLimits: undefined,
+        stuck: {
+          verdicts: {
+            statements: [
+              { replica: r0, incarnation: "i", execution, round: 1, isProven: true, voters: [r1], at: 9 },
+            ],
+            claims: [{ replica: r1, execution }],
+            skipped: [execution],
+            floor: 3,
+          },
+          gate: {
+            anticipated: [execution],
+            quarantine: [{ type: "A", key: "x", member: "m", strikes: 1, untilMs: 6 }],
+          },
+        },
+      },
+      `46ac02${CHAINS}00000000000000010201027230010272310301014104050000010272300169070801010102723109010272310708010708030107080101410178016d0107${ROOT}`,
     ],
   ])
 })

@@ -9,10 +9,8 @@ import type {
 } from "@lockstep/replication"
 import type { HostEvent } from "../reports/host-event.ts"
 import type { StuckConditions, StuckFacts, StuckFile } from "../storage/stuck-file.ts"
-import { type Overrun, type Watched, watchdog, type WatchdogSettings } from "./watchdog.ts"
+import { CPU_MS_MAX, type Overrun, type Watched, watchdog, type WatchdogSettings } from "./watchdog.ts"
 import { memoryBytesMax } from "./usage-meter.ts"
-
-const CPU_MS_MAX = 5000
 
 /** Throws RangeError for an invalid limit. */
 export function checkWatchdogSettings({ cpuMsMax = CPU_MS_MAX }: WatchdogSettings = {}): void {

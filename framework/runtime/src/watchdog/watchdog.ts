@@ -4,6 +4,8 @@ import type { StuckRecord } from "@lockstep/replication"
 import { UsageMeter } from "./usage-meter.ts"
 import { WatchdogThread } from "./watchdog-thread.ts"
 
+export const CPU_MS_MAX = 5000
+
 /** The limits of the watchdog, and its reaction to code that exceeds them. */
 export interface WatchdogSettings {
   /**

@@ -19,7 +19,7 @@ export interface StuckNotice {
 type Reports = Pick<GroupStatusSnapshot, "replicas">
 
 export const SLOW_CALL_ADVICE =
-  "if the call is merely slow, raise LOCKSTEP_WATCHDOG_CPU_MS_MAX and restart the replicas instead"
+  "if the call is merely slow, raise the manifest's watchdogCpuMsMax (LOCKSTEP_WATCHDOG_CPU_MS_MAX) and restart the replicas instead"
 
 /** Returns each call that some replica reports as stuck, in the order of the partitions and their logs. */
 export function stuckCallsOf({ replicas }: Reports): ReadonlyArray<StuckCall> {

@@ -18,6 +18,7 @@ import { type TransferRequestOutput, StateTransfer } from "./state-transfer.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 import { RecordingActorTable, type RecordedExecutions } from "./recording-actor-table.ts"
 import { PartitionState } from "./partition-state.ts"
+import { ReadAhead } from "./read-ahead.ts"
 
 /**
  * Inputs of a `CandidateBuildVerifier`: log entries, checkpoint transfer replies, the voters' votes, and
@@ -66,6 +67,8 @@ export class CandidateBuildVerifier {
   readonly #comparison: OutcomeComparator
   #checkpoint: number | undefined
   #lastSeq = Number.POSITIVE_INFINITY
+  /** The entries after the checkpoint, until the verifier has read all of them for verdicts. */
+  #unexecuted: Array<Entry> | undefined = []
 
   /**
    * Creates a verifier. `options.roster` is the group's current membership. `from` is the log position at
@@ -125,10 +128,11 @@ export class CandidateBuildVerifier {
     switch (input._tag) {
       case "Attached":
         this.#lastSeq = input.log.lastSeq
+        this.#unexecuted &&= []
         return []
       case "Entries":
         if (isFetching) this.#transfer.read(input.entries)
-        else for (const entry of input.entries) this.#execute(entry)
+        else for (const entry of this.#readAhead(input.entries)) this.#execute(entry)
         return []
       case "Reply":
         this.#comparison.handleVote(input.from, input.bytes)
@@ -154,6 +158,18 @@ export class CandidateBuildVerifier {
     this.#stated?.restore(checkpoint)
     this.#checkpoint = this.#cursor.seq
     this.#lastSeq = Number.POSITIVE_INFINITY
+  }
+
+  /** Returns the entries that may be executed now. A verdict follows the entry that it skips. */
+  #readAhead(entries: ReadonlyArray<Entry>): ReadonlyArray<Entry> {
+    const held = this.#unexecuted
+    if (held === undefined) return entries
+    for (const entry of entries) held.push(entry)
+    if ((held.at(-1)?.seq ?? 0) < this.#lastSeq) return []
+    this.#unexecuted = undefined
+    this.#own.expectVerdictsIn(held)
+    this.#stated?.expectVerdictsIn(held)
+    return held
   }
 
   #execute(entry: Entry): void {
@@ -218,6 +234,12 @@ class ShadowState {
     this.#state.cutover.restore(header)
     this.#state.schema.adopt(header)
     this.#state.restore(checkpoint, new Checkpointer())
+  }
+
+  expectVerdictsIn(entries: ReadonlyArray<Entry>): void {
+    const ahead = new ReadAhead(this.#state.readAheadStart)
+    ahead.read(entries)
+    this.#state.gate.expect(ahead.skipped)
   }
 
   /** Returns what the last entry has executed. */

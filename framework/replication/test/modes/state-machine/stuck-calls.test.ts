@@ -5,6 +5,7 @@ import {
   Replicated,
   Workflow,
   type WorkflowContext,
+  defineActors,
 } from "@lockstep/actor"
 import { CLIENT_CAPABILITY_MARKS, CORE_ENTRIES, Epoch, OPERATOR_SOURCE, ReplicaId } from "@lockstep/core"
 import {
@@ -15,6 +16,9 @@ import {
   STATE_MACHINE_ENTRIES,
   type StuckRecord,
   type Execution,
+  CandidateBuildVerifier,
+  type BuildVerifierInput,
+  transferRepliesTo,
 } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
 import { byzantine } from "../../counter.ts"
@@ -203,6 +207,38 @@ describe("a call that never ends", () => {
       group.advance(2000)
     }
     expect([deaths.length, group.stuck]).toMatchObject([4, { finished: [r2], missing: [r2] }])
+  })
+
+  it("is skipped by the upgrade gate too, although the gate meets the verdict later", () => {
+    const { group } = watchedGroup(endless)
+    group.put(STATE_MACHINE_ENTRIES.encode("CheckpointRequest", { ignored: Buffer.of() }), OPERATOR_SOURCE)
+    group.advance(500)
+    const before = [...group.log.entries]
+    group.settle(group.call("render", "a"))
+    const begun: Array<string> = []
+    const watch = { begin: ({ member }: RunningExecution) => void begun.push(member), end: () => undefined }
+    const options = {
+      ...group.options(group.node(r0)),
+      replica: ReplicaId("gate"),
+      definitions: defineActors([Report]),
+    }
+    const gate = new CandidateBuildVerifier(
+      { ...options, determinism: "guarded", watchdog: { watch, records: undefined } },
+      { votes: 2, holders: 2, from: 1, stated: undefined },
+    )
+    const step = (input: BuildVerifierInput): void => {
+      for (const output of gate.step(input))
+        if (output._tag === "Request")
+          for (const answer of transferRepliesTo(group.node(output.to).disk.checkpoints, output.request))
+            step({ _tag: "Answer", from: output.to, answer })
+    }
+    step({ _tag: "Entries", entries: before })
+    step({ _tag: "Tick" })
+    group.call("get", "a")
+    const { entries } = group.log
+    step({ _tag: "Attached", log: { lastSeq: entries.length } })
+    for (const entry of entries.slice(gate.status.from - 1)) step({ _tag: "Entries", entries: [entry] })
+    expect([gate.status.caughtUp, gate.status.executed, begun]).toEqual([true, 2, ["get"]])
   })
 
   it("becomes a dead letter if it is a timer", () => {
