@@ -49,6 +49,7 @@ import {
 import { Admission, type CalledMethod, Refusal, isKeptOverBacklog } from "./admission.ts"
 import { executionRulesOf } from "./execution-rules.ts"
 import { CallRunner, type Determinism } from "./call-runner.ts"
+import { WorkingSet } from "./working-set.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -84,6 +85,7 @@ export class ActorTable {
   readonly #admission: Admission
   readonly #invoker: ActorMethodInvoker
   readonly #runner: CallRunner
+  readonly #workingSet: WorkingSet
   readonly #callers: CallerIdentityMode | undefined
   #passivation: { readonly rowSource: ActorRowSource; readonly residents: EvictionQueue } | undefined
   #size = 0
@@ -94,6 +96,7 @@ export class ActorTable {
     readonly definitions: ReadonlyMap<string, ActorDefinition>
     readonly determinism: Determinism
     readonly callers?: CallerIdentityMode | undefined
+    readonly isHeapCrowded?: () => boolean
   }) {
     determinismGuard.install()
     this.#callers = options.callers
@@ -102,6 +105,7 @@ export class ActorTable {
     this.#definitions = options.definitions
     this.#checked = options.determinism === "checked"
     this.#runner = new CallRunner(this.#invoker, options)
+    this.#workingSet = new WorkingSet(options.isHeapCrowded)
     for (const type of options.definitions.keys()) this.#residents.set(type, new Map())
   }
 
@@ -238,6 +242,7 @@ export class ActorTable {
     const start = writer.length
     const resident = existing ?? this.#runner.create(writer, target, command.key, position)
     if (resident === undefined) return markOutcomeRolledBack(writer, start)
+    if (found === undefined) this.#workingSet.use(target.definition, resident)
     if (inherited !== undefined) resident.answers = inherited
     const backlog = member.kind === "command" ? position.backlog : undefined
     const before = backlog === undefined ? undefined : encodedStateOf(resident.actor)
@@ -377,6 +382,7 @@ export class ActorTable {
       this.#changes?.touch(target.touched, resident)
     if (resident.actor instanceof EncodedActor && remainsOf(resident) === undefined)
       this.#activate(target, resident, resident.actor, position)
+    this.#workingSet.use(target.definition, resident)
     return resident
   }
 

@@ -1,4 +1,4 @@
-import { decode, encode, encodeState, invariant, Unsupported, ownBytes } from "@lockstep/core"
+import { decode, encode, encodeState, invariant, Unsupported } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
 import { isDeletedRow } from "./deletion.ts"
 import { JournalMark, type ResidentActor } from "./resident-actor.ts"
@@ -85,14 +85,7 @@ export class ChangeTracker {
    */
   deactivateTouched(): void {
     for (const { definition, since } of this.#types.values())
-      for (const resident of since) {
-        if (resident.actor instanceof EncodedActor || resident.actor instanceof FrozenActor) continue
-        const row = encodeActorRow(definition.version, resident)
-        if (row instanceof Unsupported) continue
-        resident.actor = new EncodedActor(ownBytes(row))
-        resident.answers = undefined // now stored in the row
-        resident.undo = undefined
-      }
+      for (const resident of since) resident.serialize(definition)
   }
 
   /**

@@ -96,6 +96,8 @@ export interface ExecutionResult {
 export interface ExecutorOptions {
   /** Approximate memory budget for decoded actors. Default and maximum: 64 MiB. */
   readonly cacheBytesMax?: number | undefined
+  /** While this returns true, the executor empties its cache, and postpones all but a few commands of each batch. */
+  readonly isHeapCrowded?: () => boolean
   readonly definitions: ReadonlyMap<string, ActorDefinition>
   /** Returns the time in milliseconds since the Unix epoch. */
   readonly clock: () => number

@@ -57,9 +57,16 @@ import {
   type StrayErrorListener,
 } from "./async-scope.ts"
 import { isStackOverflow } from "./stack-overflow.ts"
+import { CALLS_PER_HEAP_CHECK } from "./working-set.ts"
 
 /** An outcome buffer that grew beyond this size is not reused. */
 const SPARE_BYTES_MAX = 1024 * 1024
+
+/**
+ * A batch's remaining commands are postponed once it has produced this many bytes of rows. The rows travel as one
+ * record, which must fit into the peers' memory, and reach them before any timeout.
+ */
+const BATCH_ROW_BYTES_MAX = 4 * 1024 * 1024
 
 /**
  * Approximate size limit of the cache of decoded actors, which saves the next execution from decoding their
@@ -122,39 +129,74 @@ export class Executor {
   }
 
   #begin(execution: ExecutionRequest): Job {
-    const loadedActors = this.#loadAll(execution)
+    const { loadedActors, end } = this.#loadAll(execution)
     const outcomes = this.#spare ?? new OutcomeBuffer()
     this.#spare = undefined
     outcomes.client = execution.client
     const savepoints = new Savepoints(this.#options.state, execution.writer)
     const actions = execution.routes && []
-    return { execution, loadedActors, outcomes, savepoints, actions, next: 0, isInterrupted: false }
+    return {
+      execution,
+      loadedActors,
+      outcomes,
+      savepoints,
+      actions,
+      next: 0,
+      end,
+      rowBytes: 0,
+      isInterrupted: false,
+    }
   }
 
   #runRemaining(job: Job): ExecutionResult | Promise<Job> {
-    const { commands, room } = job.execution
-    while (
-      job.next < commands.length &&
-      job.outcomes.length < room &&
-      !job.savepoints.isFull &&
-      !job.isInterrupted
-    ) {
+    while (this.#mayContinue(job)) {
       const waiting = this.#runCommand(job, job.next++)
       if (waiting !== undefined) return waiting.then(() => job)
     }
     return this.#finish(job)
   }
 
-  /** Leaves out an actor whose calls are all in quarantine, because its constructor or migration may be the cause. */
-  #loadAll({ actors, commands, writer }: ExecutionRequest): ReadonlyArray<LoadedActor> {
+  /** Whether the next command may run. Encodes the previous command's actor if the batch has no further use for it. */
+  #mayContinue(job: Job): boolean {
+    const { execution, next } = job
+    if (
+      next >= job.end ||
+      job.outcomes.length >= execution.room ||
+      job.savepoints.isFull ||
+      job.isInterrupted
+    )
+      return false
+    const actor = next === 0 ? undefined : execution.commands[next - 1]?.actor
+    if (actor !== undefined && job.loadedActors[actor]?.end === next)
+      job.rowBytes += this.#rowOf(job, actor)?.length ?? 0
+    return job.rowBytes < BATCH_ROW_BYTES_MAX && !this.#isCrowdedAt(next)
+  }
+
+  /** Whether the batch must end before this command, because its actors would fill the heap. */
+  #isCrowdedAt(index: number): boolean {
+    return index > 0 && index % CALLS_PER_HEAP_CHECK === 0 && this.#options.isHeapCrowded?.() === true
+  }
+
+  /**
+   * Loads the actors of the commands before `end`. Leaves out an actor whose calls are all in quarantine, because its
+   * constructor or migration may be the cause.
+   */
+  #loadAll({ actors, commands, writer }: ExecutionRequest): Pick<Job, "loadedActors" | "end"> {
     const loaded: Array<LoadedActor | undefined> = actors.map(() => undefined)
+    let end = 0
     for (const { actor: index, member } of commands) {
+      if (this.#isCrowdedAt(end)) break
+      end++
       const actor = actors[index]
-      if (actor === undefined || (loaded[index] !== undefined && loaded[index].stuck === undefined)) continue
-      const stuck = this.#options.gate?.admit(actor.type, actor.key, member)
-      loaded[index] = stuck === undefined ? this.#load(actor, writer) : { ...NOT_LOADED, stuck }
+      if (actor === undefined) continue
+      let one = loaded[index]
+      if (one === undefined || one.stuck !== undefined) {
+        const stuck = this.#options.gate?.admit(actor.type, actor.key, member)
+        loaded[index] = one = stuck === undefined ? this.#load(actor, writer) : { ...NOT_LOADED, stuck }
+      }
+      one.end = end
     }
-    return Array.from(loaded, (one) => one ?? { ...NOT_LOADED })
+    return { loadedActors: Array.from(loaded, (one) => one ?? { ...NOT_LOADED }), end }
   }
 
   /**
@@ -430,13 +472,23 @@ export class Executor {
 
   #finish(job: Job): ExecutionResult {
     const { execution, loadedActors, outcomes, actions, next } = job
-    const rows = loadedActors.map((loaded, i) =>
-      loaded.isDeleted === true ? this.#finishDeleted(job, loaded, i) : this.#finishActor(job, loaded, i),
-    )
+    const rows = loadedActors.map((_, index) => this.#rowOf(job, index))
+    if (this.#options.isHeapCrowded?.() === true) this.#cache.shrink()
     for (let left = execution.commands.length - next; left > 0; left--) outcomes.refused("Postponed", "")
     const bytes = outcomes.take()
     if (bytes.length <= SPARE_BYTES_MAX) this.#spare = outcomes
     return { token: execution.token, outcomes: bytes, rows, ...(actions && { actions }) }
+  }
+
+  /** Finishes an actor, once. Returns its row, or undefined if there is nothing to store. */
+  #rowOf(job: Job, index: number): Uint8Array | undefined {
+    const loaded = job.loadedActors[index] as LoadedActor // the caller checked the index
+    if (loaded.isFinished === true) return loaded.nextRow
+    loaded.isFinished = true
+    return (loaded.nextRow =
+      loaded.isDeleted === true
+        ? this.#finishDeleted(job, loaded, index)
+        : this.#finishActor(job, loaded, index))
   }
 
   /** Returns the row of an actor that a batch leaves deleted, or undefined if there is nothing to store. */
@@ -575,6 +627,10 @@ interface Job {
   readonly savepoints: Savepoints
   readonly actions: Array<ReadonlyArray<Action> | undefined> | undefined
   next: number
+  /** The commands from this index on are postponed, because their actors have not been loaded. */
+  readonly end: number
+  /** The size of the rows of the actors that are finished. */
+  rowBytes: number
   /** True once a command has failed while its code goes on. The remaining ones must not share its actor. */
   isInterrupted: boolean
 }
@@ -617,6 +673,11 @@ interface LoadedActor {
   readonly stuck?: string
   readonly definition: ActorDefinition | undefined
   actor: object | undefined
+  /** The index after the actor's last command in the batch. */
+  end?: number
+  /** True once `nextRow` holds the batch's result. */
+  isFinished?: boolean
+  nextRow?: Uint8Array | undefined
   /** True if a command or query of this batch ran on the actor and was not rolled back. */
   hasRun?: boolean
   /**

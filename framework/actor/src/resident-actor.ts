@@ -1,8 +1,9 @@
-import { copyString, Unsupported } from "@lockstep/core"
+import { copyString, Unsupported, ownBytes } from "@lockstep/core"
 import type { ExecutedCall } from "./call.ts"
 import type { IdempotencyCache } from "./idempotency.ts"
-import { encodedStateOf } from "./row.ts"
+import { encodedStateOf, EncodedActor, FrozenActor, encodeActorRow } from "./row.ts"
 import { UndoLog } from "./undo-log.ts"
+import { type ActorDefinition } from "./actor-class.ts"
 
 /** The values of `lastCall` for an actor without a chain: it is stored, just constructed, or just rolled back. */
 export const JournalMark = { None: -1, New: -2, Broken: -3 } as const
@@ -59,6 +60,16 @@ export class ResidentActor {
     this.lastState = undefined
     this.undo = undefined
     this.lastCall = JournalMark.Broken
+  }
+
+  /** Replaces the instance with its row, which lies outside the heap. A state that cannot be encoded stays as it is. */
+  serialize({ version }: ActorDefinition): void {
+    if (this.actor instanceof EncodedActor || this.actor instanceof FrozenActor) return
+    const row = encodeActorRow(version, this)
+    if (row instanceof Unsupported) return
+    this.actor = new EncodedActor(ownBytes(row))
+    this.answers = undefined // now stored in the row
+    this.undo = undefined
   }
 
   /** Replaces this actor's state with that of `other`, and keeps its place in checkpoints. Returns this actor. */

@@ -220,6 +220,8 @@ export interface ReplicaOptions extends PartitionMembership {
    * may add to its memory before it needs a checkpoint, which lets it evict them. No result depends on it.
    */
   readonly actorHeadroom?: () => number
+  /** Whether the heap is so full that the replica must hold as few decoded actors as it can. No result depends on it. */
+  readonly isHeapCrowded?: () => boolean
   /**
    * Digests of the checkpoint buckets that this replica already has, from an earlier download or from its own
    * checkpoint. A state transfer does not download these buckets again.

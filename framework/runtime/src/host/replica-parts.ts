@@ -44,7 +44,7 @@ import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
 import type { ReplicationTracer } from "../telemetry/traces/replication-tracer.ts"
 import { QuorumTracer } from "../telemetry/traces/quorum-tracer.ts"
 import type { ClockOffsets } from "../timing/clock-offsets.ts"
-import { processActorHeadroom } from "../storage/memory-limits.ts"
+import { processActorHeadroom, isHeapCrowded } from "../storage/memory-limits.ts"
 import { PartitionWatch } from "../watchdog/partition-watch.ts"
 import { StuckFile } from "../storage/stuck-file.ts"
 
@@ -216,6 +216,7 @@ export class ReplicaComponents {
       checkpointEveryBytes: group.checkpointEveryBytes,
       incarnation: randomUUID(),
       actorHeadroom: processActorHeadroom,
+      isHeapCrowded,
       ...(mode.traits.executes === "all" && this.#stateMachineOptions()),
       ...(mode.traits.executes !== "all" && { shipments: replications }),
       ...(mode.checkReadQuorum !== undefined && { quorums: new QuorumTracer(this.#place) }),
@@ -284,6 +285,7 @@ export class ReplicaComponents {
     const { partition, definitions, times } = this.#setup
     const { mode, observer } = this.#modeAndObservers
     return new Executor({
+      isHeapCrowded,
       cacheBytesMax: this.#setup.options.actorBytesMax,
       definitions,
       callers: this.callers,

@@ -17,6 +17,10 @@ const ACTOR_MEMORY_SHARE = 1 / 8
  * V8 spends most of its time on garbage collection long before a small heap is full.
  */
 const LOW_MEMORY_SHARE = 1 / 4
+/** Beyond this share, the heap is crowded. The rest is for garbage, and for the watchdog's limit of one call. */
+const CROWDED_HEAP_SHARE = 1 / 2
+/** The heap and the buffers outside it may together take this many times the heap's limit, or the container's limit. */
+const TOTAL_MEMORY_FACTOR = 4
 /** While memory is low, an actor is assumed to take this much, together with its share of a checkpoint. */
 const ASSUMED_ACTOR_BYTES = 64 * 1024
 /** A checkpoint for fewer actors would free too little. */
@@ -56,22 +60,39 @@ export interface MemoryUse {
 
 /** Returns the value of the replica option `actorHeadroom`. */
 export function actorHeadroomOf(use: MemoryUse, { heapBytes, containerBytes }: MemoryLimits): number {
-  const totalBytes = containerBytes > 0 ? containerBytes : Infinity
+  const totalBytes = Math.min(containerBytes || Infinity, TOTAL_MEMORY_FACTOR * heapBytes)
   if (use.heapBytes < LOW_MEMORY_SHARE * heapBytes && use.totalBytes < LOW_MEMORY_SHARE * totalBytes)
     return Infinity
   const freeBytes = Math.min(heapBytes - use.heapBytes, totalBytes - use.totalBytes)
   return Math.max(HEADROOM_ACTORS_MIN, Math.floor(freeBytes / ASSUMED_ACTOR_BYTES))
 }
 
-let measured: { readonly limits: MemoryLimits; readonly atMs: number; readonly headroom: number } | undefined
-
 /** The option `actorHeadroom` of every partition in this process. They share one heap, so they share one figure. */
 export function processActorHeadroom(): number {
+  return measure().headroom
+}
+
+/** The option `isHeapCrowded` of every partition in this process. */
+export function isHeapCrowded(): boolean {
+  return measure().isCrowded
+}
+
+interface Measurement {
+  readonly limits: MemoryLimits
+  readonly atMs: number
+  readonly headroom: number
+  readonly isCrowded: boolean
+}
+
+let measured: Measurement | undefined
+
+function measure(): Measurement {
   const atMs = performance.now()
-  if (measured !== undefined && atMs - measured.atMs < MEASURE_EVERY_MS) return measured.headroom
-  const limits = measured?.limits ?? processMemoryLimits()
-  measured = { limits, atMs, headroom: actorHeadroomOf(processMemoryUse(), limits) }
-  return measured.headroom
+  if (measured !== undefined && atMs - measured.atMs < MEASURE_EVERY_MS) return measured
+  const [limits, use] = [measured?.limits ?? processMemoryLimits(), processMemoryUse()]
+  const isCrowded =
+    use.heapBytes > CROWDED_HEAP_SHARE * Math.min(limits.heapBytes, limits.containerBytes || Infinity)
+  return (measured = { limits, atMs, headroom: actorHeadroomOf(use, limits), isCrowded })
 }
 
 function processMemoryUse(): MemoryUse {

@@ -25,7 +25,8 @@ describe("resident actors", () => {
 
 describe("the headroom for actors", () => {
   it.each<readonly [what: string, heap: number, total: number, container: number, expected: number]>([
-    ["is unlimited in a heap that is mostly free", 63, 2000, 0, Infinity],
+    ["is unlimited in a heap that is mostly free", 63, 255, 0, Infinity],
+    ["counts buffers without a container too", 10, 960, 0, 1024],
     ["follows the free part of a fuller heap", 128, 200, 0, 2048],
     ["counts buffers against the container", 10, 448, 512, 1024],
     ["always makes a checkpoint worth taking", 300, 300, 0, 64],

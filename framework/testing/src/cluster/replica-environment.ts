@@ -91,6 +91,7 @@ export interface SimulatedReplicaOptions extends SimulatedReplicaEnvironment {
     AnyReplicaOptions,
     | "actorBytesMax"
     | "actorHeadroom"
+    | "isHeapCrowded"
     | "checkpointEveryBatches"
     | "checkpointEveryBytes"
     | "checkpointRows"

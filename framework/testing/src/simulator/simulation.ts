@@ -171,7 +171,10 @@ export class Simulation<Part extends ModeSpecificRunHooks = ModeSpecificRunHooks
         partitions: this.#place.partitions,
         sessionLimits,
         actorBytesMax,
-        ...(new Random(`headroom ${seed}/${index}`).chance(0.1) && { actorHeadroom: () => 2 }),
+        ...(new Random(`headroom ${seed}/${index}`).chance(0.1) && {
+          actorHeadroom: () => 2,
+          isHeapCrowded: () => true,
+        }),
         ...(checkpointEveryBatches > 0 && {
           checkpointEveryBatches,
           checkpointEveryBytes: new Random(`bytes ${seed}`).pick([
