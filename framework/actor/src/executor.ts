@@ -143,17 +143,26 @@ export class Executor {
       actions,
       next: 0,
       end,
+      repeats: undefined,
       rowBytes: 0,
       isInterrupted: false,
     }
   }
 
   #runRemaining(job: Job): ExecutionResult | Promise<Job> {
-    while (this.#mayContinue(job)) {
-      const waiting = this.#runCommand(job, job.next++)
+    for (;;) {
+      const repeated = job.isInterrupted ? undefined : job.repeats?.shift()
+      if (repeated === undefined && !this.#mayContinue(job)) return this.#finish(job)
+      const waiting = repeated === undefined ? this.#runCommand(job, job.next++) : this.#repeat(job, repeated)
       if (waiting !== undefined) return waiting.then(() => job)
     }
-    return this.#finish(job)
+  }
+
+  /** Runs a command again that another's overflow has undone. Its new outcome takes the place of the old one. */
+  #repeat(job: Job, index: number): Promise<void> | undefined {
+    const waiting = this.#runCommand(job, index)
+    if (waiting !== undefined) return waiting.then(() => job.outcomes.moveLastTo(index))
+    return void job.outcomes.moveLastTo(index)
   }
 
   /** Whether the next command may run. Encodes the previous command's actor if the batch has no further use for it. */
@@ -245,7 +254,9 @@ export class Executor {
       outcomes.refused(reason, detail)
     }
     const { message } = command
-    const exceeded = message === undefined ? this.#options.throttle?.(execution.client) : undefined
+    const isRepeated = index < job.next - 1
+    const exceeded =
+      message === undefined && !isRepeated ? this.#options.throttle?.(execution.client) : undefined
     if (exceeded !== undefined) return refuse(...throttledRefusalFor(execution.client, exceeded))
     const { type, key } = execution.actors[command.actor] as ActorToExecute // the caller checked the index
     const stuck = this.#options.gate?.admit(type, key, command.member) ?? loaded.stuck
@@ -288,7 +299,12 @@ export class Executor {
         ? job.savepoints.take(definition, actor, loaded.hasRun === true ? undefined : loaded.row)
         : undefined
     if (restore instanceof Unsupported) return refuse("StateUnsupported", restore.message)
-    return { definition, actor, member, args: argumentsOf(sent), keyed, restore }
+    // An overflow must not undo an asynchronous command, which is too likely to have done I/O for a repetition.
+    const spare =
+      restore === undefined && loaded.firstAsync !== undefined
+        ? job.savepoints.takeIfCheap(definition, actor)
+        : undefined
+    return { definition, actor, member, args: argumentsOf(sent), keyed, restore: restore ?? spare }
   }
 
   /** Runs one command and writes its outcome. Returns a promise if the command is asynchronous. */
@@ -352,7 +368,7 @@ export class Executor {
         this.#succeed(running, value)
         return undefined
       }
-      loaded.wasAsync = true
+      loaded.firstAsync ??= index
       this.#returningPromises.add(member)
       return (scope?.follow(value, job) ?? Promise.resolve(value)).then(
         (later) => this.#succeed(running, later),
@@ -394,12 +410,18 @@ export class Executor {
 
   /**
    * Returns the actor as the request has supplied it, to undo a command that has no savepoint. That also undoes the
-   * batch's earlier commands on the actor, which cannot be repeated because they may have done I/O.
+   * batch's earlier commands on the actor. They are repeated if all were synchronous, and refused otherwise.
    */
   #reload({ job, index, loaded }: RunningCommand): object {
     const { actors, commands, writer } = job.execution
     const { actor } = commands[index] as CommandToExecute // the command has run
-    if (loaded.isWritten === true) undoCommandsOf(job, actor, "StateUnsupported", UNDONE_BY_OVERFLOW, index)
+    if (loaded.isWritten === true) {
+      const executed = commands.flatMap((one, i) =>
+        one.actor === actor && i < index && job.outcomes.hasRun(i) ? i : [],
+      )
+      for (const i of executed) undoCommand(job, i, "StateUnsupported", UNDONE_BY_OVERFLOW)
+      if ((loaded.firstAsync ?? index) >= index) job.repeats = [...executed, ...(job.repeats ?? [])]
+    }
     const unused = { hasRun: false, isWritten: false, isDeleted: false, answered: undefined }
     Object.assign(loaded, unused, this.#load(actors[actor] as ActorToExecute, writer)) // the command names it
     return loaded.actor as object // it has been loaded before
@@ -512,7 +534,7 @@ export class Executor {
    */
   #finishActor(
     job: Job,
-    { definition, actor, answers, row, cached, wasAsync, hasRun, isWritten }: LoadedActor,
+    { definition, actor, answers, row, cached, firstAsync, hasRun, isWritten }: LoadedActor,
     index: number,
   ): Uint8Array | undefined {
     const { execution } = job
@@ -543,7 +565,7 @@ export class Executor {
         "QueryChangedState",
         "a query changed the actor's state, and the change was rolled back. Use @Command() for a method that changes state",
       )
-    if (state === undefined && wasAsync !== true) {
+    if (state === undefined && firstAsync === undefined) {
       const left = cached ?? { row: undefined, instance: actor, answers }
       left.row = isChanged ? next : row
       left.instance = actor
@@ -629,6 +651,8 @@ interface Job {
   next: number
   /** The commands from this index on are postponed, because their actors have not been loaded. */
   readonly end: number
+  /** The commands that must run again before the next one, in order. */
+  repeats: Array<number> | undefined
   /** The size of the rows of the actors that are finished. */
   rowBytes: number
   /** True once a command has failed while its code goes on. The remaining ones must not share its actor. */
@@ -692,10 +716,10 @@ interface LoadedActor {
   answered?: Set<string>
   readonly row: Uint8Array | undefined
   /**
-   * True if an asynchronous command ran on the actor. Such a command may have started background work that
+   * The index of the first asynchronous command that ran on the actor. Such a command may have started background work that
    * can still mutate the actor instance, so the executor does not cache the instance.
    */
-  wasAsync?: boolean
+  firstAsync?: number
   /** The actor's cache entry, if it had one. */
   readonly cached: CachedActor | undefined
 }
@@ -703,20 +727,16 @@ interface LoadedActor {
 const UNDONE_BY_OVERFLOW =
   "a later call in the same request batch overflowed the stack, so the batch's commands on this actor were rolled back. Call again"
 
-/** Replaces the outcomes of one actor's calls before `end` with a refusal, and discards their actions. */
-function undoCommandsOf(
-  job: Job,
-  actor: number,
-  reason: RefusalReason,
-  detail: string,
-  end = Infinity,
-): undefined {
-  for (const [i, command] of job.execution.commands.entries()) {
-    if (command.actor !== actor || i >= end) continue
-    job.outcomes.undo(i, reason, detail)
-    if (job.actions !== undefined) job.actions[i] = undefined
-  }
+/** Replaces the outcomes of one actor's calls with a refusal, and discards their actions. */
+function undoCommandsOf(job: Job, actor: number, reason: RefusalReason, detail: string): undefined {
+  for (const [i, command] of job.execution.commands.entries())
+    if (command.actor === actor) undoCommand(job, i, reason, detail)
   return undefined
+}
+
+function undoCommand(job: Job, index: number, reason: RefusalReason, detail: string): void {
+  job.outcomes.undo(index, reason, detail)
+  if (job.actions !== undefined) job.actions[index] = undefined
 }
 
 /** Returns the refusal of a command that has run in spite of a full backlog, unless it may keep its changes. */

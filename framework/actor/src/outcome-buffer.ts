@@ -6,6 +6,8 @@ import {
   type RefusalReason,
   writeRefusedOutcome,
   encodeRefusedOutcome,
+  isOutcomeOfExecutedCommand,
+  isRolledBackOutcome,
 } from "@lockstep/core"
 import {
   RESULT_BYTES_MAX,
@@ -21,7 +23,7 @@ export class OutcomeBuffer {
   readonly #writer = new ByteWriter(1024)
   /** The end offset of each outcome. */
   #ends: Array<number> = []
-  /** Refusals that replace the outcomes of undone commands, by command index. */
+  /** The outcomes that replace those of undone commands, by command index. */
   readonly #undone = new Map<number, Buffer>()
   /**
    * Indexes of the commands whose outcomes are final. `undo` does not replace these outcomes with refusals.
@@ -118,6 +120,19 @@ export class OutcomeBuffer {
   undo(index: number, reason: RefusalReason, detail: string): void {
     if (index >= this.#ends.length || this.#kept.has(index)) return
     this.#undone.set(index, encodeRefusedOutcome(reason, detail))
+  }
+
+  /** Whether the command at `index` has run in this batch, and its changes have been kept so far. */
+  hasRun(index: number): boolean {
+    const outcome = this.#undone.get(index) ?? this.#writer.view().subarray(this.#ends[index - 1] ?? 0)
+    return !this.#kept.has(index) && !isRolledBackOutcome(outcome) && isOutcomeOfExecutedCommand(outcome)
+  }
+
+  /** Removes the last outcome, and lets it replace that of the command at `index`. */
+  moveLastTo(index: number): void {
+    this.#undone.set(index, Buffer.from(this.last))
+    this.#ends.pop()
+    this.#writer.truncate(this.#ends.at(-1) ?? 0)
   }
 
   /** Returns a copy of all outcomes and clears the buffer. */

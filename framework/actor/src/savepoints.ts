@@ -60,6 +60,13 @@ export class Savepoints {
     }
   }
 
+  /** Takes a savepoint that no rule demands, unless the batch has already copied much. */
+  takeIfCheap(definition: ActorDefinition, actor: object): RestoreActor | undefined {
+    const restore =
+      this.#copiedValues < OPTIONAL_VALUES_MAX ? this.take(definition, actor, undefined) : undefined
+    return restore instanceof Unsupported ? undefined : restore
+  }
+
   #copyFields(object: object, visited: Set<object>, depth: number): Record<string, CanonicalValue> {
     const fields: Record<string, CanonicalValue> = { ...object }
     for (const name of Object.keys(fields)) fields[name] = this.#copy(fields[name], visited, depth + 1)
@@ -94,4 +101,5 @@ const CONTAINERS: ReadonlySet<unknown> = new Set(
   [Object, Array, Map, Set, Date, Uint8Array].map(({ prototype }) => prototype),
 )
 const COPIED_VALUES_MAX = 1_000_000
+const OPTIONAL_VALUES_MAX = 50_000
 const BYTES_PER_VALUE = 64

@@ -25,8 +25,14 @@ class Shelf {
   @Command()
   async put(item: string, context: ActorContext): Promise<string> {
     await Promise.resolve()
+    puts++
     this.items.push(item)
     return `${context.id} at ${context.now}`
+  }
+
+  @Command()
+  add(item: string): number {
+    return this.items.push(item)
   }
 
   @Command()
@@ -83,6 +89,7 @@ class Shelf {
   }
 }
 
+let puts = 0
 let leaked: ActorContext | undefined
 
 const ROOM = 1024
@@ -380,36 +387,51 @@ describe("an executor with a CRDT adapter", () => {
   })
 })
 
-it("undoes a batch's earlier commands on the actor for a method's first overflow, and only itself later", async () => {
-  const { executor } = stage()
-  const commands = [
-    { actor: 0, member: "put", args: encode(["first"]), trace: undefined },
-    { actor: 1, member: "put", args: encode(["other"]), trace: undefined },
-    { actor: 0, member: "pile", args: encode([]), trace: undefined },
-    { actor: 0, member: "count", args: encode([]), trace: undefined },
-  ]
-  const actors = ["a", "b"].map((key) => ({ type: "Shelf", key, id: key, row: undefined }))
-  const batch = {
-    token: 1,
-    client: "c",
-    session: 1,
-    number: 1,
-    actors,
-    commands,
-    room: ROOM,
-    kind: "command",
-  } as const
-  const run = async () => {
-    const { outcomes, rows } = await new Promise<ExecutionResult>((resolve) => executor.run(batch, resolve))
-    return [...decodeOutcomes(outcomes, commands.length), rows.map((row) => row !== undefined)]
+describe("a method's first stack overflow costs only its own call", () => {
+  const OVERFLOW = { code: "RangeError" }
+
+  /** Runs the calls on one actor, and returns their outcomes, and the number of items that are stored afterwards. */
+  async function runBatch(members: ReadonlyArray<string>) {
+    const { executor } = stage()
+    const run = (names: ReadonlyArray<string>, row?: Uint8Array) => {
+      const commands = names.map((member) => {
+        return {
+          actor: 0,
+          member,
+          args: encode(["add", "put"].includes(member) ? ["x"] : []),
+          trace: undefined,
+        }
+      })
+      const actors = [{ type: "Shelf", key: "a", id: "a", row }]
+      const batch = { token: 1, client: "c_1", session: 1, number: 1, room: ROOM, kind: "command" } as const
+      return new Promise<ExecutionResult>((resolve) => executor.run({ ...batch, actors, commands }, resolve))
+    }
+    const { outcomes, rows } = await run(members)
+    const stored = await run(["count"], rows[0])
+    return [...decodeOutcomes(outcomes, members.length), ...decodeOutcomes(stored.outcomes, 1)]
   }
-  const [put, overflow] = [{ _tag: "Returned" }, { code: "RangeError" }]
-  expect(await run()).toMatchObject([
-    { reason: "StateUnsupported" },
-    put,
-    overflow,
-    { value: 0 },
-    [false, true],
-  ])
-  expect(await run()).toMatchObject([put, put, overflow, { value: 1 }, [true, true]])
+
+  it("after synchronous commands, which run again", async () => {
+    const values = [
+      { code: "Empty" },
+      { value: 1 },
+      { reason: "UnknownMethod" },
+      OVERFLOW,
+      { value: 2 },
+      OVERFLOW,
+    ]
+    const members = ["take", "add", "missing", "pile", "add", "pile"]
+    expect(await runBatch(members)).toMatchObject([...values, { value: 2 }])
+  })
+
+  it("after an asynchronous command, which does not", async () => {
+    puts = 0
+    expect(await runBatch(["put", "add", "pile"])).toMatchObject([
+      { _tag: "Returned" },
+      { value: 2 },
+      OVERFLOW,
+      { value: 2 },
+    ])
+    expect(puts).toBe(1)
+  })
 })

@@ -97,6 +97,7 @@ export {
   encodeRefusedOutcome,
   isOutcomeOfExecutedCommand,
   isDefect,
+  isRolledBackOutcome,
   refusalReasonOf,
   isSuccessOutcome,
   isSuccessOutcomeAtOffset,

@@ -42,7 +42,7 @@ const REFUSALS = [
 
 export type RefusalReason = (typeof REFUSALS)[number]
 
-const DEFECTS: ReadonlySet<RefusalReason> = new Set([
+const DEFECTS: ReadonlySet<string> = new Set<RefusalReason>([
   "ResultUnsupported",
   "ResultTooLarge",
   "StateUnsupported",
@@ -52,8 +52,8 @@ const DEFECTS: ReadonlySet<RefusalReason> = new Set([
   "Stuck",
 ])
 
-/** Whether a refusal reports a defect of the class. Never pass the code of a thrown error, which user code chooses. */
-export function isDefect(reason: RefusalReason): boolean {
+/** Whether a refusal with this reason reports a defect of the class. User code may throw the same codes. */
+export function isDefect(reason: string): boolean {
   return DEFECTS.has(reason)
 }
 
@@ -138,6 +138,11 @@ export function splitOutcomes(bytes: Uint8Array, count: number): ReadonlyArray<B
 /** Whether an encoded outcome is `Returned`, the common case. Does not decode it. */
 export function isSuccessOutcome(bytes: Uint8Array): boolean {
   return bytes[0] === Kind.Returned
+}
+
+/** Whether an encoded outcome says that its command was rolled back. */
+export function isRolledBackOutcome(bytes: Uint8Array): boolean {
+  return bytes[0] === Kind.Undone
 }
 
 /** Returns the reason of an encoded refusal that was not rolled back. A thrown error has none, whatever its code. */
