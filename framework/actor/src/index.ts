@@ -130,6 +130,7 @@ export {
   encodeSettled,
   failureOutcome,
   limitOutcome,
+  outcomeForParents,
   type Settled,
   unexecutedOutcome,
 } from "./workflow/step-outcome.ts"

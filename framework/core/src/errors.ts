@@ -335,6 +335,11 @@ export class ActorError<Code extends string = string, Data = unknown> extends Lo
    * the class has thrown, whatever its code.
    */
   readonly isDefect: boolean
+  /**
+   * In a workflow, the kind of the step that has failed with this error. The timeouts of a run's own steps have
+   * `"until"` or `"effect"`, so a `TimedOut` with `"call"` or `"child"` comes from the callee.
+   */
+  declare readonly step?: "call" | "child" | "sleep" | "until" | "effect"
 
   constructor(error: ActorErrorOptions<Code, Data>)
   constructor(code: Code, data?: Data)

@@ -60,7 +60,7 @@ export interface RunStatus {
   readonly waitsFor: ReadonlyArray<RunStep>
   /** The result of a completed run. */
   readonly result?: unknown
-  /** The error of a run that has ended otherwise. */
+  /** The error of a run that has ended otherwise. `isDefect` is set if Lockstep uses the code for a defect, unless an earlier version began the run. */
   readonly error?: { readonly code: string; readonly data: unknown; readonly isDefect?: boolean }
   /** The reason why the run is suspended. */
   readonly mismatch?: string

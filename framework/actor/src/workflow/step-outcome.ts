@@ -8,9 +8,11 @@ import {
   isDefect,
   encodeRefusedOutcome,
   writeThrownErrorOutcome,
+  type RefusalReason,
 } from "@lockstep/core"
 import { MESSAGE_BYTES_MAX } from "../messaging.ts"
 import { writeOutcomeForError, writeOutcomeForReturnValue } from "../outcome.ts"
+import { type StepKind } from "./run-handle.ts"
 
 // Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -55,21 +57,24 @@ export function unexecutedOutcome(code: string, detail: string): Uint8Array {
 /** Decodes an outcome. Every failure becomes an ActorError, so that a replay sees the same. Throws Malformed. */
 export function decodeSettled(
   bytes: Uint8Array,
+  step?: StepKind,
 ): { readonly value: unknown } | { readonly error: ActorError } {
   const outcome = decodeOutcomes(bytes, 1)[0] as Outcome // exactly one was decoded
   if (outcome._tag === "Returned") return { value: outcome.value }
   const [code, data] =
     outcome._tag === "Threw" ? [outcome.code, outcome.data] : [outcome.reason, outcome.detail]
   const isKept = outcome.isUndone !== true && (outcome._tag === "Threw" || KEEPS_CHANGES.has(outcome.reason))
-  const isRefused = outcome._tag === "Refused"
-  const error = errorOf({
-    code,
-    data,
-    tookEffect: isKept ? "yes" : "no",
-    isDefect: isRefused && isDefect(outcome.reason),
-  })
-  if (isRefused) engineErrors.add(error)
-  return { error }
+  const isOurs = outcome._tag === "Refused" || (typeof data === "string" && travelsAsError(code, step))
+  const error = errorOf({ code, data, tookEffect: isKept ? "yes" : "no", isDefect: isOurs && isDefect(code) })
+  if (isOurs) engineErrors.add(error)
+  return { error: step === undefined ? error : Object.assign(error, { step }) }
+}
+
+/** Whether a step of this kind receives the defect in the form of a thrown error. */
+function travelsAsError(code: string, step: StepKind | undefined): boolean {
+  if (step === undefined) return false
+  if (step === "child") return UNFIT_FOR_PARENTS.has(code)
+  return code === "ResultTooLarge" || (code === "ResultUnsupported" && step !== "call")
 }
 
 /** The refusals that follow an execution, whose changes stay unless the class rolls them back. */
@@ -94,17 +99,26 @@ export function isEngineError(error: unknown): boolean {
   return typeof error === "object" && error !== null && engineErrors.has(error)
 }
 
-/**
- * Encodes a run's failure by an engine error as a refusal if it is a defect, so that its caller can tell it from user
- * code's error. Only these refusals also say that the run has had effects, and fit into a history.
- */
+/** Encodes a run's failure by a defect as a refusal, so that its caller can tell it from user code's error. */
 export function markDefect(failure: Uint8Array): Uint8Array {
   const [outcome] = decodeOutcomes(failure, 1)
-  if (outcome?._tag !== "Threw" || typeof outcome.data !== "string") return failure
-  const reason = (["Nondeterminism", "AsyncCommand", "ResultUnsupported"] as const).find(
-    (one) => one === outcome.code,
-  )
-  return reason === undefined ? failure : encodeRefusedOutcome(reason, outcome.data)
+  if (outcome?._tag !== "Threw" || typeof outcome.data !== "string" || !isDefect(outcome.code)) return failure
+  return encodeRefusedOutcome(outcome.code as RefusalReason, outcome.data) // every defect is a refusal
+}
+
+/** As refusals, these would say that a child run has had no effects, or that a history cannot hold its result. */
+const UNFIT_FOR_PARENTS: ReadonlySet<string> = new Set([
+  "ResultTooLarge",
+  "StateUnsupported",
+  "QueryChangedState",
+  "Stuck",
+])
+
+/** Returns a run's outcome for the steps that wait for it. */
+export function outcomeForParents(ending: Uint8Array): Uint8Array {
+  const [outcome] = isSuccessOutcome(ending) ? [] : decodeOutcomes(ending, 1)
+  const isUnfit = outcome?._tag === "Refused" && UNFIT_FOR_PARENTS.has(outcome.reason)
+  return isUnfit ? failureOutcome(outcome.reason, outcome.detail) : ending
 }
 
 function errorOf(fields: Pick<ActorError, "code" | "data" | "tookEffect" | "isDefect">): ActorError {

@@ -344,7 +344,7 @@ export class WorkflowExecution implements ContextHost {
   }
 
   #resultOf({ spec }: RecordedStep, outcome: Uint8Array): Settled {
-    const result = decodeSettled(outcome)
+    const result = decodeSettled(outcome, spec.kind)
     if ("error" in result || !("member" in spec)) return result
     const { member } = spec
     const returns = member.workflow === undefined ? member.returns : member.workflow.returns
@@ -365,6 +365,8 @@ export class WorkflowExecution implements ContextHost {
     this.#reportIfBug(result)
     const error = "error" in result ? result.error : undefined
     const { separatesErrorCodes } = this.rules
+    // Encoding has replaced a result or an error that is too large, or not data.
+    const isReplaced = !(error instanceof ActorError) || error.code !== decoded.error.code
     const isCancelled =
       this.#isCancelRequested &&
       decoded.error.code === "Cancelled" &&
@@ -373,7 +375,8 @@ export class WorkflowExecution implements ContextHost {
       ? { state: "cancelled", outcome: CANCELLED }
       : {
           state: "failed",
-          outcome: separatesErrorCodes && isEngineError(error) ? markDefect(outcome) : outcome,
+          outcome:
+            separatesErrorCodes && (isEngineError(error) || isReplaced) ? markDefect(outcome) : outcome,
         }
     this.#compensateNext()
   }
@@ -403,7 +406,7 @@ function isUnused({ isUsed }: Task): boolean {
 }
 
 const CANCELLED = encodeSettled({ error: stepError("Cancelled", "the run was cancelled") })
-const BUG_CODES: ReadonlySet<unknown> = new Set(["InvalidWorkflow", "HistoryLimit"])
+const BUG_CODES: ReadonlySet<unknown> = new Set(["InvalidWorkflow", "InvalidArgument", "HistoryLimit"])
 
 /** Calls the method only when the generator first runs, so that schemas and default values run under the guard. */
 function* bodyOf(member: ActorMethod, self: object, args: Array<unknown>): Steps<unknown> {

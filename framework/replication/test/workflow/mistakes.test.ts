@@ -303,7 +303,43 @@ describe("a workflow's own error code is not read as Lockstep's:", () => {
       },
     })
     const [own, real] = [true, false].map((isOwn) => world.status(world.start("main", "a", isOwn)).error)
-    expect(own).toEqual({ code: "Nondeterminism", data: "mine" })
+    expect(own).toEqual({ code: "Nondeterminism", data: "mine", isDefect: false })
     expect(real).toMatchObject({ code: "Nondeterminism", isDefect: true })
+  })
+
+  it.each([
+    ["own", false],
+    ["result", true],
+    ["call", true],
+    ["child", true],
+  ])("ResultTooLarge from its %s has isDefect: %s", (source, isDefect) => {
+    const world = new FlowWorld({
+      *main(context, _, from) {
+        yield* context.all([])
+        if (from === "own") throw new ActorError("ResultTooLarge", "mine")
+        if (from === "child") return yield* near(context).go("main", "result")
+        return from === "call" ? yield* near(context).text(70_000) : "x".repeat(70_000)
+      },
+    })
+    const { error } = world.status(world.start("main", "a", source))
+    expect(error).toMatchObject({ code: "ResultTooLarge", isDefect })
+  })
+
+  it("a callee's TimedOut names another kind of step than a timeout does", () => {
+    const world = new FlowWorld({
+      *main(context) {
+        const errors: Array<unknown> = []
+        for (const begin of [() => near(context).fail("TimedOut"), () => context.until(() => false, 10)])
+          try {
+            yield* begin()
+          } catch (error) {
+            if (error instanceof ActorError) errors.push(`${error.code} ${error.step}`)
+          }
+        return errors
+      },
+    })
+    const id = world.start()
+    world.advance(1000)
+    expect(world.status(id).result).toEqual(["TimedOut call", "TimedOut until"])
   })
 })

@@ -19,6 +19,7 @@ import {
   OutcomeUnknown,
   Overloaded,
   SessionExpired,
+  isDefect,
 } from "@lockstep/core"
 
 /** Calls a built-in method of a run's actor, with the run's token as the argument. */
@@ -134,7 +135,12 @@ function resultOf(ended: RunStatus, { type, key }: RunAddress, start: ActorMetho
     const detail = typeof error.data === "string" ? `: ${error.data}` : ""
     const ending = state === "failed" ? "failed" : `was ${state}`
     const run = `The run ${id} of ${type}(${JSON.stringify(key)}).${workflow}`
-    throw new ActorError({ ...error, message: `${run} ${ending}. ${error.code}${detail}` })
+    // A run that began under earlier rules has only its code.
+    throw new ActorError({
+      isDefect: isDefect(error.code),
+      ...error,
+      message: `${run} ${ending}. ${error.code}${detail}`,
+    })
   }
   const result = ended.result as CanonicalValue // decoded from a vote
   return start === undefined ? result : decodeResult({ ...start, returns: start.workflow?.returns }, result)

@@ -1,6 +1,7 @@
 import { decodeSettled, formatRunId, type RunStatus, type RunStep } from "@lockstep/actor"
+import { type ActorError, isDefect } from "@lockstep/core"
 import { failureOf } from "../../outbox/failure.ts"
-import { eventsOf } from "./history.ts"
+import { eventsOf, rulesOfHistory } from "./history.ts"
 import { isOpen, type Run } from "../../outbox/runs.ts"
 
 // Replicas vote on the result of `runStatusOf`. Change it only with `SEMANTICS_VERSION`.
@@ -25,17 +26,15 @@ export function runStatusOf(run: Run, group: string): RunStatus {
     return { ...status, waitsFor, ...(state === "suspended" && { mismatch: detail.toString() }) }
   }
   const ending = decodeSettled(detail)
-  const outcome =
-    "error" in ending
-      ? {
-          error: {
-            code: ending.error.code,
-            data: ending.error.data,
-            ...(ending.error.isDefect && { isDefect: true }),
-          },
-        }
-      : { result: ending.value }
+  const outcome = "error" in ending ? { error: errorOf(run, ending.error) } : { result: ending.value }
   return { ...status, endedMs: run.dueMs ?? 0, waitsFor: [], ...outcome }
+}
+
+/** Has `isDefect` only where the code could mean a defect, and the run's rules tell whether it does. */
+function errorOf(run: Run, error: ActorError): NonNullable<RunStatus["error"]> {
+  const { code, data } = error
+  const isKnown = isDefect(code) && rulesOfHistory(eventsOf(run.history)).separatesErrorCodes
+  return { code, data, ...(isKnown && { isDefect: error.isDefect }) }
 }
 
 /** Returns all steps of a run, in the order in which they began. */

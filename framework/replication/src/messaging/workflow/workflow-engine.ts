@@ -16,6 +16,7 @@ import {
   type StartAction,
   workflowRulesOf,
   type CallGate,
+  outcomeForParents,
 } from "@lockstep/actor"
 import {
   type ByteReader,
@@ -290,7 +291,8 @@ export class WorkflowEngine implements WorkflowHooks {
       return
     }
     outbox.runs.set({ ...run, parents: NONE })
-    for (const parent of run.parents) outbox.reply(parent, run, Buffer.from(run.detail, "latin1"))
+    for (const parent of run.parents)
+      outbox.reply(parent, run, outcomeForParents(Buffer.from(run.detail, "latin1")))
     outbox.renewExpiry(run)
   }
 

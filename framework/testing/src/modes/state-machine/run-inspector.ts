@@ -27,7 +27,7 @@ export class RunInspector {
 const NO_BUG = "no workflow has a bug"
 
 function mistakeOf(run: Run): RuleFailure | undefined {
-  const { mismatch, error } = runStatusOf(run, "simulated")
+  const { mismatch } = runStatusOf(run, "simulated")
   if (mismatch !== undefined)
     return {
       rule: "every run can be replayed",
@@ -40,9 +40,6 @@ function mistakeOf(run: Run): RuleFailure | undefined {
       rule: "every step can be sent",
       detail: `${nameOf(run)} calls ${unlinked.target}. List that class in the option \`classes\``,
     }
-  // Lockstep's own refusals have a text as their data
-  if (error?.code === "InvalidArgument" && typeof error.data === "string")
-    return { rule: NO_BUG, detail: `${nameOf(run)} failed with InvalidArgument: ${error.data}` }
   return undefined
 }
 
