@@ -3,7 +3,7 @@ import { ON_PACKAGE, ProcessGroup } from "../groups/processes.ts"
 import { Basket } from "./basket.ts"
 
 it.each([
-  { what: "small", rounds: 150, items: 2 },
+  { what: "small", rounds: 60, items: 10 },
   { what: "large", rounds: 1, items: 800 },
 ])("creates more $what actors than its heap holds, with default settings", async ({ rounds, items }) => {
   await using group = await ProcessGroup.start({
@@ -12,7 +12,7 @@ it.each([
     disks: true,
     env: { NODE_OPTIONS: `${ON_PACKAGE} --max-old-space-size=96` },
   })
-  await using client = await group.connect({ limits: { deadlineMs: 60_000 } })
+  await using client = await group.connect({ limits: { deadlineMs: 20_000 } })
   for (let round = 0; round < rounds; round++)
     await Promise.all(
       Array.from({ length: 1000 }, (_, i) => client.actor(Basket, `${round}/${i}`).fill(items)),

@@ -40,7 +40,7 @@ class Trial {
     if (mistake === "undo") context.undo(context.actor(Seats, "all").release())
     yield* context.actor(Trial, context.key).note(mistake === "replay" ? String(outside.counter++) : "")
     yield* context.sleep("30 days")
-    if (mistake === "duration") yield* context.sleep(-1)
+    if (mistake === "argument") yield* context.actor(Trial, context.key).note("x".repeat(70_000))
     if (mistake === "own") throw new ActorError("InvalidArgument", "mine")
     throw mistake === "bug" ? new RangeError("oops") : new ActorError("Expired")
   }
@@ -83,7 +83,7 @@ describe("simulate() with workflows", { timeout: 120_000 }, () => {
     ["undo", /no compensation fails.*release.*Stuck/],
     ["replay", /every run can be replayed.*step 1.*other arguments/],
     ["bug", /no workflow has a bug.*err threw RangeError: oops/],
-    ["duration", /no workflow has a bug.*err threw .*InvalidArgument/],
+    ["argument", /no workflow has a bug.*err threw .*InvalidArgument/],
   ])("reports the mistake %s", (mistake, message) => {
     expect(() => simulate(Trial, { ...trial, commands: [(one) => one.err(mistake)] })).toThrow(message)
   })

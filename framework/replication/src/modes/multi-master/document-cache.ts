@@ -41,6 +41,7 @@ interface CacheEntry {
  */
 export class DocumentCache {
   readonly #rows: RowStore
+  readonly #isHeapCrowded: (() => boolean) | undefined
   readonly #recent: ApproximateLruCache<string, CacheEntry>
   readonly #dirty = new Map<string, CacheEntry>()
   readonly #dirtyBytesMax: number
@@ -58,7 +59,8 @@ export class DocumentCache {
    */
   #unamortizedBytes = 0
 
-  constructor(rows: RowStore, bytesMax: number) {
+  constructor(rows: RowStore, bytesMax: number, isHeapCrowded?: () => boolean) {
+    this.#isHeapCrowded = isHeapCrowded
     this.#rows = rows
     this.#recent = new ApproximateLruCache(bytesMax, ({ bytes }) => bytes)
     this.#dirtyBytesMax = Math.min(DIRTY_BYTES_MAX, bytesMax / 2)
@@ -75,8 +77,12 @@ export class DocumentCache {
 
   /**
    * Returns a copy of the actor's current state, which an execution can modify without affecting the cache.
+   * Decodes nothing while the heap is crowded, because the executor then postpones most of a batch.
    */
   copyForExecution(name: BatchActorRef): ActorToExecute {
+    const { type, key, id } = name
+    if (this.#isHeapCrowded?.() === true && !this.#dirty.has(id) && this.#recent.get(id) === undefined)
+      return { type, key, id, row: this.#rows.read(id) }
     return new DecodedActor(name, this.read(name.id).copy())
   }
 

@@ -112,6 +112,7 @@ export class ReplicaStore {
     this.#documents = new DocumentCache(
       { read: (id) => this.#row(id), write: (id, row) => this.#rows.change(id, row, this.#position) },
       options.actorBytesMax ?? RESIDENT_ACTOR_BYTES_MAX,
+      options.isHeapCrowded,
     )
     const snapshot = options.restore && this.#restore(options.restore)
     for (const bytes of options.journal ?? []) this.#replay(bytes, snapshot)
