@@ -162,7 +162,8 @@ export class Executor {
   #repeat(job: Job, index: number): Promise<void> | undefined {
     const waiting = this.#runCommand(job, index)
     if (waiting !== undefined) return waiting.then(() => job.outcomes.moveLastTo(index))
-    return void job.outcomes.moveLastTo(index)
+    job.outcomes.moveLastTo(index)
+    return undefined
   }
 
   /** Whether the next command may run. Encodes the previous command's actor if the batch has no further use for it. */
