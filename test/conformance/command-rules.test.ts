@@ -103,7 +103,8 @@ describe.each(FOUR_MODES)("a signed %s group", (_name, mode) => {
       expect(httpProblemOf(error)).toMatchObject({ status: 409, code, data: "mine" })
     }
     expect(await till.state()).toEqual([95, [1, 1, 1, 1, 1]])
-    expect(httpProblemOf(await errorOf(till.debit(1, "function")))).toMatchObject({ status: 500 })
+    for (const [how, status] of Object.entries({ function: 500, crash: 500, lookalike: 409 }))
+      expect(httpProblemOf(await errorOf(till.debit(1, how)))).toMatchObject({ status })
   })
 
   it("executes a failing command at most once under its idempotency key", async () => {

@@ -31,6 +31,7 @@ export function tillIn(
       this.debits.push(cents)
       if (then === "refuse") throw new ActorError("Declined")
       if (then.startsWith("code ")) throw new ActorError(then.slice(5), "mine")
+      if (then === "lookalike") throw new ActorError("RangeError", null)
       if (then === "crash") throw new RangeError("a bug")
       if (then === "overflow") return this.debit(cents, then)
       if (then === "log") return process.uptime()

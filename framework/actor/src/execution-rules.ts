@@ -23,6 +23,8 @@ export interface ExecutionRules {
   readonly guardsResults: boolean
   /** Whether a stack overflow undoes the call, whatever `onError` says. */
   readonly undoesOverflows: boolean
+  /** Whether an outcome tells an ActorError from an exception of the same name. */
+  readonly marksMeantErrors: boolean
   /** Whether a method may use `Date`, `Math.random`, and the default time zone and locale. */
   readonly hasAmbient: boolean
 }
@@ -59,6 +61,7 @@ const RULES_2: ExecutionRules = {
   backlogRefusesRepetitions: true,
   hasAmbient: false,
   undoesOverflows: false,
+  marksMeantErrors: false,
   guardsResults: false,
 }
 
@@ -71,6 +74,7 @@ const RULES_3: ExecutionRules = {
   backlogRefusesRepetitions: true,
   hasAmbient: false,
   undoesOverflows: false,
+  marksMeantErrors: false,
   guardsResults: false,
 }
 
@@ -80,6 +84,7 @@ export const CURRENT_RULES: ExecutionRules = {
   backlogRefusesRepetitions: false,
   hasAmbient: true,
   undoesOverflows: true,
+  marksMeantErrors: true,
   guardsResults: true,
 }
 

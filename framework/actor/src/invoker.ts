@@ -112,7 +112,9 @@ export class ActorMethodInvoker {
     error: unknown,
   ): void {
     this.hasOverflowed = method.rules.undoesOverflows && isStackOverflow(error)
-    if (writeOutcomeForError(writer, this.hasOverflowed ? new RangeError() : error) === "uncaught")
+    if (
+      writeOutcomeForError(writer, this.hasOverflowed ? new RangeError() : error, method.rules) === "uncaught"
+    )
       this.#reportError(method, key, position, error)
   }
 

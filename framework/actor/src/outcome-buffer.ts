@@ -15,6 +15,7 @@ import {
   writeOutcomeForError,
   writeResultTooLargeRefusal,
 } from "./outcome.ts"
+import { CURRENT_RULES } from "./execution-rules.ts"
 
 /** Accumulates the encoded outcomes of one execution's commands, in order, in a single buffer. */
 export class OutcomeBuffer {
@@ -58,7 +59,7 @@ export class OutcomeBuffer {
    */
   threw(error: unknown): "refusal" | "uncaught" {
     const start = this.#writer.length
-    const kind = writeOutcomeForError(this.#writer, error)
+    const kind = writeOutcomeForError(this.#writer, error, CURRENT_RULES)
     this.#end(start)
     return kind
   }

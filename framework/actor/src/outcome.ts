@@ -6,7 +6,10 @@ import {
   writeRefusedOutcome,
   writeReturnedOutcome,
   writeThrownErrorOutcome,
+  looksLikeException,
+  markErrorAsMeant,
 } from "@lockstep/core"
+import { type ExecutionRules } from "./execution-rules.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -54,13 +57,20 @@ export function writeOutcomeForReturnValue(writer: ByteWriter, value: unknown): 
  * Writes the outcome for an error that a command threw. Returns `"uncaught"` if it is not an ActorError,
  * which most likely indicates a bug.
  */
-export function writeOutcomeForError(writer: ByteWriter, error: unknown): "refusal" | "uncaught" {
+export function writeOutcomeForError(
+  writer: ByteWriter,
+  error: unknown,
+  rules?: Pick<ExecutionRules, "marksMeantErrors">,
+): "refusal" | "uncaught" {
   const start = writer.length
   writer.setLimit(WRITTEN_BYTES_MAX)
   try {
     const isMeant = isActorError(error)
     if (isMeant) writeThrownErrorOutcome(writer, String(error.code), error.data)
     else writeThrownErrorOutcome(writer, error instanceof Error ? String(error.name) : "NonError", null)
+    // A command may pass on the exception of another that it has called.
+    if (isMeant && rules?.marksMeantErrors === true && !error.isException && looksLikeException(error))
+      markErrorAsMeant(writer, start)
     writer.setLimit()
     return isMeant ? "refusal" : "uncaught"
   } catch (cause) {

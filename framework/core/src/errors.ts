@@ -291,6 +291,8 @@ interface ActorErrorOptions<Code, Data> {
   readonly tookEffect?: "yes" | "no"
   /** Lockstep sets this when it fails a call for a defect of the class. Default: false. */
   readonly isDefect?: boolean
+  /** Lockstep sets this when it reports an error that was no ActorError. Default: false. */
+  readonly isException?: boolean
 }
 
 /**
@@ -336,6 +338,11 @@ export class ActorError<Code extends string = string, Data = unknown> extends Lo
    */
   readonly isDefect: boolean
   /**
+   * True if the method has thrown something other than an ActorError, and `code` is a name such as `TypeError`. The
+   * name must end in `Error` or `Exception`. In a workflow, an ActorError with such a code and `null` as data counts too.
+   */
+  readonly isException: boolean
+  /**
    * In a workflow, the kind of the step that has failed with this error. The timeouts of a run's own steps have
    * `"until"` or `"effect"`, so a `TimedOut` with `"call"` or `"child"` comes from the callee.
    */
@@ -350,6 +357,7 @@ export class ActorError<Code extends string = string, Data = unknown> extends Lo
     this.tookEffect = given.tookEffect ?? "yes"
     this.code = given.code
     this.isDefect = given.isDefect ?? false
+    this.isException = given.isException ?? false
     this.data = given.data as Data // undefined for errors without data
   }
 }

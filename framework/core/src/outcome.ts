@@ -12,7 +12,14 @@ export type Outcome =
    * The actor's method threw an error. The outcome holds only the error's code and data. Replicas must
    * produce identical outcomes, and error messages and stack traces differ between builds of the application.
    */
-  | { readonly _tag: "Threw"; readonly code: string; readonly data: CanonicalValue; readonly isUndone?: true }
+  | {
+      readonly _tag: "Threw"
+      readonly code: string
+      readonly data: CanonicalValue
+      readonly isUndone?: true
+      /** Set for an ActorError that would otherwise be read as an exception. */
+      readonly isMeant?: true
+    }
   /** The framework refused the command, by a rule that every replica applies identically. */
   | {
       readonly _tag: "Refused"
@@ -55,6 +62,28 @@ const DEFECTS: ReadonlySet<string> = new Set<RefusalReason>([
 /** Whether a refusal with this reason reports a defect of the class. User code may throw the same codes. */
 export function isDefect(reason: string): boolean {
   return DEFECTS.has(reason)
+}
+
+/** Whether an error has the form in which an unexpected exception travels: its name, with null as data. */
+export function looksLikeException({
+  code,
+  data,
+}: {
+  readonly code: string
+  readonly data: unknown
+}): boolean {
+  return data === null && /(?:Error|Exception|^Unsupported)$/.test(code)
+}
+
+/** Marks the thrown error at offset `start` as an ActorError, although it looks like an exception. */
+export function markErrorAsMeant(writer: ByteWriter, start: number): void {
+  writer.view()[start] = Kind.Meant
+}
+
+/** Returns an outcome without the mark of `markErrorAsMeant`, which earlier versions of Lockstep cannot read. */
+export function withoutMeantMark(bytes: Uint8Array): Uint8Array {
+  const at = bytes[0] === Kind.Undone ? 1 : 0
+  return bytes[at] === Kind.Meant ? bytes.with(at, Kind.Threw) : bytes
 }
 
 /**
@@ -170,7 +199,7 @@ export function isSuccessOutcomeAtOffset(writer: ByteWriter, start: number): boo
  * command and rolled it back. The caller can then retry with the same key.
  */
 export function shouldCacheOutcomeForIdempotency(bytes: Uint8Array): boolean {
-  return bytes[0] !== Kind.Undone || bytes[1] === Kind.Threw
+  return bytes[0] !== Kind.Undone || bytes[1] !== Kind.Refused
 }
 
 /**
@@ -187,7 +216,7 @@ export function markOutcomeRolledBack(writer: ByteWriter, start: number): void {
  * Converts the outcome that was last written to `writer`, at offset `start`, into a format that `client` can
  * read.
  *
- * Does nothing if the client supports outcome format 2. An older client reads only format 1. For such a
+ * Only current clients get the mark of `markErrorAsMeant`. Nothing else changes for outcome format 2. An older client reads only format 1. For such a
  * client, the function removes the marker that says a failed command was rolled back, and replaces a
  * `Forbidden` refusal with `InvalidArgument`.
  */
@@ -196,6 +225,9 @@ export function downgradeOutcomeForOldClient(
   start: number,
   client: string | undefined,
 ): void {
+  const kindAt = writer.at(start) === Kind.Undone ? start + 1 : start
+  if (writer.at(kindAt) === Kind.Meant && !clientReads(client ?? "", "MeantErrors"))
+    writer.view()[kindAt] = Kind.Threw
   if (client !== undefined && clientReads(client, "DetailedOutcomes")) return
   if (writer.at(start) === Kind.Undone) writer.raw(cut(writer, start).subarray(1))
   else if (writer.at(start) === Kind.Refused && REFUSALS[writer.at(start + 1)] === "Forbidden")
@@ -208,7 +240,7 @@ function cut(writer: ByteWriter, start: number): Buffer {
   return bytes
 }
 
-const Kind = { Returned: 0, Threw: 1, Refused: 2, Undone: 3 } as const
+const Kind = { Returned: 0, Threw: 1, Refused: 2, Undone: 3, Meant: 4 } as const
 
 function readOutcome(reader: ByteReader): Outcome {
   const kind = reader.byte()
@@ -219,10 +251,11 @@ function readOutcome(reader: ByteReader): Outcome {
 
 function readFailure(kind: number, reader: ByteReader): Exclude<Outcome, { readonly _tag: "Returned" }> {
   switch (kind) {
-    case Kind.Threw: {
+    case Kind.Threw:
+    case Kind.Meant: {
       const code = decodeFrom(reader)
       if (typeof code !== "string") throw new Malformed("the error code in an outcome is not a string")
-      return { _tag: "Threw", code, data: decodeFrom(reader) }
+      return { _tag: "Threw", code, data: decodeFrom(reader), ...(kind === Kind.Meant && { isMeant: true }) }
     }
     case Kind.Refused: {
       const reason = REFUSALS[reader.byte()]

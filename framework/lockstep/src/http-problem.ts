@@ -157,9 +157,7 @@ function detailOf(error: Error, name: string): string {
 function problemNameOf(error: Error, tag: string): string {
   if (tag === "Overloaded") return "callsPerSecond" in error ? "RateLimited" : tag
   if (tag === "ActorError") {
-    const { code, data, isDefect } = error as ActorError // by its tag
-    // An unexpected exception arrives as its name, with null as data.
-    const isException = data === null && /(?:Error|Exception|^Unsupported)$/.test(code)
+    const { isException, isDefect } = error as ActorError // by its tag
     return isException || isDefect ? "ActorFailed" : tag
   }
   // Replicas vote on this text, so it never changes. The outcome has no other mark.

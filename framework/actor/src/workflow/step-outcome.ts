@@ -9,6 +9,8 @@ import {
   encodeRefusedOutcome,
   writeThrownErrorOutcome,
   type RefusalReason,
+  looksLikeException,
+  withoutMeantMark,
 } from "@lockstep/core"
 import { MESSAGE_BYTES_MAX } from "../messaging.ts"
 import { writeOutcomeForError, writeOutcomeForReturnValue } from "../outcome.ts"
@@ -31,9 +33,9 @@ export function encodeSettled(settled: Settled): Uint8Array {
   return failureOutcome(outcome.reason, `${problem}. Return plain data, such as the fields of the object`)
 }
 
-/** Replaces an outcome that a history cannot hold with a failure. */
+/** Replaces an outcome that a history cannot hold with a failure. The result may go to a group of any version. */
 export function limitOutcome(outcome: Uint8Array): Uint8Array {
-  if (outcome.length <= MESSAGE_BYTES_MAX && !isTooLargeRefusal(outcome)) return outcome
+  if (outcome.length <= MESSAGE_BYTES_MAX && !isTooLargeRefusal(outcome)) return withoutMeantMark(outcome)
   return failureOutcome(
     "ResultTooLarge",
     `the step was executed, but its result is over the limit of ${MESSAGE_BYTES_MAX} bytes. Return a reference to the data instead`,
@@ -123,7 +125,11 @@ export function outcomeForParents(ending: Uint8Array): Uint8Array {
 
 function errorOf(fields: Pick<ActorError, "code" | "data" | "tookEffect" | "isDefect">): ActorError {
   const { code, data } = fields
-  return new ActorError({ ...fields, message: typeof data === "string" ? `${code}: ${data}` : code })
+  return new ActorError({
+    ...fields,
+    isException: looksLikeException(fields),
+    message: typeof data === "string" ? `${code}: ${data}` : code,
+  })
 }
 
 function isTooLargeRefusal(bytes: Uint8Array): boolean {

@@ -10,6 +10,7 @@ import {
   SessionExpired,
   type ByteSlice,
   isDefect,
+  looksLikeException,
 } from "@lockstep/core"
 import type { Reads, SubmittedCall } from "@lockstep/replication"
 import type { Context } from "@opentelemetry/api"
@@ -131,12 +132,13 @@ export class PendingCall implements SubmittedCall {
 
 function actorErrorOf(
   callee: ActorCallTarget,
-  { code, data, isUndone }: Outcome & { _tag: "Threw" },
+  { code, data, isUndone, isMeant }: Outcome & { _tag: "Threw" },
 ): ActorError {
   const isUnchanged = isUndone === true || callee.member.kind === "query"
   return new ActorError({
     code,
     data,
+    isException: isMeant !== true && looksLikeException({ code, data }),
     message: `${describeCallee(callee)} ${isUnchanged ? `refused: ${code}` : `failed: ${code}. ${CHANGES_KEPT}`}`,
     tookEffect: isUndone === true ? "no" : "yes",
   })

@@ -20,6 +20,7 @@ import {
   Overloaded,
   SessionExpired,
   isDefect,
+  looksLikeException,
 } from "@lockstep/core"
 
 /** Calls a built-in method of a run's actor, with the run's token as the argument. */
@@ -138,6 +139,7 @@ function resultOf(ended: RunStatus, { type, key }: RunAddress, start: ActorMetho
     // A run that began under earlier rules has only its code.
     throw new ActorError({
       isDefect: isDefect(error.code),
+      isException: looksLikeException(error),
       ...error,
       message: `${run} ${ending}. ${error.code}${detail}`,
     })
