@@ -19,7 +19,7 @@ export interface ExecutionRules {
   readonly remembersKeptChanges: boolean
   /** Whether a full backlog also refuses the repetition of an executed command. */
   readonly backlogRefusesRepetitions: boolean
-  /** Whether a result's getters run under the determinism guard. */
+  /** Whether the getters of a result or a thrown error run under the determinism guard. */
   readonly guardsResults: boolean
   /** Whether a stack overflow undoes the call, whatever `onError` says. */
   readonly undoesOverflows: boolean

@@ -47,6 +47,7 @@ import {
   type UserCodeKind,
   type UserCodeSite,
   type UserCode,
+  mayRunCode,
 } from "./user-code.ts"
 import {
   nameOf,
@@ -382,13 +383,11 @@ export class Executor {
 
   #succeed(running: RunningCommand, value: unknown): void {
     running.context?.end()
-    try {
-      running.outcomes.returned(
-        isResultRead(running.job.execution.commands[running.index]?.message) ? value : undefined,
-      )
-    } catch (error) {
-      return this.#fail(running, error) // a getter in the result threw
-    }
+    const result = isResultRead(running.job.execution.commands[running.index]?.message) ? value : undefined
+    if (mayRunCode(result)) {
+      const failure = runUserCode(this.#siteOf(running), writeReturned, running.outcomes, result)
+      if (UserCodeFailure.is(failure)) return this.#fail(running, failure.error)
+    } else running.outcomes.returned(result)
     this.#settle(running)
   }
 
@@ -396,7 +395,8 @@ export class Executor {
     const { context, outcomes, type, member, job, index, keyed, observation } = running
     context?.end()
     const hasOverflowed = isStackOverflow(error)
-    if (outcomes.threw(hasOverflowed ? new RangeError() : error) === "uncaught") {
+    const thrown = hasOverflowed ? new RangeError() : error
+    if (runUserCode(this.#siteOf(running), writeThrown, outcomes, thrown) === "uncaught") {
       this.#options.onUncaught({ target: `${type}/${member.name}`, seq: 0, error })
       const command = executedCommandOf(job.execution, index, keyed)
       outlet.report(() => this.#options.observer?.threw?.(command, error, observation))
@@ -407,6 +407,12 @@ export class Executor {
         ? { ...running, hasOverflowed, restore: running.restore ?? (() => this.#reload(running)) }
         : running,
     )
+  }
+
+  /** Getters and proxies in a command's result or error are its code too, so the watchdog must know their site. */
+  #siteOf({ type, member, job: { execution }, index }: RunningCommand): UserCodeSite {
+    const { actor, message } = execution.commands[index] as CommandToExecute // the command has run
+    return this.#site.of(type, member, execution.actors[actor]?.key ?? "", message)
   }
 
   /**
@@ -576,6 +582,9 @@ export class Executor {
     return isChanged && isCommand ? next : undefined
   }
 }
+
+const writeReturned = (outcomes: OutcomeBuffer, value: unknown): void => outcomes.returned(value)
+const writeThrown = (outcomes: OutcomeBuffer, error: unknown): "refusal" | "uncaught" => outcomes.threw(error)
 
 /** The site of the method that an executor is calling. One instance serves all calls. */
 class UnguardedMethodSite implements UserCodeSite {

@@ -25,6 +25,7 @@ import {
   UserCodeFailure,
   type UserCodeKind,
   type UserCodeSite,
+  mayRunCode,
 } from "./user-code.ts"
 import { isStackOverflow } from "./stack-overflow.ts"
 
@@ -112,9 +113,17 @@ export class ActorMethodInvoker {
     error: unknown,
   ): void {
     this.hasOverflowed = method.rules.undoesOverflows && isStackOverflow(error)
-    if (
-      writeOutcomeForError(writer, this.hasOverflowed ? new RangeError() : error, method.rules) === "uncaught"
-    )
+    const { definition, member, rules } = method
+    // Getters and proxies in an error are user code too. The error may be a constructor's, which has no context.
+    const site: UserCodeSite = {
+      kind: kindOfCall(member, position.message),
+      isDeterministic: rules.guardsResults,
+      type: definition.type,
+      key,
+      member: member.name,
+    }
+    const thrown = this.hasOverflowed ? new RangeError() : error
+    if (runUserCode(site, writeOutcomeForError, writer, thrown, rules) === "uncaught")
       this.#reportError(method, key, position, error)
   }
 
@@ -172,10 +181,6 @@ export class ActorMethodInvoker {
       this.#writeError(writer, method, resident.key, position, cause)
     }
   }
-}
-
-function mayRunCode(value: unknown): boolean {
-  return typeof value === "object" ? value !== null : typeof value === "function"
 }
 
 function writeResult(writer: ByteWriter, value: unknown, isRead: boolean): "written" | "promise" {

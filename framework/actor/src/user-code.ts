@@ -109,6 +109,11 @@ export function constructActor(definition: {
   return runConstructor(definition.type, () => new definition.actorClass())
 }
 
+/** Whether reading the value may run user code, through a getter or a proxy. */
+export function mayRunCode(value: unknown): boolean {
+  return typeof value === "object" ? value !== null : typeof value === "function"
+}
+
 /** Returns the kind of code that a method is for a call. A call with a message runs it as a handler. */
 export function kindOfCall(
   { kind }: { readonly kind: UserCodeKind },
