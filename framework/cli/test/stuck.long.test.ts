@@ -2,6 +2,9 @@ import { pathToFileURL } from "node:url"
 import { stuckCallsOf } from "@lockstep/operator/readers"
 import { type ActorClass, connect } from "lockstep"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
+import { describeGroup, type GroupDescriptor, openConnection } from "@lockstep/nats"
+import { GroupName } from "@lockstep/core"
+import { ask, LIFT } from "@lockstep/runtime"
 import { operatorConnectionOptionsOf } from "../src/keys/operator.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { Deployed } from "./deployed.ts"
@@ -71,6 +74,20 @@ describe("a signed group under a supervisor", () => {
       code: 3,
       stderr: expect.stringContaining("so skipping it could stop the group"),
     })
+  }, 240_000)
+
+  it("lets a replica lift a quarantine of its own only with the operator's signature", async () => {
+    const options = operatorConnectionOptionsOf(readManifest(bank.project.path("lockstep.yaml")))
+    await using connection = await openConnection({ ...options, name: "operator" })
+    const descriptor = await describeGroup(connection, GroupName("bank"))
+    const lift = (known: GroupDescriptor) =>
+      ask(LIFT, { connection, group: "bank", descriptor: known }, undefined, {
+        replicas: ["r0"],
+        timeoutMs: POLL.timeout,
+      })
+    expect([...(await lift(descriptor))]).toEqual([["r0", true]])
+    const { authority: _, ...unsigned } = descriptor
+    expect([...(await lift(unsigned))]).toEqual([["r0", false]])
   }, 240_000)
 
   it("names the call on which a stopped voter prevents a verdict, and lets the operator skip it", async () => {

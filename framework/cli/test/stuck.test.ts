@@ -2,7 +2,7 @@ import { describeQuarantines, type GroupOverview, stuckNoticesOf } from "@lockst
 import { primaryBackup, stateMachine } from "lockstep"
 import { describe, expect, it } from "vitest"
 import { renderOverview } from "../../console/src/views/overview.ts"
-import { checkLiftMode, checkSkip, checkSkipMode } from "../src/skip/decision.ts"
+import { checkSkip, checkSkipMode } from "../src/skip/decision.ts"
 import { assessHealth } from "../../operator/src/readers/status/health.ts"
 import { formatDoctorCheckResult, toDoctorCheckResult } from "../src/doctor/finding.ts"
 import { checkReplicaHealth } from "../src/doctor/replicas.ts"
@@ -63,7 +63,6 @@ describe("lockstep skip", () => {
   it("refuses in other modes", () => {
     const group = { group: "bank", mode: primaryBackup({ replication: "synchronous" }) }
     expect(() => checkSkipMode(group)).toThrow("only a state machine")
-    expect(() => checkLiftMode(group)).toThrow("ends by itself or with a new build")
   })
 
   it("accepts only a whole position with its partition", () => {
@@ -104,13 +103,6 @@ describe("lockstep status and doctor", () => {
       groupOf({ quarantine: [{ ...METHOD, strikes: 2, untilMs: undefined }] }),
     )
     expect(notice?.found).toContain("all actors of the class on r0 for a period that has not begun")
-  })
-
-  it("suggest --lift only for a state machine", () => {
-    const { replicas } = groupOf({ quarantine: [METHOD] })
-    expect(describeQuarantines({ replicas })[0]?.remedy).toContain("--lift")
-    for (const { mode } of replicas) Object.assign(mode, { decides: "primary" })
-    expect(describeQuarantines({ replicas })[0]?.remedy).toMatch(/by itself or with a new build$/)
   })
 
   it("print no character of a key or stack that a terminal obeys", () => {

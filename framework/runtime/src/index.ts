@@ -14,6 +14,7 @@ export {
   type CurrentPrimaryReport,
   type GroupPlace,
   HAND_OVER,
+  LIFT,
   OFFER,
   OUTBOX,
   STATUS,

@@ -4,7 +4,7 @@ import { parseEnv } from "node:util"
 import { decodeTextFile } from "@lockstep/replica-service/text"
 
 /** Settings of a real group, which must not affect the development group. */
-const GROUP_SETTING = /^LOCKSTEP_(?!CACHE_DIR|NATS_|DETERMINISM|TRACE_KEYS)/i
+const GROUP_SETTING = /^LOCKSTEP_(?!CACHE_DIR|NATS_|DETERMINISM|TRACE_KEYS|WATCHDOG_)/i
 
 export function removeGroupSettings(env: NodeJS.ProcessEnv): void {
   for (const name of Object.keys(env)) if (GROUP_SETTING.test(name)) Reflect.deleteProperty(env, name)

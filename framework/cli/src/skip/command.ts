@@ -1,11 +1,12 @@
 import { Command, Flag } from "effect/cli"
-import { optionalFlag, timeoutFlag } from "../flags.ts"
-import { manifestFlag, toCommandHandler } from "../subcommand.ts"
+import { optionalFlag, timeoutFlag, addressFlags } from "../flags.ts"
+import { toCommandHandler } from "../subcommand.ts"
 
 export const skipCommand = Command.make(
   "skip",
   {
-    manifest: manifestFlag,
+    manifest: addressFlags.manifest,
+    servers: optionalFlag("servers", "Connect to this URL without a manifest or a key"),
     group: optionalFlag("group", "Only this group (default: all groups of the project)"),
     partition: Flag.Int("partition").pipe(
       Flag.withDescription("The partition of the call"),

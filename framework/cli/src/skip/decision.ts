@@ -1,5 +1,5 @@
 import { GroupName, Partition } from "@lockstep/core"
-import { checkSigningKey, type Connection, describeGroup } from "@lockstep/nats"
+import { checkSigningKey, type Connection, describeGroup, type GroupDescriptor } from "@lockstep/nats"
 import {
   encodeLift,
   encodeSkip,
@@ -7,7 +7,7 @@ import {
   formatExecution,
   type ReplicationMode,
 } from "@lockstep/replication"
-import { replicaSupports } from "@lockstep/runtime"
+import { replicaSupports, ask, type GroupPlace, LIFT } from "@lockstep/runtime"
 import { appendAsOperator, readCertificates } from "@lockstep/operator"
 import { collectGroupStatus, type GroupStatusSnapshot } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
@@ -58,17 +58,36 @@ export async function skipCall(
   return survey.silent
 }
 
-/** Ends the quarantine of all methods in all partitions. Rejects with a `Failure` or LogUnavailable. */
+/**
+ * Ends the quarantine of all methods in all partitions: through the log in a state machine, and otherwise at each
+ * replica. Rejects with a `Failure` or LogUnavailable. It is safe to call again.
+ */
 export async function liftQuarantine(
   connection: Connection,
   { group, mode, survey }: GroupInMode & { readonly survey: GroupStatusSnapshot },
 ): Promise<void> {
-  checkLiftMode({ group, mode })
-  checkVersions(survey)
   const descriptor = await describeGroup(connection, GroupName(group))
   checkSigningKey(connection.key, descriptor, "operator")
+  if (mode.traits.executes !== "all") return liftAtReplicas({ connection, group, descriptor }, survey)
+  checkVersions(survey)
   for (let index = 0; index < descriptor.partitions; index++)
     await appendAsOperator(connection, { group: descriptor.group, partition: Partition(index) }, encodeLift())
+}
+
+async function liftAtReplicas(
+  place: GroupPlace & { readonly descriptor: GroupDescriptor },
+  { replicas: reports, silent }: GroupStatusSnapshot,
+): Promise<void> {
+  // A replica of an earlier version has no quarantine, and would not answer.
+  const replicas = reports.filter((one) => replicaSupports(one, "StuckCalls")).map(({ replica }) => replica)
+  const answers = await ask(LIFT, place, undefined, { replicas, timeoutMs: ANSWER_TIMEOUT_MS })
+  const left = [...replicas.filter((name) => answers.get(name) !== true), ...silent]
+  if (left.length > 0)
+    throw new Failure(
+      "unfinished",
+      `group ${place.group} has no confirmation from ${left.join(", ")}, where a quarantine may remain. Any other replica has lifted its own.`,
+      "start the replicas (lockstep status), then run the same command again",
+    )
 }
 
 /** Throws a `Failure` unless the group is a state machine. */
@@ -77,15 +96,6 @@ export function checkSkipMode({ group, mode }: GroupInMode): void {
     throw refusal(
       `group ${group} runs the mode ${mode.kind}, and only a state machine has calls to skip`,
       "lockstep status lists the methods whose calls were stuck",
-    )
-}
-
-/** Throws a `Failure` unless the group is a state machine. */
-export function checkLiftMode({ group, mode }: GroupInMode): void {
-  if (mode.traits.executes !== "all")
-    throw refusal(
-      `group ${group} runs the mode ${mode.kind}, whose quarantine cannot be lifted: it ends by itself or with a new build`,
-      "lockstep status shows when the quarantine ends",
     )
 }
 

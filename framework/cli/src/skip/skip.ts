@@ -1,4 +1,3 @@
-import { UnknownGroup } from "@lockstep/nats"
 import {
   describeQuarantines,
   describeStuckCall,
@@ -8,14 +7,15 @@ import {
 } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import { formatExecution, isSameExecution } from "@lockstep/replication"
-import { Deployment } from "../deployment/deployment.ts"
-import { describeMissingGroup } from "../deployment/missing-group.ts"
+import { waitUntilClear } from "../deployment/deployment.ts"
 import { selectNames } from "../deployment/replica-selection.ts"
 import { printEscaped } from "../terminal.ts"
-import { checkLiftMode, checkSkipMode, liftQuarantine, skipCall, type SkipTarget } from "./decision.ts"
+import { checkSkipMode, liftQuarantine, skipCall, type SkipTarget } from "./decision.ts"
+import { type ReachedGroup, reachGroups } from "./groups.ts"
 
 interface SkipOptions {
-  readonly manifest: string
+  readonly manifest: string | undefined
+  readonly servers: string | undefined
   readonly group: string | undefined
   readonly partition: number | undefined
   readonly at: string | undefined
@@ -26,7 +26,7 @@ interface SkipOptions {
 
 /** A call to skip, with the lines that describe it. */
 interface Choice {
-  readonly deployment: Deployment
+  readonly reached: ReachedGroup
   readonly target: SkipTarget
   readonly lines: ReadonlyArray<string>
 }
@@ -34,22 +34,20 @@ interface Choice {
 /** Runs `lockstep skip`. */
 export async function skip(options: SkipOptions): Promise<void> {
   const named = namedTargetOf(options)
-  await using all = await Deployment.openAll(
-    await Deployment.readProject(options.manifest),
-    options.timeoutMs,
-  )
+  await using all = await reachGroups(options)
   const names = selectNames(
     "--group",
     options.group === undefined ? [] : [options.group],
-    all.map(({ manifest }) => manifest.group),
+    all.map(({ group }) => group),
   )
-  const selected = all.filter(({ manifest }) => names.includes(manifest.group))
-  const machines = selected.filter(({ classes }) => classes.mode.traits.executes === "all")
-  if (machines.length === 0)
-    for (const { manifest, classes } of selected)
-      (options.lift ? checkLiftMode : checkSkipMode)({ group: manifest.group, mode: classes.mode })
-  if (options.lift) for (const deployment of machines) await lift(deployment)
-  else await carryOut(await choose(machines, named, options.partition), options.acceptRisk)
+  const selected = all.filter(({ group }) => names.includes(group))
+  if (options.lift) {
+    for (const reached of selected) await lift(reached, options)
+    return
+  }
+  const machines = selected.filter(({ mode }) => mode.traits.executes === "all")
+  if (machines.length === 0) for (const reached of selected) checkSkipMode(reached)
+  await carryOut(await choose(machines, named, options.partition), options)
 }
 
 /** Checks the flags, and returns the call that they name, if any. */
@@ -72,29 +70,29 @@ export function namedTargetOf({
 }
 
 async function choose(
-  deployments: ReadonlyArray<Deployment>,
+  groups: ReadonlyArray<ReachedGroup>,
   named: SkipTarget | undefined,
   partition: number | undefined,
 ): Promise<Choice> {
-  if (named !== undefined && deployments.length > 1)
+  if (named !== undefined && groups.length > 1)
     throw new Failure("usage", "the project has several state machine groups.", "add --group to --at")
   const choices: Array<Choice> = []
-  for (const deployment of deployments) {
-    const { group } = deployment.manifest
-    const calls = stuckCallsOf(await surveyOf(deployment)).filter(
+  for (const reached of groups) {
+    const { group } = reached
+    const calls = stuckCallsOf(await reached.survey()).filter(
       (call) => call.partition === (partition ?? call.partition) && isSameExecution(call, named ?? call),
     )
     for (const target of calls) {
       const { found, stack } = describeStuckCall(target)
       choices.push({
-        deployment,
+        reached,
         target,
         lines: [`${group}: ${found}`, ...stack.map((frame) => `    ${frame}`)],
       })
     }
     if (named !== undefined && calls.length === 0) {
       const line = `${group}: no replica reports the call ${nameOf(named)}, so compare it with the stuck event`
-      choices.push({ deployment, target: named, lines: [line] })
+      choices.push({ reached, target: named, lines: [line] })
     }
   }
   for (const { lines } of choices) printEscaped(...lines)
@@ -109,15 +107,14 @@ async function choose(
     throw new Failure(
       "refused",
       "the replicas report several stuck calls. Nothing was changed.",
-      `name one, for example with --group ${choice.deployment.manifest.group} ${flagsOfTarget(choice.target)}`,
+      `name one, for example with --group ${choice.reached.group} ${flagsOfTarget(choice.target)}`,
     )
   return choice
 }
 
-async function carryOut({ deployment, target }: Choice, acceptRisk: boolean): Promise<void> {
-  const { connection, manifest, classes } = deployment
-  const { group } = manifest
-  const silent = await skipCall(connection, { group, mode: classes.mode, target, dryRun: !acceptRisk })
+async function carryOut({ reached, target }: Choice, { acceptRisk, timeoutMs }: SkipOptions): Promise<void> {
+  const { connection, group, mode } = reached
+  const silent = await skipCall(connection, { group, mode, target, dryRun: !acceptRisk })
   printEscaped(
     "Risk: if a replica finished this call before a restart, a caller may have received results that will now change.",
     ...silent.map((name) => `Risk: ${name} does not respond, so it may have finished the call.`),
@@ -128,7 +125,7 @@ async function carryOut({ deployment, target }: Choice, acceptRisk: boolean): Pr
       "skipping a call cannot be undone, and needs --accept-risk. Nothing was changed.",
       `to skip the call, repeat the command with ${flagsOfTarget(target)} --accept-risk; ${SLOW_CALL_ADVICE}`,
     )
-  await awaitReplicas(deployment, (survey) =>
+  await awaitReplicas(reached, timeoutMs, (survey) =>
     stuckCallsOf(survey)
       .filter((call) => call.partition === target.partition && isSameExecution(call, target))
       .map(({ replicas }) => `the call is still stuck on ${replicas.join(", ")}`),
@@ -136,14 +133,21 @@ async function carryOut({ deployment, target }: Choice, acceptRisk: boolean): Pr
   printEscaped(`${group}: the log now skips the call ${nameOf(target)}`)
 }
 
-async function lift(deployment: Deployment): Promise<void> {
-  const { connection, manifest, classes } = deployment
-  const { group } = manifest
-  const survey = await surveyOf(deployment)
-  await liftQuarantine(connection, { group, mode: classes.mode, survey })
-  const ends = (await surveyOf(deployment)).logs.map(({ lastSeq }) => lastSeq)
+async function lift(reached: ReachedGroup, { timeoutMs }: SkipOptions): Promise<void> {
+  const { connection, group, mode } = reached
+  const survey = await reached.survey()
+  await liftQuarantine(connection, { group, mode, survey })
+  if (mode.traits.executes === "all") await awaitLift(reached, timeoutMs)
+  const lifted = describeQuarantines(survey)
+  printEscaped(
+    `${group}: ${lifted.length > 0 ? "lifted the quarantine" : "no replica reported a quarantine"}`,
+  )
+}
+
+async function awaitLift(reached: ReachedGroup, timeoutMs: number): Promise<void> {
+  const ends = (await reached.survey()).logs.map(({ lastSeq }) => lastSeq)
   // A method may enter a new quarantine at once, so the replicas' positions show whether they have lifted the old one.
-  await awaitReplicas(deployment, ({ replicas }) =>
+  await awaitReplicas(reached, timeoutMs, ({ replicas }) =>
     replicas.flatMap(({ replica, partitions }) =>
       partitions
         .filter(
@@ -153,33 +157,20 @@ async function lift(deployment: Deployment): Promise<void> {
         .map(({ partition }) => `${replica} has not reached it in partition ${partition}`),
     ),
   )
-  const lifted = describeQuarantines(survey)
-  printEscaped(
-    `${group}: ${lifted.length > 0 ? "lifted the quarantine" : "no replica reported a quarantine"}`,
-  )
 }
 
 async function awaitReplicas(
-  deployment: Deployment,
+  reached: ReachedGroup,
+  timeoutMs: number,
   obstaclesIn: (survey: GroupStatusSnapshot) => ReadonlyArray<string>,
 ): Promise<void> {
-  const obstacles = await deployment.waitFor(obstaclesIn)
+  const obstacles = await waitUntilClear(() => reached.survey().then(obstaclesIn), timeoutMs)
   if (obstacles !== undefined)
     throw new Failure(
       "unfinished",
       `the operator's entry is in the log, but ${obstacles}.`,
       "lockstep status",
     )
-}
-
-async function surveyOf(deployment: Deployment): Promise<GroupStatusSnapshot> {
-  try {
-    return await deployment.survey()
-  } catch (cause) {
-    if (!(cause instanceof UnknownGroup)) throw cause
-    const { message, next } = describeMissingGroup(deployment.manifest)
-    throw new Failure("failed", message, next)
-  }
 }
 
 function nameOf(target: SkipTarget): string {

@@ -17,6 +17,7 @@ import {
   hostWithClockOffsets,
   MessagingNotices,
   providersOf,
+  type WatchdogSettings,
 } from "@lockstep/runtime"
 
 /** Options for {@link develop} and {@link developSites}. */
@@ -34,6 +35,11 @@ export interface DevelopOptions {
   readonly replicas?: number
   /** Number of partitions in each group. Not available for `developSites`. Default: 1. */
   readonly partitions?: number
+  /**
+   * The limit for code that never ends, and the reaction to it. With `endsProcess`, such code ends this process, so a
+   * test fails instead of hanging. Default: a report after 5 s of CPU time.
+   */
+  readonly watchdog?: WatchdogSettings
   /**
    * Receives the events of all replicas. The default listener writes to stderr: `context.log`, warnings about a class's
    * replication mode, dead letters, stalled channels, failed effects, and unexpected errors thrown by actors. It prints those
@@ -130,6 +136,7 @@ export async function develop(
             replica,
             environment: "development",
             accept: ["unverified-callers"],
+            watchdog: options.watchdog ?? {},
             create: { replicas: names, partitions: options.partitions ?? 1 },
             onEvent: (event) => onEvent({ ...event, replica }),
           },
@@ -183,6 +190,7 @@ export async function developSites(
     group = "main",
     replicas: count = 3,
     onEvent: listener,
+    watchdog = {},
     ...replaced
   }: Omit<DevelopOptions, "partitions"> = {},
 ): Promise<DevelopedSites> {
@@ -205,6 +213,7 @@ export async function developSites(
           replica,
           environment: "development",
           accept: ["unverified-callers"],
+          watchdog,
           create: { replicas },
         } as const
         const running = await host({ ...options, onEvent: onReplicaEvent })

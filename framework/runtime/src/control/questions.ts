@@ -128,13 +128,8 @@ export const ACTIVITY: Question<
   ActivityQuery & { readonly proof: string }
 > = {
   ...STATUS_SUBJECTS,
-  encodeRequest({ activity }, { id }, { connection, descriptor }) {
-    const signer = descriptor && messageSignerForLog(connection.key, logIdentityOf(descriptor, Partition(0)))
-    const signed = signer?.signPacket(PROOF_SUBJECT, Buffer.from(id))
-    return padded(
-      JSON.stringify({ query: id, activity, proof: signed && Buffer.from(signed).toString("base64") }),
-    )
-  },
+  encodeRequest: ({ activity }, { id }, place) =>
+    padded(JSON.stringify({ query: id, activity, proof: operatorProofOf(id, place) })),
   decodeRequest(bytes) {
     const { query: id, activity, proof } = decodeJson(bytes)
     if (typeof id !== "string" || typeof activity !== "object" || activity === null) return undefined
@@ -155,7 +150,17 @@ export const ACTIVITY: Question<
 /** No message has this subject, so a proof is valid for nothing else. */
 const PROOF_SUBJECT = "activity"
 
-/** Whether the operator has signed the id of an {@link ACTIVITY} request. True in a group without signatures. */
+/** Signs a request's id or claim. Returns undefined in a group without signatures. */
+function operatorProofOf(
+  claim: string,
+  { connection, descriptor }: GroupPlace & { readonly descriptor: GroupDescriptor | undefined },
+): string | undefined {
+  const signer = descriptor && messageSignerForLog(connection.key, logIdentityOf(descriptor, Partition(0)))
+  const signed = signer?.signPacket(PROOF_SUBJECT, Buffer.from(claim))
+  return signed && Buffer.from(signed).toString("base64")
+}
+
+/** Whether the operator has signed the id of an {@link ACTIVITY} request, or the claim of a {@link LIFT}. True in a group without signatures. */
 export function isOperatorProof(proof: string, id: string, group: GroupDescriptor): boolean {
   const verifier = signatureVerifierForLog(logIdentityOf(group, Partition(0)))
   if (verifier === undefined) return true
@@ -221,6 +226,37 @@ export const OFFER: Question<GroupPlace, OfferRequest, Offer> = {
   requestsPerSecond: Infinity,
   resendMs: 100,
   isDroppable: false,
+}
+
+/**
+ * Tells a replica that executes calls alone to end its quarantine. The answer says whether the replica has accepted
+ * the operator's signature. The subjects are those of {@link OFFER}, whose decoders ignore these bytes.
+ */
+export const LIFT: Question<
+  GroupPlace & { readonly descriptor: GroupDescriptor },
+  undefined,
+  boolean,
+  string
+> = {
+  ...OFFER,
+  encodeRequest: (_, route, place) =>
+    encodeJson({ lift: route.id, proof: operatorProofOf(liftClaimOf(route), place) }),
+  decodeRequest(bytes) {
+    const { lift: id, proof } = decodeJson(bytes)
+    return typeof id === "string" ? { id, request: typeof proof === "string" ? proof : "" } : undefined
+  },
+  encodeAnswer: (isLifted, id) => encodeJson({ lift: id, isLifted }),
+  decodeAnswer(bytes, id) {
+    const { lift, isLifted } = decodeJson(bytes)
+    return lift === id ? isLifted === true : undefined
+  },
+  failureOf: () => false,
+  requestsPerSecond: 50,
+}
+
+/** Returns the text that the operator signs for a {@link LIFT}, so that the proof is valid for no other request. */
+export function liftClaimOf({ replica, id }: Route): string {
+  return `lift ${replica} ${id}`
 }
 
 /** The reply to an {@link INSPECTION}. The asker validates `answer`. */

@@ -174,7 +174,7 @@ async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promi
     backups = new RunningState(all, replicaHosts, (detail) => {
       void drain().then(() => notifyListener(options.onEvent, { event: "retired", detail }))
     })
-    serveStatusRequests(connection, running)
+    serveStatusRequests(connection, running, replicaHosts)
     return running
   } catch (cause) {
     await drain()

@@ -224,6 +224,11 @@ export class ReplicaHost {
     this.#step({ _tag: "HandOver", to })
   }
 
+  /** Ends the quarantine of this replica's executor. A state machine's quarantine is in the log instead. */
+  lift(): void {
+    this.#parts.watch.lift()
+  }
+
   /**
    * Passes the current roster, which was read from the NATS stream's metadata, to the protocol. Needed in
    * modes whose replicas do not read the log.

@@ -9,7 +9,7 @@ import { validatedReplicationModeOf } from "../classes/hosting.ts"
 import { type LogStatus, partitionReportOf, type ReplicaReport } from "../reports/replica-report.ts"
 import { answerOutboxQuery } from "../reports/outbox-query.ts"
 import { classShapeOf } from "../classes/class-shape.ts"
-import { OUTBOX, STATUS } from "../control/questions.ts"
+import { OUTBOX, STATUS, isOperatorProof, LIFT, liftClaimOf } from "../control/questions.ts"
 import { serve } from "../control/serve.ts"
 
 interface Reporter {
@@ -23,11 +23,24 @@ interface Reporter {
   report(): ReplicaReport
 }
 
-/** Answers operators' questions about this replica's status and outboxes, until the connection closes. */
-export function serveStatusRequests(connection: Connection, host: Reporter): void {
+/**
+ * Answers operators' questions about this replica's status and outboxes, and their requests to lift its quarantine,
+ * until the connection closes.
+ */
+export function serveStatusRequests(
+  connection: Connection,
+  host: Reporter,
+  partitions: ReadonlyArray<{ lift(): void }>,
+): void {
   const place = { connection, group: host.group.group, replica: host.replica }
   serve(STATUS, place, () => host.report())
   serve(OUTBOX, place, (query) => answerOutboxQuery(query, host.status))
+  // A rejection, as from a full disk, becomes a negative answer.
+  serve(LIFT, { ...place, descriptor: host.group }, async (proof, route) => {
+    if (!isOperatorProof(proof, liftClaimOf(route), host.group)) return false
+    for (const partition of partitions) partition.lift()
+    return true
+  })
 }
 
 export function replicaReportOf(

@@ -236,6 +236,10 @@ export const EVENTS = {
   noQuorum: "lockstep.no_quorum",
   /** Logged, in the call's trace, for each line of `context.log`. */
   actorLog: "lockstep.actor.log",
+  /** Logged at ERROR when user code exceeds the watchdog's limit. A process that ends cannot export the record. */
+  stuck: "lockstep.call.stuck",
+  /** Logged at ERROR when the group has skipped the call at which the replica was stuck. */
+  skipped: "lockstep.call.skipped",
   /** Logged at WARN when a message is refused, or its handler throws. */
   deadLetter: "lockstep.message.dead_letter",
   /** Logged at WARN when a channel has made no progress for 30 s. */

@@ -17,6 +17,7 @@ import {
   OPERATOR_DESCRIPTION,
   OUTBOX,
   STATUS,
+  LIFT,
 } from "../../src/control/questions.ts"
 import { serve } from "../../src/control/serve.ts"
 
@@ -70,6 +71,7 @@ const SENDERS = {
   operatorDescription: () =>
     ask({ ...OPERATOR_DESCRIPTION, createId: () => CLIENT }, place, { known: "" }, asked),
   offer: () => ask(OFFER, place, { _tag: "Compact", partition, seq: 9 }, asked),
+  lift: () => ask(LIFT, { ...place, descriptor }, undefined, asked),
   inspection: () =>
     ask(INSPECTION, { connection, group: descriptor, partition }, { _tag: "Evidence", seq: 5 }, asked),
   handOver: () => ask(HAND_OVER, { ...place, partition }, r0, asked),
@@ -86,6 +88,7 @@ it.each([
   ["description", "ask.shop.api.r0", `describe ${CLIENT} 0f`.padEnd(65)],
   ["operatorDescription", "status.shop", `describe ${CLIENT}`.padEnd(65)],
   ["offer", "transfer.shop.offer.r0.gate", `{"id":"${ID}","_tag":"Compact","partition":0,"seq":9}`],
+  ["lift", "transfer.shop.offer.r0.gate", `{"lift":"${ID}"}`],
   [
     "inspection",
     "transfer.shop.inspect-0.r0.gate",

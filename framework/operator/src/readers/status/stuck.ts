@@ -65,12 +65,11 @@ export function describeStuckCall(call: StuckCall): StuckNotice {
 
 /** Describes each method in quarantine once for each partition, with the latest end that a replica reports. */
 export function describeQuarantines({ replicas }: Reports): ReadonlyArray<StuckNotice> {
-  const all = replicas.flatMap(({ replica, mode, partitions }) =>
+  const all = replicas.flatMap(({ replica, partitions }) =>
     partitions.flatMap(({ partition, quarantine = [] }) =>
       quarantine.map((method) => ({
         ...method,
         replica,
-        canLift: mode.decides === "votes",
         subject: `in partition ${partition}, ${method.type}.${method.member} is in quarantine for ${scopeOf(method)}`,
       })),
     ),
@@ -82,10 +81,10 @@ export function describeQuarantines({ replicas }: Reports): ReadonlyArray<StuckN
       const until = Number.isNaN(end.getTime())
         ? "for a period that has not begun"
         : `until ${end.toISOString()}`
-      const lift = same.some(({ canLift }) => canLift) ? "; lockstep skip --lift ends it now" : ""
       return {
         found: `${subject} on ${same.map(({ replica }) => replica).join(", ")} ${until}, because a call was stuck`,
-        remedy: `correct the method; the quarantine ends by itself or with a new build${lift}`,
+        remedy:
+          "correct the method; the quarantine ends by itself or with a new build; lockstep skip --lift ends it now",
         stack: framesOf(same.find(({ stack }) => stack)?.stack),
       }
     },

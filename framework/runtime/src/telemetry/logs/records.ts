@@ -268,6 +268,17 @@ function recordOf(event: HostEvent): LogRecordFields | undefined {
         body: "This replica's results count towards the quorum again, because enough other replicas have confirmed that its rebuilt state matches their own",
         attributes: {},
       }
+    case "stuck":
+    case "skipped": {
+      const { target, cause, seq } = event
+      const skipped = `The group has skipped a call of ${target}, which exceeded the limit of ${cause}. Correct the method`
+      return {
+        eventName: EVENTS[event.event],
+        severityNumber: ERROR,
+        body: event.event === "stuck" ? event.error : skipped,
+        attributes: { [ATTRIBUTES.reason]: cause, ...(seq !== undefined && { [ATTRIBUTES.logSeq]: seq }) },
+      }
+    }
     case "log-suspect":
     case "halted":
       return {

@@ -1,0 +1,60 @@
+import { type Connection, openConnection, UnknownGroup } from "@lockstep/nats"
+import { collectGroupStatus, type GroupStatusSnapshot } from "@lockstep/operator/readers"
+import { Failure } from "@lockstep/operator/text"
+import { modeFromRules, type ReplicationMode } from "@lockstep/replication"
+import { type Address, resolveAddress } from "../deployment/address.ts"
+import { Deployment } from "../deployment/deployment.ts"
+import { describeMissingGroup } from "../deployment/missing-group.ts"
+import { checkDescribed, withProject } from "../deployment/running-project.ts"
+
+/** A group of a deployment or of `lockstep dev`, with the operator's connection to it. */
+export interface ReachedGroup {
+  readonly connection: Connection
+  readonly group: string
+  readonly mode: ReplicationMode
+  survey(): Promise<GroupStatusSnapshot>
+}
+
+/** The groups of a project. They share one connection, which disposal closes. */
+type ReachedGroups = ReadonlyArray<ReachedGroup> & AsyncDisposable
+
+/** Connects to the project that the flags select, as `resolveAddress` does. Rejects with a `Failure`. */
+export async function reachGroups(flags: {
+  readonly manifest: string | undefined
+  readonly servers: string | undefined
+  readonly timeoutMs: number
+}): Promise<ReachedGroups> {
+  const unused = { group: undefined, keyFile: undefined, caFile: undefined }
+  const address = resolveAddress({ ...flags, ...unused }, "operator")
+  if (address.manifest === undefined) return reachUnlisted(address)
+  const project = await Deployment.readProject(flags.manifest ?? "lockstep.yaml")
+  const all = await Deployment.openAll(project, flags.timeoutMs)
+  const groups = all.map((deployment) => {
+    const { connection, manifest, classes } = deployment
+    const survey = (): Promise<GroupStatusSnapshot> =>
+      deployment.survey().catch((cause: unknown) => {
+        if (!(cause instanceof UnknownGroup)) throw cause
+        const { message, next } = describeMissingGroup(manifest)
+        throw new Failure("failed", message, next)
+      })
+    return { connection, group: manifest.group, mode: classes.mode, survey }
+  })
+  return Object.assign(groups, { [Symbol.asyncDispose]: () => all[Symbol.asyncDispose]() })
+}
+
+/** Without a manifest, only the replicas know the modes of their classes. */
+async function reachUnlisted(address: Address): Promise<ReachedGroups> {
+  const classes = await withProject(address, async (client) => {
+    checkDescribed(client)
+    return client.api.classes
+  })
+  const connection = await openConnection({ ...address.options, name: "lockstep-operator" })
+  const groups = [...new Set(classes.map(({ group }) => group))].toSorted().flatMap((group) => {
+    const modes = classes.flatMap((one) => (one.group === group ? (modeFromRules(one.mode) ?? []) : []))
+    const [mode] = modes.toSorted((a, b) => b.quorum - a.quorum)
+    return mode === undefined
+      ? []
+      : [{ connection, group, mode, survey: () => collectGroupStatus(connection, { group }) }]
+  })
+  return Object.assign(groups, { [Symbol.asyncDispose]: () => connection.close() })
+}
