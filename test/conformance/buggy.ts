@@ -16,7 +16,7 @@ import {
 } from "lockstep"
 import { z } from "zod"
 
-/** Set only in a replica's process. */
+/** These variables are set only in a replica's process. */
 const { BUGGY_MODE, BUGGY_VERSION } = process.env
 
 export const MISTAKES = {
@@ -40,7 +40,7 @@ export type Mistake = keyof typeof MISTAKES
 
 const PAGE = Array.from({ length: 50_000 }, () => 0)
 
-/** Each mode with a single replica, so that a restart is cheap and a retry meets the same quarantine. */
+/** Each mode has a single replica, so that a restart is cheap and a retry meets the same quarantine. */
 export const LONE_MODES = {
   stateMachine: stateMachine({ faults: 0, faultModel: "crash" }),
   primaryBackup: primaryBackup({

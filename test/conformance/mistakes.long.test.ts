@@ -31,7 +31,7 @@ const run = {
 }
 const refused = (error: object) => ({ ...call, recurses: error, throws: error })
 
-/** What a mistake costs: the call's error, the message's dead letter, or the run's status. */
+/** Each cell holds the expected result of one mistake: a call's error, a message's dead letter, or a run's status. */
 const TABLE = {
   command: { ...call, rejects: SERVED },
   query: { ...call, rejects: SERVED },
@@ -170,7 +170,7 @@ class Rig {
       const one = this.actor(mistake, kind, client)
       return errorOf(kind === "migration" ? one.add() : kind === "schema" ? one.schema(1) : one[kind]())
     }
-    // A lone executor takes a command's outcome with it, so only the retry gets a definite answer.
+    // Outside a state machine, the process ends before it answers, so only the retry gets a definite result.
     if (cost === STUCK && this.mode.traits.executes !== "all" && kind !== "query") {
       const [first, events] = [await this.#group.connect(), this.listen()]
       const lost = make(first)

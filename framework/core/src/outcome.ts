@@ -216,7 +216,8 @@ export function markOutcomeRolledBack(writer: ByteWriter, start: number): void {
  * Converts the outcome that was last written to `writer`, at offset `start`, into a format that `client` can
  * read.
  *
- * Only current clients get the mark of `markErrorAsMeant`. Nothing else changes for outcome format 2. An older client reads only format 1. For such a
+ * The function removes the mark of `markErrorAsMeant` unless the client reads it. It changes nothing else for a
+ * client that supports outcome format 2. An older client reads only format 1. For such a
  * client, the function removes the marker that says a failed command was rolled back, and replaces a
  * `Forbidden` refusal with `InvalidArgument`.
  */

@@ -160,7 +160,10 @@ function operatorProofOf(
   return signed && Buffer.from(signed).toString("base64")
 }
 
-/** Whether the operator has signed the id of an {@link ACTIVITY} request, or the claim of a {@link LIFT}. True in a group without signatures. */
+/**
+ * Returns whether the operator has signed the id of an {@link ACTIVITY} request, or the claim of a {@link LIFT}. The
+ * result is always true in a group without signatures.
+ */
 export function isOperatorProof(proof: string, id: string, group: GroupDescriptor): boolean {
   const verifier = signatureVerifierForLog(logIdentityOf(group, Partition(0)))
   if (verifier === undefined) return true

@@ -30,7 +30,7 @@ export function runStatusOf(run: Run, group: string): RunStatus {
   return { ...status, endedMs: run.dueMs ?? 0, waitsFor: [], ...outcome }
 }
 
-/** Has `isDefect` only where the code could mean a defect, and the run's rules tell whether it does. */
+/** The result has `isDefect` only if Lockstep uses the code for a defect, and the run's rules record who threw it. */
 function errorOf(run: Run, error: ActorError): NonNullable<RunStatus["error"]> {
   const { code, data } = error
   const isKnown = isDefect(code) && rulesOfHistory(eventsOf(run.history)).separatesErrorCodes
