@@ -98,8 +98,20 @@ export const determinismGuard = {
     }
   },
 
-  /** Runs code with the guard suspended. */
-  suspended: unguarded,
+  /** Runs code with the guard suspended, whichever copy of the framework has entered it. */
+  suspended<Result>(run: () => Result): Result {
+    const commands = copies.map((exchange) => exchange(undefined))
+    try {
+      return run()
+    } finally {
+      for (const [i, command] of commands.entries()) copies[i]?.(command)
+    }
+  },
+
+  /** Stops guarding a command that will never return, whichever copy of the framework runs it. */
+  abandon(): void {
+    for (const exchange of copies) exchange(undefined)
+  },
 
   /** Runs code with the console muted, for replaying commands that have already logged their output. */
   withoutConsole(run: () => void): void {
@@ -221,6 +233,20 @@ let running: DescribeCommand | undefined
 /** Valid only while `running` is set. */
 let ambient: Ambient | undefined
 let violation: Nondeterminism | undefined
+
+/**
+ * One function for each copy of the framework, which replaces its running command and returns the previous one. A
+ * class's mode brings the engine of its own copy, so the host's watchdog may interrupt another copy's command.
+ */
+const COPIES = Symbol.for("lockstep/guards")
+const copies: Array<(next: DescribeCommand | undefined) => DescribeCommand | undefined> =
+  Reflect.get(globalThis, COPIES) ?? []
+Object.defineProperty(globalThis, COPIES, { value: copies, configurable: true })
+copies.push((next) => {
+  const previous = running
+  running = next
+  return previous
+})
 
 function refuse(call: string, remedy: string): never {
   const error = new Nondeterminism(call, running?.() ?? "a command", remedy)

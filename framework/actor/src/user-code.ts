@@ -57,7 +57,7 @@ export function runUserCode<Result, A = void, B = void, C = void>(
 /** Leaves the user code that V8 has terminated, which runs no `finally` block. */
 export function abandonUserCode(): void {
   shared.site = undefined
-  determinismGuard.leave()
+  determinismGuard.abandon()
 }
 
 /** The result of user code that has thrown, or has broken a rule of determinism. */

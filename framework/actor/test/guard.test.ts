@@ -257,6 +257,24 @@ describe("outside a command", () => {
   })
 })
 
+// A mode brings the engine of the package that the classes import, which need not be the one that hosts them.
+describe("the guard of another copy of the framework", async () => {
+  const path = "../src/guard.ts?copy"
+  const { determinismGuard: other } = await import(path)
+
+  it("is suspended with this one", () => {
+    const { value, violation } = during(() => [other.suspended(() => typeof hostname()), tolerated()])
+    expect([value, violation]).toEqual([["string", "os.hostname"], undefined])
+  })
+
+  it("is abandoned with this one", () => {
+    const { value } = during(() => [tolerated(), other.abandon(), tolerated()])
+    expect(value).toEqual(["os.hostname", undefined, undefined])
+  })
+
+  const tolerated = () => determinismGuard.tolerate(hostname).violation?.call
+})
+
 function during(run: () => unknown) {
   let value: unknown
   let thrown: unknown
