@@ -49,9 +49,9 @@ export const STUCK_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "finished-ends-the-watch",
     bug: "one voter's claim to have finished an execution lifts its limit for good",
-    file: VOTER,
-    find: "tally.finishersOf(record).length)",
-    replace: "tally.finishersOf(record).length > 0 ? Infinity : 0)",
+    file: `${FOLDER}/execution-gate.ts`,
+    find: "this.claimed.filter((one) => isSameExecution(one, this)).length",
+    replace: "includesExecution(this.claimed, this) ? Infinity : 0",
     seed: 14,
     seedsMax: 300,
     stuckCalls: true,

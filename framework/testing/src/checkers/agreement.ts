@@ -3,13 +3,18 @@ import type { ReplicaStatus } from "@lockstep/replication"
 /** Interval, in log positions, at which the checker compares the replicas' state digests. */
 const DIGEST_EVERY = 32
 
+interface ComparedState {
+  readonly seq: number
+  readonly isCheckpoint: boolean
+}
+
 /**
  * Checks that all non-faulty replicas agree at each log position. Compares their cumulative log hashes, lists
  * of voting replicas, state digests and checkpoints.
  */
 export class AgreementChecker {
   /** The disagreements found so far. Those about states have a position. */
-  readonly #found: Array<{ readonly detail: string; readonly seq?: number }> = []
+  readonly #found: Array<{ readonly detail: string; readonly state?: ComparedState }> = []
   readonly #chains = new Map<number, string>()
   /** The list of voting replicas in each membership epoch, as first reported by any replica. */
   readonly #voters = new Map<number, string>()
@@ -19,9 +24,11 @@ export class AgreementChecker {
   /** Latest checkpoint of each possibly faulty replica, by replica index. */
   readonly #suspects = new Map<number, { readonly seq: number; readonly state: string }>()
 
-  /** Describes the disagreements, except those about the states at positions for which `mayDiffer` is true. */
-  disagreements(mayDiffer: (seq: number) => boolean = () => false): ReadonlyArray<string> {
-    return this.#found.filter(({ seq }) => seq === undefined || !mayDiffer(seq)).map(({ detail }) => detail)
+  /** Describes the disagreements, except those about the states for which `mayDiffer` is true. */
+  disagreements(mayDiffer: (state: ComparedState) => boolean = () => false): ReadonlyArray<string> {
+    return this.#found
+      .filter(({ state }) => state === undefined || !mayDiffer(state))
+      .map(({ detail }) => detail)
   }
 
   /**
@@ -51,7 +58,10 @@ export class AgreementChecker {
     const known = this.#checkpoints.get(seq)
     if (known === undefined) this.#checkpoints.set(seq, state)
     else if (known !== state)
-      this.#found.push({ seq, detail: `the replicas' checkpoints differ at log position ${seq}` })
+      this.#found.push({
+        state: { seq, isCheckpoint: true },
+        detail: `the replicas' checkpoints differ at log position ${seq}`,
+      })
   }
 
   /**
@@ -86,6 +96,9 @@ export class AgreementChecker {
     const knownDigest = this.#digests.get(place)
     if (knownDigest === undefined) this.#digests.set(place, digest)
     else if (knownDigest !== digest)
-      this.#found.push({ seq, detail: `the replicas' states differ at log position ${seq}` })
+      this.#found.push({
+        state: { seq, isCheckpoint: false },
+        detail: `the replicas' states differ at log position ${seq}`,
+      })
   }
 }

@@ -18,6 +18,19 @@ import {
  */
 const ROSTER_REFRESH_TICKS = 8
 
+/** A roster, with a position at which it was in effect if that is known. */
+export interface KnownRoster {
+  readonly roster: Roster
+  readonly seq?: number | undefined
+}
+
+/** Whether a reader of the log from `firstSeq` would meet every roster between a known one and `next`. */
+export function leadsTo({ roster, seq }: KnownRoster, next: Roster, firstSeq: number): boolean {
+  return (
+    roster.epoch + 1 === next.epoch || (roster.epoch < next.epoch && seq !== undefined && seq + 1 >= firstSeq)
+  )
+}
+
 /**
  * Finds certified checkpoints by scanning the log without executing it. Each replica appends an attestation
  * with the digest of its checkpoint. A checkpoint is certified once f+1 replicas have attested the same
@@ -31,8 +44,12 @@ export class CheckpointCertificateScanner {
   /** Counts a checkpoint as durable once it has enough shards to be read. Undefined for whole copies. */
   readonly #readable: CheckpointAttestationTally | undefined
   #roster: Roster
-  /** The next roster, and the position at which it takes effect. */
+  /** A position at which the first roster was in effect. */
+  readonly #rosterSeq: number | undefined
+  /** The current roster, and the position at which it takes effect. */
   #next: { readonly roster: Roster; readonly since: number } | undefined
+  /** The holders of the checkpoint at `seq`, which was the latest certified one when the roster last changed. */
+  #former: { readonly voters: ReadonlyArray<ReplicaId>; readonly seq: number } = { voters: [], seq: 0 }
   /** Whether the known roster is outdated, because the log contains an attestation from a later epoch. */
   #isOutdated = false
   #outdatedTicks = 0
@@ -44,6 +61,7 @@ export class CheckpointCertificateScanner {
   constructor(options: {
     readonly from: number
     readonly roster: Roster
+    readonly rosterSeq?: number | undefined
     readonly quorum: CheckpointQuorum
     /** The number of shards that restore a checkpoint, if replicas store shards. */
     readonly dataShards?: number | undefined
@@ -51,6 +69,7 @@ export class CheckpointCertificateScanner {
     this.from = options.from
     this.#quorum = options.quorum
     this.#roster = options.roster
+    this.#rosterSeq = options.rosterSeq
     this.#stability = new CheckpointAttestationTally(options.quorum, options.roster.voters)
     const { quorum, dataShards: holders, roster } = options
     if (holders !== undefined)
@@ -80,9 +99,10 @@ export class CheckpointCertificateScanner {
     )
   }
 
-  /** Replicas that may have checkpoints: voters and standbys. */
+  /** Replicas that may have checkpoints: voters and standbys, and removed voters until their successors store one. */
   get holders(): ReadonlyArray<ReplicaId> {
-    return [...this.#roster.voters, ...this.#roster.standbys]
+    const former = (this.durable?.seq ?? 0) <= this.#former.seq ? this.#former.voters : []
+    return [...new Set([...this.#roster.voters, ...this.#roster.standbys, ...former])]
   }
 
   /**
@@ -90,16 +110,15 @@ export class CheckpointCertificateScanner {
    * membership, read from the stream's metadata because the log entry that introduced it may have been
    * truncated. `since` is the position of that log entry.
    *
-   * If the scanner knows the preceding roster, it keeps using the preceding roster for entries before
-   * `since`. The reason is that the old voters may have attested a checkpoint that the new voters do not have
-   * yet.
+   * If the scanner's roster leads to this one, it keeps using the earlier rosters for entries before `since`,
+   * because their voters may have attested a checkpoint that the new voters do not have yet.
    */
   attached(from: number, roster: Roster, since: number | undefined): void {
     this.from = from
     this.#next = undefined
     if (roster.epoch <= this.#roster.epoch) return
-    const isNext = roster.epoch === this.#roster.epoch + 1
-    if (isNext && since !== undefined) this.#next = { roster, since }
+    const isReached = leadsTo({ roster: this.#roster, seq: this.#rosterSeq }, roster, from)
+    if (isReached && since !== undefined) this.#next = { roster, since }
     else this.#adopt(roster)
   }
 
@@ -135,6 +154,8 @@ export class CheckpointCertificateScanner {
   }
 
   #adopt(roster: Roster): void {
+    const { stable } = this.#stability
+    if (stable !== undefined) this.#former = { voters: this.holders, seq: stable.seq }
     this.#roster = roster
     this.#next = undefined
     this.#isOutdated = false

@@ -47,6 +47,8 @@ export class ExecutionGate implements CallGate, RunningExecution {
   provenFrom: number | undefined
   /** An earlier incarnation has finished the executions before this one with the same code. */
   finishedBefore: Execution | undefined
+  /** The executions that voters claim to have finished, once for each claim that was read ahead. Not replicated. */
+  claimed: ReadonlyArray<Execution> = []
   /** A new object for each entry, because storing a new key in an old object costs a call into V8. */
   #call = { type: "", key: "", member: "" }
   #timeNs = 0n
@@ -56,8 +58,6 @@ export class ExecutionGate implements CallGate, RunningExecution {
   #anticipated: ReadonlyArray<Execution> = []
   /** The verdicts on entries that have yet to be executed. Not replicated. */
   #ahead: ReadonlyArray<Execution> = []
-  /** The execution that the replica tries again, with its round. Not replicated. */
-  #retried: (Execution & { readonly round: number }) | undefined
   /** False on the hot path: nothing in this entry can be refused. */
   #mayRefuse = false
 
@@ -74,10 +74,9 @@ export class ExecutionGate implements CallGate, RunningExecution {
   }
 
   get round(): number {
-    if (this.#retried !== undefined && isSameExecution(this.#retried, this)) return this.#retried.round
     return this.finishedBefore !== undefined && compareExecutions(this, this.finishedBefore) < 0
       ? FINISHED_ROUND
-      : 0
+      : this.claimed.filter((one) => isSameExecution(one, this)).length
   }
 
   get quarantine(): Quarantine {
@@ -105,11 +104,6 @@ export class ExecutionGate implements CallGate, RunningExecution {
 
   anticipates(execution: Execution): boolean {
     return includesExecution(this.#anticipated, execution)
-  }
-
-  /** Gives an execution the limit of a later round. */
-  retry({ seq, index }: Execution, round: number): void {
-    this.#retried = { seq, index, round }
   }
 
   beginEntry(

@@ -28,6 +28,7 @@ import { type EntryResult, PartitionState } from "./partition-state.ts"
 import { VerdictSearch } from "./verdict-search.ts"
 import { stuckStatusOf, VerdictVoter } from "./verdict-voter.ts"
 import { type StuckRecord, type StuckStatus, formatExecution, type Execution } from "../../protocol/stuck.ts"
+import { type KnownRoster } from "./checkpoint-certificate-scanner.ts"
 
 /** A phase in a replica's life cycle. `NEXT_PHASES` lists the allowed transitions. */
 type Phase =
@@ -116,15 +117,13 @@ export class StateMachineReplica implements ReplicaProtocol {
   get status(): ReplicaStatus {
     const { actors, sessions, schema, execution, messaging, gate, stoppedAt } = this.#state
     const { seq: applied, chain } = stoppedAt ?? this.#cursor
-    const phase = this.#phase
+    const [phase, stuck] = [this.#phase, this.#stuck]
     return {
       applied,
       chain,
       from: phase._tag === "Transferring" ? phase.transfer.from : Math.max(1, this.#cursor.seq),
       caughtUp:
-        phase._tag !== "Transferring" &&
-        phase._tag !== "ReadingAhead" &&
-        phase._tag !== "Replaced" &&
+        (phase._tag === "Following" || phase._tag === "Halted") &&
         schema.waitReason === undefined &&
         // A replica on probation announces no build, and no peer waits for it.
         (this.#cutover.isReadyAs(this.#voter.role) || this.#voter.probation === "open") &&
@@ -143,9 +142,9 @@ export class StateMachineReplica implements ReplicaProtocol {
       schema: schema.schema,
       waits: this.#reportedWaitReason,
       build: this.#cutover.status,
-      // A replica that only reads ahead could not see its own announcement.
-      mayLeave: phase._tag === "ReadingAhead" || this.#cutover.mayLeave,
-      stuck: this.#stuck,
+      // A replica that waits for a verdict could not see its own announcement.
+      mayLeave: stuck !== undefined || this.#cutover.mayLeave,
+      stuck,
       provenFrom: gate.provenFrom && Math.max(gate.provenFrom, this.#cursor.seq + 1),
       quarantine: this.#quarantine,
       repeated: execution.repeated,
@@ -315,7 +314,9 @@ export class StateMachineReplica implements ReplicaProtocol {
     if (search === undefined || !(search.hasReadAll || search.hasGap)) return
     if (record === undefined || this.#verdicts.awaitVerdict(record, search.ahead, outputs))
       return this.#endSearch(search, outputs)
-    if (search.isOvertaken(record)) return this.#awaitTransfer(record.seq + 1, outputs)
+    // A takeover discards the checkpoints that the previous build has taken after the one that it starts from.
+    const needed = Math.max(record.seq, this.#options.takesOverAt ?? 0)
+    if (search.isOvertaken(needed)) return this.#awaitTransfer(needed + 1, outputs)
     if (search.hasGap) return this.#stopAt(record, outputs)
     if (this.#voter.mayVote) this.#verdicts.claimFinished(search.ahead.tally, record, outputs)
   }
@@ -378,12 +379,14 @@ export class StateMachineReplica implements ReplicaProtocol {
         `this replica cannot catch up: it needs log entries before entry ${firstSeq}, but those entries were deleted, and checkpoints are disabled`,
       )
     // The new voters may not have certified a checkpoint yet.
-    const roster =
-      log.rosterSince === undefined ? undefined : log.roster && this.#voter.predecessorOf(log.roster)
+    const known =
+      log.rosterSince === undefined
+        ? undefined
+        : log.roster && this.#voter.predecessorOf(log.roster, firstSeq)
     const transfer =
       phase._tag === "Transferring"
         ? phase.transfer
-        : this.#beginTransfer({ from, searchFrom: firstSeq, roster })
+        : this.#beginTransfer({ from, searchFrom: firstSeq, known })
     transfer.attached(firstSeq, log.roster ?? this.#voter.latest, log.rosterSince)
     outputs.push(...transfer.tick())
   }
@@ -395,17 +398,26 @@ export class StateMachineReplica implements ReplicaProtocol {
   #beginTransfer({
     from,
     searchFrom,
-    roster = this.#voter.latest,
+    known: { roster, seq: rosterSeq } = { roster: this.#voter.latest },
     due,
   }: {
     readonly from: number
     readonly searchFrom: number
-    readonly roster?: Roster | undefined
+    readonly known?: KnownRoster | undefined
     readonly due?: DueCheckpoint
   }): StateTransfer {
     const { replica, staged = [] } = this.#options
     const [holding, build] = [this.#holding, this.#state.schema]
-    const transfer = new StateTransfer({ from: searchFrom, replica, roster, holding, build, staged, due })
+    const transfer = new StateTransfer({
+      from: searchFrom,
+      replica,
+      roster,
+      rosterSeq,
+      holding,
+      build,
+      staged,
+      due,
+    })
     this.#enter({ _tag: "Transferring", from, transfer })
     return transfer
   }

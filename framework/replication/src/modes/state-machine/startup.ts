@@ -34,8 +34,8 @@ export function restoreReplica(
   // A checkpoint at position 0 has nothing to restore, but still keeps a different build from executing.
   if (found.seq === 0 && schema.fits(found)) return {}
   for (const header of [...shardHeaders, kept]) {
-    const { roster } = unlessMalformed(() => decodeCheckpointHeader(header)) ?? found
-    voter.held(roster)
+    const { roster, seq } = unlessMalformed(() => decodeCheckpointHeader(header)) ?? found
+    voter.held({ roster, seq })
   }
   cutover.restore(found)
   if (cutover.isStated) schema.adopt(found)

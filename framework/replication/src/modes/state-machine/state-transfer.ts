@@ -81,6 +81,8 @@ export class StateTransfer {
     readonly from: number
     readonly replica: ReplicaId
     readonly roster: Roster
+    /** A position at which `roster` was in effect. */
+    readonly rosterSeq?: number | undefined
     readonly holding: CheckpointPolicy
     readonly build: SchemaTracker
     /** Digests of the buckets that an earlier transfer attempt has already downloaded and verified. */
@@ -88,7 +90,7 @@ export class StateTransfer {
     /** The specific checkpoint to fetch, if this replica's build is taking over from another build. */
     readonly due?: DueCheckpoint | undefined
   }) {
-    const { from, roster, holding } = options
+    const { from, roster, rosterSeq, holding } = options
     this.#replica = options.replica
     this.#build = options.build
     this.#due = options.due
@@ -96,6 +98,7 @@ export class StateTransfer {
     this.#certificates = new CheckpointCertificateScanner({
       from,
       roster,
+      rosterSeq,
       quorum: holding,
       dataShards: holding.coding?.data,
     })

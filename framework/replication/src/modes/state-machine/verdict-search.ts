@@ -1,6 +1,5 @@
 import type { Entry } from "@lockstep/core"
 import type { LogConnectedInput } from "../../protocol/log.ts"
-import type { StuckRecord } from "../../protocol/stuck.ts"
 import type { CheckpointQuorum } from "./attestation-tally.ts"
 import { CheckpointCertificateScanner } from "./checkpoint-certificate-scanner.ts"
 import { ReadAhead, type ReadAheadStart } from "./read-ahead.ts"
@@ -43,8 +42,8 @@ export class VerdictSearch {
     return this.#kept
   }
 
-  /** Whether a quorum has stored a checkpoint that covers the record's entry, so that nobody will skip it. */
-  isOvertaken({ seq }: StuckRecord): boolean {
+  /** Whether a quorum has stored a checkpoint that covers the entry at `seq`, so that nobody will skip it. */
+  isOvertaken(seq: number): boolean {
     return (this.#certificates.durable?.seq ?? 0) >= seq
   }
 

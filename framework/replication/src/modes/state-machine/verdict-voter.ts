@@ -90,11 +90,12 @@ export class VerdictVoter {
   }
 
   /**
-   * Takes the verdicts that a reader has found after the position `seq`. A replica that has lost its disk may also
+   * Takes the verdicts and claims that a reader has found after `seq`. A replica that has lost its disk may also
    * find a statement of its own, which it must withdraw before it executes that entry.
    */
   learn({ tally, skipped }: ReadAhead, seq: number): void {
     this.#gate.expect(skipped)
+    this.#gate.claimed = tally.state.claims.map(({ execution }) => execution)
     const own = tally.statementOf(this.#replica)
     if (own === undefined || !own.isProven || !tally.stands(own) || own.execution.seq <= seq) return
     if (this.#records.some((record) => record.seq === own.execution.seq)) return
@@ -116,7 +117,6 @@ export class VerdictVoter {
         !own.isProven || !tally.stands(own),
         "a replica executes no entry while its proven statement stands",
       )
-      this.#gate.retry(record, tally.finishersOf(record).length)
       this.#forget(record.seq, outputs)
       return true
     }

@@ -12,6 +12,7 @@ import {
 } from "@lockstep/core"
 import type { ReplicaOptions } from "../../protocol/mode.ts"
 import type { ProbationState, ReplicaRole } from "../../protocol/status.ts"
+import { type KnownRoster, leadsTo } from "./checkpoint-certificate-scanner.ts"
 
 /**
  * Selects whether a vote carries large outcomes in full or only their digest. `"bytes"`: in full. `"vote"`:
@@ -36,7 +37,7 @@ export class Voter {
   /** Number of equal votes that a decision needs. */
   readonly quorum: number
   #roster: Roster
-  readonly #held: Array<Roster> = []
+  readonly #held: Array<KnownRoster> = []
   #probation: ProbationState | undefined
   /** Cached digests of large outcomes. */
   readonly #digests = new WeakMap<StoredBatchResult, Digest>()
@@ -83,8 +84,8 @@ export class Voter {
    * Records the roster found in the header of a checkpoint on this replica's disk. The replica may store
    * only a shard of that checkpoint.
    */
-  held(roster: Roster): void {
-    this.#held.push(roster)
+  held(known: KnownRoster): void {
+    this.#held.push(known)
   }
 
   /**
@@ -92,12 +93,20 @@ export class Voter {
    * replica could not restore.
    */
   get latest(): Roster {
-    return this.#held.reduce((latest, held) => (held.epoch > latest.epoch ? held : latest), this.#roster)
+    return this.#held.reduce(
+      (latest, { roster }) => (roster.epoch > latest.epoch ? roster : latest),
+      this.#roster,
+    )
   }
 
-  /** Returns the roster that `next` has replaced, if this replica knows it. */
-  predecessorOf(next: Roster): Roster | undefined {
-    return [this.#roster, ...this.#held].find(({ epoch }) => epoch + 1 === next.epoch)
+  /**
+   * Returns the earliest known roster from which a reader can follow the changes up to `next`, if the log begins at
+   * `firstSeq`. That is the roster of a checkpoint that the log continues, or else the one that `next` has replaced.
+   */
+  predecessorOf(next: Roster, firstSeq: number): KnownRoster | undefined {
+    return [...this.#held, { roster: this.#roster, seq: undefined }]
+      .toSorted((a, b) => a.roster.epoch - b.roster.epoch)
+      .find((known) => leadsTo(known, next, firstSeq))
   }
 
   get isVoter(): boolean {

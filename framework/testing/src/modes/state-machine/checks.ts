@@ -27,7 +27,7 @@ import { checkDeadLetters } from "../../world-checks/dead-letters.ts"
 import { checkLogOrder } from "../../world-checks/order.ts"
 import { LIMITED_CALLER } from "./rate-limits.ts"
 import { ReferenceExecutor } from "./reference.ts"
-import type { StateMachineScenario } from "./scenario.ts"
+import { type StateMachineScenario, hasStuckCalls } from "./scenario.ts"
 import { withBuildNumberInResults, createFakeBuildDescriptor, buildActivationsIn } from "./rollout.ts"
 import { canSessionLimitsEvictResults } from "../../scenario/session-limits.ts"
 import type { StateMachineRun } from "./run.ts"
@@ -95,15 +95,18 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
   }
 }
 
-/** Counts the verdicts too. A replica may finish an execution before it reads the verdict, so it may differ until then. */
+/**
+ * Counts the verdicts too. A replica may finish an execution before it reads the verdict, so it may differ until it
+ * has read that entry and discards its state. It must not take a checkpoint of that state there.
+ */
 function findDisagreements(run: StateMachineRun): ReadonlyArray<string> {
   const [{ world, agreement }, verdicts] = [run, verdictsOf(run)]
   for (const { at } of verdicts)
     world.count(
       `stuck: skipped by ${world.log.entries()[at - 1]?.source === "operator" ? "an operator" : "the voters"}`,
     )
-  return agreement.disagreements((seq) =>
-    verdicts.some(({ execution, at }) => execution.seq <= seq && seq < at),
+  return agreement.disagreements(({ seq, isCheckpoint }) =>
+    verdicts.some(({ execution, at }) => execution.seq <= seq && (isCheckpoint ? seq < at : seq <= at)),
   )
 }
 
@@ -267,10 +270,6 @@ function checkProgress(run: StateMachineRun): ReadonlyArray<string> {
   return answered < floor
     ? [`only ${answered} calls completed during the fault phase; expected at least ${floor}`]
     : []
-}
-
-function hasStuckCalls({ stuck }: StateMachineScenario): boolean {
-  return stuck !== undefined && stuck.incidents.length > 0
 }
 
 /** Faults during which no call can complete. */

@@ -32,6 +32,8 @@ const POLL_INTERVAL_MS = 50
  * How long the simulated supervisor waits for a replica to shut down gracefully before killing the replica.
  */
 const DRAIN_TIMEOUT_MS = 5000
+/** An operator reads the status of a replica that is still not ready after this time. */
+const OPERATOR_AFTER_MS = 15_000
 
 /**
  * Randomly adds a rolling restart to the scenario, in which the replicas switch to new code one at a time.
@@ -88,6 +90,8 @@ export class SimulatedRollout {
   /** Whether the run is over, so that no more replicas are restarted. */
   readonly #isOver: () => boolean
   readonly #surge: SimulatedSurgeVoter | undefined
+  /** Whether calls get stuck, which keeps replicas from draining however many others are lost. */
+  readonly #hasStuckCalls: boolean
   readonly #builds = new Map<number, number>()
   /** Number of completed restarts. */
   done = 0
@@ -98,7 +102,9 @@ export class SimulatedRollout {
     readonly replicas: () => ReadonlyArray<SimulatedReplica>
     readonly surge: SimulatedSurgeVoter | undefined
     readonly isOver: () => boolean
+    readonly hasStuckCalls: boolean
   }) {
+    this.#hasStuckCalls = options.hasStuckCalls
     this.#surge = options.surge
     this.#schedule = options.schedule
     this.#rolling = options.rolling
@@ -140,15 +146,25 @@ export class SimulatedRollout {
     else this.#surge.prepare(this.done, restart.build, () => this.#restart(restart))
   }
 
-  #restart(restart: PlannedRestart): void {
+  #restart(restart: PlannedRestart, onReady = (): void => this.#pause(restart)): void {
     const replica = this.#replicas()[restart.replica]
     if (replica === undefined) return
+    const before = this.buildOf(restart.replica)
+    const look = (waitedMs: number): void => {
+      const { caughtUp, waits = "" } = replica.protocol?.status ?? {}
+      if (restart.isLost || caughtUp === true) return onReady()
+      if (this.#hasStuckCalls && waitedMs >= OPERATOR_AFTER_MS && waits.includes("with the old build"))
+        return this.#restart({ ...restart, build: before, how: "killed" }, () =>
+          this.#restart({ ...restart, how: "drained" }, onReady),
+        )
+      this.#schedule.after(POLL_INTERVAL_MS, "a supervisor looks", () => look(waitedMs + POLL_INTERVAL_MS))
+    }
     const start = (): void => {
       // set this first, so that any restart of the replica uses the new build
       this.#builds.set(restart.replica, restart.build)
       this.#schedule.after(restart.downMs, `${replica.replica} gets build ${restart.build}`, () => {
         if (!restart.isLost) replica.start()
-        this.#await(replica, restart)
+        look(0)
       })
     }
     if (restart.how === "drained")
@@ -161,10 +177,7 @@ export class SimulatedRollout {
     start()
   }
 
-  #await(replica: SimulatedReplica, restart: PlannedRestart): void {
-    const isReady = restart.isLost || replica.protocol?.status.caughtUp === true
-    if (!isReady)
-      return this.#schedule.after(POLL_INTERVAL_MS, "a supervisor looks", () => this.#await(replica, restart))
+  #pause(restart: PlannedRestart): void {
     this.#schedule.after(restart.pauseMs, "the next one is started again", () => {
       this.done++
       this.#next()

@@ -25,7 +25,7 @@ import { DiskLossBudget } from "./disk-loss-budget.ts"
 import { FastForward } from "./fast-forward.ts"
 import { withBuildNumberInResults, createFakeBuildDescriptor, SimulatedRollout } from "./rollout.ts"
 import { SimulatedRateLimits } from "./rate-limits.ts"
-import { MEMORY_BIT_FLIP_FAULT, type StateMachineScenario } from "./scenario.ts"
+import { MEMORY_BIT_FLIP_FAULT, type StateMachineScenario, hasStuckCalls } from "./scenario.ts"
 import { SimulatedSurgeVoter } from "./surge.ts"
 import { WorkloadVersions, SimulatedUpgrade } from "./upgrade.ts"
 import { maybeMisconfigureClientFaultModel } from "./misconfigured-client.ts"
@@ -83,12 +83,20 @@ export class StateMachineRun implements ModeSpecificRunHooks {
       upgrading && new SimulatedUpgrade({ schedule, network, log, mode, upgrading, builds, replicas, voters })
     const surge = rolling?.surge && new SimulatedSurgeVoter(world, rolling.surge)
     this.rollout =
-      rolling && new SimulatedRollout({ schedule, rolling, replicas, surge, isOver: () => world.isOver })
+      rolling &&
+      new SimulatedRollout({
+        schedule,
+        rolling,
+        replicas,
+        surge,
+        isOver: () => world.isOver,
+        hasStuckCalls: hasStuckCalls(world.scenario),
+      })
   }
 
   /** A slow replica may end its process several times before it has caught up. */
   get quietMs(): number | undefined {
-    return (this.world.scenario.stuck?.incidents.length ?? 0) > 0 ? 90_000 : undefined
+    return hasStuckCalls(this.world.scenario) ? 90_000 : undefined
   }
 
   generateClockRate(random: Random): number {

@@ -130,3 +130,7 @@ export interface SurgePlan {
     | { readonly restart: number; readonly afterMs: number; readonly recovery: "repeat" | "remove" }
     | undefined
 }
+
+export function hasStuckCalls({ stuck }: StateMachineScenario): boolean {
+  return stuck !== undefined && stuck.incidents.length > 0
+}
