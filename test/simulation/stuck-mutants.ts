@@ -57,6 +57,16 @@ export const STUCK_MUTANTS: ReadonlyArray<Mutant> = [
     stuckCalls: true,
   },
   {
+    name: "forgotten-statement-stands",
+    bug: "a voter that has lost its disk votes before it has withdrawn its earlier statements",
+    file: VOTER,
+    find: "watchdog === undefined || votes > 1 ||",
+    replace: "true ||",
+    seed: 2314,
+    seedsMax: 6000,
+    stuckCalls: true,
+  },
+  {
     name: "skipped-but-executed",
     bug: "a skipped call keeps its changes",
     file: `${FOLDER}/batch-executor.ts`,

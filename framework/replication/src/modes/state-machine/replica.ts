@@ -108,7 +108,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     this.#cursor = cursor
     this.#peers = peers
     this.#checkpoints = checkpoints
-    this.#verdicts = new VerdictVoter(options, state.gate)
+    this.#verdicts = new VerdictVoter(options, state.gate, votes)
     const start = restoreReplica(options, { state, cursor, peers, checkpoints })
     if (start.fetchFrom !== undefined) this.#enter({ _tag: "AwaitingTransfer", from: start.fetchFrom })
     this.#toPersist = start.toPersist
@@ -127,7 +127,8 @@ export class StateMachineReplica implements ReplicaProtocol {
         schema.waitReason === undefined &&
         // A replica on probation announces no build, and no peer waits for it.
         (this.#cutover.isReadyAs(this.#voter.role) || this.#voter.probation === "open") &&
-        this.#hasReadAll,
+        this.#hasReadAll &&
+        !this.#mustWithdraw,
       halted: "report" in phase ? phase.report : undefined,
       actors: actors.size,
       resident: actors.resident,
@@ -185,10 +186,28 @@ export class StateMachineReplica implements ReplicaProtocol {
     if (!this.#hasEnded && !this.#isIn("ReadingAhead")) this.#stepCutover(outputs)
     const request = this.#isExecuting ? this.#checkpoints.earlyRequest(this.#cursor.seq) : undefined
     if (request !== undefined) outputs.push({ _tag: "Append", bytes: request })
-    if (this.#state.verdicts.state.statements.length > 0 && this.#isExecuting && this.#voter.mayVote)
-      this.#verdicts.claimFinished(this.#state.verdicts, { seq: this.#cursor.seq + 1, index: 0 }, outputs)
-    this.#state.messaging?.poll(this.#isExecuting ? this.#cutover.releasedUpTo : undefined, outputs)
+    this.#stepVerdicts(outputs)
+    const isReleasing = this.#isExecuting && !this.#mustWithdraw
+    this.#state.messaging?.poll(isReleasing ? this.#cutover.releasedUpTo : undefined, outputs)
     return outputs
+  }
+
+  #stepVerdicts(outputs: Array<ReplicaOutput>): void {
+    const { verdicts } = this.#state
+    const { seq } = this.#cursor
+    if (this.#mustWithdraw && this.#isIn("Following") && this.#hasReadAll)
+      this.#verdicts.withdraw(verdicts, this.#voter.roster, seq, outputs)
+    if (verdicts.state.statements.length > 0 && this.#isExecuting && this.#voter.mayVote)
+      this.#verdicts.claimFinished(verdicts, { seq: seq + 1, index: 0 }, outputs)
+  }
+
+  /**
+   * Whether the log may yet skip an entry that this voter has finished, on the word of an earlier incarnation. The
+   * voter then neither votes nor attests.
+   */
+  get #mustWithdraw(): boolean {
+    if (this.#verdicts.hasWithdrawn(this.#state.verdicts)) return false
+    return this.#voter.isVoter && this.#state.votesOnStuckCalls && !this.#cutover.isFollowing
   }
 
   #enter(next: Phase): void {
@@ -224,7 +243,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     this.#sendReleased(outputs)
     if (this.#isIn("Transferring") || !this.#hasReadAll) return
     if (!this.#hasAttestedAtStart && this.#cutover.isStated) this.#attest(this.#checkpoints.last(), outputs)
-    this.#hasAttestedAtStart = true
+    this.#hasAttestedAtStart ||= !this.#mustWithdraw
     const announcement = this.#mayAppend ? this.#cutover.announcement(this.#cursor.seq) : undefined
     if (announcement !== undefined) outputs.push({ _tag: "Append", bytes: announcement })
     const [due, waiver] = [this.#cutover.dueAs(this.#voter.role), this.#cutover.waiver]
@@ -239,6 +258,7 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   #sendReleased(outputs: Array<ReplicaOutput>): void {
+    if (this.#mustWithdraw) return
     for (const { client, answer } of this.#cutover.released())
       this.#vote(client, answer, outputs, "designated")
   }
@@ -616,7 +636,8 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   #attest(bytes: Uint8Array | undefined, outputs: Array<ReplicaOutput>): void {
-    if (bytes !== undefined && this.#isBuildConfirmed) outputs.push({ _tag: "Append", bytes })
+    if (bytes !== undefined && this.#isBuildConfirmed && !this.#mustWithdraw)
+      outputs.push({ _tag: "Append", bytes })
   }
 
   /**
@@ -653,7 +674,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     send: VotePayloadMode,
   ): void {
     invariant(answer.seq <= this.#cursor.seq, "a replica votes only on entries that it has executed")
-    if (!this.#isBuildConfirmed) return
+    if (!this.#isBuildConfirmed || this.#mustWithdraw) return
     for (const bytes of this.#voter.vote(client, answer, send, this.#state.execution.spansOf(answer)))
       outputs.push({ _tag: "Send", to: client, bytes })
   }

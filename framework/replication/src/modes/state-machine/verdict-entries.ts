@@ -6,6 +6,9 @@ import type { Execution } from "../../protocol/stuck.ts"
 export const REPLICAS_MAX = 64
 const INCARNATION_LENGTH_MAX = 64
 
+/** No log has this execution. A statement on it only withdraws the writer's earlier statements. */
+export const NO_EXECUTION: Execution = { seq: 0, index: 0 }
+
 export const executionCodec: Codec<Execution> = struct({ seq: varint, index: varint })
 
 export const statementFields = {

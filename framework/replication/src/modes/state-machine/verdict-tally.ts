@@ -1,7 +1,13 @@
 import { invariant, type ReplicaId, type Roster } from "@lockstep/core"
 import { type Codec, type CodecValue, list, replica, struct, varint } from "@lockstep/core/codec"
 import { type Execution, includesExecution, isSameExecution } from "../../protocol/stuck.ts"
-import { executionCodec, REPLICAS_MAX, statementFields, type VerdictEntry } from "./verdict-entries.ts"
+import {
+  executionCodec,
+  REPLICAS_MAX,
+  statementFields,
+  type VerdictEntry,
+  NO_EXECUTION,
+} from "./verdict-entries.ts"
 
 const statementCodec = struct({ ...statementFields, at: varint })
 
@@ -55,6 +61,8 @@ export class VerdictTally {
   /** Counts the entry at position `seq`. Returns the execution that it decides to skip, if any. */
   read(entry: Exclude<VerdictEntry, { _tag: "Lift" }>, seq: number, roster: Roster): Execution | undefined {
     const { execution } = entry
+    if (entry._tag === "Stuck" && execution.seq === NO_EXECUTION.seq)
+      return void this.#add(entry, seq, roster)
     if (execution.seq >= seq || execution.seq <= this.#state.floor || this.isSkipped(execution))
       return undefined
     if (entry._tag === "Finished") {

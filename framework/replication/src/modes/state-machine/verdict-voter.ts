@@ -1,4 +1,4 @@
-import { invariant, type ReplicaId } from "@lockstep/core"
+import { invariant, type ReplicaId, type Roster } from "@lockstep/core"
 import type { ReplicaOutput } from "../../protocol/mode.ts"
 import {
   compareExecutions,
@@ -14,11 +14,10 @@ import type { StateMachineReplicaOptions } from "./options.ts"
 import type { ExecutionGate } from "./execution-gate.ts"
 import type { ReadAhead } from "./read-ahead.ts"
 import { SKIPPED_MAX, type VerdictTally } from "./verdict-tally.ts"
+import { NO_EXECUTION } from "./verdict-entries.ts"
 
 /** An entry that has not appeared in the log is sent again after this many ticks. */
 const RETRY_TICKS = 2
-/** No statement names this execution, so a claim to have finished it only earns an acknowledgement. */
-const NO_EXECUTION: Execution = { seq: 0, index: 0 }
 
 /**
  * One replica's part in the verdicts: the watchdog's records, its proof, and the entries that it writes. None of this
@@ -40,8 +39,13 @@ export class VerdictVoter {
   /** The tick at which each recent entry was sent. */
   readonly #sentAt = new Map<string, number>()
   #ticks = 0
+  /** False while a statement of an earlier incarnation, which the disk may have forgotten, can still count. */
+  #hasWithdrawn: boolean
 
-  constructor({ replica, incarnation = "", watchdog }: StateMachineReplicaOptions, gate: ExecutionGate) {
+  /** A group whose quorum is larger than one masks a replica that breaks its promise, and needs no withdrawals. */
+  constructor(options: StateMachineReplicaOptions, gate: ExecutionGate, votes: number) {
+    const { replica, incarnation = "", watchdog, roster } = options
+    this.#hasWithdrawn = watchdog === undefined || votes > 1 || roster.voters.length === 1
     this.#replica = replica
     this.#incarnation = incarnation
     this.#gate = gate
@@ -111,6 +115,7 @@ export class VerdictVoter {
     const own = tally.statementOf(this.#replica)
     // The log ignores every statement that this replica has sent before it read its latest one.
     const isCounted = own?.incarnation === this.#incarnation && isSameExecution(own.execution, record)
+    this.#hasWithdrawn ||= isCounted
     if (isCounted && tally.stands(own) && !record.isOutdated) return false
     if (isCounted) {
       invariant(
@@ -126,6 +131,20 @@ export class VerdictVoter {
     const statement = { ...writer, execution: record, round: record.round, isProven, voters }
     outputs.push({ _tag: "Append", bytes: STATE_MACHINE_ENTRIES.encode("Stuck", statement) })
     return false
+  }
+
+  /** Whether every verdict that rests on a statement of an earlier incarnation precedes the end of `tally`. */
+  hasWithdrawn(tally: VerdictTally): boolean {
+    return (this.#hasWithdrawn ||= tally.statementOf(this.#replica)?.incarnation === this.#incarnation)
+  }
+
+  /** Writes the statement that replaces all earlier ones. A replica with a record writes its statement on that. */
+  withdraw(tally: VerdictTally, { epoch }: Roster, seen: number, outputs: Array<ReplicaOutput>): void {
+    if (this.hasWithdrawn(tally) || this.#records.length > 0) return
+    if (!this.#isDue(`withdraw ${epoch} ${tally.statementOf(this.#replica)?.at}`)) return
+    const writer = { replica: this.#replica, incarnation: this.#incarnation, epoch, seen }
+    const statement = { ...writer, execution: NO_EXECUTION, round: 0, isProven: false, voters: [] }
+    outputs.push({ _tag: "Append", bytes: STATE_MACHINE_ENTRIES.encode("Stuck", statement) })
   }
 
   /** Answers the statements on executions before `next`, which this voter has finished. */

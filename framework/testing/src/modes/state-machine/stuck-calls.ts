@@ -191,11 +191,30 @@ export class SimulatedStuckCalls {
     this.#world.schedule.after(delayMs, `a supervisor starts ${replica?.replica}`, () => replica?.start())
   }
 
+  /** Moves a replica that has just made a statement to a faster machine, without the watchdog's records. */
+  #move(index: number, execution: Execution): void {
+    const [disk, name] = [this.#world.disks[index], formatExecution(execution)]
+    const costs = this.#costs.get(name)
+    if (disk === undefined || costs === undefined || !this.#world.replicas[index]?.isUp) return
+    this.#world.count("stuck: a voter forgets its statement")
+    Object.assign(disk, { stuck: [], skipped: [] })
+    if (Number.isFinite(costs[index])) this.#costs.set(name, costs.with(index, 0))
+    this.#restart(index)
+  }
+
   /** Lets the liars answer a correct replica's statement. Returns false to suppress the output. */
   #observe(index: number, output: ReplicaOutput): boolean {
     const { lie } = this.#plan
-    if (output._tag !== "Append" || lie === "none") return true
+    if (output._tag !== "Append") return true
     const entry = STATE_MACHINE_ENTRIES.decode(output.bytes)
+    const { scenario, schedule, healedAtMs } = this.#world
+    // A group that masks liars counts a replica that forgets its statement among them.
+    const mayForget = scenario.faultModel === "crash" && scenario.faults > 0 && healedAtMs === 0
+    if (mayForget && entry._tag === "Stuck" && entry.isProven && this.#random.chance(0.3))
+      schedule.after(this.#random.exponential(20), "a replica moves", () =>
+        this.#move(index, entry.execution),
+      )
+    if (lie === "none") return true
     if (this.#isLiar(index)) return entry._tag !== "Finished" || entry.execution.seq === 0
     if (entry._tag !== "Stuck") return true
     for (const [liar, { replica }] of this.#world.replicas.entries()) {
