@@ -156,6 +156,7 @@ export {
   type StrayErrorListener,
   supervise,
   superviseProcess,
+  currentScope,
 } from "./async-scope.ts"
 export {
   type ActorCall,

@@ -194,6 +194,7 @@ export { PartAssembler } from "./wire/part-assembler.ts"
 export {
   type Execution,
   type ExecutionWatch,
+  describeStuckCause,
   formatExecution,
   type ForgetStuckOutput,
   isSameExecution,

@@ -29,11 +29,11 @@ export interface ExecutionWatch {
 }
 
 /**
- * An execution that has exceeded a limit, as the watchdog has stored it. While the record exists, no incarnation has
- * finished its entry since.
+ * An execution that has exceeded a limit or ended its process, as the watchdog has stored it. While the record exists,
+ * no incarnation has finished its entry since.
  */
 export interface StuckRecord extends RunningExecution {
-  readonly cause: "time" | "memory"
+  readonly cause: "time" | "memory" | "crash"
   readonly stack: string
   /** Whether the build has changed or the limit has been raised since, so that another attempt may succeed. */
   readonly isOutdated: boolean
@@ -99,4 +99,11 @@ export function compareExecutions(a: Execution, b: Execution): number {
 /** Returns the name by which operators refer to an execution. */
 export function formatExecution({ seq, index }: Execution): string {
   return `${seq}/${index}`
+}
+
+/** Completes the sentence "The call has …". */
+export function describeStuckCause(cause: StuckRecord["cause"]): string {
+  return cause === "crash"
+    ? "ended its process twice, as one huge allocation or a native module can"
+    : `exceeded the limit of ${cause}`
 }

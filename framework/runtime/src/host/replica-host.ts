@@ -315,6 +315,7 @@ export class ReplicaHost {
   #reportCaughtUp(): void {
     if (this.#caughtUp || !this.status.caughtUp) return
     this.#caughtUp = true
+    this.#parts.watch.caughtUp()
     const { applied, executed } = this.#protocol.status
     this.#onEvent({ event: "caught-up", partition: this.#place.partition, seq: applied, executed })
   }

@@ -47,6 +47,7 @@ import type { ClockOffsets } from "../timing/clock-offsets.ts"
 import { processActorHeadroom, isHeapCrowded } from "../storage/memory-limits.ts"
 import { PartitionWatch } from "../watchdog/partition-watch.ts"
 import { StuckFile } from "../storage/stuck-file.ts"
+import { TrailFile } from "../storage/trail-file.ts"
 
 /** Everything needed to start one partition of a replica. */
 export interface ReplicaSetup {
@@ -265,6 +266,7 @@ export class ReplicaComponents {
       isVoted: this.#modeAndObservers.mode.traits.executes === "all",
       types: definitions,
       file: dataDir === undefined ? undefined : new StuckFile(dataDir, this.#place),
+      trail: dataDir === undefined ? undefined : new TrailFile(dataDir, this.#place),
       showsKeys: options.traceKeys === true || environment === "development",
       status,
       onEvent,

@@ -12,10 +12,12 @@ export interface StuckConditions {
   readonly heapBytesMax: number
 }
 
+export type StoredRecord = Omit<StuckRecord, "isOutdated"> & StuckConditions
+
 /** The facts that the watchdog leaves for a partition's next incarnation. */
 export interface StuckFacts {
   /** The executions of a state machine. */
-  readonly records: ReadonlyArray<Omit<StuckRecord, "isOutdated"> & StuckConditions>
+  readonly records: ReadonlyArray<StoredRecord>
   /** See `WatchdogOptions` for this field and the next. */
   readonly skipped: ReadonlyArray<Execution>
   readonly provenFrom?: number | undefined
@@ -60,10 +62,7 @@ function factsIn(text: string, logId: string): StuckFacts {
     const isValid =
       format === FORMAT &&
       own === logId &&
-      records.every(
-        (one: StuckRecord) =>
-          isCall(one) && [one.seq, one.index, one.round, one.provenFrom ?? 0].every(isCount),
-      ) &&
+      records.every(isStoredRecord) &&
       skipped.every((one: Execution) => isCount(one.seq) && isCount(one.index)) &&
       isCount(provenFrom ?? 0) &&
       quarantine.every((one: QuarantineStatus) => isCall(one) && [one.strikes, one.untilMs].every(isCount))
@@ -73,7 +72,11 @@ function factsIn(text: string, logId: string): StuckFacts {
   }
 }
 
-function isCall({ type, key, member, stack }: StuckRecord | QuarantineStatus): boolean {
+export function isStoredRecord(one: StoredRecord): boolean {
+  return isCall(one) && [one.seq, one.index, one.round, one.provenFrom ?? 0].every(isCount)
+}
+
+function isCall({ type, key, member, stack }: StoredRecord | QuarantineStatus): boolean {
   return [type, key, member, stack].every((text) => typeof text === "string")
 }
 

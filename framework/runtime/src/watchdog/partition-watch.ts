@@ -1,3 +1,4 @@
+import { AsyncLocalStorage } from "node:async_hooks"
 import { type ActorCall, type CallGate, Quarantine, type UserCode } from "@lockstep/actor"
 import type {
   ExecutionWatch,
@@ -8,9 +9,15 @@ import type {
   WatchdogOptions,
 } from "@lockstep/replication"
 import type { HostEvent } from "../reports/host-event.ts"
-import type { StuckConditions, StuckFacts, StuckFile } from "../storage/stuck-file.ts"
+import {
+  type StuckConditions,
+  type StuckFacts,
+  type StuckFile,
+  type StoredRecord,
+} from "../storage/stuck-file.ts"
 import { CPU_MS_MAX, type Overrun, type Watched, watchdog, type WatchdogSettings } from "./watchdog.ts"
 import { memoryBytesMax } from "./usage-meter.ts"
+import { type Trail, type TrailFile } from "../storage/trail-file.ts"
 
 /** Throws RangeError for an invalid limit. */
 export function checkWatchdogSettings({ cpuMsMax = CPU_MS_MAX }: WatchdogSettings = {}): void {
@@ -27,29 +34,40 @@ interface PartitionWatchSetup {
   /** Whether every replica executes every call. */
   readonly isVoted: boolean
   readonly types: Pick<ReadonlySet<string>, "has">
-  /** Undefined without a `dataDir`. */
+  /** Both are undefined without a `dataDir`. */
   readonly file: StuckFile | undefined
+  readonly trail: TrailFile | undefined
   /** Whether events may name an actor's key. */
   readonly showsKeys: boolean
   readonly status: () => ReplicaStatus | undefined
   readonly onEvent: (event: HostEvent) => void
 }
 
+/** The entry that has begun the running code. It matters for an `async` function that a command has not awaited. */
+const origins = new AsyncLocalStorage<{ readonly watch: PartitionWatch; readonly trail: Trail } | undefined>()
+
 /**
  * Connects one partition to the watchdog. A state machine's protocol uses it as its `ExecutionWatch`, and decides
  * through the log. An executor uses it as its `CallGate`: no other replica has run the call, so the replica puts the
  * method into a quarantine of its own.
+ *
+ * A call may end the process before the watchdog can act, or leave work behind that outlives its entry. Naming each
+ * execution for those cases would be slow, so the first incident names only the entry, and the second the execution.
  */
 export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
   readonly endsProcess: boolean
   readonly #setup: PartitionWatchSetup
   readonly #conditions: StuckConditions
   readonly #quarantine: Quarantine
+  /** The entry that has ended the previous incarnation. */
+  readonly #suspectSeq: number | undefined
   #execution: RunningExecution | undefined
   /** The call that the executor has begun last. */
   readonly #call = { type: "", key: "", member: "" }
   /** The entry of a record that was made during the current step, if the process has gone on. */
   #recordedSeq: number | undefined
+  /** A call that ends the process does so again in the replay, so only the replay leaves a trail. */
+  #isReplaying = true
 
   constructor(setup: PartitionWatchSetup) {
     const [{ settings, build, file }, heapBytesMax] = [setup, memoryBytesMax()]
@@ -60,12 +78,35 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
       cpuMsMax: (settings.cpuMsMax ?? CPU_MS_MAX) || Number.MAX_SAFE_INTEGER,
     }
     this.endsProcess = settings.endsProcess === true
+    this.#suspectSeq = setup.trail?.found?.seq
     this.#quarantine = new Quarantine(file?.facts.quarantine.filter((one) => !this.#isOutdated(one)))
-    if (settings.cpuMsMax !== 0) watchdog.add(this)
+    if (settings.cpuMsMax === 0) return
+    this.#recordCrash()
+    watchdog.add(this)
+  }
+
+  /** Records the execution in which the previous incarnation has died, unless the watchdog has ended that process. */
+  #recordCrash(): void {
+    const { file, trail } = this.#setup
+    const record = trail?.found?.record
+    if (file === undefined || record === undefined) return
+    const { records, provenFrom } = file.facts
+    if (!records.some(({ seq }) => seq === record.seq))
+      file.change({ records: [{ ...record, provenFrom }, ...records] })
+    trail?.write({ seq: record.seq })
   }
 
   get cpuMsMax(): number {
-    return this.#conditions.cpuMsMax * 2 ** (this.#execution?.round ?? 0)
+    return this.#conditions.cpuMsMax * 2 ** ((this.#execution ?? this.#origin?.record)?.round ?? 0)
+  }
+
+  get hasLeftWork(): boolean {
+    return this.#origin !== undefined
+  }
+
+  get #origin(): Trail | undefined {
+    const origin = origins.getStore()
+    return origin?.watch === this ? origin.trail : undefined
   }
 
   hosts(type: string): boolean {
@@ -102,13 +143,34 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
   }
 
   begin(running: RunningExecution): void {
+    if (this.#setup.settings.cpuMsMax === 0) return
+    if (this.#execution === undefined || running.seq === this.#suspectSeq) this.#leaveTrail(running)
     this.#execution = running
-    if (this.#setup.settings.cpuMsMax !== 0) watchdog.beginExecution(this)
+    watchdog.beginExecution(this)
+  }
+
+  #leaveTrail(running: RunningExecution): void {
+    const { seq } = running
+    const trail = seq === this.#suspectSeq ? { seq, record: this.#unprovenRecordOf(running) } : { seq }
+    origins.enterWith({ watch: this, trail })
+    if (this.#isReplaying) this.#setup.trail?.write(trail)
+  }
+
+  /** Whoever finds this record cannot tell whether the entry has been finished since. */
+  #unprovenRecordOf({ seq, index, type, key, member, round }: RunningExecution): StoredRecord {
+    const call = { seq, index, type, key, member, round }
+    return { ...call, provenFrom: undefined, cause: "crash", stack: "", ...this.#conditions }
   }
 
   end(): void {
+    if (this.#execution !== undefined) origins.enterWith(undefined)
     this.#execution = undefined
     watchdog.endExecutions()
+  }
+
+  caughtUp(): void {
+    this.#isReplaying = false
+    this.#setup.trail?.remove()
   }
 
   /** Call it before the outputs of a step are carried out. The step has finished any entry that it was stuck in. */
@@ -118,6 +180,7 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
       this.#setup.file?.change({ records: this.#recordsBesides(this.#recordedSeq) })
     this.#recordedSeq = undefined
     this.#takeProof()
+    this.#setup.trail?.clear()
   }
 
   forget({ seq: upToSeq, skipped }: ForgetStuckOutput): void {
@@ -152,14 +215,17 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
   }
 
   record({ cause, stack, code }: Overrun, role: "culprit" | "bystander"): void {
-    const { file, isVoted } = this.#setup
+    const { file, trail, isVoted } = this.#setup
     if (file === undefined) return
-    if (this.#execution !== undefined) {
-      const { seq, index, type, key, member, round, provenFrom } = this.#execution
-      const record = { seq, index, type, key, member, round, provenFrom, cause, stack, ...this.#conditions }
-      this.#recordedSeq = seq
-      return file.change({ records: [record, ...this.#recordsBesides(seq)] })
+    const [execution, origin] = [this.#execution, this.#origin]
+    const known = execution
+      ? { ...this.#unprovenRecordOf(execution), provenFrom: execution.provenFrom }
+      : origin?.record
+    if (known !== undefined) {
+      this.#recordedSeq = known.seq
+      return file.change({ records: [{ ...known, cause, stack }, ...this.#recordsBesides(known.seq)] })
     }
+    if (origin !== undefined) return trail?.write(origin)
     // An actor's continuation may belong to any partition of its group, so each of them refuses the method.
     const call = this.endsProcess && !isVoted ? this.#callOf(code, role) : undefined
     if (call !== undefined) this.#strike(call, stack)
@@ -190,23 +256,23 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
 
   report({ cause, stack, code }: Overrun): void {
     const { partition, showsKeys, onEvent } = this.#setup
-    const {
-      type = "",
-      key,
-      member = code?.kind,
-    } = this.#execution ?? this.#callOf(code, "culprit") ?? code ?? {}
-    const { seq, index } = this.#execution ?? {}
-    const what = code === undefined ? "a call" : `${/^[aeiou]/.test(code.kind) ? "an" : "a"} ${code.kind}`
+    const execution = this.#execution ?? this.#origin?.record
+    const { type, key, member = code?.kind } = execution ?? this.#callOf(code, "culprit") ?? code ?? {}
+    const { seq, index } = execution ?? {}
+    const kind = code === undefined ? "a call" : `${/^[aeiou]/.test(code.kind) ? "an" : "a"} ${code.kind}`
+    const call = type === undefined ? kind : `${kind} of ${type}.${member}`
+    const what =
+      this.#execution === undefined && this.hasLeftWork ? `work that ${call} has left behind` : call
     const limit =
       cause === "time" ? `has taken more than ${this.cpuMsMax} ms of CPU time` : "is filling the memory"
     const reaction = this.endsProcess
       ? "The watchdog ends the process"
       : "The process is blocked until that code ends. If it never does, restart the process"
-    const error = `${what} of ${type}.${member} ${limit}. ${reaction}.\n${stack}`.trimEnd()
+    const error = `${what} ${limit}. ${reaction}.\n${stack}`.trimEnd()
     onEvent({
       event: "stuck",
       partition,
-      target: `${type}/${member}`,
+      target: type === undefined ? "a call" : `${type}/${member}`,
       ...(showsKeys && key !== undefined && { key }),
       ...(seq !== undefined && index !== undefined && { seq, index }),
       cause,
@@ -216,5 +282,6 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
 
   close(): void {
     watchdog.remove(this)
+    this.#setup.trail?.remove()
   }
 }

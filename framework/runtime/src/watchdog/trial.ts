@@ -15,6 +15,7 @@ const SCRIPT = new Script("work()")
  */
 export class Trial implements Watched, Disposable {
   readonly endsProcess = false
+  readonly hasLeftWork = false
   readonly cpuMsMax: number
   readonly #context = createContext({ work: undefined })
   #overrun: Overrun | undefined

@@ -1,6 +1,5 @@
 import { isMainThread } from "node:worker_threads"
-import { runningUserCode, type UserCode } from "@lockstep/actor"
-import type { StuckRecord } from "@lockstep/replication"
+import { runningUserCode, type UserCode, currentScope } from "@lockstep/actor"
 import { UsageMeter } from "./usage-meter.ts"
 import { WatchdogThread } from "./watchdog-thread.ts"
 
@@ -21,7 +20,9 @@ export interface WatchdogSettings {
 }
 
 /** User code that has exceeded a limit. */
-export interface Overrun extends Pick<StuckRecord, "cause" | "stack"> {
+export interface Overrun {
+  readonly cause: "time" | "memory"
+  readonly stack: string
   /** Undefined if the engine was running, between two parts of an execution. */
   readonly code: UserCode | undefined
 }
@@ -31,6 +32,8 @@ export interface Watched {
   /** The limit for what the partition is running now. */
   readonly cpuMsMax: number
   readonly endsProcess: boolean
+  /** Whether the running code is work that one of the partition's executions has left behind. */
+  readonly hasLeftWork: boolean
   hosts(type: string): boolean
   /** Stores which entries no incarnation has finished, until the partition's next step ends. */
   saveProof(): void
@@ -98,7 +101,11 @@ class Watchdog {
   /** Runs in the middle of other code, and must therefore change nothing that this code uses. */
   #check(mark: string): void {
     const code = runningUserCode()
-    const culprit = this.#executing ?? (code && this.#hostOf(code.type))
+    // Work that one of many calls has left behind has a scope, but no name.
+    const culprit =
+      this.#executing ??
+      [...this.#partitions].find(({ hasLeftWork }) => hasLeftWork) ??
+      (code === undefined ? currentScope() && this.#calling : this.#hostOf(code.type))
     if (culprit === undefined) return
     if (this.#stall?.mark !== mark)
       this.#stall = { mark, meter: new UsageMeter(), checks: 0, stackTries: 0, isReported: false }

@@ -88,10 +88,14 @@ function* partitionProblems(
   if (mode?.decides === "primary" && !able.some(({ replica, term }) => term?.primary === replica))
     yield { health: "down", text: `partition ${partition} has no responding primary` }
   if (mode?.decides !== "votes") return
-  if (able.length < mode.quorum)
+  // `stuckProblemOf` judges the voters that wait for a verdict.
+  const voting = able.filter(
+    ({ waits, caughtUp, stuck }) => waits === undefined || caughtUp || stuck !== undefined,
+  )
+  if (voting.length < mode.quorum)
     yield {
       health: "down",
-      text: `partition ${partition} needs ${mode.quorum} votes (matching results from replicas) to complete a call, but only ${able.length} of its replicas can vote`,
+      text: `partition ${partition} needs ${mode.quorum} votes (matching results from replicas) to complete a call, but only ${voting.length} of its replicas can vote`,
     }
   for (const [applied, level] of Map.groupBy(voters, (voter) => voter.applied))
     if (new Set(level.map(({ chain }) => chain)).size > 1)

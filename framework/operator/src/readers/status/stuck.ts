@@ -1,4 +1,9 @@
-import { formatExecution, type QuarantineStatus, type StuckStatus } from "@lockstep/replication"
+import {
+  formatExecution,
+  type QuarantineStatus,
+  type StuckStatus,
+  describeStuckCause,
+} from "@lockstep/replication"
 import type { GroupStatusSnapshot } from "./survey.ts"
 
 /** A call before which replicas have stopped. */
@@ -57,7 +62,7 @@ export function describeStuckCall(call: StuckCall): StuckNotice {
         ? `start ${missing.join(", ")} if necessary, and wait for the voters to skip the call; if that fails, ${skip}`
         : `wait for the voters to skip the call; if they do not, ${skip}`
   return {
-    found: `partition ${partition} is stuck at ${formatExecution(call)} on ${replicas.join(", ")}: ${name} has exceeded the limit of ${cause}${why}`,
+    found: `partition ${partition} is stuck at ${formatExecution(call)} on ${replicas.join(", ")}: ${name} has ${describeStuckCause(cause)}${why}`,
     remedy: cause === "time" ? `${remedy}; ${SLOW_CALL_ADVICE}` : remedy,
     stack: framesOf(call.stack),
   }

@@ -27,7 +27,13 @@ import type { StateMachineReplicaOptions } from "./options.ts"
 import { type EntryResult, PartitionState } from "./partition-state.ts"
 import { VerdictSearch } from "./verdict-search.ts"
 import { stuckStatusOf, VerdictVoter } from "./verdict-voter.ts"
-import { type StuckRecord, type StuckStatus, formatExecution, type Execution } from "../../protocol/stuck.ts"
+import {
+  type StuckRecord,
+  type StuckStatus,
+  formatExecution,
+  type Execution,
+  describeStuckCause,
+} from "../../protocol/stuck.ts"
 import { type KnownRoster } from "./checkpoint-certificate-scanner.ts"
 
 /** A phase in a replica's life cycle. `NEXT_PHASES` lists the allowed transitions. */
@@ -732,5 +738,5 @@ export class StateMachineReplica implements ReplicaProtocol {
 
 function waitReasonOf(record: StuckRecord): string {
   const call = record.type === "" ? "a call" : `a call of ${record.type}.${record.member}`
-  return `${call} has exceeded the limit of ${record.cause} at ${formatExecution(record)}. This partition executes nothing until the voters agree to skip the call. If they cannot, \`lockstep status\` says why`
+  return `${call} at ${formatExecution(record)} has ${describeStuckCause(record.cause)}. This partition executes nothing until the voters agree to skip the call. If they cannot, \`lockstep status\` says why`
 }

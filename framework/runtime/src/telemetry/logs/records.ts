@@ -1,5 +1,10 @@
 import { FifoMap, type GroupName, type Partition } from "@lockstep/core"
-import type { ClientOutput, InSyncRemovalReason, PrimaryLifecycleEvent } from "@lockstep/replication"
+import {
+  type ClientOutput,
+  type InSyncRemovalReason,
+  type PrimaryLifecycleEvent,
+  describeStuckCause,
+} from "@lockstep/replication"
 import { type Attributes, type Context, logs, ROOT_CONTEXT, SeverityNumber } from "@opentelemetry/api"
 import type { HostEvent } from "../../reports/host-event.ts"
 import { ATTRIBUTES, EVENTS, INSTRUMENTATION_SCOPE } from "../names.ts"
@@ -271,7 +276,7 @@ function recordOf(event: HostEvent): LogRecordFields | undefined {
     case "stuck":
     case "skipped": {
       const { target, cause, seq } = event
-      const skipped = `The group has skipped a call of ${target}, which exceeded the limit of ${cause}. Correct the method`
+      const skipped = `The group has skipped a call of ${target}, which has ${describeStuckCause(cause)}. Correct the method`
       return {
         eventName: EVENTS[event.event],
         severityNumber: ERROR,

@@ -1,0 +1,69 @@
+import { closeSync, openSync, readFileSync, rmSync, writeSync } from "node:fs"
+import { join } from "node:path"
+import type { ReplicaLocation } from "../telemetry/replica-location.ts"
+import { fileStemOf } from "./file-names.ts"
+import { isStoredRecord, type StoredRecord } from "./stuck-file.ts"
+
+/** The log entry that a process is executing, and the execution within it if that is known. */
+export interface Trail {
+  readonly seq: number
+  readonly record?: StoredRecord
+}
+
+/**
+ * A file in `dataDir` that tells the next incarnation where its process has died, if V8 or the kernel left no time for
+ * a record. It is a hint: writes are not synced, and their failures are ignored.
+ */
+export class TrailFile {
+  /** The trail of the previous incarnation. */
+  readonly found: Trail | undefined
+  readonly #file: string
+  readonly #logId: string
+  #descriptor: number | undefined
+  #isEmpty = true
+
+  constructor(dataDir: string, of: ReplicaLocation & { readonly logId: string }) {
+    this.#file = join(dataDir, `${fileStemOf(of)}.trail`)
+    this.#logId = of.logId
+    this.found = this.#read()
+  }
+
+  write(trail: Trail): void {
+    this.#overwrite(JSON.stringify({ logId: this.#logId, ...trail }))
+  }
+
+  clear(): void {
+    if (!this.#isEmpty) this.#overwrite("")
+  }
+
+  remove(): void {
+    try {
+      if (this.#descriptor !== undefined) closeSync(this.#descriptor)
+      rmSync(this.#file, { force: true })
+    } catch {
+      // The next incarnation only takes more care than it needs to.
+    }
+    this.#descriptor = undefined
+    this.#isEmpty = true
+  }
+
+  /** Only the first line counts, which saves the call that would truncate the file. */
+  #overwrite(line: string): void {
+    try {
+      writeSync((this.#descriptor ??= openSync(this.#file, "w")), `${line}\n`, 0)
+      this.#isEmpty = line === ""
+    } catch {
+      // A full disk must not stop the replay.
+    }
+  }
+
+  #read(): Trail | undefined {
+    try {
+      const { logId, seq, record } = JSON.parse(readFileSync(this.#file, "utf8").split("\n", 1)[0] ?? "")
+      const isValid = Number.isSafeInteger(seq) && (record === undefined || isStoredRecord(record))
+      return isValid && logId === this.#logId ? { seq, record } : undefined
+    } catch {
+      return undefined // missing, empty or damaged
+    }
+  }
+}

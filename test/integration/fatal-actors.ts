@@ -1,0 +1,35 @@
+import { execSync } from "node:child_process"
+import { Command, Replicated } from "lockstep"
+import { LONE_MODES, MISTAKES } from "../conformance/buggy.ts"
+
+const { pid } = process
+
+function make(mistake: string): void {
+  // Unlike a huge allocation, this ends the process before the watchdog looks on any machine.
+  if (mistake === "aborts") execSync(`kill -KILL ${pid}`)
+  if (mistake === "loopsLater") void Promise.resolve().then(() => MISTAKES.loops())
+}
+
+@Replicated({ name: "Voted", version: 1, mode: LONE_MODES.stateMachine })
+export class Voted {
+  count = 0
+
+  @Command()
+  add(mistake: string): number {
+    make(mistake)
+    return ++this.count
+  }
+}
+
+@Replicated({ name: "Unvoted", version: 1, mode: LONE_MODES.multiMaster })
+export class Unvoted {
+  count = 0
+
+  @Command()
+  add(mistake: string): number {
+    make(mistake)
+    return ++this.count
+  }
+}
+
+export const actors = [process.env["IS_VOTED"] === "false" ? Unvoted : Voted]
