@@ -18,19 +18,6 @@ import {
  */
 const ROSTER_REFRESH_TICKS = 8
 
-/** A roster, with a position at which it was in effect if that is known. */
-export interface KnownRoster {
-  readonly roster: Roster
-  readonly seq?: number | undefined
-}
-
-/** Whether a reader of the log from `firstSeq` would meet every roster between a known one and `next`. */
-export function leadsTo({ roster, seq }: KnownRoster, next: Roster, firstSeq: number): boolean {
-  return (
-    roster.epoch + 1 === next.epoch || (roster.epoch < next.epoch && seq !== undefined && seq + 1 >= firstSeq)
-  )
-}
-
 /**
  * Finds certified checkpoints by scanning the log without executing it. Each replica appends an attestation
  * with the digest of its checkpoint. A checkpoint is certified once f+1 replicas have attested the same
@@ -44,8 +31,6 @@ export class CheckpointCertificateScanner {
   /** Counts a checkpoint as durable once it has enough shards to be read. Undefined for whole copies. */
   readonly #readable: CheckpointAttestationTally | undefined
   #roster: Roster
-  /** A position at which the first roster was in effect. */
-  readonly #rosterSeq: number | undefined
   /** The current roster, and the position at which it takes effect. */
   #next: { readonly roster: Roster; readonly since: number } | undefined
   /** The holders of the checkpoint at `seq`, which was the latest certified one when the roster last changed. */
@@ -61,7 +46,6 @@ export class CheckpointCertificateScanner {
   constructor(options: {
     readonly from: number
     readonly roster: Roster
-    readonly rosterSeq?: number | undefined
     readonly quorum: CheckpointQuorum
     /** The number of shards that restore a checkpoint, if replicas store shards. */
     readonly dataShards?: number | undefined
@@ -69,7 +53,6 @@ export class CheckpointCertificateScanner {
     this.from = options.from
     this.#quorum = options.quorum
     this.#roster = options.roster
-    this.#rosterSeq = options.rosterSeq
     this.#stability = new CheckpointAttestationTally(options.quorum, options.roster.voters)
     const { quorum, dataShards: holders, roster } = options
     if (holders !== undefined)
@@ -110,14 +93,16 @@ export class CheckpointCertificateScanner {
    * membership, read from the stream's metadata because the log entry that introduced it may have been
    * truncated. `since` is the position of that log entry.
    *
-   * If the scanner's roster leads to this one, it keeps using the earlier rosters for entries before `since`,
-   * because their voters may have attested a checkpoint that the new voters do not have yet.
+   * The scanner uses earlier rosters for the entries before `since`, because their voters may have attested a
+   * checkpoint that the new voters do not have yet. That needs the preceding roster, or an `earlier` one after which
+   * the log has every change.
    */
-  attached(from: number, roster: Roster, since: number | undefined): void {
+  attached(from: number, roster: Roster, since: number | undefined, earlier?: Roster): void {
     this.from = from
     this.#next = undefined
     if (roster.epoch <= this.#roster.epoch) return
-    const isReached = leadsTo({ roster: this.#roster, seq: this.#rosterSeq }, roster, from)
+    if (earlier !== undefined && earlier.epoch > this.#roster.epoch) this.#adopt(earlier)
+    const isReached = earlier !== undefined || roster.epoch === this.#roster.epoch + 1
     if (isReached && since !== undefined) this.#next = { roster, since }
     else this.#adopt(roster)
   }

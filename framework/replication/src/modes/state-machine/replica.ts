@@ -34,7 +34,6 @@ import {
   type Execution,
   describeStuckCause,
 } from "../../protocol/stuck.ts"
-import { type KnownRoster } from "./checkpoint-certificate-scanner.ts"
 
 /** A phase in a replica's life cycle. `NEXT_PHASES` lists the allowed transitions. */
 type Phase =
@@ -405,15 +404,15 @@ export class StateMachineReplica implements ReplicaProtocol {
         `this replica cannot catch up: it needs log entries before entry ${firstSeq}, but those entries were deleted, and checkpoints are disabled`,
       )
     // The new voters may not have certified a checkpoint yet.
-    const known =
+    const roster =
       log.rosterSince === undefined
         ? undefined
         : log.roster && this.#voter.predecessorOf(log.roster, firstSeq)
     const transfer =
       phase._tag === "Transferring"
         ? phase.transfer
-        : this.#beginTransfer({ from, searchFrom: firstSeq, known })
-    transfer.attached(firstSeq, log.roster ?? this.#voter.latest, log.rosterSince)
+        : this.#beginTransfer({ from, searchFrom: firstSeq, roster })
+    transfer.attached(firstSeq, log.roster ?? this.#voter.latest, log.rosterSince, roster)
     outputs.push(...transfer.tick())
   }
 
@@ -424,12 +423,12 @@ export class StateMachineReplica implements ReplicaProtocol {
   #beginTransfer({
     from,
     searchFrom,
-    known: { roster, seq: rosterSeq } = { roster: this.#voter.latest },
+    roster = this.#voter.latest,
     due,
   }: {
     readonly from: number
     readonly searchFrom: number
-    readonly known?: KnownRoster | undefined
+    readonly roster?: Roster | undefined
     readonly due?: DueCheckpoint
   }): StateTransfer {
     const { replica, staged = [] } = this.#options
@@ -438,7 +437,6 @@ export class StateMachineReplica implements ReplicaProtocol {
       from: searchFrom,
       replica,
       roster,
-      rosterSeq,
       holding,
       build,
       staged,

@@ -35,7 +35,7 @@ export function restoreReplica(
   if (found.seq === 0 && schema.fits(found)) return {}
   for (const header of [...shardHeaders, kept]) {
     const { roster, seq } = unlessMalformed(() => decodeCheckpointHeader(header)) ?? found
-    voter.held({ roster, seq })
+    voter.held(roster, seq)
   }
   cutover.restore(found)
   if (cutover.isStated) schema.adopt(found)

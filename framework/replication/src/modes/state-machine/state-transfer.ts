@@ -81,8 +81,6 @@ export class StateTransfer {
     readonly from: number
     readonly replica: ReplicaId
     readonly roster: Roster
-    /** A position at which `roster` was in effect. */
-    readonly rosterSeq?: number | undefined
     readonly holding: CheckpointPolicy
     readonly build: SchemaTracker
     /** Digests of the buckets that an earlier transfer attempt has already downloaded and verified. */
@@ -90,7 +88,7 @@ export class StateTransfer {
     /** The specific checkpoint to fetch, if this replica's build is taking over from another build. */
     readonly due?: DueCheckpoint | undefined
   }) {
-    const { from, roster, rosterSeq, holding } = options
+    const { from, roster, holding } = options
     this.#replica = options.replica
     this.#build = options.build
     this.#due = options.due
@@ -98,7 +96,6 @@ export class StateTransfer {
     this.#certificates = new CheckpointCertificateScanner({
       from,
       roster,
-      rosterSeq,
       quorum: holding,
       dataShards: holding.coding?.data,
     })
@@ -138,8 +135,8 @@ export class StateTransfer {
    * Restarts the search for attested checkpoints at position `from`, after the replica has connected to the
    * log.
    */
-  attached(from: number, roster: Roster, since: number | undefined): void {
-    this.#certificates.attached(from, roster, since)
+  attached(from: number, roster: Roster, since: number | undefined, earlier?: Roster): void {
+    this.#certificates.attached(from, roster, since, earlier)
   }
 
   /** Call once per tick. Returns whether to reread the roster from the stream's metadata. */

@@ -12,7 +12,6 @@ import {
 } from "@lockstep/core"
 import type { ReplicaOptions } from "../../protocol/mode.ts"
 import type { ProbationState, ReplicaRole } from "../../protocol/status.ts"
-import { type KnownRoster, leadsTo } from "./checkpoint-certificate-scanner.ts"
 
 /**
  * Selects whether a vote carries large outcomes in full or only their digest. `"bytes"`: in full. `"vote"`:
@@ -37,7 +36,7 @@ export class Voter {
   /** Number of equal votes that a decision needs. */
   readonly quorum: number
   #roster: Roster
-  readonly #held: Array<KnownRoster> = []
+  readonly #held: Array<{ readonly roster: Roster; readonly seq: number }> = []
   #probation: ProbationState | undefined
   /** Cached digests of large outcomes. */
   readonly #digests = new WeakMap<StoredBatchResult, Digest>()
@@ -84,8 +83,8 @@ export class Voter {
    * Records the roster found in the header of a checkpoint on this replica's disk. The replica may store
    * only a shard of that checkpoint.
    */
-  held(known: KnownRoster): void {
-    this.#held.push(known)
+  held(roster: Roster, seq: number): void {
+    this.#held.push({ roster, seq })
   }
 
   /**
@@ -103,10 +102,13 @@ export class Voter {
    * Returns the earliest known roster from which a reader can follow the changes up to `next`, if the log begins at
    * `firstSeq`. That is the roster of a checkpoint that the log continues, or else the one that `next` has replaced.
    */
-  predecessorOf(next: Roster, firstSeq: number): KnownRoster | undefined {
-    return [...this.#held, { roster: this.#roster, seq: undefined }]
+  predecessorOf(next: Roster, firstSeq: number): Roster | undefined {
+    return [...this.#held, { roster: this.#roster, seq: -Infinity }]
       .toSorted((a, b) => a.roster.epoch - b.roster.epoch)
-      .find((known) => leadsTo(known, next, firstSeq))
+      .find(
+        ({ roster: { epoch }, seq }) =>
+          epoch + 1 === next.epoch || (epoch < next.epoch && seq + 1 >= firstSeq),
+      )?.roster
   }
 
   get isVoter(): boolean {
