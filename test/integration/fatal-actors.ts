@@ -24,6 +24,13 @@ export class Voted {
 @Replicated({ name: "Unvoted", version: 1, mode: LONE_MODES.multiMaster })
 export class Unvoted {
   count = 0
+  tree: object = {}
+
+  /** Stores 40 objects that stand for a trillion. */
+  @Command()
+  share(): void {
+    for (let level = 0; level < 40; level++) this.tree = { left: this.tree, right: this.tree }
+  }
 
   @Command()
   add(mistake: string): number {

@@ -69,3 +69,11 @@ describe.concurrent("one call among many in a batch", () => {
       .toMatch(/ends the process\.\n +at Object\.loops /)
   })
 })
+
+it("holds a call responsible for a value whose encoding never ends", async ({ expect }) => {
+  await using rig = await startSupervised(false)
+  const share = () => rig.client.actor(Unvoted, "a").share()
+  await share().catch(() => undefined)
+  await expect(share()).rejects.toMatchObject({ code: "Stuck" })
+  expect(rig.events("stuck")).toMatchObject([{ target: "Unvoted/share" }])
+})

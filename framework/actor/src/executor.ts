@@ -453,6 +453,7 @@ export class Executor {
     if (!isUndone) {
       if (loaded.actor !== undefined) this.#options.state?.endCall?.(loaded.actor, member.kind)
       loaded.hasRun = true
+      if (member.kind === "command" || loaded.lastMember === undefined) loaded.lastMember = member
       if (member.kind === "command") this.#keep(running, actions)
     } else {
       loaded.actor = restore()
@@ -539,11 +540,8 @@ export class Executor {
    * cannot be encoded. In both cases, the batch's calls to this actor get a refusal in place of their
    * results.
    */
-  #finishActor(
-    job: Job,
-    { definition, actor, answers, row, cached, firstAsync, hasRun, isWritten }: LoadedActor,
-    index: number,
-  ): Uint8Array | undefined {
+  #finishActor(job: Job, loaded: LoadedActor, index: number): Uint8Array | undefined {
+    const { definition, actor, answers, row, cached, firstAsync, hasRun, isWritten, lastMember } = loaded
     const { execution } = job
     const target = execution.actors[index]
     if (
@@ -554,8 +552,13 @@ export class Executor {
     )
       return undefined
     const { state } = this.#options
-    const next =
+    const encode = (): Uint8Array | Unsupported | undefined =>
       state === undefined ? encodeActorRow(definition.version, { actor, answers }) : state.changesOf(actor)
+    // A call can leave a value whose encoding never ends, so the watchdog holds it responsible.
+    const next = lastMember
+      ? runUserCode(this.#site.of(target.type, lastMember, target.key, undefined), encode)
+      : encode()
+    if (UserCodeFailure.is(next)) throw next.error
     const refuse = (reason: "StateUnsupported" | "QueryChangedState", detail: string): undefined =>
       undoCommandsOf(job, index, reason, detail)
     if (next instanceof Unsupported)
@@ -709,6 +712,8 @@ interface LoadedActor {
   actor: object | undefined
   /** The index after the actor's last command in the batch. */
   end?: number
+  /** The last command that has run on the actor, or else the first query. */
+  lastMember?: ActorMethod
   /** True once `nextRow` holds the batch's result. */
   isFinished?: boolean
   nextRow?: Uint8Array | undefined
