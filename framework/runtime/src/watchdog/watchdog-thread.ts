@@ -19,23 +19,31 @@ const POLL_MS = 25
 
 /**
  * The thread's program. It is a string, so that it needs no file in a bundle and loads nothing. The inspector's
- * session is closed at once, because Node waits for an open one at exit.
+ * session is closed at once, because Node waits for an open one at exit. The thread sleeps in `Atomics.wait`, because
+ * a timer would cost three times as much for each poll. Its event loop turns only to clean up after a session.
  */
 const PROGRAM = `
 const { signals, userCode, expression } = require("node:worker_threads").workerData
 const session = new (require("node:inspector").Session)()
-let [mark, cpuUs] = ["", 0]
-setInterval(() => {
-  if (Atomics.load(signals, ${Signal.End}) === 1) process.kill(process.pid, "SIGKILL")
-  const [markBefore, cpuUsBefore, { user, system }] = [mark, cpuUs, process.cpuUsage()]
-  mark = Atomics.load(signals, ${Signal.Execution}) || Atomics.load(userCode, 0) + " " + Atomics.load(signals, ${Signal.Turn})
+const sleep = new Int32Array(new SharedArrayBuffer(4))
+let [mark, cpuUs] = [0, 0]
+function isStalled() {
+  const markBefore = mark, cpuUsBefore = cpuUs, { user, system } = process.cpuUsage()
+  mark = Atomics.load(signals, ${Signal.Execution}) || Atomics.load(userCode, 0) + Atomics.load(signals, ${Signal.Turn})
   cpuUs = user + system
-  const isBusy = cpuUs - cpuUsBefore > ${POLL_MS * 100}
-  if (mark !== markBefore || !isBusy || Atomics.exchange(signals, ${Signal.Requested}, 1) === 1) return
+  return mark === markBefore && cpuUs - cpuUsBefore > ${POLL_MS * 100}
+}
+function watch() {
+  do {
+    Atomics.wait(sleep, 0, 0, ${POLL_MS})
+    if (Atomics.load(signals, ${Signal.End}) === 1) process.kill(process.pid, "SIGKILL")
+  } while (!isStalled() || Atomics.exchange(signals, ${Signal.Requested}, 1) === 1)
   session.connectToMainThread()
   session.post("Runtime.evaluate", { expression, silent: true })
   session.disconnect()
-}, ${POLL_MS})
+  setImmediate(watch)
+}
+watch()
 `
 
 /**
