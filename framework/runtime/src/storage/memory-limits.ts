@@ -25,7 +25,10 @@ const TOTAL_MEMORY_FACTOR = 4
 const ASSUMED_ACTOR_BYTES = 64 * 1024
 /** A checkpoint for fewer actors would free too little. */
 const HEADROOM_ACTORS_MIN = 64
+/** A measurement takes up to 50 µs, so it is repeated only once memory may be low, and at most this often. */
 const MEASURE_EVERY_MS = 10
+/** No program fills memory faster. */
+const GROWTH_BYTES_PER_MS_MAX = 8 * 1024 * 1024
 /** V8 reports one limit for both generations. The young one takes up to this much of it. */
 const YOUNG_GENERATION_BYTES_MAX = 192 * 1024 * 1024
 
@@ -59,12 +62,20 @@ export interface MemoryUse {
 }
 
 /** Returns the value of the replica option `actorHeadroom`. */
-export function actorHeadroomOf(use: MemoryUse, { heapBytes, containerBytes }: MemoryLimits): number {
+export function actorHeadroomOf(use: MemoryUse, limits: MemoryLimits): number {
+  if (bytesUntil(LOW_MEMORY_SHARE, use, limits) > 0) return Infinity
+  return Math.max(HEADROOM_ACTORS_MIN, Math.floor(bytesUntil(1, use, limits) / ASSUMED_ACTOR_BYTES))
+}
+
+/** Returns the time for which a measurement holds. Memory is low before the heap is crowded. */
+export function measurementLifetimeMs(use: MemoryUse, limits: MemoryLimits): number {
+  return Math.max(MEASURE_EVERY_MS, bytesUntil(LOW_MEMORY_SHARE, use, limits) / GROWTH_BYTES_PER_MS_MAX)
+}
+
+/** Returns the growth after which the process uses this share of one of its limits. */
+function bytesUntil(share: number, use: MemoryUse, { heapBytes, containerBytes }: MemoryLimits): number {
   const totalBytes = Math.min(containerBytes || Infinity, TOTAL_MEMORY_FACTOR * heapBytes)
-  if (use.heapBytes < LOW_MEMORY_SHARE * heapBytes && use.totalBytes < LOW_MEMORY_SHARE * totalBytes)
-    return Infinity
-  const freeBytes = Math.min(heapBytes - use.heapBytes, totalBytes - use.totalBytes)
-  return Math.max(HEADROOM_ACTORS_MIN, Math.floor(freeBytes / ASSUMED_ACTOR_BYTES))
+  return Math.min(share * heapBytes - use.heapBytes, share * totalBytes - use.totalBytes)
 }
 
 /** The option `actorHeadroom` of every partition in this process. They share one heap, so they share one figure. */
@@ -79,7 +90,7 @@ export function isHeapCrowded(): boolean {
 
 interface Measurement {
   readonly limits: MemoryLimits
-  readonly atMs: number
+  readonly untilMs: number
   readonly headroom: number
   readonly isCrowded: boolean
 }
@@ -87,12 +98,13 @@ interface Measurement {
 let measured: Measurement | undefined
 
 function measure(): Measurement {
-  const atMs = performance.now()
-  if (measured !== undefined && atMs - measured.atMs < MEASURE_EVERY_MS) return measured
+  const nowMs = performance.now()
+  if (measured !== undefined && nowMs < measured.untilMs) return measured
   const [limits, use] = [measured?.limits ?? processMemoryLimits(), processMemoryUse()]
   const isCrowded =
     use.heapBytes > CROWDED_HEAP_SHARE * Math.min(limits.heapBytes, limits.containerBytes || Infinity)
-  return (measured = { limits, atMs, headroom: actorHeadroomOf(use, limits), isCrowded })
+  const untilMs = nowMs + measurementLifetimeMs(use, limits)
+  return (measured = { limits, untilMs, headroom: actorHeadroomOf(use, limits), isCrowded })
 }
 
 function processMemoryUse(): MemoryUse {

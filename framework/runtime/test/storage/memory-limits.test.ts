@@ -1,5 +1,9 @@
 import { describe, expect, it } from "vitest"
-import { defaultActorBytesMax, actorHeadroomOf } from "../../src/storage/memory-limits.ts"
+import {
+  defaultActorBytesMax,
+  actorHeadroomOf,
+  measurementLifetimeMs,
+} from "../../src/storage/memory-limits.ts"
 
 const MiB = 1024 ** 2
 const GiB = 1024 ** 3
@@ -33,5 +37,17 @@ describe("the headroom for actors", () => {
   ])("%s", (_, heap, total, container, expected) => {
     const use = { heapBytes: heap * MiB, totalBytes: total * MiB }
     expect(actorHeadroomOf(use, { heapBytes: 256 * MiB, containerBytes: container * MiB })).toBe(expected)
+  })
+})
+
+describe("a measurement of the memory", () => {
+  it.each<readonly [what: string, heap: number, total: number, container: number, expectedMs: number]>([
+    ["holds until a mostly free heap may have filled a quarter of its limit", 224, 224, 0, 100],
+    ["holds for less time in a small container", 10, 96, 1024, 20],
+    ["is repeated every 10 ms while memory is low", 2048, 2048, 0, 10],
+  ])("%s", (_, heap, total, container, expectedMs) => {
+    const use = { heapBytes: heap * MiB, totalBytes: total * MiB }
+    const limits = { heapBytes: 4 * GiB, containerBytes: container * MiB }
+    expect(measurementLifetimeMs(use, limits)).toBe(expectedMs)
   })
 })
