@@ -90,12 +90,18 @@ interface ScopeEntry {
 
 /** Enters a scope for one call, if it needs one. Pass the result to {@link leaveScope} after the call. */
 export function enterScopeOf(site: UserCode): ScopeEntry | undefined {
+  // Most calls of a batch end here. V8 inlines this function, and its caller, only while they are short.
+  if (supervision?.shared === undefined) return enterNewScope(site)
+  supervision.calls++
+  return undefined
+}
+
+function enterNewScope(site: UserCode): ScopeEntry | undefined {
   if (supervision === undefined) {
     const isLoading = isProcessSupervised && (site.kind === "constructor" || site.kind === "migration")
     return isLoading ? enter(reportingScopeOf(nameOf(site), print)) : undefined
   }
   const isNamed = ++supervision.calls <= namedMax && !isBatching
-  if (supervision.shared !== undefined) return undefined
   if (isNamed) return enter(reportingScopeOf(nameOf(site), supervision.listener))
   // A nested call would take the shared scope away with its caller's.
   if (currentScope()?.code === undefined)

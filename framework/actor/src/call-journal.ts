@@ -1,4 +1,4 @@
-import { ByteWriter, encodeState, sliceOf } from "@lockstep/core"
+import { ByteWriter, encodeStateInto, sliceOf } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
 import type { CalledMethod } from "./admission.ts"
 import type { ActorKeyAndArguments, ExecutedCall } from "./call.ts"
@@ -27,6 +27,10 @@ export class CallJournal {
   #batch: CommandPosition | undefined
   #batchSeq = 0
   #batchFrame = 0
+  /** What selects the frame of the last call, and the kind of that call's record. */
+  #method: CalledMethod | undefined
+  #hasOpenRuns: boolean | undefined
+  #kind = 0
   /** The buffer that was copied last, and the offset of its copy. */
   #source: Buffer | undefined
   #sourceAt = 0
@@ -61,6 +65,20 @@ export class CallJournal {
     command: ActorKeyAndArguments,
     position: CommandPosition,
   ): void {
+    const { buffer, start, end } = command
+    const isLikeLast =
+      buffer === this.#source &&
+      method === this.#method &&
+      position === this.#batch &&
+      position.seq === this.#batchSeq &&
+      position.hasOpenRuns === this.#hasOpenRuns
+    if (!isLikeLast || resident.lastCall < this.#firstAddress)
+      this.#prepare(method, resident, buffer, position)
+    this.#append(resident, this.#kind, position.index, this.#sourceAt + start, end - start)
+  }
+
+  /** Stores what a call's record refers to. Most calls need none of it, and V8 then inlines `record`. */
+  #prepare(method: CalledMethod, resident: ResidentActor, buffer: Buffer, position: CommandPosition): void {
     // One batch can roll back a large actor many times, and each time leaves a snapshot behind.
     if (
       position !== this.#batch ||
@@ -69,10 +87,10 @@ export class CallJournal {
     )
       this.#beginBatch(position)
     if (resident.lastCall < this.#firstAddress) this.#snapshot(resident)
-    const { buffer, start, end } = command
     if (buffer !== this.#source) this.#copy(buffer)
-    const kind = Kind.Call + this.#frameOf(method, position)
-    this.#append(resident, kind, position.index, this.#sourceAt + start, end - start)
+    this.#method = method
+    this.#hasOpenRuns = position.hasOpenRuns
+    this.#kind = Kind.Call + this.#frameOf(method, position)
   }
 
   /** Returns the actor as of its snapshot, and the calls since then except the last. Ends the actor's chain. */
@@ -150,10 +168,11 @@ export class CallJournal {
   }
 
   #snapshot(resident: ResidentActor): void {
-    const [mark, start] = [resident.lastCall, this.#bytes.length]
+    const mark = resident.lastCall
+    const start = this.#bytes.length
     if (mark === JournalMark.New) return this.#append(resident, Kind.New, 0, 0, 0)
     try {
-      this.#bytes.raw(encodeState(resident.actor))
+      encodeStateInto(this.#bytes, resident.actor)
       this.#append(resident, Kind.State, 0, start, this.#bytes.length - start)
     } catch {
       // A checkpoint would repair this state. Until then, commands can observe that two fields share an object.

@@ -151,13 +151,27 @@ export class ActorMethodInvoker {
     position: CommandPosition,
   ): void {
     const { member } = method
-    const start = writer.length
     this.#context.begin(position, resident, method)
     if (needsContextArgument(member, args) || (!method.rules.validatesArguments && member.args !== undefined))
       args.push(this.#context)
     const value = runUserCode(this.#site, callMethod, member, resident.actor, args)
-    // Getters and proxies in a result are user code too. A primitive has none, and is spared the guard.
-    const isGuarded = method.rules.guardsResults && mayRunCode(value)
+    if (mayRunCode(value)) return this.#writeObject(writer, method, resident, position, value)
+    this.#context.end()
+    this.actions = this.#context.takeActions()
+    writeOutcomeForReturnValue(writer, isResultRead(position.message) ? value : undefined)
+  }
+
+  /** Ends a call that has failed or returned an object. Getters and proxies in a result are user code too. */
+  #writeObject(
+    writer: ByteWriter,
+    method: CalledMethod,
+    resident: ResidentActor,
+    position: CommandPosition,
+    value: unknown,
+  ): void {
+    const { member } = method
+    const start = writer.length
+    const isGuarded = method.rules.guardsResults
     if (!isGuarded) this.#context.end()
     const isRead = isResultRead(position.message)
     const outcome = UserCodeFailure.is(value)

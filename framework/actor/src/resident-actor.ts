@@ -15,6 +15,8 @@ export class ResidentActor {
   readonly key: string
   /** The actor instance, or an `EncodedActor` or `FrozenActor` in its place. */
   actor: object
+  /** The address of the actor's latest call in the `CallJournal`, or a `JournalMark`. */
+  lastCall: number = JournalMark.None
   /** Cached outcomes. Undefined until a call with an idempotency key arrives. */
   answers: IdempotencyCache | undefined = undefined
   /**
@@ -39,8 +41,6 @@ export class ResidentActor {
    * `onError: "rollback"`. Discarded whenever the actor is encoded for a checkpoint.
    */
   undo: UndoLog<ExecutedCall> | undefined = undefined
-  /** The address of the actor's latest call in the `CallJournal`, or a `JournalMark`. */
-  lastCall: number
 
   constructor(
     home: Map<string, ResidentActor>,

@@ -50,7 +50,10 @@ export function runUserCode<Result, A = void, B = void, C = void>(
   shared.site = outer
   if (scope !== undefined) leaveScope(scope)
   const violation = isDeterministic ? determinismGuard.leave() : undefined
-  if (violation === undefined) return result
+  return violation === undefined ? result : failureOf(violation, result)
+}
+
+function failureOf(violation: Nondeterminism, result: unknown): UserCodeFailure {
   return new UserCodeFailure(UserCodeFailure.is(result) ? result.error : violation, violation)
 }
 
