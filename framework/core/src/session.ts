@@ -173,7 +173,8 @@ export class SessionTable {
   ): BatchDeduplicationResult {
     const session = this.#sessions.get(batch.session)
     if (session === undefined || session.client !== batch.client) return EXPIRED
-    this.#sessions.delete(batch.session)
+    // A lone session is already the last one, and V8 would rebuild a map that becomes empty.
+    if (this.#sessions.size > 1) this.#sessions.delete(batch.session)
     this.#sessions.set(batch.session, session)
     this.#changed?.add(batch.session)
     session.usedAtSeq = seq

@@ -309,8 +309,9 @@ export class BuildCutover {
    * checkpoint includes the old build's last results. Always undefined unless the `mayWaive` option is set.
    */
   get waiver(): Uint8Array | undefined {
+    if (!this.#mayWaive || this.#ticks < ANNOUNCE_RETRY_TICKS) return undefined
     const { abandonedUpTo } = this.#stated
-    if (!this.#mayWaive || abandonedUpTo === undefined || this.#ticks < ANNOUNCE_RETRY_TICKS) return undefined
+    if (abandonedUpTo === undefined) return undefined
     this.#ticks = 0
     return CORE_ENTRIES.encode("AbandonBuild", { answered: abandonedUpTo })
   }
