@@ -138,9 +138,9 @@ export class VerdictVoter {
     return (this.#hasWithdrawn ||= tally.statementOf(this.#replica)?.incarnation === this.#incarnation)
   }
 
-  /** Writes the statement that replaces all earlier ones. A replica with a record writes its statement on that. */
+  /** Writes the statement that replaces all earlier ones. A replica with a record ahead writes its statement on that. */
   withdraw(tally: VerdictTally, { epoch }: Roster, seen: number, outputs: Array<ReplicaOutput>): void {
-    if (this.hasWithdrawn(tally) || this.#records.length > 0) return
+    if (this.hasWithdrawn(tally) || this.#records.some(({ seq }) => seq > seen)) return
     if (!this.#isDue(`withdraw ${epoch} ${tally.statementOf(this.#replica)?.at}`)) return
     const writer = { replica: this.#replica, incarnation: this.#incarnation, epoch, seen }
     const statement = { ...writer, execution: NO_EXECUTION, round: 0, isProven: false, voters: [] }
