@@ -22,7 +22,7 @@ export const STUCK_MUTANTS: ReadonlyArray<Mutant> = [
     file: `${FOLDER}/replica.ts`,
     find: "    this.#cursor.attached(log, this.#nowMs)\n",
     replace: "    this.#cursor.attached(log, this.#nowMs)\n    this.#verdicts.appended(log.lastSeq)\n",
-    seed: 158,
+    seed: 1884,
     seedsMax: 3000,
     stuckCalls: true,
   },
@@ -76,7 +76,7 @@ export const STUCK_MUTANTS: ReadonlyArray<Mutant> = [
         writer.truncate(end)
         writeRefusedOutcome(writer, ...stuckRefusalFor(caller, stuck))
 `,
-    seed: 2,
+    seed: 3,
     seedsMax: 100,
     stuckCalls: true,
   },

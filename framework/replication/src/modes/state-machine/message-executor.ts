@@ -7,7 +7,7 @@ import {
   isObserved,
   type Stopwatch,
 } from "@lockstep/actor"
-import { ByteWriter, sliceOf } from "@lockstep/core"
+import { ByteWriter, sliceOf, invariant } from "@lockstep/core"
 import { failureOf } from "../../outbox/failure.ts"
 import { type Delivery, receivedMessageOf } from "../../outbox/inbox.ts"
 import type { DeliveryResult, TransactionalOutbox } from "../../outbox/outbox.ts"
@@ -53,6 +53,10 @@ export class MessageExecutor {
       this.#outbox.complete(
         delivery,
         this.#workflows.handle(delivery) ? HANDLED : this.#execute(delivery, entry),
+      )
+      invariant(
+        !this.#outbox.isWaiting(delivery),
+        "a message leaves the inbox, even if its handler has failed",
       )
       count++
     }
