@@ -13,6 +13,7 @@ import {
 } from "./messaging.ts"
 import { ignoreRejection } from "./promise.ts"
 import { checkTimerName, scheduleOf, type SendOptions } from "./send-options.ts"
+import { type ExecutionRules } from "./execution-rules.ts"
 
 // Replicas vote on this file's error messages if a command catches and returns them. Change these texts only
 // with `SEMANTICS_VERSION`.
@@ -21,6 +22,7 @@ import { checkTimerName, scheduleOf, type SendOptions } from "./send-options.ts"
 export interface CommandScope {
   readonly definition: ActorDefinition
   readonly member: ActorMethod
+  readonly rules: ExecutionRules
   /** Undefined if the group has no outbox. */
   readonly routes: MessageRoutes | undefined
   readonly message: ReceivedMessage | undefined
@@ -30,6 +32,8 @@ export interface CommandScope {
 /** The part of an `ActorContext` that is the same in all modes: it collects a command's actions. */
 export abstract class ActionContext {
   #actions: Array<Action> | undefined
+  /** The size of the arguments and events in `#actions`. */
+  #sentBytes = 0
 
   abstract get now(): number
 
@@ -41,6 +45,7 @@ export abstract class ActionContext {
     const actions = this.#actions
     if (actions === undefined) return NO_ACTIONS
     this.#actions = undefined
+    this.#sentBytes = 0
     return actions
   }
 
@@ -60,11 +65,12 @@ export abstract class ActionContext {
     const group = groupOfReceiver(definition, routes)
     const timer = options && scheduleOf(type, options, this.now)
     const actions = (this.#actions ??= [])
+    const { rules } = this.scope()
     const methods: Record<string, (...args: Array<unknown>) => void> = {}
     for (const member of definition.members.values())
       methods[member.name] = (...given) => {
         if (actions !== this.#actions) throw new Error(SENDER_USED_LATE)
-        const args = encodeMessageArguments(member, given)
+        const args = this.#counted(member.target, encodeMessageArguments(member, given), rules)
         actions.push({ _tag: "Send", group, type, key, member: member.name, args, timer })
       }
     for (const name of definition.helpers)
@@ -83,7 +89,20 @@ export abstract class ActionContext {
 
   emit(event: unknown): void {
     this.#routesFor("emit")
-    this.addAction({ _tag: "Emit", event: encodeEvent(event) })
+    this.addAction({
+      _tag: "Emit",
+      event: this.#counted("context.emit()", encodeEvent(event), this.scope().rules),
+    })
+  }
+
+  #counted(target: string, bytes: Buffer, { sentBytesMax }: ExecutionRules): Buffer {
+    if (this.#sentBytes + bytes.length > sentBytesMax)
+      throw new InvalidArgument(
+        target,
+        `the messages and events of one command may have ${sentBytesMax} bytes in all. Send a reference to the data, or send the rest from a later command`,
+      )
+    this.#sentBytes += bytes.length
+    return bytes
   }
 
   delete(): void {

@@ -9,7 +9,7 @@ import type { CommandIdentity, CommandObserver } from "./observer.ts"
 import { RandomStream } from "./random-stream.ts"
 import { formatRunId } from "./workflow/run-id.ts"
 import { type CallOrigin } from "./admission.ts"
-import type { ExecutionRules } from "./execution-rules.ts"
+import { type ExecutionRules, CURRENT_RULES } from "./execution-rules.ts"
 import type { Ambient } from "./guard.ts"
 
 // Replicas vote on this file's error messages if a command catches and returns them. Change these texts only
@@ -170,8 +170,8 @@ export class CommandContext extends ActionContext implements ActorContext {
 
   protected scope(): CommandScope {
     const { routes, message, hasOpenRuns } = this.#live()
-    const { definition, member } = this.#method as RunningMethod // set while the command is live
-    return { definition, member, routes, message, hasOpenRuns }
+    const { definition, member, rules = CURRENT_RULES } = this.#method as RunningMethod // set while the command is live
+    return { definition, member, rules, routes, message, hasOpenRuns }
   }
 
   #random(): RandomStream {

@@ -27,6 +27,8 @@ export interface ExecutionRules {
   readonly marksMeantErrors: boolean
   /** Whether a method may use `Date`, `Math.random`, and the default time zone and locale. */
   readonly hasAmbient: boolean
+  /** The size of all arguments and events that one command may send. They are in memory twice when it ends. */
+  readonly sentBytesMax: number
 }
 
 /** Returns the rules of a call at an entry of version `semantics`. Messages have never run under version 2. */
@@ -63,6 +65,7 @@ const RULES_2: ExecutionRules = {
   undoesOverflows: false,
   marksMeantErrors: false,
   guardsResults: false,
+  sentBytesMax: Infinity,
 }
 
 const RULES_3: ExecutionRules = {
@@ -76,6 +79,7 @@ const RULES_3: ExecutionRules = {
   undoesOverflows: false,
   marksMeantErrors: false,
   guardsResults: false,
+  sentBytesMax: Infinity,
 }
 
 /** The rules of `SEMANTICS_VERSION`, and of the modes in which one replica executes a command. */
@@ -86,6 +90,7 @@ export const CURRENT_RULES: ExecutionRules = {
   undoesOverflows: true,
   marksMeantErrors: true,
   guardsResults: true,
+  sentBytesMax: 64 * 1024 * 1024,
 }
 
 /**

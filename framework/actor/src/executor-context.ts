@@ -8,9 +8,10 @@ import type { IdempotentCall } from "./idempotency.ts"
 import { type ActorLogger, createLogger } from "./logger.ts"
 import { senderIdOf, senderNameOf } from "./messaging.ts"
 import type { CommandIdentity, CommandTraceHandle } from "./observer.ts"
+import { CURRENT_RULES } from "./execution-rules.ts"
 
 /** Locates a command within an `ExecutionRequest`. */
-interface CommandLocation extends Omit<CommandScope, "routes"> {
+interface CommandLocation extends Omit<CommandScope, "routes" | "rules"> {
   readonly execution: ExecutionRequest
   readonly target: ActorToExecute
   readonly index: number
@@ -115,7 +116,7 @@ export class SingleReplicaActorContext extends ActionContext implements ActorCon
   protected scope(): CommandScope {
     this.#live()
     const { definition, member, message, execution } = this.#location
-    return { definition, member, message, routes: execution.routes }
+    return { definition, member, rules: CURRENT_RULES, message, routes: execution.routes }
   }
 
   #live(): ExecutorOptions {

@@ -64,12 +64,18 @@ const routes: MessageRoutes = {
   groupOf: ({ group }) => (group === undefined ? GroupName("shop") : undefined),
 }
 
-function execute(type: string, member: string, args: ReadonlyArray<unknown>, message?: ReceivedMessage) {
+function execute(
+  type: string,
+  member: string,
+  args: ReadonlyArray<unknown>,
+  message?: ReceivedMessage,
+  semantics?: number,
+) {
   const actors = new ActorTable({
     definitions: defineActors([Order, Wallet, Silent]),
     determinism: "checked",
   })
-  const target = actors.find(type, member)
+  const target = actors.find(type, member, semantics)
   if (typeof target === "string") throw new Error(target)
   const writer = new ByteWriter()
   const position = { log: "log", seq: 1, index: 0, nowMs: START_MS, caller: "c_0", session: 1, number: 0 }
@@ -139,6 +145,16 @@ describe("context.send", () => {
     ["the event has", (context) => context.emit("x".repeat(65_536))],
   ])("throws an error that says %j, and sends nothing", (text, body) => {
     expect(run(body)).toMatchObject({ actions: [], error: expect.stringContaining(text) })
+  })
+
+  it("throws once one command has sent 64 MiB, except under earlier rules", () => {
+    const text = "x".repeat(65_000)
+    script = (context) => {
+      for (let sent = 0; sent < 1040; sent++) context.send(Wallet, "a").keep(text)
+    }
+    const { actions, error } = execute("Order", "run", [])
+    expect([actions?.length, error]).toEqual([1032, expect.stringContaining("67108864 bytes in all")])
+    expect(execute("Order", "run", [], undefined, 3).actions?.length).toBe(1040)
   })
 
   it("is refused in a query, and in a class without messaging", () => {
