@@ -16,6 +16,8 @@ const Signal = {
 
 /** Short, because a runaway allocation fills a small heap within a few tenths of a second. */
 const POLL_MS = 25
+/** The code that a container runtime reports for SIGKILL. */
+const KILLED_EXIT_CODE = 137
 
 /**
  * The thread's program. It is a string, so that it needs no file in a bundle and loads nothing. The inspector's
@@ -82,6 +84,8 @@ export class WatchdogThread {
 
   /** Never returns. The thread sends the signal, because the main thread would wait for the inspector. */
   endProcess(): void {
+    // The first process of a container is immune to its own signals. Unlike `exit`, this runs no listeners.
+    if (process.pid === 1) Reflect.get(process, "reallyExit")(KILLED_EXIT_CODE)
     Atomics.store(this.#signals, Signal.End, 1)
     Atomics.wait(this.#signals, Signal.End, 1)
   }
