@@ -39,6 +39,8 @@ export interface ExecutionRequest {
    * then refused.
    */
   readonly outdated?: ReadonlyArray<string> | undefined
+  /** True while a replica of an earlier version could pass a stored `markErrorAsMeant` on to a client of its own age. */
+  readonly storesUnmarkedErrors?: boolean | undefined
   /** The classes whose backlog is full, each with the detail of the refusal that callers' commands get. */
   readonly overloads?: ReadonlyMap<string, string> | undefined
   /** Returns the names of an actor's recurring timers, which a caller may cancel in spite of `overloads`. */

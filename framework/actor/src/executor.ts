@@ -8,6 +8,7 @@ import {
   throttledRefusalFor,
   Unsupported,
   stuckRefusalFor,
+  withoutMeantMark,
 } from "@lockstep/core"
 import { decodeActorAddingMissingFields } from "./added-fields.ts"
 import { needsContextArgument } from "./argument-bytes.ts"
@@ -462,7 +463,9 @@ export class Executor {
     }
     if (keyed !== undefined && refusal === undefined && shouldCacheOutcomeForIdempotency(outcomes.last)) {
       loaded.isWritten = true
-      ;(loaded.answers ??= new IdempotencyCache()).add(keyed, outcomes.last, this.#options.clock())
+      const stored =
+        running.job.execution.storesUnmarkedErrors === true ? withoutMeantMark(outcomes.last) : outcomes.last
+      ;(loaded.answers ??= new IdempotencyCache()).add(keyed, stored, this.#options.clock())
       ;(loaded.answered ??= new Set()).add(keyed.key)
     }
     lap?.(type, member, outcomes.last)

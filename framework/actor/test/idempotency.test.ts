@@ -36,6 +36,11 @@ const accountOf = (mode: Mode) => {
     }
 
     @Command()
+    decline(): void {
+      throw new ActorError("CardError", null)
+    }
+
+    @Command()
     print(bytes: number): string {
       this.euros++
       return "x".repeat(bytes)
@@ -121,7 +126,7 @@ function voted(determinism: Determinism, actorClass = accountOf(everywhere), row
   return bench
 }
 
-function executed(actorClass: new () => object = accountOf(once), first?: Uint8Array): Bench {
+function executed(actorClass: new () => object = accountOf(once), first?: Uint8Array, request = {}): Bench {
   let nowMs = 1_700_000_000_000
   let row = first
   const executor = new Executor({
@@ -144,6 +149,7 @@ function executed(actorClass: new () => object = accountOf(once), first?: Uint8A
             commands: [{ actor: 0, member, args: sent(key, args), trace: undefined }],
             room: 2 ** 24,
             kind: member === "balance" || member === "fields" ? "query" : "command",
+            ...request,
           },
           ({ outcomes, rows }) => {
             row = rows[0] ?? row
@@ -160,6 +166,16 @@ function executed(actorClass: new () => object = accountOf(once), first?: Uint8A
     },
   }
 }
+
+it.each([false, true])(
+  "stores the mark of an ActorError unless a replica is too old for it: %s",
+  async (isMixed) => {
+    const ann = executed(undefined, undefined, { client: "memory", storesUnmarkedErrors: isMixed })
+    const threw = { _tag: "Threw", code: "CardError", data: null }
+    expect(await ann.send("order-17", "decline")).toEqual({ ...threw, isMeant: true })
+    expect(await ann.send("order-17", "decline")).toEqual(isMixed ? threw : { ...threw, isMeant: true })
+  },
+)
 
 describe.each<[string, () => Bench]>([
   ["all replicas execute", () => voted("guarded")],

@@ -4,17 +4,22 @@ import type { Incarnation } from "./term-entry.ts"
 import type { TermTracker } from "./term-tracker.ts"
 
 /** A feature whose records not every replica process can use. */
-type RecordFeature = "deletion" | "messaging" | "attempts"
+type RecordFeature = "deletion" | "errors" | "messaging" | "attempts"
 
 /**
  * A process announces its features with these letters, after a `+` at the end of its incarnation id. Earlier
  * versions of Lockstep accept any id, and the id is in every acknowledgement and in the log's in-sync set.
  */
-const LETTERS: Readonly<Record<RecordFeature, string>> = { deletion: "d", messaging: "m", attempts: "a" }
+const LETTERS: Readonly<Record<RecordFeature, string>> = {
+  deletion: "d",
+  errors: "e",
+  messaging: "m",
+  attempts: "a",
+}
 
 /** Returns the incarnation id of a process with these classes. `id` is the process's random id. */
 export function incarnationIdOf(id: string, definitions: ReadonlyMap<string, ActorDefinition>): string {
-  return `${id}+${LETTERS.deletion}${usesMessaging(definitions) ? LETTERS.messaging + LETTERS.attempts : ""}`
+  return `${id}+${LETTERS.deletion}${LETTERS.errors}${usesMessaging(definitions) ? LETTERS.messaging + LETTERS.attempts : ""}`
 }
 
 /** Tracks which features the other replicas have announced, so that a primary leaves none of them behind. */

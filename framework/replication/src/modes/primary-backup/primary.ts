@@ -493,6 +493,7 @@ export class Primary {
           kind,
           keysOf,
           outdated,
+          storesUnmarkedErrors: capabilities.lacking("errors").length > 0,
         }
         const scope = kind === "command" ? this.messaging?.executionScope() : undefined
         emit({ _tag: "Execute", execution: scope === undefined ? execution : { ...execution, ...scope } })
