@@ -106,6 +106,11 @@ describe("a signed group under a supervisor", () => {
     expect(doctor).toMatchObject({ code: 1, stdout: expect.stringMatching(call) })
     expect(unconfirmed).toMatchObject({ code: 3, stdout: expect.stringMatching(call) })
     expect(unconfirmed?.stdout).toContain("a caller may have received results that will now change")
+    expect(await bank.upgrade(SOURCE.replace("at += step", "at += step || 1")).ended).toMatchObject({
+      code: 3,
+      stderr: expect.stringMatching(/is stuck at .* lockstep skip/s),
+    })
+    bank.project.write("actors.js", SOURCE)
     expect(await findMissing()).toEqual([["r2"]])
     const [flags = ""] = /--at .* --accept-risk/.exec(unconfirmed?.stderr ?? "") ?? []
     expect(await bank.succeed("skip", ...flags.split(" "))).toContain("the log now skips the call")

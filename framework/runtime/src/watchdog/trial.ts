@@ -7,7 +7,8 @@ export class TrialOverrun extends Error {
   override readonly name = "TrialOverrun"
 }
 
-const SCRIPT = new Script("work()")
+/** Work that ends just after its report waits for the signal, which would otherwise end the process. */
+const SCRIPT = new Script("try { work() } finally { while (awaitsSignal); }")
 
 /**
  * Runs user code on a copy of the state, as the upgrade gate does. Such a copy can be thrown away, so the watchdog
@@ -17,7 +18,7 @@ export class Trial implements Watched, Disposable {
   readonly endsProcess = false
   readonly hasLeftWork = false
   readonly cpuMsMax: number
-  readonly #context = createContext({ work: undefined })
+  readonly #context = createContext({ work: undefined, awaitsSignal: false })
   #overrun: Overrun | undefined
   #isRunning = false
 
@@ -37,11 +38,14 @@ export class Trial implements Watched, Disposable {
     } catch (cause) {
       if (Object(cause).code !== "ERR_SCRIPT_EXECUTION_INTERRUPTED") throw cause
       abandonUserCode()
-      if (this.#overrun !== undefined) throw new TrialOverrun(this.#describe(this.#overrun))
-      process.kill(process.pid, "SIGINT") // the user's own signal, which the script has consumed
-      throw cause
+      if (this.#overrun === undefined) {
+        process.kill(process.pid, "SIGINT") // the user's own signal, which the script has consumed
+        throw cause
+      }
+      watchdog.resume()
+      throw new TrialOverrun(this.#describe(this.#overrun))
     } finally {
-      this.#isRunning = false
+      this.#isRunning = this.#context["awaitsSignal"] = false
     }
   }
 
@@ -56,7 +60,8 @@ export class Trial implements Watched, Disposable {
   /** SIGINT is the only way to end a script without a fixed timeout. */
   report(overrun: Overrun): void {
     this.#overrun = overrun
-    process.kill(process.pid, "SIGINT")
+    this.#context["awaitsSignal"] = true
+    watchdog.interrupt()
   }
 
   #describe({ cause, stack, code }: Overrun): string {

@@ -8,10 +8,12 @@ const Signal = {
   Execution: 0,
   /** Changes once the event loop has turned after a check. */
   Turn: 1,
-  /** 1 from the request for a check until the main thread has begun it. */
+  /** 1 from the request for a check until the main thread has ended it. */
   Requested: 2,
   /** 1 asks the thread to end the process. */
   End: 3,
+  /** 1 asks the thread to send SIGINT in place of its next check, and to end itself. */
+  Interrupt: 4,
 } as const
 
 /** Short, because a runaway allocation fills a small heap within a few tenths of a second. */
@@ -40,6 +42,7 @@ function watch() {
     Atomics.wait(sleep, 0, 0, ${POLL_MS})
     if (Atomics.load(signals, ${Signal.End}) === 1) process.kill(process.pid, "SIGKILL")
   } while (!isStalled() || Atomics.exchange(signals, ${Signal.Requested}, 1) === 1)
+  if (Atomics.load(signals, ${Signal.Interrupt}) === 1) return process.kill(process.pid, "SIGINT")
   session.connectToMainThread()
   session.post("Runtime.evaluate", { expression, silent: true })
   session.disconnect()
@@ -53,7 +56,7 @@ watch()
  * The check runs on top of the interrupted code, so it can read that code's stack and the framework's state.
  */
 export class WatchdogThread {
-  readonly #signals = new Int32Array(new SharedArrayBuffer(16))
+  readonly #signals = new Int32Array(new SharedArrayBuffer(20))
   #executions = 0
   #awaitsTurn = false
 
@@ -61,7 +64,13 @@ export class WatchdogThread {
   constructor(check: (mark: string) => void, onError: (error: unknown) => void) {
     const name = `lockstep/watchdog/${randomUUID()}` // a process may hold two copies of the framework
     Object.defineProperty(globalThis, Symbol.for(name), {
-      value: () => determinismGuard.suspended(() => check(this.#beginCheck())),
+      value: () => {
+        try {
+          determinismGuard.suspended(() => check(this.#beginCheck()))
+        } finally {
+          Atomics.store(this.#signals, Signal.Requested, 0)
+        }
+      },
     })
     const expression = `globalThis[Symbol.for("${name}")]()`
     const workerData = { signals: this.#signals, userCode: userCodeProgress, expression }
@@ -90,9 +99,16 @@ export class WatchdogThread {
     Atomics.wait(this.#signals, Signal.End, 1)
   }
 
+  /**
+   * Sends SIGINT once the current check has ended, because the inspector would swallow the interruption of a check.
+   * The thread ends then, because Node closes the inspector of a thread that signals its own process.
+   */
+  interrupt(): void {
+    Atomics.store(this.#signals, Signal.Interrupt, 1)
+  }
+
   #beginCheck(): string {
     const signals = this.#signals
-    Atomics.store(signals, Signal.Requested, 0)
     if (!this.#awaitsTurn)
       setImmediate(() => {
         this.#awaitsTurn = false

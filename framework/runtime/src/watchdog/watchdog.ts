@@ -72,10 +72,24 @@ class Watchdog {
   add(partition: Watched): void {
     if (!isMainThread) return
     this.#partitions.add(partition)
-    this.#thread ??= new WatchdogThread(
+    this.#thread ??= this.#startThread()
+  }
+
+  #startThread(): WatchdogThread {
+    return new WatchdogThread(
       (mark) => this.#check(mark),
       (cause) => process.emitWarning(`Lockstep's watchdog is not running: ${String(cause)}`),
     )
+  }
+
+  /** Sends SIGINT to the process. Call it from a report, and call `resume` after the signal. */
+  interrupt(): void {
+    this.#thread?.interrupt()
+  }
+
+  resume(): void {
+    this.#stall = undefined
+    this.#thread = this.#startThread()
   }
 
   remove(partition: Watched): void {
