@@ -43,7 +43,7 @@ interface PartitionWatchSetup {
   readonly onEvent: (event: HostEvent) => void
 }
 
-/** The entry that has begun the running code. It matters for an `async` function that a command has not awaited. */
+/** The replayed entry that has begun the running code. It matters for an `async` function that a command has not awaited. */
 const origins = new AsyncLocalStorage<{ readonly watch: PartitionWatch; readonly trail: Trail } | undefined>()
 
 /**
@@ -52,7 +52,7 @@ const origins = new AsyncLocalStorage<{ readonly watch: PartitionWatch; readonly
  * method into a quarantine of its own.
  *
  * A call may end the process before the watchdog can act, or leave work behind that outlives its entry. Naming each
- * execution for those cases would be slow, so the first incident names only the entry, and the second the execution.
+ * execution for those cases would be slow, so the first replay names only the entry, and the second the execution.
  */
 export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
   readonly endsProcess: boolean
@@ -66,7 +66,7 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
   readonly #call = { type: "", key: "", member: "" }
   /** The entry of a record that was made during the current step, if the process has gone on. */
   #recordedSeq: number | undefined
-  /** A call that ends the process does so again in the replay, so only the replay leaves a trail. */
+  /** A call that has ended the process does so again in the replay, so later entries are spared the trail. */
   #isReplaying = true
 
   constructor(setup: PartitionWatchSetup) {
@@ -144,7 +144,8 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
 
   begin(running: RunningExecution): void {
     if (this.#setup.settings.cpuMsMax === 0) return
-    if (this.#execution === undefined || running.seq === this.#suspectSeq) this.#leaveTrail(running)
+    if (this.#isReplaying && (this.#execution === undefined || running.seq === this.#suspectSeq))
+      this.#leaveTrail(running)
     this.#execution = running
     watchdog.beginExecution(this)
   }
@@ -153,7 +154,7 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
     const { seq } = running
     const trail = seq === this.#suspectSeq ? { seq, record: this.#unprovenRecordOf(running) } : { seq }
     origins.enterWith({ watch: this, trail })
-    if (this.#isReplaying) this.#setup.trail?.write(trail)
+    this.#setup.trail?.write(trail)
   }
 
   /** Whoever finds this record cannot tell whether the entry has been finished since. */
@@ -163,7 +164,7 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
   }
 
   end(): void {
-    if (this.#execution !== undefined) origins.enterWith(undefined)
+    if (this.#isReplaying && this.#execution !== undefined) origins.enterWith(undefined)
     this.#execution = undefined
     watchdog.endExecutions()
   }

@@ -64,7 +64,7 @@ class Watchdog {
   #thread: WatchdogThread | undefined
   /** The partition whose state machine is in an execution. */
   #executing: Watched | undefined
-  /** The partition whose executor has last begun a call. */
+  /** The partition that has last run a call. */
   #calling: Watched | undefined
   #stall: Stall | undefined
 
@@ -94,8 +94,8 @@ class Watchdog {
 
   remove(partition: Watched): void {
     this.#partitions.delete(partition)
-    if (this.#calling === partition) this.#calling = undefined
     if (this.#executing === partition) this.endExecutions()
+    if (this.#calling === partition) this.#calling = undefined
   }
 
   beginExecution(partition: Watched): void {
@@ -104,6 +104,7 @@ class Watchdog {
   }
 
   endExecutions(): void {
+    this.#calling = this.#executing ?? this.#calling
     this.#executing = undefined
     this.#thread?.endExecutions()
   }
