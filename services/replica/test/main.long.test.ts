@@ -90,11 +90,12 @@ describe("the replica program", () => {
     const settings = { SERVERS: first.url, CREATE_REPLICAS: "r0,r1" }
     await using r0 = start("forgotten", settings)
     const { health } = await r0.saw("started")
+    const { seq: applied } = await r0.saw("caught-up")
     await first.stop()
     await using second = await startServer({ port: Number(new URL(first.url).port) })
     await using r1 = start("forgotten", { ...settings, SERVERS: second.url, REPLICA: "r1" })
     await r1.saw("started")
-    expect(await r0.saw("halted")).toMatchObject({ partition: 0, reason: "log-recreated", applied: 0 })
+    expect(await r0.saw("halted")).toMatchObject({ partition: 0, reason: "log-recreated", applied })
     expect(await get(`${String(health)}/live`)).toMatchObject({
       status: 503,
       body: { live: false, partitions: [{ halted: { reason: "log-recreated" } }] },
