@@ -27,7 +27,7 @@ export class CallJournal {
   #batch: CommandPosition | undefined
   #batchSeq = 0
   #batchFrame = 0
-  /** What selects the frame of the last call, and the kind of that call's record. */
+  /** These three fields describe the last call. The next call reuses its `#kind` if the other two match. */
   #method: CalledMethod | undefined
   #hasOpenRuns: boolean | undefined
   #kind = 0
@@ -77,7 +77,7 @@ export class CallJournal {
     this.#append(resident, this.#kind, position.index, this.#sourceAt + start, end - start)
   }
 
-  /** Stores what a call's record refers to. Most calls need none of it, and V8 then inlines `record`. */
+  /** Stores a call's snapshot, arguments and frame. Most calls skip this method, so V8 can inline `record`. */
   #prepare(method: CalledMethod, resident: ResidentActor, buffer: Buffer, position: CommandPosition): void {
     // One batch can roll back a large actor many times, and each time leaves a snapshot behind.
     if (

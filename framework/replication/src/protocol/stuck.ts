@@ -29,8 +29,8 @@ export interface ExecutionWatch {
 }
 
 /**
- * An execution that has exceeded a limit or ended its process, as the watchdog has stored it. While the record exists,
- * no incarnation has finished its entry since.
+ * An execution that has exceeded a limit or ended its process, as the watchdog has stored it. While a record with
+ * a proof exists, no incarnation has finished its entry.
  */
 export interface StuckRecord extends RunningExecution {
   readonly cause: "time" | "memory" | "crash"

@@ -27,7 +27,7 @@ const ASSUMED_ACTOR_BYTES = 64 * 1024
 const HEADROOM_ACTORS_MIN = 64
 /** A measurement takes up to 50 µs, so it is repeated only once memory may be low, and at most this often. */
 const MEASURE_EVERY_MS = 10
-/** No program fills memory faster. */
+/** The highest rate at which a program is assumed to fill memory. */
 const GROWTH_BYTES_PER_MS_MAX = 8 * 1024 * 1024
 /** V8 reports one limit for both generations. The young one takes up to this much of it. */
 const YOUNG_GENERATION_BYTES_MAX = 192 * 1024 * 1024

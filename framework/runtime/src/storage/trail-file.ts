@@ -41,7 +41,7 @@ export class TrailFile {
       if (this.#descriptor !== undefined) closeSync(this.#descriptor)
       rmSync(this.#file, { force: true })
     } catch {
-      // The next incarnation only takes more care than it needs to.
+      // A leftover file is harmless once it has been cleared.
     }
     this.#descriptor = undefined
     this.#isEmpty = true

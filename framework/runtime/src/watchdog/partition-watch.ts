@@ -34,7 +34,7 @@ interface PartitionWatchSetup {
   /** Whether every replica executes every call. */
   readonly isVoted: boolean
   readonly types: Pick<ReadonlySet<string>, "has">
-  /** Both are undefined without a `dataDir`. */
+  /** `file` and `trail` are undefined without a `dataDir`. */
   readonly file: StuckFile | undefined
   readonly trail: TrailFile | undefined
   /** Whether events may name an actor's key. */
@@ -66,7 +66,7 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
   readonly #call = { type: "", key: "", member: "" }
   /** The entry of a record that was made during the current step, if the process has gone on. */
   #recordedSeq: number | undefined
-  /** A call that has ended the process does so again in the replay, so later entries are spared the trail. */
+  /** Only the replay writes a trail. That is enough, because a call that has ended the process is replayed. */
   #isReplaying = true
 
   constructor(setup: PartitionWatchSetup) {
@@ -157,7 +157,7 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
     this.#setup.trail?.write(trail)
   }
 
-  /** Whoever finds this record cannot tell whether the entry has been finished since. */
+  /** Returns a record without a proof, because the replica may finish the entry after it has stored the record. */
   #unprovenRecordOf({ seq, index, type, key, member, round }: RunningExecution): StoredRecord {
     const call = { seq, index, type, key, member, round }
     return { ...call, provenFrom: undefined, cause: "crash", stack: "", ...this.#conditions }

@@ -31,7 +31,7 @@ export class CheckpointCertificateScanner {
   /** Counts a checkpoint as durable once it has enough shards to be read. Undefined for whole copies. */
   readonly #readable: CheckpointAttestationTally | undefined
   #roster: Roster
-  /** The current roster, and the position at which it takes effect. */
+  /** The log's latest roster, which the scan has yet to reach, and the position at which it takes effect. */
   #next: { readonly roster: Roster; readonly since: number } | undefined
   /** The holders of the checkpoint at `seq`, which was the latest certified one when the roster last changed. */
   #former: { readonly voters: ReadonlyArray<ReplicaId>; readonly seq: number } = { voters: [], seq: 0 }

@@ -207,8 +207,8 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   /**
-   * Whether the log may yet skip an entry that this voter has finished, on the word of an earlier incarnation. The
-   * voter then neither votes nor attests.
+   * Whether the log may yet skip an entry that this voter has finished, because an earlier incarnation
+   * has stated that it was stuck there. The voter then neither votes nor attests.
    */
   get #mustWithdraw(): boolean {
     if (this.#verdicts.hasWithdrawn(this.#state.verdicts)) return false

@@ -138,7 +138,7 @@ export class VerdictVoter {
     return (this.#hasWithdrawn ||= tally.statementOf(this.#replica)?.incarnation === this.#incarnation)
   }
 
-  /** Writes the statement that replaces all earlier ones. A replica with a record ahead writes its statement on that. */
+  /** Writes a statement that replaces all earlier ones, unless a record of a later entry will cause one anyway. */
   withdraw(tally: VerdictTally, { epoch }: Roster, seen: number, outputs: Array<ReplicaOutput>): void {
     if (this.hasWithdrawn(tally) || this.#records.some(({ seq }) => seq > seen)) return
     if (!this.#isDue(`withdraw ${epoch} ${tally.statementOf(this.#replica)?.at}`)) return
