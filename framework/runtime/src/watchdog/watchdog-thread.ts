@@ -12,7 +12,7 @@ const Signal = {
   Requested: 2,
   /** 1 asks the thread to end the process. */
   End: 3,
-  /** 1 asks the thread to send SIGINT in place of its next check, and to end itself. */
+  /** 1 asks the thread to send SIGINT in place of its next check, and to stop watching. */
   Interrupt: 4,
 } as const
 
@@ -42,7 +42,10 @@ function watch() {
     Atomics.wait(sleep, 0, 0, ${POLL_MS})
     if (Atomics.load(signals, ${Signal.End}) === 1) process.kill(process.pid, "SIGKILL")
   } while (!isStalled() || Atomics.exchange(signals, ${Signal.Requested}, 1) === 1)
-  if (Atomics.load(signals, ${Signal.Interrupt}) === 1) return process.kill(process.pid, "SIGINT")
+  if (Atomics.load(signals, ${Signal.Interrupt}) === 1) {
+    process.kill(process.pid, "SIGINT")
+    Atomics.wait(sleep, 0, 0)
+  }
   session.connectToMainThread()
   session.post("Runtime.evaluate", { expression, silent: true })
   session.disconnect()
@@ -101,7 +104,8 @@ export class WatchdogThread {
 
   /**
    * Sends SIGINT once the current check has ended, because the inspector would swallow the interruption of a check.
-   * The thread ends then, because Node closes the inspector of a thread that signals its own process.
+   * The thread is useless afterwards, because Node closes the inspector of a thread that signals its own process. It
+   * sleeps for good, because Node aborts if a thread ends while the main thread is closing that thread's session.
    */
   interrupt(): void {
     Atomics.store(this.#signals, Signal.Interrupt, 1)
