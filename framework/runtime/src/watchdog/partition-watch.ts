@@ -90,9 +90,8 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
     const { file, trail } = this.#setup
     const record = trail?.found?.record
     if (file === undefined || record === undefined) return
-    const { records, provenFrom } = file.facts
-    if (!records.some(({ seq }) => seq === record.seq))
-      file.change({ records: [{ ...record, provenFrom }, ...records] })
+    const { records } = file.facts
+    if (!records.some(({ seq }) => seq === record.seq)) file.change({ records: [record, ...records] })
     trail?.write({ seq: record.seq })
   }
 
