@@ -24,13 +24,8 @@ import type { Conflicts } from "../../crdt/conflicts.ts"
 import { RecordReplicationTracer } from "./record-replication-tracer.ts"
 import type { MultiMasterReplicaOptions } from "./options.ts"
 
-/**
- * How long a replica that is shutting down keeps running. If another voter already has all of this replica's
- * records, the replica waits `REDIRECT_MS`, so that clients can switch to another replica. Otherwise the
- * replica waits up to `HAND_OVER_MS` for a peer to catch up.
- */
+/** A replica that is shutting down keeps running for at least this long, so that its clients can switch. */
 const REDIRECT_MS = 50
-const HAND_OVER_MS = 300
 /**
  * Maximum interval between two `Seen` messages, with which a replica tells all peers which records it has
  * persisted.
@@ -66,6 +61,8 @@ export class MultiMasterReplica implements ReplicaProtocol {
    * peers.
    */
   #isDiskLost: boolean
+  /** The records on disk when a stopping replica had answered its last call. Its peers have all later ones. */
+  #recordsToHandOver: VersionVector | undefined
   #halted: HaltReport | undefined
   #outputs: Array<ReplicaOutput> = []
   #malformed = 0
@@ -144,16 +141,15 @@ export class MultiMasterReplica implements ReplicaProtocol {
     }
   }
 
+  /** The shell limits the wait for a peer to take the records. */
   #mayLeave(): boolean {
     const { leavingSinceMs, journalError } = this.#readiness
     if (this.#halted !== undefined || journalError !== undefined) return true
     if (leavingSinceMs === undefined || !this.#executor.isIdle) return false
     const { nowMs, executed } = this.#state
     if (executed === 0 || this.#peers.voters.length === 0) return true
-    return (
-      nowMs - leavingSinceMs >=
-      (this.#peers.isHeldByAnotherVoter(this.#store.durable) ? REDIRECT_MS : HAND_OVER_MS)
-    )
+    const records = this.#recordsToHandOver ?? this.#store.durable
+    return nowMs - leavingSinceMs >= REDIRECT_MS && this.#peers.isHeldByAnotherVoter(records)
   }
 
   #lagOf(peer: ReplicaId): PeerLag {
@@ -175,6 +171,8 @@ export class MultiMasterReplica implements ReplicaProtocol {
     try {
       this.#handleInput(input)
       this.#checkpoint()
+      if (this.#readiness.leavingSinceMs !== undefined && this.#executor.isIdle)
+        this.#recordsToHandOver ??= this.#store.durable.copy()
     } catch (cause) {
       if (cause instanceof StoreDamaged) this.#handleStoreDamage(cause.message)
       else if (cause instanceof Malformed) this.#malformed++

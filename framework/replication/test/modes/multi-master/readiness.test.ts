@@ -54,6 +54,28 @@ describe("clients switch replicas without an error or a delay", () => {
   })
 })
 
+describe("a replica that is stopping", () => {
+  it("waits for a slow peer to store its writes", () => {
+    const cluster = baskets()
+    cluster.network.isLost = (to) => to === R1 || to === R2
+    ask(cluster, "add", "a", 1)
+    cluster.tell(R0, { _tag: "Leave" })
+    cluster.advance(1500)
+    expect(cluster.replica(R0).status.mayLeave).toBe(false)
+    heal(cluster)
+    expect(cluster.replica(R0).status.mayLeave).toBe(true)
+  })
+
+  it("does not wait for the writes that its peers make meanwhile", () => {
+    const cluster = baskets()
+    ask(cluster, "add", "a", 1)
+    cluster.tell(R0, { _tag: "Leave" })
+    cluster.advance(100)
+    expect(value(cluster.call("add", "a", 1))).toBe(2)
+    expect(cluster.replica(R0).status.mayLeave).toBe(true)
+  })
+})
+
 it("reports a journal failure as the reason for not being ready, and catches up afterwards", () => {
   const cluster = baskets()
   cluster.tell(R0, { _tag: "JournalFailed", error: "ENOSPC" })
