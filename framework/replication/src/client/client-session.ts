@@ -344,6 +344,11 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
     return batch
   }
 
+  /** Lets later batches pass an in-flight batch whose result may take long. */
+  markLong({ number }: Sent): void {
+    this.#long.add(number)
+  }
+
   /** Fails the unsent calls whose deadline has passed, and those that exceeded the caller's rate limit. */
   expireWaiting(nowMs: number, error: () => LockstepError): void {
     this.#nowMs = nowMs

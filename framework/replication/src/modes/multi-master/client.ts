@@ -271,6 +271,7 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
       }
       case "Unrecorded":
         if (message.replica !== batch.sentTo?.replica) return
+        batch.isUnrecorded = reply.run !== batch.sentTo.run
         if (!batch.discardCopy(reply.copy) && reply.isFinal) this.#handleUnrecorded(batch)
         return
       case "Unavailable":
@@ -331,7 +332,8 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
   #expire(batch: InFlightBatch<Call>): void {
     this.#timedOutBatch = batch.number
     const mayBeExecuted = batch.kind === "command" && (batch.isRetried || batch.sentTo !== undefined)
-    if (mayBeExecuted) this.#session.giveUp(batch, this.#outcomeUnknown(TIMEOUT_DETAIL))
+    const detail = batch.isUnrecorded ? UNCONFIRMED_DETAIL : TIMEOUT_DETAIL
+    if (mayBeExecuted) this.#session.giveUp(batch, this.#outcomeUnknown(detail))
     else this.#session.abandon(batch, () => this.#selector.unreachableError())
   }
 
@@ -340,9 +342,12 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
    * executed.
    */
   #outcomeUnknown(detail: string) {
-    return ({ session, number, sentTo }: InFlightBatch<Call>, index: number): OutcomeUnknown => {
+    return (
+      { session, number, sentTo, isUnrecorded }: InFlightBatch<Call>,
+      index: number,
+    ): OutcomeUnknown => {
       const command = { partition: this.#options.partition, session, number: number + index }
-      const missing: ReadonlyArray<ReplicaId> = sentTo === undefined ? [] : [sentTo.replica]
+      const missing: ReadonlyArray<ReplicaId> = sentTo === undefined || isUnrecorded ? [] : [sentTo.replica]
       return new OutcomeUnknown(
         { needed: 1, testimonies: [], missing, command, detail },
         OUTCOME_UNKNOWN_ADVICE,
@@ -359,7 +364,9 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
     if (batch === undefined) return
     if (batch.refusal !== undefined) return this.#refuse(batch, batch.refusal)
     batch.isRetried = true
+    batch.isUnrecorded = false
     batch.sends = 0
+    this.#session.markLong(batch) // its result may wait for a site that is down
     this.#send(batch, nowMs)
   }
 }
@@ -378,6 +385,8 @@ function decodeSessionHistory(session: Uint8Array): CausalHistory {
 const BEHIND_DETAIL = "the replica is missing writes that this client has already observed"
 const UNRECORDED_DETAIL =
   "The replica that the command was sent to has restarted and has no record of the command."
+const UNCONFIRMED_DETAIL =
+  "The replica that the command was sent to has restarted and has no record of the command, but has not heard from every peer that may have one."
 const TIMEOUT_DETAIL =
   "The replica that the command was sent to did not reply before the deadline, and no other replica reported a result."
 const SUPERSEDED_DETAIL =

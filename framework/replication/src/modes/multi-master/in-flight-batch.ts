@@ -28,6 +28,8 @@ export class InFlightBatch<Call> extends ClientBatch<Call> {
    * replica has a record of the first execution.
    */
   isRetried = false
+  /** Whether the replica in `sentTo` has restarted, and has replied that it has no record of the batch. */
+  isUnrecorded = false
   /**
    * The error message if a replica refused the batch, otherwise undefined. It is kept so that a later retry
    * of any call in the batch fails with the same error.
@@ -60,6 +62,7 @@ export class InFlightBatch<Call> extends ClientBatch<Call> {
    */
   markUnsent(): void {
     this.sentTo = undefined
+    this.isUnrecorded = false
     this.copies.clear()
     this.retryAtMs = 0
   }

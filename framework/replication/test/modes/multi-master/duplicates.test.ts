@@ -21,6 +21,27 @@ describe("a command that was sent more than once", () => {
     expect(ask(cluster, "get", "a")).toBe(1)
   })
 
+  it("stays undecided while a restarted replica misses a peer, says so, and holds up no other call", () => {
+    const cluster = baskets({ limits: { deadlineMs: 3000, windowMax: 1 } })
+    turnTo(cluster, R0)
+    cluster.node(R0).disk.isStuck = true
+    const call = cluster.call("add", "a", 10)
+    cluster.restart(R0)
+    cluster.node(R0).disk.isStuck = false
+    cluster.advance(3500)
+    const retried = cluster.retry(call)
+    cluster.advance(500)
+    expect(ask(cluster, "add", "a", 1)).toBe(1)
+    cluster.advance(1000)
+    expect(retried.error?.message).toMatch(
+      /has not heard from every peer that may have one\. The command may/,
+    )
+    heal(cluster)
+    const last = cluster.retry(retried)
+    cluster.advance(1000)
+    expect(value(last)).toBe(11)
+  })
+
   it("is acknowledged by another replica only once it is on that replica's disk, and enters the session token", () => {
     const cluster = baskets()
     turnTo(cluster, R0)

@@ -188,7 +188,10 @@ export class MultiMasterAvailabilityChecker {
     const wasOut = ({ replica }: { readonly replica: ReplicaId }): boolean =>
       this.#wasOut(replica, period) || this.#wasOut(linkOf(client.split("-")[0] ?? client, replica), period)
     if (requests.some((request) => request.atMs >= period.fromMs - AFTERMATH_MS && wasOut(request)))
-      return "error: the replica serving the call failed"
+      return SERVER_FAILED
+    // Without the silent peer's word, a retry could execute the command twice.
+    if (error.message.includes("has not heard from every peer") && this.#wasOut(PEERS, period))
+      return SERVER_FAILED
     if (replicas.every(wasOut)) return "error: no replica is reachable"
     // the deadline passed while the replica held this call, or one that this call was queued behind
     if (mayLag && (this.#wasHeld(client, period) || this.#wasHeldToTheEnd(client, period))) return BEHIND
@@ -210,6 +213,7 @@ export class MultiMasterAvailabilityChecker {
   }
 }
 
+const SERVER_FAILED = "error: the replica serving the call failed"
 const BEHIND = "error: the replica lacks writes that the client has seen"
 const TABLE_FULL = "error: the session table is full"
 const PEERS = "peers"
