@@ -33,6 +33,8 @@ export interface AsyncScope {
   readonly code: UserCode | undefined
   /** True if the scope may have begun before promises were marked with their owners. */
   readonly isUnmarked?: boolean
+  /** True while the batch that shares the scope is running. The engine's own work then runs in the scope too. */
+  readonly coversEngine?: () => boolean
   /** Called outside every scope. */
   onStray(error: unknown): void
 }
@@ -104,9 +106,12 @@ function enterNewScope(site: UserCode): ScopeEntry | undefined {
   const isNamed = ++supervision.calls <= namedMax && !isBatching
   if (isNamed) return enter(reportingScopeOf(nameOf(site), supervision.listener))
   // A nested call would take the shared scope away with its caller's.
-  if (currentScope()?.code === undefined)
-    supervision.shared = enter(reportingScopeOf(undefined, supervision.listener))
+  if (currentScope()?.code === undefined) supervision.shared = enter(sharedScopeOf(supervision))
   return undefined
+}
+
+function sharedScopeOf(batch: Supervision): AsyncScope {
+  return { ...reportingScopeOf(undefined, batch.listener), coversEngine: () => supervision === batch }
 }
 
 export function leaveScope({ outer }: ScopeEntry): void {

@@ -116,11 +116,10 @@ class Watchdog {
   /** Runs in the middle of other code, and must therefore change nothing that this code uses. */
   #check(mark: string): void {
     const code = runningUserCode()
-    // Work that one of many calls has left behind has a scope, but no name.
     const culprit =
       this.#executing ??
       [...this.#partitions].find(({ hasLeftWork }) => hasLeftWork) ??
-      (code === undefined ? currentScope() && this.#calling : this.#hostOf(code.type))
+      (code === undefined ? this.#hostOfUnnamedWork() : this.#hostOf(code.type))
     if (culprit === undefined) return
     if (this.#stall?.mark !== mark)
       this.#stall = { mark, meter: new UsageMeter(), checks: 0, stackTries: 0, isReported: false }
@@ -133,6 +132,12 @@ class Watchdog {
     if (stack === "" && cause === "time" && ++stall.stackTries < STACK_TRIES_MAX) return
     stall.isReported = true
     this.#react(culprit, { cause, stack, code })
+  }
+
+  /** Work that one of many calls has left behind has a scope, but no name. */
+  #hostOfUnnamedWork(): Watched | undefined {
+    const scope = currentScope()
+    return scope === undefined || scope.coversEngine?.() === true ? undefined : this.#calling
   }
 
   #hostOf(type: string): Watched | undefined {
