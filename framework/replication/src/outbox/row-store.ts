@@ -136,11 +136,7 @@ export class RowTable<Key extends string | number, Value> {
   }
 
   #rowOf(key: Key): OutboxRowChange {
-    const value = this.#values.get(key)
-    return {
-      key: `${this.#letter}${key}`,
-      encode: () => (value === undefined ? undefined : encode(this.#codec, value)),
-    }
+    return new TakenRow(this.#letter, key, this.#codec, this.#values.get(key))
   }
 
   /** Returns whether the key had a value. */
@@ -153,6 +149,29 @@ export class RowTable<Key extends string | number, Value> {
     this.#values.set(key, value)
     this.#observer?.added(value)
     return before !== undefined
+  }
+}
+
+/** One checkpoint may take the rows of two full backlogs at once, so a row holds no closure and no text of its own. */
+class TakenRow<Value> implements OutboxRowChange {
+  readonly #letter: string
+  readonly #key: string | number
+  readonly #codec: Codec<Value>
+  readonly #value: Value | undefined
+
+  constructor(letter: string, key: string | number, codec: Codec<Value>, value: Value | undefined) {
+    this.#letter = letter
+    this.#key = key
+    this.#codec = codec
+    this.#value = value
+  }
+
+  get key(): string {
+    return `${this.#letter}${this.#key}`
+  }
+
+  encode(): Uint8Array | undefined {
+    return this.#value === undefined ? undefined : encode(this.#codec, this.#value)
   }
 }
 

@@ -9,9 +9,7 @@ export function mergeCheckpointDeltas(
   next: CheckpointChanges,
 ): CheckpointChanges {
   if (overdue === undefined) return next
-  return {
-    ...next,
-    rows: new Map([...overdue.rows, ...next.rows]),
-    buckets: new Map([...overdue.buckets, ...next.buckets]),
-  }
+  const rows = new Map(overdue.rows) // a spread would hold a pair for each row of both at once
+  for (const [id, bytes] of next.rows) rows.set(id, bytes)
+  return { ...next, rows, buckets: new Map([...overdue.buckets, ...next.buckets]) }
 }

@@ -50,7 +50,7 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
    * Maps a checkpoint's log position to the rows that the checkpoint changed, in database order. Covers every
    * stored checkpoint except the oldest. Pruning uses this map to find obsolete row versions.
    */
-  #changed = new Map<number, ReadonlyArray<Change>>()
+  #changed = new Map<number, ReadonlyArray<BucketChanges>>()
   /** Number of transactions begun. */
   #writes = 0
 
@@ -177,14 +177,15 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
   *writing(changes: CheckpointChanges, floor = 0): Generator<void, void> {
     const { seq, header, rows, buckets } = changes
     const { setRow, setBucket, setCheckpoint } = this.#statements
-    const placed = yield* groupByBucket(rows)
-    const changed: Array<Change> = []
+    const changed = yield* groupByBucket(rows)
+    let written = 0
     this.#begin("now")
     try {
-      for (const [bucket, id, bytes] of placed) {
-        setRow.run(bucket, id, seq, bytes ?? null)
-        if (changed.push({ bucket, id, isGone: bytes === undefined }) % ROWS_PER_STEP === 0) yield
-      }
+      for (const { bucket, present, gone } of changed)
+        for (const id of [...present, ...gone]) {
+          setRow.run(bucket, id, seq, rows.get(id) ?? null)
+          if (++written % ROWS_PER_STEP === 0) yield
+        }
       for (const [bucket, digest] of buckets) setBucket.run(bucket, seq, digest)
       yield
       setCheckpoint.run(seq, this.#logId, header)
@@ -357,7 +358,7 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
    */
   *#prune(
     floor: number,
-    changed: ReadonlyArray<readonly [seq: number, changes: ReadonlyArray<Change>]>,
+    changed: ReadonlyArray<readonly [seq: number, changes: ReadonlyArray<BucketChanges>]>,
   ): Generator<void, void> {
     const { base, olderVersions, goneRow, oldDigests, oldCheckpoints } = this.#statements
     const { seq } = base.get(floor) as { readonly seq: number | null } // an aggregate row
@@ -368,11 +369,13 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
     let rows = 0
     for (const [at, changes] of changed) {
       if (at <= oldest || at > seq) continue
-      for (const { bucket, id, isGone } of changes) {
-        olderVersions.run(bucket, id, at)
-        if (isGone) goneRow.run(bucket, id, at)
+      for (const { bucket, present, gone } of changes) {
         buckets.add(bucket)
-        if (++rows % ROWS_PER_STEP === 0) yield
+        for (const [index, id] of [...present, ...gone].entries()) {
+          olderVersions.run(bucket, id, at)
+          if (index >= present.length) goneRow.run(bucket, id, at)
+          if (++rows % ROWS_PER_STEP === 0) yield
+        }
       }
     }
     for (const bucket of buckets) oldDigests.run(bucket, bucket, seq)
@@ -383,17 +386,18 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
    * after a restart.
    */
   #findChanges(): void {
-    const changed = new Map<number, Array<Change>>()
+    const changed = new Map<number, Array<BucketChanges>>()
     for (const row of this.#database
       .prepare(
         `SELECT bucket, ${ID_AS_BLOB_SQL}, seq, bytes IS NULL AS gone FROM row WHERE seq > ? ORDER BY bucket, id, seq`,
       )
       .iterate(this.#oldest)) {
       const { seq, bucket, name, gone } = row as unknown as ChangeRow // matches the SQL schema
-      const change = { bucket, id: decodeRowId(name), isGone: gone === 1 }
-      const changes = changed.get(seq)
-      if (changes === undefined) changed.set(seq, [change])
-      else changes.push(change)
+      const changes = changed.get(seq) ?? []
+      changed.set(seq, changes)
+      let last = changes.at(-1)
+      if (last?.bucket !== bucket) changes.push((last = { bucket, present: [], gone: [] }))
+      last[gone === 1 ? "gone" : "present"].push(decodeRowId(name))
     }
     this.#changed = changed
   }
@@ -425,18 +429,17 @@ export class CheckpointStore implements CheckpointReader, CheckpointTransferSour
  * Sorts rows by hash bucket, which is the order in which the database stores them. SQLite then writes each
  * page once instead of once per row.
  */
-function* groupByBucket(rows: CheckpointChanges["rows"]): Generator<void, Iterable<BucketedRow>> {
-  const places: Array<Array<BucketedRow> | undefined> = []
+function* groupByBucket(rows: CheckpointChanges["rows"]): Generator<void, ReadonlyArray<BucketChanges>> {
+  const places: Array<BucketChanges | undefined> = []
   let placed = 0
   for (const [id, bytes] of rows) {
     const bucket = bucketOfRow(id)
-    ;(places[bucket] ??= []).push([bucket, id, bytes])
+    const place = (places[bucket] ??= { bucket, present: [], gone: [] })
+    place[bytes === undefined ? "gone" : "present"].push(id)
     if (++placed % ROWS_PER_STEP === 0) yield
   }
   return places.flatMap((place) => place ?? [])
 }
-
-type BucketedRow = readonly [bucket: number, id: string, bytes: Uint8Array | undefined]
 
 /**
  * Number of rows that a checkpoint write processes before it yields. Processing this many rows takes about
@@ -456,14 +459,15 @@ interface VersionRow {
   readonly bytes: Uint8Array | null
 }
 
-/** A row that a checkpoint added, modified or deleted. */
-interface Change {
+/** The ids of the rows that a checkpoint has changed in one bucket. An object for each row would double their memory. */
+interface BucketChanges {
   readonly bucket: number
-  readonly id: string
-  readonly isGone: boolean
+  readonly present: Array<string>
+  readonly gone: Array<string>
 }
 
-interface ChangeRow extends Pick<Change, "bucket"> {
+interface ChangeRow {
+  readonly bucket: number
   readonly name: Uint8Array
   readonly seq: number
   readonly gone: number
