@@ -19,6 +19,7 @@ import {
 } from "@lockstep/core"
 import { CheckpointAttestationTally, type StableCheckpoint } from "./attestation-tally.ts"
 import { type StateMachineEnvelope } from "./entries.ts"
+import { canSucceed, changesVersions } from "./succession.ts"
 
 /**
  * How long a mix of builds must stay unchanged before replicas go back to replying immediately. Until then,
@@ -339,7 +340,7 @@ export class ActiveBuildTracker {
     const successor = certified >= this.#answered ? this.#successor() : undefined
     if (successor !== undefined) {
       const before = this.#stated?.build
-      const isUpgrade = before !== undefined && !canTakeOverStateFromBuild(before.classes, successor.classes)
+      const isUpgrade = before !== undefined && changesVersions(before, successor)
       this.#certificates.adopt(this.#roster.voters)
       this.#mark = this.#changedAt = seq
       this.#changedNs = timeNs
@@ -385,8 +386,7 @@ export class ActiveBuildTracker {
         found === undefined ||
         candidate.count > found.count ||
         (candidate.count === found.count && candidate.at > found.at)
-      const isAble =
-        candidate.count >= this.#votes && canTakeOverStateFromBuild(build.classes, stated.classes)
+      const isAble = candidate.count >= this.#votes && canSucceed(build, stated)
       if (isAhead && (isAble || build.digest === stated.digest)) found = candidate
     }
     return found?.build.digest === stated.digest ? undefined : found?.build
@@ -488,17 +488,6 @@ export class ActiveBuildTracker {
     this.#certificates.read(reader)
     reader.end()
   }
-}
-
-/**
- * Whether a build that defines the classes `next` can use the state written by a build that defines the
- * classes `before`. True if `next` contains every class of `before`, at the same or a higher version.
- */
-export function canTakeOverStateFromBuild(
-  next: ReadonlyMap<string, ClassSummary>,
-  before: ReadonlyMap<string, ClassSummary>,
-): boolean {
-  return [...before].every(([type, { version }]) => version <= (next.get(type)?.version ?? 0))
 }
 
 const writer = new ByteWriter(1024)

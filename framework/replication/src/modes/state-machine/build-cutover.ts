@@ -1,4 +1,3 @@
-import { WrongBuild } from "@lockstep/actor"
 import {
   type StoredBatchResult,
   type Attestation,
@@ -16,14 +15,11 @@ import {
 import type { BuildStatus, ReplicaRole } from "../../protocol/status.ts"
 import type { CheckpointHeader } from "./checkpoint.ts"
 import type { StableCheckpoint } from "./attestation-tally.ts"
-import {
-  canTakeOverStateFromBuild,
-  ActiveBuildTracker,
-  type BuildActivation,
-} from "./active-build-tracker.ts"
+import { ActiveBuildTracker, type BuildActivation } from "./active-build-tracker.ts"
 import { BacklogDetector } from "./backlog-detector.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 import { type StateMachineEnvelope } from "./entries.ts"
+import { assertCanSucceed, canSucceed } from "./succession.ts"
 
 /** Retry interval, in ticks, for a build announcement that has not appeared in the log. */
 const ANNOUNCE_RETRY_TICKS = 2
@@ -252,8 +248,7 @@ export class BuildCutover {
     const takesOverAt = certified.seq < statement.at ? statement.at : undefined
     if (this.#isOwnBuildActive) return { certified, takesOverAt }
     const isNew = role !== "voter" && this.#participates && !this.#isRestored
-    const maySucceed =
-      this.#own !== undefined && canTakeOverStateFromBuild(this.#own.classes, statement.build.classes)
+    const maySucceed = this.#own !== undefined && canSucceed(this.#own, statement.build)
     return isNew && maySucceed && takesOverAt === undefined ? { certified, takesOverAt } : undefined
   }
 
@@ -354,45 +349,6 @@ export class BuildCutover {
     const stated: Digest | undefined = this.#stated.statement?.build.digest
     return stated === undefined || this.#own === undefined || stated === this.#own.digest
   }
-}
-
-/**
- * Throws WrongBuild if this replica's build, `own`, can never load the actor state written by the group's
- * active build, `stated`.
- */
-function assertCanSucceed(own: Build, stated: Build, seq: number): void {
-  for (const [type, { version, fields }] of stated.classes) {
-    const next = own.classes.get(type)
-    if (next === undefined)
-      throw new WrongBuild(type, "whose class is not in this build", "start a build that includes the class")
-    if (next.version < version)
-      throw new WrongBuild(
-        type,
-        `at version ${version}, but this build has only version ${next.version} of its class`,
-        "start the build that wrote the checkpoint, or a later build",
-      )
-    if (next.version > version) continue
-    const missing = fields.filter((field) => !next.fields.includes(field))
-    const added = next.fields.filter((field) => !fields.includes(field))
-    if (missing.length + added.length > 0)
-      throw new WrongBuild(
-        type,
-        `at version ${version} (log entry ${seq}). In this build the class ${describeFieldChanges(missing, added)}, but the class version was not raised`,
-        `set the class's version to ${version + 1}, and add a migration that converts version ${version} state to the new fields`,
-      )
-  }
-  if (!canTakeOverStateFromBuild(own.classes, stated.classes))
-    throw new Error(
-      "internal error: this build passed the per-class compatibility checks, but cannot load the state written by the group's current build",
-    )
-}
-
-function describeFieldChanges(missing: ReadonlyArray<string>, added: ReadonlyArray<string>): string {
-  const phrases = [
-    ...(added.length > 0 ? [`also has ${added.map((field) => `\`${field}\``).join(", ")}`] : []),
-    ...(missing.length > 0 ? [`lacks ${missing.map((field) => `\`${field}\``).join(", ")}`] : []),
-  ]
-  return phrases.join(" and ")
 }
 
 /**
