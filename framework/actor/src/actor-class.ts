@@ -72,6 +72,7 @@ export interface ActorMethod {
 
 interface WorkflowMethod {
   readonly version: number
+  readonly onFailure: "fail" | "suspend"
   /** The generator method. */
   readonly body: ActorMethod["implementation"]
   /** The schema of the run's result. */

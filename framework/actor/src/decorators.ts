@@ -180,6 +180,12 @@ export interface WorkflowOptions<
   readonly args?: Args
   /** A Standard Schema for the run's result. */
   readonly returns?: StandardSchemaV1
+  /**
+   * The effect of an unexpected error that the workflow does not catch, such as a `TypeError` or an effect that has
+   * used up its attempts. `"fail"` fails the run, and undoes its steps. `"suspend"` suspends the run until it is
+   * resumed. An ActorError of your own code fails the run in both cases. Default: `"fail"`.
+   */
+  readonly onFailure?: "fail" | "suspend"
   /** The callers that may start the workflow, and may see and cancel its runs. Default: every caller. */
   readonly allow?: ReadonlyArray<string>
 }

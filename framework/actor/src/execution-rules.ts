@@ -107,6 +107,18 @@ export interface WorkflowRules {
   readonly hasAmbient: boolean
   /** Whether an effect's first claim marks its start, so that the runner's silence from then on is a failure. */
   readonly countsStartedAttempts: boolean
+  /**
+   * Whether the engine reviews runs after a deployment, suspends them for `onFailure`, keeps what an operator needs to
+   * see and restart them, and takes an operator's `Runs` change.
+   */
+  readonly rescuesRuns: boolean
+  /** Whether a replay adapts a run's arguments, and those of its recorded calls, to the present schemas. */
+  readonly adaptsArguments: boolean
+  /**
+   * Whether a history records a call's arguments as the workflow passed them, and a schema's refusal as the step's
+   * outcome. If not, it records the schemas' output, and a refusal prevents the step.
+   */
+  readonly recordsPassedArguments: boolean
 }
 
 export function workflowRulesOf(semantics: number): WorkflowRules {
@@ -119,13 +131,19 @@ const WORKFLOW_RULES_3: WorkflowRules = {
   failsOnOverflow: false,
   separatesErrorCodes: false,
   countsStartedAttempts: false,
+  rescuesRuns: false,
+  adaptsArguments: false,
+  recordsPassedArguments: false,
 }
-const CURRENT_WORKFLOW_RULES: WorkflowRules = {
+export const CURRENT_WORKFLOW_RULES: WorkflowRules = {
   version: 4,
   hasAmbient: true,
   failsOnOverflow: true,
   separatesErrorCodes: true,
   countsStartedAttempts: true,
+  rescuesRuns: true,
+  adaptsArguments: true,
+  recordsPassedArguments: true,
 }
 
 /** Whether voters can agree to skip a stuck call. Earlier rules may have replicas that cannot read their entries. */

@@ -129,6 +129,7 @@ export {
   decodeSettled,
   encodeSettled,
   failureOutcome,
+  isUnexpected,
   limitOutcome,
   outcomeForParents,
   type Settled,

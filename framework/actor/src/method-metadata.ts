@@ -6,6 +6,7 @@ export interface MethodMetadata {
   readonly kind: "command" | "query" | "workflow"
   readonly options: {
     readonly version?: number | undefined
+    readonly onFailure?: "fail" | "suspend" | undefined
     readonly args?: ReadonlyArray<StandardSchemaV1> | undefined
     readonly returns?: StandardSchemaV1 | undefined
     readonly allow?: ReadonlyArray<string> | undefined

@@ -90,7 +90,7 @@ export function writeOutcomeForError(
  * Whether the error is an ActorError. Checks `_tag` as well as `instanceof`, because an actor module with its
  * own copy of Lockstep throws instances of a different ActorError class.
  */
-function isActorError(error: unknown): error is ActorError {
+export function isActorError(error: unknown): error is ActorError {
   return (
     error instanceof ActorError || (error instanceof Error && "_tag" in error && error._tag === "ActorError")
   )

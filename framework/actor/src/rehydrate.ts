@@ -20,7 +20,7 @@ export function convertArgumentsToPlainData(
   args: ReadonlyArray<unknown>,
 ): ReadonlyArray<unknown> | undefined {
   try {
-    const data = args.map((value) => fieldsOf(value, { values: VALUES_MAX }))
+    const data = args.map(plainDataOf)
     const indexes = [...args.keys()].filter((index) => data[index] !== args[index])
     const sent = decode(encode(data)) as ReadonlyArray<unknown> // an array was encoded
     const isSame = indexes.every((index) => {
@@ -32,6 +32,11 @@ export function convertArgumentsToPlainData(
     if (cause instanceof Unsupported) return undefined
     throw cause
   }
+}
+
+/** Returns the value with plain objects in place of its class instances. Throws Unsupported if it is cyclic. */
+export function plainDataOf(value: unknown): unknown {
+  return fieldsOf(value, { values: VALUES_MAX })
 }
 
 /**

@@ -1,14 +1,12 @@
-import { bytesOf, InvalidArgument } from "@lockstep/core"
-import type { ActorClass, ActorMethod } from "../actor-class.ts"
-import { encodeArguments } from "../arguments.ts"
+import { InvalidArgument } from "@lockstep/core"
+import type { ActorClass } from "../actor-class.ts"
 import { checkActorKey } from "../client.ts"
 import { defineActor } from "../definition.ts"
 import { type Duration, DURATION_HINT, millisecondsOf, TIME_MS_MAX } from "../duration.ts"
-import { checkIdempotencyKey, withIdempotencyKey } from "../idempotency.ts"
+import { checkIdempotencyKey } from "../idempotency.ts"
 import type { ActorLogger } from "../logger.ts"
-import { MESSAGE_BYTES_MAX } from "../messaging.ts"
-import { ignoreRejection } from "../promise.ts"
 import { RandomStream } from "../random-stream.ts"
+import { stepArgumentsOf } from "./step-arguments.ts"
 import { stepError } from "./step-outcome.ts"
 import {
   Branch,
@@ -94,13 +92,13 @@ export class StepFactory implements WorkflowContext {
     const methods: Record<string, (...args: Array<unknown>) => unknown> = {}
     for (const member of definition.members.values())
       methods[member.name] = (...given) => {
-        const args = asStepError(() => encodeCall(member, given, idempotencyKey))
+        const args = asStepError(() => stepArgumentsOf(member, given, idempotencyKey, this.#host.rules))
         return this.#step({
           kind: member.workflow === undefined ? "call" : "child",
           definition,
           member,
           key,
-          args,
+          ...args,
         })
       }
     return methods as unknown as ActorSteps<Instance> // defineActor() validated these methods
@@ -186,22 +184,6 @@ export class StepFactory implements WorkflowContext {
 
 export function isGenerator(value: unknown): value is Steps<unknown> {
   return Object.prototype.toString.call(value) === "[object Generator]"
-}
-
-function encodeCall(member: ActorMethod, given: ReadonlyArray<unknown>, key: string | undefined): Buffer {
-  const encoded = encodeArguments(member, given)
-  if (encoded instanceof Promise) {
-    ignoreRejection(encoded)
-    throw new InvalidArgument(member.target, "the arguments of a step cannot have an asynchronous schema")
-  }
-  const bytes = bytesOf(
-    key === undefined || member.kind === "query" ? encoded : withIdempotencyKey(member, encoded, key),
-  )
-  if (bytes.length <= MESSAGE_BYTES_MAX) return Buffer.from(bytes) // the encoder reuses its buffer
-  throw new InvalidArgument(
-    member.target,
-    `the arguments have ${bytes.length} bytes, but the limit is ${MESSAGE_BYTES_MAX}. Pass a reference to the data instead`,
-  )
 }
 
 function policyOf({ attempts = 10, timeout = 30_000, backoff = 200 }: EffectOptions): EffectPolicy {

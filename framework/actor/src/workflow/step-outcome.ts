@@ -13,7 +13,7 @@ import {
   withoutMeantMark,
 } from "@lockstep/core"
 import { MESSAGE_BYTES_MAX } from "../messaging.ts"
-import { writeOutcomeForError, writeOutcomeForReturnValue } from "../outcome.ts"
+import { isActorError, writeOutcomeForError, writeOutcomeForReturnValue } from "../outcome.ts"
 import { type StepKind } from "./run-handle.ts"
 
 // Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
@@ -99,6 +99,25 @@ export function stepError(code: string, data: unknown): ActorError {
 /** Whether the engine or a refusal has caused the error. User code can throw the same codes. */
 export function isEngineError(error: unknown): boolean {
   return typeof error === "object" && error !== null && engineErrors.has(error)
+}
+
+/** Whether no code has meant the error as an answer: it is an exception, a defect, or a failure of the surroundings. */
+export function isUnexpected(error: unknown): boolean {
+  if (!isActorError(error)) return true
+  const { code, data, step } = error
+  if (isEngineError(error)) return code !== "Cancelled"
+  if (step === undefined) return false
+  // The last error of an effect travels as its name, which may be any text.
+  return error.isException || (step === "effect" && data === null) || UNEXPECTED_CODES[step].includes(code)
+}
+
+/** The failures that Lockstep records in the form of a thrown error. */
+const UNEXPECTED_CODES: Readonly<Record<StepKind, ReadonlyArray<string>>> = {
+  call: ["Unlinked"],
+  child: ["Unlinked", "InvalidWorkflow"],
+  sleep: [],
+  until: ["InvalidWorkflow", "Nondeterminism"],
+  effect: ["TimedOut", "ReplicaEnded", "AbortError"],
 }
 
 /** Encodes a run's failure by a defect as a refusal, so that its caller can tell it from user code's error. */

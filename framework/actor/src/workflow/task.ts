@@ -1,4 +1,6 @@
 import type { ActorDefinition, ActorMethod } from "../actor-class.ts"
+import type { WorkflowRules } from "../execution-rules.ts"
+import { digestOf, type StepArguments } from "./step-arguments.ts"
 import { type Settled, stepError } from "./step-outcome.ts"
 import type { EffectAttempt, Step, StepRequest, Steps } from "./workflow-context.ts"
 
@@ -6,14 +8,12 @@ import type { EffectAttempt, Step, StepRequest, Steps } from "./workflow-context
 
 /** The work of a step that the history records. */
 export type StepSpec =
-  | {
+  | (StepArguments & {
       readonly kind: "call" | "child"
       readonly definition: ActorDefinition
       readonly member: ActorMethod
       readonly key: string
-      /** The encoded arguments, with the idempotency key if there is one. */
-      readonly args: Uint8Array
-    }
+    })
   | { readonly kind: "sleep"; readonly dueMsAt: (nowMs: number) => number }
   | { readonly kind: "until"; readonly condition: () => unknown; readonly timeoutMs: number | undefined }
   | {
@@ -31,6 +31,8 @@ export interface EffectPolicy {
 
 /** The execution that tasks belong to. */
 export interface TaskHost {
+  /** The rules under which the run began. */
+  readonly rules: WorkflowRules
   /** Queues work, so that a long chain of tasks needs no deep stack. */
   later(work: () => void): void
   /** Visits the parts in order, depth first, once the current work has returned and before any queued work. */
@@ -41,6 +43,8 @@ export interface TaskHost {
   abort(step: RecordedStep): void
   /** Resumes a generator under the determinism guard. Returns the task that it waits for next, or its end. */
   resume(generator: Steps<unknown>, input: Settled): Task | Settled
+  /** Notes that an error has ended an `all` or a `race`, before the other parts are cancelled. */
+  escaped(error: unknown): void
   /** True once the run has broken a rule. No `catch` of the workflow sees that failure. */
   readonly isBroken: boolean
 }
@@ -126,6 +130,11 @@ export class RecordedStep extends Task {
     return "member" in spec
       ? (this.#target ??= `${spec.definition.type}(${JSON.stringify(spec.key)}).${spec.member.name}`)
       : ""
+  }
+
+  /** The digest by which a replay compares a call's arguments. Durations and options may change. */
+  get digest(): string {
+    return "member" in this.spec ? digestOf(this.spec, this.host.rules) : ""
   }
 
   get description(): string {
@@ -220,6 +229,7 @@ export class Parallel extends Task {
     if ("value" in result) this.#values[index] = result.value
     if (this.#decided === undefined && (this.#kind === "race" || "error" in result)) {
       this.#decided = result
+      if ("error" in result) this.host.escaped(result.error)
       this.stop()
     }
     if (--this.#running === 0) this.settle(this.#decided ?? { value: this.#values })

@@ -1,15 +1,19 @@
 import { ActorError, decode } from "@lockstep/core"
 import type { ActorDefinition, ActorMethod } from "../actor-class.ts"
+import { Admission } from "../admission.ts"
 import { decodeResult } from "../arguments.ts"
 import { type ActorLogger, type ActorLogLine, createLogger } from "../logger.ts"
+import { isActorError } from "../outcome.ts"
 import { ignoreRejection, isThenable } from "../promise.ts"
 import { callMethod } from "../rehydrate.ts"
 import { createActorView } from "./actor-view.ts"
+import { earlierDigestsOf } from "./step-arguments.ts"
 import { type ContextHost, isGenerator, type RunIdentity, StepFactory } from "./step-factory.ts"
 import {
   decodeSettled,
   encodeSettled,
   isEngineError,
+  isUnexpected,
   markDefect,
   type Settled,
   stepError,
@@ -18,7 +22,7 @@ import { Branch, cancellation, Parallel, type RecordedStep, Task, TaskRequest } 
 import type { Steps } from "./workflow-context.ts"
 import { runUserCode, UserCodeFailure, type UserCodeSite } from "../user-code.ts"
 import { type AsyncScope, currentScope } from "../async-scope.ts"
-import type { WorkflowRules } from "../execution-rules.ts"
+import { CURRENT_RULES, CURRENT_WORKFLOW_RULES, type WorkflowRules } from "../execution-rules.ts"
 import type { Ambient } from "../guard.ts"
 import { RandomStream } from "../random-stream.ts"
 import { isStackOverflow } from "../stack-overflow.ts"
@@ -30,6 +34,7 @@ export const HISTORY_BYTES_MAX = 4 * 1024 * 1024
 /** The size with which a step counts, besides its target and its result. */
 const STEP_OVERHEAD_BYTES = 40
 const REPLAYED_STEPS_MAX = 200
+const REASON_LENGTH_MAX = 1000
 const OVERFLOW_COMPENSATIONS_MAX = 100
 
 /** A decision of a workflow's code. A replay must make the same `Begin` and `Abort` decisions. */
@@ -40,6 +45,11 @@ export type ExecutionOutput =
   | { readonly _tag: "UndoFailed"; readonly compensation: Task; readonly outcome: Uint8Array }
   /** The workflow has thrown an error that is probably a bug. */
   | { readonly _tag: "Threw"; readonly error: unknown }
+  /**
+   * An error that no code has meant has left the body or a part of an `all` or `race`. The decisions that follow
+   * cancel or undo steps for it, so the engine drops them if it suspends the run.
+   */
+  | { readonly _tag: "Crashed"; readonly reason: string; readonly error: unknown }
   | { readonly _tag: "Log"; readonly line: ActorLogLine }
 
 /** The scope of an effect's attempt, which receives the lines of `context.log`. */
@@ -65,6 +75,9 @@ export class WorkflowExecution implements ContextHost {
   /** Set once the run has ended, including its compensations. */
   ending: RunEnding | undefined
   readonly rules: WorkflowRules
+  /** Set if the run's arguments do not fit the workflow's present schemas. The execution must then not start. */
+  readonly argumentsProblem: string | undefined
+  readonly #entryRules: WorkflowRules
   readonly #target: string
   readonly #id: string
   readonly #site: UserCodeSite
@@ -92,10 +105,12 @@ export class WorkflowExecution implements ContextHost {
     definition: ActorDefinition,
     member: ActorMethod,
     run: RunIdentity & { readonly args: Uint8Array; readonly rules: WorkflowRules },
+    entryRules = CURRENT_WORKFLOW_RULES,
   ) {
     this.#target = member.target
     this.#id = run.id
     this.rules = run.rules
+    this.#entryRules = entryRules
     this.#site = {
       kind: "workflow",
       isDeterministic: true,
@@ -110,8 +125,10 @@ export class WorkflowExecution implements ContextHost {
       () => this.#actor,
       (problem) => this.#refuse(problem),
     )
-    const args = [...(decode(run.args) as ReadonlyArray<unknown>), new StepFactory(this, run)] // the start encoded an array
-    this.#root = new Branch(this, bodyOf(member, self, args))
+    const args = decode(run.args) as Array<unknown> // the start encoded an array
+    if (entryRules.adaptsArguments)
+      this.argumentsProblem = ADMISSION.validate({ definition, member, rules: CURRENT_RULES }, args)?.detail
+    this.#root = new Branch(this, bodyOf(member, self, [...args, new StepFactory(this, run)]))
   }
 
   get isCompensating(): boolean {
@@ -129,6 +146,14 @@ export class WorkflowExecution implements ContextHost {
    */
   get isReusable(): boolean {
     return !this.#hasRunCondition || this.#stepCount > REPLAYED_STEPS_MAX
+  }
+
+  /** Whether a history's digest stands for the arguments that the code passes to this step. */
+  hasDigest(step: RecordedStep, recorded: string): boolean {
+    const { spec } = step
+    if (step.digest === recorded) return true
+    const mayBeEarlier = this.#entryRules.adaptsArguments && !this.rules.recordsPassedArguments
+    return mayBeEarlier && "member" in spec && earlierDigestsOf(spec, spec.member).includes(recorded)
   }
 
   start(nowMs: number): ReadonlyArray<ExecutionOutput> {
@@ -236,6 +261,17 @@ export class WorkflowExecution implements ContextHost {
     step.settle(cancellation())
   }
 
+  escaped(error: unknown): void {
+    if (this.isCompensating) return
+    // The error's getters are the workflow's code.
+    const described = runUserCode({ ...this.#site, ambient: undefined }, () =>
+      isUnexpected(error) ? describeError(error) : undefined,
+    )
+    if (described === undefined) return
+    const reason = UserCodeFailure.is(described) ? "an error that cannot be read" : described
+    this.#outputs.push({ _tag: "Crashed", reason, error })
+  }
+
   resume(generator: Steps<unknown>, input: Settled): Task | Settled {
     this.#isInBody = true
     const result = this.#guarded(this.#site, () => {
@@ -339,6 +375,7 @@ export class WorkflowExecution implements ContextHost {
   #break(fault: Settled): void {
     if (this.#fault !== undefined) return
     this.#fault = fault
+    if ("error" in fault) this.escaped(fault.error)
     // Other branches may be waiting, even if this one is in a race that it would not decide.
     this.later(() => [...this.open.values()].forEach((step) => step.cancel()))
   }
@@ -363,6 +400,7 @@ export class WorkflowExecution implements ContextHost {
     const decoded = decodeSettled(outcome)
     if ("value" in decoded) return void (this.ending = { state: "completed", outcome })
     this.#reportIfBug(result)
+    this.escaped("error" in result ? result.error : decoded.error)
     const error = "error" in result ? result.error : undefined
     const { separatesErrorCodes } = this.rules
     // Encoding has replaced a result or an error that is too large, or not data.
@@ -405,6 +443,18 @@ function isUnused({ isUsed }: Task): boolean {
   return !isUsed
 }
 
+/** The text has no stack, which would differ between replicas. */
+function describeError(error: unknown): string {
+  const text = isActorError(error)
+    ? error.message
+    : error instanceof Error
+      ? `${error.name}: ${error.message}`
+      : `NonError: ${String(error)}`
+  return text.slice(0, REASON_LENGTH_MAX).toWellFormed()
+}
+
+/** A run's arguments pass the same schemas as those of a call, a message or a timer. */
+const ADMISSION = new Admission({ callers: undefined, guardsSchemas: true, supportsKeys: false })
 const CANCELLED = encodeSettled({ error: stepError("Cancelled", "the run was cancelled") })
 const BUG_CODES: ReadonlySet<unknown> = new Set(["InvalidWorkflow", "InvalidArgument", "HistoryLimit"])
 

@@ -13,7 +13,7 @@ export function checkWorkflow(
   fail: (problem: string, remedy: string) => never,
 ): void {
   const { implementation, recorded, mode, messaging } = method
-  const { version = 1, args } = recorded.options
+  const { version = 1, onFailure = "fail", args } = recorded.options
   if (implementation.constructor.name !== "GeneratorFunction")
     fail(
       "a workflow must be a generator, and cannot be `async`",
@@ -27,6 +27,8 @@ export function checkWorkflow(
   if (!messaging) fail("a workflow needs messaging", "Add `messaging: true` to @Replicated")
   if (!Number.isSafeInteger(version) || version < 1)
     fail(`a workflow's version must be a positive integer, got ${String(version)}`, "Start with version: 1")
+  if (onFailure !== "fail" && onFailure !== "suspend")
+    fail(`${JSON.stringify(onFailure)} is not a valid value for onFailure`, 'Use "fail" or "suspend"')
   if (implementation.length === 0 && args === undefined)
     fail("the workflow has no context", "Add `context: WorkflowContext` as its last parameter")
 }
@@ -38,7 +40,12 @@ export function asWorkflow(method: ActorMethod, { options }: MethodMetadata): Ac
     returns: undefined,
     lastParameter: "context",
     implementation: startRun,
-    workflow: { version: options.version ?? 1, body: method.implementation, returns: method.returns },
+    workflow: {
+      version: options.version ?? 1,
+      onFailure: options.onFailure ?? "fail",
+      body: method.implementation,
+      returns: method.returns,
+    },
   }
 }
 

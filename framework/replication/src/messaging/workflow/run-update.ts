@@ -163,7 +163,7 @@ export class RunUpdate {
       if (output._tag === "Begin") this.#begin(output.step, output.isUndo)
       else if (output._tag === "Abort") this.#abort(output.step)
       else if (output._tag === "UndoFailed") this.#buryCompensation(output)
-      else this.#around.report(this.#run, output)
+      else if (output._tag !== "Crashed") this.#around.report(this.#run, output)
   }
 
   #begin(step: RecordedStep, isUndo: boolean): void {

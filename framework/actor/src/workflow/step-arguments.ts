@@ -1,0 +1,120 @@
+import {
+  bytesOf,
+  decode,
+  digest,
+  encode,
+  InvalidArgument,
+  Unsupported,
+  encodeRefusedOutcome,
+} from "@lockstep/core"
+import type { ActorMethod } from "../actor-class.ts"
+import { encodeArguments } from "../arguments.ts"
+import type { WorkflowRules } from "../execution-rules.ts"
+import { withIdempotencyKey } from "../idempotency.ts"
+import { MESSAGE_BYTES_MAX } from "../messaging.ts"
+import { ignoreRejection } from "../promise.ts"
+import { plainDataOf } from "../rehydrate.ts"
+
+// Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
+
+/** The arguments of a step that calls a method. */
+export interface StepArguments {
+  /** The encoded output of the method's schemas, with the idempotency key if there is one. The callee gets this. */
+  readonly args: Uint8Array
+  /** The encoded array of the arguments as the workflow passed them, without trailing `undefined`. */
+  readonly passed: Uint8Array
+  readonly idempotencyKey: string | undefined
+  /** Set if the method does not accept the arguments. The step then ends with this outcome, and sends nothing. */
+  readonly refusal: Uint8Array | undefined
+}
+
+/** Throws InvalidArgument if the step cannot begin. */
+export function stepArgumentsOf(
+  member: ActorMethod,
+  given: ReadonlyArray<unknown>,
+  key: string | undefined,
+  rules: WorkflowRules,
+): StepArguments {
+  const idempotencyKey = member.kind === "query" ? undefined : key
+  const passed = encodePassed(given)
+  try {
+    const args = encodeCall(member, given, idempotencyKey)
+    // A schema may drop the parts that are not data.
+    return { args, passed: passed ?? encode(argumentsIn(args)), idempotencyKey, refusal: undefined }
+  } catch (cause) {
+    const isData = passed !== undefined && passed.length <= MESSAGE_BYTES_MAX
+    if (!(cause instanceof InvalidArgument) || !isData || !rules.recordsPassedArguments) throw cause
+    // The history records the refusal, so a replay does not depend on the schemas of its day.
+    const refusal = encodeRefusedOutcome("InvalidArgument", `${cause.target}: ${cause.detail}`.toWellFormed())
+    return { args: passed, passed, idempotencyKey, refusal }
+  }
+}
+
+/** Returns the digest by which a history identifies the arguments, under the rules of its run. */
+export function digestOf({ args, passed, idempotencyKey }: StepArguments, rules: WorkflowRules): string {
+  if (!rules.recordsPassedArguments) return shortDigestOf(args)
+  return idempotencyKey === undefined
+    ? shortDigestOf(passed)
+    : digestOfCall(argumentsIn(passed), idempotencyKey)
+}
+
+/**
+ * Returns the digests that a history under rules 3 may have for these arguments. It covers the output of the schemas
+ * of that time, which may have lacked a parameter or a default. Each candidate derives from what the workflow passes
+ * now, so other arguments match none.
+ */
+export function earlierDigestsOf(call: StepArguments, member: ActorMethod): ReadonlyArray<string> {
+  const [passed, sent] = [argumentsIn(call.passed), argumentsIn(call.args)]
+  const count = member.args?.length ?? sent.length
+  const instanceIndexes = sent.slice(count)
+  const digests: Array<string> = []
+  for (let length = passed.length; length <= count; length++) {
+    const padded = Array.from({ length }, (_, i) => passed[i])
+    for (const args of [padded, sent.slice(0, length)])
+      digests.push(digestOfCall([...args, ...instanceIndexes], call.idempotencyKey))
+  }
+  return digests
+}
+
+function encodePassed(given: ReadonlyArray<unknown>): Uint8Array | undefined {
+  const args = given.slice(0, given.findLastIndex((value) => value !== undefined) + 1)
+  return unlessUnsupported(() => encode(args)) ?? unlessUnsupported(() => encode(args.map(plainDataOf)))
+}
+
+function unlessUnsupported(run: () => Uint8Array): Uint8Array | undefined {
+  try {
+    return run()
+  } catch (cause) {
+    if (cause instanceof Unsupported) return undefined
+    throw cause
+  }
+}
+
+function encodeCall(member: ActorMethod, given: ReadonlyArray<unknown>, key: string | undefined): Buffer {
+  const encoded = encodeArguments(member, given)
+  if (encoded instanceof Promise) {
+    ignoreRejection(encoded)
+    throw new InvalidArgument(member.target, "the arguments of a step cannot have an asynchronous schema")
+  }
+  const bytes = bytesOf(key === undefined ? encoded : withIdempotencyKey(member, encoded, key))
+  if (bytes.length <= MESSAGE_BYTES_MAX) return Buffer.from(bytes) // the encoder reuses its buffer
+  throw new InvalidArgument(
+    member.target,
+    `the arguments have ${bytes.length} bytes, but the limit is ${MESSAGE_BYTES_MAX}. Pass a reference to the data instead`,
+  )
+}
+
+function argumentsIn(bytes: Uint8Array): ReadonlyArray<unknown> {
+  const call = decode(bytes) as Array<unknown> | { readonly args: Array<unknown> } // this file has encoded it
+  return Array.isArray(call) ? call : call.args
+}
+
+/** The key is encoded as in a call, unless that makes the arguments too deep. Such a call has been refused. */
+function digestOfCall(args: ReadonlyArray<unknown>, key: string | undefined): string {
+  const keyed = key === undefined ? undefined : unlessUnsupported(() => encode({ args, key }))
+  return shortDigestOf(keyed ?? encode(args))
+}
+
+function shortDigestOf(bytes: Uint8Array): string {
+  return digest(bytes).slice(0, 12)
+}
