@@ -18,7 +18,7 @@ export function callerNameOf(client: string, callers: CallerIdentityMode | undef
 
 /** Returns the reason why this client may not call the method, or undefined if it may. */
 export function accessDenialReason(
-  { allow }: ActorMethod,
+  { allow }: Pick<ActorMethod, "allow">,
   client: string,
   callers: CallerIdentityMode | undefined,
 ): string | undefined {

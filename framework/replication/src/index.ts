@@ -27,6 +27,14 @@ export {
 export { EffectScheduler } from "./messaging/workflow/effect-scheduler.ts"
 export { eventsOf } from "./messaging/workflow/history.ts"
 export { replayRun, type WorkflowCode } from "./messaging/workflow/replay.ts"
+export {
+  RESTART_OBSTACLES,
+  type RestartObstacle,
+  restartObstacleOf,
+  successorOf,
+} from "./messaging/workflow/restart.ts"
+export { type StepDetails, stepDetailsOf } from "./messaging/workflow/step-details.ts"
+export { RUN_ACTIONS, type RunAction } from "./outbox/entry.ts"
 export { runStatusOf, stepsOf } from "./messaging/workflow/run-status.ts"
 export { WorkflowEngine } from "./messaging/workflow/workflow-engine.ts"
 export {

@@ -1,10 +1,24 @@
 import { defineEntries, entryKind, unlessMalformed } from "@lockstep/core"
-import { bytes, type CodecValue, flag, list, text, union, varint, decode } from "@lockstep/core/codec"
+import {
+  bytes,
+  type CodecValue,
+  enumCodec,
+  flag,
+  list,
+  text,
+  union,
+  varint,
+  decode,
+} from "@lockstep/core/codec"
 import { WireFormatByte } from "../wire/formats.ts"
 import { addressCodec } from "./address.ts"
 import { positionCodec } from "./batch.ts"
 import { limitsCodec, linkCodec } from "./settings.ts"
 import { effectReportCodec } from "./open-effect.ts"
+
+/** The things that an operator can do to runs. An entry holds the index, so a new one goes at the end. */
+export const RUN_ACTIONS = ["resume", "restart", "cancel", "terminate"] as const
+export type RunAction = (typeof RUN_ACTIONS)[number]
 
 const changeCodec = union(WireFormatByte.MessagingChange, {
   /** Replaces the list of linked groups. */
@@ -23,6 +37,8 @@ const changeCodec = union(WireFormatByte.MessagingChange, {
   EnableWorkflows: {},
   /** Ends a run without its compensations. */
   Terminate: { token: text },
+  /** Applies the action to those of the runs whose state permits it. */
+  Runs: { action: enumCodec(RUN_ACTIONS), tokens: list(text) },
 })
 
 /** A change that an operator makes to one partition's outbox. */
@@ -43,6 +59,12 @@ const entryCodec = union(WireFormatByte.MessagingEntry, {
 
 /** An input to a partition's outbox. The log's record of its writer says which voter or operator it is from. */
 export type MessagingEntry = CodecValue<typeof entryCodec>
+
+/** Whether replicas of execution rules 3 find the entry malformed. Under those rules, every replica must. */
+export function isNewInRules4(entry: MessagingEntry): boolean {
+  if (entry._tag === "Change") return entry.change._tag === "Runs"
+  return entry._tag === "Results" && entry.reports.some(({ kind }) => kind === "threw")
+}
 
 /**
  * The row of messaging entries. A malformed one has no `entry`, but is still a messaging entry, because it counts

@@ -1,5 +1,5 @@
-import { type EffectPolicy, failureOutcome, type WorkflowRules } from "@lockstep/actor"
-import type { ReplicaId } from "@lockstep/core"
+import { type EffectPolicy, encodeSettled, failureOutcome, type WorkflowRules } from "@lockstep/actor"
+import { ActorError, type ReplicaId } from "@lockstep/core"
 import {
   bytes,
   type Codec,
@@ -13,6 +13,7 @@ import {
   enumCodec,
 } from "@lockstep/core/codec"
 import { failureOf } from "./failure.ts"
+import type { Failure } from "./outbox-ports.ts"
 
 // Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -59,8 +60,13 @@ export const effectReportCodec = struct({
   token: text,
   step: varint,
   attempt: varint,
-  /** `"claim"`: the attempt starts, or still runs. `"final"`: a result, or an ActorError. `"retry"`: any other error. */
-  kind: enumCodec(["claim", "final", "retry"]),
+  /**
+   * - `"claim"`: the attempt starts, or still runs.
+   * - `"final"`: a result, or an ActorError.
+   * - `"retry"`: any other error.
+   * - `"threw"`: like `"retry"`, for an exception with its message as the data. Only operators see that message.
+   */
+  kind: enumCodec(["claim", "final", "retry", "threw"]),
   /** Empty in a claim. */
   outcome: bytes,
 })
@@ -68,8 +74,16 @@ export const effectReportCodec = struct({
 /** A runner's statement about one attempt. */
 export type EffectReport = CodecValue<typeof effectReportCodec>
 
-/** An effect's next state, or the encoded outcome with which its step ends. */
-export type EffectTransition = OpenEffect | Uint8Array
+/** An effect's next state, the encoded outcome with which its step ends, or the failure of its attempt. */
+export type EffectTransition = OpenEffect | Uint8Array | FailedAttempt
+
+export interface FailedAttempt {
+  /** The effect in its backoff. Its step fails with `outcome` if it `isExhausted`. */
+  readonly next: OpenEffect
+  readonly outcome: Uint8Array
+  /** The error as operators see it. */
+  readonly failure: Failure
+}
 
 /** The log time, the voters in the order in which one run tries them, and the rules of the entry. */
 export interface EffectClock {
@@ -95,6 +109,16 @@ export const REPLICA_ENDED = failureOutcome(
 export function beginEffect(step: number, policy: EffectPolicy, clock: EffectClock): OpenEffect {
   const idle = { attempt: 0, failures: 0, phase: "backoff", assignedMs: 0, dueMs: 0 } as const
   return assign({ step, policy, ...idle, runners: [], isAborted: false, error: "" }, clock)
+}
+
+/** Whether an effect has used up its attempts. It stays open only in a suspended run. */
+export function isExhausted({ failures, policy }: OpenEffect): boolean {
+  return failures >= policy.attempts
+}
+
+/** Gives an effect new attempts. Their numbers go on, because a runner starts each number only once. */
+export function renewEffect(effect: OpenEffect, policy: EffectPolicy, clock: EffectClock): OpenEffect {
+  return assign({ ...effect, policy, failures: 0 }, clock)
 }
 
 /** An attempt that is running is awaited, because it may still succeed. */
@@ -128,7 +152,12 @@ export function applyReport(
   if (!effect.runners.includes(voter)) return effect
   if (report.kind === "final") return report.outcome
   if (!isCurrent(effect, voter, report.attempt)) return effect
-  if (report.kind === "retry") return effect.isAborted ? cancelled() : fail(effect, report.outcome, clock)
+  if (report.kind !== "claim") {
+    if (effect.isAborted) return cancelled()
+    const failed = fail(effect, report.outcome, clock)
+    if (report.kind === "retry") return failed
+    return { ...failed, outcome: encodeSettled({ error: new ActorError(failed.failure.code, null) }) }
+  }
   if (effect.phase === "assigned" && clock.rules.countsStartedAttempts) return start(effect, clock)
   return { ...effect, phase: "claimed", dueMs: effect.assignedMs + effect.policy.timeoutMs }
 }
@@ -177,15 +206,16 @@ function start(effect: OpenEffect, { nowMs }: EffectClock): OpenEffect {
   return { ...effect, phase: "started", assignedMs: nowMs, dueMs: nowMs + windowMs }
 }
 
-function fail(effect: OpenEffect, outcome: Uint8Array, { nowMs }: EffectClock): EffectTransition {
+function fail(effect: OpenEffect, outcome: Uint8Array, { nowMs }: EffectClock): FailedAttempt {
   const { failures, policy } = effect
-  if (isLastAttempt(effect)) return outcome
   const pauseMs = Math.min(
     policy.backoffMs * 2 ** Math.min(failures, 30),
     Math.max(policy.backoffMs, BACKOFF_MS_MAX),
   )
   const dueMs = Math.min(nowMs + pauseMs, Number.MAX_SAFE_INTEGER)
-  return { ...effect, failures: failures + 1, phase: "backoff", dueMs, error: failureOf(outcome)?.code ?? "" }
+  const failure = failureOf(outcome) ?? { code: "", detail: "" }
+  const next = { ...effect, failures: failures + 1, phase: "backoff", dueMs, error: failure.code } as const
+  return { next, outcome, failure }
 }
 
 function cancelled(): Uint8Array {

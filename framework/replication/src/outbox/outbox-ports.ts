@@ -1,5 +1,6 @@
 import type { Action } from "@lockstep/actor"
 import type { ByteReader, ByteWriter } from "@lockstep/core"
+import type { RunAction } from "./entry.ts"
 import type { StepAddress } from "./message.ts"
 import type { DeadLetter, Delivery } from "./inbox.ts"
 
@@ -31,8 +32,8 @@ export interface WorkflowHooks {
   afterCommand(origin: ActionOrigin, actions: ReadonlyArray<Action>): void
   /** Returns true if a request has started a child run, whose end will send the reply. */
   adopt(request: Delivery, outcome: Uint8Array, parent: StepAddress): boolean
-  /** Ends a run without its compensations. */
-  terminate(token: string): void
+  /** Applies an operator's action to a run, if the run's state permits it. */
+  act(action: RunAction, token: string): void
   /** Answers a client's call to a built-in method of runs. Returns false if it is no such call. */
   answer(
     writer: ByteWriter,

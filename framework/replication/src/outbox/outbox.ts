@@ -9,6 +9,7 @@ import {
   type SendAction,
   type ActorMethod,
   backlogDrainsUnder,
+  workflowRulesOf,
 } from "@lockstep/actor"
 import {
   copyString,
@@ -56,6 +57,7 @@ import {
   LONG_DELAY_MS,
   ownerTypeOf,
 } from "./timers.ts"
+import { RunReview } from "./run-review.ts"
 import { Runs } from "./runs.ts"
 import type { DeliveryResult, ActionOrigin, Failure, WorkflowHooks } from "./outbox-ports.ts"
 import { BacklogPolicy, type SendTerms, USUAL_TERMS } from "./backlog-policy.ts"
@@ -79,6 +81,8 @@ export interface OutboxOptions {
   readonly retainedFromMs?: (endedMs: number) => number
   /** Returns the version of the execution rules for the current or next step. Default: this build's version. */
   readonly semantics?: () => number
+  /** Returns the digest of the build that executes the current or next step, if the log names one. */
+  readonly activeBuild?: () => Digest | undefined
 }
 
 /** Follows `undo/<group>/` in the id of a message that found no room. Every version retries such an id to its group. */
@@ -104,6 +108,7 @@ export class TransactionalOutbox {
   readonly timers: Timers
   readonly events: EventLog
   readonly runs: Runs
+  readonly review: RunReview
   /** The attempts that primaries have recorded for waiting messages, by the number of the delivery. */
   readonly attempts: RowTable<number, RecordedAttempts>
   /** Set in a mode that executes workflows. */
@@ -140,6 +145,7 @@ export class TransactionalOutbox {
     this.runs = new Runs(store, options.retainedFromMs)
     this.attempts = store.numbered("a", attemptsCodec)
     this.#features = store.named("f", flag)
+    this.review = new RunReview(this.runs, this.#features, () => this.#deployment)
     this.#waiting = new WaitingMessages(store, {
       added: (delivery) => this.#charge(delivery, 1),
       removed: (delivery) => this.#charge(delivery, -1),
@@ -168,6 +174,15 @@ export class TransactionalOutbox {
 
   get settings(): OutboxSettings {
     return this.#settings
+  }
+
+  get definitions(): ReadonlyMap<string, ActorDefinition> {
+    return this.#options.definitions
+  }
+
+  /** Whether the rules of the current or next step review runs, and take an operator's actions on them. */
+  get rescuesRuns(): boolean {
+    return workflowRulesOf(this.#semantics).rescuesRuns
   }
 
   get routes(): Routes {
@@ -217,6 +232,7 @@ export class TransactionalOutbox {
   /** The time from which a step would have work to do. 0 if messages wait, and undefined if nothing does. */
   get dueMs(): number | undefined {
     if (this.isStopped) return undefined
+    if (this.review.isDue) return 0
     if (this.#waiting.first(({ message }) => !this.isHeld(message.type)) !== undefined) return 0
     const timer = this.timers.nextOf((type) => this.#roomForTimersOf(type) > 0)
     const [timerMs, trimMs] = [timer?.dueMs, this.events.trimDueMs(this.#settings.limits)]
@@ -432,8 +448,21 @@ export class TransactionalOutbox {
     return digest(lines.toSorted().join("\n"))
   }
 
+  /**
+   * Identifies the code and the log against which the open runs are reviewed. Undefined if the log names no build,
+   * because replicas of different code or rules may then execute side by side.
+   */
+  get #deployment(): string | undefined {
+    const build = this.#options.activeBuild?.()
+    return build === undefined || !this.rescuesRuns ? undefined : `${this.#options.logId} ${build}`
+  }
+
+  get #semantics(): number {
+    return this.#options.semantics?.() ?? SEMANTICS_VERSION
+  }
+
   get #drains(): boolean {
-    return backlogDrainsUnder(this.#options.semantics?.() ?? SEMANTICS_VERSION)
+    return backlogDrainsUnder(this.#semantics)
   }
 
   #roomForTimersOf(type: string): number {
@@ -624,7 +653,10 @@ export class TransactionalOutbox {
         this.#features.set("workflows", true)
         return {}
       case "Terminate":
-        this.workflows?.terminate(change.token)
+        this.workflows?.act("terminate", change.token)
+        return {}
+      case "Runs":
+        for (const token of change.tokens) this.workflows?.act(change.action, token)
         return {}
       case "Retry":
       case "Drop":

@@ -119,6 +119,11 @@ export class RowTable<Key extends string | number, Value> {
     return this.#values.values()
   }
 
+  /** Iterates in an order that may differ between replicas. */
+  keys(): MapIterator<Key> {
+    return this.#values.keys()
+  }
+
   load(text: string, bytes: Uint8Array | undefined): void {
     const key = this.#parseKey(text)
     this.#replace(key, bytes && decode(this.#codec, ownCopyOf(bytes)))

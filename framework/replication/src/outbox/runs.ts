@@ -39,7 +39,7 @@ export interface Run {
   /** The inputs that have arrived while the run is suspended, encoded like a history. */
   readonly pending: string
   readonly state: RunState
-  /** The outcome of a run that has ended, or the mismatch of a suspended one. */
+  /** The outcome of a run that has ended, or the reason why one is suspended. */
   readonly detail: string
   /** For an open run, the time at which it needs attention. For any other, the time at which it ended. */
   readonly dueMs: number | undefined
@@ -52,6 +52,11 @@ export interface Run {
 
 export function isOpen({ state }: Pick<Run, "state">): boolean {
   return state === "running" || state === "compensating" || state === "suspended"
+}
+
+/** Whether a run is suspended by `onFailure`. The same code would fail again, so such a run is never due. */
+export function awaitsRescue({ state, dueMs }: Run): boolean {
+  return state === "suspended" && dueMs === undefined
 }
 
 /** A run that has ended is forgotten after this time, or earlier if such runs exceed the size. */
@@ -214,7 +219,9 @@ export class Runs {
     if (run.state === "suspended") this.#suspendedCount += sign
     if (isOpen(run)) this.sizes.add(run.type, sign * sizeOfOpenRun(run))
     if (isOpen(run)) this.#openCount += sign
-    else this.#endedBytes += sign * (RUN_OVERHEAD_BYTES + run.history.length + run.detail.length)
+    else
+      this.#endedBytes +=
+        sign * (RUN_OVERHEAD_BYTES + run.args.length + run.history.length + run.detail.length)
     invariant(
       0 <= this.#suspendedCount && this.#suspendedCount <= this.#openCount && this.#endedBytes >= 0,
       "the counts of runs follow their rows: 0 ≤ suspended ≤ open",

@@ -10,6 +10,8 @@ export interface EffectInput {
   readonly isFinal: boolean
   /** The encoded result or error, from `encodeSettled` or `failureOutcome`. */
   readonly outcome: Uint8Array
+  /** For an exception, its name and message. The outcome lacks the message, because it reaches the run's callers. */
+  readonly exception?: { readonly name: string; readonly message: string } | undefined
 }
 
 export type EffectOutput =

@@ -1,19 +1,20 @@
 import {
   type EffectAttempt,
   encodeSettled,
+  OUTBOX_CLASS,
   parseRunId,
   RUN_CANCEL_METHOD,
   RUN_STATUS_METHOD,
   type RunStatus,
   type RunStep,
 } from "@lockstep/actor"
-import { ActorError, ReplicaId } from "@lockstep/core"
-import { encodeMessagingEntry } from "@lockstep/replication"
+import { ActorError, digest, ReplicaId } from "@lockstep/core"
+import { encodeMessagingEntry, type RunAction } from "@lockstep/replication"
 import { expect, onTestFinished } from "vitest"
 import type { EffectReport } from "../../src/outbox/open-effect.ts"
 import { stepsOf } from "../../src/messaging/workflow/run-status.ts"
 import type { Run } from "../../src/outbox/runs.ts"
-import type { EffectOutput } from "../../src/protocol/effects.ts"
+import type { EffectInput, EffectOutput } from "../../src/protocol/effects.ts"
 import { value } from "../harness/call.ts"
 import type { Node } from "../harness/node.ts"
 import { World } from "../messaging/world.ts"
@@ -39,6 +40,7 @@ const CHECKED = ReplicaId("r1")
  */
 export class FlowWorld extends World {
   readonly attempts: Array<Attempt> = []
+  #buildCount = 0
 
   constructor(
     bodies: Readonly<Record<string, Body>>,
@@ -125,6 +127,25 @@ export class FlowWorld extends World {
     this.run()
   }
 
+  /** Restarts the replicas one by one with a new build, which the log then activates. */
+  deploy(bodies: Readonly<Record<string, Body>>, options?: FlowOptions): void {
+    const { near } = this
+    const [actors, code] = [[flowOf(bodies, options)], digest(`build ${++this.#buildCount}`)]
+    const classes = new Map([[OUTBOX_CLASS.type, { version: OUTBOX_CLASS.version, fields: [] }]])
+    for (const replica of near.names) {
+      const node = near.node(replica)
+      node.options = { ...node.options, build: { digest: code, code, classes, parts: new Map() } }
+      near.start(replica, { actors })
+      this.run()
+    }
+  }
+
+  /** Applies an operator's action to runs, and delivers everything that follows. */
+  act(action: RunAction, ...ids: ReadonlyArray<string>): void {
+    this.near.change({ _tag: "Runs", action, tokens: ids.map(tokenOf) })
+    this.run()
+  }
+
   /** Restarts all replicas from a checkpoint, to execute the following entries under these rules. */
   useRules(semantics: number): void {
     const { near } = this
@@ -177,10 +198,11 @@ export function outage(): never {
   throw new RangeError("the service is down")
 }
 
-function outcomeOf(effect: () => unknown): { readonly isFinal: boolean; readonly outcome: Uint8Array } {
+function outcomeOf(effect: () => unknown): Omit<EffectInput, "_tag" | "id"> {
   try {
     return { isFinal: true, outcome: encodeSettled({ value: effect() }) }
   } catch (error) {
-    return { isFinal: error instanceof ActorError, outcome: encodeSettled({ error }) }
+    const isFinal = error instanceof ActorError
+    return { isFinal, outcome: encodeSettled({ error }), exception: isFinal ? undefined : (error as Error) }
   }
 }

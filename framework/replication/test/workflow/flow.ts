@@ -8,6 +8,7 @@ import {
   type Steps,
   Workflow,
   type WorkflowContext,
+  type WorkflowOptions,
 } from "@lockstep/actor"
 import { ActorError } from "@lockstep/core"
 import { Far, mode } from "../messaging/agent.ts"
@@ -15,15 +16,19 @@ import { Far, mode } from "../messaging/agent.ts"
 /** The code of one workflow, which each test states in place. */
 export type Body = (context: WorkflowContext, self: { value: unknown }, argument: unknown) => Steps<unknown>
 
-export interface FlowOptions {
-  readonly version?: number
+export interface FlowOptions extends Pick<WorkflowOptions, "version" | "onFailure" | "allow"> {
+  /** Leaves the class without a workflow. */
+  readonly hasNoWorkflow?: boolean
+  readonly onError?: "keep" | "rollback"
+  /** Makes the command `note` throw a TypeError after its change. */
+  readonly hasBrokenNote?: boolean
   readonly expiresAfter?: Duration
 }
 
 /** Returns a build of the class `Flow`, whose workflow runs the body that its first argument names. */
 export function flowOf(
   bodies: Readonly<Record<string, Body>>,
-  { version = 1, ...options }: FlowOptions = {},
+  { version = 1, onFailure = "fail", allow, hasNoWorkflow, hasBrokenNote, ...options }: FlowOptions = {},
 ) {
   @Replicated({
     name: "Flow",
@@ -38,7 +43,7 @@ export function flowOf(
     value: unknown = null
     notes: Array<string> = [];
 
-    @Workflow({ version })
+    @(hasNoWorkflow ? () => undefined : Workflow({ version, onFailure, ...(allow && { allow }) }))
     *go(name: string, argument: unknown, context: WorkflowContext): Steps<unknown> {
       const body = bodies[name]
       if (body === undefined) throw new ActorError("NoBody", name)
@@ -53,6 +58,7 @@ export function flowOf(
     @Command()
     note(text: string): string {
       this.notes.push(text)
+      if (hasBrokenNote) throw new TypeError("the note is broken")
       return text
     }
 

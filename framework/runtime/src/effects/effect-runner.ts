@@ -162,25 +162,31 @@ class RunningAttempt implements EffectScope {
 
   #settle(settled: Settled): void {
     if (this.#hasEnded) return
-    if (!("error" in settled)) return this.#end({ kind: "returned" }, true, encodeResult(settled))
+    if (!("error" in settled))
+      return this.#end({ kind: "returned" }, { isFinal: true, outcome: encodeResult(settled) })
     const { error } = settled
-    if (isActorError(error)) return this.#end({ kind: "threw", error }, true, encodeResult(settled))
+    if (isActorError(error))
+      return this.#end({ kind: "threw", error }, { isFinal: true, outcome: encodeResult(settled) })
     this.#retry(this.#controller.signal.aborted ? "aborted" : "failed", error)
   }
 
   #retry(kind: "failed" | "aborted", error: unknown): void {
-    // The history reaches callers, so it gets only the name of an exception, as the outcome of a command does.
+    // The outcome reaches callers, so it gets only the name of an exception, as the outcome of a command does.
     const { name, message } = summarizeError(error)
     const isOwn = error !== undefined && error === this.#controller.signal.reason
-    this.#end({ kind, error }, false, isOwn ? failureOutcome(name, message) : exceptionOutcome(name))
+    if (isOwn) return this.#end({ kind, error }, { isFinal: false, outcome: failureOutcome(name, message) })
+    this.#end(
+      { kind, error },
+      { isFinal: false, outcome: exceptionOutcome(name), exception: { name, message } },
+    )
   }
 
-  #end(ending: AttemptEnding, isFinal: boolean, outcome: Uint8Array): void {
+  #end(ending: AttemptEnding, result: Omit<EffectEnded, "_tag" | "id">): void {
     if (this.#hasEnded) return
     this.#hasEnded = true
     clearTimeout(this.#timer)
     this.#observation?.end(ending)
-    this.#done({ _tag: "EffectEnded", id: this.#request.id, isFinal, outcome })
+    this.#done({ _tag: "EffectEnded", id: this.#request.id, ...result })
   }
 }
 

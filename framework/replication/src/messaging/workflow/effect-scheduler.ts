@@ -103,12 +103,14 @@ export class EffectScheduler {
     }
   }
 
-  handle({ id, isFinal, outcome }: EffectInput): void {
+  handle({ id, isFinal, outcome, exception }: EffectInput): void {
     const own = this.#running.get(id)
     if (own === undefined) return
     this.#running.delete(id)
     this.#end(own)
-    if (own.run.effects.get(own.effect.step) === own) this.#report(own, isFinal ? "final" : "retry", outcome)
+    if (own.run.effects.get(own.effect.step) !== own) return
+    if (exception === undefined) this.#report(own, isFinal ? "final" : "retry", outcome)
+    else this.#report(own, "threw", failureOutcome(exception.name, exception.message))
   }
 
   poll(poll: EffectPoll): void {

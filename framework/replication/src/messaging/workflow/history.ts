@@ -1,12 +1,11 @@
 import {
   decodeSettled,
   encodeSettled,
-  type RecordedStep,
   type StepKind,
   type WorkflowRules,
   workflowRulesOf,
 } from "@lockstep/actor"
-import { ByteReader, digest } from "@lockstep/core"
+import { ByteReader } from "@lockstep/core"
 import {
   bytes,
   type Codec,
@@ -90,10 +89,28 @@ export function startEventsOf({ version }: WorkflowRules, atMs: number): Readonl
 export function rulesOfHistory(events: ReadonlyArray<HistoryEvent>): WorkflowRules {
   const first = events.find((event) => event._tag === "End")
   const start = first?.step === START_STEP ? decodeSettled(first.outcome) : undefined
-  return workflowRulesOf(start !== undefined && "value" in start ? Number(start.value) : 3)
+  const version = start !== undefined && "value" in start ? start.value : undefined
+  return workflowRulesOf(typeof version === "number" ? version : 3)
 }
 
-/** Returns the digest by which a replay compares a step's arguments. Durations and options may change. */
-export function argumentsDigestOf({ spec }: RecordedStep): string {
-  return "args" in spec ? digest(spec.args).slice(0, 12) : ""
+/** A fact about a run that no replay needs. It is stored as a further end of step 0, which every replay skips. */
+export type HistoryNote =
+  /** The workflow's `allow` list when the run began. */
+  | { readonly _tag: "Allow"; readonly callers: ReadonlyArray<string> }
+  /** An attempt of a step has failed. */
+  | { readonly _tag: "Failed"; readonly step: number; readonly code: string; readonly detail: string }
+  /** The run has ended as the child of another. */
+  | { readonly _tag: "Child" }
+
+export function noteEventOf(note: HistoryNote, atMs: number): HistoryEvent {
+  return { _tag: "End", step: START_STEP, atMs, outcome: encodeSettled({ value: note }) }
 }
+
+export function noteOf(event: HistoryEvent): HistoryNote | undefined {
+  const stored = event._tag === "End" && event.step === START_STEP ? decodeSettled(event.outcome) : undefined
+  const isNote = stored !== undefined && "value" in stored && typeof stored.value === "object"
+  return isNote ? (stored.value as HistoryNote) : undefined // only `noteEventOf` stores an object there
+}
+
+/** The last event of a child's history. It has no time, so that a listing finds it without decoding the history. */
+export const CHILD_NOTE = encodeEvent(noteEventOf({ _tag: "Child" }, 0))

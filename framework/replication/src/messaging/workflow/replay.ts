@@ -1,20 +1,16 @@
 import {
   type ActorDefinition,
+  type ActorMethod,
   determinismGuard,
   type ExecutionOutput,
   formatRunId,
   type RecordedStep,
   WorkflowExecution,
   type WorkflowRules,
+  workflowRulesOf,
 } from "@lockstep/actor"
-import {
-  argumentsDigestOf,
-  type BeginEvent,
-  eventsOf,
-  type HistoryEvent,
-  rulesOfHistory,
-  START_STEP,
-} from "./history.ts"
+import { SEMANTICS_VERSION } from "@lockstep/core"
+import { type BeginEvent, eventsOf, type HistoryEvent, rulesOfHistory, START_STEP } from "./history.ts"
 import type { Run } from "../../outbox/runs.ts"
 
 // Replicas store the texts in this file in runs. Change these texts only with `SEMANTICS_VERSION`.
@@ -22,6 +18,7 @@ import type { Run } from "../../outbox/runs.ts"
 /** A run's generator at the end of its history. */
 export interface LiveRun {
   readonly execution: WorkflowExecution
+  readonly member: ActorMethod
   /** The due times of sleeps and of timeouts, by step. May hold steps that have ended. */
   readonly deadlines: Map<number, number>
 }
@@ -38,63 +35,93 @@ export interface WorkflowCode {
   readonly definitions: ReadonlyMap<string, ActorDefinition>
 }
 
-/** Returns a run's generator before its start, or the reason why this build has none. */
-export function createLiveRun(
+/**
+ * Rebuilds an open run's generator from its history, under the rules of the current entry. Returns the reason if this
+ * build has no such generator, such as the first step at which the code decides otherwise than the history says.
+ * Changes nothing, and logs nothing. The generator of a run without a history has not started.
+ */
+export function replayRun(
+  run: RecordedRun,
+  code: WorkflowCode,
+  entryRules = workflowRulesOf(SEMANTICS_VERSION),
+  onStep?: (step: RecordedStep) => void,
+): LiveRun | string {
+  const events = eventsOf(run.history)
+  const rules = events.length === 0 ? entryRules : rulesOfHistory(events)
+  let result: LiveRun | string = ""
+  determinismGuard.withoutConsole(() =>
+    determinismGuard.silently(() => {
+      const live = createLiveRun(run, code, { rules, entryRules })
+      const hasHistory = typeof live !== "string" && events.length > 0
+      result =
+        (hasHistory ? follow(live, { startedMs: run.startedMs, events, entryRules, onStep }) : undefined) ??
+        live
+    }),
+  )
+  return result
+}
+
+function createLiveRun(
   run: RecordedRun,
   { group, definitions }: WorkflowCode,
-  rules: WorkflowRules,
+  { rules, entryRules }: Readonly<Record<"rules" | "entryRules", WorkflowRules>>,
 ): LiveRun | string {
   const { type, key, token, version, callerName } = run
   const definition = definitions.get(type)
   const member = definition?.members.get(run.member)
   if (definition === undefined || member?.workflow === undefined)
     return `the code has no workflow ${type}/${run.member}`
+  // Older code may match the history so far, and then leave out a step that the run's version has.
+  if (entryRules.rescuesRuns && version > member.workflow.version)
+    return `the run has version ${version}, but the code has only version ${member.workflow.version} of ${member.target}`
   const [id, args] = [formatRunId({ group, type, key, token }), Buffer.from(run.args, "latin1")]
-  const execution = new WorkflowExecution(definition, member, { id, key, version, callerName, args, rules })
-  return { execution, deadlines: new Map() }
-}
-
-/**
- * Rebuilds an open run's generator from its history. Returns a description of the first step at which the code
- * decides otherwise than the history says. Changes nothing, and logs nothing.
- */
-export function replayRun(run: RecordedRun, code: WorkflowCode): LiveRun | string {
-  const events = eventsOf(run.history)
-  const live = createLiveRun(run, code, rulesOfHistory(events))
-  if (typeof live === "string") return live
-  let mismatch: string | undefined
-  determinismGuard.withoutConsole(() => {
-    mismatch = determinismGuard.silently(() => follow(live, run.startedMs, events))
-  })
-  return mismatch ?? live
+  const identity = { id, key, version, callerName, args, rules }
+  const execution = new WorkflowExecution(definition, member, identity, entryRules)
+  if (execution.argumentsProblem !== undefined)
+    return `the run's arguments no longer fit ${member.target}: InvalidArgument: ${execution.argumentsProblem}`
+  return { execution, member, deadlines: new Map() }
 }
 
 type Decision = ExecutionOutput & { readonly _tag: "Begin" | "Abort" }
 
+interface Replay {
+  readonly startedMs: number
+  readonly events: ReadonlyArray<HistoryEvent>
+  readonly entryRules: WorkflowRules
+  /** Receives each step that matches the history. */
+  readonly onStep: ((step: RecordedStep) => void) | undefined
+}
+
 function follow(
   { execution, deadlines }: LiveRun,
-  startedMs: number,
-  events: ReadonlyArray<HistoryEvent>,
+  { startedMs, events, entryRules, onStep }: Replay,
 ): string | undefined {
-  let decisions = decisionsOf(execution.start(startedMs))
+  let outputs = execution.start(startedMs)
+  let decisions = decisionsOf(outputs)
   let count = 0
+  const mismatchOf = (event: HistoryEvent | undefined, decision: Decision | undefined): string => {
+    const crash = entryRules.rescuesRuns ? outputs.find((output) => output._tag === "Crashed") : undefined
+    return describeMismatch(count + 1, event, decision) + (crash ? `. The code threw ${crash.reason}` : "")
+  }
   for (const event of events) {
     if (event._tag === "End" && event.step === START_STEP) continue
     const decision = decisions.pop()
     if (event._tag === "End" || event._tag === "Cancel") {
-      if (decision !== undefined) return describeMismatch(count + 1, undefined, decision)
+      if (decision !== undefined) return mismatchOf(undefined, decision)
       const { atMs } = event
-      decisions = decisionsOf(
-        event._tag === "End" ? execution.end(event.step, event.outcome, atMs) : execution.cancel(atMs),
-      )
+      outputs = event._tag === "End" ? execution.end(event.step, event.outcome, atMs) : execution.cancel(atMs)
+      decisions = decisionsOf(outputs)
       continue
     }
-    if (!isSameDecision(event, decision)) return describeMismatch(count + 1, event, decision)
-    if (event._tag === "Begin") count++
-    if (event._tag === "Begin" && event.dueMs !== undefined) deadlines.set(count, event.dueMs)
+    if (decision === undefined || !isSameDecision(execution, event, decision))
+      return mismatchOf(event, decision)
+    if (event._tag !== "Begin") continue
+    count++
+    if (event.dueMs !== undefined) deadlines.set(count, event.dueMs)
+    onStep?.(decision.step)
   }
   const extra = decisions.pop()
-  return extra && describeMismatch(count + 1, undefined, extra)
+  return extra && mismatchOf(undefined, extra)
 }
 
 /** Returns the decisions in reverse, so that the next one is last. */
@@ -102,11 +129,11 @@ function decisionsOf(outputs: ReadonlyArray<ExecutionOutput>): Array<Decision> {
   return outputs.filter((output) => output._tag === "Begin" || output._tag === "Abort").toReversed()
 }
 
-function isSameDecision(event: HistoryEvent, decision: Decision | undefined): boolean {
-  if (event._tag === "Abort") return decision?._tag === "Abort" && decision.step.number === event.step
-  if (event._tag !== "Begin" || decision?._tag !== "Begin") return false
+function isSameDecision(execution: WorkflowExecution, event: HistoryEvent, decision: Decision): boolean {
+  if (event._tag === "Abort") return decision._tag === "Abort" && decision.step.number === event.step
+  if (event._tag !== "Begin" || decision._tag !== "Begin") return false
   const { step, isUndo } = decision
-  return isSameTarget(event, step) && event.isUndo === isUndo && event.digest === argumentsDigestOf(step)
+  return isSameTarget(event, step) && event.isUndo === isUndo && execution.hasDigest(step, event.digest)
 }
 
 function isSameTarget(event: BeginEvent, step: RecordedStep): boolean {

@@ -1,17 +1,30 @@
 import {
+  decodeSettled,
   encodeSettled,
   type ExecutionOutput,
   failureOutcome,
   HISTORY_BYTES_MAX,
   RecordedStep,
+  type StepKind,
   unexecutedOutcome,
   type WorkflowRules,
 } from "@lockstep/actor"
-import type { GroupName, ReplicaId } from "@lockstep/core"
+import { type GroupName, invariant, type ReplicaId } from "@lockstep/core"
 import { failureOf } from "../../outbox/failure.ts"
 import type { Message } from "../../outbox/message.ts"
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
-import { appendEvents, argumentsDigestOf, encodeEvent, type HistoryEvent, startEventsOf } from "./history.ts"
+import type { Failure } from "../../outbox/outbox-ports.ts"
+import {
+  eventsOf,
+  type HistoryNote,
+  noteEventOf,
+  noteOf,
+  START_STEP,
+  appendEvents,
+  encodeEvent,
+  type HistoryEvent,
+  startEventsOf,
+} from "./history.ts"
 import {
   abortEffect,
   applyReport,
@@ -19,7 +32,9 @@ import {
   type EffectClock,
   type EffectReport,
   type EffectTransition,
+  isExhausted,
   type OpenEffect,
+  renewEffect,
   wakeEffect,
 } from "../../outbox/open-effect.ts"
 import type { LiveRun } from "./replay.ts"
@@ -45,6 +60,10 @@ const NO_ROOM = failureOutcome(
   "HistoryLimit",
   `the step was executed, but its result does not fit into the history of ${HISTORY_BYTES_MAX} bytes. Return a reference to the data instead`,
 )
+/** The history notes an effect's first failures and its last, until it has this size. */
+const NOTED_FAILURES_MAX = 20
+const NOTED_HISTORY_BYTES_MAX = HISTORY_BYTES_MAX / 4
+const NOTED_DETAIL_LENGTH_MAX = 300
 const NO_VALUE = Buffer.from(encodeSettled({ value: undefined }))
 
 /** One change of an open run. Feeds inputs to the generator, records its decisions, and carries them out. */
@@ -57,8 +76,16 @@ export class RunUpdate {
   /** Work that the generator's decisions have caused. It follows once all of these decisions are recorded. */
   readonly #followUps: Array<() => void> = []
   readonly #events: Array<string> = []
+  readonly #isCancelling: boolean
+  /** Set once `onFailure` has suspended the run. The generator has then gone past the history, and gets no more input. */
+  #suspension: { readonly reason: string; pending: string } | undefined
 
-  constructor(run: Run, live: LiveRun, around: RunSurroundings) {
+  constructor(
+    run: Run,
+    live: LiveRun,
+    around: RunSurroundings,
+    { isCancelling }: { readonly isCancelling: boolean },
+  ) {
     const { nowMs, voters, rules } = around
     const first = Number.parseInt(run.token.slice(0, 6), 16) % voters.length
     this.#run = run
@@ -66,26 +93,68 @@ export class RunUpdate {
     this.#around = around
     this.#clock = { nowMs, rules, voters: [...voters.slice(first), ...voters.slice(0, first)] }
     this.#effects = new EffectList(run.effects)
+    this.#isCancelling = isCancelling
+  }
+
+  get isSuspended(): boolean {
+    return this.#suspension !== undefined
   }
 
   start(): void {
     const [{ execution }, { startedMs }] = [this.#live, this.#run]
-    this.#carryOut(execution.start(startedMs))
+    const outputs = execution.start(startedMs)
+    const crash = this.#crashIn(outputs)
+    if (crash !== undefined) return this.#suspend(`before its first step, the workflow threw ${crash}`)
+    this.#carryOut(outputs)
     for (const event of startEventsOf(execution.rules, startedMs)) this.#record(event)
+    const { allow } = this.#live.member
+    if (allow !== undefined && execution.rules.rescuesRuns) this.#note({ _tag: "Allow", callers: [...allow] })
+  }
+
+  /**
+   * Feeds the inputs that a suspended run has kept, and repeats the step whose failure has suspended it. A call that
+   * has kept its changes is repeated only if `isOrdered`.
+   */
+  resume({ isOrdered }: { readonly isOrdered: boolean }): void {
+    const mayRepeat = (outcome: Uint8Array): boolean =>
+      (isOrdered || !hasKeptChanges(outcome)) && !this.#isCancelled
+    let failed: HistoryNote | undefined
+    for (const event of eventsOf(this.#run.pending)) {
+      if (this.isSuspended) this.keep(event)
+      else if (event._tag !== "End") this.cancel()
+      else if (event.step === START_STEP) failed = noteOf(event)
+      else if (failed?._tag === "Failed" && failed.step === event.step && mayRepeat(event.outcome))
+        this.#repeatCall(failed)
+      else this.end(event.step, event.outcome)
+    }
+    this.checkConditions()
+  }
+
+  /** Keeps an input of a suspended run for later. */
+  keep(input: HistoryEvent): void {
+    invariant(this.#suspension !== undefined, "only a suspended run keeps inputs for later")
+    this.#suspension.pending += encodeEvent(input)
+    if (input._tag === "End") this.#effects.delete(input.step)
   }
 
   /** Ends a step, unless it has ended. */
   end(step: number, result: Uint8Array): void {
-    const { execution } = this.#live
-    if (!execution.open.has(step)) return
+    const [{ execution }, atMs] = [this.#live, this.#clock.nowMs]
+    if (this.isSuspended) return this.keep({ _tag: "End", step, atMs, outcome: result })
+    const kind = execution.open.get(step)?.spec.kind
+    if (kind === undefined) return
     // Parallel steps have all begun while the history was short, so their results need a limit of their own.
     // That limit leaves the compensations some of their room.
     const bytesMax = (execution.isCompensating ? 2 : 1.5) * HISTORY_BYTES_MAX
     const isOver = result.length > NO_ROOM.length && this.#run.history.length > bytesMax
     const outcome = isOver ? NO_ROOM : result
+    const input = { _tag: "End", step, atMs, outcome } as const
+    const outputs = execution.end(step, outcome, atMs)
+    const crash = this.#crashIn(outputs)
+    if (crash !== undefined) return this.#suspendAt(input, kind, crash)
     this.#effects.delete(step)
-    this.#record({ _tag: "End", step, atMs: this.#clock.nowMs, outcome })
-    this.#carryOut(execution.end(step, outcome, this.#clock.nowMs))
+    this.#record(input)
+    this.#carryOut(outputs)
   }
 
   /** Ends a call with its reply. */
@@ -115,6 +184,7 @@ export class RunUpdate {
       .toSorted(([a, x], [b, y]) => x - y || a - b)
     const effects = this.#effects.values.filter(({ dueMs }) => dueMs <= nowMs)
     for (const [step] of due) {
+      if (this.isSuspended) return
       const isSleep = execution.open.get(step)?.spec.kind === "sleep"
       this.end(
         step,
@@ -136,11 +206,27 @@ export class RunUpdate {
   /** Returns the run's new row. */
   finish(): Run {
     for (const work of this.#followUps) work()
+    // This comes last, so that a cancellation finds the effect without an attempt.
+    if (this.#run.state === "suspended" && !this.isSuspended) this.#renewEffects()
     const { execution, deadlines } = this.#live
     const { ending, open } = execution
     const [run, history] = [this.#run, appendEvents(this.#run.history, this.#events)]
-    if (ending !== undefined) return endedRun({ ...run, history }, ending, this.#clock.nowMs)
     const effects = orNone(this.#effects.values)
+    if (this.#suspension !== undefined) {
+      const { pending, reason } = this.#suspension
+      const detail = Buffer.from(reason).toString("latin1")
+      return {
+        ...run,
+        history,
+        pending,
+        state: "suspended",
+        detail,
+        dueMs: undefined,
+        isWatching: false,
+        effects,
+      }
+    }
+    if (ending !== undefined) return endedRun({ ...run, history }, ending, this.#around)
     let dueMs = Infinity
     for (const [step, ms] of deadlines)
       if (open.has(step)) dueMs = Math.min(dueMs, ms)
@@ -158,6 +244,65 @@ export class RunUpdate {
     }
   }
 
+  /** Whoever cancels a run wants it undone, so no failure suspends it from then on. */
+  get #isCancelled(): boolean {
+    const { history, pending } = this.#run
+    return this.#isCancelling || eventsOf(history + pending).some(({ _tag }) => _tag === "Cancel")
+  }
+
+  /** Returns the unexpected error for which the run must be suspended, and reports it. */
+  #crashIn(outputs: ReadonlyArray<ExecutionOutput>): string | undefined {
+    if (this.#live.member.workflow?.onFailure !== "suspend" || !this.#around.rules.rescuesRuns)
+      return undefined
+    const crash = outputs.find((output) => output._tag === "Crashed")
+    if (crash === undefined || this.#isCancelled) return undefined
+    for (const output of outputs) if (output._tag === "Log") this.#around.report(this.#run, output)
+    // A violation of determinism comes first, with the stack that names its line.
+    const threw = outputs.find((output) => output._tag === "Threw")
+    this.#around.report(this.#run, threw ?? { _tag: "Threw", error: crash.error })
+    return crash.reason
+  }
+
+  #suspend(reason: string): void {
+    this.#suspension = { reason, pending: "" }
+  }
+
+  /** The history ends before the input, so that corrected code can go on from there. */
+  #suspendAt(input: HistoryEvent & { readonly _tag: "End" }, kind: StepKind, reason: string): void {
+    const [{ step, outcome, atMs }, effect] = [input, this.#effects.get(input.step)]
+    const settled = decodeSettled(outcome)
+    const error = "error" in settled && settled.error.message.startsWith(reason) ? settled.error : undefined
+    if (error === undefined) this.#suspend(`after step ${step}, the workflow threw ${reason}`)
+    else if (kind === "until") return this.#suspend(`step ${step}: the condition failed with ${reason}`)
+    else if (effect !== undefined && isExhausted(effect))
+      return this.#suspend(
+        `step ${step}: the effect has used up its attempts, and the last failed with ${reason}`,
+      )
+    // A call whose result is too large, or not data, has succeeded.
+    else if (kind === "call" && (error.isException || error.tookEffect === "no")) {
+      const kept = hasKeptChanges(outcome)
+        ? ". It may have changed its actor, so only `lockstep runs resume` repeats it"
+        : ""
+      this.#suspend(`step ${step}: the call failed with ${reason}${kept}`)
+      this.keep(noteEventOf(failedNoteOf(step, failureOf(outcome)), atMs))
+    } else this.#suspend(`step ${step} failed with ${reason}`)
+    this.keep(input)
+  }
+
+  #repeatCall(failed: HistoryNote & { readonly _tag: "Failed" }): void {
+    const step = this.#live.execution.open.get(failed.step)
+    if (step === undefined) return
+    this.#note(failed)
+    this.#call(step)
+  }
+
+  #renewEffects(): void {
+    for (const effect of this.#effects.values.filter(isExhausted)) {
+      const spec = this.#live.execution.open.get(effect.step)?.spec
+      if (spec?.kind === "effect") this.#effects.set(renewEffect(effect, spec.policy, this.#clock))
+    }
+  }
+
   #carryOut(outputs: ReadonlyArray<ExecutionOutput>): void {
     for (const output of outputs)
       if (output._tag === "Begin") this.#begin(output.step, output.isUndo)
@@ -172,14 +317,18 @@ export class RunUpdate {
     const timeoutMs = spec.kind === "until" ? spec.timeoutMs : undefined
     const dueMs =
       spec.kind === "sleep" ? spec.dueMsAt(nowMs) : timeoutMs === undefined ? undefined : nowMs + timeoutMs
-    this.#record({ _tag: "Begin", kind: spec.kind, target, digest: argumentsDigestOf(step), isUndo, dueMs })
+    this.#record({ _tag: "Begin", kind: spec.kind, target, digest: step.digest, isUndo, dueMs })
     if (dueMs !== undefined) this.#live.deadlines.set(number, dueMs)
     if (spec.kind === "until") this.#followUps.push(() => this.#check(step))
     else if (spec.kind === "effect") this.#effects.set(beginEffect(number, spec.policy, this.#clock))
-    else if ("member" in spec && !this.#send(step, "request")) {
-      const problem = `${spec.definition.type} is neither in this group nor in a linked one. Add both groups to \`links\` in the manifest, and run \`lockstep apply\``
-      this.#followUps.push(() => this.end(number, unexecutedOutcome("Unlinked", problem)))
-    }
+    else this.#call(step)
+  }
+
+  #call(step: RecordedStep): void {
+    const { spec, number } = step
+    if (!("member" in spec) || (spec.refusal === undefined && this.#send(step, "request"))) return
+    const problem = `${spec.definition.type} is neither in this group nor in a linked one. Add both groups to \`links\` in the manifest, and run \`lockstep apply\``
+    this.#followUps.push(() => this.end(number, spec.refusal ?? unexecutedOutcome("Unlinked", problem)))
   }
 
   #abort(step: RecordedStep): void {
@@ -194,15 +343,19 @@ export class RunUpdate {
 
   #check(step: RecordedStep): void {
     const { execution } = this.#live
-    if (step.spec.kind !== "until" || !execution.open.has(step.number)) return
+    if (step.spec.kind !== "until" || this.isSuspended || !execution.open.has(step.number)) return
     const actor = this.#around.actorOf(this.#run)
     const outcome = actor && execution.check(step, actor, this.#clock.nowMs)
     if (outcome !== undefined) this.end(step.number, outcome)
   }
 
   #move({ step }: OpenEffect, next: EffectTransition): void {
-    if (next instanceof Uint8Array) this.end(step, next)
-    else this.#effects.set(next)
+    if (next instanceof Uint8Array) return this.end(step, next)
+    if (!("failure" in next)) return this.#effects.set(next)
+    this.#effects.set(next.next)
+    const isNoted = next.next.failures <= NOTED_FAILURES_MAX || isExhausted(next.next)
+    if (isNoted && this.#live.execution.rules.rescuesRuns) this.#note(failedNoteOf(step, next.failure))
+    if (isExhausted(next.next) && !this.isSuspended) this.end(step, next.outcome)
   }
 
   /** Returns false if the step's actor cannot be reached. */
@@ -250,12 +403,26 @@ export class RunUpdate {
     outbox.buryUnsent(call?.group ?? outbox.address.group, message, { token, failure })
   }
 
+  /** Notes never take the room of results. */
+  #note(note: HistoryNote): void {
+    if (this.#run.history.length < NOTED_HISTORY_BYTES_MAX) this.#record(noteEventOf(note, this.#clock.nowMs))
+  }
+
   #record(event: HistoryEvent): void {
     this.#events.push(encodeEvent(event))
   }
 }
 
 const NO_ARGUMENTS = new Uint8Array()
+
+function hasKeptChanges(outcome: Uint8Array): boolean {
+  const settled = decodeSettled(outcome)
+  return !("error" in settled) || settled.error.tookEffect !== "no"
+}
+
+function failedNoteOf(step: number, { code = "", detail = "" }: Partial<Failure> = {}): HistoryNote {
+  return { _tag: "Failed", step, code, detail: detail.slice(0, NOTED_DETAIL_LENGTH_MAX).toWellFormed() }
+}
 
 /** A copy of a run's effects, in the order of their steps. For thousands, it is far cheaper to make than a map. */
 class EffectList {
@@ -290,16 +457,16 @@ class EffectList {
   }
 }
 
-/** Returns the row of a run that has ended. It no longer needs its arguments. */
+/** Returns the row of a run that has ended. Only operators still need its arguments. */
 export function endedRun(
   run: Run,
   ending: { readonly state: Run["state"]; readonly outcome: Uint8Array },
-  nowMs: number,
+  { nowMs, rules }: Pick<RunSurroundings, "nowMs" | "rules">,
 ): Run {
   const detail = Buffer.from(ending.outcome).toString("latin1")
   return {
     ...run,
-    args: "",
+    args: rules.rescuesRuns ? run.args : "",
     pending: "",
     state: ending.state,
     detail,

@@ -14,6 +14,7 @@ import {
   RUN_STATUS_METHOD,
   type RunStatus,
   type StartAction,
+  type WorkflowRules,
   workflowRulesOf,
   type CallGate,
   outcomeForParents,
@@ -21,6 +22,7 @@ import {
 import {
   type ByteReader,
   type ByteWriter,
+  callerNameOfClientId,
   copyString,
   decodeFrom,
   type ReplicaId,
@@ -34,12 +36,14 @@ import { isSameStep, type StepAddress } from "../../outbox/message.ts"
 import { type Delivery, senderStepOf } from "../../outbox/inbox.ts"
 import type { ActionOrigin, WorkflowHooks } from "../../outbox/outbox-ports.ts"
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
-import { encodeEvent, eventsOf, type HistoryEvent } from "./history.ts"
+import type { RunAction } from "../../outbox/entry.ts"
+import { CHILD_NOTE, encodeEvent, eventsOf, type HistoryEvent, noteOf, rulesOfHistory } from "./history.ts"
 import type { EffectReport } from "../../outbox/open-effect.ts"
-import { createLiveRun, type LiveRun, replayRun, type WorkflowCode } from "./replay.ts"
+import { type LiveRun, replayRun, type WorkflowCode } from "./replay.ts"
+import { restartObstacleOf, successorOf } from "./restart.ts"
 import { runStatusOf } from "./run-status.ts"
 import { endedRun, type RunSurroundings, RunUpdate } from "./run-update.ts"
-import { isOpen, NONE, orNone, type Run } from "../../outbox/runs.ts"
+import { awaitsRescue, isOpen, NONE, orNone, type Run } from "../../outbox/runs.ts"
 
 // Replicas store the texts in this file, and vote on them. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -62,11 +66,23 @@ interface WorkflowEntry {
   readonly observer: CommandObserver | undefined
 }
 
+interface Advance {
+  readonly change?: (update: RunUpdate) => void
+  /** The input that `change` feeds to the generator. A suspended run keeps it instead. */
+  readonly input?: HistoryEvent | undefined
+  readonly around?: RunSurroundings | undefined
+  /** Whether an operator has asked for the run to resume. */
+  readonly isOrdered?: boolean
+}
+
 /** The number of generators that stay in memory. Any other is rebuilt from its history. */
 const LIVE_RUNS_MAX = 2000
 const CHECKED_HISTORY_BYTES_MAX = 4096
-/** A suspended run tries the current code again after this long, and whenever its status is read. */
+/** A run that the code does not match tries again after this long, and whenever its status is read. */
 const RESUME_INTERVAL_MS = 60_000
+/** One entry reviews at most this many runs, and stops once their histories have this size. */
+const REVIEWED_RUNS_MAX = 200
+const REVIEWED_BYTES_MAX = 256 * 1024
 
 /** Advances the runs of one state machine partition. Everything that it changes is in the outbox's rows. */
 export class WorkflowEngine implements WorkflowHooks {
@@ -82,16 +98,18 @@ export class WorkflowEngine implements WorkflowHooks {
     options.outbox.workflows = this
   }
 
-  /** Starts an entry, and wakes the runs that are due. */
+  /** Starts an entry, wakes the runs that are due, and goes on with the review of a new deployment. */
   begin(entry: WorkflowEntry): void {
     const { runs, settings, isStopped } = this.#outbox
     invariant(entry.seq >= this.#entry.seq, "runs advance in the order of the log")
+    if (entry.semantics !== this.#entry.semantics) this.#live.clear() // a replay depends on the entry's rules
     this.#entry = entry
     if (runs.size === 0) return
     runs.forget(entry.nowMs, settings.limits.perEntry)
     if (isStopped) return
     for (const token of runs.takeDue(entry.nowMs, settings.limits.perEntry))
       this.#update(token, (update) => update.wake())
+    if (this.#outbox.review.isDue) this.#review()
   }
 
   afterCommand(origin: ActionOrigin, actions: ReadonlyArray<Action>): void {
@@ -139,14 +157,19 @@ export class WorkflowEngine implements WorkflowHooks {
     }
   }
 
-  terminate(token: string): void {
+  act(action: RunAction, token: string): void {
     const run = this.#outbox.runs.get(token)
-    if (run === undefined || !isOpen(run)) return
-    const outcome = failureOutcome(
-      "Terminated",
-      "an operator has ended the run, and its steps were not undone",
-    )
-    this.#store(endedRun(run, { state: "terminated", outcome }, this.#entry.nowMs))
+    if (run === undefined) return
+    switch (action) {
+      case "resume":
+        return isOpen(run) ? this.#check(run, { isOrdered: true }) : undefined
+      case "restart":
+        return this.#restart(run)
+      case "cancel":
+        return this.#cancel(token)
+      case "terminate":
+        return isOpen(run) ? this.#store(endedRun(run, TERMINATED, this.#surroundings())) : undefined
+    }
   }
 
   answer(
@@ -154,21 +177,19 @@ export class WorkflowEngine implements WorkflowHooks {
     { type, member, key, client }: Readonly<Record<"type" | "member" | "key" | "client", string>>,
     args: ByteReader,
   ): boolean {
-    const { definitions, callers, group } = this.#options
+    const { definitions, group } = this.#options
     const definition = definitions.get(type)
     const isCancel = member === RUN_CANCEL_METHOD.name
-    if (!(isCancel || member === RUN_STATUS_METHOD.name) || !definition || !hasWorkflows(definition))
-      return false
+    if (!(isCancel || member === RUN_STATUS_METHOD.name)) return false
+    // A run outlives its workflow.
+    if (!this.#outbox.rescuesRuns && !(definition && hasWorkflows(definition))) return false
     const token = tokenIn(args)
     const run = this.#outbox.runs.get(token)
     if (run?.type !== type || run.key !== key) {
       writeReturnedOutcome(writer, null)
       return true
     }
-    const workflow = definition.members.get(run.member)
-    const denied = workflow
-      ? accessDenialReason(workflow, client, callers)
-      : "the code no longer has this workflow"
+    const denied = this.#denialReason(run, client)
     if (denied !== undefined) {
       writeRefusedOutcome(writer, "Forbidden", denied)
       return true
@@ -177,6 +198,52 @@ export class WorkflowEngine implements WorkflowHooks {
     else if (run.state === "suspended") this.#update(token, () => undefined)
     writeStatus(writer, runStatusOf(this.#outbox.runs.get(token) ?? run, group))
     return true
+  }
+
+  /** Once the code has lost a workflow, its runs keep the `allow` list with which they began. */
+  #denialReason(run: Run, client: string): string | undefined {
+    const { definitions, callers } = this.#options
+    const member = definitions.get(run.type)?.members.get(run.member)
+    if (!this.#outbox.rescuesRuns)
+      return member ? accessDenialReason(member, client, callers) : "the code no longer has this workflow"
+    if (member?.workflow !== undefined) return accessDenialReason(member, client, callers)
+    const events = eventsOf(run.history)
+    if (rulesOfHistory(events).rescuesRuns) {
+      const note = events.map(noteOf).find((one) => one?._tag === "Allow")
+      return accessDenialReason({ allow: note && new Set(note.callers) }, client, callers)
+    }
+    // No list was recorded, but the caller that started the run was on it.
+    return callers !== "named" || callerNameOfClientId(client) === run.callerName
+      ? undefined
+      : "the code no longer has this workflow, so only the caller that started the run may see it"
+  }
+
+  #review(): void {
+    const { review, settings } = this.#outbox
+    const countMax = Math.min(REVIEWED_RUNS_MAX, settings.limits.perEntry)
+    for (let count = 0, bytes = 0; count < countMax && bytes < REVIEWED_BYTES_MAX; count++) {
+      const run = review.takeNext()
+      if (run === undefined) return
+      bytes += run.history.length
+      this.#check(run, { isOrdered: false })
+    }
+  }
+
+  /** Lets a suspended run try again, and suspends any other that the code does not match. Rewrites no other row. */
+  #check(run: Run, cause: { readonly isOrdered: boolean }): void {
+    if (run.state === "suspended") return this.#advance(run, cause)
+    const live = this.#liveRunOf(run, workflowRulesOf(this.#entry.semantics))
+    if (typeof live === "string") this.#suspend(run, live, undefined)
+  }
+
+  #restart(run: Run): void {
+    const { type, member, callerName } = run
+    const definition = this.#options.definitions.get(type)
+    const workflow = definition?.members.get(member)
+    if (definition === undefined || workflow?.workflow === undefined) return
+    if (restartObstacleOf(run, this.#outbox.runs) ?? this.#outbox.runLimitOf(definition, workflow)) return
+    const [token, args] = [successorOf(run.token), Buffer.from(run.args, "latin1")]
+    this.#start({ ...run, hops: 0 }, { _tag: "Start", token, member, args, callerName })
   }
 
   #start({ type, key, trace, hops }: ActionOrigin, { token, member, args, callerName }: StartAction): void {
@@ -201,7 +268,8 @@ export class WorkflowEngine implements WorkflowHooks {
       effects: NONE,
       parents: NONE,
     }
-    this.#advance(run, () => undefined)
+    this.#outbox.review.noteStart(run.token)
+    this.#advance(run)
   }
 
   #cancel(token: string): void {
@@ -227,7 +295,9 @@ export class WorkflowEngine implements WorkflowHooks {
     around?: RunSurroundings,
   ): void {
     const run = this.#outbox.runs.get(token)
-    if (run !== undefined && isOpen(run)) this.#advance(run, change, input, around)
+    if (run === undefined || !isOpen(run)) return
+    if (!awaitsRescue(run) || input?._tag === "Cancel") this.#advance(run, { change, input, around })
+    else if (input !== undefined) this.#outbox.runs.set(withInput(run, input))
   }
 
   /**
@@ -236,48 +306,38 @@ export class WorkflowEngine implements WorkflowHooks {
    */
   #advance(
     run: Run,
-    change: (update: RunUpdate) => void,
-    input?: HistoryEvent,
-    around = this.#surroundings(),
+    { change, input, around = this.#surroundings(), isOrdered = false }: Advance = {},
   ): void {
-    const { token } = run
-    const stuck = this.#options.gate?.admit(run.type, run.key, run.member)
-    if (stuck !== undefined) return this.#suspend(run, `Stuck: ${stuck}`, input)
-    // A run that has started has either ended or begun a step.
-    const isNew = run.history === ""
-    const isChecked =
-      this.#options.determinism === "checked" && run.history.length <= CHECKED_HISTORY_BYTES_MAX
-    const live = isNew
-      ? createLiveRun(run, this.#options, around.rules)
-      : ((isChecked ? undefined : this.#live.get(token)) ?? replayRun(run, this.#options))
+    const live = this.#liveRunOf(run, around.rules)
     if (typeof live === "string") return this.#suspend(run, live, input)
-    const update = new RunUpdate(run, live, around)
-    if (isNew) update.start()
-    if (run.state === "suspended") {
-      for (const event of eventsOf(run.pending))
-        if (event._tag === "End") update.end(event.step, event.outcome)
-        else update.cancel()
-      update.checkConditions()
-    }
-    change(update)
+    const update = new RunUpdate(run, live, around, { isCancelling: input?._tag === "Cancel" })
+    // A run that has started has either ended or begun a step.
+    if (run.history === "") update.start()
+    if (run.state === "suspended") update.resume({ isOrdered })
+    if (!update.isSuspended) change?.(update)
+    else if (input !== undefined) update.keep(input)
     const next = update.finish()
     invariant(next.history.length >= run.history.length, "a run's history only grows")
     this.#store(next, live)
   }
 
+  /** Returns the run's generator, or the reason why the code is stuck or does not match. */
+  #liveRunOf(run: Run, rules: WorkflowRules): LiveRun | string {
+    const stuck = this.#options.gate?.admit(run.type, run.key, run.member)
+    if (stuck !== undefined) return `Stuck: ${stuck}`
+    const isChecked =
+      this.#options.determinism === "checked" && run.history.length <= CHECKED_HISTORY_BYTES_MAX
+    return (isChecked ? undefined : this.#live.get(run.token)) ?? replayRun(run, this.#options, rules)
+  }
+
   #suspend(run: Run, mismatch: string, input: HistoryEvent | undefined): void {
     invariant(isOpen(run), "a run that has ended is never opened again")
-    const isRepeated = input?._tag === "Cancel" && eventsOf(run.pending).some(({ _tag }) => _tag === "Cancel")
-    const ended = input?._tag === "End" ? input.step : undefined
-    this.#live.delete(run.token)
-    this.#outbox.runs.set({
-      ...run,
+    this.#store({
+      ...(input === undefined ? run : withInput(run, input)),
       state: "suspended",
       detail: Buffer.from(mismatch).toString("latin1"),
-      pending: input === undefined || isRepeated ? run.pending : run.pending + encodeEvent(input),
       dueMs: this.#entry.nowMs + RESUME_INTERVAL_MS,
       isWatching: false,
-      effects: orNone(run.effects.filter(({ step }) => step !== ended)),
     })
   }
 
@@ -286,11 +346,12 @@ export class WorkflowEngine implements WorkflowHooks {
     this.#live.delete(run.token)
     if (isOpen(run)) {
       outbox.runs.set(run)
-      if (live?.execution.isReusable === true) this.#live.set(run.token, live)
+      if (run.state !== "suspended" && live?.execution.isReusable === true) this.#live.set(run.token, live)
       if (this.#live.size > LIVE_RUNS_MAX) this.#live.delete(this.#live.keys().next().value ?? "")
       return
     }
-    outbox.runs.set({ ...run, parents: NONE })
+    const isNoted = run.parents.length > 0 && outbox.rescuesRuns && !run.history.endsWith(CHILD_NOTE)
+    outbox.runs.set({ ...run, history: isNoted ? run.history + CHILD_NOTE : run.history, parents: NONE })
     for (const parent of run.parents)
       outbox.reply(parent, run, outcomeForParents(Buffer.from(run.detail, "latin1")))
     outbox.renewExpiry(run)
@@ -319,6 +380,19 @@ export class WorkflowEngine implements WorkflowHooks {
       },
     }
   }
+}
+
+const TERMINATED = {
+  state: "terminated",
+  outcome: failureOutcome("Terminated", "an operator has ended the run, and its steps were not undone"),
+} as const
+
+/** Returns a suspended run that keeps the input for later. */
+function withInput(run: Run, input: HistoryEvent): Run {
+  if (input._tag === "Cancel" && eventsOf(run.pending).some(({ _tag }) => _tag === "Cancel")) return run
+  const ended = input._tag === "End" ? input.step : undefined
+  const effects = orNone(run.effects.filter(({ step }) => step !== ended))
+  return { ...run, pending: run.pending + encodeEvent(input), effects }
 }
 
 /** A result that is nested up to the encoder's limit exceeds that limit inside a status. */

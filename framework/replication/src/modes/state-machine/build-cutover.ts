@@ -132,6 +132,11 @@ export class BuildCutover {
     return statement === undefined ? this.#firstSemantics : semanticsVersionOf(statement.build)
   }
 
+  /** The digest of the active build, if the log names one. */
+  get activeDigest(): Digest | undefined {
+    return this.#stated.statement?.build.digest
+  }
+
   get isStated(): boolean {
     return this.#stated.statement !== undefined
   }

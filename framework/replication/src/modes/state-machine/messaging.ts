@@ -1,8 +1,8 @@
 import type { ActorTable } from "@lockstep/actor"
-import { OPERATOR_SOURCE } from "@lockstep/core"
+import { type Digest, OPERATOR_SOURCE } from "@lockstep/core"
 import { deadLetterEventsOf } from "../../messaging/dead-letter-event.ts"
 import { Relay } from "../../messaging/delivery/relay.ts"
-import { encodeMessagingEntry, type MessagingEntry } from "../../outbox/entry.ts"
+import { encodeMessagingEntry, isNewInRules4, type MessagingEntry } from "../../outbox/entry.ts"
 import { TransactionalOutbox } from "../../outbox/outbox.ts"
 import type { MessagingInput } from "../../protocol/messaging.ts"
 import type { ClockReading, ReplicaOutput } from "../../protocol/mode.ts"
@@ -27,6 +27,8 @@ interface ReplicaParts {
   readonly gate: ExecutionGate
   /** Returns the version of the execution rules at the cursor. */
   semantics(): number
+  /** Returns the digest of the active build at the cursor, if the log names one. */
+  activeBuild(): Digest | undefined
 }
 
 /**
@@ -60,6 +62,7 @@ export class StateMachineMessaging {
       partitions,
       quorum: parts.voter.quorum,
       semantics: () => parts.semantics(),
+      activeBuild: () => parts.activeBuild(),
     })
     this.#relay = new Relay(this.outbox, options.replica)
     const [{ outbox }, { actors, voter, gate }] = [this, parts]
@@ -107,8 +110,8 @@ export class StateMachineMessaging {
   /** Returns false if the input is malformed. */
   handle(input: MessagingInput): boolean {
     if (input._tag === "EffectEnded" || input._tag === "EffectsClosed") {
-      if (input._tag === "EffectEnded") this.#effects.handle(input)
-      else this.#effects.close()
+      if (input._tag === "EffectsClosed") this.#effects.close()
+      else this.#effects.handle(this.outbox.rescuesRuns ? input : { ...input, exception: undefined })
       return true
     }
     // Only a poll discards copies, so a replica that may not vote must not collect any.
@@ -157,6 +160,7 @@ export class StateMachineMessaging {
     const voter = this.#parts.voter.roster.voters.find((name) => source === `replica.${name}`)
     if (entry === undefined || (voter === undefined && source !== OPERATOR_SOURCE)) return false
     if (entry._tag === "Results" && !this.outbox.supportsWorkflows) return false
+    if (isNewInRules4(entry) && !this.outbox.rescuesRuns) return false
     this.beginEntry(isReplayed, entry._tag === "Tick" && voter === this.#options.replica)
     if (voter === undefined) this.outbox.applyOperatorEntry(entry)
     else if (entry._tag === "Results") {

@@ -114,7 +114,14 @@ export class PartitionState {
     this.cutover = new BuildCutover(options, { votes, roster, keepsCopies })
     const { gate } = this
     this.messaging = usesMessaging(definitions)
-      ? new StateMachineMessaging(options, { actors, cursor, voter, gate, semantics: () => this.#semantics })
+      ? new StateMachineMessaging(options, {
+          actors,
+          cursor,
+          voter,
+          gate,
+          semantics: () => this.#semantics,
+          activeBuild: () => this.cutover.activeDigest,
+        })
       : undefined
     const outbox = this.messaging?.outbox
     this.execution = new BatchExecutor({
