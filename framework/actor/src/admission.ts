@@ -114,12 +114,17 @@ export class Admission {
     return backlogRefusalOf(method.member, origin) ?? this.validate(method, argumentsOf(sent))
   }
 
-  /** Applies the method's schemas, and writes default values into `args`. */
+  /**
+   * Applies the method's present schemas, and writes default values into `args`. The arguments may have been stored
+   * under earlier code: those of messages, timers and runs pass here too.
+   */
   validate(method: CalledMethod, args: Array<unknown>): Refusal | undefined {
     const { member, rules } = method
     if (!rules.validatesArguments) return undefined
     const problem =
-      member.args === undefined ? validateArgumentsAtReplica(member, args) : this.#site.validate(method, args)
+      member.args === undefined
+        ? validateArgumentsAtReplica(member, args, rules)
+        : this.#site.validate(method, args)
     return problem === undefined ? undefined : new Refusal("InvalidArgument", problem)
   }
 }
@@ -171,12 +176,12 @@ class SchemaSite implements UserCodeSite {
   validate(method: CalledMethod, args: Array<unknown>): string | undefined {
     if (this.#method !== method) this.#method = method
     this.#problem = SCHEMA_THREW
-    runUserCode(this, this.#validate, method.member, args)
+    runUserCode(this, this.#validate, method, args)
     return this.#problem
   }
 
-  readonly #validate = (member: ActorMethod, args: Array<unknown>): void => {
-    this.#problem = validateArgumentsAtReplica(member, args)
+  readonly #validate = ({ member, rules }: CalledMethod, args: Array<unknown>): void => {
+    this.#problem = validateArgumentsAtReplica(member, args, rules)
   }
 }
 

@@ -7,6 +7,7 @@ import { type ActorLogger, createLogger } from "./logger.ts"
 import { type MessageRoutes, senderIdOf, senderNameOf } from "./messaging.ts"
 import type { CommandIdentity, CommandObserver } from "./observer.ts"
 import { RandomStream } from "./random-stream.ts"
+import { convertArgumentsToPlainData } from "./rehydrate.ts"
 import { formatRunId } from "./workflow/run-id.ts"
 import { type CallOrigin } from "./admission.ts"
 import { type ExecutionRules, CURRENT_RULES } from "./execution-rules.ts"
@@ -148,15 +149,19 @@ export class CommandContext extends ActionContext implements ActorContext {
     return this.#random().uuid()
   }
 
-  /** Starts a run of the workflow that is being called, and returns its id. `args` are the arguments as sent. */
+  /** Starts a run of the workflow that is being called, and returns its id. `args` are the validated arguments. */
   startRun(args: ReadonlyArray<unknown>): string {
-    const { definition, member, routes } = this.scope()
+    const { definition, member, routes, rules } = this.scope()
+    const data =
+      rules.storesInstances && member.args !== undefined
+        ? convertArgumentsToPlainData(member.args, args)
+        : undefined
     const token = this.uuid().replaceAll(/-.?/g, "").slice(0, 20) // without the version's and variant's digits
     this.addAction({
       _tag: "Start",
       token,
       member: member.name,
-      args: encode(args),
+      args: encode(data ?? args),
       callerName: this.callerName,
     })
     return formatRunId({ group: routes?.own ?? "main", type: definition.type, key: this.key, token })

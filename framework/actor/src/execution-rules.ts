@@ -27,6 +27,8 @@ export interface ExecutionRules {
   readonly marksMeantErrors: boolean
   /** Whether a method may use `Date`, `Math.random`, and the default time zone and locale. */
   readonly hasAmbient: boolean
+  /** Whether class instances can be a run's arguments, and survive in a stored call whose method gains a parameter. */
+  readonly storesInstances: boolean
   /** The size of all arguments and events that one command may send. They are in memory twice when it ends. */
   readonly sentBytesMax: number
 }
@@ -49,6 +51,11 @@ export function backlogDrainsUnder(semantics: number): boolean {
   return semantics >= 4
 }
 
+/** Whether the pause of a timer that renews itself counts from its due time, and not from its late execution. */
+export function timersCatchUpUnder(semantics: number): boolean {
+  return semantics >= 4
+}
+
 /** Whether a voter that is short of memory may ask for the next checkpoint. */
 export function checkpointsEarlyUnder(semantics: number): boolean {
   return semantics >= 4
@@ -65,6 +72,7 @@ const RULES_2: ExecutionRules = {
   undoesOverflows: false,
   marksMeantErrors: false,
   guardsResults: false,
+  storesInstances: false,
   sentBytesMax: Infinity,
 }
 
@@ -79,6 +87,7 @@ const RULES_3: ExecutionRules = {
   undoesOverflows: false,
   marksMeantErrors: false,
   guardsResults: false,
+  storesInstances: false,
   sentBytesMax: Infinity,
 }
 
@@ -90,6 +99,7 @@ export const CURRENT_RULES: ExecutionRules = {
   undoesOverflows: true,
   marksMeantErrors: true,
   guardsResults: true,
+  storesInstances: true,
   sentBytesMax: 64 * 1024 * 1024,
 }
 
@@ -119,6 +129,14 @@ export interface WorkflowRules {
    * outcome. If not, it records the schemas' output, and a refusal prevents the step.
    */
   readonly recordsPassedArguments: boolean
+  /** Whether a cancellation waits for the end of a `finally` block. */
+  readonly protectsFinally: boolean
+  /** Whether a run or a part of it can be cancelled more than once. */
+  readonly repeatsCancellations: boolean
+  /** Whether a part of a race that succeeds despite its cancellation beats a deadline. */
+  readonly prefersLateSuccess: boolean
+  /** Whether a condition that changes the actor or a variable fails the run. If not, the change is lost. */
+  readonly refusesWritingConditions: boolean
 }
 
 export function workflowRulesOf(semantics: number): WorkflowRules {
@@ -134,6 +152,10 @@ const WORKFLOW_RULES_3: WorkflowRules = {
   rescuesRuns: false,
   adaptsArguments: false,
   recordsPassedArguments: false,
+  protectsFinally: false,
+  repeatsCancellations: false,
+  prefersLateSuccess: false,
+  refusesWritingConditions: false,
 }
 export const CURRENT_WORKFLOW_RULES: WorkflowRules = {
   version: 4,
@@ -144,6 +166,10 @@ export const CURRENT_WORKFLOW_RULES: WorkflowRules = {
   rescuesRuns: true,
   adaptsArguments: true,
   recordsPassedArguments: true,
+  protectsFinally: true,
+  repeatsCancellations: true,
+  prefersLateSuccess: true,
+  refusesWritingConditions: true,
 }
 
 /** Whether voters can agree to skip a stuck call. Earlier rules may have replicas that cannot read their entries. */

@@ -31,6 +31,7 @@ export { type Dependency, dependency, type InjectionToken, provide, type Provide
 export { type Duration, millisecondsOf } from "./duration.ts"
 export {
   backlogDrainsUnder,
+  timersCatchUpUnder,
   checkpointsEarlyUnder,
   CURRENT_RULES,
   votesOnStuckCalls,
@@ -129,7 +130,6 @@ export {
   decodeSettled,
   encodeSettled,
   failureOutcome,
-  isUnexpected,
   limitOutcome,
   outcomeForParents,
   type Settled,

@@ -58,13 +58,31 @@ export function hasInstanceIndexesArgument(
 }
 
 /**
+ * Whether `args` ends with the list of indexes, although the method has gained parameters since the call was stored.
+ * The list cannot be an ordinary argument if the schemas that it names build instances: such a call always has one.
+ */
+export function hasEarlierInstanceIndexes(
+  schemas: ReadonlyArray<StandardSchemaV1>,
+  args: ReadonlyArray<unknown>,
+): boolean {
+  const indexes = args.at(-1)
+  if (!Array.isArray(indexes) || indexes.length === 0 || indexes.length >= args.length) return false
+  return indexes.every(
+    (index: unknown) =>
+      typeof index === "number" &&
+      index < args.length - 1 &&
+      hasInstance(rebuildInstanceFromPlainData(schemas[index], args[index])?.value, { values: VALUES_MAX }),
+  )
+}
+
+/**
  * Calls a method on the actor. First rebuilds the class instances that the client sent as plain data, and
  * afterwards converts class instances in the result to plain data. `args` holds the arguments as sent, plus
  * the context if the method takes one.
  */
 export function callMethod(member: ActorMethod, actor: object, args: Array<unknown>): unknown {
   const { args: schemas, returns, implementation } = member
-  // A run stores its arguments as they were sent.
+  // A run stores its arguments, and rebuilds their instances at each replay.
   if (member.workflow !== undefined) return implementation.apply(actor, args)
   if (schemas !== undefined && args.length > schemas.length && hasInstanceIndexesArgument(schemas, args)) {
     const [indexes] = args.splice(schemas.length, 1) as [ReadonlyArray<number>] // just checked

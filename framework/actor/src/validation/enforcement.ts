@@ -4,7 +4,12 @@ import type { StandardSchemaV1 } from "@standard-schema/spec"
 import type { ActorDefinition, ActorMethod } from "../actor-class.ts"
 import { argumentCountProblem } from "../argument-bytes.ts"
 import { formatSchemaIssues, argumentTypeProblem } from "../arguments.ts"
-import { hasInstanceIndexesArgument, rebuildInstanceFromPlainData } from "../rehydrate.ts"
+import type { ExecutionRules } from "../execution-rules.ts"
+import {
+  hasEarlierInstanceIndexes,
+  hasInstanceIndexesArgument,
+  rebuildInstanceFromPlainData,
+} from "../rehydrate.ts"
 import type { ArgumentValidator } from "./validator.ts"
 import { validatorOf } from "./vendors.ts"
 
@@ -14,7 +19,11 @@ import { validatorOf } from "./vendors.ts"
  * Validates a call's arguments against the method as this replica's code declares it, and writes default
  * values into `args`. Returns an error message if the call must be refused, and undefined otherwise.
  */
-export function validateArgumentsAtReplica(member: ActorMethod, args: Array<unknown>): string | undefined {
+export function validateArgumentsAtReplica(
+  member: ActorMethod,
+  args: Array<unknown>,
+  rules: ExecutionRules,
+): string | undefined {
   const { args: schemas } = member
   if (schemas === undefined)
     return (
@@ -22,7 +31,9 @@ export function validateArgumentsAtReplica(member: ActorMethod, args: Array<unkn
     )
   const tooMany = args.length > schemas.length ? argumentCountProblem(member, args) : undefined
   if (tooMany !== undefined) return tooMany
-  const hasIndexes = hasInstanceIndexesArgument(schemas, args)
+  const hasIndexes =
+    hasInstanceIndexesArgument(schemas, args) ||
+    (rules.storesInstances && hasEarlierInstanceIndexes(schemas, args))
   const instances = hasIndexes ? (args.pop() as ReadonlyArray<number>) : undefined // checked just above
   const given = args.length
   const validators = validatorsOf(member, schemas)

@@ -1,4 +1,6 @@
+import { decodeState } from "@lockstep/core"
 import type { ActorDefinition } from "../actor-class.ts"
+import { encodedStateOf } from "../row.ts"
 
 // Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
 
@@ -34,4 +36,13 @@ export function createActorView(
     defineProperty: refuseChange,
     deleteProperty: refuseChange,
   })
+}
+
+/** Returns true if a condition has changed its copy of the actor. Restores the copy, which other conditions share. */
+export function restoreIfChanged(actor: object, before: Buffer): boolean {
+  const after = encodedStateOf(actor)
+  if (after instanceof Uint8Array && before.equals(after)) return false
+  for (const name of Object.keys(actor)) Reflect.deleteProperty(actor, name)
+  Object.defineProperties(actor, Object.getOwnPropertyDescriptors(decodeState(before)))
+  return true
 }

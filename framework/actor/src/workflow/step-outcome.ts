@@ -67,7 +67,9 @@ export function decodeSettled(
     outcome._tag === "Threw" ? [outcome.code, outcome.data] : [outcome.reason, outcome.detail]
   const isKept = outcome.isUndone !== true && (outcome._tag === "Threw" || KEEPS_CHANGES.has(outcome.reason))
   const isOurs = outcome._tag === "Refused" || (typeof data === "string" && travelsAsError(code, step))
-  const error = errorOf({ code, data, tookEffect: isKept ? "yes" : "no", isDefect: isOurs && isDefect(code) })
+  const error = withoutFrames(
+    errorOf({ code, data, tookEffect: isKept ? "yes" : "no", isDefect: isOurs && isDefect(code) }),
+  )
   if (isOurs) engineErrors.add(error)
   return { error: step === undefined ? error : Object.assign(error, { step }) }
 }
@@ -91,9 +93,28 @@ const engineErrors = new WeakSet<object>()
 
 /** Returns an error of the engine itself, to be thrown into a workflow. */
 export function stepError(code: string, data: unknown): ActorError {
-  const error = errorOf({ code, data, tookEffect: "no", isDefect: code === "Nondeterminism" })
+  const fields = { code, data, tookEffect: "no", isDefect: code === "Nondeterminism" } as const
+  const error = withoutFrames(errorOf(fields))
   engineErrors.add(error)
+  if (code !== "Cancelled") originals.set(error, errorOf(fields))
   return error
+}
+
+/** The frames of a stack differ between a replay and a first execution, so a workflow must not see them. */
+export function withoutFrames<Thrown extends Error>(error: Thrown): Thrown {
+  Reflect.defineProperty(error, "stack", {
+    value: `${error.name}: ${error.message}`,
+    writable: true,
+    configurable: true,
+  })
+  return error
+}
+
+const originals = new WeakMap<object, ActorError>()
+
+/** Returns an error as the operator sees it. Its frames name the line of the workflow that has caused it. */
+export function withFrames(error: unknown): unknown {
+  return originals.get(Object(error)) ?? error
 }
 
 /** Whether the engine or a refusal has caused the error. User code can throw the same codes. */

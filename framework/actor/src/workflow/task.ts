@@ -1,5 +1,7 @@
+import { ActorError } from "@lockstep/core"
 import type { ActorDefinition, ActorMethod } from "../actor-class.ts"
 import type { WorkflowRules } from "../execution-rules.ts"
+import { StackProbe } from "./finally-block.ts"
 import { digestOf, type StepArguments } from "./step-arguments.ts"
 import { type Settled, stepError } from "./step-outcome.ts"
 import type { EffectAttempt, Step, StepRequest, Steps } from "./workflow-context.ts"
@@ -43,6 +45,8 @@ export interface TaskHost {
   abort(step: RecordedStep): void
   /** Resumes a generator under the determinism guard. Returns the task that it waits for next, or its end. */
   resume(generator: Steps<unknown>, input: Settled): Task | Settled
+  /** Whether a waiting generator is inside a `finally` block, which a cancellation must not interrupt. */
+  isProtected(generator: Steps<unknown>): boolean
   /** Notes that an error has ended an `all` or a `race`, before the other parts are cancelled. */
   escaped(error: unknown): void
   /** True once the run has broken a rule. No `catch` of the workflow sees that failure. */
@@ -54,9 +58,13 @@ export abstract class Task implements Step<unknown> {
   /** False until the workflow has yielded the task, or passed it to `all`, `race` or `undo`. */
   isUsed = false
   result: Settled | undefined
+  /** Whether the task has ended only because time has passed. */
+  isDeadline = false
+  /** Whether a cancellation was thrown into its code, so that its result does not stand for finished work. */
+  isInterrupted = false
   protected readonly host: TaskHost
+  protected cancelCount = 0
   #listeners: Array<(result: Settled) => void> | undefined
-  #isCancelled = false
 
   constructor(host: TaskHost) {
     this.host = host
@@ -70,7 +78,12 @@ export abstract class Task implements Step<unknown> {
 
   *[Symbol.iterator](): Steps<unknown> {
     this.isUsed = true
-    return yield new TaskRequest(this)
+    const request = new TaskRequest(this)
+    for (;;) {
+      const input = yield request
+      if (!StackProbe.is(input)) return input
+      input.capture(Task.prototype[Symbol.iterator])
+    }
   }
 
   /** Starts the task unless it has started, and calls the listener once it has ended. */
@@ -82,11 +95,10 @@ export abstract class Task implements Step<unknown> {
     if (isNew) this.start()
   }
 
-  /** Asks a running task to end, once, so that nothing interrupts its `finally`. It ends only when its steps have. */
+  /** Asks a running task to end. It ends only when its steps have. */
   cancel(): void {
-    if (this.#listeners === undefined || this.result !== undefined || this.#isCancelled) return
-    this.#isCancelled = true
-    this.stop()
+    if (this.#listeners === undefined || this.result !== undefined) return
+    if (this.cancelCount++ === 0 || this.host.rules.repeatsCancellations) this.stop()
   }
 
   settle(result: Settled): void {
@@ -143,13 +155,22 @@ export class RecordedStep extends Task {
     return this.target === "" ? `context.${kind}()` : `${this.target}()`
   }
 
+  override settle(result: Settled): void {
+    const { kind } = this.spec
+    const isTimedOut =
+      "error" in result && result.error instanceof ActorError && result.error.code === "TimedOut"
+    this.isDeadline = kind === "sleep" ? "value" in result : kind === "until" && isTimedOut
+    super.settle(result)
+  }
+
   protected start(): void {
     const refusal = this.host.begin(this)
     if (refusal !== undefined) this.settle(refusal)
   }
 
+  /** Only a child run can catch a cancellation, and so need another. */
   protected stop(): void {
-    this.host.abort(this)
+    if (this.cancelCount === 1 || this.spec.kind === "child") this.host.abort(this)
   }
 }
 
@@ -159,6 +180,10 @@ export class Branch extends Task {
   #current: Task | undefined
   /** True from a cancellation until the generator has been told. */
   #isCancelling = false
+  /** Whether that cancellation waits for the end of a `finally` block. */
+  #isDeferred = false
+  /** Whether the generator has waited for anything but time. */
+  #hasWorked = false
 
   constructor(host: TaskHost, generator: Steps<unknown>) {
     super(host)
@@ -175,18 +200,24 @@ export class Branch extends Task {
 
   protected stop(): void {
     this.#isCancelling = true
-    this.#current?.cancel()
+    if (this.#current === undefined) return
+    this.#isDeferred = this.host.isProtected(this.#generator)
+    if (!this.#isDeferred) this.#current.cancel()
   }
 
   /** A step that has succeeded despite a cancellation delivers its result, so that the generator can undo it. */
   #advance(result: Settled): void {
+    if (this.#current !== undefined) this.#hasWorked ||= !this.#current.isDeadline
+    this.isDeadline = this.#current !== undefined && !this.#hasWorked
+    this.isInterrupted ||= this.#isCancelling && this.#current?.isInterrupted === true
     this.#current = undefined
     if ("error" in result && this.host.isBroken) return this.settle(result)
-    const isToldNow = this.#isCancelling && "error" in result
-    if (isToldNow) this.#isCancelling = false
+    const isToldNow = this.#isCancelling && !this.#isDeferred && "error" in result
+    if (isToldNow) [this.#isCancelling, this.isInterrupted] = [false, true]
     const next = this.host.resume(this.#generator, isToldNow ? cancellation() : result)
     if (!(next instanceof Task)) return this.settle(next)
-    if (this.#isCancelling) return this.host.later(() => this.#advance(cancellation()))
+    this.#isDeferred = this.#isCancelling && this.host.isProtected(this.#generator)
+    if (this.#isCancelling && !this.#isDeferred) return this.host.later(() => this.#advance(cancellation()))
     this.#current = next
     next.follow((ended) => this.#advance(ended))
   }
@@ -218,20 +249,36 @@ export class Parallel extends Task {
   protected start(): void {
     this.#running = this.#parts.length
     if (this.#running === 0) return this.settle({ value: [] })
-    this.host.visit(this.#parts, (part, index) => part.follow((result) => this.#partEnded(index, result)))
+    this.host.visit(this.#parts, (part, index) =>
+      part.follow((result) => this.#partEnded(part, index, result)),
+    )
   }
 
   protected stop(): void {
     this.host.visit(this.#parts, (part) => part.cancel())
   }
 
-  #partEnded(index: number, result: Settled): void {
+  #partEnded(part: Task, index: number, result: Settled): void {
     if ("value" in result) this.#values[index] = result.value
+    if (this.#kind === "all") this.isInterrupted ||= part.isInterrupted
     if (this.#decided === undefined && (this.#kind === "race" || "error" in result)) {
-      this.#decided = result
+      this.#decide(part, result)
       if ("error" in result) this.host.escaped(result.error)
-      this.stop()
-    }
+      // A cancellation from outside has reached the other parts already, and must not reach them twice.
+      if (this.cancelCount === 0) this.stop()
+    } else if (this.#beatsDeadline(part, result)) this.#decide(part, result)
     if (--this.#running === 0) this.settle(this.#decided ?? { value: this.#values })
+  }
+
+  #decide(part: Task, result: Settled): void {
+    this.#decided = result
+    this.isDeadline = part.isDeadline
+    this.isInterrupted ||= part.isInterrupted
+  }
+
+  /** The race has waited for this part, and its work is done. The workflow must learn of it. */
+  #beatsDeadline(part: Task, result: Settled): boolean {
+    const isSuccess = "value" in result && !part.isDeadline && !part.isInterrupted
+    return this.#kind === "race" && this.isDeadline && isSuccess && this.host.rules.prefersLateSuccess
   }
 }

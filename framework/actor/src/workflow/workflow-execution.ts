@@ -6,17 +6,23 @@ import { type ActorLogger, type ActorLogLine, createLogger } from "../logger.ts"
 import { isActorError } from "../outcome.ts"
 import { ignoreRejection, isThenable } from "../promise.ts"
 import { callMethod } from "../rehydrate.ts"
-import { createActorView } from "./actor-view.ts"
+import { encodedStateOf } from "../row.ts"
+import { createActorView, restoreIfChanged } from "./actor-view.ts"
+import { conditionSourceOf } from "./condition-source.ts"
+import { StackProbe } from "./finally-block.ts"
 import { earlierDigestsOf } from "./step-arguments.ts"
 import { type ContextHost, isGenerator, type RunIdentity, StepFactory } from "./step-factory.ts"
 import {
   decodeSettled,
   encodeSettled,
+  failureOutcome,
   isEngineError,
   isUnexpected,
   markDefect,
   type Settled,
   stepError,
+  withFrames,
+  withoutFrames,
 } from "./step-outcome.ts"
 import { Branch, cancellation, Parallel, type RecordedStep, Task, TaskRequest } from "./task.ts"
 import type { Steps } from "./workflow-context.ts"
@@ -33,7 +39,6 @@ export const HISTORY_STEPS_MAX = 10_000
 export const HISTORY_BYTES_MAX = 4 * 1024 * 1024
 /** The size with which a step counts, besides its target and its result. */
 const STEP_OVERHEAD_BYTES = 40
-const REPLAYED_STEPS_MAX = 200
 const REASON_LENGTH_MAX = 1000
 const OVERFLOW_COMPENSATIONS_MAX = 100
 
@@ -47,9 +52,14 @@ export type ExecutionOutput =
   | { readonly _tag: "Threw"; readonly error: unknown }
   /**
    * An error that no code has meant has left the body or a part of an `all` or `race`. The decisions that follow
-   * cancel or undo steps for it, so the engine drops them if it suspends the run.
+   * cancel or undo steps for it, so the engine drops them if it suspends the run. `step` has failed with the error.
    */
-  | { readonly _tag: "Crashed"; readonly reason: string; readonly error: unknown }
+  | {
+      readonly _tag: "Crashed"
+      readonly reason: string
+      readonly error: unknown
+      readonly step: number | undefined
+    }
   | { readonly _tag: "Log"; readonly line: ActorLogLine }
 
 /** The scope of an effect's attempt, which receives the lines of `context.log`. */
@@ -88,12 +98,14 @@ export class WorkflowExecution implements ContextHost {
   readonly #compensations: Array<Task> = []
   /** The tasks that the code has created since it was last resumed. */
   readonly #created: Array<Task> = []
+  /** The number of the step that each error comes from. */
+  #failedSteps: WeakMap<object, number> | undefined
   #outputs: Array<ExecutionOutput> = []
   #stepCount = 0
   #historyBytes = 0
   #isCancelRequested = false
   #isInBody = false
-  #hasRunCondition = false
+  #mayHaveChangedVariable = false
   /** The copy of the actor, while a condition runs. */
   #actor: object | undefined
   /** The first violation of a rule. */
@@ -135,17 +147,18 @@ export class WorkflowExecution implements ContextHost {
     return this.#failure !== undefined
   }
 
-  /** Whether a cancellation would have an effect. A repeated one has none. */
+  /** Whether a cancellation would have an effect. A repeated one needs room in the history. */
   get isCancellable(): boolean {
-    return this.#root.result === undefined && !this.#isCancelRequested
+    const mayRepeat = this.rules.repeatsCancellations && this.#historyBytes < HISTORY_BYTES_MAX
+    return this.#root.result === undefined && (!this.#isCancelRequested || mayRepeat)
   }
 
   /**
-   * False once a condition may have assigned to a variable of the workflow, which a replay would not repeat. Every
-   * replica then replays, so that all see the same. A long history costs too much for that, and is trusted.
+   * False once a condition may have changed a variable of the workflow, which a replay would not repeat. Every
+   * replica then replays, so that all see the same.
    */
   get isReusable(): boolean {
-    return !this.#hasRunCondition || this.#stepCount > REPLAYED_STEPS_MAX
+    return !this.#mayHaveChangedVariable
   }
 
   /** Whether a history's digest stands for the arguments that the code passes to this step. */
@@ -165,10 +178,21 @@ export class WorkflowExecution implements ContextHost {
     const step = this.open.get(number)
     if (step !== undefined) this.#close(step)
     this.#historyBytes += outcome.length
-    return this.#run(nowMs, () => step?.settle(this.#resultOf(step, outcome)))
+    return this.#run(nowMs, () => {
+      if (step === undefined) return
+      const result = this.#resultOf(step, outcome)
+      // A result that does not fit its schema is no ActorError. Its step has succeeded, and must not be repeated.
+      if ("error" in result && result.error instanceof ActorError)
+        (this.#failedSteps ??= new WeakMap()).set(result.error, number)
+      // A `catch` that expects a timeout must not hide a mistake in the condition.
+      if (step.spec.kind === "until" && this.rules.refusesWritingConditions && isMistake(result))
+        this.#break(result)
+      step.settle(result)
+    })
   }
 
   cancel(nowMs: number): ReadonlyArray<ExecutionOutput> {
+    if (this.#isCancelRequested) this.#historyBytes += STEP_OVERHEAD_BYTES * (1 + this.open.size)
     this.#isCancelRequested = true
     return this.#run(nowMs, () => this.#root.cancel())
   }
@@ -180,7 +204,12 @@ export class WorkflowExecution implements ContextHost {
   check({ spec, number }: RecordedStep, actor: object, nowMs: number): Uint8Array | undefined {
     if (spec.kind !== "until") return undefined
     const before = this.nowMs
-    this.#hasRunCondition = true
+    const source = conditionSourceOf(spec.condition)
+    const isStrict = this.rules.refusesWritingConditions
+    if (isStrict && source.changedVariable !== undefined)
+      return this.#refusalOfChange(`\`${source.changedVariable}\``)
+    this.#mayHaveChangedVariable ||= source.mayChangeVariable
+    const state = isStrict && source.mayWrite ? encodedStateOf(actor) : undefined
     ;[this.#actor, this.nowMs] = [actor, nowMs]
     const ambient = this.#ambientOf(`${this.#id}/${number}/${nowMs}`)
     const site: UserCodeSite = { ...this.#site, kind: "condition", ambient }
@@ -192,7 +221,14 @@ export class WorkflowExecution implements ContextHost {
     })
     const outcome = "error" in result || result.value ? this.#encode(result, site) : undefined
     ;[this.#actor, this.nowMs] = [undefined, before]
-    return outcome
+    return state instanceof Uint8Array && restoreIfChanged(actor, state)
+      ? this.#refusalOfChange("its actor")
+      : outcome
+  }
+
+  #refusalOfChange(subject: string): Uint8Array {
+    const problem = `the condition of context.until() changes ${subject}, but may only read. Use the value that it returns, and change the actor in a command`
+    return failureOutcome("InvalidWorkflow", `${this.#target}: ${problem}`)
   }
 
   // The members below serve the tasks and the context.
@@ -261,6 +297,13 @@ export class WorkflowExecution implements ContextHost {
     step.settle(cancellation())
   }
 
+  isProtected(generator: Steps<unknown>): boolean {
+    if (!this.rules.protectsFinally) return false
+    const probe = new StackProbe()
+    runUserCode(this.#site, () => probe.sendTo(generator))
+    return probe.isInFinally
+  }
+
   escaped(error: unknown): void {
     if (this.isCompensating) return
     // The error's getters are the workflow's code.
@@ -269,7 +312,8 @@ export class WorkflowExecution implements ContextHost {
     )
     if (described === undefined) return
     const reason = UserCodeFailure.is(described) ? "an error that cannot be read" : described
-    this.#outputs.push({ _tag: "Crashed", reason, error })
+    const step = this.#failedSteps?.get(Object(error))
+    this.#outputs.push({ _tag: "Crashed", reason, error: withFrames(error), step })
   }
 
   resume(generator: Steps<unknown>, input: Settled): Task | Settled {
@@ -386,12 +430,15 @@ export class WorkflowExecution implements ContextHost {
     const { member } = spec
     const returns = member.workflow === undefined ? member.returns : member.workflow.returns
     if (returns === undefined) return result
-    return this.#guarded({ ...this.#site, kind: "schema", ambient: undefined }, () => {
+    const decoded = this.#guarded({ ...this.#site, kind: "schema", ambient: undefined }, () => {
       const value = decodeResult({ ...member, returns }, result.value as never) // a decoded value
       if (!isThenable(value)) return value
       ignoreRejection(value)
       return result.value // a replica cannot wait for a schema
     })
+    return "error" in decoded && decoded.error instanceof Error
+      ? { error: withoutFrames(decoded.error) }
+      : decoded
   }
 
   #bodyEnded(settled: Settled): void {
@@ -435,8 +482,12 @@ export class WorkflowExecution implements ContextHost {
     if (!("error" in result)) return
     const { error } = result
     if (!(error instanceof ActorError) || (isEngineError(error) && BUG_CODES.has(error.code)))
-      this.#outputs.push({ _tag: "Threw", error })
+      this.#outputs.push({ _tag: "Threw", error: withFrames(error) })
   }
+}
+
+function isMistake(result: Settled): boolean {
+  return "error" in result && result.error instanceof ActorError && result.error.code === "InvalidWorkflow"
 }
 
 function isUnused({ isUsed }: Task): boolean {

@@ -14,6 +14,8 @@ export interface ActionOrigin {
   readonly trace: string | undefined
   /** The hops of the messages that it sends: 0 for a client's command. */
   readonly hops: number
+  /** Set for the handler of a timer: the time from which the delays of its own timers count for their hops. */
+  readonly scheduledMs?: number | undefined
 }
 
 /** How a message's handler has ended. */

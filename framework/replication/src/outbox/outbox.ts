@@ -10,6 +10,7 @@ import {
   type ActorMethod,
   backlogDrainsUnder,
   workflowRulesOf,
+  timersCatchUpUnder,
 } from "@lockstep/actor"
 import {
   copyString,
@@ -56,6 +57,7 @@ import {
   isLongDelay,
   LONG_DELAY_MS,
   ownerTypeOf,
+  scheduledMsOf,
 } from "./timers.ts"
 import { RunReview } from "./run-review.ts"
 import { Runs } from "./runs.ts"
@@ -388,11 +390,16 @@ export class TransactionalOutbox {
   complete(delivery: Delivery, { actions, failure, outcome }: DeliveryResult): void {
     const terms =
       actions && this.#drains ? this.#policy.termsFor(delivery.message, actions, this.#nowMs) : USUAL_TERMS
+    const { type, key, kind, hops, missed } = delivery.message
+    const timer =
+      timersCatchUpUnder(this.#semantics) && terms.extraHops === 0
+        ? this.timers.get(delivery.timer)
+        : undefined
+    const scheduledMs = timer && scheduledMsOf(timer, missed)
     this.#finish(delivery)
-    const { type, key, kind, hops } = delivery.message
     const trace = handlerTraceOf(delivery.message.trace, receivedMessageOf(delivery))
     if (actions !== undefined)
-      this.record({ type, key, trace, hops: hops + 1 + terms.extraHops }, actions, terms)
+      this.record({ type, key, trace, hops: hops + 1 + terms.extraHops, scheduledMs }, actions, terms)
     const step = kind === "request" ? senderStepOf(delivery) : undefined
     if (step !== undefined && outcome !== undefined) {
       if (this.workflows?.adopt(delivery, outcome, step) !== true) this.reply(step, delivery.message, outcome)
@@ -480,7 +487,10 @@ export class TransactionalOutbox {
       member,
       args,
       trace: traceparentOf(origin),
-      hops: timer !== undefined && timer.dueMs - this.#nowMs >= LONG_DELAY_MS ? 0 : origin.hops,
+      hops:
+        timer !== undefined && timer.dueMs - (origin.scheduledMs ?? this.#nowMs) >= LONG_DELAY_MS
+          ? 0
+          : origin.hops,
       missed: 0,
     }
     const failure = isLong ? terms.timers : terms.messages
@@ -503,7 +513,7 @@ export class TransactionalOutbox {
   }
 
   #setTimer(
-    origin: Pick<ActionOrigin, "type" | "key">,
+    origin: Pick<ActionOrigin, "type" | "key" | "scheduledMs">,
     timer: Omit<Timer, "number" | "setMs" | "owner" | "firing">,
   ): void {
     const { dueMs, everyMs, name, backlogBytes, payload } = timer
@@ -514,7 +524,7 @@ export class TransactionalOutbox {
       number,
       dueMs,
       everyMs,
-      setMs: this.#nowMs,
+      setMs: dueMs < this.#nowMs ? (origin.scheduledMs ?? this.#nowMs) : this.#nowMs,
       owner,
       name,
       firing: 0,

@@ -16,6 +16,7 @@ export interface Timer {
   readonly dueMs: number
   /** 0 if the timer fires once. */
   readonly everyMs: number
+  /** For a timer that a late timer's handler has set for the past, this is the `scheduledMsOf` that late timer. */
   readonly setMs: number
   /** The actor that has set the timer. See `ownerOf`. */
   readonly owner: string
@@ -42,6 +43,15 @@ export const LONG_DELAY_MS = 1000
 /** Whether a timer stays out of the backlog. */
 export function isLongDelay(timer: SendAction["timer"], nowMs: number): boolean {
   return timer !== undefined && (timer.everyMs > 0 || timer.dueMs - nowMs >= LONG_DELAY_MS)
+}
+
+/**
+ * Returns the time at which a timer that has fired would have done so without any delay. A timer that renews itself
+ * may be far behind, and its pauses count from here. Along a chain of timers, this time never goes back, and each new
+ * start of the hops advances it by `LONG_DELAY_MS`. So a chain cannot start anew more often than real time allows.
+ */
+export function scheduledMsOf({ dueMs, everyMs, setMs }: Timer, missed: number): number {
+  return Math.max(setMs, dueMs - (missed + 1) * everyMs)
 }
 
 /** The memory of a timer beyond its payload. */

@@ -18,6 +18,8 @@ export type Step =
   | { readonly fail: string }
   /** Sends the whole script to this agent again, once for each of the options. */
   | { readonly again: ReadonlyArray<SendOptions> }
+  /** Runs again at `fromMs` and each `periodMs` after it, however late it is. */
+  | { readonly fromMs: number; readonly periodMs: number }
   /** Sets a timer for each of this many agents. */
   | { readonly spread: number; readonly at: number }
 
@@ -47,6 +49,8 @@ class Scripted {
       else if ("delete" in step) context.delete()
       else if ("fail" in step) throw new ActorError({ code: step.fail, data: { amount: 5n } })
       else if ("again" in step) for (const options of step.again) context.send(own, key, options).run(script)
+      else if ("periodMs" in step)
+        context.send(own, key, { at: step.fromMs + this.runs * step.periodMs }).run(script)
       else for (let i = 0; i < step.spread; i++) context.send(own, `s${i}`, { at: step.at }).run([])
     }
   }

@@ -133,6 +133,24 @@ describe("a timer", () => {
     world.advance(1000 * SECOND, 10 * SECOND)
     expect([world.near.stateOf("a").runs, world.near.outbox.deadLetterCount]).toEqual([101, 0])
   })
+
+  it("that sets itself for fixed times catches up after an outage, beyond the hop limit", () => {
+    const world = new World()
+    world.near.limit({ hops: 5 })
+    const fromMs = world.near.nowMs
+    world.near.do("a", { fromMs, periodMs: SECOND })
+    outage(world, MINUTE)
+    world.advance(20 * SECOND, 700)
+    const runs = 1 + Math.floor((world.near.nowMs - fromMs) / SECOND)
+    expect([world.near.stateOf("a").runs, world.near.outbox.deadLetterCount]).toEqual([runs, 0])
+  })
+
+  it("that crawls through a past from before its first setting is a loop, and ends in a dead letter", () => {
+    const world = new World()
+    world.near.limit({ hops: 5 })
+    world.near.do("a", { fromMs: 0, periodMs: SECOND })
+    expect([...world.near.outbox.deadLetters()]).toMatchObject([{ code: "TooManyHops" }])
+  })
 })
 
 describe("a recurring timer", () => {

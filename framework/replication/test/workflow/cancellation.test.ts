@@ -1,4 +1,4 @@
-import type { WorkflowContext } from "@lockstep/actor"
+import type { Step, WorkflowContext } from "@lockstep/actor"
 import { ActorError } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import { Far } from "../messaging/agent.ts"
@@ -55,7 +55,7 @@ describe("a cancellation", () => {
     expect(world.far.texts("x")).toEqual(["seat"])
   })
 
-  it("is thrown once, so that the steps of a finally block run to their end", () => {
+  it("does not interrupt a finally block, even if it is repeated", () => {
     const world = new FlowWorld({
       *main(context) {
         function* tidy() {
@@ -71,9 +71,7 @@ describe("a cancellation", () => {
     })
     const id = world.start()
     world.cancel(id)
-    const { history } = world.row(id)
     world.cancel(id)
-    expect(world.row(id).history).toBe(history)
     world.advance(1000)
     expect([world.status(id).state, world.notes()]).toEqual(["cancelled", ["tidied"]])
   })
@@ -109,6 +107,128 @@ describe("a cancellation", () => {
     expect(world.status(first).state).toBe("cancelled")
     world.advance(1000)
     expect(world.result(second)).toBe("shared")
+  })
+})
+
+describe("a finally block", () => {
+  /** The second step of its block depends on the result of the step that the cancellation meets. */
+  function* locked(context: WorkflowContext) {
+    let ticket
+    try {
+      ticket = yield* context.run("work", () => `${context.key}} finally {`)
+    } finally {
+      yield* context.run("release", () => undefined)
+      if (ticket !== undefined) yield* book(context, "closed")
+    }
+    yield* farNote(context, "never")
+  }
+
+  it.each(["work", "release"])("runs whole if a cancellation meets the step %s, which succeeds", (met) => {
+    const world = new FlowWorld({ main: locked })
+    const id = world.start()
+    for (const name of ["work", "release"]) {
+      if (name === met) world.cancel(id)
+      expect(world.attempt(name).isAborted).toBe(name === "work" && met === "work")
+      world.attempt(name).end()
+    }
+    expect([world.status(id).state, world.far.texts("x")]).toEqual(["cancelled", ["closed", "undo closed"]])
+  })
+
+  it("runs whole if another part of an all fails", () => {
+    const world = new FlowWorld({
+      *main(context) {
+        yield* context.all([locked(context), context.until(() => false, 500)])
+      },
+    })
+    const id = world.start()
+    world.advance(500)
+    for (const name of ["work", "release"]) world.attempt(name).end()
+    expect([world.status(id).error?.code, world.far.texts("x")]).toEqual([
+      "TimedOut",
+      ["closed", "undo closed"],
+    ])
+  })
+
+  it("is skipped as before in a run that began under rules 3", () => {
+    const world = new FlowWorld({ main: locked })
+    world.useRules(3)
+    const id = world.start()
+    world.attempt("work").end(() => world.cancel(id).state)
+    world.useRules(4)
+    expect([world.status(id).state, world.attempts.length]).toEqual(["cancelled", 1])
+  })
+})
+
+describe("a second cancellation", () => {
+  function* stubborn(context: WorkflowContext) {
+    yield* near(context).note(String(yield* codeOf(context.sleep("1 day"))))
+    yield* context.sleep("1 day")
+  }
+  const bodies = {
+    stubborn,
+    *part(context: WorkflowContext) {
+      yield* context.all([stubborn(context), context.sleep("1 day")])
+    },
+    *child(context: WorkflowContext) {
+      yield* near(context).go("stubborn", null)
+    },
+  }
+
+  it.each(Object.keys(bodies))("reaches the code that has caught the first: %s", (name) => {
+    const world = new FlowWorld(bodies)
+    const id = world.start(name)
+    world.cancel(id)
+    expect([world.status(id).state, world.notes()]).toEqual(["running", ["Cancelled"]])
+    world.cancel(id)
+    expect(world.status(id).state).toBe("cancelled")
+  })
+
+  it("is ignored by a run that began under rules 3", () => {
+    const world = new FlowWorld(bodies)
+    world.useRules(3)
+    const id = world.start("stubborn")
+    world.useRules(4)
+    world.cancel(id)
+    expect(world.cancel(id).state).toBe("running")
+  })
+})
+
+describe("a race whose loser ends late", () => {
+  type Part = (context: WorkflowContext) => Step<unknown>
+  const charge: Part = (context) => context.actor(Far, "x").run([{ note: "charged" }])
+  const sleep: Part = (context) => context.sleep(500)
+  function* paid(context: WorkflowContext) {
+    yield* charge(context)
+    return "paid"
+  }
+  function* tooLate(context: WorkflowContext) {
+    yield* context.sleep(500)
+    throw new ActorError("TooLate")
+  }
+
+  it.each<[string, Part, Part, unknown, number?]>([
+    ["a success beats a sleep", paid, sleep, "paid"],
+    ["a success beats a timeout", paid, (context) => context.until(() => false, 500), "paid"],
+    ["a success beats a generator that only waits", paid, tooLate, "paid"],
+    ["all of its successes beat a sleep", (context) => context.all([paid(context)]), sleep, ["paid"]],
+    ["the first of two successes wins", paid, (context) => near(context).note("first"), "first"],
+    [
+      "a failure does not win",
+      (context) => context.actor(Far, "x").run([{ fail: "Full" }]),
+      tooLate,
+      "TooLate",
+    ],
+    ["a caught cancellation does not win", (context) => codeOf(context.sleep("1 day")), tooLate, "TooLate"],
+    ["the deadline wins under rules 3", paid, tooLate, "TooLate", 3],
+  ])("%s", (_, slow, fast, result, rules = 4) => {
+    const world = new FlowWorld({ main: (context) => codeOf(context.race([slow(context), fast(context)])) })
+    world.useRules(rules)
+    world.isLost = () => true
+    const id = world.start()
+    world.advance(1000)
+    world.isLost = () => false
+    world.advance(5000)
+    expect(world.result(id)).toEqual(result)
   })
 })
 

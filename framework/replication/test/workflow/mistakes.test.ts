@@ -103,7 +103,7 @@ describe("a run fails with the remedy, and compensates", () => {
         yield* context.until(() => (self.value = 1))
       },
       "InvalidWorkflow",
-      /cannot change this.value/,
+      /changes `self`, but may only read/,
     ],
     [
       "has an async condition",

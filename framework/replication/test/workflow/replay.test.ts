@@ -64,19 +64,26 @@ describe("a replay", () => {
     expect(count).toBe(world.near.names.length)
   })
 
-  it("agrees with a kept generator if a condition assigns to a variable of the workflow", () => {
+  it("gives the error of a step the same stack as the first execution did", () => {
     const world = new FlowWorld({
-      *main(context, self) {
-        let found: unknown = "unset"
-        yield* context.until(() => (found = self.value))
+      *main(context) {
+        for (const step of [() => near(context).fail("Declined"), () => context.sleep(NaN)])
+          try {
+            yield* step()
+          } catch (error) {
+            yield* near(context).note(String((error as Error).stack))
+          }
         yield* context.sleep(500)
-        return found
       },
     })
     const id = world.start()
-    world.call("set", "a", "set")
+    world.restart()
     world.advance(500)
-    expect(world.result(id)).toBe("unset")
+    expect(world.status(id).state).toBe("completed")
+    expect(world.notes()).toEqual([
+      "ActorError: Declined",
+      expect.stringMatching(/^ActorError: InvalidArgument.*$/),
+    ])
   })
 })
 

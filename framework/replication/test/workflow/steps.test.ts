@@ -261,16 +261,6 @@ describe("until", () => {
     expect(world.near.writersOf("Tick")).toEqual(ticks)
     expect(world.status(id).waitsFor).toMatchObject([{ number: 2, kind: "until" }])
   })
-
-  it("reads a copy, so a condition cannot change the actor", () => {
-    const world = new FlowWorld({
-      *main(context, self) {
-        return yield* context.until(() => (self.value as Array<number>).pop())
-      },
-    })
-    world.call("set", "a", [1, 2])
-    expect([world.result(world.start()), world.result(world.start())]).toEqual([2, 2])
-  })
 })
 
 describe("all and race", () => {
