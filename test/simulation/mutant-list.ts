@@ -17,6 +17,7 @@ export interface Mutant {
     | "leaderless"
     | "linked-groups"
     | "workflows"
+    | "new-builds"
     | "slow-cutover"
   /** If true, the worlds have rate limits. */
   readonly rateLimited?: true

@@ -77,8 +77,11 @@ export const CORE_ENTRIES = defineEntries({
       replica,
       /** True if the replica is shutting down. It then sends a result only if other replicas can confirm it. */
       isLeaving: flag,
-      /** True if the replica has read an announcement from every voter since it started reading the log. */
-      knowsAll: flag,
+      /**
+       * Whether the announcement counts towards the first build. In a log of execution rules 3 or earlier, a replica
+       * confirms once it has read an announcement from every voter.
+       */
+      isConfirmed: flag,
       /** The last position that the replica had read. Lets readers ignore an announcement that was delayed. */
       seen: varint,
       build: { read: readBuild, write: writeBuild },

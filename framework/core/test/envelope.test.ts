@@ -262,10 +262,10 @@ function rewrittenAnnouncement(
   writer: ByteWriter,
   envelope: Envelope & { readonly _tag: "BuildAnnouncement" },
 ): Buffer {
-  const { replica, isLeaving, knowsAll, seen, build } = envelope
+  const { replica, isLeaving, isConfirmed, seen, build } = envelope
   writer.byte(7)
   writer.string(replica)
-  for (const flag of [isLeaving, knowsAll]) writer.byte(flag ? 1 : 0)
+  for (const flag of [isLeaving, isConfirmed]) writer.byte(flag ? 1 : 0)
   writer.varint(seen)
   for (const digest of [build.digest, build.code]) writer.ascii(digest)
   writer.varint(build.classes.size)

@@ -269,11 +269,6 @@ export class SimulatedDisk implements CheckpointReader, CheckpointTransferSource
     return this.#checkpoints.map(({ header }) => header)
   }
 
-  /** The header of the newest checkpoint, if there is one. */
-  get lastHeader(): Uint8Array | undefined {
-    return this.#newest?.header
-  }
-
   get #newest(): StoredCheckpoint | undefined {
     return this.#checkpoints.at(-1)
   }

@@ -93,11 +93,6 @@ export class SimulatedReplica {
     this.#tick(this.#process.incarnation)
   }
 
-  /** The header of the newest checkpoint on the replica's disk, if there is one. */
-  get storedHeader(): Uint8Array | undefined {
-    return this.#options.disk.lastHeader
-  }
-
   /**
    * Creates the replica's protocol instance, with its state restored from the checkpoint on disk. If that
    * checkpoint is corrupt, the instance starts with an empty state.

@@ -5,6 +5,7 @@ import { primaryBackupMode } from "./primary-backup/mode.ts"
 import type { Scenario, ScenarioConstraints } from "../scenario/scenario.ts"
 import { linkedGroupsMode } from "./state-machine/linked/mode.ts"
 import { stateMachineMode } from "./state-machine/mode.ts"
+import { newBuildsMode } from "./state-machine/new-builds.ts"
 import { slowCutoverMode } from "./state-machine/slow-cutover.ts"
 import { workflowsMode } from "./state-machine/workflows/mode.ts"
 
@@ -16,6 +17,7 @@ export const SIMULATED_MODES = [
   leaderlessMode,
   linkedGroupsMode,
   workflowsMode,
+  newBuildsMode,
   slowCutoverMode,
 ] as const satisfies ReadonlyArray<SimulatedMode>
 

@@ -45,6 +45,7 @@ export class Findings {
 export function checkRunLinearizability(
   world: World,
   findings: Findings,
+  history = operationHistoryOfRun(world),
 ): LinearizabilityVerdict | undefined {
   // the model does not cover idempotency keys or their expiry
   if (
@@ -53,7 +54,7 @@ export function checkRunLinearizability(
     )
   )
     return undefined
-  const verdict = world.workload.checkHistory?.(operationHistoryOfRun(world), { stepsMax: STEPS_MAX })
+  const verdict = world.workload.checkHistory?.(history, { stepsMax: STEPS_MAX })
   if (verdict?._tag === "NotLinearizable")
     findings.report("histories are linearizable", [
       `the calls on key ${verdict.key} are not linearizable: no valid order exists for the operations ${JSON.stringify(verdict.stuck, bigintReplacer)}`,

@@ -28,6 +28,15 @@ import { canSucceed, changesVersions } from "./succession.ts"
  */
 const SETTLED_NS = 600_000_000_000n
 
+/** The version of the execution rules from which logs begin with a build. */
+const BEGINS_WITH_BUILD_SINCE = 4
+
+export interface TrackedLog {
+  readonly votes: number
+  readonly roster: Roster
+  readonly semantics: number
+}
+
 /** Describes which build executes the log, and at which log entry that build became active. */
 export interface BuildActivation {
   readonly build: Build
@@ -47,7 +56,7 @@ export interface BuildActivation {
 interface BuildAnnouncement {
   readonly build: Build
   readonly isLeaving: boolean
-  readonly knowsAll: boolean
+  readonly isConfirmed: boolean
   readonly at: number
 }
 
@@ -64,11 +73,13 @@ interface BuildAnnouncement {
  * checkpoint were never sent, and are discarded. The new build therefore cannot contradict a result that a
  * caller has seen.
  *
- * The first build becomes active only after every voter has announced its build and confirmed the other
- * voters' announcements. Until then, some replicas may run a version of Lockstep that does not support this
- * protocol.
+ * The first build becomes active once f+1 voters run it, and nothing is answered before its first certificate. A
+ * log that an earlier version of Lockstep has created needs every voter, because its replicas may not support this
+ * protocol, and they answer without an active build.
  */
 export class ActiveBuildTracker {
+  /** Whether the log gets its first build from f+1 voters, before it answers anything. */
+  readonly beginsWithBuild: boolean
   readonly #votes: number
   #roster: Roster
   #stated: BuildActivation | undefined
@@ -97,19 +108,17 @@ export class ActiveBuildTracker {
   #hasEnded = false
 
   /**
-   * Creates the tracker. `votes` is the quorum size: the number of voters that must persist the same
-   * checkpoint before results that were waiting for the checkpoint are released.
+   * `votes` is the number of voters that must persist a checkpoint to certify it. `semantics` is the version of the
+   * execution rules under which the log was created.
    */
-  constructor(votes: number, roster: Roster) {
+  constructor({ votes, roster, semantics }: TrackedLog) {
+    this.beginsWithBuild = semantics >= BEGINS_WITH_BUILD_SINCE
     this.#votes = votes
     this.#roster = roster
     this.#certificates = this.#newCertificates()
   }
 
-  /**
-   * The build that currently executes the log, and the entry at which it became active. Undefined until the
-   * first build is activated. Until then, each replica executes the log with the build that it runs itself.
-   */
+  /** The build that executes the log, and the entry at which it became active. Undefined before the first. */
   get statement(): BuildActivation | undefined {
     return this.#stated
   }
@@ -122,14 +131,17 @@ export class ActiveBuildTracker {
     return this.#certificates.durable
   }
 
+  /**
+   * Whether the active build has released nothing yet. No caller has a session then, so the state does not depend on
+   * the build, and another build takes over without a checkpoint.
+   */
+  get isProvisional(): boolean {
+    return this.beginsWithBuild && this.#stated !== undefined && this.#answered + this.#certifiedSeq === 0
+  }
+
   /** Whether replicas must take a checkpoint at this entry. */
   isMarked(seq: number): boolean {
     return this.#mark === seq && seq > 0
-  }
-
-  /** Whether the active build's result for this entry may be sent to callers. */
-  mayAnswer(seq: number): boolean {
-    return seq <= this.answerableUpTo
   }
 
   /** The position up to which the active build's results may leave a replica. */
@@ -149,6 +161,13 @@ export class ActiveBuildTracker {
       : { from, to: this.#answered }
   }
 
+  /** The voters that have not persisted the requested checkpoint, and how many of them a certificate still needs. */
+  get missingHolders(): { readonly voters: ReadonlyArray<ReplicaId>; readonly count: number } {
+    const all = this.#roster.voters
+    const voters = all.filter((voter) => this.#certificates.attested(this.#mark, voter)?.durable !== true)
+    return { voters, count: Math.max(1, this.#votes - (all.length - voters.length)) }
+  }
+
   /**
    * Detects a blocked switch to a new build. The switch must wait until a checkpoint covers all results that
    * callers have received. If no voter still runs the old build, no replica can take that checkpoint. In that
@@ -163,7 +182,7 @@ export class ActiveBuildTracker {
   /** Returns the latest announcement in the log of which build the given replica runs. */
   announcementOf(
     replica: ReplicaId,
-  ): Pick<BuildAnnouncement, "build" | "isLeaving" | "knowsAll"> | undefined {
+  ): Pick<BuildAnnouncement, "build" | "isLeaving" | "isConfirmed"> | undefined {
     return this.#announcements.get(replica)
   }
 
@@ -176,9 +195,9 @@ export class ActiveBuildTracker {
     return others(active) >= this.#votes && others(build.digest) + 1 >= others(active)
   }
 
-  /** Whether every voter has announced its build. */
-  get knowsAll(): boolean {
-    return this.#roster.voters.every((voter) => this.#announcements.has(voter))
+  /** Whether a replica may let its announcement count towards the first build. */
+  get mayConfirm(): boolean {
+    return this.beginsWithBuild || this.#roster.voters.every((voter) => this.#announcements.has(voter))
   }
 
   /**
@@ -228,11 +247,11 @@ export class ActiveBuildTracker {
     for (const [replica, announcement] of this.#announcements) {
       const isEarlier = semanticsVersionOf(announcement.build) < 4
       if (isEarlier && !announcement.build.classes.has(OUTBOX_CLASS.type)) continue
-      isWithdrawn ||= announcement.knowsAll
+      isWithdrawn ||= announcement.isConfirmed
       // A restarted replica cannot tell which later announcements are stale, so none may count as stale.
       this.#announcements.set(replica, {
         ...announcement,
-        knowsAll: false,
+        isConfirmed: false,
         at: isEarlier ? announcement.at : 0,
       })
     }
@@ -271,13 +290,13 @@ export class ActiveBuildTracker {
   }
 
   #handleAnnouncement(announcement: BuildAnnouncementEntry, seq: number, timeNs: bigint): void {
-    const { replica, build, isLeaving, knowsAll, seen } = announcement
+    const { replica, build, isLeaving, isConfirmed, seen } = announcement
     const { voters, standbys } = this.#roster
     const before = this.#announcements.get(replica)
     const isNamed = voters.includes(replica) || standbys.includes(replica)
     // Ignore stale announcements: a later incarnation of a replica has read those of the earlier one.
     if (!isNamed || seen < (before?.at ?? 0)) return
-    this.#announcements.set(replica, { build, isLeaving, knowsAll, at: seq })
+    this.#announcements.set(replica, { build, isLeaving, isConfirmed, at: seq })
     const isChanged = before?.build.digest !== build.digest || before.isLeaving !== isLeaving
     if (isChanged && this.#stated !== undefined) this.#holdResults(seq, timeNs)
   }
@@ -295,26 +314,28 @@ export class ActiveBuildTracker {
     this.#changedNs = timeNs
   }
 
-  /**
-   * Activates the group's first build if the voters are ready. All voters must have announced the same build,
-   * and every voter must have confirmed reading the other voters' announcements.
-   */
+  /** Activates the group's first build if enough voters have confirmed it since the last checkpoint. */
   #begin(seq: number, timeNs: bigint): BuildActivation | undefined {
     const { voters } = this.#roster
-    const announcements = voters.map((voter) => this.#announcements.get(voter))
-    const build = announcements[0]?.build
-    const isUnanimous = announcements.every(
-      (announcement) =>
-        announcement?.build.digest === build?.digest &&
-        announcement?.knowsAll === true &&
-        !announcement.isLeaving,
+    const confirmed = voters.filter((voter) => this.#announcements.get(voter)?.isConfirmed === true)
+    const running = confirmed.flatMap((voter) => {
+      const announcement = this.#announcements.get(voter)
+      return announcement?.isLeaving === false ? announcement.build : []
+    })
+    const isHeld = (build: Build): boolean =>
+      this.beginsWithBuild && semanticsVersionOf(build) >= BEGINS_WITH_BUILD_SINCE
+    const build = running.find(
+      (one) =>
+        running.filter(({ digest }) => digest === one.digest).length >=
+        (isHeld(one) ? this.#votes : voters.length),
     )
-    if (build === undefined || !isUnanimous) return undefined
-    // Drop the announcements of non-voters, which not every replica has read.
+    if (build === undefined) return undefined
+    // Not every replica has read the other announcements.
     for (const replica of this.#announcements.keys())
-      if (!voters.includes(replica)) this.#announcements.delete(replica)
+      if (!confirmed.includes(replica)) this.#announcements.delete(replica)
     this.#certificates = this.#newCertificates()
-    this.#lastCall = this.#answered = this.#changedAt = this.#mark = seq
+    this.#lastCall = this.#changedAt = this.#mark = seq
+    this.#answered = isHeld(build) ? 0 : seq
     this.#changedNs = timeNs
     return (this.#stated = { build, since: 0, at: seq, isUpgrade: false, before: undefined })
   }
@@ -443,7 +464,7 @@ export class ActiveBuildTracker {
       writer.string(announcement.replica)
       writer.varint(digests.indexOf(announcement.build.digest))
       writer.byte(announcement.isLeaving ? 1 : 0)
-      writer.byte(announcement.knowsAll ? 1 : 0)
+      writer.byte(announcement.isConfirmed ? 1 : 0)
       writer.varint(announcement.at)
     }
     this.#certificates.write(writer)
@@ -481,8 +502,8 @@ export class ActiveBuildTracker {
     for (let left = reader.count(); left > 0; left--) {
       const replica = reader.name(ReplicaId)
       const build = buildAt(reader.varint())
-      const [isLeaving, knowsAll] = [reader.flag(), reader.flag()]
-      this.#announcements.set(replica, { build, isLeaving, knowsAll, at: reader.varint() })
+      const [isLeaving, isConfirmed] = [reader.flag(), reader.flag()]
+      this.#announcements.set(replica, { build, isLeaving, isConfirmed, at: reader.varint() })
     }
     this.#certificates = this.#newCertificates()
     this.#certificates.read(reader)

@@ -23,6 +23,8 @@ import { assertCanSucceed, canSucceed } from "./succession.ts"
 
 /** Retry interval, in ticks, for a build announcement that has not appeared in the log. */
 const ANNOUNCE_RETRY_TICKS = 2
+/** A replica that has callers explains the wait for the first build this many ticks after its announcement. */
+const FIRST_BUILD_TICKS = 20
 
 /**
  * A batch result that the replica withholds from the client while the group switches to a new build. The
@@ -66,6 +68,13 @@ export class BuildCutover {
   #isFollowing = false
   /** Whether this replica started from a checkpoint that records an active build. */
   #isRestored = false
+  /** Whether this replica has taken a checkpoint before the log named a build, and so perhaps with the wrong one. */
+  #hasEarlyCheckpoint = false
+  /** The position of the checkpoint that this replica started from. */
+  #startSeq = 0
+  /** Whether voters that keep no checkpoints, and so announce no build, answer callers without this replica. */
+  #isServedWithoutBuild = false
+  #hasAnnounced = false
   #isLeaving = false
   #held: Array<HeldResult> = []
   #lastAnnounced = ""
@@ -83,7 +92,7 @@ export class BuildCutover {
     this.#acceptsEngines = acceptsEngines === true
     this.#mayWaive = mayWaive === true
     this.#takesOverAt = takesOverAt
-    this.#stated = new ActiveBuildTracker(how.votes, how.roster)
+    this.#stated = new ActiveBuildTracker({ ...how, semantics: this.#firstSemantics })
     this.#participates = shelf !== undefined && checkpointEveryBatches !== undefined && how.keepsCopies
   }
 
@@ -102,24 +111,31 @@ export class BuildCutover {
     return this.#isFollowing
   }
 
-  /**
-   * Whether a rolling restart may proceed to the next replica. Always true if this replica executes the log.
-   * A replica that only reads the log must meet two conditions. First, the log contains the replica's
-   * announcement of its build. Second, persisted checkpoints include every result that callers may have
-   * received. A replica outside the roster cannot announce its build, and nobody waits for it.
-   */
-  isReadyAs(role: ReplicaRole): boolean {
-    if (!this.#isFollowing || role === "unlisted") return true
-    const isAnnounced = this.#stated.announcementOf(this.#replica)?.build.digest === this.#own?.digest
-    return isAnnounced && this.#stated.uncertified === undefined
+  /** Whether this replica releases nothing until the log names its first build. */
+  get awaitsFirstBuild(): boolean {
+    const announces = this.#participates && this.#built !== undefined
+    return announces && this.#stated.beginsWithBuild && !this.isStated && !this.#isServedWithoutBuild
   }
 
   /**
-   * Whether this replica's build is still taking over from the previous build. During the takeover, the
-   * replica re-executes the log entries that precede the switch, and sends no results to clients.
+   * Whether a rolling restart may proceed to the next replica. Always true if this replica's results may reach
+   * callers. Otherwise the log must contain the replica's announcement, and persisted checkpoints must include every
+   * result that callers may have received. A replica outside the roster cannot announce its build, and nobody
+   * waits for it.
+   */
+  isReadyAs(role: ReplicaRole): boolean {
+    if (role === "unlisted" || (!this.#participates && !this.#isFollowing)) return true
+    if (this.awaitsFirstBuild || this.#stated.isProvisional)
+      return this.#hasAnnounced || this.#built === undefined
+    return !this.#isFollowing || (this.#isAnnounced && this.#stated.uncertified === undefined)
+  }
+
+  /**
+   * Whether this replica executes entries although another build is active at them. Its own build takes over from
+   * that one, or still may. The replica takes no checkpoints, and releases nothing.
    */
   get takesOver(): boolean {
-    return this.#takesOverAt !== undefined
+    return this.#takesOverAt !== undefined || (this.#stated.isProvisional && !this.#isOwnBuildActive)
   }
 
   /**
@@ -151,10 +167,11 @@ export class BuildCutover {
    * build could never load that checkpoint.
    */
   restore({ builds, roster, seq }: CheckpointHeader): void {
+    this.#startSeq = seq
     if (builds === undefined) return
     this.#stated.restore(builds, roster)
     this.#isRestored = true
-    this.#isFollowing = this.#takesOverAt === undefined && !this.#isOwnBuildActive
+    this.#isFollowing = !this.takesOver && !this.#isOwnBuildActive
     const { statement } = this.#stated
     if (this.#own !== undefined && statement !== undefined && !this.#isOwnBuildActive)
       assertCanSucceed(this.#own, statement.build, seq)
@@ -168,14 +185,17 @@ export class BuildCutover {
     entry: { readonly seq: number; readonly timeNs: bigint },
     envelope: StateMachineEnvelope | undefined,
   ): BuildActivation | undefined {
+    const wasProvisional = this.#stated.isProvisional
     const change = this.#stated.read(entry.seq, entry.timeNs, envelope)
+    // A caller learns its session only from a quorum. An earlier session may be from the log of a backup.
+    if (envelope?._tag === "Batch" && envelope.session > this.#startSeq) this.#isServedWithoutBuild = true
     if (this.#takesOverAt !== undefined) {
       if (entry.seq < this.#takesOverAt) return change
       this.#takesOverAt = undefined
       this.#isFollowing = !this.#isOwnBuildActive
-    } else if (change !== undefined) {
-      // A replica that has run the first active build from the start just continues.
-      this.#isFollowing = this.#isFollowing || change.since > 0 || !this.#isOwnBuildActive
+    } else if ((change !== undefined || wasProvisional) && !this.#stated.isProvisional) {
+      // A replica whose build executes the log from its start just continues.
+      this.#isFollowing = this.#isFollowing || (change?.since ?? 0) > 0 || !this.#isOwnBuildActive
     }
     if (this.#isFollowing) this.#held = []
     return change
@@ -187,6 +207,7 @@ export class BuildCutover {
 
   /** Handles a checkpoint at the last entry read. */
   checkpointed(): void {
+    this.#hasEarlyCheckpoint ||= !this.isStated
     if (this.#stated.withdrawConfirmations()) this.#lastAnnounced = ""
   }
 
@@ -208,7 +229,7 @@ export class BuildCutover {
    * to another build. All executing replicas take that checkpoint at the same position.
    */
   isMarked(seq: number): boolean {
-    return this.#takesOverAt === undefined && this.#stated.isMarked(seq)
+    return !this.takesOver && this.#stated.isMarked(seq)
   }
 
   /**
@@ -217,15 +238,16 @@ export class BuildCutover {
    * later. A replica that does not execute the log queues nothing.
    */
   mayReply(client: ClientId, answer: StoredBatchResult, isDue = false): boolean {
-    if (!this.#isFollowing && this.#takesOverAt === undefined && this.#stated.mayAnswer(answer.seq))
-      return true
+    if (answer.seq <= (this.releasedUpTo ?? 0)) return true
     if (isDue && !this.#isFollowing) this.#held.push({ client, answer })
     return false
   }
 
-  /** The position up to which messages and events may leave. Undefined while this replica releases nothing. */
+  /** The position up to which results, messages and events may leave. Undefined while this replica releases nothing. */
   get releasedUpTo(): number | undefined {
-    return this.#isFollowing || this.#takesOverAt !== undefined ? undefined : this.#stated.answerableUpTo
+    const isSilent =
+      this.#isFollowing || this.takesOver || this.awaitsFirstBuild || this.#stated.isProvisional
+    return isSilent ? undefined : this.#stated.answerableUpTo
   }
 
   /**
@@ -233,9 +255,8 @@ export class BuildCutover {
    * to clients.
    */
   *released(): Generator<HeldResult> {
-    while (this.#held.length > 0 && this.#takesOverAt === undefined) {
-      const [next] = this.#held
-      if (next === undefined || !this.#stated.mayAnswer(next.answer.seq)) return
+    for (let next = this.#held[0]; next !== undefined; next = this.#held[0]) {
+      if (!this.mayReply(next.client, next.answer)) return
       this.#held.shift()
       yield next
     }
@@ -244,7 +265,8 @@ export class BuildCutover {
   /**
    * The checkpoint that this replica, which is not executing, must fetch now. Once the group has activated the
    * replica's build, this is the checkpoint to execute from. Before that, a new replica that is not yet a voter
-   * fetches one checkpoint ahead, so that callers wait only for the rows that change until the switch.
+   * fetches one checkpoint ahead, so that callers wait only for the rows that change until the switch. So does a
+   * replica whose own checkpoint holds results of the wrong build, which a rollback must not start from.
    */
   dueAs(role: ReplicaRole): DueCheckpoint | undefined {
     const { certified, statement } = this.#stated
@@ -252,7 +274,7 @@ export class BuildCutover {
     // A checkpoint at or after the activation was already taken by the active build.
     const takesOverAt = certified.seq < statement.at ? statement.at : undefined
     if (this.#isOwnBuildActive) return { certified, takesOverAt }
-    const isNew = role !== "voter" && this.#participates && !this.#isRestored
+    const isNew = (role !== "voter" || this.#hasEarlyCheckpoint) && this.#participates && !this.#isRestored
     const maySucceed = this.#own !== undefined && canSucceed(this.#own, statement.build)
     return isNew && maySucceed && takesOverAt === undefined ? { certified, takesOverAt } : undefined
   }
@@ -282,13 +304,14 @@ export class BuildCutover {
    */
   announcement(seen: number): Uint8Array | undefined {
     if (this.#own === undefined || !this.#participates) return undefined
-    const { knowsAll } = this.#stated
+    const isConfirmed = this.#stated.mayConfirm
     const logged = this.#stated.announcementOf(this.#replica)
     const isKnown =
       logged?.build.digest === this.#own.digest &&
       logged.isLeaving === this.#isLeaving &&
-      (logged.knowsAll || !knowsAll || this.isStated)
-    const wanted = `${this.#isLeaving} ${knowsAll}`
+      (logged.isConfirmed || !isConfirmed || this.isStated)
+    this.#hasAnnounced ||= isKnown
+    const wanted = `${this.#isLeaving} ${isConfirmed}`
     if (isKnown || (this.#lastAnnounced === wanted && this.#ticks < ANNOUNCE_RETRY_TICKS)) return undefined
     // After a switch, callers would wait for this replica's backlog. Until then, the active build serves them.
     if (!this.#backlog.isCleared && !this.#isLeaving && this.#stated.wouldDisplace(this.#replica, this.#own))
@@ -299,7 +322,7 @@ export class BuildCutover {
       replica: this.#replica,
       build: this.#own,
       isLeaving: this.#isLeaving,
-      knowsAll,
+      isConfirmed,
       seen,
     })
   }
@@ -322,7 +345,7 @@ export class BuildCutover {
     return {
       stated: statement.build.digest,
       own: this.#built?.digest,
-      executes: !this.#isFollowing && this.#takesOverAt === undefined,
+      executes: !this.#isFollowing && !this.takesOver,
       since: statement.since,
       differences: this.#differences,
     }
@@ -334,13 +357,18 @@ export class BuildCutover {
    */
   get waitReason(): string | undefined {
     const { statement, uncertified } = this.#stated
-    if (!this.#isFollowing || statement === undefined || this.#isOwnBuildActive) return undefined
+    if (statement === undefined)
+      return this.awaitsFirstBuild && this.#held.length > 0 && this.#ticks >= FIRST_BUILD_TICKS
+        ? "this new group answers no calls until enough voters, each with a data directory, run the same build (code version). Start the other voters with the same code"
+        : undefined
+    if (this.#takesOverAt !== undefined || this.#isOwnBuildActive) return undefined
     const what = `this replica's build (code version) differs from the build that the group currently executes (${summarizeDifferences(this.#differences)})`
     if (uncertified === undefined)
       return `${what}. This replica reads the log but executes no commands. The group switches to this replica's build once enough replicas run the same build`
     const { from, to } = uncertified
+    const { voters, count } = this.#stated.missingHolders
     const engine = statement.build.parts.get("Node")
-    return `${what}. The group cannot switch builds yet: callers may have received results for log entries ${from} to ${to}, but too few replicas have checkpointed those entries. Start one of the group's replicas with the old build ${statement.build.digest.slice(0, 8)}${engine === undefined ? "" : ` (Node ${engine})`}. Wait until that replica is ready, then restart that replica with the build that you are deploying`
+    return `${what}. The group cannot switch builds yet: callers may have received results for log entries ${from} to ${to}, but too few replicas have checkpointed those entries. Start ${count} of the replicas ${voters.join(", ")} with the old build ${statement.build.digest.slice(0, 8)}${engine === undefined ? "" : ` (Node ${engine})`}. Wait until each is ready, then restart it with the build that you are deploying`
   }
 
   get #differences(): ReadonlyArray<string> {
@@ -348,6 +376,10 @@ export class BuildCutover {
     return statement === undefined || this.#built === undefined
       ? []
       : describeBuildDifferences(statement.build, this.#built)
+  }
+
+  get #isAnnounced(): boolean {
+    return this.#stated.announcementOf(this.#replica)?.build.digest === this.#own?.digest
   }
 
   get #isOwnBuildActive(): boolean {

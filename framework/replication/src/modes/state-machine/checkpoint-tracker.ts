@@ -188,6 +188,11 @@ export class CheckpointTracker {
     return this.#lastSeq
   }
 
+  /** Whether a checkpoint is in progress. */
+  get isTaking(): boolean {
+    return this.#partial !== undefined
+  }
+
   /** Position of the latest checkpoint that f+1 replicas agree on; 0 before the first. */
   get stable(): number {
     return this.#stability.stable?.seq ?? 0

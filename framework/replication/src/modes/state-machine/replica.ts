@@ -148,8 +148,9 @@ export class StateMachineReplica implements ReplicaProtocol {
       schema: schema.schema,
       waits: this.#reportedWaitReason,
       build: this.#cutover.status,
-      // A replica that waits for a verdict could not see its own announcement.
-      mayLeave: stuck !== undefined || this.#cutover.mayLeave,
+      // A replica that waits for a verdict could not see its own announcement. Any other first completes its
+      // checkpoint, against which the next build checks its classes.
+      mayLeave: stuck !== undefined || (this.#cutover.mayLeave && !this.#checkpoints.isTaking),
       stuck,
       provenFrom: gate.provenFrom && Math.max(gate.provenFrom, this.#cursor.seq + 1),
       quarantine: this.#quarantine,

@@ -31,8 +31,8 @@ export function restoreReplica(
   const kept = restore?.header ?? shardOf
   if (kept === undefined) return { toPersist: checkpoints.takeInitial() }
   const found = decodeCheckpointHeader(kept)
-  // A checkpoint at position 0 has nothing to restore, but still keeps a different build from executing.
-  if (found.seq === 0 && schema.fits(found)) return {}
+  // A checkpoint at position 0 has nothing to restore. It keeps a different build from executing, unless the log does.
+  if (found.seq === 0 && (schema.fits(found) || cutover.awaitsFirstBuild)) return {}
   for (const header of [...shardHeaders, kept]) {
     const { roster, seq } = unlessMalformed(() => decodeCheckpointHeader(header)) ?? found
     voter.held(roster, seq)

@@ -15,7 +15,7 @@ const [A, B] = [built("A"), built("B")]
 
 /** A log written by the test, with the tracker that reads it. */
 class TestLog {
-  readonly stated = new ActiveBuildTracker(2, roster)
+  readonly stated = new ActiveBuildTracker({ votes: 2, roster, semantics: 3 })
   seq = 0
 
   append(envelope: object): this {
@@ -29,7 +29,7 @@ class TestLog {
       replica,
       build,
       isLeaving: false,
-      knowsAll: true,
+      isConfirmed: true,
       seen: this.seq,
       ...more,
     })
@@ -60,7 +60,7 @@ function settled(): TestLog {
 
 describe("the active build", () => {
   it("is set once all voters run it and each has seen the others' announcements", () => {
-    const log = new TestLog().runs(r0, A, { knowsAll: false }).runs(r1, A).runs(r2, A)
+    const log = new TestLog().runs(r0, A, { isConfirmed: false }).runs(r1, A).runs(r2, A)
     expect(log.build).toBeUndefined()
     expect(log.runs(r0, A).stated.statement).toMatchObject({ build: A, since: 0, at: 4 })
   })
@@ -121,7 +121,7 @@ describe("the active build", () => {
 describe("a reply", () => {
   it("is sent immediately while all replicas run the same build", () => {
     const log = settled().call()
-    expect(log.stated.mayAnswer(log.seq)).toBe(true)
+    expect(log.stated.answerableUpTo).toBeGreaterThanOrEqual(log.seq)
   })
 
   it("waits for a checkpoint held by f+1 replicas while one runs another build or is leaving", () => {
@@ -130,19 +130,19 @@ describe("a reply", () => {
       const marked = log.seq
       expect(log.stated.isMarked(marked)).toBe(true)
       const call = log.call().seq
-      expect(log.stated.mayAnswer(call)).toBe(false)
+      expect(log.stated.answerableUpTo).toBeLessThan(call)
       log.hold(marked, r1, r2)
       const next = log.seq
       expect(log.stated.isMarked(next)).toBe(true)
-      expect(log.stated.mayAnswer(call)).toBe(false)
-      expect(log.hold(next, r1, r2).stated.mayAnswer(call)).toBe(true)
+      expect(log.stated.answerableUpTo).toBeLessThan(call)
+      expect(log.hold(next, r1, r2).stated.answerableUpTo).toBeGreaterThanOrEqual(call)
     }
   })
 
   it("is not released by an attestation from another build", () => {
     const log = settled().runs(r0, B)
     const call = log.call().seq
-    expect(log.hold(call, r0, r1).stated.mayAnswer(call)).toBe(false)
+    expect(log.hold(call, r0, r1).stated.answerableUpTo).toBeLessThan(call)
   })
 })
 

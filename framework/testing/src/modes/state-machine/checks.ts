@@ -1,6 +1,5 @@
 import type { ActorDefinition } from "@lockstep/actor"
 import {
-  type Digest,
   Diverged,
   type LockstepError,
   NoQuorum,
@@ -27,8 +26,14 @@ import { checkDeadLetters } from "../../world-checks/dead-letters.ts"
 import { checkLogOrder } from "../../world-checks/order.ts"
 import { LIMITED_CALLER } from "./rate-limits.ts"
 import { ReferenceExecutor } from "./reference.ts"
-import { type StateMachineScenario, hasStuckCalls } from "./scenario.ts"
-import { withBuildNumberInResults, createFakeBuildDescriptor, buildActivationsIn } from "./rollout.ts"
+import { type StateMachineScenario, exceedsFaults, hasStuckCalls } from "./scenario.ts"
+import {
+  BUILD_NUMBERS,
+  buildActivationsIn,
+  buildNumberOf,
+  withBuildNumberInResults,
+  withoutBuildNumber,
+} from "./rollout.ts"
 import { canSessionLimitsEvictResults } from "../../scenario/session-limits.ts"
 import type { StateMachineRun } from "./run.ts"
 import { checkTail } from "../../checkers/tail.ts"
@@ -68,8 +73,8 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
       findStrandedReplicas(run),
     )
   }
-  // the linearizability model does not account for build changes
-  const linearizable = run.rollout === undefined ? checkRunLinearizability(world, findings) : undefined
+  const history = operationHistoryOfRun(world).map((one) => (run.rollout ? withoutBuildNumber(one) : one))
+  const linearizable = checkRunLinearizability(world, findings, history)
   findings.report("an injected fault explains every client error", findUnexplainedErrors(records, scenario))
   if (survives) {
     findings.report("a replica with corrupted state halts", findUnstoppedDivergence(run))
@@ -84,7 +89,7 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
     ...countCallsByOutcome(records),
     checked: {
       order: isWhole ? records.length : 0,
-      linearizability: linearizable === undefined ? 0 : operationHistoryOfRun(world).length,
+      linearizability: linearizable === undefined ? 0 : history.length,
       convergence: survives ? run.world.log.entries().length : 0,
       tail: survives ? run.world.callers.length : 0,
       ...(tokens !== undefined && tokens.size > 0 && { runs: tokens.size }),
@@ -168,16 +173,10 @@ function definitionsAt(
 ): ((seq: number) => ReadonlyMap<string, ActorDefinition>) | undefined {
   if (run.rollout === undefined) return undefined
   const [definitions] = run.builds.definitions
-  const builds = new Map(
-    [0, 1, 2].map((number) => [
-      createFakeBuildDescriptor(definitions, number).digest,
-      withBuildNumberInResults(definitions, number),
-    ]),
-  )
-  const first = withBuildNumberInResults(definitions, 0)
+  const builds = BUILD_NUMBERS.map((number) => withBuildNumberInResults(definitions, number))
   const activations = activationsOf(run)
   return (seq) =>
-    builds.get(activations.findLast(({ since }) => since < seq)?.build.digest as Digest) ?? first // undefined until the log records a build
+    builds[buildNumberOf(activations.findLast(({ since }) => since < seq)?.build.digest)] ?? definitions
 }
 
 /**
@@ -265,7 +264,7 @@ function checkProgress(run: StateMachineRun): ReadonlyArray<string> {
   const mayStraggle = network.straggling > 0 && liars.length >= faults
   // a client doubles its wait after each lost opening, and only another client could make up for that
   const mayWait =
-    mayStraggle || hasStuckCalls(run.world.scenario) || (network.loss > 0 && run.world.clients.length === 1)
+    mayStraggle || exceedsFaults(run.world.scenario) || (network.loss > 0 && run.world.clients.length === 1)
   const floor = cutOffMs < durationMs / 10 && !mayWait ? run.world.clients.length : 0
   return answered < floor
     ? [`only ${answered} calls completed during the fault phase; expected at least ${floor}`]

@@ -1,18 +1,15 @@
 import { type ActorDefinition, classVersionsOf } from "@lockstep/actor"
 import {
   type Build,
+  type Digest,
   digest,
   type Entry,
   type Roster,
   rosterRejectionReason,
-  SURGE_REPLICA,
+  SEMANTICS_VERSION,
 } from "@lockstep/core"
-import {
-  ActiveBuildTracker,
-  decodeCheckpointHeader,
-  STATE_MACHINE_ENTRIES,
-  type BuildActivation,
-} from "@lockstep/replication"
+import { ActiveBuildTracker, STATE_MACHINE_ENTRIES, type BuildActivation } from "@lockstep/replication"
+import type { Operation } from "../../checkers/history.ts"
 import { stopGracefully } from "../../cluster/graceful-stop.ts"
 import { isReplicaFault } from "../../scenario/membership.ts"
 import { Random } from "../../scheduler/random.ts"
@@ -25,6 +22,8 @@ import {
 } from "./scenario.ts"
 import type { SimulatedSurgeVoter } from "./surge.ts"
 import type { EventSchedule } from "../../scheduler/schedule.ts"
+
+export const BUILD_NUMBERS: ReadonlyArray<number> = [0, 1, 2]
 
 /** Interval at which the supervisor checks whether a restarted replica is ready. */
 const POLL_INTERVAL_MS = 50
@@ -78,8 +77,14 @@ export function maybeAddRollingRestart(world: StateMachineScenario, replicas: nu
     ...world,
     // a restarting replica uses up the fault budget, so drop the other replica faults
     events: world.events.filter((event) => !isReplicaFault(event) && event.kind !== MEMORY_BIT_FLIP_FAULT),
-    rollout: { fromMs: random.integer(0, durationMs / 2), restarts },
+    rollout: { fromMs: rolloutStartMs(random, durationMs / 2), restarts },
   }
+}
+
+/** Returns the start of a rollout. Many begin among the log's first entries, before any build is active. */
+export function rolloutStartMs(random: Random, msMax: number): number {
+  const anyMs = random.integer(0, msMax)
+  return random.chance(0.35) ? random.exponential(random.pick([5, 50])) : anyMs
 }
 
 /** Simulates a supervisor's rolling restart: each replica restarts only after the previous one is ready. */
@@ -90,9 +95,10 @@ export class SimulatedRollout {
   /** Whether the run is over, so that no more replicas are restarted. */
   readonly #isOver: () => boolean
   readonly #surge: SimulatedSurgeVoter | undefined
-  /** Whether calls get stuck, which keeps replicas from draining however many others are lost. */
-  readonly #hasStuckCalls: boolean
+  /** Whether an operator steps in. Within f faults, a rollout must never need one. */
+  readonly #exceedsFaults: boolean
   readonly #builds = new Map<number, number>()
+  #vouchCount = 0
   /** Number of completed restarts. */
   done = 0
 
@@ -102,9 +108,9 @@ export class SimulatedRollout {
     readonly replicas: () => ReadonlyArray<SimulatedReplica>
     readonly surge: SimulatedSurgeVoter | undefined
     readonly isOver: () => boolean
-    readonly hasStuckCalls: boolean
+    readonly exceedsFaults: boolean
   }) {
-    this.#hasStuckCalls = options.hasStuckCalls
+    this.#exceedsFaults = options.exceedsFaults
     this.#surge = options.surge
     this.#schedule = options.schedule
     this.#rolling = options.rolling
@@ -122,21 +128,7 @@ export class SimulatedRollout {
   }
 
   schedule(): void {
-    this.#schedule.after(this.#rolling.fromMs, "a rolling restart begins", () => this.#begin())
-  }
-
-  /**
-   * Starts the rolling restart. First waits until every replica has read the log entry that records the
-   * group's current build, because the code must not change before that entry exists.
-   */
-  #begin(): void {
-    const voters = this.#replicas().filter(({ replica }) => replica !== SURGE_REPLICA)
-    const isReady = ({ protocol, storedHeader }: SimulatedReplica): boolean =>
-      protocol?.status.build !== undefined &&
-      (this.#rolling.awaitsStoredBuild !== true ||
-        (storedHeader !== undefined && decodeCheckpointHeader(storedHeader).builds !== undefined))
-    if (voters.every(isReady)) return this.#next()
-    this.#schedule.after(POLL_INTERVAL_MS, "a supervisor waits", () => this.#begin())
+    this.#schedule.after(this.#rolling.fromMs, "a rolling restart begins", () => this.#next())
   }
 
   #next(): void {
@@ -149,14 +141,12 @@ export class SimulatedRollout {
   #restart(restart: PlannedRestart, onReady = (): void => this.#pause(restart)): void {
     const replica = this.#replicas()[restart.replica]
     if (replica === undefined) return
-    const before = this.buildOf(restart.replica)
     const look = (waitedMs: number): void => {
-      const { caughtUp, waits = "" } = replica.protocol?.status ?? {}
+      const { caughtUp, waits = "", build } = replica.protocol?.status ?? {}
       if (restart.isLost || caughtUp === true) return onReady()
-      if (this.#hasStuckCalls && waitedMs >= OPERATOR_AFTER_MS && waits.includes("with the old build"))
-        return this.#restart({ ...restart, build: before, how: "killed" }, () =>
-          this.#restart({ ...restart, how: "drained" }, onReady),
-        )
+      const advised = /of the replicas (.+) with the old build/.exec(waits)?.[1]?.split(", ")
+      if (this.#exceedsFaults && waitedMs >= OPERATOR_AFTER_MS && advised !== undefined)
+        return this.#vouch(advised, buildNumberOf(build?.stated), () => look(OPERATOR_AFTER_MS / 2))
       this.#schedule.after(POLL_INTERVAL_MS, "a supervisor looks", () => look(waitedMs + POLL_INTERVAL_MS))
     }
     const start = (): void => {
@@ -164,8 +154,9 @@ export class SimulatedRollout {
       this.#builds.set(restart.replica, restart.build)
       this.#schedule.after(restart.downMs, `${replica.replica} gets build ${restart.build}`, () => {
         if (!restart.isLost) replica.start()
-        look(0)
+        if (restart.isHasty !== true) look(0)
       })
+      if (restart.isHasty === true) onReady()
     }
     if (restart.how === "drained")
       return stopGracefully(replica, {
@@ -175,6 +166,17 @@ export class SimulatedRollout {
       })
     replica.crash()
     start()
+  }
+
+  /** Follows a replica's advice: runs one of the named replicas with the old build until it is ready. */
+  #vouch(advised: ReadonlyArray<string>, oldBuild: number, proceed: () => void): void {
+    const name = advised[this.#vouchCount++ % advised.length]
+    const replica = this.#replicas().findIndex((one) => one.replica === name)
+    const restart = { replica, isLost: false, downMs: 0, pauseMs: 0 }
+    const build = this.buildOf(replica)
+    this.#restart({ ...restart, build: oldBuild, how: "killed" }, () =>
+      this.#restart({ ...restart, build, how: "drained", isHasty: true }, proceed),
+    )
   }
 
   #pause(restart: PlannedRestart): void {
@@ -190,11 +192,27 @@ export function createFakeBuildDescriptor(
   definitions: ReadonlyMap<string, ActorDefinition>,
   number: number,
 ): Build {
-  const code = digest(Buffer.from(`build ${number}`))
+  const code = buildDigestOf(number)
   const classes = new Map(
     [...classVersionsOf(definitions)].map(([type, version]) => [type, { version, fields: [] }]),
   )
   return { digest: code, code, classes, parts: new Map([["code", `number ${number}`]]) }
+}
+
+function buildDigestOf(number: number): Digest {
+  return digest(Buffer.from(`build ${number}`))
+}
+
+/** Returns the number of a simulated build. Before the log names one, that is the initial build. */
+export function buildNumberOf(build: Digest | undefined): number {
+  return BUILD_NUMBERS.find((number) => buildDigestOf(number) === build) ?? 0
+}
+
+/** Returns an operation with the result that the class itself has returned. See `withBuildNumberInResults`. */
+export function withoutBuildNumber(operation: Operation): Operation {
+  const { output } = operation
+  const returned = typeof output === "object" && output !== null && "returned" in output && output.returned
+  return Array.isArray(returned) ? { ...operation, output: { returned: returned[2] } } : operation
 }
 
 /**
@@ -232,7 +250,7 @@ export function buildActivationsIn(
   entries: ReadonlyArray<Entry>,
   of: { readonly votes: number; readonly roster: Roster },
 ): ReadonlyArray<BuildActivation> {
-  const stated = new ActiveBuildTracker(of.votes, of.roster)
+  const stated = new ActiveBuildTracker({ ...of, semantics: SEMANTICS_VERSION })
   const activations: Array<BuildActivation> = []
   let [timeNs, roster] = [0n, of.roster]
   for (const entry of entries) {

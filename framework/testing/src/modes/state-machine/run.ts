@@ -1,5 +1,5 @@
 import { type ActorDefinition, usesMessaging } from "@lockstep/actor"
-import { digest, invariant, type ReplicaId, SURGE_REPLICA, CLIENT_CAPABILITY_MARKS } from "@lockstep/core"
+import { digest, invariant, type ReplicaId, CLIENT_CAPABILITY_MARKS } from "@lockstep/core"
 import {
   transferRepliesTo,
   type ReplicaOutput,
@@ -25,7 +25,7 @@ import { DiskLossBudget } from "./disk-loss-budget.ts"
 import { FastForward } from "./fast-forward.ts"
 import { withBuildNumberInResults, createFakeBuildDescriptor, SimulatedRollout } from "./rollout.ts"
 import { SimulatedRateLimits } from "./rate-limits.ts"
-import { MEMORY_BIT_FLIP_FAULT, type StateMachineScenario, hasStuckCalls } from "./scenario.ts"
+import { MEMORY_BIT_FLIP_FAULT, type StateMachineScenario, exceedsFaults } from "./scenario.ts"
 import { SimulatedSurgeVoter } from "./surge.ts"
 import { WorkloadVersions, SimulatedUpgrade } from "./upgrade.ts"
 import { maybeMisconfigureClientFaultModel } from "./misconfigured-client.ts"
@@ -90,13 +90,13 @@ export class StateMachineRun implements ModeSpecificRunHooks {
         replicas,
         surge,
         isOver: () => world.isOver,
-        hasStuckCalls: hasStuckCalls(world.scenario),
+        exceedsFaults: exceedsFaults(scenario),
       })
   }
 
-  /** A slow replica may end its process several times before it has caught up. */
+  /** A slow replica may end its process several times before it has caught up, and an operator takes time. */
   get quietMs(): number | undefined {
-    return hasStuckCalls(this.world.scenario) ? 90_000 : undefined
+    return exceedsFaults(this.world.scenario) ? 90_000 : undefined
   }
 
   generateClockRate(random: Random): number {
@@ -304,16 +304,8 @@ export class StateMachineRun implements ModeSpecificRunHooks {
     return this.#upgrade?.isUpgraded(index) === true && number < 2
   }
 
-  /**
-   * Whether this is the surge voter. It replays the start of the log with the new build, and discards the
-   * result when it reads which build was active.
-   */
-  #isSurge(index: number): boolean {
-    return this.world.replicas[index]?.replica === SURGE_REPLICA
-  }
-
   #compareCheckpoint(index: number, { seq, state }: { readonly seq: number; readonly state: string }): void {
-    if (this.world.scenario.purpose !== "survive" || this.#isSurge(index)) return
+    if (this.world.scenario.purpose !== "survive") return
     if (this.isLiar(index) || this.hasFlipped(index))
       return this.agreement.recordSuspectCheckpoint(index, seq, state)
     if (!this.#hasUpgradedEarly(index)) this.agreement.checkpoint(seq, state)
@@ -328,7 +320,6 @@ export class StateMachineRun implements ModeSpecificRunHooks {
     if (purpose === "broken-log" || status.waits !== undefined || this.#hasUpgradedEarly(index)) return
     if (this.isLiar(index) || this.hasFlipped(index)) return
     this.agreement.log(status)
-    if (this.#isSurge(index) && status.build === undefined) return
     // the state is invalid if the replica does not run the build that is in effect
     if (status.build?.executes !== false) this.agreement.state(status)
   }

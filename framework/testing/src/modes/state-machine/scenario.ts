@@ -104,6 +104,8 @@ export interface PlannedRestart {
   readonly how: "drained" | "killed"
   /** Whether the replica stays down until all faults have ended. */
   readonly isLost: boolean
+  /** Whether the next restart follows at once, while this replica may still be down. */
+  readonly isHasty?: boolean
   readonly downMs: number
   /** Pause between this replica becoming ready and the next restart. */
   readonly pauseMs: number
@@ -112,8 +114,6 @@ export interface PlannedRestart {
 /** A plan for restarting the replicas one at a time with new code. */
 export interface RollingRestart {
   readonly fromMs: number
-  /** If true, the first restart also waits until every voter has stored a checkpoint that names the first build. */
-  readonly awaitsStoredBuild?: boolean
   readonly restarts: ReadonlyArray<PlannedRestart>
   readonly surge?: SurgePlan | undefined
 }
@@ -129,6 +129,11 @@ export interface SurgePlan {
   readonly loss:
     | { readonly restart: number; readonly afterMs: number; readonly recovery: "repeat" | "remove" }
     | undefined
+}
+
+/** Whether more than f replicas may stop at once without a drain. The group may then wait for an operator. */
+export function exceedsFaults(scenario: StateMachineScenario): boolean {
+  return hasStuckCalls(scenario) || scenario.rollout?.restarts.some(({ isHasty }) => isHasty) === true
 }
 
 export function hasStuckCalls({ stuck }: StateMachineScenario): boolean {

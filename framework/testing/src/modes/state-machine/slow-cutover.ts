@@ -51,7 +51,7 @@ function generateSlowCutoverScenario(seed: number, limits: ScenarioConstraints):
     changes: [],
     upgrade: undefined,
     events: generateDelays(random),
-    rollout: { fromMs: 0, awaitsStoredBuild: true, restarts },
+    rollout: { fromMs: 0, restarts },
   }
   return withSurgeVoter(scenario, { copiedAfterMs: 0, loss: undefined })
 }

@@ -105,7 +105,7 @@ function withRollout(scenario: PartitionScenario, replicas: number): PartitionSc
     isLost: false,
     pauseMs: restart.pauseMs / 2,
   }))
-  return { ...scenario, events, rollout: { fromMs: rollout.fromMs / 2, awaitsStoredBuild: true, restarts } }
+  return { ...scenario, events, rollout: { fromMs: rollout.fromMs / 2, restarts } }
 }
 
 /** Replaces a liar, which keeps talking. A correct voter then becomes a liar, and forges the same batches. */

@@ -10,6 +10,7 @@ import { generateIncidents, generateLimits } from "../linked/generate.ts"
 import { CHANNEL_LIES, type LinkedScenario, type PartitionScenario } from "../linked/scenario.ts"
 import { BANK_PLACE, SHOP } from "../linked/workload.ts"
 import type { LyingReplica, RollingRestart } from "../scenario.ts"
+import { rolloutStartMs } from "../rollout.ts"
 import { SAGAS } from "./workload.ts"
 
 export const WORKFLOWS = "workflows"
@@ -138,6 +139,6 @@ function withRollout(scenario: PartitionScenario, random: Random): PartitionScen
     })),
     events: scenario.events.filter(({ kind }) => !OUTAGES.includes(kind)),
     checkpointEveryBatches: 15,
-    rollout: { fromMs: random.integer(500, scenario.durationMs), awaitsStoredBuild: true, restarts },
+    rollout: { fromMs: rolloutStartMs(random, scenario.durationMs), restarts },
   }
 }
