@@ -14,9 +14,13 @@ export type Fault = "value" | "state" | "error" | "flip"
 export function ledgers(
   faults: Readonly<Record<string, Fault>> = {},
 ): Pick<ProcessGroupOptions, "module" | "each"> {
+  // A replica of another build would execute nothing, so faulty replicas share the name of the correct build.
+  const build = Object.keys(faults).length === 0 ? {} : { LOCKSTEP_BUILD: "ledger" }
   return {
     module: new URL("ledger.ts", import.meta.url),
-    each: (replica) => ({ env: faults[replica] === undefined ? {} : { FAULT: faults[replica] } }),
+    each: (replica) => ({
+      env: { ...build, ...(faults[replica] !== undefined && { FAULT: faults[replica] }) },
+    }),
   }
 }
 

@@ -113,8 +113,7 @@ export class BuildCutover {
 
   /** Whether this replica releases nothing until the log names its first build. */
   get awaitsFirstBuild(): boolean {
-    const announces = this.#participates && this.#built !== undefined
-    return announces && this.#stated.beginsWithBuild && !this.isStated && !this.#isServedWithoutBuild
+    return this.#announces && this.#stated.beginsWithBuild && !this.isStated && !this.#isServedWithoutBuild
   }
 
   /**
@@ -124,9 +123,8 @@ export class BuildCutover {
    * waits for it.
    */
   isReadyAs(role: ReplicaRole): boolean {
-    if (role === "unlisted" || (!this.#participates && !this.#isFollowing)) return true
-    if (this.awaitsFirstBuild || this.#stated.isProvisional)
-      return this.#hasAnnounced || this.#built === undefined
+    if (role === "unlisted") return true
+    if (this.awaitsFirstBuild || (this.#announces && this.#stated.isProvisional)) return this.#hasAnnounced
     return !this.#isFollowing || (this.#isAnnounced && this.#stated.uncertified === undefined)
   }
 
@@ -288,7 +286,7 @@ export class BuildCutover {
   }
 
   get mayLeave(): boolean | undefined {
-    return this.#own === undefined || !this.#participates ? undefined : this.#stated.mayLeave(this.#replica)
+    return this.#announces ? this.#stated.mayLeave(this.#replica) : undefined
   }
 
   /** `timeNs` is the log time of the last entry read, or undefined during the replay. */
@@ -376,6 +374,10 @@ export class BuildCutover {
     return statement === undefined || this.#built === undefined
       ? []
       : describeBuildDifferences(statement.build, this.#built)
+  }
+
+  get #announces(): boolean {
+    return this.#participates && this.#built !== undefined
   }
 
   get #isAnnounced(): boolean {
