@@ -70,7 +70,8 @@ export interface ActorMethod {
   readonly workflow?: WorkflowMethod | undefined
 }
 
-interface WorkflowMethod {
+/** The parts of a method that `@Workflow()` adds. */
+export interface WorkflowMethod {
   readonly version: number
   readonly onFailure: "fail" | "suspend"
   /** The generator method. */

@@ -1,4 +1,4 @@
-import { CLOSING, isName, OPENING, tokensOfSource } from "./source-tokens.ts"
+import { CLOSING, isName, LITERAL, OPENING, tokensOfSource } from "./source-tokens.ts"
 
 // A replay evaluates no conditions, so it would lose a condition's change of a workflow's variable. JavaScript hides
 // those variables, so such a change can be found only in the condition's source. Replicas store the findings in
@@ -14,17 +14,54 @@ export interface ConditionSource {
   readonly mayChangeVariable: boolean
 }
 
-export function conditionSourceOf(condition: () => unknown): ConditionSource {
+/** Reads a condition together with the functions that it uses, as far as its workflow's method declares them. */
+export function conditionSourceOf(condition: () => unknown, workflow: () => unknown): ConditionSource {
   const source = Function.prototype.toString.call(condition)
-  const read = known.get(source) ?? readCondition(tokensOfSource(source))
-  known.set(source, read)
+  const bySource = known.get(workflow) ?? new Map<string, ConditionSource>()
+  let read = bySource.get(source)
+  if (read === undefined) {
+    const around = Function.prototype.toString.call(workflow)
+    read = readCondition(
+      withHelpers(tokensOfSource(source), around.includes(source) ? tokensOfSource(around) : []),
+    )
+    known.set(workflow, bySource.set(source, read))
+  }
   return read
 }
 
-/** By source. The code's size limits this cache. */
-const known = new Map<string, ConditionSource>()
+/** By workflow and source. The code's size limits this cache. */
+const known = new WeakMap<object, Map<string, ConditionSource>>()
 
 type Tokens = ReadonlyArray<string>
+
+function withHelpers(condition: Tokens, workflow: Tokens): Tokens {
+  const tokens = [...condition]
+  const seen = new Set([...declarationsIn(condition)].map((at) => condition[at]))
+  for (const [at, name] of tokens.entries()) {
+    if (!isVariable(tokens, at) || seen.has(name)) continue
+    seen.add(name)
+    const helper = functionNamed(name, workflow)
+    if (helper.length > 0) tokens.push(";", ...helper)
+  }
+  return tokens
+}
+
+/** Returns the function that the source declares under this name. Returns none if the name has a second meaning. */
+function functionNamed(name: string, tokens: Tokens): Tokens {
+  const [at, other] = [...declarationsIn(tokens)].filter((place) => tokens[place] === name)
+  if (at === undefined || other !== undefined) return []
+  if (tokens[at - 1] === "function")
+    return tokens.slice(at - 1, partnerOf(tokens, partnerOf(tokens, at + 1) + 1) + 1)
+  const arrow = (tokens[at + 2] === "(" ? partnerOf(tokens, at + 2) : at + 2) + 1
+  if (tokens[at + 1] !== "=" || tokens[arrow] !== "=>") return []
+  let end = arrow + 1
+  // A statement needs no semicolon, so a name directly after an operand begins the next one.
+  const beginsStatement = (): boolean =>
+    isName(tokens[end]) && (endsOperand(tokens, end - 1) || OPERAND_ENDS.has(tokens[end - 1]))
+  while (end < tokens.length && !EXPRESSION_ENDS.has(tokens[end]) && !beginsStatement())
+    end = (OPENING.has(tokens[end]) ? partnerOf(tokens, end) : end) + 1
+  return tokens.slice(at + 2, end)
+}
 
 function readCondition(tokens: Tokens): ConditionSource {
   const declared = declarationsIn(tokens)
@@ -60,19 +97,40 @@ function targetsAt(tokens: Tokens, at: number): ReadonlyArray<Target> {
     if (after !== "(") return []
     if (token === "assign" && tokens[at - 2] === "Object") return [startingAt(tokens, at + 2)]
     const receiver = { root: rootOf(tokens, at - 2), isProperty: true }
-    // Immutable values have methods of these names too, but nobody discards their results.
-    const isDiscarded =
-      STATEMENT_STARTS.has(tokens[receiver.root - 1]) &&
-      [";", "}"].includes(tokens[partnerOf(tokens, at + 1) + 1] ?? "")
-    return ARRAY_MUTATORS.has(token) || (COLLECTION_MUTATORS.has(token) && isDiscarded) ? [receiver] : []
+    const isWrite =
+      MUTATORS.has(token) || ((token === "add" || token === "set") && isUnread(tokens, receiver.root, at))
+    return isWrite ? [receiver] : []
   }
   if (token === "delete") return [startingAt(tokens, at + 1)]
-  if (token === "++" || token === "--")
-    return [isVariable(tokens, at + 1) || after === "this" ? startingAt(tokens, at + 1) : endingAt(at - 1)]
+  if (token === "++" || token === "--") {
+    const isPrefix = isVariable(tokens, at + 1) || after === "this"
+    if (!isPrefix) return [endingAt(at - 1)]
+    // Between two names, only a line break would tell to which of them the operator belongs.
+    return [
+      before !== ")" && endsOperand(tokens, at - 1)
+        ? { root: -1, isProperty: true }
+        : startingAt(tokens, at + 1),
+    ]
+  }
   if (!ASSIGNMENT.test(token)) return []
   const open = CLOSING.has(before) ? partnerOf(tokens, at - 1) : undefined
   const isPattern = open !== undefined && (before === "}" || !endsOperand(tokens, open - 1))
   return isPattern ? bindingsIn(tokens, open).map((root) => startingAt(tokens, root)) : [endingAt(at - 1)]
+}
+
+/** Whether a method's result is dropped, or used only as a collection. An immutable value's `add` is called for it. */
+function isUnread(tokens: Tokens, root: number, method: number): boolean {
+  const [before, end] = [tokens[root - 1], partnerOf(tokens, method + 1)]
+  if (tokens[end + 1] === ".") return tokens[end + 2] === "size"
+  const parameters = tokens[root - 2] === ")" ? partnerOf(tokens, root - 2) : root - 2
+  const isDropped =
+    STATEMENT_STARTS.has(before) ||
+    (before === "(" && !endsOperand(tokens, root - 2)) ||
+    (before === "=>" && (parameters === 0 || tokens[parameters - 2] === "forEach"))
+  return (
+    isDropped &&
+    (end === tokens.length - 1 || tokens[end + 1] === "&&" || EXPRESSION_ENDS.has(tokens[end + 1]))
+  )
 }
 
 function startingAt(tokens: Tokens, root: number): Target {
@@ -89,11 +147,12 @@ function rootOf(tokens: Tokens, end: number): number {
     else return endsOperand(tokens, at) && isName(tokens[at]) ? at : -1
 }
 
-/** Whether the parenthesis at this position calls code that may write. */
+/** Whether the token at this position calls code that may write. */
 function isUnknownCall(tokens: Tokens, at: number, isOuter: (at: number) => boolean): boolean {
   const callee = tokens[at - 1]
   if (tokens[at] === "...") return tokens[at + 1] !== "this" // spreading may advance an iterator
-  if (tokens[at] === "of" || tokens[at] === "native") return isOuter(at + 1)
+  if (tokens[at] === "of") return isOuter(at + 1) // so may a loop
+  if (tokens[at] === "native" && tokens[at + 1] === "code") return true // a bound function hides its source
   if (tokens[at] !== "(" || !(endsOperand(tokens, at - 1) || callee === "?.")) return false
   if (!isProperty(tokens, at - 1)) return !GLOBALS.has(callee)
   if (tokens[at - 3] === "Math") return false
@@ -169,10 +228,11 @@ const KEYWORDS = setOf(
   "break case catch const continue default delete do else false finally for function if in instanceof let new null of return switch this throw true try typeof undefined var void while",
 )
 const GLOBALS = setOf("Array BigInt Boolean Date Infinity JSON Map Math NaN Number Object Set String")
-const STATEMENT_STARTS = setOf("{ } ; ) else")
+const STATEMENT_STARTS = setOf("{ } ; ) else && ||")
+const EXPRESSION_ENDS = setOf("; , ) ] }")
+const OPERAND_ENDS = setOf(`${LITERAL} } ++ -- true false null undefined`)
 const BINDING_STARTS = setOf("( [ { , : ...")
-const ARRAY_MUTATORS = setOf("push pop shift unshift splice")
-const COLLECTION_MUTATORS = setOf("add set delete clear")
+const MUTATORS = setOf("push pop shift unshift splice delete clear")
 const READERS = setOf(
   "at endsWith entries get getTime has hasOwn includes indexOf isArray join keys now slice startsWith toLowerCase toUpperCase trim values",
 )

@@ -14,8 +14,11 @@ import { withIdempotencyKey } from "../idempotency.ts"
 import { MESSAGE_BYTES_MAX } from "../messaging.ts"
 import { ignoreRejection } from "../promise.ts"
 import { plainDataOf } from "../rehydrate.ts"
+import { combinationsOf, type FilledDefaults, withoutDefaults } from "./filled-defaults.ts"
 
 // Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
+
+type Arguments = ReadonlyArray<unknown>
 
 /** The arguments of a step that calls a method. */
 export interface StepArguments {
@@ -31,7 +34,7 @@ export interface StepArguments {
 /** Throws InvalidArgument if the step cannot begin. */
 export function stepArgumentsOf(
   member: ActorMethod,
-  given: ReadonlyArray<unknown>,
+  given: Arguments,
   key: string | undefined,
   rules: WorkflowRules,
 ): StepArguments {
@@ -59,24 +62,34 @@ export function digestOf({ args, passed, idempotencyKey }: StepArguments, rules:
 }
 
 /**
- * Returns the digests that a history under rules 3 may have for these arguments. It covers the output of the schemas
- * of that time, which may have lacked a parameter or a default. Each candidate derives from what the workflow passes
- * now, so other arguments match none.
+ * Returns the digests that earlier schemas may have given these arguments. They may have lacked the defaults that the
+ * run's own arguments have gained. Under rules 3, a digest also covers the output of the callee's schemas, which may
+ * have lacked a parameter or a default. Each digest derives from what the workflow passes now, so other arguments
+ * match none.
  */
-export function earlierDigestsOf(call: StepArguments, member: ActorMethod): ReadonlyArray<string> {
+export function earlierDigestsOf(
+  call: StepArguments & { readonly member: ActorMethod },
+  filled: FilledDefaults,
+  rules: WorkflowRules,
+): ReadonlyArray<string> {
   const [passed, sent] = [argumentsIn(call.passed), argumentsIn(call.args)]
-  const count = member.args?.length ?? sent.length
-  const instanceIndexes = sent.slice(count)
-  const digests: Array<string> = []
-  for (let length = passed.length; length <= count; length++) {
-    const padded = Array.from({ length }, (_, i) => passed[i])
-    for (const args of [padded, sent.slice(0, length)])
-      digests.push(digestOfCall([...args, ...instanceIndexes], call.idempotencyKey))
-  }
-  return digests
+  const forms = rules.recordsPassedArguments ? [passed] : earlierOutputsOf(passed, sent, call.member)
+  return combinationsOf(filled).flatMap((defaults) =>
+    forms.map((args) => digestOfCall(withoutDefaults(args, defaults), call.idempotencyKey)),
+  )
 }
 
-function encodePassed(given: ReadonlyArray<unknown>): Uint8Array | undefined {
+function earlierOutputsOf(passed: Arguments, sent: Arguments, member: ActorMethod): ReadonlyArray<Arguments> {
+  const count = member.args?.length ?? sent.length
+  const instanceIndexes = sent.slice(count)
+  const outputs: Array<Arguments> = []
+  for (let length = passed.length; length <= count; length++)
+    for (const args of [Array.from({ length }, (_, i) => passed[i]), sent.slice(0, length)])
+      outputs.push([...args, ...instanceIndexes])
+  return outputs
+}
+
+function encodePassed(given: Arguments): Uint8Array | undefined {
   const args = given.slice(0, given.findLastIndex((value) => value !== undefined) + 1)
   return unlessUnsupported(() => encode(args)) ?? unlessUnsupported(() => encode(args.map(plainDataOf)))
 }
@@ -90,7 +103,7 @@ function unlessUnsupported(run: () => Uint8Array): Uint8Array | undefined {
   }
 }
 
-function encodeCall(member: ActorMethod, given: ReadonlyArray<unknown>, key: string | undefined): Buffer {
+function encodeCall(member: ActorMethod, given: Arguments, key: string | undefined): Buffer {
   const encoded = encodeArguments(member, given)
   if (encoded instanceof Promise) {
     ignoreRejection(encoded)
@@ -104,13 +117,13 @@ function encodeCall(member: ActorMethod, given: ReadonlyArray<unknown>, key: str
   )
 }
 
-function argumentsIn(bytes: Uint8Array): ReadonlyArray<unknown> {
+function argumentsIn(bytes: Uint8Array): Arguments {
   const call = decode(bytes) as Array<unknown> | { readonly args: Array<unknown> } // this file has encoded it
   return Array.isArray(call) ? call : call.args
 }
 
 /** The key is encoded as in a call, unless that makes the arguments too deep. Such a call has been refused. */
-function digestOfCall(args: ReadonlyArray<unknown>, key: string | undefined): string {
+function digestOfCall(args: unknown, key: string | undefined): string {
   const keyed = key === undefined ? undefined : unlessUnsupported(() => encode({ args, key }))
   return shortDigestOf(keyed ?? encode(args))
 }

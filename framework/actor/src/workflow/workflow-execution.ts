@@ -1,5 +1,5 @@
 import { ActorError, decode } from "@lockstep/core"
-import type { ActorDefinition, ActorMethod } from "../actor-class.ts"
+import type { ActorDefinition, ActorMethod, WorkflowMethod } from "../actor-class.ts"
 import { Admission } from "../admission.ts"
 import { decodeResult } from "../arguments.ts"
 import { type ActorLogger, type ActorLogLine, createLogger } from "../logger.ts"
@@ -9,6 +9,7 @@ import { callMethod } from "../rehydrate.ts"
 import { encodedStateOf } from "../row.ts"
 import { createActorView, restoreIfChanged } from "./actor-view.ts"
 import { conditionSourceOf } from "./condition-source.ts"
+import { type FilledDefaults, filledDefaultsOf } from "./filled-defaults.ts"
 import { StackProbe } from "./finally-block.ts"
 import { earlierDigestsOf } from "./step-arguments.ts"
 import { type ContextHost, isGenerator, type RunIdentity, StepFactory } from "./step-factory.ts"
@@ -87,7 +88,9 @@ export class WorkflowExecution implements ContextHost {
   readonly rules: WorkflowRules
   /** Set if the run's arguments do not fit the workflow's present schemas. The execution must then not start. */
   readonly argumentsProblem: string | undefined
-  readonly #entryRules: WorkflowRules
+  /** Undefined if the rules of the entry leave the arguments as they were stored. */
+  readonly #filledDefaults: FilledDefaults | undefined
+  readonly #workflow: WorkflowMethod
   readonly #target: string
   readonly #id: string
   readonly #site: UserCodeSite
@@ -119,10 +122,10 @@ export class WorkflowExecution implements ContextHost {
     run: RunIdentity & { readonly args: Uint8Array; readonly rules: WorkflowRules },
     entryRules = CURRENT_WORKFLOW_RULES,
   ) {
+    this.#workflow = member.workflow as WorkflowMethod // only workflows are executed
     this.#target = member.target
     this.#id = run.id
     this.rules = run.rules
-    this.#entryRules = entryRules
     this.#site = {
       kind: "workflow",
       isDeterministic: true,
@@ -138,9 +141,11 @@ export class WorkflowExecution implements ContextHost {
       (problem) => this.#refuse(problem),
     )
     const args = decode(run.args) as Array<unknown> // the start encoded an array
-    if (entryRules.adaptsArguments)
+    if (entryRules.adaptsArguments) {
       this.argumentsProblem = ADMISSION.validate({ definition, member, rules: CURRENT_RULES }, args)?.detail
-    this.#root = new Branch(this, bodyOf(member, self, [...args, new StepFactory(this, run)]))
+      this.#filledDefaults = filledDefaultsOf(decode(run.args), args)
+    }
+    this.#root = new Branch(this, bodyOf(member, this.#workflow, self, [...args, new StepFactory(this, run)]))
   }
 
   get isCompensating(): boolean {
@@ -165,8 +170,8 @@ export class WorkflowExecution implements ContextHost {
   hasDigest(step: RecordedStep, recorded: string): boolean {
     const { spec } = step
     if (step.digest === recorded) return true
-    const mayBeEarlier = this.#entryRules.adaptsArguments && !this.rules.recordsPassedArguments
-    return mayBeEarlier && "member" in spec && earlierDigestsOf(spec, spec.member).includes(recorded)
+    if (!("member" in spec) || this.#filledDefaults === undefined) return false
+    return earlierDigestsOf(spec, this.#filledDefaults, this.rules).includes(recorded)
   }
 
   start(nowMs: number): ReadonlyArray<ExecutionOutput> {
@@ -204,7 +209,7 @@ export class WorkflowExecution implements ContextHost {
   check({ spec, number }: RecordedStep, actor: object, nowMs: number): Uint8Array | undefined {
     if (spec.kind !== "until") return undefined
     const before = this.nowMs
-    const source = conditionSourceOf(spec.condition)
+    const source = conditionSourceOf(spec.condition, this.#workflow.body)
     const isStrict = this.rules.refusesWritingConditions
     if (isStrict && source.changedVariable !== undefined)
       return this.#refusalOfChange(`\`${source.changedVariable}\``)
@@ -510,8 +515,12 @@ const CANCELLED = encodeSettled({ error: stepError("Cancelled", "the run was can
 const BUG_CODES: ReadonlySet<unknown> = new Set(["InvalidWorkflow", "InvalidArgument", "HistoryLimit"])
 
 /** Calls the method only when the generator first runs, so that schemas and default values run under the guard. */
-function* bodyOf(member: ActorMethod, self: object, args: Array<unknown>): Steps<unknown> {
-  const { body, returns } = member.workflow as NonNullable<ActorMethod["workflow"]> // only workflows are executed
+function* bodyOf(
+  member: ActorMethod,
+  { body, returns }: WorkflowMethod,
+  self: object,
+  args: Array<unknown>,
+): Steps<unknown> {
   const generator = callMethod({ ...member, workflow: undefined, implementation: body }, self, args)
   if (!isGenerator(generator)) throw new TypeError(`${member.target} returned no generator`)
   const result = yield* generator

@@ -28,17 +28,19 @@ interface Code {
   readonly go?: ReadonlyArray<z.ZodType>
   readonly charge?: ReadonlyArray<z.ZodType>
   readonly cents?: number
+  /** Whether the workflow passes its first argument to the call. */
+  readonly forwards?: boolean
 }
 
 /** Returns a build of `Flow` whose methods have these schemas, and show the arguments that they receive. */
-function buildOf({ go = [Price], charge = [Price], cents = 900 }: Code) {
+function buildOf({ go = [Price], charge = [Price], cents = 900, forwards = false }: Code) {
   @Replicated({ name: "Flow", version: 1, mode, group: "near", messaging: true })
   class Built {
     charges: Array<string> = [];
 
     *go(...args: Array<unknown>) {
       const context = args.pop() as WorkflowContext
-      yield* context.actor(Built, "a", { idempotencyKey: "k" }).charge({ cents })
+      yield* context.actor(Built, "a", { idempotencyKey: "k" }).charge(forwards ? args[0] : { cents })
       yield* context.sleep(5000)
       return show(args)
     }
@@ -118,6 +120,12 @@ describe.each([3, 4])("an open run that began under rules %d", (rules) => {
       expect.stringContaining("passes other arguments"),
     ],
   ])("%s", (_, after, expected) => expect(across({}, after, rules)).toEqual(expected))
+
+  it("survives new defaults in an argument that it has passed on", () => {
+    const Wrapped = Tipped.extend({ note: Note })
+    const after = { go: [Wrapped], charge: [Wrapped], forwards: true }
+    expect(across({ forwards: true }, after, rules)).toBe('{"cents":1,"note":"none","tip":0}')
+  })
 
   it("survives a callee's further parameter after one with a default", () => {
     expect(across({ charge: [Price, Note] }, { charge: [Price, Note, Note] }, rules)).toBe('{"cents":1}')
