@@ -202,7 +202,7 @@ export interface WorkflowOptions<
  * class Trial {
  *   isPaid = false
  *
- *   @Workflow()
+ *   @Workflow({ onFailure: "suspend" })
  *   *follow(context: WorkflowContext): Steps<string> {
  *     yield* context.sleep("14 days")
  *     yield* context.run("remind", ({ id }) => console.log("mail", id))

@@ -41,8 +41,11 @@ export class Order {
   owner = ""
   cents = 0;
 
-  /** The whole purchase. If a step fails, or the run is cancelled, the `undo` steps run in reverse order. */
-  @Workflow({ args: [Key, Items, Seconds], returns: Receipt })
+  /**
+   * The whole purchase. If a step is refused, or the run is cancelled, the `undo` steps run in reverse order. A bug,
+   * or a provider that stays down, suspends the run until it is resumed.
+   */
+  @Workflow({ args: [Key, Items, Seconds], returns: Receipt, onFailure: "suspend" })
   *checkout(owner: string, items: Items, holdSeconds: number, context: WorkflowContext): Steps<Receipt> {
     const order = context.actor(Order, context.key)
     const wallet = context.actor(Wallet, owner)

@@ -39,8 +39,8 @@ export interface WorkflowContext {
   sleep(time: Duration | Date): Step<void>
   /**
    * Waits until the condition returns a truthy value, and has that value. The condition runs at once, and after each
-   * command of this actor. It may read `this`, and must change nothing. After `timeout`, the step fails with the
-   * code `TimedOut`.
+   * command of this actor. It may read `this`. A change of a field or a variable fails the run. After `timeout`, the
+   * step fails with the code `TimedOut`.
    */
   until<Value>(condition: () => Value, timeout?: Duration): Step<Exclude<Value, Falsy>>
   /**
@@ -57,7 +57,10 @@ export interface WorkflowContext {
    * they have ended, and throws the first error.
    */
   all<const Parts extends ReadonlyArray<Step<unknown>>>(parts: Parts): Step<ResultsOf<Parts>>
-  /** Like `all`, but has the result or error of the part that ends first. Cancels the others, and waits for them. */
+  /**
+   * Like `all`, but has the result or error of the part that ends first. Cancels the others, and waits for them. If
+   * the first was a sleep or a timeout, and another part still succeeds, has the result of that part.
+   */
   race<const Parts extends ReadonlyArray<Step<unknown>>>(parts: Parts): Step<ResultsOf<Parts>[number]>
   /**
    * Registers a compensation, which is a step or a generator that has not begun. If the run fails or is cancelled,
