@@ -54,7 +54,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     name: "checkpoint-runs-late",
     bug: "a checkpoint captures an actor's current state instead of its state at the checkpoint's position",
     file: CHANGES,
-    find: 'if (resident.change === "owed") this.#saved.push(this.#rowOf(touched.definition, resident))',
+    find: 'if (resident.change === "owed") this.#saved.push(this.#rowOf(touched, resident))',
     replace: 'if (resident.change === "owed") {}',
     seed: 2,
     seedsMax: 500,

@@ -30,7 +30,7 @@ import type { StoredRowIds } from "./key-index.ts"
 import { answerKeysCall, type BucketKeys, KEYS_METHOD } from "./key-listing.ts"
 import type { Action, ReceivedMessage } from "./messaging.ts"
 import { findMethod } from "./method-lookup.ts"
-import { WrongBuild } from "./migration.ts"
+import { OUTBOX_CLASS } from "./outbox-class.ts"
 import { writeOutcomeForReturnValue } from "./outcome.ts"
 import { ResidentActor } from "./resident-actor.ts"
 import { EvictionQueue, type MemoryLevel } from "./eviction-queue.ts"
@@ -170,16 +170,22 @@ export class ActorTable {
 
   /**
    * Adds an actor from a checkpoint, to be decoded on first use. Throws WrongBuild if this build cannot read
-   * it.
+   * it. The row of a class that this build lacks stays as it is, for a later build that has the class.
    */
   restore({ type, key, bytes }: ActorRow): void {
-    const [definition, residents] = [this.#definitions.get(type), this.#residents.get(type)]
-    if (definition === undefined || residents === undefined)
-      throw new WrongBuild(type, "whose class is not in this build", "start a build that includes the class")
-    checkRowVersion(definition, bytes)
+    const definition = this.#definitions.get(type)
+    const residents = this.#residents.get(type) ?? this.#addRemovedClass(type)
+    if (definition !== undefined) checkRowVersion(definition, bytes)
     if (this.#passivation === undefined) add(residents, key, new EncodedActor(bytes))
     if (isTombstone(bytes)) this.#directory.deleted(type, key, bytes)
-    else this.#size++
+    else if (type !== OUTBOX_CLASS.type) this.#size++
+  }
+
+  #addRemovedClass(type: string): Map<string, ResidentActor> {
+    const residents = new Map<string, ResidentActor>()
+    this.#residents.set(type, residents)
+    this.#changes?.addRemovedClass(type)
+    return residents
   }
 
   /** Removes the tombstones that have expired by log time `nowMs`. Call this before a checkpoint begins. */

@@ -13,7 +13,9 @@ import {
 
 /** The actors of one type that commands have run on and that need to be checkpointed. */
 export interface ActorsAwaitingCheckpoint {
-  readonly definition: ActorDefinition
+  readonly type: string
+  /** Undefined for a class that the build lacks. Its rows change only when a tombstone expires. */
+  readonly definition: ActorDefinition | undefined
   /** The actors that commands have run on since the latest checkpoint started (see `ChangeTracker.mark`). */
   since: Array<ResidentActor>
   /**
@@ -29,7 +31,7 @@ export interface ActorsAwaitingCheckpoint {
  * needs is encoded before the next command runs on it.
  */
 export class ChangeTracker {
-  readonly #types: ReadonlyMap<string, ActorsAwaitingCheckpoint>
+  readonly #types: Map<string, ActorsAwaitingCheckpoint>
   readonly #onTaken: (resident: ResidentActor, bytes: number, seq: number) => void
   readonly #onUnsupported: (type: string, resident: ResidentActor, seq: number, problem: Unsupported) => void
   /**
@@ -50,7 +52,10 @@ export class ChangeTracker {
   ) {
     this.#onMarked = onMarked
     this.#types = new Map(
-      [...definitions].map((definition) => [definition.type, { definition, since: [], owed: [] }]),
+      [...definitions].map((definition) => [
+        definition.type,
+        { type: definition.type, definition, since: [], owed: [] },
+      ]),
     )
     this.#onTaken = onTaken
     this.#onUnsupported = onUnsupported
@@ -59,6 +64,10 @@ export class ChangeTracker {
   /** The number of actors that have been created, or read from disk, since the last checkpoint began. */
   get loaded(): number {
     return this.#loaded
+  }
+
+  addRemovedClass(type: string): void {
+    this.#types.set(type, { type, definition: undefined, since: [], owed: [] })
   }
 
   of(type: string): ActorsAwaitingCheckpoint | undefined {
@@ -71,7 +80,7 @@ export class ChangeTracker {
    * checkpoint. After each `mark()`, call this method before the first command runs on the actor.
    */
   touch(touched: ActorsAwaitingCheckpoint, resident: ResidentActor): void {
-    if (resident.change === "owed") this.#saved.push(this.#rowOf(touched.definition, resident))
+    if (resident.change === "owed") this.#saved.push(this.#rowOf(touched, resident))
     else if (resident.checkpointBytes === 0) this.#loaded++
     resident.change = "touched"
     touched.since.push(resident)
@@ -85,7 +94,7 @@ export class ChangeTracker {
    */
   deactivateTouched(): void {
     for (const { definition, since } of this.#types.values())
-      for (const resident of since) resident.serialize(definition)
+      if (definition !== undefined) for (const resident of since) resident.serialize(definition)
   }
 
   /**
@@ -129,28 +138,33 @@ export class ChangeTracker {
    */
   take(countMax = Number.POSITIVE_INFINITY): ReadonlyArray<ActorRow> {
     const rows = this.#saved.splice(0, countMax)
-    for (const { definition, owed } of this.#types.values())
+    for (const touched of this.#types.values())
       while (rows.length < countMax) {
-        const resident = owed.pop()
+        const resident = touched.owed.pop()
         if (resident === undefined) break
         if (resident.change !== "owed") continue
-        const row = this.#rowOf(definition, resident)
+        const row = this.#rowOf(touched, resident)
         rows.push(row)
         if (isDeletedRow(row.bytes)) resident.home.delete(resident.key)
       }
     return rows
   }
 
-  #rowOf(definition: ActorDefinition, resident: ResidentActor): ActorRow {
+  #rowOf({ type, definition }: ActorsAwaitingCheckpoint, resident: ResidentActor): ActorRow {
     const { key, actor } = resident
     resident.change = "none"
     resident.undo = undefined
     resident.lastCall = JournalMark.None
-    const row = actor instanceof EncodedActor ? actor.bytes : encodeActorRow(definition.version, resident)
-    const bytes = row instanceof Unsupported ? this.#repair(definition, resident, row) : row
+    const bytes = actor instanceof EncodedActor ? actor.bytes : this.#encode(definition, resident)
     resident.checkpointSeq = this.#markedSeq
     this.#onTaken(resident, bytes.length, this.#markedSeq)
-    return { type: definition.type, key, bytes }
+    return { type, key, bytes }
+  }
+
+  #encode(definition: ActorDefinition | undefined, resident: ResidentActor): Uint8Array {
+    invariant(definition !== undefined, "the rows of a removed class are never decoded")
+    const row = encodeActorRow(definition.version, resident)
+    return row instanceof Unsupported ? this.#repair(definition, resident, row) : row
   }
 
   #repair(definition: ActorDefinition, resident: ResidentActor, problem: Unsupported): Uint8Array {

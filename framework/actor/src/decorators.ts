@@ -46,8 +46,8 @@ export interface ReplicatedOptions<ClassMode extends Mode = Mode> {
   readonly idempotencyKeys?: "per-caller" | "shared"
   /**
    * Lets the class send and receive messages, set timers and emit events. Needs `stateMachine`, or a
-   * `primaryBackup` that never acknowledges a write that a failover could lose. Once a group has run a class
-   * with messaging, every later build of that group needs such a class. Default: false.
+   * `primaryBackup` that never acknowledges a write that a failover could lose. A group's last class with
+   * messaging can be removed, but cannot turn the option off. Default: false.
    */
   readonly messaging?: boolean
   /**

@@ -75,7 +75,7 @@ export {
   usesWorkflows,
 } from "./messaging.ts"
 export { findMethod } from "./method-lookup.ts"
-export { type Migration, type Migrations, WrongBuild } from "./migration.ts"
+export { checkStoredVersionReadable, type Migration, type Migrations, WrongBuild } from "./migration.ts"
 export {
   type ActorLogger,
   type ActorLogLine,
@@ -94,6 +94,7 @@ export { mainGlobal } from "./realm.ts"
 export { callMethod } from "./rehydrate.ts"
 export { ACTOR_ROW_PREFIX, actorRowId, actorRowIdPrefix, parseActorRowId } from "./row-id.ts"
 export {
+  checkRowVersion,
   actorFromState,
   type ActorRow,
   type ActorRowSource,

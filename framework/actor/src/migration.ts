@@ -1,6 +1,5 @@
 import { type CanonicalValue, decodeState, encodeState, Unsupported } from "@lockstep/core"
 import { determinismGuard } from "./guard.ts"
-import { OUTBOX_CLASS } from "./outbox-class.ts"
 import { constructActor, runUserCode, UserCodeFailure, type UserCodeSite } from "./user-code.ts"
 
 // Replicas vote on the `MigrationFailed` reasons in this file. Change these texts only with
@@ -33,7 +32,7 @@ interface VersionedActorClass {
  * This build (the running version of the actor code) cannot read the stored actors. The cause is one of the
  * following:
  *
- * - The build does not contain the actors' class.
+ * - The build lacks a class that still has actors, messages or runs.
  * - The class's fields changed, but the class's version was not raised.
  * - The stored version is newer than the class's version.
  * - The stored version is older than the class's oldest migration.
@@ -48,12 +47,13 @@ export class WrongBuild extends Error {
   /** The actor type that cannot be read. */
   readonly type: string
 
-  constructor(type: string, problem: string, remedy: string) {
-    super(
-      type === OUTBOX_CLASS.type
-        ? `the checkpoint has messages, timers and events (the built-in class ${type}), which this build cannot read. Nothing was executed, and the checkpoint is unchanged; messaging cannot be turned off, so keep \`messaging: true\` on one class of the group.`
-        : `the checkpoint has an actor of type ${type} ${problem}. Nothing was executed, and the checkpoint is unchanged; ${remedy}.`,
-    )
+  /** A `problem` that is a text describes a stored actor. Any other is a whole sentence. */
+  constructor(type: string, problem: string | { readonly sentence: string }, remedy: string) {
+    const sentence =
+      typeof problem === "string"
+        ? `the checkpoint has an actor of type ${type} ${problem}`
+        : problem.sentence
+    super(`${sentence}. Nothing was executed, and the checkpoint is unchanged; ${remedy}.`)
     this.type = type
   }
 }

@@ -244,13 +244,14 @@ describe("a build rejects a checkpoint", () => {
       `bank/Account at version 1, but the oldest version that this build can read is ${oldest}. Nothing was executed, and the checkpoint is unchanged; start a build in which the class has a migration from version 1.`,
     )
   })
+})
 
-  it("with an actor type that it does not host", () => {
-    const stage = new Stage("guarded", account())
-    expect(() => restore(stage.actors, depositedV1(5, 7))).toThrow(
-      "the checkpoint has an actor of type bank/Account whose class is not in this build. Nothing was executed",
-    )
-  })
+it("keeps the rows of a class that the build does not host", () => {
+  const { actors } = new Stage("guarded", account())
+  const rows = depositedV1(5, 7)
+  restore(actors, rows)
+  expect(actors.find("bank/Account", "deposit")).toBe("UnknownActor")
+  expect(rows.map(({ type, key }) => actors.read(type, key))).toEqual(rows.map(({ bytes }) => bytes))
 })
 
 describe("an actor frozen because of non-serializable state", () => {

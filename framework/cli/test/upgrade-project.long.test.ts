@@ -13,8 +13,24 @@ const MODES = {
 }
 const GROUPS = Object.keys(MODES)
 
-/** Returns the source of `actors.js`, with one counter class in each group. */
-function source({ amount = "amount", version = "version: 1", modes = MODES } = {}): string {
+/** Returns the source of `actors.js`, with one counter class in each group, and a coupon class in some. */
+function source({
+  amount = "amount",
+  version = "version: 1",
+  modes = MODES,
+  hasCoupons = false,
+} = {}): string {
+  const coupons = (hasCoupons ? Object.entries(MODES) : []).map(
+    ([group, mode]) => `
+class ${group}Coupon {
+  uses = 0
+  use() { this.uses++ }
+  close(context) { context.delete() }
+}
+for (const name of ["use", "close"]) Command()(${group}Coupon.prototype, name, Object.getOwnPropertyDescriptor(${group}Coupon.prototype, name))
+Replicated({ name: "${group}Coupon", group: "${group}", version: 1, mode: ${mode} })(${group}Coupon)
+actors.push(${group}Coupon)`,
+  )
   const classes = Object.entries(modes).map(
     ([group, mode]) => `
 class ${group} {
@@ -27,6 +43,7 @@ Replicated({ name: "${group}", group: "${group}", ${group === "bank" ? version :
   return `import { Command, lastWriteWins, leaderless, multiMaster, primaryBackup, Replicated, stateMachine } from "lockstep"
 ${classes.join("\n")}
 export const actors = [${Object.keys(modes).join(", ")}]
+${coupons.join("\n")}
 `
 }
 
@@ -38,6 +55,7 @@ describe("a project with a group of each mode, under load", { timeout: 480_000 }
   const voters = async () => (await deployed.survey()).rosters.map((roster) => roster.voters.join())
   const releases = async () => new Set((await deployed.survey()).replicas.map(({ release }) => release))
   let first: string | undefined
+  let login: ReturnType<typeof connectionOptionsOf>
 
   /** Waits until every group has answered more calls than can have been in flight. */
   async function expectCallsToSucceed(): Promise<void> {
@@ -57,7 +75,7 @@ describe("a project with a group of each mode, under load", { timeout: 480_000 }
     await deployed.succeed("apply")
     const { actors }: { actors: Array<ActorClass & (new () => { add(amount: number): number })> } =
       await import(pathToFileURL(project.path("old/actors.js")).href)
-    const login = connectionOptionsOf(readManifest(project.path("lockstep.yaml")), "caller-shop")
+    login = connectionOptionsOf(readManifest(project.path("lockstep.yaml")), "caller-shop")
     const client = resources.use(await connect({ ...login, group: "bank", limits: { deadlineMs: 120_000 } }))
     for (const actor of actors)
       loads.push(resources.use(new Load((key) => client.actor(actor, key).add(1), 300)))
@@ -86,7 +104,7 @@ describe("a project with a group of each mode, under load", { timeout: 480_000 }
     }
     for (const load of loads) load.longestMs = 0
     const modes = { ...MODES, later: MODES.bank }
-    const next = source({ amount: "1 * amount", modes })
+    const next = source({ amount: "1 * amount", modes, hasCoupons: true })
     project.write("actors.js", next)
     await deployed.succeed("render", "systemd")
     supervisor.reload()
@@ -99,6 +117,22 @@ describe("a project with a group of each mode, under load", { timeout: 480_000 }
     await expectCallsToSucceed()
     await annotate(loads.map((load, i) => `${GROUPS[i]} ${Math.round(load.longestMs)} ms`).join(", "))
     expect(await deployed.succeed("apply")).toContain("create group later")
+  })
+
+  it("refuses to roll back an added class until its actors are deleted", async () => {
+    const module: { actors: Array<ActorClass & (new () => { use(): void; close(): void })> } = await import(
+      `${pathToFileURL(project.path("actors.js")).href}?coupons`
+    )
+    const Coupon = module.actors.find(({ name }) => name === "bankCoupon") ?? expect.unreachable()
+    await using client = await connect({ ...login, group: "bank", limits: { deadlineMs: 120_000 } })
+    for (const key of "abc") await client.actor(Coupon, key).use()
+    expect(await deployed.upgrade(source(), "--release", first ?? "").ended).toMatchObject({
+      code: 3,
+      stderr: expect.stringContaining(
+        "removes the class bankCoupon, but group bank still has 3 actors of it",
+      ),
+    })
+    for await (const key of client.keys(Coupon)) await client.actor(Coupon, key).close()
   })
 
   it("keeps serving if the command is killed, and cleans up when a rollback is repeated", async () => {

@@ -48,9 +48,8 @@ export function schemaRejectionReason(
   if (current.number === 0) return undefined // the log records no earlier versions to compare with
   for (const [type, version] of current.versions) {
     const after = next.versions.get(type)
-    if (after === undefined)
-      return `the new schema omits ${type}, but the group may still store actors of that class`
-    if (after < version) return `the new schema would downgrade ${type} from version ${version} to ${after}`
+    if (after !== undefined && after < version)
+      return `the new schema would downgrade ${type} from version ${version} to ${after}`
   }
   return areClassVersionsEqual(current.versions, next.versions)
     ? "the new schema is identical to the current one"

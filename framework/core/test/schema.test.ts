@@ -75,13 +75,16 @@ describe("a schema in the log", () => {
       schema(4, { Account: 3, Bank: 1, Clerk: 0 }),
       /version of Clerk must be a positive integer, got 0/,
     ],
-    ["fewer classes", schema(4, { Account: 3 }), /omits Bank/],
     ["an earlier version", schema(4, { Account: 1, Bank: 2 }), /downgrade Account from version 2 to 1/],
     ["nothing new", schema(4, { Bank: 1, Account: 2 }), /identical to the current one/],
   ]
 
   it.each(refused)("is rejected if it has %s", (_, next, why) => {
     expect(rejectionOf(next)).toMatch(why)
+  })
+
+  it("may omit a class", () => {
+    expect(rejectionOf(schema(4, { Account: 2 }))).toBeUndefined()
   })
 
   it.each(["client.c", "replica.r0", "operator.x", ""])("is rejected from the source %j", (source) => {

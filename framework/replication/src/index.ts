@@ -103,6 +103,7 @@ export {
   MESSAGING_ENTRY_BYTES_MIN,
   readBatch,
 } from "./outbox/batch.ts"
+export { type OpenWork, openWorkOf } from "./outbox/open-work.ts"
 export {
   decodeMessagingEntry,
   encodeMessagingEntry,

@@ -1,7 +1,13 @@
 export { decodeFrames, encodeFrame } from "./backup/frames.ts"
 export { codingOf, restoreRulesOf, SnapshotFailed, type SnapshotRecord } from "./backup/snapshot.ts"
 export { type CandidateBuild, candidateBuildOf, possibleBuildsOf } from "./build/candidate-build.ts"
-export { checkClassShapes, classShapeOf, isClassShapeArray } from "./classes/class-shape.ts"
+export { describeClassData, removalRefusalOf } from "./classes/class-data.ts"
+export {
+  checkClassShapes,
+  checkReturningClass,
+  classShapeOf,
+  isClassShapeArray,
+} from "./classes/class-shape.ts"
 export { quorumSizesOf } from "./classes/hosting.ts"
 export type { ActorOptions, Client } from "./client/client.ts"
 export { connect, type ConnectOptions } from "./client/connect.ts"
@@ -24,6 +30,7 @@ export { ActorLogPrinter } from "./dev/actor-log-printer.ts"
 export { DevelopmentClock } from "./dev/development-clock.ts"
 export { type CallAttempt, createInMemoryClient, type InMemoryOptions } from "./dev/in-memory.ts"
 export { MessagingNotices } from "./dev/messaging-notices.ts"
+export { type ClassCensus, takeClassCensus } from "./group/class-census.ts"
 export { providersOf } from "./effects/effect-runner.ts"
 export type { EventOf, EventOptions } from "./events/subscribe.ts"
 export type { EventSubscription, ReceivedEvent } from "./events/subscription.ts"

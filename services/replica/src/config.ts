@@ -81,6 +81,7 @@ const RISKS: Readonly<Record<Acceptance, true>> = {
   "unverified-sync-interval": true,
   "other-engine": true,
   "unverified-callers": true,
+  "removed-class-data": true,
 }
 
 /**

@@ -7,7 +7,10 @@ import { decodeTextFile } from "@lockstep/replica-service/text"
 const GROUP_SETTING = /^LOCKSTEP_(?!CACHE_DIR|NATS_|DETERMINISM|TRACE_KEYS|WATCHDOG_)/i
 
 export function removeGroupSettings(env: NodeJS.ProcessEnv): void {
+  // A refused removal of a class names this value as a remedy.
+  const acceptsRemoval = env["LOCKSTEP_ACCEPT"]?.includes("removed-class-data") === true
   for (const name of Object.keys(env)) if (GROUP_SETTING.test(name)) Reflect.deleteProperty(env, name)
+  if (acceptsRemoval) env["LOCKSTEP_ACCEPT"] = "removed-class-data"
 }
 
 /** The files from which the classes get environment variables. */

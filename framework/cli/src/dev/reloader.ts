@@ -31,12 +31,6 @@ export class Reloader {
   #code = ""
   #env: NodeJS.ProcessEnv = {}
   #runningEnv: NodeJS.ProcessEnv = {}
-  /**
-   * The most recent compiled code that made the replicas fail to start, together with the startup error. If a
-   * later compilation produces the same code, the reloader does not stop the running replicas to try that
-   * code again.
-   */
-  #refused: { readonly code: string; readonly cause: unknown } | undefined
 
   constructor(file: string, envFiles: EnvFiles, folder: DevStateFolder, signal: AbortSignal) {
     this.#sources = new SourceBundler(file, envFiles.paths)
@@ -94,16 +88,15 @@ export class Reloader {
   }
 
   async #replace(replicas: DevReplicas): Promise<void> {
-    if (this.#code === this.#refused?.code) throw this.#refused.cause
     const startMs = performance.now()
     const needs = await this.#probe()
     checkSavedState(this.#folder, needs)
     await replicas.stop()
     printStderr("Reloading: the next call will run the new code.")
+    this.problem = undefined // so that a repeated refusal is printed again
     try {
       await replicas.run(this.#programOf(CANDIDATE_BUNDLE_FILE, this.#env))
     } catch (cause) {
-      this.#refused = { code: this.#code, cause }
       await replicas.run(this.running).catch((rollbackError: unknown) => {
         const message = `the new code failed to start (${errorMessageOf(cause)}), and so did the old code (${errorMessageOf(rollbackError)}).`
         throw new Failure("failed", message, "fix the error, then run the same command again")
@@ -111,7 +104,6 @@ export class Reloader {
       throw cause
     }
     this.#recordStart(needs)
-    this.#refused = undefined
     await linkDevGroups(replicas, needs, this.#signal)
     printStderr(`Reloaded in ${((performance.now() - startMs) / 1000).toFixed(1)} s.`)
   }

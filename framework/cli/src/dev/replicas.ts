@@ -129,7 +129,7 @@ export class DevReplicas implements AsyncDisposable {
       LOCKSTEP_DATA_DIR: folder.root,
       LOCKSTEP_CREATE_REPLICAS: this.names.join(),
       LOCKSTEP_DRAIN_MS: "2000",
-      LOCKSTEP_ACCEPT: "unverified-callers",
+      LOCKSTEP_ACCEPT: ["unverified-callers", program.env["LOCKSTEP_ACCEPT"] ?? []].flat().join(),
     }
     const isDebugged = debug !== undefined && program.isBrief !== true
     return new DevReplicaProcess({

@@ -27,7 +27,8 @@ export function checkSavedState(folder: DevStateFolder, needs: GroupRequirements
     const now = needs.classes.filter(
       ({ group = "main", mode }) => group === (earlier.group ?? "main") && mode === earlier.mode,
     )
-    if (now.length > 0 && !now.some(({ messaging }) => messaging))
+    // Only the replicas know whether a class that has left had data.
+    if (now.some(({ type }) => type === earlier.type) && !now.some(({ messaging }) => messaging))
       throw new Error(
         `the saved state holds the messages, timers and events of ${earlier.type}, but no class of its group has \`messaging: true\` any more. Put that option back, or restart with --fresh to delete the state.`,
       )
@@ -38,7 +39,9 @@ const REMEDY = "Restart with --fresh to delete the state."
 
 /** Records that the replicas have started with these classes. */
 export function recordSavedState(folder: DevStateFolder, needs: GroupRequirements): void {
-  const all = [...readClasses(folder), ...needs.classes].map((one) => JSON.stringify(one))
+  // Only the last build's classes count as having messaging.
+  const earlier = readClasses(folder).map((one) => Object.assign(one, { messaging: undefined }))
+  const all = [...earlier, ...needs.classes].map((one) => JSON.stringify(one))
   folder.write(CLASSES_FILE, `[${[...new Set(all)].join(",")}]`)
   folder.write(SHAPE_FILE, shapeOf(needs))
 }

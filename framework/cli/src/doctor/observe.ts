@@ -15,6 +15,7 @@ import { managesServers } from "../manifest/existing-cluster.ts"
 import { groupNamesOf, type Manifest, manifestOfGroup } from "../manifest/manifest.ts"
 import { findProjectGroups, type Project } from "../project/project.ts"
 import type { DoctorFinding, DoctorObservation } from "./finding.ts"
+import { checkRemovedClasses } from "./removed-classes.ts"
 import { surveyUntilCaughtUp } from "./replicas.ts"
 import {
   checkServersReplied,
@@ -32,6 +33,7 @@ export interface DeploymentObservations {
   readonly groups: ReadonlyArray<ObservedGroup>
   /** The reasons why a server or a group could not be examined. */
   readonly obstacles: ReadonlyArray<DoctorFinding>
+  readonly removedClasses?: ReadonlyArray<DoctorObservation>
   readonly truncation: ReadonlyArray<DoctorObservation>
 }
 
@@ -61,7 +63,8 @@ export async function observeDeployment(
     const surveys = groups.flatMap(({ survey }) => survey ?? [])
     const truncation = await checkTruncation(connection, surveys)
     groups = await Promise.all(groups.map((group) => withSizesAfterTruncation(connection, group)))
-    return { servers, groups, obstacles, truncation }
+    const removed = await Promise.all(surveys.map((survey) => checkRemovedClasses(connection, survey)))
+    return { servers, groups, obstacles, truncation, removedClasses: removed.flat() }
   } catch (cause) {
     const truncation = [{ unexamined: "the logs could not be read" }]
     return { servers, groups, obstacles: [...obstacles, findingOf(cause, manifest)], truncation }

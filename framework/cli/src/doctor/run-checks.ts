@@ -39,7 +39,7 @@ export async function runDoctorChecks(
   const { project, gaps } = await checkZones(manifest)
   const served = await checkServedCertificates(manifest)
   const seen = await observeDeployment(manifest, project)
-  const { servers, groups } = seen
+  const { servers, groups, removedClasses = [] } = seen
   const surveys = groups.flatMap(({ survey }) => survey ?? [])
   const replicas = surveys.flatMap((survey) => survey.replicas)
   const partitions = groups.reduce((sum, group) => sum + group.manifest.partitions, 0)
@@ -66,6 +66,7 @@ export async function runDoctorChecks(
     "accepted keys": [...noServers, ...checkAcceptedKeys(manifest, servers)],
     builds: [...noReplicas, ...checkEachGroup(seen, checkBuilds)],
     truncation: [...seen.truncation, ...checkEachGroup(seen, () => [])],
+    ...(removedClasses.length > 0 && { "removed classes": removedClasses }),
     ...messagingChecksOf(seen),
   }
   return Object.entries(checks).map(([check, observed]) => toDoctorCheckResult(check, observed))

@@ -11,7 +11,7 @@ import { activeBuildIdsOf, findReplicaReport } from "../deployment/readiness.ts"
 import { hasMessaging } from "../manifest/links.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { replayOpenRuns } from "./open-runs.ts"
-import { type GroupUpgrade, permanentVotersOf, refusal, stuckRefusal } from "./plan.ts"
+import { type GroupUpgrade, leavingClassesOf, permanentVotersOf, refusal, stuckRefusal } from "./plan.ts"
 import { loadRunningBuild } from "./running-build.ts"
 
 export interface GateOptions {
@@ -32,6 +32,8 @@ interface BuildComparisonOptions extends GateOptions {
   readonly stated: CandidateBuild | undefined
   /** That code's version of each workflow. */
   readonly workflows: Readonly<Record<string, number>> | undefined
+  /** The classes that leave the group. The calls that have deleted their actors cannot give the same results again. */
+  readonly leaving: ReadonlySet<string>
 }
 
 const POLL_INTERVAL_MS = 50
@@ -56,7 +58,12 @@ export async function runGate(groups: ReadonlyArray<GroupUpgrade>, options: Gate
   // A run that does not match would also cause different results, which hide the cause.
   for (const [group] of gated) await replayOpenRuns(group, options.accept)
   const comparisons = gated.map(([group, stated]) =>
-    compareBuilds(group, { ...options, stated, workflows: runningWorkflowsOf(group) }),
+    compareBuilds(group, {
+      ...options,
+      stated,
+      workflows: runningWorkflowsOf(group),
+      leaving: leavingClassesOf(group),
+    }),
   )
   await Promise.allSettled(comparisons) // no comparison may outlive the connection
   const compared = sum(await Promise.all(comparisons))
@@ -116,9 +123,7 @@ async function compareBuilds(
       sum(all.map(([, one]) => one.compared)),
       sum(all.map(([, one]) => one.differing)),
     ]
-    print(
-      `  ${method}: ${differing} of ${calls} differ${options.accept.includes(method) ? " (accepted)" : ""}`,
-    )
+    print(`  ${method}: ${differing} of ${calls} differ${isAccepted(method, options) ? " (accepted)" : ""}`)
   }
   const difference = firstDifference(statuses, options)
   if (difference !== undefined) throw differenceFailure(difference, label)
@@ -201,15 +206,19 @@ type PartitionDifference = { readonly first: OutcomeDifference; readonly partiti
 
 function firstDifference(
   statuses: ReadonlyArray<BuildVerifierStatus>,
-  { accept }: BuildComparisonOptions,
+  options: BuildComparisonOptions,
 ): PartitionDifference | undefined {
   return statuses
     .flatMap(({ methods }, partition) =>
       [...methods].flatMap(([method, { first }]) =>
-        first === undefined || accept.includes(method) ? [] : { first, partition },
+        first === undefined || isAccepted(method, options) ? [] : { first, partition },
       ),
     )
     .toSorted((a, b) => a.first.seq - b.first.seq)[0]
+}
+
+function isAccepted(method: string, { accept, leaving }: BuildComparisonOptions): boolean {
+  return accept.includes(method) || leaving.has(method.slice(0, method.lastIndexOf(".")))
 }
 
 function differenceFailure(

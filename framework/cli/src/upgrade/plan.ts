@@ -4,6 +4,7 @@ import { Failure } from "@lockstep/operator/text"
 import {
   type CandidateBuild,
   candidateBuildOf,
+  isClassShapeArray,
   type ReplicaReport,
   type TrialOverrun,
 } from "@lockstep/runtime"
@@ -69,6 +70,12 @@ export function previousReleaseOf(groups: ReadonlyArray<GroupUpgrade>): string |
   return groups
     .flatMap(({ before, release }) => before.replicas.filter((one) => one.release !== release))
     .find(({ release }) => release !== undefined)?.release
+}
+
+/** Returns the classes that a running replica hosts in the group, and that the new build does not. */
+export function leavingClassesOf({ before, candidate }: GroupUpgrade): ReadonlySet<string> {
+  const shapes = before.replicas.map((report) => report.shapes).filter(isClassShapeArray)
+  return new Set(shapes.flat().flatMap(({ type }) => (candidate.build.classes.has(type) ? [] : type)))
 }
 
 /** Returns the voters of any partition, without the surge voter. */

@@ -1,32 +1,35 @@
 import { resolve } from "node:path"
-import { defineActor, WrongBuild } from "@lockstep/actor"
+import { type ActorClass, type ActorDefinition, defineActor, OUTBOX_CLASS, WrongBuild } from "@lockstep/actor"
 import { Failure } from "@lockstep/operator/text"
-import { isClassShapeArray, checkClassShapes, classShapeOf } from "@lockstep/runtime"
+import {
+  isClassShapeArray,
+  checkClassShapes,
+  checkReturningClass,
+  classShapeOf,
+  removalRefusalOf,
+  takeClassCensus,
+} from "@lockstep/runtime"
 import { loadClasses } from "../project/classes.ts"
 import { hasMessaging } from "../manifest/links.ts"
 import { printStderr } from "../subcommand.ts"
-import type { GroupUpgrade } from "./plan.ts"
+import { type GroupUpgrade, leavingClassesOf, refusal } from "./plan.ts"
 
 /**
- * Throws a `Failure` if the new actor classes would misread the state of existing actors. Compares the new
+ * Throws a `Failure` if the new actor classes would misread or strand existing data. Compares the new
  * classes with the class descriptions that the running replicas report. Replicas of older versions of Lockstep
  * report no descriptions. In that case, this function loads the running classes from the module at path
- * `old`. If `old` is also undefined, prints a notice and skips the check.
+ * `old`. If `old` is also undefined, prints a notice and skips the check. `project` holds the new classes of
+ * all groups.
  */
 export async function checkClassChanges(
-  { deployment: { manifest, classes }, before: survey, label }: GroupUpgrade,
-  old: string | undefined,
+  group: GroupUpgrade,
+  { old, project }: { readonly old: string | undefined; readonly project: ReadonlyArray<ActorClass> },
 ): Promise<void> {
-  // A replica whose build has not become active reports no committed position, so its upgrade can be undone.
-  const hasOutbox = survey.replicas.some(({ partitions }) =>
-    partitions.some(({ messaging }) => messaging?.committed !== undefined),
-  )
-  if (hasOutbox && !hasMessaging(classes.actors))
-    throw new Failure(
-      "refused",
-      `${label}the group holds messages, timers and events, but no class of this build has \`messaging: true\`. Messaging cannot be turned off. Nothing was changed.`,
-      "keep `messaging: true` on one class of the group, even if it sends nothing",
-    )
+  const {
+    deployment: { manifest, classes },
+    before: survey,
+    label,
+  } = group
   const running = survey.replicas.map(({ shapes }) => shapes).filter(isClassShapeArray)
   if (running.length === 0 && old !== undefined) {
     const { actors } = await loadClasses({ ...manifest, actors: resolve(old), placeOf: () => "--old" })
@@ -38,6 +41,7 @@ export async function checkClassChanges(
     )
   try {
     for (const shapes of running) checkClassShapes(classes.actors.map(defineActor), shapes)
+    await checkClassSet(group, project)
   } catch (cause) {
     if (!(cause instanceof WrongBuild)) throw cause
     throw new Failure(
@@ -46,4 +50,53 @@ export async function checkClassChanges(
       "fix the code, then run the same command again",
     )
   }
+}
+
+/**
+ * Throws a `Failure` if a class with data would leave the group. Throws WrongBuild if a class returns, and would
+ * misread the actors that it has left behind.
+ */
+async function checkClassSet(group: GroupUpgrade, project: ReadonlyArray<ActorClass>): Promise<void> {
+  const { deployment, before, label } = group
+  const { connection, manifest, classes } = deployment
+  const definitions = classes.actors.map(defineActor)
+  const leaving = [...leavingClassesOf(group)]
+  // A replica whose build has not become active reports no committed position, so its upgrade can be undone.
+  const hasOutbox = before.replicas.some(({ partitions }) =>
+    partitions.some(({ messaging }) => messaging?.committed !== undefined),
+  )
+  if (hasOutbox && !hasMessaging(classes.actors)) {
+    if (leaving.length === 0)
+      throw refusal(
+        `${label}the group holds messages, timers and events, but no class of this build has \`messaging: true\`. Messaging cannot be turned off`,
+        "keep `messaging: true` on one class of the group, even if it sends nothing",
+      )
+    leaving.push(OUTBOX_CLASS.type)
+  }
+  const isAdded = ({ type }: ActorDefinition): boolean =>
+    before.replicas.some(
+      ({ shapes }) => isClassShapeArray(shapes) && !shapes.some((one) => one.type === type),
+    )
+  if (leaving.length === 0 && !definitions.some(isAdded)) return
+  const census = await takeClassCensus(
+    { connection, group: manifest.group },
+    {
+      types: leaving,
+      replicas: before.replicas.map(({ replica }) => replica),
+      quorum: classes.mode.traits.decides === "votes" ? classes.mode.quorum : 1,
+    },
+  )
+  for (const definition of definitions.filter(isAdded))
+    if (census.classes.some(({ type, actors }) => type === definition.type && actors > 0))
+      checkReturningClass(definition, census.shapes)
+  if (leaving.length === 0 || process.env["LOCKSTEP_ACCEPT"]?.includes("removed-class-data") === true) return
+  if (census.replicas.length === 0)
+    throw refusal(
+      `${label}this build lacks the class ${leaving[0]} in group ${manifest.group}, but no replica has reported whether the class has data`,
+      "check lockstep status. If the replicas run an earlier version of Lockstep, first upgrade with the class in its group",
+    )
+  const data = census.classes.filter(({ type }) => leaving.includes(type))
+  const found = removalRefusalOf(data, { group: manifest.group, project })
+  if (found !== undefined)
+    throw refusal(`${label}${found.sentence}`, `${found.remedy} (LOCKSTEP_ACCEPT, here and for the replicas)`)
 }

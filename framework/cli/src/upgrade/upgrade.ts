@@ -36,7 +36,7 @@ export async function upgradeProject(options: UpgradeOptions): Promise<void> {
   const { groups, added } = await planUpgrade(target)
   for (const group of groups) {
     checkRollable(group)
-    await checkClassChanges(group, options.old)
+    await checkClassChanges(group, { old: options.old, project: target.project.actors })
   }
   warnOfOtherEngine(groups)
   await runGate(groups, options)

@@ -19,6 +19,7 @@ export type Environment = "development" | "production"
  * - `"unverified-sync-interval"`: the servers' `sync_interval` cannot be read.
  * - `"other-engine"`: the replica executes although its JavaScript engine differs from the active build's.
  * - `"unverified-callers"`: an unsigned group trusts the `callerName` that a client claims.
+ * - `"removed-class-data"`: a class is removed although it has data, which stays stored and unused.
  */
 export type AcceptedRisk =
   | "single-copy-log"
@@ -26,6 +27,7 @@ export type AcceptedRisk =
   | "unverified-sync-interval"
   | "other-engine"
   | "unverified-callers"
+  | "removed-class-data"
 
 /** Size and replication of one partition's log. */
 export interface LogSettings {

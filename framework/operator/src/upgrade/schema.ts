@@ -1,4 +1,4 @@
-import { type ActorClass, defineActor, classVersionsOf, defineActors } from "@lockstep/actor"
+import { type ActorClass, defineActor, classVersionsOf, defineActors, OUTBOX_CLASS } from "@lockstep/actor"
 import {
   GroupName,
   areClassVersionsEqual,
@@ -9,6 +9,7 @@ import {
   type Schema,
 } from "@lockstep/core"
 import {
+  type AcceptedRisk,
   readAttestations,
   checkSigningKey,
   type Connection,
@@ -25,7 +26,9 @@ import {
   agree,
   PEER_REPORT_TIMEOUT_MS,
   quorumSizesOf,
+  removalRefusalOf,
   subscribeToPeerReports,
+  takeClassCensus,
   until,
 } from "@lockstep/runtime"
 
@@ -40,6 +43,8 @@ export interface UpgradeOptions extends Omit<ConnectionOptions, "name"> {
    * Default: 60,000.
    */
   readonly deadlineMs?: number
+  /** With `"removed-class-data"`, a class that `actors` lacks may have data, which then stays stored and unused. */
+  readonly accept?: ReadonlyArray<AcceptedRisk>
 }
 
 /**
@@ -123,11 +128,13 @@ export class SchemaConflict extends Error {
  *
  * A group's first upgrade is preceded by an entry that records the current versions, as reported by f+1
  * replicas. If `actors` has the current versions, only that entry is written and no call waits. Calling this
- * again resumes an interrupted upgrade.
+ * again resumes an interrupted upgrade. A class that `actors` lacks is removed. That needs all voters to run, and
+ * is refused while the class has actors, messages or runs.
  *
  * Needs operator permissions, which replicas and callers do not have: publish on `cmd.<group>.*.operator`,
  * `$JS.API.STREAM.NAMES`, and `$JS.API.STREAM.INFO.*` and `$JS.API.STREAM.MSG.GET.*` of the group's streams;
- * subscribe to `peer.<group>.>` and `_INBOX.>`.
+ * subscribe to `peer.<group>.>` and `_INBOX.>`. To remove a class, also publish on `status.<group>`, and subscribe
+ * to `status.<group>.*`.
  *
  * Other modes are upgraded by restarting the replicas. For their classes, this changes nothing and rejects
  * with a TypeError that explains the steps.
@@ -173,6 +180,8 @@ export async function upgradeSchema(options: UpgradeOptions): Promise<ReadonlyAr
     )
     // Check every partition first, so none stops executing unless all can be upgraded.
     await Promise.all(partitions.map((each) => each.prepare(versions)))
+    const leaving = partitions.find((each) => each.omittedFrom(versions).length > 0)
+    await leaving?.checkRemoval(versions, { quorum, accept: options.accept ?? [] })
     return await Promise.all(partitions.map((each) => each.upgrade(versions)))
   } finally {
     await connection.close()
@@ -257,6 +266,39 @@ class PartitionUpgrade {
     if (this.#seq !== undefined && holders.length < needed)
       throw new UpgradeUnfinished(this.#log.partition, this.#seq, { holders, needed })
     return this.#seq
+  }
+
+  /** Returns the classes of the current schema that `wanted` lacks. */
+  omittedFrom(wanted: Versions): ReadonlyArray<string> {
+    return [...this.#current.versions.keys()].filter((type) => !wanted.has(type))
+  }
+
+  /** Rejects with UpgradeRefused unless the classes that `wanted` lacks may leave all partitions of the group. */
+  async checkRemoval(
+    wanted: Versions,
+    { quorum, accept }: { readonly quorum: number; readonly accept: ReadonlyArray<AcceptedRisk> },
+  ): Promise<void> {
+    const [types, { voters }, { group }] = [this.omittedFrom(wanted), this.#options, this.#log]
+    if (types.every((type) => type === OUTBOX_CLASS.type))
+      throw this.#refusal(
+        "messaging cannot be turned off",
+        "Keep `messaging: true` on one class of the group",
+      )
+    const census = await takeClassCensus(
+      { connection: this.#connection, group },
+      { types, replicas: voters, quorum },
+    )
+    // A voter of an earlier version of Lockstep would ignore the entry, and go on executing.
+    const silent = voters.filter((voter) => !census.replicas.includes(voter))
+    if (silent.length > 0)
+      throw this.#refusal(
+        `\`actors\` omits ${types.join(", ")}, but ${silent.join(", ")} did not report the data of that class`,
+        "To remove a class, run all voters with this version of Lockstep and the current classes. Otherwise pass every class in `actors`",
+      )
+    const leaving = census.classes.filter(({ type }) => types.includes(type))
+    const refusal = removalRefusalOf(leaving, { group, project: [] })
+    if (refusal !== undefined && !accept.includes("removed-class-data"))
+      throw this.#refusal(refusal.sentence, `Keep the class in \`actors\`, or ${refusal.remedy}`)
   }
 
   #objectionTo(wanted: Versions): string | undefined {

@@ -201,6 +201,8 @@ export interface ReplicaOptions extends PartitionMembership {
    * and `"passed"` means that it may vote again.
    */
   readonly probation?: ProbationState
+  /** True if the group's classes with messaging have been removed. The replica then only stores the outbox's rows. */
+  readonly isMessagingRemoved?: boolean
   /** This replica's own checkpoint, to start from instead of the start of the log. */
   readonly restore?: Checkpoint
   /**

@@ -141,6 +141,8 @@ export interface ReplicaStatus extends CommonReplicaStatus, LogStatus, Checkpoin
   readonly messaging?: (() => MessagingView) | undefined
   /** @internal Returns the partition's actors, for an operator to read. */
   readonly stored?: () => StoredActors
+  /** @internal Like `stored`, but with the journal's uncommitted records. Defined in modes that have such records. */
+  readonly journaled?: () => StoredActors
 }
 
 /** @internal A replica's outbox, for reading between two steps. */

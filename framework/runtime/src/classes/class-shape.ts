@@ -1,4 +1,4 @@
-import { type ActorDefinition, newActor, WrongBuild } from "@lockstep/actor"
+import { type ActorDefinition, checkStoredVersionReadable, newActor, WrongBuild } from "@lockstep/actor"
 import type { ReplicationMode } from "@lockstep/replication"
 
 /**
@@ -45,9 +45,23 @@ export function checkClassShapes(
 ): void {
   for (const definition of definitions) {
     const earlier = history.filter(({ type }) => type === definition.type)
-    if (crdtStateAdapterOf(definition) === undefined) checkVersioned(definition, earlier)
+    // A state machine checks versions and top-level field names against its log instead, which records what was
+    // really executed.
+    const isInLog = definition.mode.traits.executes === "all"
+    if (crdtStateAdapterOf(definition) === undefined) checkVersioned(definition, earlier, { isInLog })
     else checkMerging(classShapeOf(definition), earlier)
   }
+}
+
+/**
+ * Throws WrongBuild if a class that was removed would misread the actors that it has left behind. A state machine's
+ * log has forgotten the class, so `history` decides in every mode.
+ */
+export function checkReturningClass(definition: ActorDefinition, history: ReadonlyArray<ClassShape>): void {
+  const earlier = history.filter(({ type }) => type === definition.type)
+  if (crdtStateAdapterOf(definition) !== undefined) return checkMerging(classShapeOf(definition), earlier)
+  checkStoredVersionReadable(definition, earlier.at(-1)?.version ?? definition.version)
+  checkVersioned(definition, earlier, { isInLog: false })
 }
 
 /** Whether parsed JSON is a valid list of class shapes. */
@@ -69,12 +83,13 @@ export function isClassShapeArray(value: unknown): value is ReadonlyArray<ClassS
  * previous version is missing. A stored actor records only its class version, so each version must have
  * exactly one set of fields.
  */
-function checkVersioned(definition: ActorDefinition, history: ReadonlyArray<ClassShape>): void {
+function checkVersioned(
+  definition: ActorDefinition,
+  history: ReadonlyArray<ClassShape>,
+  { isInLog }: { readonly isInLog: boolean },
+): void {
   const next = classShapeOf(definition)
   const { type, version } = next
-  // A state machine checks versions and top-level field names against its log instead, which records what was
-  // really executed.
-  const isInLog = definition.mode.traits.executes === "all"
   const last = history.at(-1)?.version ?? version
   if (!isInLog && last < version && !definition.migrations.has(last))
     throw new WrongBuild(

@@ -9,6 +9,8 @@ import {
   messageSignerForLog,
   signatureVerifierForLog,
 } from "@lockstep/nats"
+import type { ClassData } from "../classes/class-data.ts"
+import type { ClassShape } from "../classes/class-shape.ts"
 import type { ActivityQuery, ActivityReport } from "../reports/activity-report.ts"
 import { decodeObject, type InspectionQuestion } from "../reports/inspection.ts"
 import { isOffer, isOfferRequest, type Offer, type OfferRequest } from "../reports/offer.ts"
@@ -77,7 +79,7 @@ const [KIB, MIB] = [1024, 1024 * 1024]
 /** A status request is at most this long. Earlier versions of Lockstep ignore a longer request on its subject. */
 const STATUS_ID_BYTES_MAX = 64
 
-/** Four questions share these subjects, which the servers reserve for the operator and for each replica. */
+/** Five questions share these subjects, which the servers reserve for the operator and for each replica. */
 const STATUS_SUBJECTS = {
   audience: "all",
   requestSubject: ({ group }: GroupPlace) => `status.${group}`,
@@ -118,6 +120,31 @@ export const OUTBOX: Question<GroupPlace, OutboxQuery, unknown> = {
   requestBytesMax: 8 * KIB,
   requestsPerSecond: 100,
   resendMs: 200,
+}
+
+/**
+ * Asks what a replica stores of the named classes, and of those that it has removed. A replica answers only while all
+ * its partitions are up to date. The asker validates the answer.
+ */
+export const CLASS_CENSUS: Question<
+  GroupPlace,
+  ReadonlyArray<string>,
+  { readonly classes: ReadonlyArray<ClassData>; readonly shapes: ReadonlyArray<ClassShape> }
+> = {
+  ...STATUS_SUBJECTS,
+  encodeRequest: (types, { id }) => padded(JSON.stringify({ census: id, types })),
+  decodeRequest(bytes) {
+    const { census: id, types } = decodeJson(bytes)
+    return typeof id === "string" && Array.isArray(types) ? { id, request: types.map(String) } : undefined
+  },
+  encodeAnswer: (answer, id) => encodeJson({ census: id, ...answer }),
+  decodeAnswer(bytes, id) {
+    const { census, classes, shapes } = JSON.parse(textOf(bytes))
+    return census === id ? { classes, shapes } : undefined
+  },
+  requestBytesMax: 256 * KIB,
+  requestsPerSecond: 5, // an answer reads every key of the classes
+  resendMs: 500,
 }
 
 /** Asks for recent calls and errors. A signed group's `descriptor` lets the operator sign the request's id. */

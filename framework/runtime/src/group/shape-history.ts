@@ -1,16 +1,35 @@
 import { existsSync, mkdirSync, readFileSync } from "node:fs"
 import { dirname, join } from "node:path"
-import { type ActorClass, type ActorDefinition } from "@lockstep/actor"
+import {
+  type ActorClass,
+  type ActorDefinition,
+  checkRowVersion,
+  classVersionsOf,
+  OUTBOX_CLASS,
+} from "@lockstep/actor"
 import { type ReplicaId } from "@lockstep/core"
-import { type Connection, type GroupDescriptor } from "@lockstep/nats"
+import {
+  type AcceptedRisk,
+  type Connection,
+  type GroupDescriptor,
+  REPLACING_LOG_PREFIX,
+} from "@lockstep/nats"
 import type { ReplicaStatus } from "@lockstep/replication"
 import {
   isClassShapeArray,
   checkClassShapes,
+  checkReturningClass,
   type ClassShape,
   crdtStateAdapterOf,
   classShapeOf,
 } from "../classes/class-shape.ts"
+import {
+  countClassData,
+  type PartitionData,
+  removalErrorOf,
+  removalRefusalOf,
+  storedKeysOf,
+} from "../classes/class-data.ts"
 import { replaceFileAtomically } from "../storage/synced.ts"
 
 /** A replica that is about to start in a group. */
@@ -19,27 +38,59 @@ export interface StartingReplica {
   readonly group: GroupDescriptor
   readonly replica: ReplicaId
   readonly definitions: ReadonlyMap<string, ActorDefinition>
-  readonly options: { readonly actors: ReadonlyArray<ActorClass>; readonly dataDir?: string }
+  readonly options: {
+    readonly actors: ReadonlyArray<ActorClass>
+    /** The classes of all groups. */
+    readonly project: ReadonlyArray<ActorClass>
+    readonly dataDir?: string
+    readonly accept?: ReadonlyArray<AcceptedRisk>
+  }
 }
 
-type History = ReadonlyArray<ClassShape>
+interface History {
+  /** Oldest first. */
+  readonly shapes: ReadonlyArray<ClassShape>
+  /** The classes of the last build, including the outbox. Empty in the history of an earlier version of Lockstep. */
+  readonly hosted: ReadonlyArray<string>
+  /** The classes that have left the group, and have not returned. Their rows may remain. */
+  readonly removed: ReadonlyArray<string>
+}
+
+/** The partitions of a replica that has opened them, and has not yet read its log or heard from a peer. */
+export interface OpenedPartitions {
+  readonly statuses: ReadonlyArray<ReplicaStatus>
+  /** Reads the partitions' disks. Called only if a class leaves or returns. */
+  readonly readData: () => ReadonlyArray<PartitionData>
+}
 
 const FORMAT = 1
 /** How long a starting replica waits for a peer that is connected but does not reply. */
 const PEER_TIMEOUT_MS = 1000
 
 /**
- * The versions and fields ("shapes") that a replica's actor classes have had so far, oldest first. The
- * history is stored in a file in the replica's `dataDir`. A replica without that file fetches the history
- * from its peers.
+ * The classes that a replica has hosted so far, with their versions and fields ("shapes"). The history is stored in
+ * a file in the replica's `dataDir`. A replica without that file fetches the history from its peers.
  */
 export class ClassShapeHistory {
   readonly #replica: StartingReplica
-  readonly #shapes: History
+  #shapes: History["shapes"]
+  /** The classes of this build, including the outbox. */
+  readonly #hosted: ReadonlyArray<string>
+  /** The classes that the last build had, and this build lacks. */
+  readonly #leaving: ReadonlyArray<string>
+  /** The classes that were removed before this build. */
+  readonly #absent: ReadonlyArray<string>
 
-  private constructor(replica: StartingReplica, shapes: History) {
+  private constructor(replica: StartingReplica, histories: ReadonlyArray<History>) {
     this.#replica = replica
-    this.#shapes = shapes
+    this.#shapes = histories.flatMap(({ shapes }) => shapes)
+    this.#hosted = [...classVersionsOf(replica.definitions).keys()]
+    const leaving = this.#notHosted(histories.flatMap(({ hosted }) => hosted))
+    // The outbox leaves only together with a class. The modes refuse a class that merely turns messaging off.
+    this.#leaving = leaving.some((type) => type !== OUTBOX_CLASS.type) ? leaving : []
+    // A backup holds the rows of removed classes, but not their names.
+    const isRestored = histories.length === 0 && replica.group.logIds[0]?.startsWith(REPLACING_LOG_PREFIX)
+    this.#absent = isRestored ? [OUTBOX_CLASS.type] : histories.flatMap(({ removed }) => removed)
   }
 
   /**
@@ -48,28 +99,44 @@ export class ClassShapeHistory {
    * nothing to disk.
    */
   static async check(replica: StartingReplica): Promise<ClassShapeHistory> {
-    const definitions = [...replica.definitions.values()]
     const stored = read(replica)
     const histories = stored === undefined ? await fetchPeerHistories(replica) : [stored]
-    for (const history of histories) checkClassShapes(definitions, history)
-    return new ClassShapeHistory(replica, histories.flat())
+    for (const { shapes, removed } of histories)
+      checkClassShapes(
+        [...replica.definitions.values()].filter(({ type }) => !removed.includes(type)),
+        shapes,
+      )
+    return new ClassShapeHistory(replica, histories)
+  }
+
+  /** The classes that the replica has hosted and no longer does, including the outbox. */
+  get removed(): ReadonlyArray<string> {
+    return this.#notHosted([...this.#absent, ...this.#leaving])
+  }
+
+  get removedShapes(): ReadonlyArray<ClassShape> {
+    return this.#shapes.filter(({ type }) => !this.#hosted.includes(type))
   }
 
   /**
-   * Adds the versions and fields of the current actor classes to the history. Then persists the history, and
-   * starts serving it to peers. Call this once the partitions are open.
+   * Adds the current classes to the history. Then persists the history, and starts serving it to peers.
    *
-   * If a class stores its state as CRDTs and is not yet in the history, this method first checks that the
-   * class can read its stored actors. Throws WrongBuild if the class cannot.
+   * First checks the stored data, and throws WrongBuild if a class with data would leave, or if a class cannot read
+   * its actors. The latter is unknown for a class that returns, and for a class with CRDTs that has no history.
    */
-  commit(partitions: ReadonlyArray<ReplicaStatus>): void {
-    if (partitions.some(({ lostLog }) => lostLog !== undefined)) return // leave the dataDir untouched
+  commit({ statuses, readData }: OpenedPartitions): void {
+    if (statuses.some(({ lostLog }) => lostLog !== undefined)) return // leave the dataDir untouched
     const { connection, group, replica, definitions } = this.#replica
+    const returning = [...definitions.values()].filter(({ type }) => this.#absent.includes(type))
+    const partitions = returning.length + this.#leaving.length > 0 ? readData() : []
+    this.#checkLeaving(partitions)
+    for (const definition of returning) this.#admitReturning(definition, partitions)
     for (const [type, definition] of definitions)
       if (!this.#shapes.some((shape) => shape.type === type))
-        crdtStateAdapterOf(definition)?.checkStored?.(definition, documentsOf(type, partitions))
+        crdtStateAdapterOf(definition)?.checkStored?.(definition, documentsOf(type, statuses))
     const shapes = withoutRepeats([...this.#shapes, ...Array.from(definitions.values(), classShapeOf)])
-    const text = `${JSON.stringify({ format: FORMAT, logId: group.logIds[0], shapes })}\n`
+    const history: History = { shapes, hosted: this.#hosted, removed: this.removed }
+    const text = `${JSON.stringify({ format: FORMAT, logId: group.logIds[0], ...history })}\n`
     const file = fileOf(this.#replica)
     if (file !== undefined && !(existsSync(file) && readFileSync(file, "utf8") === text)) {
       mkdirSync(dirname(file), { recursive: true })
@@ -82,6 +149,36 @@ export class ClassShapeHistory {
         connection.publishUnlessCongested(replySubject(group.group, senderOf(subject), replica), bytes)
     })
   }
+
+  #checkLeaving(partitions: ReadonlyArray<PartitionData>): void {
+    const { group, options } = this.#replica
+    if (options.accept?.includes("removed-class-data") === true) return
+    const data = this.#leaving.map((type) => countClassData(type, partitions))
+    const refusal = removalRefusalOf(data, { group: group.group, project: options.project })
+    if (refusal !== undefined) throw removalErrorOf(refusal)
+  }
+
+  /** A class that has left no actor begins a new history, and may have any version and fields. */
+  #admitReturning(definition: ActorDefinition, partitions: ReadonlyArray<PartitionData>): void {
+    const { type } = definition
+    // A replica that stores shards cannot count its actors.
+    if (partitions.length > 0 && countClassData(type, partitions).actors === 0) {
+      this.#shapes = this.#shapes.filter((shape) => shape.type !== type)
+      return
+    }
+    checkReturningClass(definition, this.#shapes)
+    if (definition.mode.traits.executes !== "all") return
+    // A state machine loads the rows only when its build takes over, which is too late to refuse.
+    for (const { actors } of partitions)
+      for (const key of storedKeysOf(actors, type)) {
+        const row = actors.read(type, key)
+        if (row instanceof Uint8Array) checkRowVersion(definition, row)
+      }
+  }
+
+  #notHosted(types: ReadonlyArray<string>): ReadonlyArray<string> {
+    return [...new Set(types)].filter((type) => !this.#hosted.includes(type))
+  }
 }
 
 function* documentsOf(type: string, partitions: ReadonlyArray<ReplicaStatus>): Iterable<Uint8Array> {
@@ -92,7 +189,7 @@ function* documentsOf(type: string, partitions: ReadonlyArray<ReplicaStatus>): I
  * Removes duplicates from a history of class shapes (versions and fields), keeping the last occurrence of
  * each.
  */
-function withoutRepeats(history: History): History {
+function withoutRepeats(history: History["shapes"]): History["shapes"] {
   const newestFirst = new Map(history.toReversed().map((shape) => [JSON.stringify(shape), shape]))
   return [...newestFirst.values()].toReversed()
 }
@@ -111,7 +208,8 @@ async function fetchPeerHistories(asking: StartingReplica): Promise<ReadonlyArra
   const histories: Array<History> = []
   const { promise, resolve } = Promise.withResolvers<void>()
   const unsubscribe = connection.subscribe(replySubject(group.group, replica, "*"), (subject, bytes) => {
-    if (pending.delete(senderOf(subject))) histories.push(decode(bytes, asking) ?? [])
+    const history = pending.delete(senderOf(subject)) ? decode(bytes, asking) : undefined
+    if (history !== undefined) histories.push(history)
     if (pending.size === 0) resolve()
   })
   // With a reply subject, the server immediately sends an empty "no responders" message for a peer that is
@@ -133,11 +231,18 @@ async function fetchPeerHistories(asking: StartingReplica): Promise<ReadonlyArra
  */
 function decode(bytes: Uint8Array, { group }: StartingReplica): History | undefined {
   try {
-    const { format, logId, shapes }: Record<string, unknown> = JSON.parse(Buffer.from(bytes).toString())
-    return format === FORMAT && logId === group.logIds[0] && isClassShapeArray(shapes) ? shapes : undefined
+    const { format, logId, shapes, hosted, removed }: Record<string, unknown> = JSON.parse(
+      Buffer.from(bytes).toString(),
+    )
+    if (format !== FORMAT || logId !== group.logIds[0] || !isClassShapeArray(shapes)) return undefined
+    return { shapes, hosted: namesIn(hosted), removed: namesIn(removed) }
   } catch {
     return undefined
   }
+}
+
+function namesIn(value: unknown): ReadonlyArray<string> {
+  return Array.isArray(value) ? value.map(String) : []
 }
 
 /**

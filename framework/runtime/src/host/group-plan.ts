@@ -17,6 +17,8 @@ import type { HostOptions } from "./host-options.ts"
 export interface GroupHostOptions extends HostOptions {
   readonly group: string
   readonly defaultGroup: string
+  /** The classes of all groups. */
+  readonly project: HostOptions["actors"]
   /** The number of groups that share the process's memory. */
   readonly groupCount: number
   /** True if the replica has seen its log gone, and so must not start from its cached descriptor. */
@@ -99,7 +101,7 @@ function groupOptionsOf(options: HostOptions, assigned: GroupAssignment): Readon
   const groups = [...assigned].filter(([group]) => options.groups?.includes(group) ?? true)
   return groups.map(([group, actors]) =>
     Object.assign(
-      { ...options, group, actors, defaultGroup, groupCount: groups.length },
+      { ...options, group, actors, project: options.actors, defaultGroup, groupCount: groups.length },
       dataDir === undefined ? {} : { dataDir: groupFolderOf(dataDir, { group, defaultGroup }) },
     ),
   )

@@ -41,6 +41,7 @@ import { notifyListener } from "../group/listener.ts"
 import { LogStatusPoller } from "./log-watch.ts"
 import type { LogStatus } from "../reports/replica-report.ts"
 import { defaultActorBytesMax } from "../storage/memory-limits.ts"
+import { serveClassCensus, openedPartitionsOf } from "./partition-data.ts"
 import { RosterPoller } from "./roster-watch.ts"
 import { ReplicaHost } from "./replica-host.ts"
 import type { ReplicaSetup } from "./replica-parts.ts"
@@ -77,7 +78,7 @@ export const DEVELOPMENT_LOG_SETTINGS: LogSettings = {
  * is called. If it can join some of its groups, it serves those, and waits for the others in the background.
  *
  * Rejects with DefinitionError, LogUnavailable, ServerTooOld, UnknownGroup, GroupMismatch or UnsafeSetting.
- * Rejects with WrongBuild if its checkpoint contains classes or versions that are not in `actors`, and with
+ * Rejects with WrongBuild if `actors` cannot read the stored actors, or lacks a class that has data, and with
  * TypeError for invalid options.
  *
  * @example
@@ -151,7 +152,6 @@ async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promi
     const contract = contractOf(options.actors.map((one) => [defineActor(one), modeOf(one)]))
     const hasJournal = options.actors.some((one) => modeOf(one).uses.includes("journal"))
     const all = await completeSetup({ connection, group, replica, options, ahead }, onEvent)
-    const shapes = await ClassShapeHistory.check(all)
     const seeds = await installSeeds(all)
     const disks = hasJournal && !needsLog(options) ? await openDiskMarkers(all, seeds) : []
     serveReplicaContract(connection, { group: group.group, replica }, contract)
@@ -164,7 +164,8 @@ async function hostGroup(options: GroupHostOptions, ahead?: ClockOffsets): Promi
         ),
       )
     const replicaHosts = hosted.map(({ replicaHost }) => replicaHost)
-    shapes.commit(replicaHosts.map(({ status }) => status))
+    all.history.commit(openedPartitionsOf(all, replicaHosts))
+    serveClassCensus(all, replicaHosts)
     for (const detail of classWarningsOf(options.actors, group)) onEvent({ event: "mode-warning", detail })
     if (!needsLog(options)) rosters = watchRosters(all, hosted)
     watch = new LogStatusPoller(connection, group, (event) =>
@@ -189,7 +190,8 @@ async function completeSetup(
 ): Promise<Omit<GroupSetup, "partition" | "disk" | "seed">> {
   const { connection, group, replica, options } = joined
   const activity = serveActivity(connection, { group, replica, actors: options.actors })
-  return { ...joined, activity, ...(await loadCode(options, onEvent)) }
+  const loaded = { ...joined, activity, ...(await loadCode(options, onEvent)) }
+  return { ...loaded, history: await ClassShapeHistory.check(loaded) }
 }
 
 /** Describes the code that a group's classes run, and how it is checked. */

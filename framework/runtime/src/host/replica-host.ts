@@ -2,6 +2,7 @@ import { type CallerIdentityMode, usesMessaging, supervise } from "@lockstep/act
 import { invariant, type ReplicaId, type Roster, splitVote, type MessageVerifier } from "@lockstep/core"
 import { type Connection, logIdentityOf, messageSignerForLog, signatureVerifierForLog } from "@lockstep/nats"
 import {
+  type CheckpointReader,
   encodeMessagingEntry,
   type HaltReport,
   type ReplicaInput,
@@ -206,6 +207,11 @@ export class ReplicaHost {
   /** The checkpoints on disk, oldest first. Undefined if the replica persists none. */
   get checkpoints(): ReplicaCheckpoints["headers"] {
     return this.#parts.checkpoints?.headers
+  }
+
+  /** Reads the rows of the last checkpoint. Undefined unless the replica stores whole copies. */
+  get checkpointRows(): CheckpointReader | undefined {
+    return this.#parts.checkpoints?.protocolOptions().shelf
   }
 
   /** Asks the protocol to take a checkpoint of its current state. */

@@ -5,6 +5,7 @@ import {
   type Determinism,
   Executor,
   Injector,
+  OUTBOX_CLASS,
   type StrayErrorListener,
 } from "@lockstep/actor"
 import {
@@ -28,6 +29,7 @@ import {
 } from "@lockstep/replication"
 import { ReplicaCheckpoints } from "./checkpoints.ts"
 import { EffectRunner } from "../effects/effect-runner.ts"
+import type { ClassShapeHistory } from "../group/shape-history.ts"
 import { ReplicaInspection } from "../inspection/replica-inspection.ts"
 import type { DiskLossMarker } from "../storage/disk-marker.ts"
 import { hostEventOf, type HostEvent } from "../reports/host-event.ts"
@@ -72,6 +74,8 @@ export interface ReplicaSetup {
   readonly disk: DiskLossMarker | undefined
   /** The restored state to start from, if the replica cannot read it from its disk. */
   readonly seed?: Checkpoint | undefined
+  /** The classes that the replica has hosted. */
+  readonly history: ClassShapeHistory
   /** Keeps recent calls and errors for the console. */
   readonly activity: ActivityRecorder
   /** Timing metrics. Undefined if metrics are disabled. */
@@ -216,6 +220,7 @@ export class ReplicaComponents {
       checkpointEveryBatches: group.checkpointEveryBatches,
       checkpointEveryBytes: group.checkpointEveryBytes,
       incarnation: randomUUID(),
+      isMessagingRemoved: this.#setup.history.removed.includes(OUTBOX_CLASS.type),
       actorHeadroom: processActorHeadroom,
       isHeapCrowded,
       ...(mode.traits.executes === "all" && this.#stateMachineOptions()),

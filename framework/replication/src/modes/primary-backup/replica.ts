@@ -146,6 +146,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
         read: (type, key) => this.#store.row(actorRowId(type, key), "committed"),
         keysOf: this.#store.keysOf,
       }),
+      journaled: () => this.#store.journaledActors(),
       stateDigest: () => this.#store.digest(),
     }
   }
@@ -177,10 +178,10 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     return this.#outputs
   }
 
-  /** False if the replica has stored messages or timers, but no class of its build uses messaging. */
+  /** False if the replica has stored messages or timers, but its classes have turned messaging off. */
   get #canReadOutbox(): boolean {
     const { outbox, isInUse } = this.#store.storedOutbox
-    return outbox !== undefined || !isInUse
+    return outbox !== undefined || !isInUse || this.#options.isMessagingRemoved === true
   }
 
   #finishStep(): void {

@@ -1,4 +1,4 @@
-import { type BucketKeys, DELETED_ROW } from "@lockstep/actor"
+import { type BucketKeys, DELETED_ROW, isTombstone, KeyIndex } from "@lockstep/actor"
 import {
   type BatchDeduplicationResult,
   type StoredBatchResult,
@@ -13,9 +13,11 @@ import {
 import { type Checkpoint, type CheckpointChanges, ENTRY_OVERHEAD_BYTES } from "../../protocol/checkpoint.ts"
 import { type CheckpointedPositions, CheckpointedRows } from "../../storage/checkpointed-rows.ts"
 import type { ReplicaOptions, ReplicaOutput } from "../../protocol/mode.ts"
+import type { StoredActors } from "../../protocol/inspection.ts"
 import type { LogCursorPosition } from "../../protocol/log.ts"
 import type { ChangedRow } from "../../storage/changed-row.ts"
-import { parseActorRow, sessionRowId } from "../../storage/row.ts"
+import { unlessDeleted } from "../../storage/dirty-rows.ts"
+import { actorRowId, parseActorRow, sessionRowId } from "../../storage/row.ts"
 import { RecordHistory, type EncodedRecord } from "./record-history.ts"
 import { decodeRecord, isInternalRecord, type JournalRecord } from "./record.ts"
 import { decodeSnapshot, prepareCheckpointHeader } from "./snapshot.ts"
@@ -31,6 +33,26 @@ export class ReplicaStore {
   readonly storedOutbox: StoredOutbox
   /** Finds the keys of a class's committed actors. */
   readonly keysOf = (type: string): BucketKeys => this.#rows.keysOf(type)
+
+  /**
+   * Returns the actors as of the last record. A replica that has just started knows only its checkpoint to be
+   * committed.
+   */
+  journaledActors(): StoredActors {
+    const latest = new Map<string, Uint8Array>()
+    for (let position = this.#committed + 1; position <= this.#history.last; position++)
+      for (const { id, bytes } of this.#history.at(position)?.rows ?? []) latest.set(id, bytes)
+    const read = (id: string): Uint8Array | undefined => unlessDeleted(latest.get(id) ?? this.#rows.get(id))
+    const keys = new KeyIndex(undefined, () => latest.keys())
+    return {
+      read: (type, key) => read(actorRowId(type, key)),
+      keysOf: (type) => {
+        const committed = this.#rows.keysOf(type, (id) => !latest.has(id))
+        const changed = keys.keysOf(type, (id) => isActorRow(read(id)))
+        return (bucket) => [...(committed(bucket) ?? []), ...(changed(bucket) ?? [])]
+      },
+    }
+  }
   readonly #options: ReplicaOptions
   #history = new RecordHistory()
   readonly #sessions: SessionTable
@@ -364,4 +386,8 @@ function answerOf(record: JournalRecord): StoredBatchResult {
 function batchOf(record: JournalRecord) {
   const { client, session, number, settledBelow, count } = record
   return { client, session, number, settledBelow, commands: { length: count } }
+}
+
+function isActorRow(bytes: Uint8Array | undefined): boolean {
+  return bytes !== undefined && !isTombstone(bytes)
 }

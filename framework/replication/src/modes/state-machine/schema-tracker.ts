@@ -91,7 +91,11 @@ export class SchemaTracker {
     // A checkpoint at position 0 may come from a later build started here by mistake: ask the peers.
     if (!this.#isOlderThan(schema) || header.seq === 0) return this.#fetch(header)
     const later = this.#findMismatch(schema)
-    if (later !== undefined && !this.endsWith(header)) throw wrongBuild(later)
+    if (later !== undefined && !this.endsWith(header)) {
+      // The group may have removed the class while this replica was down.
+      if (later.own === undefined) return this.#fetch(header)
+      throw wrongBuild(later)
+    }
     if (kept === "shard") return "goes-on"
     this.adopt(header)
     this.waitReason = this.#describeMismatch(header)
@@ -166,7 +170,11 @@ export class SchemaTracker {
     const remedy = isOld
       ? "restart this replica with code that has the class version that the group uses"
       : "this replica cannot execute commands until the group has upgraded its class versions and taken a checkpoint. To upgrade, call upgradeSchema() while a quorum of replicas still runs the previous code"
-    return `${where} ${what}, but ${here}: ${remedy}`
+    const removal =
+      own === undefined
+        ? ". To remove the class from the group, call upgradeSchema() while all voters run the previous code"
+        : ""
+    return `${where} ${what}, but ${here}: ${remedy}${removal}`
   }
 
   /**
@@ -189,11 +197,9 @@ interface VersionMismatch {
 }
 
 function wrongBuild({ type, theirs, own }: VersionMismatch): WrongBuild {
-  return own === undefined
-    ? new WrongBuild(type, "whose class is not in this build", "start a build that includes the class")
-    : new WrongBuild(
-        type,
-        `at version ${theirs}, but this build has only version ${own} of its class`,
-        "start the build that wrote the checkpoint, or a later build",
-      )
+  return new WrongBuild(
+    type,
+    `at version ${theirs}, but this build has only version ${own} of its class`,
+    "start the build that wrote the checkpoint, or a later build",
+  )
 }

@@ -1,0 +1,64 @@
+import { CLASS_DATA_KINDS, type ClassData, describeClassData } from "../classes/class-data.ts"
+import { type ClassShape, isClassShapeArray } from "../classes/class-shape.ts"
+import { agreeOnItems } from "../control/agree.ts"
+import { ask } from "../control/ask.ts"
+import { CLASS_CENSUS, type GroupPlace } from "../control/questions.ts"
+
+/** The data of the classes that were asked for, and of those that the group has removed before. */
+export interface ClassCensus {
+  readonly classes: ReadonlyArray<ClassData>
+  /** The recorded fields of the classes that the group has removed. */
+  readonly shapes: ReadonlyArray<ClassShape>
+  /** The replicas that have answered. A replica of an earlier version of Lockstep never does. */
+  readonly replicas: ReadonlyArray<string>
+}
+
+/** Long enough for a backup to learn of the last deletion, and for a last message to be acknowledged. */
+const TIMEOUT_MS = 2000
+
+/**
+ * Asks a group's replicas what they store of `types` and of the removed classes. Each count is the highest that
+ * `quorum` replicas report, so fewer faulty ones cannot invent data.
+ */
+export async function takeClassCensus(
+  place: GroupPlace,
+  {
+    types,
+    replicas,
+    quorum,
+  }: {
+    readonly types: ReadonlyArray<string>
+    readonly replicas: ReadonlyArray<string>
+    readonly quorum: number
+  },
+): Promise<ClassCensus> {
+  const isSettled = ({ classes }: Pick<ClassCensus, "classes">): boolean =>
+    classes.every((data) => !types.includes(data.type) || describeClassData(data) === "")
+  const all = new Map<string, Pick<ClassCensus, "classes" | "shapes">>()
+  await ask(CLASS_CENSUS, place, types, {
+    replicas,
+    timeoutMs: TIMEOUT_MS,
+    validate(answer, replica) {
+      if (!answer.classes.every(isClassData) || !isClassShapeArray(answer.shapes)) return undefined
+      all.set(replica, answer)
+      return isSettled(answer) || undefined
+    },
+  })
+  const reported = agreeOnItems(all, quorum, { itemsOf: (one) => one.classes, keyOf: ({ type }) => type })
+  const classes = reported.map(({ first: { type } }): ClassData => {
+    const reports = [...all.values()].flatMap((one) => one.classes.find((data) => data.type === type) ?? [])
+    const data = { type, actors: 0, messages: 0, timers: 0, deadLetters: 0, runs: 0 }
+    for (const kind of CLASS_DATA_KINDS)
+      data[kind] = reports.map((one) => one[kind]).toSorted((a, b) => b - a)[quorum - 1] ?? 0
+    return data
+  })
+  const shapes = agreeOnItems(all, quorum, {
+    itemsOf: (one) => one.shapes,
+    keyOf: (one) => JSON.stringify(one),
+  })
+  return { classes, shapes: shapes.map(({ first }) => first), replicas: [...all.keys()] }
+}
+
+function isClassData(data: ClassData): boolean {
+  return typeof data.type === "string" && CLASS_DATA_KINDS.every((kind) => Number.isSafeInteger(data[kind]))
+}

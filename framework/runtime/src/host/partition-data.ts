@@ -1,0 +1,97 @@
+import { actorRowId, classVersionsOf, isTombstone, KeyIndex, OUTBOX_CLASS } from "@lockstep/actor"
+import { invariant, Malformed, Partition } from "@lockstep/core"
+import { type CheckpointReader, type StoredActors, TransactionalOutbox } from "@lockstep/replication"
+import { countClassData, type PartitionData, storedKeysOf } from "../classes/class-data.ts"
+import { CLASS_CENSUS } from "../control/questions.ts"
+import { serve } from "../control/serve.ts"
+import type { OpenedPartitions } from "../group/shape-history.ts"
+import type { ReplicaHost } from "./replica-host.ts"
+import type { ReplicaSetup } from "./replica-parts.ts"
+
+type GroupSetup = Pick<ReplicaSetup, "connection" | "group" | "replica" | "definitions" | "history">
+
+export function openedPartitionsOf(
+  setup: GroupSetup,
+  partitions: ReadonlyArray<ReplicaHost>,
+): OpenedPartitions {
+  return {
+    statuses: partitions.map(({ status }) => status),
+    readData: () => startingDataOf(setup, partitions),
+  }
+}
+
+/** Returns what a replica's partitions have on their disks, before they have heard from the log or from a peer. */
+function startingDataOf(
+  setup: GroupSetup,
+  partitions: ReadonlyArray<ReplicaHost>,
+): ReadonlyArray<PartitionData> {
+  // A state machine loads no rows until its build is active.
+  const isUnloaded = [...setup.definitions.values()].some(({ mode }) => mode.traits.executes === "all")
+  return partitions.flatMap(({ status, checkpointRows }, index) => {
+    const actors = isUnloaded
+      ? checkpointRows && actorsIn(checkpointRows)
+      : (status.journaled ?? status.stored)?.()
+    return actors === undefined ? [] : { actors, outbox: outboxIn(actors, setup, Partition(index)) }
+  })
+}
+
+/** Tells operators what the replica stores of some classes, until the connection closes. */
+export function serveClassCensus(setup: GroupSetup, partitions: ReadonlyArray<ReplicaHost>): void {
+  const { connection, group, replica, definitions, history } = setup
+  serve(CLASS_CENSUS, { connection, group: group.group, replica }, (asked) => {
+    if (!partitions.every(({ live, status }) => live && status.caughtUp && status.build?.executes !== false))
+      return undefined
+    const types = [
+      ...new Set([...asked.filter((type) => classVersionsOf(definitions).has(type)), ...history.removed]),
+    ]
+    if (types.length === 0) return { classes: [], shapes: [] }
+    try {
+      const data = partitions.flatMap(({ status: { stored, messaging } }, index) => {
+        const actors = stored?.()
+        return actors === undefined
+          ? []
+          : { actors, outbox: messaging?.().outbox ?? outboxIn(actors, setup, Partition(index)) }
+      })
+      return { classes: types.map((type) => countClassData(type, data)), shapes: history.removedShapes }
+    } catch (cause) {
+      if (cause instanceof Malformed) return undefined // the protocol handles a damaged row when it needs it
+      throw cause
+    }
+  })
+}
+
+function actorsIn(checkpoint: CheckpointReader): StoredActors {
+  const keys = new KeyIndex(checkpoint, () => [])
+  const isActor = (id: string): boolean => {
+    const row = checkpoint.read(id)
+    return row !== undefined && !isTombstone(row)
+  }
+  return {
+    read: (type, key) => checkpoint.read(actorRowId(type, key)),
+    keysOf: (type) => keys.keysOf(type, isActor),
+  }
+}
+
+/** Loads a copy of the outbox from its rows, which a build without messaging stores like those of a class. */
+function outboxIn(
+  actors: StoredActors,
+  { group, definitions }: GroupSetup,
+  partition: Partition,
+): TransactionalOutbox {
+  const logId = group.logIds[partition] ?? ""
+  const { partitions } = group
+  const outbox = new TransactionalOutbox({
+    group: group.group,
+    partition,
+    partitions,
+    logId,
+    definitions,
+    quorum: 1,
+  })
+  for (const key of storedKeysOf(actors, OUTBOX_CLASS.type)) {
+    const row = actors.read(OUTBOX_CLASS.type, key)
+    invariant(row instanceof Uint8Array, "the outbox is stored as plain rows")
+    outbox.load(key, row)
+  }
+  return outbox
+}
