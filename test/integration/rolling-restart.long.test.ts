@@ -1,5 +1,5 @@
 import { expect, it, vi } from "vitest"
-import { ON_PACKAGE } from "../groups/processes.ts"
+import { ON_PACKAGE, ProcessGroup } from "../groups/processes.ts"
 import { Purse } from "./purse.ts"
 import { restart, Savers, started } from "./savers.ts"
 
@@ -29,6 +29,22 @@ it("a rollback halfway through restores the old code, and no call fails", async 
   await savers.raisedBy(1)
   for (const raised of await savers.stop()) expect(raised).toMatch(/^1+2*1*$/)
   await client.close()
+})
+
+it("new code changes no result of a group whose third voter has never started", async () => {
+  const module = new URL("purse.ts", import.meta.url)
+  await using group = await ProcessGroup.start({
+    module,
+    disks: true,
+    names: ["r0", "r1"],
+    settings: { createReplicas: "r0,r1,r2" },
+  })
+  await using client = await group.connect({ limits: { deadlineMs: 10_000 } })
+  const purse = client.actor(Purse, "ann")
+  for (let i = 1; i <= 40; i++) expect(await purse.deposit(1)).toBe(i)
+  await restart(group, ["r0", "r1"], "next")
+  expect(await purse.balance()).toBe(40)
+  expect(await purse.deposit(1)).toBe(42)
 })
 
 it("a new Node version is a new build: its replicas follow until enough run it, and none halts", async () => {

@@ -30,6 +30,24 @@ export interface ClassSummary {
   readonly fields: ReadonlyArray<string>
 }
 
+const identities = new WeakMap<Build, string>()
+
+/**
+ * Returns all that replicas act on in a build. The digest alone is not enough, because a faulty replica may announce
+ * it together with other classes or execution rules.
+ */
+export function buildIdentityOf(build: Build): string {
+  const { digest, code, classes } = build
+  const identity =
+    identities.get(build) ?? JSON.stringify([digest, code, semanticsVersionOf(build), ...classes])
+  identities.set(build, identity)
+  return identity
+}
+
+export function isSameBuild(a: Build | undefined, b: Build | undefined): boolean {
+  return a !== undefined && b !== undefined && buildIdentityOf(a) === buildIdentityOf(b)
+}
+
 /** Maximum number of classes, fields or parts in a build. */
 const ITEMS_MAX = 16_384
 

@@ -11,6 +11,8 @@ export {
   type Build,
   type ClassSummary,
   describeBuildDifferences,
+  buildIdentityOf,
+  isSameBuild,
   LEGACY_SEMANTICS_VERSION,
   readBuild,
   SEMANTICS_VERSION,

@@ -5,7 +5,8 @@ import {
   type ClassSummary,
   ByteReader,
   ByteWriter,
-  type Digest,
+  buildIdentityOf,
+  isSameBuild,
   invariant,
   areClassVersionsEqual,
   Malformed,
@@ -175,7 +176,7 @@ export class ActiveBuildTracker {
    */
   get abandonedUpTo(): number | undefined {
     const { uncertified } = this
-    const isGone = this.#countVotersOn(this.#stated?.build.digest) === 0
+    const isGone = this.#countVotersOn(this.#stated?.build) === 0
     return uncertified !== undefined && isGone && this.#successor() !== undefined ? uncertified.to : undefined
   }
 
@@ -186,13 +187,21 @@ export class ActiveBuildTracker {
     return this.#announcements.get(replica)
   }
 
+  /** The builds that the voters run, in the order of the roster. */
+  get runningBuilds(): ReadonlyArray<Build> {
+    return this.#roster.voters.flatMap((voter) => {
+      const announcement = this.#announcements.get(voter)
+      return announcement?.isLeaving === false ? announcement.build : []
+    })
+  }
+
   /** Whether `replica`, by announcing `build`, would take the log from a build that has a quorum without it. */
   wouldDisplace(replica: ReplicaId, build: Build): boolean {
-    const active = this.#stated?.build.digest
-    if (active === undefined || active === build.digest || !this.#roster.voters.includes(replica))
+    const active = this.#stated?.build
+    if (active === undefined || isSameBuild(active, build) || !this.#roster.voters.includes(replica))
       return false
-    const others = (digest: Digest): number => this.#countVotersOn(digest, replica)
-    return others(active) >= this.#votes && others(build.digest) + 1 >= others(active)
+    const others = (one: Build): number => this.#countVotersOn(one, replica)
+    return others(active) >= this.#votes && others(build) + 1 >= others(active)
   }
 
   /** Whether a replica may let its announcement count towards the first build. */
@@ -284,9 +293,7 @@ export class ActiveBuildTracker {
    */
   counts({ replica, seq }: Attestation): boolean {
     if (this.#stated === undefined) return true
-    return (
-      this.#announcements.get(replica)?.build.digest === this.#stated.build.digest && seq >= this.#stated.at
-    )
+    return isSameBuild(this.#announcements.get(replica)?.build, this.#stated.build) && seq >= this.#stated.at
   }
 
   #handleAnnouncement(announcement: BuildAnnouncementEntry, seq: number, timeNs: bigint): void {
@@ -297,7 +304,7 @@ export class ActiveBuildTracker {
     // Ignore stale announcements: a later incarnation of a replica has read those of the earlier one.
     if (!isNamed || seen < (before?.at ?? 0)) return
     this.#announcements.set(replica, { build, isLeaving, isConfirmed, at: seq })
-    const isChanged = before?.build.digest !== build.digest || before.isLeaving !== isLeaving
+    const isChanged = !isSameBuild(before?.build, build) || before?.isLeaving !== isLeaving
     if (isChanged && this.#stated !== undefined) this.#holdResults(seq, timeNs)
   }
 
@@ -326,7 +333,7 @@ export class ActiveBuildTracker {
       this.beginsWithBuild && semanticsVersionOf(build) >= BEGINS_WITH_BUILD_SINCE
     const build = running.find(
       (one) =>
-        running.filter(({ digest }) => digest === one.digest).length >=
+        running.filter((other) => isSameBuild(other, one)).length >=
         (isHeld(one) ? this.#votes : voters.length),
     )
     if (build === undefined) return undefined
@@ -368,7 +375,7 @@ export class ActiveBuildTracker {
       this.#hasEnded = false
       return (this.#stated = { build: successor, since: certified, at: seq, isUpgrade, before })
     }
-    const running = this.#countVotersOn(this.#stated?.build.digest)
+    const running = this.#countVotersOn(this.#stated?.build)
     const isSettled = timeNs - this.#changedNs > SETTLED_NS && running >= this.#votes
     if (certified >= this.#changedAt && (running === this.#roster.voters.length || isSettled)) {
       this.#isImmediate = true
@@ -390,41 +397,34 @@ export class ActiveBuildTracker {
       "the log must record which code version the group currently executes before the group can switch to another version",
     )
     let found: { readonly build: Build; readonly count: number; readonly at: number } | undefined
-    for (const build of new Map(
-      this.#roster.voters.flatMap((voter) => {
-        const announcement = this.#announcements.get(voter)
-        return announcement === undefined || announcement.isLeaving
-          ? []
-          : [[announcement.build.digest, announcement.build]]
-      }),
-    ).values()) {
+    for (const build of this.runningBuilds) {
       const candidate = {
         build,
-        count: this.#countVotersOn(build.digest),
-        at: this.#lastAnnouncedAt(build.digest),
+        count: this.#countVotersOn(build),
+        at: this.#lastAnnouncedAt(build),
       }
       const isAhead =
         found === undefined ||
         candidate.count > found.count ||
         (candidate.count === found.count && candidate.at > found.at)
       const isAble = candidate.count >= this.#votes && canSucceed(build, stated)
-      if (isAhead && (isAble || build.digest === stated.digest)) found = candidate
+      if (isAhead && (isAble || isSameBuild(build, stated))) found = candidate
     }
-    return found?.build.digest === stated.digest ? undefined : found?.build
+    return isSameBuild(found?.build, stated) ? undefined : found?.build
   }
 
   /** Counts the voters that run this build and are not leaving. */
-  #countVotersOn(digest: Digest | undefined, except?: ReplicaId): number {
+  #countVotersOn(build: Build | undefined, except?: ReplicaId): number {
     return this.#roster.voters.filter((voter) => {
       const announcement = this.#announcements.get(voter)
-      return voter !== except && announcement?.build.digest === digest && !announcement?.isLeaving
+      return voter !== except && announcement?.isLeaving === false && isSameBuild(announcement.build, build)
     }).length
   }
 
-  #lastAnnouncedAt(digest: Digest): number {
+  #lastAnnouncedAt(build: Build): number {
     const heard = this.#roster.voters.flatMap((voter) => {
       const announcement = this.#announcements.get(voter)
-      return announcement?.build.digest === digest ? announcement.at : []
+      return announcement && isSameBuild(announcement.build, build) ? announcement.at : []
     })
     return Math.max(0, ...heard)
   }
@@ -448,9 +448,12 @@ export class ActiveBuildTracker {
       return announcement === undefined ? [] : [{ replica, ...announcement }]
     })
     const builds = new Map(
-      [build, ...announcements.map((announcement) => announcement.build)].map((each) => [each.digest, each]),
+      [build, ...announcements.map((announcement) => announcement.build)].map((each) => [
+        buildIdentityOf(each),
+        each,
+      ]),
     )
-    const digests = [...builds.keys()]
+    const identities = [...builds.keys()]
     writer.reset()
     writer.varint(builds.size)
     for (const each of builds.values()) writeBuild(writer, each)
@@ -462,7 +465,7 @@ export class ActiveBuildTracker {
     writer.varint(announcements.length)
     for (const announcement of announcements) {
       writer.string(announcement.replica)
-      writer.varint(digests.indexOf(announcement.build.digest))
+      writer.varint(identities.indexOf(buildIdentityOf(announcement.build)))
       writer.byte(announcement.isLeaving ? 1 : 0)
       writer.byte(announcement.isConfirmed ? 1 : 0)
       writer.varint(announcement.at)

@@ -23,8 +23,8 @@ import { assertCanSucceed, canSucceed } from "./succession.ts"
 
 /** Retry interval, in ticks, for a build announcement that has not appeared in the log. */
 const ANNOUNCE_RETRY_TICKS = 2
-/** A replica that has callers explains the wait for the first build this many ticks after its announcement. */
-const FIRST_BUILD_TICKS = 20
+/** A replica explains the wait for the first build this many ticks after its announcement. */
+const FIRST_BUILD_TICKS = 6
 
 /**
  * A batch result that the replica withholds from the client while the group switches to a new build. The
@@ -99,11 +99,13 @@ export class BuildCutover {
   /**
    * The build that this replica announces in the log. Normally this is the build that the replica runs.
    * Exception: with `acceptsEngines`, the replica announces the group's active build if the two builds differ
-   * only in their JavaScript engine.
+   * only in their JavaScript engine. Before there is one, the first voter's build takes its place.
    */
   get #own(): Build | undefined {
-    const stated = this.#stated.statement?.build
-    return this.#acceptsEngines && stated?.code === this.#built?.code ? stated : this.#built
+    if (!this.#acceptsEngines) return this.#built
+    const { statement, beginsWithBuild } = this.#stated
+    const others = statement ? [statement.build] : beginsWithBuild ? this.#stated.runningBuilds : []
+    return others.find(({ code }) => code === this.#built?.code) ?? this.#built
   }
 
   /** Whether the replica reads the log without executing it. */
@@ -355,10 +357,7 @@ export class BuildCutover {
    */
   get waitReason(): string | undefined {
     const { statement, uncertified } = this.#stated
-    if (statement === undefined)
-      return this.awaitsFirstBuild && this.#held.length > 0 && this.#ticks >= FIRST_BUILD_TICKS
-        ? "this new group answers no calls until enough voters, each with a data directory, run the same build (code version). Start the other voters with the same code"
-        : undefined
+    if (statement === undefined) return this.#firstBuildWaitReason
     if (this.#takesOverAt !== undefined || this.#isOwnBuildActive) return undefined
     const what = `this replica's build (code version) differs from the build that the group currently executes (${summarizeDifferences(this.#differences)})`
     if (uncertified === undefined)
@@ -367,6 +366,16 @@ export class BuildCutover {
     const { voters, count } = this.#stated.missingHolders
     const engine = statement.build.parts.get("Node")
     return `${what}. The group cannot switch builds yet: callers may have received results for log entries ${from} to ${to}, but too few replicas have checkpointed those entries. Start ${count} of the replicas ${voters.join(", ")} with the old build ${statement.build.digest.slice(0, 8)}${engine === undefined ? "" : ` (Node ${engine})`}. Wait until each is ready, then restart it with the build that you are deploying`
+  }
+
+  get #firstBuildWaitReason(): string | undefined {
+    const own = this.#own
+    if (own === undefined || !this.awaitsFirstBuild || this.#ticks < FIRST_BUILD_TICKS) return undefined
+    const what = "this new group answers no calls until a quorum of its voters runs one build (code version)"
+    const other = this.#stated.runningBuilds.find(({ digest }) => digest !== own.digest)
+    if (other !== undefined)
+      return `${what}, but another voter's build differs (${summarizeDifferences(describeBuildDifferences(other, own))}). Start the voters with the same code. If each machine bundles it, give the build a name with \`build\` or LOCKSTEP_BUILD`
+    return this.#held.length === 0 ? undefined : `${what}. Start more voters, each with a data directory`
   }
 
   get #differences(): ReadonlyArray<string> {

@@ -87,6 +87,16 @@ describe("the active build", () => {
     expect(log.runs(r2, old).build).toBe(A.digest)
   })
 
+  it("has the classes that correct voters announce, whatever a liar announces under the same digest", () => {
+    const forged = { ...built("B", 999), digest: B.digest }
+    const log = settled().runs(r2, forged).runs(r0, B)
+    expect(log.build).toBe(A.digest)
+    log.runs(r1, B)
+    const restored = new TestLog().stated
+    restored.restore(log.stated.encode() ?? new Uint8Array(), roster)
+    expect([log.stated.statement?.build, restored.statement?.build]).toEqual([B, B])
+  })
+
   it("stays the same while too few replicas run another build", () => {
     const log = settled().runs(r0, B).call().hold(5, r1, r2)
     expect(log.build).toBe(A.digest)
