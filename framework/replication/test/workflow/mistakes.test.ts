@@ -4,7 +4,7 @@ import { primaryBackup } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
 import { mode } from "../messaging/agent.ts"
 import { FlowWorld } from "./flow-world.ts"
-import { type Body, codeOf, near } from "./flow.ts"
+import { type Body, codeOf, flowOf, near } from "./flow.ts"
 
 describe("a class is refused with the remedy", () => {
   function* generator(context: WorkflowContext): Steps<void> {
@@ -342,4 +342,8 @@ describe("a workflow's own error code is not read as Lockstep's:", () => {
     world.advance(1000)
     expect(world.status(id).result).toEqual(["TimedOut call", "TimedOut until"])
   })
+})
+
+it("refuses a workflow with an unknown value for onFailure", () => {
+  expect(() => defineActor(flowOf({}, { onFailure: "retry" as never }))).toThrow('Use "fail" or "suspend"')
 })
