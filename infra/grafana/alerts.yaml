@@ -205,7 +205,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} has {{ $value }} suspended runs"
-          description: The code does not match the histories of these runs, so they do not go on. Run `lockstep runs --state suspended`.
+          description: These runs have failed, or the code does not match their histories, so they do not go on. Run `lockstep runs --state suspended`.
       - alert: LockstepChannelsPaused
         expr: max by (lockstep_group) (lockstep_messaging_paused) > 0
         for: 30m

@@ -68,6 +68,14 @@ export class Order {
     yield* context.race([context.sleep(trialMs), remind])
     return { fee: (yield* wallet.pay(context.key, 200)).fee }
   }
+
+  @Workflow({ onFailure: "suspend" })
+  *invoice(order: { total: number }, context: WorkflowContext): Steps<void> {
+    yield* context.until(() => order.total > 0)
+    yield* context.run("print", () => {
+      throw new RangeError("no paper")
+    }, { attempts: 1 })
+  }
 }
 
 @Replicated({ name: "shop/Visitor", version: 1, mode })

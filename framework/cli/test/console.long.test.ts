@@ -149,7 +149,7 @@ describe.skipIf(
   })
 
   it("starts a run, shows its steps and its waits, cancels it, and lists runs by state", async () => {
-    const steps = () => region("Timeline").getByRole("listitem").allInnerTexts()
+    const steps = () => region("Timeline").locator(".step").allInnerTexts()
     const quick = String(await call("Order", "order-1050", "subscribe", HOSTILE, 20))
     await page.goto(`${url}actor?class=shop/Order&key=order-1051&method=subscribe`)
     await page.getByLabel("owner").fill("edsger")
@@ -159,7 +159,7 @@ describe.skipIf(
     await follow("Open run")
     await expectText("Waiting for", "last error: RangeError")
     expect(await steps()).toEqual([
-      expect.stringContaining('shop/Wallet("edsger").deposit'),
+      expect.stringMatching(/Wallet\("edsger"\)\.deposit.*Arguments\s+500\s+"trial credit"\s+Result\s+500/s),
       expect.stringMatching(/\.pay InsufficientFunds/),
       expect.stringMatching(/Sleep waiting until \d{4}-/),
       expect.stringMatching(/Effect remind edsger waiting attempt 1/),
@@ -169,7 +169,7 @@ describe.skipIf(
     await press("Cancel run")
     await expectText("Error", "Cancelled")
     expect((await steps()).at(-1)).toMatch(/\.pay undo/)
-    expect(await page.getByRole("button").count()).toBe(0)
+    expect(await page.getByRole("button").allInnerTexts()).toEqual(["Restart run"])
     await expectAccessible("run-cancelled")
 
     await client.run(quick).result()
@@ -186,6 +186,28 @@ describe.skipIf(
     expect(await page.locator("main img, main script").count()).toBe(0)
     await follow(/^shop\/Wallet/)
     expect(await page.getByRole("heading", { level: 1 }).innerText()).toBe(SHOWN)
+  })
+
+  it("resumes a suspended run, terminates runs after a dry run, and restarts one", async () => {
+    const id = String(await call("Order", "order-1060", "invoice", { total: 12 }))
+    await page.goto(`${url}run?id=${id}`)
+    await expectText("Suspended", "the effect has used up its attempts")
+    await expectText("Input", "{ total: 12 }")
+    await expectText("Timeline", "() => order.total > 0")
+    await press("Resume run")
+    await expect.poll(() => region("Timeline").getByText("no paper").count(), LONG_POLL).toBe(2)
+    await expectAccessible("run-suspended")
+    await page.goto(`${url}runs?state=suspended`)
+    await expectAccessible("runs-suspended")
+    await follow("Terminate all")
+    await expectText("Dry run", "This would terminate 1 run: 1 suspended.")
+    await expectAccessible("runs-dry-run")
+    await press("Terminate 1 run")
+    await expectText("Outcome", "Now: 1 terminated.")
+    await follow("invoice")
+    await press("Restart run")
+    await expectText("Suspended", "the effect has used up its attempts")
+    expect(page.url()).not.toContain(id)
   })
 
   it("does not let a page of another origin call or read", async () => {

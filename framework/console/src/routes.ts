@@ -8,6 +8,7 @@ import { submitCancel } from "./cancel.ts"
 import { guard } from "./guard.ts"
 import { renderPage, type Surroundings, type View } from "./layout.ts"
 import type { Query } from "./links.ts"
+import { submitRunAction } from "./run-actions.ts"
 import { NotFound, selectGroup, type Sources } from "./sources.ts"
 import { actorView } from "./views/actor.ts"
 import { actorsView, findActor } from "./views/actors.ts"
@@ -19,6 +20,7 @@ import { dissentsView } from "./views/dissents.ts"
 import { errorsView } from "./views/errors.ts"
 import { overviewView } from "./views/overview.ts"
 import { runView } from "./views/run.ts"
+import { runActionView } from "./views/run-action.ts"
 import { runsView } from "./views/runs.ts"
 import { traceView } from "./views/trace.ts"
 import { describeFailure, emptyState, link, live } from "./components.ts"
@@ -30,6 +32,7 @@ const VIEWS: Readonly<Record<string, (sources: Sources, query: Query) => View | 
   "/actors": actorsView,
   "/actor": actorView,
   "/runs": runsView,
+  "/runs/change": runActionView,
   "/run": runView,
   "/calls": callsView,
   "/errors": errorsView,
@@ -40,7 +43,7 @@ const VIEWS: Readonly<Record<string, (sources: Sources, query: Query) => View | 
 }
 
 /** The forms' handlers by path. Each returns the address that shows its outcome. */
-const FORMS = { "/call": submitCall, "/cancel": submitCancel }
+const FORMS = { "/call": submitCall, "/cancel": submitCancel, "/runs/change": submitRunAction }
 
 const FORM_BYTES_MAX = 4 * 1024 * 1024
 

@@ -1,3 +1,4 @@
+import type { RunAction } from "@lockstep/operator/readers"
 import type { RunSummary } from "@lockstep/runtime"
 import type { RunState } from "lockstep"
 import { actorLink, badge, formatDuration, link, quiet, table, time, type Tone } from "./components.ts"
@@ -12,6 +13,13 @@ export const RUN_TONES: Readonly<Record<RunState, Tone>> = {
   failed: "bad",
   cancelled: "plain",
   terminated: "plain",
+}
+
+export const ACTION_NAMES: Readonly<Record<RunAction, string>> = {
+  resume: "Resume",
+  restart: "Restart",
+  cancel: "Cancel",
+  terminate: "Terminate",
 }
 
 export function runTable(runs: ReadonlyArray<RunSummary>, of: "one actor" | "many actors"): Markup {

@@ -1,10 +1,12 @@
+import { type DetailedStep, OmittedValue } from "@lockstep/operator/readers"
 import type { RunStep } from "lockstep"
-import { actorLink, badge, code, formatDuration, idOf, quiet, time } from "./components.ts"
+import { actorLink, badge, code, facts, formatDuration, idOf, quiet, time } from "./components.ts"
 import { type Content, type Markup, markup } from "./markup.ts"
 import { placePeriods } from "./time-scale.ts"
+import { valueTree } from "./value-tree.ts"
 
 /** Shows steps as bars on one axis. `nowMs` ends the bars of open steps. */
-export function timelineOf(steps: ReadonlyArray<RunStep>, nowMs: number): Markup {
+export function timelineOf(steps: ReadonlyArray<DetailedStep>, nowMs: number): Markup {
   // The log's clock may be ahead of this machine's.
   const lastMs = Math.max(...steps.map(({ startedMs, endedMs }) => endedMs ?? Math.max(startedMs, nowMs)))
   const firstMs = steps[0]?.startedMs ?? lastMs
@@ -14,7 +16,7 @@ export function timelineOf(steps: ReadonlyArray<RunStep>, nowMs: number): Markup
     const { from = 0, to = 0 } = extents[index] ?? {}
     const label = `starts after ${formatDuration(startedMs - firstMs)}`
     const bar = markup`<svg class="${styleOf(step)}" role="img" aria-label="${label}"><title>${label}</title><line x2="100%" y1="50%" y2="50%"/><rect x="${percentOf(from)}" y="15%" width="${percentOf(to - from)}" height="70%" rx="2"/></svg>`
-    return markup`<li id="${idOf(`step ${number}`)}" class="step"><span class="step-name">${quiet(number)}<span>${stepNameOf(step)} ${marksOf(step)}</span></span>${bar}<span>${formatDuration(endedMs - startedMs)}</span></li>`
+    return markup`<li id="${idOf(`step ${number}`)}" class="step"><span class="step-name">${quiet(number)}<span>${stepNameOf(step)} ${marksOf(step)}</span></span>${bar}<span class="step-time">${formatDuration(endedMs - startedMs)}</span>${detailsOf(step)}</li>`
   })
   return markup`<div class="ruler" aria-hidden="true"><span>Step</span><div><span>${time(firstMs)}</span><span>+${formatDuration(lastMs - firstMs)}</span></div></div><ol class="steps">${rows}</ol>`
 }
@@ -38,6 +40,32 @@ export function progressOf({ kind, dueMs, attempt, error }: RunStep): Content {
     attempt !== undefined && quiet(`attempt ${attempt}`),
     error !== undefined && [" ", badge(`last error: ${error}`, "warn")],
   ]
+}
+
+/** Shows each argument of a call or a run. Returns undefined if there is none. */
+export function argumentsOf(args: unknown): Content {
+  if (!Array.isArray(args)) return valueOf(args)
+  return args.length === 0 ? undefined : args.map((argument) => valueTree(argument))
+}
+
+function detailsOf({ args, condition, failures = [], result, errorData }: DetailedStep): Content {
+  const attempts = failures.map(
+    (failure) =>
+      markup`<div>${quiet(time(failure.atMs))} ${badge(failure.code, "warn")} ${failure.detail}</div>`,
+  )
+  const entries = [
+    ["Arguments", argumentsOf(args)],
+    ["Source", condition === undefined ? undefined : code(condition)],
+    ["Failed attempts", attempts.length === 0 ? undefined : attempts],
+    ["Result", valueOf(result)],
+    ["Error", valueOf(errorData ?? undefined)],
+  ] as const
+  return entries.some(([, value]) => value !== undefined) && facts(entries)
+}
+
+function valueOf(value: unknown): Content {
+  if (value === undefined) return undefined
+  return value instanceof OmittedValue ? quiet(value.toString()) : valueTree(value)
 }
 
 function percentOf(part: number): string {

@@ -53,14 +53,14 @@ describe("a console whose replicas are starting", () => {
       { host: "other.example", origin: "http://other.example", "sec-fetch-site": "same-origin" },
     ],
   ])("refuses a call from %s", async (_, headers) => {
-    for (const path of ["/call", "/cancel"])
+    for (const path of ["/call", "/cancel", "/runs/change"])
       expect((await request(path, "POST", headers, { servers: "" })).status).toBe(403)
   })
 
   it("lets its own form through, unless it is read-only", async () => {
     const own = { origin: `http://${host}`, "sec-fetch-site": "same-origin" }
     expect((await request("/call", "POST", own, { servers: "" })).status).toBe(303)
-    for (const path of ["/call", "/cancel"])
+    for (const path of ["/call", "/cancel", "/runs/change"])
       expect(await (await request(path, "POST", own)).text()).toContain("read-only. Nothing was called")
   })
 

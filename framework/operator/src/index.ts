@@ -36,6 +36,8 @@ export {
   type OutboxChangeSource,
   readOutboxes,
 } from "./messaging/outbox.ts"
+export type { RunChange } from "./readers/outbox/run-actions.ts"
+export { changeRuns, type ChangeRunsOptions } from "./runs/change-runs.ts"
 export { abandonBuild, type AbandonBuildOptions } from "./upgrade/abandon-build.ts"
 export {
   SchemaConflict,

@@ -34,7 +34,7 @@ export {
   successorOf,
 } from "./messaging/workflow/restart.ts"
 export { type StepDetails, stepDetailsOf } from "./messaging/workflow/step-details.ts"
-export { RUN_ACTIONS, type RunAction } from "./outbox/entry.ts"
+export { RUN_ACTIONS, type RunAction } from "./outbox/outbox-ports.ts"
 export { runStatusOf, stepsOf } from "./messaging/workflow/run-status.ts"
 export { WorkflowEngine } from "./messaging/workflow/workflow-engine.ts"
 export {

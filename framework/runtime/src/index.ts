@@ -69,9 +69,11 @@ export {
   type RunCursor,
   type RunFilter,
   type RunPage,
+  type RunQuestion,
   type RunReport,
   type RunSummary,
 } from "./reports/outbox-query-runs.ts"
+export type { ReportedValue } from "./reports/step-details-report.ts"
 export type {
   ChannelResumption,
   DeadLetterReport,

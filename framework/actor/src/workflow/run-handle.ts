@@ -17,7 +17,7 @@ export interface RunHandle<Result = unknown> {
 /**
  * - `"running"`: the run waits for a step.
  * - `"compensating"`: it has failed or was cancelled, and undoes its steps.
- * - `"suspended"`: the current code does not match its history.
+ * - `"suspended"`: it waits for corrected code or for an operator.
  * - `"completed"`, `"failed"`, `"cancelled"` and `"terminated"`: it has ended.
  */
 export type RunState =

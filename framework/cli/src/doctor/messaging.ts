@@ -72,9 +72,9 @@ export function* checkRuns(survey: Survey): Generator<DoctorObservation> {
   const count = summariseMessaging(survey).reduce((sum, { suspendedRuns }) => sum + suspendedRuns, 0)
   if (count > 0)
     yield {
-      found: `${formatCountOf(count, "run")} ${count === 1 ? "is" : "are"} suspended, because the code does not match the history`,
+      found: `${formatCountOf(count, "run")} ${count === 1 ? "is" : "are"} suspended`,
       remedy:
-        "run lockstep runs --state suspended, then deploy a build that matches, or use lockstep runs terminate",
+        "run lockstep runs --state suspended, and lockstep runs show for the reason; then deploy corrected code, or use lockstep runs resume",
       isWarning: true,
     }
 }

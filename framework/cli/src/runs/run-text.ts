@@ -1,9 +1,11 @@
 import { inspect } from "node:util"
 import { parseRunId, type RunAddress, type RunStep } from "@lockstep/actor"
-import type { RunDetails } from "@lockstep/operator/readers"
+import { type DetailedStep, OmittedValue, type RunChange, type RunDetails } from "@lockstep/operator/readers"
 import { Failure, formatCount } from "@lockstep/operator/text"
 import type { RunSummary } from "@lockstep/runtime"
 import { formatTable, printable, printableJson } from "../terminal.ts"
+
+const LISTED_CHANGES_MAX = 10
 
 /** Throws a `Failure` unless the text is the id of a run. */
 export function addressOfRun(id: string): RunAddress {
@@ -33,32 +35,94 @@ export function formatRuns(runs: ReadonlyArray<RunSummary>): ReadonlyArray<strin
   })
 }
 
+/** Returns a table of the first runs that an action has selected, and an empty line. */
+export function formatChanges(changes: ReadonlyArray<RunChange>): ReadonlyArray<string> {
+  if (changes.length === 0) return []
+  const hasSuccessors = changes.some(({ restartedAs }) => restartedAs !== undefined)
+  const rows = changes
+    .slice(0, LISTED_CHANGES_MAX)
+    .map((run) => [run.state, printable(nameOf(run)), run.id, run.restartedAs ?? ""])
+  const more = changes.length - rows.length
+  return [
+    ...formatTable({
+      columns: ["State", "Workflow", "Id", ...(hasSuccessors ? ["Restarted as"] : [])],
+      rows,
+      empty: "",
+    }),
+    ...(more > 0 ? [`and ${formatCount(more)} more (--json lists all)`] : []),
+    "",
+  ]
+}
+
 export function formatRun(run: RunDetails): ReadonlyArray<string> {
   const { id, version, state, startedMs, endedMs, mismatch, error, steps } = run
   const open = endedMs === undefined ? steps.filter((step) => step.endedMs === undefined) : []
   const fields = [
     ["run", id],
     ["workflow", `${nameOf(run)}, version ${version}`],
+    ["input", run.input === undefined ? undefined : formatArguments(run.input)],
     ["state", state],
+    ["reason", mismatch],
     ["started", formatTime(startedMs)],
     ["ended", endedMs === undefined ? undefined : formatTime(endedMs)],
-    ["mismatch", mismatch],
     ["result", state === "completed" ? formatValue(run.result) : undefined],
     ["error", error && formatError(error)],
-    ...open.map((step) => ["waits for", `step ${step.number}: ${subjectOf(step)}`]),
+    ["restarted", run.restartedAs && `as ${run.restartedAs}`],
+    ...open.map((step) => [
+      "waits for",
+      `step ${step.number}: ${subjectOf(step)}${step.condition === undefined ? "" : ` ${oneLine(step.condition)}`}`,
+    ]),
   ]
   const rows = steps.map((step) =>
     [String(step.number), formatTime(step.startedMs), subjectOf(step), outcomeOf(step, run)].map(printable),
   )
+  const [head = "", ...lines] = formatTable({
+    columns: ["Step", "Started", "Action", "Outcome"],
+    rows,
+    empty: "The run has no steps.",
+  })
+  const indent = " ".repeat(Math.max(0, head.indexOf("ACTION")) + 2)
   return [
-    ...fields.flatMap(([name = "", text]) => (text === undefined ? [] : printable(name.padEnd(11) + text))),
+    ...formatFields(fields),
     "",
-    ...formatTable({
-      columns: ["Step", "Started", "Action", "Outcome"],
-      rows,
-      empty: "The run has no steps.",
-    }),
+    head,
+    ...steps.flatMap((step, i) =>
+      [lines[i] ?? ""].concat(formatFields(detailsOf(step)).map((line) => indent + line)),
+    ),
   ]
+}
+
+type Fields = ReadonlyArray<ReadonlyArray<string | undefined>>
+
+function formatFields(fields: Fields): ReadonlyArray<string> {
+  return fields.flatMap(([name = "", text]) => (text === undefined ? [] : printable(name.padEnd(11) + text)))
+}
+
+function detailsOf({ args, condition, failures = [], result, error, errorData }: DetailedStep): Fields {
+  const hasArguments = args !== undefined && !(Array.isArray(args) && args.length === 0)
+  return [
+    ["arguments", hasArguments ? formatArguments(args) : undefined],
+    ["condition", condition && oneLine(condition)],
+    ...failures.map(({ atMs, code, detail }) => [
+      "failed",
+      `${formatTime(atMs)}  ${code}${detail && `: ${detail}`}`,
+    ]),
+    ["result", result === undefined ? undefined : formatValue(result)],
+    [
+      "error",
+      error === undefined || (errorData ?? undefined) === undefined
+        ? undefined
+        : formatError({ code: error, data: errorData }),
+    ],
+  ]
+}
+
+function formatArguments(args: unknown): string {
+  return Array.isArray(args) ? `(${args.map(formatValue).join(", ")})` : formatValue(args)
+}
+
+function oneLine(source: string): string {
+  return source.replaceAll(/\s*\n\s*/g, " ")
 }
 
 export function formatError({ code, data }: NonNullable<RunDetails["error"]>): string {
@@ -67,12 +131,13 @@ export function formatError({ code, data }: NonNullable<RunDetails["error"]>): s
 }
 
 export function formatValue(value: unknown): string {
+  if (value instanceof OmittedValue) return value.toString()
   const all = Number.POSITIVE_INFINITY
   const style = { depth: all, breakLength: all, maxArrayLength: all, maxStringLength: all, compact: true }
   return printable(inspect(value, style))
 }
 
-function nameOf({ type, key, workflow }: RunSummary): string {
+function nameOf({ type, key, workflow }: Pick<RunSummary, "type" | "key" | "workflow">): string {
   return `${type}(${JSON.stringify(key)}).${workflow}`
 }
 

@@ -1,8 +1,16 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import { RUN_STATES, type RunState } from "@lockstep/actor"
-import { findRuns, OPEN_STATES, readRun, type RunDetails } from "@lockstep/operator/readers"
+import { RUN_STATES, type RunState, type RunStep } from "@lockstep/actor"
+import {
+  type DetailedStep,
+  findRuns,
+  OmittedValue,
+  OPEN_STATES,
+  readRun,
+  type RunDetails,
+  runFilterOf,
+} from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
-import type { RunFilter, RunSummary } from "@lockstep/runtime"
+import type { RunFilter, RunQuestion, RunSummary } from "@lockstep/runtime"
 import { toJson } from "@lockstep/runtime/dynamic"
 import { resolveAddress } from "../deployment/address.ts"
 import { printableJson } from "../terminal.ts"
@@ -16,11 +24,14 @@ interface OperatorFlags {
   readonly timeout: number
 }
 
-interface ListFlags extends OperatorFlags {
+export interface FilterFlags extends OperatorFlags {
   readonly state: string | undefined
   readonly workflow: string | undefined
   readonly key: string | undefined
   readonly group: string | undefined
+}
+
+interface ListFlags extends FilterFlags {
   /** 0 means no limit. */
   readonly limit: number
   readonly json: boolean
@@ -30,13 +41,12 @@ interface RunFlags extends OperatorFlags {
   readonly id: string
 }
 
+export const ALL_DETAILS = { count: Number.MAX_SAFE_INTEGER }
 const RESULT_POLL_MS = 500
 
 /** Implements `lockstep runs`. */
 export async function listRuns(flags: ListFlags): Promise<void> {
-  const { limit, json, key } = flags
-  const [, type, workflow] = /^(.+?)(?:\.([^.]+))?$/s.exec(flags.workflow ?? "") ?? []
-  const filter: RunFilter = { states: statesOf(flags.state), type, workflow, key }
+  const [{ limit, json }, filter] = [flags, filterOf(flags)]
   await withProjectOf(flags, flags.group, async ({ selected }) => {
     const runs: Array<RunSummary> = []
     for await (const run of findRuns(selected, filter)) if (runs.push(run) > limit && limit > 0) break
@@ -49,11 +59,21 @@ export async function listRuns(flags: ListFlags): Promise<void> {
 }
 
 /** Implements `lockstep runs show`. */
-export function showRun(flags: RunFlags & { readonly json: boolean }): Promise<void> {
-  return withRun(flags, async (run) => {
-    const { steps, endedMs } = run
+export async function showRun(flags: RunFlags & { readonly json: boolean }): Promise<void> {
+  return withProjectOf(flags, addressOfRun(flags.id).group, async (target) => {
+    const run = await requireRun(target, flags.id, ALL_DETAILS)
+    const [{ endedMs }, steps] = [run, run.steps.map(jsonOfStep)]
     const waitsFor = endedMs === undefined ? steps.filter((step) => step.endedMs === undefined) : []
-    if (flags.json) print(printableJson({ ...jsonOf(run), ...endingOf(run), waitsFor, steps }))
+    if (flags.json)
+      print(
+        printableJson({
+          ...jsonOf(run),
+          ...jsonFieldsOf({ input: run.input }),
+          ...endingOf(run),
+          waitsFor,
+          steps,
+        }),
+      )
     else print(formatRun(run).join("\n"))
   })
 }
@@ -78,37 +98,27 @@ export function printResult(flags: RunFlags & { readonly json: boolean }): Promi
   })
 }
 
-/**
- * Implements `lockstep runs terminate`. Earlier versions of Lockstep cannot read the change, so it is written
- * only into a partition that has the run. No such release can execute that partition.
- */
-export function terminateRun(flags: RunFlags & { readonly dryRun: boolean }): Promise<void> {
-  return withRun(flags, async (run, target) => {
-    const { id, token, partition, state, endedMs } = run
-    if (endedMs !== undefined) return print(`The run has already ended: ${state}. Nothing was changed.`)
-    if (flags.dryRun)
-      return print([...formatRun(run), "", "Nothing was changed, because of --dry-run."].join("\n"))
-    await target.selected[0]?.change({ _tag: "Terminate", token }, partition)
-    const ended = await requireRun(target, id)
-    print(formatRun(ended).join("\n"))
-    if (ended.state !== "terminated") printStderr("The run had ended by itself meanwhile.")
-  })
-}
-
 /** Selects the run's group, and reads the run. */
-function withRun(flags: RunFlags, use: (run: RunDetails, target: Target) => Promise<void>): Promise<void> {
+export function withRun(
+  flags: RunFlags,
+  use: (run: RunDetails, target: Target) => Promise<void>,
+): Promise<void> {
   const { group } = addressOfRun(flags.id)
   return withProjectOf(flags, group, async (target) => use(await requireRun(target, flags.id), target))
 }
 
-async function requireRun({ selected }: Target, id: string): Promise<RunDetails> {
-  const run = await readRun(selected, id)
+export async function requireRun(
+  { selected }: Target,
+  id: string,
+  details?: RunQuestion["details"],
+): Promise<RunDetails> {
+  const run = await readRun(selected, id, details)
   if (run === undefined) throw unknownRun(id)
   return run
 }
 
 /** Finds the project as `lockstep call` does, so that all commands on runs reach the same one. */
-function withProjectOf(
+export function withProjectOf(
   { manifest, servers, timeout }: OperatorFlags,
   group: string | undefined,
   use: (target: Target) => Promise<void>,
@@ -120,6 +130,12 @@ function withProjectOf(
     { manifest: manifest ?? "lockstep.yaml", servers: found, group, timeoutMs: 1000 * timeout },
     use,
   )
+}
+
+export function filterOf({ state, workflow, key }: FilterFlags): RunFilter {
+  // An empty variable in a script must not select the runs of all workflows.
+  if (workflow === "") throw new Failure("usage", "--workflow is empty.", "name a class, or a `Class.method`")
+  return { states: statesOf(state), ...runFilterOf(workflow), key }
 }
 
 function statesOf(text: string | undefined): ReadonlyArray<RunState> | undefined {
@@ -145,8 +161,24 @@ function jsonOf({
   startedMs,
   endedMs,
   mismatch,
+  restartedAs,
 }: RunSummary): object {
-  return { id, type, key, workflow, version, state, startedMs, endedMs, mismatch }
+  return { id, type, key, workflow, version, state, startedMs, endedMs, mismatch, restartedAs }
+}
+
+function jsonOfStep({ args, result, errorData, ...step }: DetailedStep): RunStep {
+  return { ...step, ...jsonFieldsOf({ args, result, errorData }) }
+}
+
+/** A value that is too large gives way to its size, as in `resultBytes`. */
+function jsonFieldsOf(values: Readonly<Record<string, unknown>>): object {
+  return Object.fromEntries(
+    Object.entries(values)
+      .filter(([, value]) => value !== undefined)
+      .map(([name, value]) =>
+        value instanceof OmittedValue ? [`${name}Bytes`, value.bytes] : [name, toJson(value)],
+      ),
+  )
 }
 
 function endingOf({ state, result, error }: RunDetails): object {

@@ -51,7 +51,8 @@ async function refresh() {
 }
 
 async function poll() {
-  if (live.checked && !document.hidden) await refresh().catch(markStale)
+  if (live.checked && !document.hidden && !document.querySelector("[data-still]"))
+    await refresh().catch(markStale)
   pollSoon()
 }
 
@@ -62,7 +63,8 @@ function pollSoon() {
 pollSoon()
 
 // A double click must not run a command twice.
-const setBusy = (isBusy) =>
-  document.querySelector("form[method=post] button")?.toggleAttribute("disabled", isBusy)
+function setBusy(isBusy) {
+  for (const button of document.querySelectorAll("form[method=post] button")) button.disabled = isBusy
+}
 addEventListener("submit", ({ target }) => setBusy(target.method === "post"))
 addEventListener("pageshow", () => setBusy(false))

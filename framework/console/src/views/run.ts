@@ -1,8 +1,6 @@
 import { parseRunId } from "@lockstep/actor"
-import { readRun, type RunDetails } from "@lockstep/operator/readers"
+import { type DetailedStep, obstacleOf, readRun, type RunDetails } from "@lockstep/operator/readers"
 import { formatCount } from "@lockstep/operator/text"
-import type { RunStep } from "lockstep"
-import { cancellerOf } from "../cancel.ts"
 import {
   actorLink,
   badge,
@@ -20,9 +18,10 @@ import {
 import type { View } from "../layout.ts"
 import { linkTo, linkToRun, linkToTrace, type Query } from "../links.ts"
 import { type Markup, markup } from "../markup.ts"
-import { durationOf, RUN_TONES } from "../run-table.ts"
+import { mayChange } from "../run-actions.ts"
+import { ACTION_NAMES, durationOf, RUN_TONES } from "../run-table.ts"
 import { NotFound, type Sources } from "../sources.ts"
-import { progressOf, stepNameOf, timelineOf } from "../timeline.ts"
+import { argumentsOf, progressOf, stepNameOf, timelineOf } from "../timeline.ts"
 import { valueTree } from "../value-tree.ts"
 
 const PAGE_STEPS = 200
@@ -33,11 +32,13 @@ export async function runView(sources: Sources, query: Query): Promise<View> {
   const { id = "" } = query
   const address = parseRunId(id)
   if (address === undefined) throw new NotFound('This is not the id of a run, which starts with "run_".')
+  const until = /^[1-9]\d{0,8}$/.test(query["until"] ?? "") ? Number(query["until"]) : undefined
   const outboxes = await sources.outboxes(address.group)
-  const run = await readRun(outboxes ? [outboxes] : [], id)
+  const run = await readRun(outboxes ? [outboxes] : [], id, { count: PAGE_STEPS, until })
   if (run === undefined)
     throw new NotFound("The group does not know this run. A run is forgotten at most a day after its end.")
-  const failed = sources.history.get(query["result"], run)?.outcome
+  const attempt = sources.history.get(query["result"], run)
+  const isPermitted = await mayChange(sources, run)
   const figures = facts(
     [
       ["State", badge(run.state, RUN_TONES[run.state])],
@@ -54,67 +55,91 @@ export async function runView(sources: Sources, query: Query): Promise<View> {
     lead: [actorLink(run), ` · version ${run.version} · `, code(id)],
     group: address.group,
     body: [
-      failed?._tag === "Failed" &&
-        notice("bad", ["The cancellation failed. ", describeFailure(failed.cause)]),
+      attempt?.outcome._tag === "Failed" &&
+        notice("bad", [
+          attempt.method === "" ? "The cancellation failed. " : `The run did not ${attempt.method}. `,
+          describeFailure(attempt.outcome.cause),
+        ]),
       live("run", [
         figures,
-        run.mismatch !== undefined && mismatchOf(run.mismatch, `${id}${sources.flags}`),
-        run.endedMs === undefined ? await waitsOf(sources, run) : outcomeOf(run),
-        stepsOf(sources, run, query["until"]),
+        run.mismatch !== undefined && suspensionOf(run, { isPermitted, flags: sources.flags }),
+        run.endedMs === undefined ? waitsOf(run, { isPermitted }) : outcomeOf(run, { isPermitted }),
+        run.input !== undefined &&
+          card("Input", markup`<div class="padded">${argumentsOf(run.input) ?? quiet("No arguments")}</div>`),
+        stepsOf(sources, run, until),
       ]),
     ],
   }
 }
 
-function mismatchOf(mismatch: string, target: string): Markup {
-  return card("Mismatch", [
-    notice("bad", mismatch),
+interface Permission {
+  /** Whether the console may change the run. */
+  readonly isPermitted: boolean
+}
+
+function suspensionOf(
+  run: RunDetails,
+  { isPermitted, flags }: Permission & { readonly flags: string },
+): Markup {
+  return card("Suspended", [
+    notice("bad", run.mismatch),
     facts([
-      ["To resume", "Deploy code that matches the steps below. The run keeps its results until then."],
-      ["To end it without undoing", code(`lockstep runs terminate ${target}`)],
+      [
+        "To go on",
+        "Deploy corrected code, or fix the cause and resume. The run keeps its results until then.",
+      ],
+      ["To end it without undoing", code(`lockstep runs terminate ${run.id}${flags}`)],
     ]),
+    isPermitted && formOf(run, "resume", "The run tries again from the step at which it stopped."),
   ])
 }
 
-async function waitsOf(sources: Sources, run: RunDetails): Promise<Markup> {
+function waitsOf(run: RunDetails, { isPermitted }: Permission): Markup {
   const open = run.steps.filter(({ endedMs }) => endedMs === undefined)
   const items = open
     .slice(0, WAITS_MAX)
-    .map((step) => markup`<li>${quiet(`Step ${step.number}`)} ${stepNameOf(step)} ${progressOf(step)}</li>`)
+    .map(
+      (step) =>
+        markup`<li>${quiet(`Step ${step.number}`)} ${stepNameOf(step)} ${step.condition !== undefined && [code(step.condition), " "]}${progressOf(step)}</li>`,
+    )
   const rest =
     open.length > WAITS_MAX && markup`<li>${quiet(`… ${formatCount(open.length - WAITS_MAX)} more`)}</li>`
-  // Compensations cannot be interrupted. The button is also left out while the classes are unknown.
-  const mayCancel =
-    run.state !== "compensating" && (await cancellerOf(sources, run).catch(() => undefined)) !== undefined
+  // Compensations cannot be interrupted.
+  const mayCancel = run.state !== "compensating" && isPermitted
   // The form has no input that a live update could disturb, and must disappear when the run ends.
   const form =
     mayCancel &&
-    markup`<form class="foot" method="post" action="${linkTo("/cancel", { id: run.id })}"><span>A cancelled run stops, and undoes its steps${run.state === "suspended" && ", once it has resumed"}.</span><input type="hidden" name="workflow" value="${run.workflow}"><button>Cancel run</button></form>`
+    markup`<form class="foot" method="post" action="${linkTo("/cancel", { id: run.id })}"><span>A cancelled run stops, and undoes its steps${run.state === "suspended" && ", as soon as the code matches its history"}.</span><input type="hidden" name="workflow" value="${run.workflow}"><button>Cancel run</button></form>`
   const list =
     open.length === 0 ? remark("No step is open.") : markup`<ul class="waits padded">${items}${rest}</ul>`
   return card("Waiting for", [list, form])
 }
 
-function outcomeOf({ result, error }: RunDetails): Markup {
+function outcomeOf(run: RunDetails, { isPermitted }: Permission): Markup {
+  const { result, error, restartedAs } = run
   if (error === undefined) return card("Result", markup`<div class="padded">${valueTree(result)}</div>`)
-  return card(
-    "Error",
+  return card("Error", [
     facts([
       ["Code", code(error.code)],
       ["Data", error.data !== undefined && error.data !== null && valueTree(error.data)],
+      ["Restarted as", restartedAs !== undefined && link(linkToRun(restartedAs), code(restartedAs))],
     ]),
-  )
+    isPermitted &&
+      obstacleOf("restart", run) === undefined &&
+      formOf(run, "restart", "A new run with the same input begins at the first step."),
+  ])
+}
+
+function formOf({ id }: RunDetails, action: "resume" | "restart", meaning: string): Markup {
+  return markup`<form class="foot" method="post" action="${linkTo("/runs/change", { action, id })}"><span>${meaning}</span><button>${ACTION_NAMES[action]} run</button></form>`
 }
 
 function stepsOf(
   sources: Sources,
   { id, steps, trace, endedMs }: RunDetails,
-  until: string | undefined,
+  until = Number.POSITIVE_INFINITY,
 ): Markup {
-  const end = Math.min(
-    /^[1-9]\d*$/.test(until ?? "") ? Number(until) : Number.POSITIVE_INFINITY,
-    steps.length,
-  )
+  const end = Math.min(until, steps.length)
   const start = Math.max(0, end - PAGE_STEPS)
   const traceId = trace.split("-")[1] ?? ""
   const aside = [
@@ -128,7 +153,7 @@ function stepsOf(
     end - start < steps.length &&
     markup`<nav class="foot" aria-label="Pages"><span>${formatCount(start + 1)}–${formatCount(end)} of ${formatCount(steps.length)}</span><span class="aside">${start > 0 && turn("Earlier", start)}${end < steps.length && turn("Later", end + PAGE_STEPS)}</span></nav>`
   // A terminated run leaves its steps open.
-  const close = (step: RunStep): RunStep =>
+  const close = (step: DetailedStep): DetailedStep =>
     endedMs === undefined || step.endedMs !== undefined ? step : { ...step, endedMs, error: "Terminated" }
   const shown = steps.slice(start, end).map(close)
   return card("Timeline", [timelineOf(shown, Date.now()), foot], aside)

@@ -1,5 +1,5 @@
-import { RUN_STATES } from "@lockstep/actor"
-import { findRuns, type GroupOutboxes } from "@lockstep/operator/readers"
+import { RUN_STATES, type RunState } from "@lockstep/actor"
+import { findRuns, type GroupOutboxes, type RunAction } from "@lockstep/operator/readers"
 import { formatCountOf } from "@lockstep/operator/text"
 import type { RunCursor, RunFilter, RunSummary } from "@lockstep/runtime"
 import type { ApiClass } from "lockstep/dynamic"
@@ -7,24 +7,39 @@ import { actorLink, card, code, emptyState, link, live, orFailure, remark } from
 import type { View } from "../layout.ts"
 import { linkTo, type Query } from "../links.ts"
 import { type Content, markup } from "../markup.ts"
-import { runTable } from "../run-table.ts"
-import { NotFound, type Sources } from "../sources.ts"
+import { filterOf } from "../run-actions.ts"
+import { ACTION_NAMES, runTable } from "../run-table.ts"
+import type { Sources } from "../sources.ts"
 
 const PAGE_RUNS = 50
 const ACTOR_RUNS_MAX = 10
 
+/** The actions that the list of each state offers. */
+const ACTIONS: Readonly<Record<RunState, ReadonlyArray<RunAction>>> = {
+  running: ["cancel", "terminate"],
+  compensating: ["terminate"],
+  suspended: ["resume", "cancel", "terminate"],
+  completed: [],
+  failed: ["restart"],
+  cancelled: ["restart"],
+  terminated: ["restart"],
+}
+
 /** Lists the runs of all groups, newest first. `?state=`, `?class=` and `?key=` select, and `?after=` continues. */
 export async function runsView(sources: Sources, query: Query): Promise<View> {
-  const [type, key] = [query["class"] || undefined, query["key"] || undefined]
-  const state = RUN_STATES.find((one) => one === query["state"])
-  if (state === undefined && query["state"])
-    throw new NotFound(`There is no such state. Use one of: ${RUN_STATES.join(", ")}.`)
+  const { state, ...filter } = filterOf(query)
+  const { type, key } = filter
   const linkWith = (more: Query): string => linkTo("/runs", { class: type, key, state, ...more })
   const tabs = [undefined, ...RUN_STATES].map(
     (one) =>
       markup`<a href="${linkWith({ state: one })}" aria-current="${String(one === state)}">${one ?? "all"}</a>`,
   )
-  const list = listOf(sources, { states: state && [state], type, key }, cursorOf(query["after"]), linkWith)
+  const actions = state === undefined || sources.callerName === undefined ? [] : ACTIONS[state]
+  const buttons = actions.map(
+    (action) =>
+      markup`<a class="button" href="${linkTo("/runs/change", { action, state, class: type, key })}">${ACTION_NAMES[action]} all…</a>`,
+  )
+  const list = listOf(sources, filter, cursorOf(query["after"]), { linkWith, buttons })
   return {
     section: "Runs",
     title: "Runs",
@@ -54,7 +69,7 @@ async function listOf(
   sources: Sources,
   filter: RunFilter,
   after: RunCursor | undefined,
-  linkWith: (more: Query) => string,
+  { linkWith, buttons }: { readonly linkWith: (more: Query) => string; readonly buttons: Content },
 ): Promise<Content> {
   const groups = await sources.groups.get()
   const opened: Array<GroupOutboxes> = []
@@ -79,7 +94,14 @@ async function listOf(
     .flatMap(({ messaging = [] }) => messaging)
     .reduce((sum, one) => sum + one.openRuns, 0)
   const table = runTable(runs.slice(0, PAGE_RUNS), "many actors")
-  return [failures, card("Runs", [table, foot], `${formatCountOf(openCount, "open run")} in all`)]
+  return [
+    failures,
+    card(
+      "Runs",
+      [table, foot],
+      [markup`<span>${formatCountOf(openCount, "open run")} in all</span>`, buttons],
+    ),
+  ]
 }
 
 function noRunsOf({ states }: RunFilter, after: RunCursor | undefined): Content {

@@ -41,10 +41,10 @@ export function acceptsWorkflows({ reports }: CommittedOutbox): boolean {
 async function checkSupport(connection: Connection, group: string, deadlineMs = Infinity): Promise<void> {
   using survey = new OutboxSurvey(connection, await describeGroup(connection, GroupName(group)))
   await survey.until(
-    () => (survey.workflowSupport().silent.length === 0 ? true : undefined),
+    () => (survey.supportFor("Workflows").silent.length === 0 ? true : undefined),
     performance.now() + Math.min(deadlineMs, ANSWER_WAIT_MS),
   )
-  const { outdated, silent } = survey.workflowSupport()
+  const { outdated, silent } = survey.supportFor("Workflows")
   const causes = [
     ...(outdated.length > 0 ? [`an earlier version of Lockstep runs on ${outdated.join(", ")}`] : []),
     ...(silent.length > 0 ? [`${silent.join(", ")} did not answer`] : []),

@@ -87,12 +87,14 @@ export class OutboxSurvey implements Disposable {
     }
   }
 
-  /** Returns the voters and standbys, of any partition, that have not reported support for workflows. */
-  workflowSupport(): Readonly<Record<"outdated" | "silent", ReadonlyArray<string>>> {
+  /** Returns the voters and standbys, of any partition, that have not reported a capability. */
+  supportFor(
+    capability: Parameters<typeof replicaSupports>[1],
+  ): Readonly<Record<"outdated" | "silent", ReadonlyArray<string>>> {
     const members = new Set(this.#group.rosters.flatMap(({ voters, standbys }) => voters.concat(standbys)))
     const lacking = [...members].filter((name) => {
       const report = this.#inquiry.answers.get(name)
-      return report === undefined || !replicaSupports(report, "Workflows")
+      return report === undefined || !replicaSupports(report, capability)
     })
     return {
       outdated: lacking.filter((name) => this.#inquiry.answers.has(name)),

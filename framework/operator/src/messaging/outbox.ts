@@ -35,7 +35,7 @@ export interface CommittedOutbox {
 export type OutboxChangeSource = OutboxChange | ((outbox: CommittedOutbox) => OutboxChange | undefined)
 
 /**
- * An operation on the links or channels of a group is impossible.
+ * An operation on the links, channels or runs of a group is impossible.
  *
  * Effect: Nothing was changed.
  *
@@ -45,8 +45,8 @@ export class MessagingRefused extends Error {
   readonly _tag = "MessagingRefused"
   override readonly name = "MessagingRefused"
   /**
-   * Whether a group has no class with `messaging: true`, the groups have different authorities, or a replica that
-   * workflows would call has not shown that its version of Lockstep supports them.
+   * Whether a group has no class with `messaging: true`, the groups have different authorities, or a replica has
+   * not shown that its version of Lockstep supports the operation.
    */
   readonly reason: "no-messaging" | "other-authority" | "earlier-release"
   /** The problem alone, without the effect and the remedy. */

@@ -39,8 +39,24 @@ export {
   matcherOf,
   parseLetterId,
 } from "./outbox/dead-letters.ts"
+export { RUN_ACTIONS, type RunAction } from "@lockstep/replication"
 export { GroupOutboxes } from "./outbox/group-outboxes.ts"
-export { findRuns, OPEN_STATES, readRun, type RunDetails } from "./outbox/run-listing.ts"
+export {
+  actOnRuns,
+  describeRunChanges,
+  obstacleOf,
+  type RunChange,
+  selectRuns,
+} from "./outbox/run-actions.ts"
+export {
+  type DetailedStep,
+  findRuns,
+  OmittedValue,
+  OPEN_STATES,
+  readRun,
+  type RunDetails,
+  runFilterOf,
+} from "./outbox/run-listing.ts"
 export { describeStall, fullLimitsOf, summariseMessaging } from "./status/messaging.ts"
 export { type GroupOverview, type GroupsObserver, observeGroups } from "./status/observer.ts"
 export {

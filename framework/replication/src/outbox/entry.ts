@@ -13,12 +13,9 @@ import {
 import { WireFormatByte } from "../wire/formats.ts"
 import { addressCodec } from "./address.ts"
 import { positionCodec } from "./batch.ts"
+import { RUN_ACTIONS } from "./outbox-ports.ts"
 import { limitsCodec, linkCodec } from "./settings.ts"
 import { effectReportCodec } from "./open-effect.ts"
-
-/** The things that an operator can do to runs. An entry holds the index, so a new one goes at the end. */
-export const RUN_ACTIONS = ["resume", "restart", "cancel", "terminate"] as const
-export type RunAction = (typeof RUN_ACTIONS)[number]
 
 const changeCodec = union(WireFormatByte.MessagingChange, {
   /** Replaces the list of linked groups. */

@@ -1,6 +1,5 @@
 import type { Action } from "@lockstep/actor"
 import type { ByteReader, ByteWriter } from "@lockstep/core"
-import type { RunAction } from "./entry.ts"
 import type { StepAddress } from "./message.ts"
 import type { DeadLetter, Delivery } from "./inbox.ts"
 
@@ -27,6 +26,10 @@ export interface DeliveryResult {
   /** The handler's encoded outcome, which a request needs. Without it, a request's reply is made from `failure`. */
   readonly outcome?: Uint8Array | undefined
 }
+
+/** The things that an operator can do to runs. An entry holds the index, so a new one goes at the end. */
+export const RUN_ACTIONS = ["resume", "restart", "cancel", "terminate"] as const
+export type RunAction = (typeof RUN_ACTIONS)[number]
 
 /** The part of a replication mode that executes workflows. */
 export interface WorkflowHooks {

@@ -5,7 +5,7 @@ import { encodeMessagingEntry, type OutboxChange, decodeMessagingEntry } from "@
 import { expect, it } from "vitest"
 import { encode } from "@lockstep/core/codec"
 import { type Message, messageCodec, replyOf } from "../../src/outbox/message.ts"
-import { encodeEvent, eventsOf, type HistoryEvent } from "../../src/messaging/workflow/history.ts"
+import { CHILD_NOTE, encodeEvent, eventsOf, type HistoryEvent } from "../../src/messaging/workflow/history.ts"
 import { FlowWorld, outage } from "./flow-world.ts"
 import { farNote, near } from "./flow.ts"
 
@@ -62,6 +62,22 @@ it("keeps the bytes of a voter's results, and of the operator's changes", () => 
       "4c0a010403017403020003000407017403020103000407017403020203000407",
       "4c0a01030101690206",
       "4c0a010301016902070174",
+    ]
+  `)
+})
+
+it("keeps the bytes of an action on runs, of an exception's report, and of a note", () => {
+  const change: OutboxChange = { _tag: "Runs", action: "restart", tokens: ["t"] }
+  const reports = [{ token: "t", step: 3, attempt: 2, kind: "threw" as const, outcome }]
+  expect([
+    hexOf(encodeMessagingEntry({ _tag: "Change", revision: 1, id: "i", change })),
+    hexOf(encodeMessagingEntry({ _tag: "Results", reports })),
+    hexOf(Buffer.from(CHILD_NOTE, "latin1")),
+  ]).toMatchInlineSnapshot(`
+    [
+      "4c0a0103010169020801010174",
+      "4c0a010401017403020303000407",
+      "020000100010010b045f7461670b054368696c64",
     ]
   `)
 })

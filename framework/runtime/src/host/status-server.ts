@@ -58,6 +58,7 @@ export function replicaReportOf(
     release: process.env["LOCKSTEP_RELEASE"],
     shapes: actors.map(defineActor).map(classShapeOf),
     followsRosters: true,
+    actsOnRuns: true,
     workflows: Object.fromEntries(actors.map(defineActor).flatMap(workflowVersionsOf)),
     ...(forbiddenChannels.length > 0 && { forbiddenChannels }),
     engine: host.build.parts.get("Node"),

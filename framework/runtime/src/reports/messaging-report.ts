@@ -20,9 +20,11 @@ export interface MessagingReport {
   readonly deadLetters: number
   /** Whether the partition accepts the calls of workflows. Absent before 0.1.0. */
   readonly acceptsWorkflows?: boolean
+  /** Whether the rules of the active build take an operator's actions on runs. Absent before 0.2.0. */
+  readonly rescuesRuns?: boolean
   /** The number of workflow runs that have not ended. Absent before 0.1.0. */
   readonly openRuns?: number
-  /** The number of open runs whose history the code does not match. Absent before 0.1.0. */
+  /** The number of open runs that are suspended. Absent before 0.1.0. */
   readonly suspendedRuns?: number
   /** The number of messages and timers that the replica has executed since it started. */
   readonly executed: number
@@ -74,6 +76,7 @@ export function messagingReportOf(view: MessagingView, channelsMax: number): Mes
     timers: outbox.timers.size,
     deadLetters: outbox.deadLetterCount,
     acceptsWorkflows: outbox.supportsWorkflows,
+    rescuesRuns: outbox.rescuesRuns,
     openRuns: outbox.runs.openCount,
     suspendedRuns: outbox.runs.suspendedCount,
     executed,

@@ -1,5 +1,20 @@
 import { formatRunId, type RunState, type RunStep } from "@lockstep/actor"
-import { isRunOpen, type MessagingView, type Run, stepsOf } from "@lockstep/replication"
+import {
+  isRunOpen,
+  type MessagingView,
+  type RestartObstacle,
+  restartObstacleOf,
+  type Run,
+  stepsOf,
+  successorOf,
+} from "@lockstep/replication"
+import {
+  base64Of,
+  type ReportedValue,
+  reportedValueOf,
+  type StepDetailsReport,
+  stepDetailsReportsOf,
+} from "./step-details-report.ts"
 
 /** @internal Selects runs. An absent field selects all. */
 export interface RunFilter {
@@ -7,6 +22,8 @@ export interface RunFilter {
   readonly type?: string | undefined
   readonly key?: string | undefined
   readonly workflow?: string | undefined
+  /** Earlier versions ignore this field. */
+  readonly tokens?: ReadonlyArray<string> | undefined
   /** Asks for the fields that a replay needs too. */
   readonly withHistory?: boolean
 }
@@ -25,6 +42,10 @@ export interface RunSummary extends RunCursor {
   readonly endedMs?: number
   /** The reason why the run is suspended. */
   readonly mismatch?: string
+  /** For a run that has ended without a result: the id of the run that has restarted it. */
+  readonly restartedAs?: string | undefined
+  /** For such a run: the reason why it cannot be restarted. */
+  readonly restartObstacle?: RestartObstacle | undefined
   /** The caller's name, and the encoded arguments and history as Base64. Only with `withHistory`. */
   readonly callerName?: string | undefined
   readonly args?: string
@@ -43,13 +64,24 @@ export interface RunReport extends RunSummary {
   readonly trace: string
   /** The encoded outcome of a run that has ended, as Base64. */
   readonly outcome?: string
+  /** The encoded arguments. Only with `details`, and not for a run that has ended under rules 3. */
+  readonly input?: ReportedValue | undefined
   readonly stepCount: number
-  readonly steps: ReadonlyArray<RunStep>
+  readonly steps: ReadonlyArray<RunStep & StepDetailsReport>
+}
+
+/** @internal Selects one run's steps with higher numbers than `afterStep`. */
+export interface RunQuestion {
+  readonly token: string
+  readonly afterStep: number
+  /** Asks for the input, and for the details of `count` steps up to the number `until`, or up to the last step. */
+  readonly details?: { readonly count: number; readonly until?: number | undefined } | undefined
 }
 
 const PAGE_RUNS_MAX = 500
 const PAGE_BYTES_MAX = 512 * 1024
 const PAGE_STEPS_MAX = 500
+const INPUT_BYTES_MAX = 64 * 1024
 
 /** @internal Orders runs with the newest first. */
 export function compareRuns(a: RunCursor, b: RunCursor): number {
@@ -63,7 +95,8 @@ export function runPageOf(
 ): RunPage {
   let found: Array<Run> = []
   let last: Run | undefined
-  for (const run of outbox.runs.unordered()) {
+  for (const run of filter.tokens?.flatMap((token) => outbox.runs.get(token) ?? []) ??
+    outbox.runs.unordered()) {
     if (!isSelected(run, filter) || (after && compareRuns(run, after) <= 0)) continue
     if (last !== undefined && compareRuns(run, last) > 0) continue
     if (found.push(run) <= 2 * PAGE_RUNS_MAX) continue
@@ -74,10 +107,15 @@ export function runPageOf(
   let bytes = 0
   for (const run of found.toSorted(compareRuns)) {
     if (runs.length >= PAGE_RUNS_MAX || bytes >= PAGE_BYTES_MAX) return { runs, isLast: false }
-    const summary = summaryOf(run, outbox.address.group)
+    const summary = summaryOf(run, outbox)
     const { callerName, args, history } = run
     if (filter.withHistory === true) {
-      runs.push({ ...summary, callerName, args: base64Of(args), history: base64Of(history) })
+      runs.push({
+        ...summary,
+        callerName,
+        args: base64Of(bytesOf(args)),
+        history: base64Of(bytesOf(history)),
+      })
       bytes += args.length + history.length
     } else runs.push(summary)
     bytes += summary.id.length + run.key.length + (summary.mismatch?.length ?? 0)
@@ -88,22 +126,38 @@ export function runPageOf(
 /** Returns null for an unknown run. */
 export function runReportOf(
   { outbox }: MessagingView,
-  { token, afterStep }: { readonly token: string; readonly afterStep: number },
+  { token, afterStep, details }: RunQuestion,
 ): RunReport | null {
   const run = outbox.runs.get(token)
   if (run === undefined) return null
-  const steps = stepsOf(run)
+  const all = stepsOf(run)
+  const page = all.slice(afterStep, afterStep + PAGE_STEPS_MAX)
+  const until = Math.min(details?.until ?? Infinity, all.length)
+  const isDetailed = ({ number }: RunStep): boolean =>
+    until - (details?.count ?? 0) < number && number <= until
+  const code = { group: outbox.address.group, definitions: outbox.definitions }
+  const detailsOf = page.some(isDetailed) ? stepDetailsReportsOf(run, code) : undefined
+  const steps: Array<RunReport["steps"][number]> = []
+  let bytes = 0
+  for (const step of page) {
+    if (bytes >= PAGE_BYTES_MAX) break
+    const more = isDetailed(step) ? detailsOf?.(step.number) : undefined
+    steps.push({ ...step, ...more })
+    bytes += JSON.stringify(more ?? "").length
+  }
+  const hasInput = details !== undefined && run.args !== ""
   return {
-    ...summaryOf(run, outbox.address.group),
+    ...summaryOf(run, outbox),
     trace: run.trace,
-    ...(!isRunOpen(run) && { outcome: base64Of(run.detail) }),
-    stepCount: steps.length,
-    steps: steps.slice(afterStep, afterStep + PAGE_STEPS_MAX),
+    ...(!isRunOpen(run) && { outcome: base64Of(bytesOf(run.detail)) }),
+    ...(hasInput && { input: reportedValueOf(bytesOf(run.args), INPUT_BYTES_MAX) }),
+    stepCount: all.length,
+    steps,
   }
 }
 
-function base64Of(latin1: string): string {
-  return Buffer.from(latin1, "latin1").toString("base64")
+function bytesOf(latin1: string): Buffer {
+  return Buffer.from(latin1, "latin1")
 }
 
 function isSelected(run: Run, { states, type, key, workflow }: RunFilter): boolean {
@@ -115,7 +169,9 @@ function isSelected(run: Run, { states, type, key, workflow }: RunFilter): boole
   )
 }
 
-function summaryOf(run: Run, group: string): RunSummary {
+function summaryOf(run: Run, { address: { group }, runs }: MessagingView["outbox"]): RunSummary {
+  const restartObstacle =
+    isRunOpen(run) || run.state === "completed" ? undefined : restartObstacleOf(run, runs)
   const { token, type, key, member: workflow, version, state, startedMs } = run
   return {
     id: formatRunId({ group, type, key, token }),
@@ -128,5 +184,9 @@ function summaryOf(run: Run, group: string): RunSummary {
     startedMs,
     ...(!isRunOpen(run) && { endedMs: run.dueMs ?? 0 }),
     ...(state === "suspended" && { mismatch: Buffer.from(run.detail, "latin1").toString() }),
+    ...(restartObstacle !== undefined && { restartObstacle }),
+    ...(restartObstacle === "restarted" && {
+      restartedAs: formatRunId({ group, type, key, token: successorOf(token) }),
+    }),
   }
 }

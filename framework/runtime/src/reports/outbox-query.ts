@@ -12,6 +12,7 @@ import {
   type RunFilter,
   type RunPage,
   runPageOf,
+  type RunQuestion,
   type RunReport,
   runReportOf,
 } from "./outbox-query-runs.ts"
@@ -32,7 +33,7 @@ type OutboxQuestion =
   /** Asks for the newest runs that pass the filter, or for those that follow `after`. */
   | { readonly _tag: "Runs"; readonly filter: RunFilter; readonly after?: RunCursor | undefined }
   /** Asks for one run, with the steps that have higher numbers than `afterStep`. */
-  | { readonly _tag: "Run"; readonly token: string; readonly afterStep: number }
+  | ({ readonly _tag: "Run" } & RunQuestion)
   /** Asks where a channel can go on, if the timestamp of its receiver's cursor is `timeUs`. */
   | { readonly _tag: "Resumption"; readonly to: PartitionAddress; readonly timeUs: number }
 
@@ -96,6 +97,7 @@ export function answerOutboxQuery(
   const status = partitions[partition]
   if (status?.messaging === undefined || status.applied < appliedMin) return undefined
   if (status.halted !== undefined || !(status.term?.isPrimary ?? !status.onProbation)) return undefined
+  if (status.build?.executes === false) return undefined
   return answerTo(question, status.messaging())
 }
 
@@ -108,14 +110,18 @@ export function isOutboxQuery({ partition, appliedMin, question }: OutboxQuery):
 function numbersOf(question: OutboxQuestion): ReadonlyArray<number> {
   if (question._tag === "Channels") return []
   if (question._tag === "DeadLetters") return [question.after]
-  if (question._tag === "Run" && typeof question.token === "string") return [question.afterStep]
+  if (question._tag === "Run" && typeof question.token === "string")
+    return [question.afterStep, question.details?.count ?? 0, question.details?.until ?? 0]
   if (question._tag === "Runs" && isRunsQuestion(question)) return [question.after?.startedMs ?? 0]
   const isResumption = question._tag === "Resumption" && typeof question.to.group === "string"
   return isResumption ? [question.to.partition, question.timeUs] : [Number.NaN]
 }
 
 function isRunsQuestion({ filter, after }: OutboxQuestion & { readonly _tag: "Runs" }): boolean {
-  return Array.isArray(filter.states ?? []) && (after === undefined || typeof after.token === "string")
+  return (
+    [filter.states ?? [], filter.tokens ?? []].every(Array.isArray) &&
+    (after === undefined || typeof after.token === "string")
+  )
 }
 
 function answerTo(question: OutboxQuestion, view: MessagingView): OutboxAnswers[keyof OutboxAnswers] {

@@ -10,6 +10,8 @@ const REPLICA_CAPABILITIES = {
   /** Since 0.1.0. A partition whose log is lost reports nothing about itself. */
   RateLimits: ({ partitions }) =>
     partitions.every((one) => one.rateLimits !== undefined || one.lostLog !== undefined),
+  /** Since 0.2.0. Earlier replicas ignore the entry that resumes, restarts or cancels runs. */
+  RunActions: ({ actsOnRuns }) => actsOnRuns === true,
   /** Since 0.1.0. Earlier `multiMaster` replicas ignore a new roster. */
   SiteChanges: ({ followsRosters }) => followsRosters === true,
   /** Since 0.2.0. Earlier replicas ignore the entries that skip a call or lift a quarantine. */

@@ -75,6 +75,8 @@ export interface ReplicaReport {
    * changes.
    */
   readonly followsRosters?: true
+  /** Whether the replica can read an operator's actions on runs. Absent before 0.2.0. */
+  readonly actsOnRuns?: true
   /** The version of each of the replica's workflows, by `Class.method`. Absent before 0.1.0. */
   readonly workflows?: Readonly<Record<string, number>>
   /** Subjects of channels that the servers have forbidden the replica to use since it started. Absent if none. */

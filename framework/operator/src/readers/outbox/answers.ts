@@ -1,4 +1,5 @@
 import { RUN_STATES } from "@lockstep/actor"
+import { RESTART_OBSTACLES } from "@lockstep/replication"
 import type { OutboxAnswers } from "@lockstep/runtime"
 import * as z from "zod"
 
@@ -46,8 +47,11 @@ const letter = z.object({
 
 const time = count.max(8.64e15)
 
+const runId = z.string().regex(/^[\w-]+$/)
+const value = z.union([z.string(), count])
+
 const run = z.object({
-  id: z.string().regex(/^[\w-]+$/),
+  id: runId,
   token: z.string().regex(/^[\da-f]{20}$/),
   type: z.string(),
   key: z.string(),
@@ -57,6 +61,8 @@ const run = z.object({
   startedMs: time,
   endedMs: time.optional(),
   mismatch: z.string().optional(),
+  restartedAs: runId.optional(),
+  restartObstacle: z.enum(RESTART_OBSTACLES).optional(),
   callerName: z.string().optional(),
   args: z.string().optional(),
   history: z.string().optional(),
@@ -72,6 +78,10 @@ const step = z.object({
   dueMs: z.number().optional(),
   error: z.string().optional(),
   attempt: count.optional(),
+  args: value.optional(),
+  outcome: value.optional(),
+  condition: z.string().optional(),
+  failures: z.array(z.object({ atMs: time, code: z.string(), detail: z.string() })).optional(),
 })
 
 /** The schema of the answer to each question about an outbox. */
@@ -80,7 +90,13 @@ export const ANSWER_SCHEMAS: Readonly<Record<keyof OutboxAnswers, z.ZodType>> = 
   DeadLetters: z.object({ letters: z.array(letter), isLast: z.boolean() }),
   Runs: z.object({ runs: z.array(run), isLast: z.boolean() }),
   Run: run
-    .extend({ trace: z.string(), outcome: z.string().optional(), stepCount: count, steps: z.array(step) })
+    .extend({
+      trace: z.string(),
+      outcome: z.string().optional(),
+      input: value.optional(),
+      stepCount: count,
+      steps: z.array(step),
+    })
     .nullable(),
   Resumption: z.object({
     position,

@@ -1,20 +1,56 @@
 import { decodeSettled, parseRunId, type RunState, type RunStatus, type RunStep } from "@lockstep/actor"
-import { type Partition, partitionOf } from "@lockstep/core"
+import { decode, type Partition, partitionOf } from "@lockstep/core"
 import {
   compareRuns,
+  type ReportedValue,
   type RunCursor,
   type RunFilter,
+  type RunQuestion,
   type RunReport,
   type RunSummary,
 } from "@lockstep/runtime"
+import { formatCount } from "../../text/figures.ts"
 import type { GroupOutboxes } from "./group-outboxes.ts"
 
 /** A run with all its steps. */
-export interface RunDetails extends Omit<RunReport, "outcome">, Pick<RunStatus, "result" | "error"> {
+export interface RunDetails extends Omit<RunReport, "outcome" | "input" | "steps">, Ending {
   readonly partition: Partition
+  /** The array of the run's arguments. */
+  readonly input?: unknown
+  readonly steps: ReadonlyArray<DetailedStep>
 }
 
+/** A step with the details that were asked for, as far as the replicas know them. */
+export interface DetailedStep extends RunStep, Pick<RunReport["steps"][number], "condition" | "failures"> {
+  /** The array of a call's arguments. */
+  readonly args?: unknown
+  readonly result?: unknown
+  /** The data of the error whose code is `error`. */
+  readonly errorData?: unknown
+}
+
+/** Stands for a value that is too large for a report. */
+export class OmittedValue {
+  readonly bytes: number
+
+  constructor(bytes: number) {
+    this.bytes = bytes
+  }
+
+  toString(): string {
+    return `(${formatCount(this.bytes)} bytes, too large to show)`
+  }
+}
+
+type Ending = Pick<RunStatus, "result" | "error">
+
 export const OPEN_STATES: ReadonlyArray<RunState> = ["running", "compensating", "suspended"]
+
+/** Reads `Class` or `Class.method`. */
+export function runFilterOf(text: string | undefined): Pick<RunFilter, "type" | "workflow"> {
+  const [, type, workflow] = /^(.+?)(?:\.([^.]+))?$/s.exec(text ?? "") ?? []
+  return { type, workflow }
+}
 
 /** Yields the matching runs of all the groups, newest first. Rejects with MessagingUnconfirmed. */
 export async function* findRuns(
@@ -41,19 +77,31 @@ export async function* findRuns(
 export async function readRun(
   groups: ReadonlyArray<GroupOutboxes>,
   id: string,
+  details?: RunQuestion["details"],
 ): Promise<RunDetails | undefined> {
   const address = parseRunId(id)
   const group = groups.find(({ name, mayHaveRuns }) => name === address?.group && mayHaveRuns)
   if (address === undefined || group === undefined) return undefined
   const partition = partitionOf(address, group.partitions.length)
-  const steps: Array<RunStep> = []
+  const steps: Array<DetailedStep> = []
   for (;;) {
-    const report = await group.ask(partition, { _tag: "Run", token: address.token, afterStep: steps.length })
+    const report = await group.ask(partition, {
+      _tag: "Run",
+      token: address.token,
+      afterStep: steps.length,
+      details,
+    })
     if (report?.id !== id) return undefined
-    steps.push(...report.steps)
+    steps.push(...report.steps.map(stepOf))
     if (steps.length < report.stepCount && report.steps.length > 0) continue
-    const { outcome, ...fields } = report
-    return { ...fields, partition, steps, ...(outcome !== undefined && endingOf(outcome)) }
+    const { outcome, input, ...fields } = report
+    return {
+      ...fields,
+      partition,
+      steps,
+      ...(input !== undefined && { input: valueOf(input) }),
+      ...(outcome !== undefined && endingOf(outcome)),
+    }
   }
 }
 
@@ -71,7 +119,20 @@ async function* runsOf(
   }
 }
 
-function endingOf(outcome: string): Pick<RunStatus, "result" | "error"> {
+function stepOf({ args, outcome, ...step }: RunReport["steps"][number]): DetailedStep {
+  const shown = { ...step, ...(args !== undefined && { args: valueOf(args) }) }
+  if (outcome === undefined) return shown
+  const { result, error } = typeof outcome === "string" ? endingOf(outcome) : { result: valueOf(outcome) }
+  return step.error === undefined
+    ? { ...shown, result }
+    : { ...shown, errorData: error ? error.data : result }
+}
+
+function valueOf(value: ReportedValue): unknown {
+  return typeof value === "number" ? new OmittedValue(value) : decode(Buffer.from(value, "base64"))
+}
+
+function endingOf(outcome: string): Ending {
   const ending = decodeSettled(Buffer.from(outcome, "base64"))
   return "error" in ending
     ? { error: { code: ending.error.code, data: ending.error.data } }

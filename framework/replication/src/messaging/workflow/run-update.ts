@@ -104,7 +104,7 @@ export class RunUpdate {
     const [{ execution }, { startedMs }] = [this.#live, this.#run]
     const outputs = execution.start(startedMs)
     const crash = this.#crashIn(outputs)
-    if (crash !== undefined) return this.#suspend(`before its first step, the workflow threw ${crash}`)
+    if (crash !== undefined) return this.#suspend(`before its first step, the workflow threw ${crash.reason}`)
     this.#carryOut(outputs)
     for (const event of startEventsOf(execution.rules, startedMs)) this.#record(event)
     const { allow } = this.#live.member
@@ -251,7 +251,7 @@ export class RunUpdate {
   }
 
   /** Returns the unexpected error for which the run must be suspended, and reports it. */
-  #crashIn(outputs: ReadonlyArray<ExecutionOutput>): string | undefined {
+  #crashIn(outputs: ReadonlyArray<ExecutionOutput>): Crash | undefined {
     if (this.#live.member.workflow?.onFailure !== "suspend" || !this.#around.rules.rescuesRuns)
       return undefined
     const crash = outputs.find((output) => output._tag === "Crashed")
@@ -260,7 +260,7 @@ export class RunUpdate {
     // A violation of determinism comes first, with the stack that names its line.
     const threw = outputs.find((output) => output._tag === "Threw")
     this.#around.report(this.#run, threw ?? { _tag: "Threw", error: crash.error })
-    return crash.reason
+    return crash
   }
 
   #suspend(reason: string): void {
@@ -268,10 +268,10 @@ export class RunUpdate {
   }
 
   /** The history ends before the input, so that corrected code can go on from there. */
-  #suspendAt(input: HistoryEvent & { readonly _tag: "End" }, kind: StepKind, reason: string): void {
+  #suspendAt(input: HistoryEvent & { readonly _tag: "End" }, kind: StepKind, crash: Crash): void {
     const [{ step, outcome, atMs }, effect] = [input, this.#effects.get(input.step)]
-    const settled = decodeSettled(outcome)
-    const error = "error" in settled && settled.error.message.startsWith(reason) ? settled.error : undefined
+    const [{ reason }, settled] = [crash, decodeSettled(outcome)]
+    const error = "error" in settled && crash.step === step ? settled.error : undefined
     if (error === undefined) this.#suspend(`after step ${step}, the workflow threw ${reason}`)
     else if (kind === "until") return this.#suspend(`step ${step}: the condition failed with ${reason}`)
     else if (effect !== undefined && isExhausted(effect))
@@ -414,6 +414,8 @@ export class RunUpdate {
 }
 
 const NO_ARGUMENTS = new Uint8Array()
+
+type Crash = ExecutionOutput & { readonly _tag: "Crashed" }
 
 function hasKeptChanges(outcome: Uint8Array): boolean {
   const settled = decodeSettled(outcome)

@@ -559,7 +559,7 @@ export const METRICS = {
     name: "lockstep.messaging.runs.suspended",
     kind: "gauge",
     unit: "{run}",
-    meaning: "Runs whose history the current code does not match.",
+    meaning: "Runs that wait for corrected code or for an operator.",
     attributes: REPLICA,
   },
   channelsStalled: {
