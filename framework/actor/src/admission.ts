@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from "node:util"
 import { backloggedRefusalFor, type ByteReader, type RefusalReason } from "@lockstep/core"
 import { accessDenialReason, type CallerIdentityMode, callerNameOf, messageDenialReason } from "./access.ts"
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
@@ -5,6 +6,7 @@ import { argumentCountProblem, readArguments } from "./argument-bytes.ts"
 import type { ExecutionRules } from "./execution-rules.ts"
 import {
   argumentsOf,
+  callDigestOf,
   type IdempotencyCache,
   type IdempotentCall,
   idempotencyKeyOwnerOf,
@@ -108,10 +110,25 @@ export class Admission {
     if (!Array.isArray(sent)) {
       if (!this.#options.supportsKeys) return new Refusal("InvalidArgument", NO_KEYS)
       // A refusal says that nothing was executed, so neither a backlog nor a stricter schema may refuse a repetition.
-      const outcome = answers?.outcomeOf(sent, origin.nowMs)
+      const outcome = answers?.outcomeOf(sent, origin.nowMs, (digest) =>
+        this.#addsOnlyDefaults(method, sent.args, digest),
+      )
       if (outcome !== undefined) return outcome
     }
     return backlogRefusalOf(method.member, origin) ?? this.validate(method, argumentsOf(sent))
+  }
+
+  /**
+   * Whether `args` are those of the call with this digest, followed by default values. A caller fills those in, so its
+   * repetition of a call changes when the method gains a parameter.
+   */
+  #addsOnlyDefaults(method: CalledMethod, args: ReadonlyArray<unknown>, digest: string): boolean {
+    const { member, rules } = method
+    if (!rules.repeatsWithDefaults || args.length > (member.args?.length ?? 0)) return false
+    const count = args.findIndex((_, index) => callDigestOf(member, args.slice(0, index)) === digest)
+    const filled = args.slice(0, count)
+    if (count < 0 || this.validate(method, filled) !== undefined) return false
+    return args.every((argument, index) => index < count || isDeepStrictEqual(argument, filled[index]))
   }
 
   /**

@@ -17,6 +17,8 @@ export interface ExecutionRules {
   readonly ownsKeys: boolean
   /** Whether an idempotency key is remembered whenever its command's changes are kept. */
   readonly remembersKeptChanges: boolean
+  /** Whether a call repeats one with the same idempotency key that differs only by arguments with their defaults. */
+  readonly repeatsWithDefaults: boolean
   /** Whether a full backlog also refuses the repetition of an executed command. */
   readonly backlogRefusesRepetitions: boolean
   /** Whether the getters of a result or a thrown error run under the determinism guard. */
@@ -67,6 +69,7 @@ const RULES_2: ExecutionRules = {
   anyCallCreatesActor: true,
   ownsKeys: false,
   remembersKeptChanges: false,
+  repeatsWithDefaults: false,
   backlogRefusesRepetitions: true,
   hasAmbient: false,
   undoesOverflows: false,
@@ -82,6 +85,7 @@ const RULES_3: ExecutionRules = {
   anyCallCreatesActor: false,
   ownsKeys: true,
   remembersKeptChanges: true,
+  repeatsWithDefaults: false,
   backlogRefusesRepetitions: true,
   hasAmbient: false,
   undoesOverflows: false,
@@ -94,6 +98,7 @@ const RULES_3: ExecutionRules = {
 /** The rules of `SEMANTICS_VERSION`, and of the modes in which one replica executes a command. */
 export const CURRENT_RULES: ExecutionRules = {
   ...RULES_3,
+  repeatsWithDefaults: true,
   backlogRefusesRepetitions: false,
   hasAmbient: true,
   undoesOverflows: true,

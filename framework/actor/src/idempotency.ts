@@ -85,11 +85,15 @@ export function withIdempotencyKey({ target }: ActorMethod, args: ByteSlice, key
 }
 
 /** Parses `{ args, key }`. Returns undefined for any other value. */
-export function readIdempotentCall({ name }: ActorMethod, sent: CanonicalValue): IdempotentCall | undefined {
+export function readIdempotentCall(member: ActorMethod, sent: CanonicalValue): IdempotentCall | undefined {
   if (typeof sent !== "object" || sent === null || !("args" in sent) || !("key" in sent)) return undefined
   const { args, key } = sent
   if (!Array.isArray(args) || !isKey(key) || Object.keys(sent).length !== 2) return undefined
-  return { args, key, digest: digest(encode([name, args])).slice(0, 16) }
+  return { args, key, digest: callDigestOf(member, args) }
+}
+
+export function callDigestOf({ name }: ActorMethod, args: ReadonlyArray<unknown>): string {
+  return digest(encode([name, args])).slice(0, 16)
 }
 
 export function argumentsOf(call: Array<unknown> | IdempotentCall): Array<unknown> {
@@ -146,9 +150,14 @@ export class IdempotencyCache {
   /**
    * Looks up the call's idempotency key. Returns the cached outcome if the same call was made before, and an
    * encoded refusal if the key was used by another caller or for a different call. Returns undefined if the key is
-   * unknown or expired, in which case the call must be executed.
+   * unknown or expired, in which case the call must be executed. `isEquivalent` judges an earlier call with another
+   * digest.
    */
-  outcomeOf({ key, digest: requestedDigest, owner }: IdempotentCall, nowMs: number): Uint8Array | undefined {
+  outcomeOf(
+    { key, digest: requestedDigest, owner }: IdempotentCall,
+    nowMs: number,
+    isEquivalent?: (digest: string) => boolean,
+  ): Uint8Array | undefined {
     const answer = this.#all.get(key)
     if (answer === undefined || isExpired(answer, nowMs)) return undefined
     if (owner !== undefined && answer.owner !== undefined && answer.owner !== owner)
@@ -156,7 +165,8 @@ export class IdempotencyCache {
         "InvalidArgument",
         `the idempotency key ${JSON.stringify(key)} was already used by another caller: use a different key, or set idempotencyKeys: "shared" in @Replicated`,
       )
-    if (answer.callDigest === requestedDigest) return answer.outcome
+    if (answer.callDigest === requestedDigest || isEquivalent?.(answer.callDigest) === true)
+      return answer.outcome
     return encodeRefusedOutcome(
       "InvalidArgument",
       `the idempotency key ${JSON.stringify(key)} was used for another call, with another method or other arguments: give each call its own`,
