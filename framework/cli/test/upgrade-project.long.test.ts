@@ -123,7 +123,7 @@ describe("a project with a group of each mode, under load", { timeout: 480_000 }
     const module: { actors: Array<ActorClass & (new () => { use(): void; close(): void })> } = await import(
       `${pathToFileURL(project.path("actors.js")).href}?coupons`
     )
-    const Coupon = module.actors.find(({ name }) => name === "bankCoupon") ?? expect.unreachable()
+    const Coupon = module.actors.find(({ name }) => name === "bankCoupon")! // see `source`
     await using client = await connect({ ...login, group: "bank", limits: { deadlineMs: 120_000 } })
     for (const key of "abc") await client.actor(Coupon, key).use()
     expect(await deployed.upgrade(source(), "--release", first ?? "").ended).toMatchObject({

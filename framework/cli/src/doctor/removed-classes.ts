@@ -11,15 +11,15 @@ export async function checkRemovedClasses(
 ): Promise<ReadonlyArray<DoctorWarning>> {
   const ready = replicas.filter(({ live, caughtUp }) => live && caughtUp).map(({ replica }) => replica)
   const { classes } = await takeClassCensus({ connection, group }, { types: [], replicas: ready, quorum: 1 })
-  return classes.flatMap((data) => {
-    const counts = describeClassData(data)
-    const lost =
-      data.type === OUTBOX_CLASS.type ? "has no class with messaging" : `does not host the class ${data.type}`
-    if (counts === "") return []
-    return {
-      found: `group ${group} ${lost}, but still stores ${counts} of it`,
-      remedy: "to use or delete the data, deploy the class in this group again",
-      isWarning: true,
-    }
-  })
+  const stored = classes.filter((data) => describeClassData(data) !== "")
+  // The outbox's counts repeat those of the classes.
+  const named = stored.filter(({ type }) => type !== OUTBOX_CLASS.type)
+  return (named.length > 0 ? named : stored).map((data) => ({
+    found:
+      data.type === OUTBOX_CLASS.type
+        ? `group ${group} has no class with messaging, but still stores ${describeClassData(data)}`
+        : `group ${group} does not host the class ${data.type}, but still stores ${describeClassData(data)} of it`,
+    remedy: "to use or delete the data, deploy the class in this group again",
+    isWarning: true,
+  }))
 }
