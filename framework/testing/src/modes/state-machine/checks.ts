@@ -81,6 +81,7 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
     const lastSeq = world.log.entries().length
     findings.report("correct replicas converge", checkConvergence(finalStatesOf(run), { lastSeq }))
     findings.report("every caller is served after the last fault", checkTail(countCallsAfterHealing(world)))
+    findings.report("a rolling restart never stalls", findStalledReplicas(run))
     findings.report("a replica resumes voting after repairing its state", findUnrepairedReplicas(run))
     findings.report("some calls complete while faults are being injected", checkProgress(run))
   }
@@ -233,6 +234,14 @@ export function finalStatesOf(run: StateMachineRun): ReadonlyArray<ReplicaFinalS
           },
         ],
   )
+}
+
+/** Returns a message for each correct replica of another build that never becomes ready, and so stops a supervisor. */
+function findStalledReplicas(run: StateMachineRun): ReadonlyArray<string> {
+  return run.correctReplicas.flatMap(({ replica, protocol }) => {
+    const { build, caughtUp, waits = "no reason" } = protocol?.status ?? {}
+    return build?.executes === false && caughtUp === false ? [`${replica} is not ready: ${waits}`] : []
+  })
 }
 
 /**

@@ -127,6 +127,15 @@ export class SimulatedRollout {
     return isSurge ? this.#surge.build : (this.#builds.get(index) ?? 0)
   }
 
+  /** Returns the classes of the build that the replica with this index will run at its next start. */
+  definitionsOf(index: number, base: ReadonlyMap<string, ActorDefinition>): ReadonlyMap<string, ActorDefinition> {
+    const number = this.buildOf(index)
+    const definitions = withBuildNumberInResults(base, number)
+    const [model] = definitions.values()
+    if (number !== this.#rolling.widerBuild || model === undefined) return definitions
+    return new Map([...definitions, ["Added", { ...model, type: "Added" }]])
+  }
+
   schedule(): void {
     this.#schedule.after(this.#rolling.fromMs, "a rolling restart begins", () => this.#next())
   }

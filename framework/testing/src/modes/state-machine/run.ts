@@ -23,7 +23,7 @@ import { copyMessageAsColludingReplica } from "./collusion.ts"
 import { ByzantineMessageFalsifier } from "./liar.ts"
 import { DiskLossBudget } from "./disk-loss-budget.ts"
 import { FastForward } from "./fast-forward.ts"
-import { withBuildNumberInResults, createFakeBuildDescriptor, SimulatedRollout } from "./rollout.ts"
+import { createFakeBuildDescriptor, SimulatedRollout } from "./rollout.ts"
 import { SimulatedRateLimits } from "./rate-limits.ts"
 import { MEMORY_BIT_FLIP_FAULT, type StateMachineScenario, exceedsFaults } from "./scenario.ts"
 import { SimulatedSurgeVoter } from "./surge.ts"
@@ -114,7 +114,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
         ...this.#stuck?.optionsOf(index, rollout?.buildOf(index) ?? 0),
         definitions: definitions(),
         ...(rollout && {
-          build: createFakeBuildDescriptor(this.builds.definitions[0], rollout.buildOf(index)),
+          build: createFakeBuildDescriptor(definitions(), rollout.buildOf(index)),
         }),
       }),
       step: (protocol, input, now) => {
@@ -270,7 +270,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
       index,
       new Random(`next build ${this.world.scenario.seed}`),
     )
-    if (rollout !== undefined) return () => withBuildNumberInResults(build, rollout.buildOf(index))
+    if (rollout !== undefined) return () => rollout.definitionsOf(index, build)
     return () => (this.#upgrade?.isUpgraded(index) === true ? nextBuild : build)
   }
 
@@ -305,7 +305,8 @@ export class StateMachineRun implements ModeSpecificRunHooks {
   }
 
   #compareCheckpoint(index: number, { seq, state }: { readonly seq: number; readonly state: string }): void {
-    if (this.world.scenario.purpose !== "survive") return
+    // The checkpoint at position 0 has no rows, and only records the classes of the replica's own build.
+    if (this.world.scenario.purpose !== "survive" || seq === 0) return
     if (this.isLiar(index) || this.hasFlipped(index))
       return this.agreement.recordSuspectCheckpoint(index, seq, state)
     if (!this.#hasUpgradedEarly(index)) this.agreement.checkpoint(seq, state)

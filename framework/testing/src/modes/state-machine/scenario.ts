@@ -114,6 +114,8 @@ export interface PlannedRestart {
 /** A plan for restarting the replicas one at a time with new code. */
 export interface RollingRestart {
   readonly fromMs: number
+  /** The number of a build that has one more class than the others. */
+  readonly widerBuild?: number | undefined
   readonly restarts: ReadonlyArray<PlannedRestart>
   readonly surge?: SurgePlan | undefined
 }
