@@ -48,7 +48,11 @@ function generateNewBuildsScenario(seed: number, limits: ScenarioConstraints): S
     // a restarting replica uses up one fault
     liars: ordinary.liars.filter(({ heirOf }) => heirOf === undefined).slice(0, faults - 1),
     events: ordinary.events.filter((event) => !isReplicaFault(event) && event.kind !== MEMORY_BIT_FLIP_FAULT),
-    rollout: { fromMs: random.exponential(firstDayMs), widerBuild: random.pick([undefined, ...BUILD_NUMBERS]), restarts: [...firstDay, ...rollouts] },
+    rollout: {
+      fromMs: random.exponential(firstDayMs),
+      widerBuild: random.pick([undefined, ...BUILD_NUMBERS]),
+      restarts: [...firstDay, ...rollouts],
+    },
   }
   return firstDay.length === 0 ? maybeAddSurgeVoter(scenario) : scenario
 }

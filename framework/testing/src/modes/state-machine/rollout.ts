@@ -128,7 +128,10 @@ export class SimulatedRollout {
   }
 
   /** Returns the classes of the build that the replica with this index will run at its next start. */
-  definitionsOf(index: number, base: ReadonlyMap<string, ActorDefinition>): ReadonlyMap<string, ActorDefinition> {
+  definitionsOf(
+    index: number,
+    base: ReadonlyMap<string, ActorDefinition>,
+  ): ReadonlyMap<string, ActorDefinition> {
     const number = this.buildOf(index)
     const definitions = withBuildNumberInResults(base, number)
     const [model] = definitions.values()
