@@ -11,7 +11,8 @@ export interface ClassData extends OpenWork {
 /** The state of one partition at one replica. */
 export interface PartitionData {
   readonly actors: StoredActors
-  readonly outbox: TransactionalOutbox | undefined
+  /** May load a copy of the outbox. */
+  readonly outbox: () => TransactionalOutbox
 }
 
 const NOUNS = {
@@ -38,7 +39,7 @@ export function countClassData(type: string, partitions: ReadonlyArray<Partition
   const data = { type, actors: 0, messages: 0, timers: 0, deadLetters: 0, runs: 0 }
   for (const { actors, outbox } of partitions) {
     if (!isOutbox) for (const _ of storedKeysOf(actors, type)) data.actors++
-    const work: Partial<ClassData> = outbox ? openWorkOf(outbox, isOutbox ? undefined : type) : {}
+    const work: Partial<ClassData> = openWorkOf(outbox(), isOutbox ? undefined : type)
     for (const kind of CLASS_DATA_KINDS) data[kind] += work[kind] ?? 0
   }
   return data

@@ -59,7 +59,7 @@ interface History {
 /** The partitions of a replica that has opened them, and has not yet read its log or heard from a peer. */
 export interface OpenedPartitions {
   readonly statuses: ReadonlyArray<ReplicaStatus>
-  /** Reads the partitions' disks. Called only if a class leaves or returns. */
+  /** Reads the partitions' disks. Called only if a class leaves or arrives. */
   readonly readData: () => ReadonlyArray<PartitionData>
 }
 
@@ -80,12 +80,17 @@ export class ClassShapeHistory {
   readonly #leaving: ReadonlyArray<string>
   /** The classes that were removed before this build. */
   readonly #absent: ReadonlyArray<string>
+  /** The classes that this build adds, or brings back. A history may not know that a class was here before. */
+  readonly #arriving: ReadonlyArray<ActorDefinition>
 
   private constructor(replica: StartingReplica, histories: ReadonlyArray<History>) {
     this.#replica = replica
     this.#shapes = histories.flatMap(({ shapes }) => shapes)
     this.#hosted = [...classVersionsOf(replica.definitions).keys()]
     const leaving = this.#notHosted(histories.flatMap(({ hosted }) => hosted))
+    this.#arriving = [...replica.definitions.values()].filter(({ type }) =>
+      histories.some(({ hosted }) => hosted.length > 0 && !hosted.includes(type)),
+    )
     // The outbox leaves only together with a class. The modes refuse a class that merely turns messaging off.
     this.#leaving = leaving.some((type) => type !== OUTBOX_CLASS.type) ? leaving : []
     // A backup holds the rows of removed classes, but not their names.
@@ -127,10 +132,9 @@ export class ClassShapeHistory {
   commit({ statuses, readData }: OpenedPartitions): void {
     if (statuses.some(({ lostLog }) => lostLog !== undefined)) return // leave the dataDir untouched
     const { connection, group, replica, definitions } = this.#replica
-    const returning = [...definitions.values()].filter(({ type }) => this.#absent.includes(type))
-    const partitions = returning.length + this.#leaving.length > 0 ? readData() : []
+    const partitions = this.#arriving.length + this.#leaving.length > 0 ? readData() : []
     this.#checkLeaving(partitions)
-    for (const definition of returning) this.#admitReturning(definition, partitions)
+    for (const definition of this.#arriving) this.#admitArriving(definition, partitions)
     for (const [type, definition] of definitions)
       if (!this.#shapes.some((shape) => shape.type === type))
         crdtStateAdapterOf(definition)?.checkStored?.(definition, documentsOf(type, statuses))
@@ -159,10 +163,10 @@ export class ClassShapeHistory {
   }
 
   /** A class that has left no actor begins a new history, and may have any version and fields. */
-  #admitReturning(definition: ActorDefinition, partitions: ReadonlyArray<PartitionData>): void {
+  #admitArriving(definition: ActorDefinition, partitions: ReadonlyArray<PartitionData>): void {
     const { type } = definition
     // A replica that stores shards cannot count its actors.
-    if (partitions.length > 0 && countClassData(type, partitions).actors === 0) {
+    if (partitions.length > 0 && partitions.every(({ actors }) => storedKeysOf(actors, type).next().done)) {
       this.#shapes = this.#shapes.filter((shape) => shape.type !== type)
       return
     }

@@ -31,7 +31,7 @@ function startingDataOf(
     const actors = isUnloaded
       ? checkpointRows && actorsIn(checkpointRows)
       : (status.journaled ?? status.stored)?.()
-    return actors === undefined ? [] : { actors, outbox: outboxIn(actors, setup, Partition(index)) }
+    return actors === undefined ? [] : dataOf(setup, Partition(index), actors)
   })
 }
 
@@ -48,9 +48,7 @@ export function serveClassCensus(setup: GroupSetup, partitions: ReadonlyArray<Re
     try {
       const data = partitions.flatMap(({ status: { stored, messaging } }, index) => {
         const actors = stored?.()
-        return actors === undefined
-          ? []
-          : { actors, outbox: messaging?.().outbox ?? outboxIn(actors, setup, Partition(index)) }
+        return actors === undefined ? [] : dataOf(setup, Partition(index), actors, messaging?.().outbox)
       })
       return { classes: types.map((type) => countClassData(type, data)), shapes: history.removedShapes }
     } catch (cause) {
@@ -58,6 +56,16 @@ export function serveClassCensus(setup: GroupSetup, partitions: ReadonlyArray<Re
       throw cause
     }
   })
+}
+
+function dataOf(
+  setup: GroupSetup,
+  partition: Partition,
+  actors: StoredActors,
+  loaded?: TransactionalOutbox,
+): PartitionData {
+  let outbox = loaded
+  return { actors, outbox: () => (outbox ??= outboxIn(actors, setup, partition)) }
 }
 
 function actorsIn(checkpoint: CheckpointReader): StoredActors {
