@@ -7,7 +7,15 @@ it("completes or undoes every saga between two simulated groups, despite a liar"
   const done = runJob(slice)
   const { faults, checked } = done.totals
   expect(replays(done, slice)).toEqual([])
-  const expected = ["liar: forged-result", "effect: hangs", "run: cancelled", "membership changed", "crash"]
+  const expected = [
+    "liar: forged-result",
+    "effect: hangs",
+    "run: cancelled",
+    "runs: resume",
+    "runs: restart",
+    "membership changed",
+    "crash",
+  ]
   expect(expected.filter((kind) => (faults[kind] ?? 0) < 3)).toEqual([])
   expect(checked["compensations"]).toBeGreaterThan(200)
   expect(checked["suspensions"]).toBeGreaterThan(0)

@@ -1,4 +1,4 @@
-import { findRuns, readRun } from "@lockstep/operator/readers"
+import { findRuns, OmittedValue, readRun } from "@lockstep/operator/readers"
 import type { RunSummary } from "@lockstep/runtime"
 import {
   Command,
@@ -15,6 +15,9 @@ import { withTarget } from "../src/channels/target.ts"
 import { checkWorkflowLinks } from "../src/doctor/messaging.ts"
 import { survey } from "../../operator/src/readers/status/survey.ts"
 
+/** Stands for new code that never ends. */
+let isLooping = false
+
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
 
 @Replicated({ name: "Nap", version: 1, mode, group: "naps", messaging: true })
@@ -22,6 +25,12 @@ class Nap {
   @Workflow()
   *take(count: number, context: WorkflowContext): Steps<void> {
     yield* context.all(Array.from({ length: count }, () => context.sleep("1 day")))
+  }
+
+  @Workflow()
+  *dream(length: number, context: WorkflowContext): Steps<void> {
+    while (isLooping) length++
+    yield* context.run("dream", () => "z".repeat(length))
   }
 }
 
@@ -31,7 +40,7 @@ class Bed {
   make(): void {}
 }
 
-it("an operator reads more runs and steps than one page holds, and a linked group accepts workflows", async () => {
+it("an operator reads more runs and steps than one page holds, survives a replay that loops, and a linked group accepts workflows", async () => {
   await using dev = await develop([Nap, Bed], { partitions: 2 })
   const { servers } = dev
   await using client = await connect({ servers })
@@ -45,6 +54,13 @@ it("an operator reads more runs and steps than one page holds, and a linked grou
     expect(await findRuns(selected, { states: ["failed"] }).next()).toMatchObject({ done: true })
     expect((await readRun(selected, long.id))?.steps.at(-1)).toMatchObject({ number: 600, kind: "sleep" })
     expect(await readRun(selected, long.id.replace(/_\w{20}_/, `_${"0".repeat(20)}_`))).toBeUndefined()
+    const dream = await client.actor(Nap, "long").dream(5000)
+    await dream.result()
+    for (isLooping of [true, false])
+      expect(await readRun(selected, dream.id, { count: 1 })).toMatchObject({
+        input: [5000],
+        steps: [{ result: expect.any(OmittedValue) }],
+      })
   })
   const surveys = await Promise.all(["naps", "beds"].map((group) => survey({ servers, group })))
   expect([...checkWorkflowLinks(surveys)]).toEqual([])

@@ -114,7 +114,7 @@ export { failureOf } from "./outbox/failure.ts"
 export { type DeadLetter, type Delivery, receivedMessageOf } from "./outbox/inbox.ts"
 export type { EffectReport, OpenEffect } from "./outbox/open-effect.ts"
 export { TransactionalOutbox } from "./outbox/outbox.ts"
-export { isOpen as isRunOpen, type Run, type Runs } from "./outbox/runs.ts"
+export { awaitsRescue, isOpen as isRunOpen, type Run, type Runs } from "./outbox/runs.ts"
 export { DEFAULT_MESSAGING_LIMITS, type Link, type MessagingLimits } from "./outbox/settings.ts"
 export type {
   Checkpoint,

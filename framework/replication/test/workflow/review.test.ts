@@ -1,4 +1,5 @@
-import { decodeMessagingEntry } from "@lockstep/replication"
+import { digest } from "@lockstep/core"
+import { decodeMessagingEntry, TransactionalOutbox } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
 import { FlowWorld } from "./flow-world.ts"
 import { type Body, type FlowOptions, near } from "./flow.ts"
@@ -79,6 +80,31 @@ describe("after a deployment", () => {
       /begins nothing there. The code threw SyntaxError: Unexpected end/,
     )
   })
+})
+
+it("a restored log reviews its open runs again, although its build is the same", () => {
+  const world = deployed(sleeper)
+  const run = world.row(world.start())
+  const { address, definitions } = world.near.outbox
+  const outboxIn = (logId: string): TransactionalOutbox =>
+    new TransactionalOutbox({
+      ...address,
+      partitions: 1,
+      quorum: 2,
+      logId,
+      definitions,
+      activeBuild: () => digest("build"),
+    })
+  const original = outboxIn("log")
+  original.review.noteStart(run.token)
+  original.runs.set(run)
+  const rows = original.takeChanges()
+  const isDueIn = (logId: string): boolean => {
+    const copy = outboxIn(logId)
+    for (const row of rows) copy.load(row.key, row.encode())
+    return copy.dueMs === 0
+  }
+  expect([isDueIn("log"), isDueIn("restored")]).toEqual([false, true])
 })
 
 describe("a workflow that the code has lost", () => {

@@ -259,7 +259,9 @@ export class RunUpdate {
     for (const output of outputs) if (output._tag === "Log") this.#around.report(this.#run, output)
     // A violation of determinism comes first, with the stack that names its line.
     const threw = outputs.find((output) => output._tag === "Threw")
-    this.#around.report(this.#run, threw ?? { _tag: "Threw", error: crash.error })
+    // The failure of a step has been reported where it happened.
+    if (threw !== undefined || crash.step === undefined)
+      this.#around.report(this.#run, threw ?? { _tag: "Threw", error: crash.error })
     return crash
   }
 

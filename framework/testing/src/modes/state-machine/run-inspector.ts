@@ -1,5 +1,5 @@
 import type { RuleFailure } from "../../checkers/check-report.ts"
-import { type Run, runStatusOf, type Runs, stepsOf } from "@lockstep/replication"
+import { awaitsRescue, type Run, runStatusOf, type Runs, stepsOf } from "@lockstep/replication"
 
 /** Finds the runs that show a mistake in a workflow. It must look after each entry, because runs are forgotten. */
 export class RunInspector {
@@ -28,7 +28,8 @@ const NO_BUG = "no workflow has a bug"
 
 function mistakeOf(run: Run): RuleFailure | undefined {
   const { mismatch } = runStatusOf(run, "simulated")
-  if (mismatch !== undefined)
+  // `onFailure` suspends a run for a simulated outage too. If a bug is the cause, `noteBug` has it.
+  if (mismatch !== undefined && !awaitsRescue(run))
     return {
       rule: "every run can be replayed",
       detail: `${nameOf(run)} was suspended at ${mismatch}. A workflow may depend only on its arguments, its context and the results of its steps`,

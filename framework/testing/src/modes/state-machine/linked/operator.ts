@@ -6,6 +6,7 @@ import {
   type Link,
   type MessageBatch,
   type OutboxChange,
+  type RunAction,
 } from "@lockstep/replication"
 import { definitionsOf } from "../../../workloads/workload.ts"
 import { type ChannelEnd, channelNameOf, channelsAmong, type ChannelState } from "./channel-end.ts"
@@ -53,6 +54,12 @@ export class ChannelOperator {
       if (incident.kind === "restore") this.#scheduleRestore(end, incident)
       else end.world.schedule.after(incident.atMs, incident.kind, () => this.#carryOut(end, incident))
     }
+  }
+
+  actOnRuns(end: ChannelEnd, action: RunAction, tokens: ReadonlyArray<string>): void {
+    if (tokens.length === 0) return
+    end.world.count(`runs: ${action}`)
+    this.#change(end, { _tag: "Runs", action, tokens })
   }
 
   resumeAll(): void {

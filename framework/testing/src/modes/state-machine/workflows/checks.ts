@@ -59,7 +59,7 @@ function checkPartition(partition: WorkflowPartition, books: ReadonlyArray<Books
     const executed = books.flatMap(({ journal }) => journal.get(id) ?? []).toSorted()
     const subject = `${run.member} ${run.token} is ${run.state} after ${executed.join() || "no command"}`
     checkCompensations(run, findings)
-    if (run.member === "checkout" && !isBalanced(run, executed))
+    if (["checkout", "dispatch"].includes(run.member) && !isBalanced(run, executed))
       findings.report("a run completes, or each of its commands is undone exactly once", [subject])
     const isChanged = !executed.includes(quoteOf(rollout?.buildOf(0) ?? 0))
     if (run.member === "lease" && run.state !== (isChanged ? "suspended" : "completed"))

@@ -1,6 +1,7 @@
 import { parseRunId, RUN_CANCEL_METHOD } from "@lockstep/actor"
 import { encodeIntoSharedBuffer, type ReplicaId } from "@lockstep/core"
 import {
+  awaitsRescue,
   decodeMessagingEntry,
   isRunOpen,
   type MessagingView,
@@ -81,8 +82,11 @@ export class WorkflowPartition extends LinkedPartition {
   }
 
   #checkRuns({ outbox }: MessagingView): void {
-    for (const { token, member, state, detail, effects } of outbox.runs.unordered()) {
-      if (state === "suspended" && (member !== "lease" || this.rollout === undefined))
+    for (const run of outbox.runs.unordered()) {
+      const { token, member, state, detail, effects } = run
+      const maySuspend =
+        member === "dispatch" ? awaitsRescue(run) : member === "lease" && this.rollout !== undefined
+      if (state === "suspended" && !maySuspend)
         this.#report("no run is suspended under unchanged code", `${member} ${token}: ${detail}`)
       for (const { step, attempt, error } of effects) {
         const key = attemptKey(token, step, attempt)

@@ -1,7 +1,7 @@
 import { RUN_STATUS_METHOD } from "@lockstep/actor"
-import { formatAddress, isRunOpen } from "@lockstep/replication"
+import { formatAddress, isRunOpen, type Run } from "@lockstep/replication"
 import { checkConvergence } from "../../../checkers/convergence.ts"
-import type { Random } from "../../../scheduler/random.ts"
+import { Random } from "../../../scheduler/random.ts"
 import { Simulation } from "../../../simulator/simulation.ts"
 import type { PhasedWorld, World } from "../../../simulator/world.ts"
 import { finalStatesOf } from "../checks.ts"
@@ -16,6 +16,8 @@ import { WorkflowPartition } from "./partition.ts"
 import { type Books, effectCalls } from "./sagas.ts"
 import { sagasAt } from "./workload.ts"
 
+const RESCUE_MEAN_MS = 800
+
 /** A world of sagas. This object is also the bank's partition, and it creates those of the shop. */
 export class WorkflowRun extends WorkflowPartition {
   readonly scenario: LinkedScenario
@@ -25,6 +27,7 @@ export class WorkflowRun extends WorkflowPartition {
   books: ReadonlyArray<Books> | undefined
   readonly #operator: ChannelOperator
   readonly #settlement: Settlement
+  readonly #operatorRandom = new Random(`rescues ${this.world.scenario.seed}`)
   readonly #effectCallsBefore = effectCalls.count
 
   constructor(world: World<LinkedScenario>, random: Random) {
@@ -53,6 +56,7 @@ export class WorkflowRun extends WorkflowPartition {
   override schedule(): void {
     super.schedule()
     this.#operator.start()
+    this.#rescueLater()
   }
 
   /** Runs the phases after the faults. It ends at the first one that does not finish. */
@@ -70,6 +74,33 @@ export class WorkflowRun extends WorkflowPartition {
       if (books === undefined || !this.#awaitConvergence()) return
       if (count === this.#runCount) this.books = books as ReadonlyArray<Books> // the query's results
     }
+  }
+
+  /** The action need not fit the states of its runs. Leases stay open, because their checks depend on that. */
+  #rescueLater(): void {
+    const [{ world }, random] = [this, this.#operatorRandom]
+    world.schedule.after(random.exponential(RESCUE_MEAN_MS), "the operator acts on runs", () => {
+      if (world.healedAtMs > 0) return
+      this.#rescueLater()
+      const partition = random.pick(this.partitions)
+      const runs = partition.runs.filter(({ member }) => member !== "lease" && random.chance(0.3))
+      const action = random.pick(["resume", "resume", "restart", "cancel"] as const)
+      this.#operator.actOnRuns(
+        partition,
+        action,
+        runs.map(({ token }) => token),
+      )
+    })
+  }
+
+  /** Gives each exhausted effect new attempts. A failed child cannot be repeated, so its parent is cancelled. */
+  #rescueAll(seen: WeakSet<Run>): void {
+    for (const partition of this.partitions)
+      for (const run of partition.runs) {
+        if (run.member !== "dispatch" || run.state !== "suspended" || seen.has(run)) continue
+        seen.add(run)
+        this.#operator.actOnRuns(partition, run.detail.includes("used up") ? "resume" : "cancel", [run.token])
+      }
   }
 
   get #runCount(): number {
@@ -92,8 +123,9 @@ export class WorkflowRun extends WorkflowPartition {
   /** Ends the leases. Reading the status of a suspended run makes it try the current code. */
   #awaitRuns(): boolean {
     const settlement = this.#settlement
-    const released = new Set<string>()
+    const [released, rescued] = [new Set<string>(), new WeakSet<Run>()]
     return settlement.until("every run ends after the faults", () => {
+      this.#rescueAll(rescued)
       const open = this.partitions.flatMap(({ runs, address: { group } }) =>
         runs.filter(isRunOpen).map((run) => ({ run, actor: { group, type: run.type, key: run.key } })),
       )
@@ -105,7 +137,9 @@ export class WorkflowRun extends WorkflowPartition {
           [actor, RUN_STATUS_METHOD.name, run.token] as const,
         ]),
       )
-      const waiting = open.filter((one) => one.run.state !== "suspended" || leases.includes(one))
+      const waiting = open.filter(
+        (one) => one.run.state !== "suspended" || one.run.member !== "lease" || leases.includes(one),
+      )
       return [
         ...waiting.map(({ run }) => `${run.member} ${run.token} is ${run.state}`),
         ...settlement.undeliveredWork(),

@@ -94,26 +94,13 @@ export class SagaShop extends Trader {
 
   @Workflow()
   *checkout(plan: Plan, context: WorkflowContext): Steps<void> {
-    const own = context.actor(SagaShop, context.key)
-    if (plan.isParallel) yield* context.all([reserve(plan, context), pay(plan, context)])
-    else for (const part of [reserve, pay]) yield* part(plan, context)
-    if (plan.trouble === "failing-undo") {
-      yield* own.promise()
-      context.undo(own.renege())
-    }
-    const isApproved = (): boolean => this.approvals % 2 === 1
-    if (plan.wait === "sleep") yield* context.sleep(plan.waitMs)
-    if (plan.wait === "until") yield* context.until(isApproved, plan.waitMs)
-    if (plan.wait === "race")
-      yield* context.race([
-        context.until(isApproved),
-        context.sleep(plan.waitMs),
-        effect(context, "remind", plan),
-      ])
-    yield* effect(context, "ship", plan, plan.trouble === "undeliverable")
-    context.undo(effect(context, "recall", plan))
-    if (plan.trouble === "regret" || plan.trouble === "failing-undo") throw new ActorError("Regret")
-    yield* own.deliver(context.id, plan.goods, plan.price)
+    yield* checkoutAt(this, plan, context)
+  }
+
+  /** The same steps. An effect that has used up its attempts suspends this workflow, until the operator acts. */
+  @Workflow({ onFailure: "suspend" })
+  *dispatch(plan: Plan, context: WorkflowContext): Steps<void> {
+    yield* checkoutAt(this, plan, context)
   }
 
   /** Waits until the end of the world. Each build passes another fee: see {@link withFee}. */
@@ -179,6 +166,29 @@ export function withFee(
   }
   const members = new Map(shop.members).set("lease", { ...lease, workflow: { ...lease.workflow, body } })
   return new Map(definitions).set("Shop", { ...shop, members })
+}
+
+function* checkoutAt(shop: SagaShop, plan: Plan, context: WorkflowContext): Steps<void> {
+  const own = context.actor(SagaShop, context.key)
+  if (plan.isParallel) yield* context.all([reserve(plan, context), pay(plan, context)])
+  else for (const part of [reserve, pay]) yield* part(plan, context)
+  if (plan.trouble === "failing-undo") {
+    yield* own.promise()
+    context.undo(own.renege())
+  }
+  const isApproved = (): boolean => shop.approvals % 2 === 1
+  if (plan.wait === "sleep") yield* context.sleep(plan.waitMs)
+  if (plan.wait === "until") yield* context.until(isApproved, plan.waitMs)
+  if (plan.wait === "race")
+    yield* context.race([
+      context.until(isApproved),
+      context.sleep(plan.waitMs),
+      effect(context, "remind", plan),
+    ])
+  yield* effect(context, "ship", plan, plan.trouble === "undeliverable")
+  context.undo(effect(context, "recall", plan))
+  if (plan.trouble === "regret" || plan.trouble === "failing-undo") throw new ActorError("Regret")
+  yield* own.deliver(context.id, plan.goods, plan.price)
 }
 
 function* leaseAt(fee: number, shop: SagaShop, context: WorkflowContext): Steps<void> {

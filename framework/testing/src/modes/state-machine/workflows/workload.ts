@@ -15,7 +15,7 @@ export function sagasAt(place: PartitionPlace): Workload {
     determinism: "guarded",
     next(random) {
       const [{ key }, dice] = [random.pick(accounts), random.integer(0, 99)]
-      if (dice < 60) return { key, member: "checkout", args: [generatePlan(random)] }
+      if (dice < 60) return { key, member: dice < 40 ? "checkout" : "dispatch", args: [generatePlan(random)] }
       return { key, member: dice < 75 ? "approve" : "lease", args: [] }
     },
     checkHistory: undefined,
