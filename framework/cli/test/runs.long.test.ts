@@ -1,6 +1,8 @@
 import { findRuns, OmittedValue, readRun } from "@lockstep/operator/readers"
+import { TransactionalOutbox } from "@lockstep/replication"
 import type { RunSummary } from "@lockstep/runtime"
 import {
+  changeRuns,
   Command,
   connect,
   Replicated,
@@ -10,7 +12,7 @@ import {
   type WorkflowContext,
 } from "lockstep"
 import { develop } from "lockstep/develop"
-import { expect, it } from "vitest"
+import { expect, it, vi } from "vitest"
 import { withTarget } from "../src/channels/target.ts"
 import { checkWorkflowLinks } from "../src/doctor/messaging.ts"
 import { survey } from "../../operator/src/readers/status/survey.ts"
@@ -29,7 +31,7 @@ class Nap {
 
   @Workflow()
   *dream(length: number, context: WorkflowContext): Steps<void> {
-    while (isLooping) length++
+    for (;;) if (!isLooping) break
     yield* context.run("dream", () => "z".repeat(length))
   }
 }
@@ -62,6 +64,11 @@ it("an operator reads more runs and steps than one page holds, survives a replay
         steps: [{ result: expect.any(OmittedValue) }],
       })
   })
+  const rules = vi.spyOn(TransactionalOutbox.prototype, "rescuesRuns", "get").mockReturnValue(false)
+  await expect(changeRuns({ servers, action: "cancel", id: long.id })).rejects.toThrow(
+    /an earlier version of Lockstep still executes/,
+  )
+  rules.mockRestore()
   const surveys = await Promise.all(["naps", "beds"].map((group) => survey({ servers, group })))
   expect([...checkWorkflowLinks(surveys)]).toEqual([])
   const disabled = JSON.parse(

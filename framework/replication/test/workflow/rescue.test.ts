@@ -114,6 +114,17 @@ describe('with onFailure: "suspend"', () => {
     ])
   })
 
+  it("one resume is enough for parallel effects that have failed in the same outage", () => {
+    const world = deployed(function* (context) {
+      return yield* context.all(["mail", "print"].map((name) => context.run(name, outage, { attempts: 1 })))
+    })
+    const id = world.start()
+    for (const name of ["mail", "print"]) world.attempt(name).end()
+    world.act("resume", id)
+    for (const name of ["mail", "print"]) world.attempt(name).end(() => name)
+    expect(world.result(id)).toEqual(["mail", "print"])
+  })
+
   it("a workflow may catch the failure of an effect, without the exception's message", () => {
     const world = deployed(function* (context) {
       try {

@@ -355,8 +355,8 @@ export class RunUpdate {
     if (next instanceof Uint8Array) return this.end(step, next)
     if (!("failure" in next)) return this.#effects.set(next)
     this.#effects.set(next.next)
-    const isNoted = next.next.failures <= NOTED_FAILURES_MAX || isExhausted(next.next)
-    if (isNoted && this.#live.execution.rules.rescuesRuns) this.#note(failedNoteOf(step, next.failure))
+    if (isNoted(next.next) && this.#live.execution.rules.rescuesRuns)
+      this.#note(failedNoteOf(step, next.failure))
     if (isExhausted(next.next) && !this.isSuspended) this.end(step, next.outcome)
   }
 
@@ -424,6 +424,10 @@ function hasKeptChanges(outcome: Uint8Array): boolean {
   return !("error" in settled) || settled.error.tookEffect !== "no"
 }
 
+function isNoted(effect: OpenEffect): boolean {
+  return effect.failures <= NOTED_FAILURES_MAX || isExhausted(effect)
+}
+
 function failedNoteOf(step: number, { code = "", detail = "" }: Partial<Failure> = {}): HistoryNote {
   return { _tag: "Failed", step, code, detail: detail.slice(0, NOTED_DETAIL_LENGTH_MAX).toWellFormed() }
 }
@@ -459,6 +463,16 @@ class EffectList {
     }
     return low
   }
+}
+
+/** Returns a suspended run in which an attempt of an effect has failed. Any other transition waits for the code. */
+export function withFailure(run: Run, transition: EffectTransition, nowMs: number): Run {
+  if (!("failure" in transition)) return run
+  const { next, failure } = transition
+  const hasNote = isNoted(next) && run.history.length < NOTED_HISTORY_BYTES_MAX
+  const note = hasNote ? encodeEvent(noteEventOf(failedNoteOf(next.step, failure), nowMs)) : ""
+  const effects = run.effects.map((one) => (one.step === next.step ? next : one))
+  return { ...run, history: run.history + note, effects }
 }
 
 /** Returns the row of a run that has ended. Only operators still need its arguments. */

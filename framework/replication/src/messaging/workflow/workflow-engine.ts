@@ -37,11 +37,11 @@ import { type Delivery, senderStepOf } from "../../outbox/inbox.ts"
 import type { ActionOrigin, RunAction, WorkflowHooks } from "../../outbox/outbox-ports.ts"
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
 import { CHILD_NOTE, encodeEvent, eventsOf, type HistoryEvent, noteOf, rulesOfHistory } from "./history.ts"
-import type { EffectReport } from "../../outbox/open-effect.ts"
+import { applyReport, type EffectReport } from "../../outbox/open-effect.ts"
 import { type LiveRun, replayRun, type WorkflowCode } from "./replay.ts"
 import { restartObstacleOf, successorOf } from "./restart.ts"
 import { runStatusOf } from "./run-status.ts"
-import { endedRun, type RunSurroundings, RunUpdate } from "./run-update.ts"
+import { endedRun, type RunSurroundings, RunUpdate, withFailure } from "./run-update.ts"
 import { awaitsRescue, isOpen, NONE, orNone, type Run } from "../../outbox/runs.ts"
 
 // Replicas store the texts in this file, and vote on them. Change these texts only with `SEMANTICS_VERSION`.
@@ -148,11 +148,17 @@ export class WorkflowEngine implements WorkflowHooks {
   applyReports(voter: ReplicaId, reports: ReadonlyArray<EffectReport>): void {
     for (const report of reports) {
       const { token, step, kind, outcome } = report
-      const effect = this.#outbox.runs.get(token)?.effects.find((one) => one.step === step)
+      const run = this.#outbox.runs.get(token)
+      const effect = run?.effects.find((one) => one.step === step)
       if (effect?.runners.includes(voter) !== true || (kind !== "claim" && !isOutcome(outcome))) continue
       const input =
         kind === "final" ? ({ _tag: "End", step, atMs: this.#entry.nowMs, outcome } as const) : undefined
-      this.#update(token, (update) => update.report(voter, report), input)
+      // A failure needs no code. If it were lost, the attempt would time out after the run has resumed.
+      if (run !== undefined && awaitsRescue(run) && (kind === "retry" || kind === "threw"))
+        this.#outbox.runs.set(
+          withFailure(run, applyReport(effect, voter, report, this.#surroundings()), this.#entry.nowMs),
+        )
+      else this.#update(token, (update) => update.report(voter, report), input)
     }
   }
 
