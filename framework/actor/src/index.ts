@@ -116,6 +116,7 @@ export {
   userCodeProgress,
   type UserCodeSite,
 } from "./user-code.ts"
+export { hasInspector } from "./workflow/finally-block.ts"
 export { schemaWarnings } from "./validation/enforcement.ts"
 export {
   RUN_STATES,

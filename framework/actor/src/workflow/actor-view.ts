@@ -1,28 +1,28 @@
-import { decodeState } from "@lockstep/core"
+import { decodeState, encodeState } from "@lockstep/core"
 import type { ActorDefinition } from "../actor-class.ts"
-import { encodedStateOf } from "../row.ts"
 
 // Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
 
 /**
  * Returns the `this` of a workflow. Commands change the actor while a run waits, so a replay could not see the
  * fields that the first execution saw. Fields are therefore readable only in a condition, whose result is recorded.
- * `read` returns a copy of the actor while a condition runs. `refuse` must throw.
+ * `read` returns a copy of the actor while a condition runs, and is told which property that will read.
+ * `refuse` must throw.
  */
 export function createActorView(
   { actorClass, helpers }: ActorDefinition,
-  read: () => object | undefined,
+  read: (name?: string | symbol) => object | undefined,
   refuse: (problem: string) => never,
 ): object {
   const refuseChange = (_: object, name: string | symbol): never =>
     refuse(
       `a workflow cannot change this.${String(name)}. Call a command: yield* context.actor(${actorClass.name}, context.key).…`,
     )
-  const readAll = (): object =>
-    read() ?? refuse(`a workflow can read \`this\` only in context.until(() => …)`)
+  const readAll = (name?: string | symbol): object =>
+    read(name) ?? refuse(`a workflow can read \`this\` only in context.until(() => …)`)
   return new Proxy(Object.create(actorClass.prototype), {
     get(prototype, name) {
-      const actor = read()
+      const actor = read(name)
       if (actor !== undefined) return Reflect.get(actor, name)
       if (name === "constructor" || (typeof name === "string" && helpers.has(name))) return prototype[name]
       return refuse(
@@ -31,18 +31,55 @@ export function createActorView(
     },
     has: (_, name) => Reflect.has(readAll(), name),
     ownKeys: () => Reflect.ownKeys(readAll()),
-    getOwnPropertyDescriptor: (_, name) => Reflect.getOwnPropertyDescriptor(readAll(), name),
+    getOwnPropertyDescriptor: (_, name) => Reflect.getOwnPropertyDescriptor(readAll(name), name),
     set: refuseChange,
     defineProperty: refuseChange,
     deleteProperty: refuseChange,
   })
 }
 
-/** Returns true if a condition has changed its copy of the actor. Restores the copy, which other conditions share. */
-export function restoreIfChanged(actor: object, before: Buffer): boolean {
-  const after = encodedStateOf(actor)
-  if (after instanceof Uint8Array && before.equals(after)) return false
-  for (const name of Object.keys(actor)) Reflect.deleteProperty(actor, name)
-  Object.defineProperties(actor, Object.getOwnPropertyDescriptors(decodeState(before)))
-  return true
+/** Finds changes in those fields of an object that a condition has read. The other fields cost nothing. */
+export class FieldSnapshot {
+  readonly #object: object
+  readonly #before = new Map<string, Buffer | undefined>()
+
+  constructor(object: object) {
+    this.#object = object
+  }
+
+  /** Call this before the condition reads a property. A getter can reach every field. */
+  note(property: string | symbol): void {
+    const isGetter = descriptorOf(this.#object, property)?.get !== undefined
+    for (const name of Object.keys(this.#object))
+      if ((isGetter || name === property) && !this.#before.has(name))
+        this.#before.set(name, this.#encode(name))
+  }
+
+  /** Returns true if a field has changed. Restores it, because other conditions share the copy of the actor. */
+  restoreIfChanged(): boolean {
+    let hasChanged = false
+    for (const [name, before] of this.#before) {
+      if (before === undefined || this.#encode(name)?.equals(before) === true) continue
+      Object.defineProperties(this.#object, Object.getOwnPropertyDescriptors(decodeState(before)))
+      hasChanged = true
+    }
+    return hasChanged
+  }
+
+  #encode(name: string): Buffer | undefined {
+    try {
+      return encodeState({ [name]: Reflect.get(this.#object, name) })
+    } catch {
+      return undefined // the field is not data
+    }
+  }
+}
+
+/** Returns an own or inherited property, without running its getter. */
+export function descriptorOf(
+  object: object | null | undefined,
+  name: string | symbol,
+): PropertyDescriptor | undefined {
+  if (object === null || object === undefined) return undefined
+  return Reflect.getOwnPropertyDescriptor(object, name) ?? descriptorOf(Reflect.getPrototypeOf(object), name)
 }

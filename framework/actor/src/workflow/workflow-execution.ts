@@ -6,9 +6,8 @@ import { type ActorLogger, type ActorLogLine, createLogger } from "../logger.ts"
 import { isActorError } from "../outcome.ts"
 import { ignoreRejection, isThenable } from "../promise.ts"
 import { callMethod } from "../rehydrate.ts"
-import { encodedStateOf } from "../row.ts"
-import { createActorView, restoreIfChanged } from "./actor-view.ts"
-import { conditionSourceOf } from "./condition-source.ts"
+import { createActorView, FieldSnapshot } from "./actor-view.ts"
+import { type ConditionSource, conditionSourceOf } from "./condition-source.ts"
 import { type FilledDefaults, filledDefaultsOf } from "./filled-defaults.ts"
 import { StackProbe } from "./finally-block.ts"
 import { earlierDigestsOf } from "./step-arguments.ts"
@@ -90,7 +89,9 @@ export class WorkflowExecution implements ContextHost {
   readonly argumentsProblem: string | undefined
   /** Undefined if the rules of the entry leave the arguments as they were stored. */
   readonly #filledDefaults: FilledDefaults | undefined
-  readonly #workflow: WorkflowMethod
+  readonly #entryRules: WorkflowRules
+  readonly #prototype: object
+  readonly #args: ReadonlyArray<unknown>
   readonly #target: string
   readonly #id: string
   readonly #site: UserCodeSite
@@ -111,6 +112,8 @@ export class WorkflowExecution implements ContextHost {
   #mayHaveChangedVariable = false
   /** The copy of the actor, while a condition runs. */
   #actor: object | undefined
+  /** The fields that the running condition has read, if it may write. */
+  #fields: FieldSnapshot | undefined
   /** The first violation of a rule. */
   #fault: Settled | undefined
   /** The run's end, while its compensations run. */
@@ -122,7 +125,9 @@ export class WorkflowExecution implements ContextHost {
     run: RunIdentity & { readonly args: Uint8Array; readonly rules: WorkflowRules },
     entryRules = CURRENT_WORKFLOW_RULES,
   ) {
-    this.#workflow = member.workflow as WorkflowMethod // only workflows are executed
+    const workflow = member.workflow as WorkflowMethod // only workflows are executed
+    this.#entryRules = entryRules
+    this.#prototype = definition.actorClass.prototype
     this.#target = member.target
     this.#id = run.id
     this.rules = run.rules
@@ -137,15 +142,19 @@ export class WorkflowExecution implements ContextHost {
     }
     const self = createActorView(
       definition,
-      () => this.#actor,
+      (name) => {
+        if (name !== undefined) this.#fields?.note(name)
+        return this.#actor
+      },
       (problem) => this.#refuse(problem),
     )
     const args = decode(run.args) as Array<unknown> // the start encoded an array
+    this.#args = args
     if (entryRules.adaptsArguments) {
       this.argumentsProblem = ADMISSION.validate({ definition, member, rules: CURRENT_RULES }, args)?.detail
       this.#filledDefaults = filledDefaultsOf(decode(run.args), args)
     }
-    this.#root = new Branch(this, bodyOf(member, this.#workflow, self, [...args, new StepFactory(this, run)]))
+    this.#root = new Branch(this, bodyOf(member, workflow, self, [...args, new StepFactory(this, run)]))
   }
 
   get isCompensating(): boolean {
@@ -208,14 +217,20 @@ export class WorkflowExecution implements ContextHost {
    */
   check({ spec, number }: RecordedStep, actor: object, nowMs: number): Uint8Array | undefined {
     if (spec.kind !== "until") return undefined
-    const before = this.nowMs
-    const source = conditionSourceOf(spec.condition, this.#workflow.body)
-    const isStrict = this.rules.refusesWritingConditions
-    if (isStrict && source.changedVariable !== undefined)
-      return this.#refusalOfChange(`\`${source.changedVariable}\``)
+    // Entries under earlier rules kept the generator whatever a condition did, and must have the same results today.
+    const source = this.#entryRules.refusesWritingConditions
+      ? conditionSourceOf(spec.condition, this.#prototype)
+      : UNREAD
+    const { changedVariable, mayWrite, mayChangeVariable } = this.rules.refusesWritingConditions
+      ? source
+      : UNREAD
+    if (changedVariable !== undefined) return this.#refusalOfChange(`\`${changedVariable}\``)
     this.#mayHaveChangedVariable ||= source.mayChangeVariable
-    const state = isStrict && source.mayWrite ? encodedStateOf(actor) : undefined
-    ;[this.#actor, this.nowMs] = [actor, nowMs]
+    const fields = mayWrite ? new FieldSnapshot(actor) : undefined
+    const input = mayChangeVariable ? new FieldSnapshot({ args: this.#args }) : undefined
+    input?.note("args")
+    const before = this.nowMs
+    ;[this.#actor, this.#fields, this.nowMs] = [actor, fields, nowMs]
     const ambient = this.#ambientOf(`${this.#id}/${number}/${nowMs}`)
     const site: UserCodeSite = { ...this.#site, kind: "condition", ambient }
     const result = this.#guarded(site, () => {
@@ -224,11 +239,11 @@ export class WorkflowExecution implements ContextHost {
       ignoreRejection(value)
       return this.#refuse("the condition of context.until() must not be async. Do I/O in context.run()")
     })
+    this.#fields = undefined
     const outcome = "error" in result || result.value ? this.#encode(result, site) : undefined
     ;[this.#actor, this.nowMs] = [undefined, before]
-    return state instanceof Uint8Array && restoreIfChanged(actor, state)
-      ? this.#refusalOfChange("its actor")
-      : outcome
+    if (fields?.restoreIfChanged() === true) return this.#refusalOfChange("its actor")
+    return input?.restoreIfChanged() === true ? this.#refusalOfChange("an argument of its workflow") : outcome
   }
 
   #refusalOfChange(subject: string): Uint8Array {
@@ -511,6 +526,7 @@ function describeError(error: unknown): string {
 
 /** A run's arguments pass the same schemas as those of a call, a message or a timer. */
 const ADMISSION = new Admission({ callers: undefined, guardsSchemas: true, supportsKeys: false })
+const UNREAD: ConditionSource = { changedVariable: undefined, mayWrite: false, mayChangeVariable: false }
 const CANCELLED = encodeSettled({ error: stepError("Cancelled", "the run was cancelled") })
 const BUG_CODES: ReadonlySet<unknown> = new Set(["InvalidWorkflow", "InvalidArgument", "HistoryLimit"])
 

@@ -1,4 +1,3 @@
-import type { WorkflowContext } from "@lockstep/actor"
 import { describe, expect, it } from "vitest"
 import { R0 } from "../messaging/world.ts"
 import { FlowWorld } from "./flow-world.ts"
@@ -9,6 +8,16 @@ const assigning: Body = function* (context, self) {
   yield* codeOf(context.until(() => (found = self.value)))
   yield* context.sleep(500)
   return found
+}
+
+const counting: Body = function* (context) {
+  let count = 0
+  const next = (): number => ++count
+  yield* context.all(Array.from({ length: 500 }, () => context.sleep(0)))
+  yield* context.until(() => next())
+  yield* context.sleep(500)
+  yield* near(context).note(String(count))
+  yield* context.sleep(5000)
 }
 
 /** Takes an item in a way that the condition's source does not show. */
@@ -38,6 +47,15 @@ describe("a condition that writes", () => {
     expect(world.result(reader)).toEqual([1, 2])
   })
 
+  it("to an argument fails the run, even through a function from elsewhere", () => {
+    const world = new FlowWorld({
+      *main(context, _, input) {
+        return yield* context.until(() => take({ value: input }))
+      },
+    })
+    expect(world.status(world.start("main", "a", [1, 2])).error?.data).toContain("changes an argument")
+  })
+
   it("loses its change in a run that began under rules 3", () => {
     const world = new FlowWorld({ main: assigning })
     world.useRules(3)
@@ -49,21 +67,19 @@ describe("a condition that writes", () => {
   })
 
   it("through a function leaves all replicas alike, also after a long history", () => {
-    const world = new FlowWorld({
-      *main(context: WorkflowContext) {
-        let count = 0
-        const next = (): number => ++count
-        yield* context.all(Array.from({ length: 210 }, () => context.sleep(0)))
-        yield* context.until(() => next())
-        yield* context.sleep(500)
-        yield* near(context).note(String(count))
-        yield* context.sleep(500)
-      },
-    })
+    const world = new FlowWorld({ main: counting })
     const id = world.start()
     world.advance(300)
     world.near.start(R0)
-    world.advance(2000)
+    world.advance(7000)
     expect([world.status(id).state, world.notes()]).toEqual(["completed", ["0"]])
+  })
+
+  it("keeps its change in the cached generator at entries under rules 3, as it did then", () => {
+    const world = new FlowWorld({ main: counting })
+    world.useRules(3)
+    world.start()
+    world.advance(7000)
+    expect(world.notes()).toEqual(["1"])
   })
 })

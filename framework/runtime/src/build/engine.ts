@@ -1,3 +1,4 @@
+import { hasInspector } from "@lockstep/actor"
 import { digest } from "@lockstep/core"
 
 /**
@@ -11,6 +12,8 @@ export function describeEngine(): ReadonlyMap<string, string> {
   return new Map([
     ...ENGINE_COMPONENTS.map(([name, part]) => [name, versions[part] ?? "none"] as const),
     ["Math", digest(Buffer.from(sample)).slice(0, 8)] as const,
+    // A workflow is cancelled differently without it.
+    ...(hasInspector() ? [] : [["inspector", "none"] as const]),
   ])
 }
 
