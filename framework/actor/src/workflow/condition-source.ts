@@ -16,6 +16,13 @@ export interface ConditionSource {
   readonly mayChangeVariable: boolean
 }
 
+/** Stands for a source that has not been read, and so may do anything. */
+export const UNKNOWN_SOURCE: ConditionSource = {
+  changedVariable: undefined,
+  mayWrite: true,
+  mayChangeVariable: true,
+}
+
 /** Reads a condition, and the functions that it calls, as far as the class with this prototype declares them. */
 export function conditionSourceOf(condition: () => unknown, prototype: object): ConditionSource {
   const text = textOf(condition)
@@ -35,13 +42,12 @@ function readCondition(text: string, prototype: object): ConditionSource {
   })
   const alone = readers.length === 0 ? FunctionSource.of(text) : undefined
   if (alone !== undefined) readers.push(new SourceReader(alone, undefined).read(alone.root))
-  // Several conditions may have the same text. Without a reader, the source is unreadable and may do anything.
-  const may = (holds: (reader: SourceReader) => boolean): boolean =>
-    readers.length === 0 || readers.some(holds)
+  if (readers.length === 0) return UNKNOWN_SOURCE
+  // Several conditions may have the same text.
   return {
     changedVariable: readers.every(({ changed }) => changed) ? readers[0]?.changed : undefined,
-    mayWrite: may(({ mayWrite }) => mayWrite),
-    mayChangeVariable: may(({ mayWrite, usesVariable }) => mayWrite && usesVariable),
+    mayWrite: readers.some(({ mayWrite }) => mayWrite),
+    mayChangeVariable: readers.some(({ mayWrite, usesVariable }) => mayWrite && usesVariable),
   }
 }
 

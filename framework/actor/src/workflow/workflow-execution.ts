@@ -7,7 +7,7 @@ import { isActorError } from "../outcome.ts"
 import { ignoreRejection, isThenable } from "../promise.ts"
 import { callMethod } from "../rehydrate.ts"
 import { createActorView, FieldSnapshot } from "./actor-view.ts"
-import { type ConditionSource, conditionSourceOf } from "./condition-source.ts"
+import { conditionSourceOf, UNKNOWN_SOURCE } from "./condition-source.ts"
 import { type FilledDefaults, filledDefaultsOf } from "./filled-defaults.ts"
 import { StackProbe } from "./finally-block.ts"
 import { earlierDigestsOf } from "./step-arguments.ts"
@@ -39,6 +39,7 @@ export const HISTORY_STEPS_MAX = 10_000
 export const HISTORY_BYTES_MAX = 4 * 1024 * 1024
 /** The size with which a step counts, besides its target and its result. */
 const STEP_OVERHEAD_BYTES = 40
+const SUSPECTED_STEPS_MAX = 200
 const REASON_LENGTH_MAX = 1000
 const OVERFLOW_COMPENSATIONS_MAX = 100
 
@@ -169,10 +170,12 @@ export class WorkflowExecution implements ContextHost {
 
   /**
    * False once a condition may have changed a variable of the workflow, which a replay would not repeat. Every
-   * replica then replays, so that all see the same.
+   * replica then replays, so that all see the same. Entries under earlier rules suspect every condition, but trust a
+   * long history.
    */
   get isReusable(): boolean {
-    return !this.#mayHaveChangedVariable
+    const isTrusted = !this.#entryRules.refusesWritingConditions && this.#stepCount > SUSPECTED_STEPS_MAX
+    return !this.#mayHaveChangedVariable || isTrusted
   }
 
   /** Whether a history's digest stands for the arguments that the code passes to this step. */
@@ -217,17 +220,15 @@ export class WorkflowExecution implements ContextHost {
    */
   check({ spec, number }: RecordedStep, actor: object, nowMs: number): Uint8Array | undefined {
     if (spec.kind !== "until") return undefined
-    // Entries under earlier rules kept the generator whatever a condition did, and must have the same results today.
     const source = this.#entryRules.refusesWritingConditions
       ? conditionSourceOf(spec.condition, this.#prototype)
-      : UNREAD
-    const { changedVariable, mayWrite, mayChangeVariable } = this.rules.refusesWritingConditions
-      ? source
-      : UNREAD
-    if (changedVariable !== undefined) return this.#refusalOfChange(`\`${changedVariable}\``)
+      : UNKNOWN_SOURCE
+    const isStrict = this.rules.refusesWritingConditions
+    if (isStrict && source.changedVariable !== undefined)
+      return this.#refusalOfChange(`\`${source.changedVariable}\``)
     this.#mayHaveChangedVariable ||= source.mayChangeVariable
-    const fields = mayWrite ? new FieldSnapshot(actor) : undefined
-    const input = mayChangeVariable ? new FieldSnapshot({ args: this.#args }) : undefined
+    const fields = isStrict && source.mayWrite ? new FieldSnapshot(actor) : undefined
+    const input = isStrict && source.mayChangeVariable ? new FieldSnapshot({ args: this.#args }) : undefined
     input?.note("args")
     const before = this.nowMs
     ;[this.#actor, this.#fields, this.nowMs] = [actor, fields, nowMs]
@@ -526,7 +527,6 @@ function describeError(error: unknown): string {
 
 /** A run's arguments pass the same schemas as those of a call, a message or a timer. */
 const ADMISSION = new Admission({ callers: undefined, guardsSchemas: true, supportsKeys: false })
-const UNREAD: ConditionSource = { changedVariable: undefined, mayWrite: false, mayChangeVariable: false }
 const CANCELLED = encodeSettled({ error: stepError("Cancelled", "the run was cancelled") })
 const BUG_CODES: ReadonlySet<unknown> = new Set(["InvalidWorkflow", "InvalidArgument", "HistoryLimit"])
 

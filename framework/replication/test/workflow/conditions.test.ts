@@ -56,15 +56,18 @@ describe("a condition that writes", () => {
     expect(world.status(world.start("main", "a", [1, 2])).error?.data).toContain("changes an argument")
   })
 
-  it("loses its change in a run that began under rules 3", () => {
-    const world = new FlowWorld({ main: assigning })
-    world.useRules(3)
-    const id = world.start()
-    world.useRules(4)
-    world.call("set", "a", "set")
-    world.advance(500)
-    expect(world.result(id)).toBe("unset")
-  })
+  it.each([3, 4])(
+    "loses its change in a run that began under rules 3, at entries under rules %d",
+    (rules) => {
+      const world = new FlowWorld({ main: assigning })
+      world.useRules(3)
+      const id = world.start()
+      world.useRules(rules)
+      world.call("set", "a", "set")
+      world.advance(500)
+      expect(world.result(id)).toBe("unset")
+    },
+  )
 
   it("through a function leaves all replicas alike, also after a long history", () => {
     const world = new FlowWorld({ main: counting })
@@ -75,7 +78,7 @@ describe("a condition that writes", () => {
     expect([world.status(id).state, world.notes()]).toEqual(["completed", ["0"]])
   })
 
-  it("keeps its change in the cached generator at entries under rules 3, as it did then", () => {
+  it("keeps its change after a long history at entries under rules 3, as it did then", () => {
     const world = new FlowWorld({ main: counting })
     world.useRules(3)
     world.start()
