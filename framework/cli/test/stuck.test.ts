@@ -89,6 +89,12 @@ describe("lockstep status and doctor", () => {
     })
   })
 
+  it("count a group as down while too few of its ready voters may execute", () => {
+    const waiting = { caughtUp: true, waits: "another build" }
+    expect(groupOf(waiting, waiting, {}).health).toBe("down")
+    expect(groupOf(waiting, {}, {}).health).toBe("degraded")
+  })
+
   it("say when only an operator can decide", () => {
     const [notice] = stuckNoticesOf(groupOf({ stuck: { ...STUCK, unproven: ["r1"], finished: ["r2"] } }))
     expect(notice?.found).toMatch(/r1 may have finished the call before a restart, .* claim from r2/)

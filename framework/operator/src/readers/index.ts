@@ -41,13 +41,7 @@ export {
 } from "./outbox/dead-letters.ts"
 export { RUN_ACTIONS, type RunAction } from "@lockstep/replication"
 export { GroupOutboxes } from "./outbox/group-outboxes.ts"
-export {
-  actOnRuns,
-  describeRunChanges,
-  obstacleOf,
-  type RunChange,
-  selectRuns,
-} from "./outbox/run-actions.ts"
+export { actOnRuns, describeRunChanges, obstacleOf, selectRuns } from "./outbox/run-actions.ts"
 export {
   type DetailedStep,
   findRuns,
@@ -83,3 +77,4 @@ export {
   summaryFiguresOf,
   type TableCell,
 } from "./status/tables.ts"
+export type { RunChange } from "../run-change.ts"

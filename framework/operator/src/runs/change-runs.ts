@@ -1,7 +1,7 @@
 import { parseRunId, RUN_STATES, type RunState } from "@lockstep/actor"
 import { type ConnectionOptions, openConnection } from "@lockstep/nats"
 import { RUN_ACTIONS } from "@lockstep/replication"
-import type { RunChange } from "../readers/outbox/run-actions.ts"
+import type { RunChange } from "../run-change.ts"
 
 /** Options for {@link changeRuns}. Give `id`, or at least one of `states`, `workflow` and `key`. */
 export interface ChangeRunsOptions extends Omit<ConnectionOptions, "name"> {

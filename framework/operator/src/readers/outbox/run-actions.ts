@@ -2,29 +2,10 @@ import { parseRunId, type RunState } from "@lockstep/actor"
 import { type Partition, partitionOf } from "@lockstep/core"
 import type { RestartObstacle, RunAction } from "@lockstep/replication"
 import type { RunFilter, RunSummary } from "@lockstep/runtime"
+import type { RunChange } from "../../run-change.ts"
 import { formatCount, formatCountOf } from "../../text/figures.ts"
 import type { GroupOutboxes } from "./group-outboxes.ts"
 import { findRuns, OPEN_STATES } from "./run-listing.ts"
-
-/** What an action has done to one run, or would do in a dry run. */
-export interface RunChange {
-  /** The run's id. */
-  readonly id: string
-  /** The name of the actor's class. */
-  readonly type: string
-  /** The actor's key. */
-  readonly key: string
-  /** The name of the workflow's method. */
-  readonly workflow: string
-  /** The run's state shortly after the action. In a dry run, its present state. */
-  readonly state: RunState
-  /** The reason why the run is suspended in that state. */
-  readonly mismatch?: string
-  /** The reason why the action does not apply to the run. */
-  readonly skipped?: string
-  /** The id of the run that has restarted this one. */
-  readonly restartedAs?: string
-}
 
 /** The states that a filter without states selects. */
 const DEFAULT_STATES: Readonly<Record<RunAction, ReadonlyArray<RunState>>> = {

@@ -89,9 +89,7 @@ function* partitionProblems(
     yield { health: "down", text: `partition ${partition} has no responding primary` }
   if (mode?.decides !== "votes") return
   // `stuckProblemOf` judges the voters that wait for a verdict.
-  const voting = able.filter(
-    ({ waits, caughtUp, stuck }) => waits === undefined || caughtUp || stuck !== undefined,
-  )
+  const voting = able.filter(({ waits, stuck }) => waits === undefined || stuck !== undefined)
   if (voting.length < mode.quorum)
     yield {
       health: "down",
