@@ -7,14 +7,17 @@ function* step(): Generator<undefined, void> {
   for (let input: unknown = yield; StackProbe.is(input); input = yield) input.capture(step)
 }
 
-/** Runs the generator that the expression creates, and tells for each of its steps whether it is in `finally`. */
-function answersOf(expression: string): ReadonlyArray<boolean> {
+/** Runs the generator that the expression creates, and answers the question at each of its steps. */
+function answersOf(
+  expression: string,
+  question: "isInFinally" | "throwsThroughFinally" = "isInFinally",
+): ReadonlyArray<boolean> {
   const generator: Generator = runInThisContext(`(step) =>\r\n${expression}`)(step)
   const answers: Array<boolean> = []
   while (generator.next().done !== true) {
     const probe = new StackProbe()
     probe.sendTo(generator)
-    answers.push(probe.isInFinally)
+    answers.push(probe[question])
   }
   return answers
 }
@@ -31,6 +34,19 @@ describe("a waiting generator", () => {
     `(() => { try {} finally { return (function* () { ${BODY} })() } })()`,
   ])("knows whether it is in a finally block: %s", (expression) =>
     expect(answersOf(expression)).toEqual([false, true, false]),
+  )
+
+  it.each([
+    ["try { yield* step() } finally {}", true],
+    ["try { throw 1 } catch { yield* step() } finally {}", true],
+    ["try { yield* step() } finally { for (;;) break; () => { return } }", true],
+    ["try { yield* step() } catch {} finally {}", false],
+    ["try { yield* step() } finally { return }", false],
+    ["for (;;) try { yield* step() } finally { break }", false],
+    ["try {} finally { yield* step() }", false],
+    ["try { yield* ({ *[String(1)]() { yield* step() } })[1]() } finally {}", false],
+  ])("knows whether an error would leave it through a finally block: %s", (body, expected) =>
+    expect(answersOf(`(function* () { ${body} })()`, "throwsThroughFinally")).toEqual([expected]),
   )
 
   it("is in none if the parser cannot read it", () => {

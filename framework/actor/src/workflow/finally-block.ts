@@ -1,12 +1,13 @@
 import type { Debugger, Session } from "node:inspector"
-import { contains, nodesIn, StatementParser } from "./function-source.ts"
+import type { AnyNode, TryStatement } from "acorn"
+import { contains, isFunction, nodesIn, StatementParser } from "./function-source.ts"
 
 // A cancellation is thrown at a `yield*`, and would skip the rest of a `finally` block. JavaScript cannot ask a
 // generator whether it is in one. The answer therefore comes from its stack and its source, which all replicas share.
 //
-// A function whose source cannot be read counts as having no `finally` block. The opposite answer could put off a
-// cancellation for ever. Replicas agree on it: the parser's failures depend only on the code, and a process without
-// an inspector has a different build.
+// A function whose source cannot be read counts as having a `catch`, and no `finally` block. The opposite answers
+// could keep an error from its handler, or put off a cancellation for ever. Replicas agree on it: the parser's
+// failures depend only on the code, and a process without an inspector has a different build.
 
 /** Sent to a waiting generator in place of a result. The step at which it waits notes the stack, and waits on. */
 export class StackProbe {
@@ -44,7 +45,18 @@ export class StackProbe {
 
   /** Whether the generator, or one to which it delegates, waits inside a `finally` block. */
   get isInFinally(): boolean {
-    return this.#frames.some(isInFinally)
+    return this.#frames.map(placeOf).some(({ isInFinally }) => isInFinally)
+  }
+
+  /** Whether it waits inside a `catch` or `finally` block, so that an earlier error may be on its way. */
+  get isCleaningUp(): boolean {
+    return this.#frames.map(placeOf).some(({ isInCatch, isInFinally }) => isInCatch || isInFinally)
+  }
+
+  /** Whether an error at this point would run a `finally` block, and then leave the generator. */
+  get throwsThroughFinally(): boolean {
+    const places = this.#frames.map(placeOf)
+    return places.some(({ hasFinally }) => hasFinally) && !places.some(({ mayCatch }) => mayCatch)
   }
 }
 
@@ -52,29 +64,65 @@ function sendLockstepProbe(generator: Iterator<unknown>, probe: StackProbe): voi
   generator.next(probe)
 }
 
+/** The `try` statements around the point at which one function waits. */
+interface Place {
+  readonly isInCatch: boolean
+  readonly isInFinally: boolean
+  /** Whether an error at this point runs a `finally` block. */
+  readonly hasFinally: boolean
+  /** Whether the function may keep such an error from its caller. */
+  readonly mayCatch: boolean
+}
+
+const BUILT_IN: Place = { isInCatch: false, isInFinally: false, hasFinally: false, mayCatch: false }
+const UNREADABLE: Place = { ...BUILT_IN, mayCatch: true }
+
 /** By script and position. The code's size limits both caches. */
-const answers = new Map<string, boolean>()
+const places = new Map<string, Place>()
 const scripts = new Map<string, Script | undefined>()
 
-function isInFinally(frame: NodeJS.CallSite): boolean {
-  if (frame.getLineNumber() === null) return false // a built-in function
+function placeOf(frame: NodeJS.CallSite): Place {
+  if (frame.getLineNumber() === null) return BUILT_IN
   const hash = frame.getScriptHash()
   if (!scripts.has(hash)) scripts.set(hash, scriptOf(hash))
   const script = scripts.get(hash)
-  const place = `${hash} ${frame.getPosition()}`
-  const answer = answers.get(place) ?? (script !== undefined && waitsInFinally(frame, script))
-  answers.set(place, answer)
-  return answer
+  const key = `${hash} ${frame.getPosition()}`
+  const place = places.get(key) ?? (script === undefined ? UNREADABLE : parsePlace(frame, script))
+  places.set(key, place)
+  return place
 }
 
 /** Parses only the frame's function, because its script may be a large bundle. A method gets the head of a function. */
-function waitsInFinally(frame: NodeJS.CallSite, script: Script): boolean {
+function parsePlace(frame: NodeJS.CallSite, script: Script): Place {
   const head = "function* method"
   const parameters = script.source.indexOf("(", startOf(frame, script))
   const at = head.length + frame.getPosition() - parameters
-  return nodesIn(StatementParser.firstOf(head + script.source.slice(parameters))).some(
+  const root = StatementParser.firstOf(head + script.source.slice(parameters))
+  const isIn = (node: AnyNode | null | undefined): boolean =>
+    node !== null && node !== undefined && contains(node, { start: at, end: at + 1 })
+  if (!isIn(root)) return UNREADABLE
+  const around = nodesIn(root).filter(
+    (node): node is TryStatement => node.type === "TryStatement" && isIn(node),
+  )
+  const ahead = around.flatMap(({ finalizer }) => (finalizer && !isIn(finalizer) ? [finalizer] : []))
+  return {
+    isInCatch: around.some(({ handler }) => isIn(handler)),
+    isInFinally: around.some(({ finalizer }) => isIn(finalizer)),
+    hasFinally: ahead.length > 0,
+    mayCatch: around.some(({ block, handler }) => handler && isIn(block)) || ahead.some(mayDropError),
+  }
+}
+
+/** A jump out of a `finally` block drops the error that is on its way. */
+function mayDropError(finalizer: AnyNode): boolean {
+  const nodes = nodesIn(finalizer)
+  const staysIn = (jump: AnyNode, outer: AnyNode): boolean =>
+    contains(outer, jump) &&
+    (isFunction(outer) ||
+      ("label" in jump && jump.label === null && /^(?:For|While|DoWhile)/.test(outer.type)))
+  return nodes.some(
     (node) =>
-      node.type === "TryStatement" && node.finalizer && contains(node.finalizer, { start: at, end: at + 1 }),
+      /^(?:Return|Break|Continue)Statement$/.test(node.type) && !nodes.some((outer) => staysIn(node, outer)),
   )
 }
 

@@ -45,8 +45,8 @@ export interface TaskHost {
   abort(step: RecordedStep): void
   /** Resumes a generator under the determinism guard. Returns the task that it waits for next, or its end. */
   resume(generator: Steps<unknown>, input: Settled): Task | Settled
-  /** Whether a waiting generator is inside a `finally` block, which a cancellation must not interrupt. */
-  isProtected(generator: Steps<unknown>): boolean
+  /** Finds the point at which a generator waits. */
+  probe(generator: Steps<unknown>): StackProbe
   /** Notes that an error has ended an `all` or a `race`, before the other parts are cancelled. */
   escaped(error: unknown): void
   /** True once the run has broken a rule. No `catch` of the workflow sees that failure. */
@@ -62,6 +62,8 @@ export abstract class Task implements Step<unknown> {
   isDeadline = false
   /** Whether a cancellation was thrown into its code, so that its result does not stand for finished work. */
   isInterrupted = false
+  /** The task that has started this one, and waits for it. */
+  parent: Task | undefined
   protected readonly host: TaskHost
   protected cancelCount = 0
   #listeners: Array<(result: Settled) => void> | undefined
@@ -87,12 +89,14 @@ export abstract class Task implements Step<unknown> {
   }
 
   /** Starts the task unless it has started, and calls the listener once it has ended. */
-  follow(listener: (result: Settled) => void): void {
+  follow(listener: (result: Settled) => void, follower?: Task): void {
     const { result } = this
     if (result !== undefined) return this.host.later(() => listener(result))
     const isNew = this.#listeners === undefined
     ;(this.#listeners ??= []).push(listener)
-    if (isNew) this.start()
+    if (!isNew) return
+    this.parent = follower
+    this.start()
   }
 
   /** Asks a running task to end. It ends only when its steps have. */
@@ -194,6 +198,21 @@ export class Branch extends Task {
     return "a generator"
   }
 
+  /** Whether an error of the awaited task would run a `finally` block, and then end this branch uncancelled. */
+  get throwsThroughFinally(): boolean {
+    return this.cancelCount === 0 && this.host.probe(this.#generator).throwsThroughFinally
+  }
+
+  /** Whether the waiting generator is inside a `catch` or `finally` block. */
+  get isCleaningUp(): boolean {
+    return this.host.probe(this.#generator).isCleaningUp
+  }
+
+  /** Whether the waiting generator is inside a `finally` block, which a cancellation must not interrupt. */
+  get #isProtected(): boolean {
+    return this.host.rules.protectsFinally && this.host.probe(this.#generator).isInFinally
+  }
+
   protected start(): void {
     this.#advance({ value: undefined })
   }
@@ -201,7 +220,7 @@ export class Branch extends Task {
   protected stop(): void {
     this.#isCancelling = true
     if (this.#current === undefined) return
-    this.#isDeferred = this.host.isProtected(this.#generator)
+    this.#isDeferred = this.#isProtected
     if (!this.#isDeferred) this.#current.cancel()
   }
 
@@ -216,10 +235,10 @@ export class Branch extends Task {
     if (isToldNow) [this.#isCancelling, this.isInterrupted] = [false, true]
     const next = this.host.resume(this.#generator, isToldNow ? cancellation() : result)
     if (!(next instanceof Task)) return this.settle(next)
-    this.#isDeferred = this.#isCancelling && this.host.isProtected(this.#generator)
+    this.#isDeferred = this.#isCancelling && this.#isProtected
     if (this.#isCancelling && !this.#isDeferred) return this.host.later(() => this.#advance(cancellation()))
     this.#current = next
-    next.follow((ended) => this.#advance(ended))
+    next.follow((ended) => this.#advance(ended), this)
   }
 }
 
@@ -250,7 +269,7 @@ export class Parallel extends Task {
     this.#running = this.#parts.length
     if (this.#running === 0) return this.settle({ value: [] })
     this.host.visit(this.#parts, (part, index) =>
-      part.follow((result) => this.#partEnded(part, index, result)),
+      part.follow((result) => this.#partEnded(part, index, result), this),
     )
   }
 

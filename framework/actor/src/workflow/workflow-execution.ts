@@ -52,8 +52,9 @@ export type ExecutionOutput =
   /** The workflow has thrown an error that is probably a bug. */
   | { readonly _tag: "Threw"; readonly error: unknown }
   /**
-   * An error that no code has meant has left the body or a part of an `all` or `race`. The decisions that follow
-   * cancel or undo steps for it, so the engine drops them if it suspends the run. `step` has failed with the error.
+   * An error that no code has meant has left the body or a part of an `all` or `race`, or will leave it after a
+   * `finally` block. The decisions that follow clean up for it, so the engine drops them if it suspends the run.
+   * `step` has failed with the error.
    */
   | {
       readonly _tag: "Crashed"
@@ -91,6 +92,7 @@ export class WorkflowExecution implements ContextHost {
   /** Undefined if the rules of the entry leave the arguments as they were stored. */
   readonly #filledDefaults: FilledDefaults | undefined
   readonly #entryRules: WorkflowRules
+  readonly #maySuspend: boolean
   readonly #prototype: object
   readonly #args: ReadonlyArray<unknown>
   readonly #target: string
@@ -128,6 +130,7 @@ export class WorkflowExecution implements ContextHost {
   ) {
     const workflow = member.workflow as WorkflowMethod // only workflows are executed
     this.#entryRules = entryRules
+    this.#maySuspend = workflow.onFailure === "suspend" && entryRules.rescuesRuns
     this.#prototype = definition.actorClass.prototype
     this.#target = member.target
     this.#id = run.id
@@ -186,6 +189,13 @@ export class WorkflowExecution implements ContextHost {
     return earlierDigestsOf(spec, this.#filledDefaults, this.rules).includes(recorded)
   }
 
+  /** Whether the code waits for an open step inside a `catch` or `finally` block. */
+  isCleanup(number: number): boolean {
+    for (let task = this.open.get(number)?.parent; task !== undefined; task = task.parent)
+      if (task instanceof Branch && task.isCleaningUp) return true
+    return false
+  }
+
   start(nowMs: number): ReadonlyArray<ExecutionOutput> {
     return this.#run(nowMs, () => this.#root.follow((result) => this.#bodyEnded(result)))
   }
@@ -204,6 +214,10 @@ export class WorkflowExecution implements ContextHost {
       // A `catch` that expects a timeout must not hide a mistake in the condition.
       if (step.spec.kind === "until" && this.rules.refusesWritingConditions && isMistake(result))
         this.#break(result)
+      // Once the steps of a `finally` block are in the history, this step could not be repeated.
+      const { parent } = step
+      if ("error" in result && this.#maySuspend && parent instanceof Branch && parent.throwsThroughFinally)
+        this.escaped(result.error)
       step.settle(result)
     })
   }
@@ -318,11 +332,10 @@ export class WorkflowExecution implements ContextHost {
     step.settle(cancellation())
   }
 
-  isProtected(generator: Steps<unknown>): boolean {
-    if (!this.rules.protectsFinally) return false
+  probe(generator: Steps<unknown>): StackProbe {
     const probe = new StackProbe()
     runUserCode(this.#site, () => probe.sendTo(generator))
-    return probe.isInFinally
+    return probe
   }
 
   escaped(error: unknown): void {

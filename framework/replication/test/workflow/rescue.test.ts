@@ -49,6 +49,18 @@ describe('with onFailure: "suspend"', () => {
     expect([world.row(id).state, world.notes()]).toEqual(["completed", ["charge", "ship"]])
   })
 
+  it("a step keeps the time at which it ended, however late the run goes on", () => {
+    const world = deployed(orderWith(bug))
+    const id = world.start()
+    const [first] = world.steps(id)
+    world.advance(1000)
+    world.act("resume", id)
+    expect(world.steps(id)).toEqual([first])
+    world.deploy({ main: orderWith(() => undefined) }, SUSPEND)
+    world.advance(1000)
+    expect([world.row(id).state, world.steps(id)[0]]).toEqual(["completed", first])
+  })
+
   it("an ActorError fails the run", () => {
     const world = deployed(
       orderWith(() => {
@@ -196,6 +208,95 @@ describe('with onFailure: "suspend"', () => {
     const { revision } = world.near.outbox.settings
     world.act("restart", id)
     expect([world.status(id).state, world.near.outbox.settings.revision]).toEqual(["failed", revision])
+  })
+})
+
+describe("a failure inside try and finally", () => {
+  const locked = (work: Body): Body =>
+    function* (context, self, argument) {
+      context.undo(near(context).note("undone"))
+      try {
+        return yield* work(context, self, argument)
+      } finally {
+        yield* near(context, "lock").note("unlock")
+      }
+    }
+  const mail: Body = function* (context) {
+    return yield* context.run("mail", outage, { attempts: 1 })
+  }
+  const inPart: Body = function* (context, self) {
+    return (yield* context.all([locked(mail)(context, self, null)]))[0]
+  }
+
+  it.each([locked(mail), inPart])("suspends the run at the effect, before the block runs (%#)", (main) => {
+    const world = new FlowWorld({ main }, SUSPEND)
+    const id = world.start()
+    world.attempt("mail").end()
+    expect([world.status(id).mismatch, world.notes("lock")]).toEqual([expect.stringMatching(/^step 1: /), []])
+    world.act("resume", id)
+    world.attempt("mail").end(() => "sent")
+    expect([world.result(id), world.notes("lock")]).toEqual(["sent", ["unlock"]])
+  })
+
+  it("suspends the run at the call, and a cancellation runs the block", () => {
+    const main = locked(function* (context) {
+      yield* near(context).note("charge")
+    })
+    const world = new FlowWorld({ main }, { ...SUSPEND, hasBrokenNote: true })
+    const id = world.start()
+    expect(world.status(id)).toMatchObject({
+      mismatch: "step 1: the call failed with TypeError",
+      stepCount: 1,
+    })
+    world.restart({ main }, SUSPEND)
+    world.cancel(id)
+    expect([world.status(id).state, world.notes("lock"), world.notes()]).toEqual([
+      "failed",
+      ["unlock"],
+      ["undone"],
+    ])
+  })
+
+  it("still reaches a catch around the block", () => {
+    const world = new FlowWorld(
+      { main: (context, self) => codeOf(locked(mail)(context, self, null)) },
+      SUSPEND,
+    )
+    const id = world.start()
+    world.attempt("mail").end()
+    expect([world.result(id), world.notes("lock")]).toEqual(["RangeError", ["unlock"]])
+  })
+
+  it("names the remedy if a catch has passed it on", () => {
+    const main = locked(function* (context, self) {
+      try {
+        yield* mail(context, self, null)
+      } catch (error) {
+        context.log.error("no mail")
+        throw error
+      }
+    })
+    const world = new FlowWorld({ main }, SUSPEND)
+    const id = world.start()
+    world.attempt("mail").end()
+    expect(world.status(id).mismatch).toMatch(
+      /^step 1 failed with RangeError\. .*Cancel the run, then restart it$/,
+    )
+    world.cancel(id)
+    expect([world.status(id).state, world.notes()]).toEqual(["failed", ["undone"]])
+  })
+
+  it("names the remedy for the workflow's own exception, also once the code is corrected", () => {
+    const world = deployed(locked(bug))
+    const id = world.start()
+    expect(world.status(id).mismatch).toMatch(/threw TypeError.* cancel the run before you deploy/)
+    world.deploy({ main: locked(mail) }, SUSPEND)
+    world.advance(1000)
+    expect(world.status(id).mismatch).toMatch(/the history has the call.* deploy the earlier code/)
+    world.cancel(id)
+    world.deploy({ main: locked(bug) }, SUSPEND)
+    world.advance(1000)
+    expect([world.status(id).state, world.notes()]).toEqual(["failed", ["undone"]])
   })
 })
 

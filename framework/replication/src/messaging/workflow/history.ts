@@ -99,6 +99,10 @@ export type HistoryNote =
   | { readonly _tag: "Allow"; readonly callers: ReadonlyArray<string> }
   /** An attempt of a step has failed. */
   | { readonly _tag: "Failed"; readonly step: number; readonly code: string; readonly detail: string }
+  /** A step has ended at this time, while the run was suspended. The code has received the result later. */
+  | { readonly _tag: "Ended"; readonly step: number }
+  /** Only among the inputs of a suspended run: its last step may be the cleanup for the exception. */
+  | { readonly _tag: "CleanedUp" }
   /** The run has ended as the child of another. */
   | { readonly _tag: "Child" }
 

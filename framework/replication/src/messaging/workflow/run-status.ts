@@ -1,7 +1,7 @@
 import { decodeSettled, formatRunId, type RunStatus, type RunStep } from "@lockstep/actor"
 import { type ActorError, isDefect } from "@lockstep/core"
 import { failureOf } from "../../outbox/failure.ts"
-import { eventsOf, rulesOfHistory } from "./history.ts"
+import { eventsOf, noteOf, rulesOfHistory } from "./history.ts"
 import { isOpen, type Run } from "../../outbox/runs.ts"
 
 // Replicas vote on the result of `runStatusOf`. Change it only with `SEMANTICS_VERSION`.
@@ -40,15 +40,22 @@ function errorOf(run: Run, error: ActorError): NonNullable<RunStatus["error"]> {
 /** Returns all steps of a run, in the order in which they began. */
 export function stepsOf(run: Run): ReadonlyArray<RunStep> {
   const steps: Array<{ -readonly [Field in keyof RunStep]: RunStep[Field] }> = []
+  const earlyEnds = new Map<number, number>()
   let nowMs = run.startedMs
   const end = (number: number, error: string | undefined): void => {
     const step = steps[number - 1]
     if (step !== undefined)
-      Object.assign(step, { endedMs: nowMs }, error === undefined ? undefined : { error })
+      Object.assign(
+        step,
+        { endedMs: earlyEnds.get(number) ?? nowMs },
+        error === undefined ? undefined : { error },
+      )
   }
   for (const event of eventsOf(run.history + run.pending)) {
     if ("atMs" in event) nowMs = event.atMs
-    if (event._tag === "Begin") {
+    const note = noteOf(event)
+    if (note?._tag === "Ended") earlyEnds.set(note.step, nowMs)
+    else if (event._tag === "Begin") {
       const { kind, target, isUndo, dueMs } = event
       steps.push({
         number: steps.length + 1,

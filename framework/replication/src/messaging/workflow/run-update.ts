@@ -50,6 +50,8 @@ export interface RunSurroundings {
   readonly rules: WorkflowRules
   /** Returns a copy of the run's actor, or undefined if the actor is frozen. */
   actorOf(run: Run): object | undefined
+  /** Rebuilds a run's generator, or returns the reason why the code does not match. */
+  replay(run: Run): LiveRun | string
   /** Receives the outputs that change no replicated state. */
   report(run: Run, output: ExecutionOutput & { readonly _tag: "Log" | "Threw" }): void
 }
@@ -125,7 +127,7 @@ export class RunUpdate {
       else if (event.step === START_STEP) failed = noteOf(event)
       else if (failed?._tag === "Failed" && failed.step === event.step && mayRepeat(event.outcome))
         this.#repeatCall(failed)
-      else this.end(event.step, event.outcome)
+      else this.end(event.step, event.outcome, event.atMs)
     }
     this.checkConditions()
   }
@@ -137,8 +139,8 @@ export class RunUpdate {
     if (input._tag === "End") this.#effects.delete(input.step)
   }
 
-  /** Ends a step, unless it has ended. */
-  end(step: number, result: Uint8Array): void {
+  /** Ends a step, unless it has ended. `endedMs` is earlier than the entry if the run has kept the result. */
+  end(step: number, result: Uint8Array, endedMs = this.#clock.nowMs): void {
     const [{ execution }, atMs] = [this.#live, this.#clock.nowMs]
     if (this.isSuspended) return this.keep({ _tag: "End", step, atMs, outcome: result })
     const kind = execution.open.get(step)?.spec.kind
@@ -151,8 +153,9 @@ export class RunUpdate {
     const input = { _tag: "End", step, atMs, outcome } as const
     const outputs = execution.end(step, outcome, atMs)
     const crash = this.#crashIn(outputs)
-    if (crash !== undefined) return this.#suspendAt(input, kind, crash)
+    if (crash !== undefined) return this.#suspendAt({ ...input, atMs: endedMs }, kind, crash)
     this.#effects.delete(step)
+    if (endedMs < atMs && execution.rules.rescuesRuns) this.#note({ _tag: "Ended", step }, endedMs)
     this.#record(input)
     this.#carryOut(outputs)
   }
@@ -256,7 +259,8 @@ export class RunUpdate {
       return undefined
     const crash = outputs.find((output) => output._tag === "Crashed")
     if (crash === undefined || this.#isCancelled) return undefined
-    for (const output of outputs) if (output._tag === "Log") this.#around.report(this.#run, output)
+    for (const output of outputs.slice(0, outputs.indexOf(crash)))
+      if (output._tag === "Log") this.#around.report(this.#run, output)
     // A violation of determinism comes first, with the stack that names its line.
     const threw = outputs.find((output) => output._tag === "Threw")
     // The failure of a step has been reported where it happened.
@@ -274,7 +278,7 @@ export class RunUpdate {
     const [{ step, outcome, atMs }, effect] = [input, this.#effects.get(input.step)]
     const [{ reason }, settled] = [crash, decodeSettled(outcome)]
     const error = "error" in settled && crash.step === step ? settled.error : undefined
-    if (error === undefined) this.#suspend(`after step ${step}, the workflow threw ${reason}`)
+    if (error === undefined) this.#suspendAfter(step, crash)
     else if (kind === "until") return this.#suspend(`step ${step}: the condition failed with ${reason}`)
     else if (effect !== undefined && isExhausted(effect))
       return this.#suspend(
@@ -289,6 +293,25 @@ export class RunUpdate {
       this.keep(noteEventOf(failedNoteOf(step, failureOf(outcome)), atMs))
     } else this.#suspend(`step ${step} failed with ${reason}`)
     this.keep(input)
+  }
+
+  /** Suspends the run for an error that is not the failure of its last step. */
+  #suspendAfter(step: number, { reason, step: failed }: Crash): void {
+    if (failed !== undefined && failed !== step)
+      return this.#suspend(
+        `step ${failed} failed with ${reason}. The workflow has gone on to step ${step} before it threw that error, so step ${failed} cannot be repeated. Cancel the run, then restart it`,
+      )
+    const problem = `after step ${step}, the workflow threw ${reason}`
+    // The generator has ended, so only a replay shows where it waited.
+    const before = this.#around.replay({
+      ...this.#run,
+      history: appendEvents(this.#run.history, this.#events),
+    })
+    if (typeof before === "string" || !before.execution.isCleanup(step)) return this.#suspend(problem)
+    this.#suspend(
+      `${problem}. Step ${step} is in a catch or finally block. If the error arose before that block, corrected code will not match the history: cancel the run before you deploy it, and restart the run afterwards`,
+    )
+    this.keep(noteEventOf({ _tag: "CleanedUp" }, this.#clock.nowMs))
   }
 
   #repeatCall(failed: HistoryNote & { readonly _tag: "Failed" }): void {
@@ -406,8 +429,8 @@ export class RunUpdate {
   }
 
   /** Notes never take the room of results. */
-  #note(note: HistoryNote): void {
-    if (this.#run.history.length < NOTED_HISTORY_BYTES_MAX) this.#record(noteEventOf(note, this.#clock.nowMs))
+  #note(note: HistoryNote, atMs = this.#clock.nowMs): void {
+    if (this.#run.history.length < NOTED_HISTORY_BYTES_MAX) this.#record(noteEventOf(note, atMs))
   }
 
   #record(event: HistoryEvent): void {

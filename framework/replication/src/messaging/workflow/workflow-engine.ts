@@ -337,10 +337,11 @@ export class WorkflowEngine implements WorkflowHooks {
 
   #suspend(run: Run, mismatch: string, input: HistoryEvent | undefined): void {
     invariant(isOpen(run), "a run that has ended is never opened again")
+    const hasCleanedUp = eventsOf(run.pending).some((event) => noteOf(event)?._tag === "CleanedUp")
     this.#store({
       ...(input === undefined ? run : withInput(run, input)),
       state: "suspended",
-      detail: Buffer.from(mismatch).toString("latin1"),
+      detail: Buffer.from(hasCleanedUp ? `${mismatch}. ${AFTER_CLEANUP}` : mismatch).toString("latin1"),
       dueMs: this.#entry.nowMs + RESUME_INTERVAL_MS,
       isWatching: false,
     })
@@ -376,6 +377,7 @@ export class WorkflowEngine implements WorkflowHooks {
         const target = actors.find(type, member)
         return typeof target === "string" ? undefined : (actor ??= actors.copyOf(target, key, { seq }))
       },
+      replay: (run) => replayRun(run, this.#options, workflowRulesOf(this.#entry.semantics)),
       report({ type, key, member, token, trace }, output) {
         const run = { type, member, key, seq, id: token, client: "", runTrace: trace }
         if (output._tag === "Threw") actors.report({ target: `${type}/${member}`, seq, error: output.error })
@@ -386,6 +388,9 @@ export class WorkflowEngine implements WorkflowHooks {
     }
   }
 }
+
+const AFTER_CLEANUP =
+  "Earlier code has taken steps in a catch or finally block, and has thrown. To undo the run, deploy the earlier code and cancel it. Or terminate it, and undo its steps by hand. Then restart it"
 
 const TERMINATED = {
   state: "terminated",
