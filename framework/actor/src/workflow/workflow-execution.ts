@@ -49,8 +49,8 @@ export type ExecutionOutput =
   /** A sleep or an `until` has ended by this. Any other step still needs its result. */
   | { readonly _tag: "Abort"; readonly step: RecordedStep }
   | { readonly _tag: "UndoFailed"; readonly compensation: Task; readonly outcome: Uint8Array }
-  /** The workflow has thrown an error that is probably a bug. */
-  | { readonly _tag: "Threw"; readonly error: unknown }
+  /** The workflow has thrown an error that is probably a bug. `reason` describes the exception of a condition. */
+  | { readonly _tag: "Threw"; readonly error: unknown; readonly reason?: string | undefined }
   /**
    * An error that no code has meant has left the body or a part of an `all` or `race`, or will leave it after a
    * `finally` block. The decisions that follow clean up for it, so the engine drops them if it suspends the run.
@@ -256,6 +256,9 @@ export class WorkflowExecution implements ContextHost {
     })
     this.#fields = undefined
     const outcome = "error" in result || result.value ? this.#encode(result, site) : undefined
+    // The outcome has only an exception's name. The end of the step, which follows at once, returns this output.
+    if ("error" in result && !(result.error instanceof ActorError))
+      this.#outputs.push({ _tag: "Threw", error: result.error, reason: this.#reasonOf(result.error) })
     ;[this.#actor, this.nowMs] = [undefined, before]
     if (fields?.restoreIfChanged() === true) return this.#refusalOfChange("its actor")
     return input?.restoreIfChanged() === true ? this.#refusalOfChange("an argument of its workflow") : outcome
@@ -340,12 +343,8 @@ export class WorkflowExecution implements ContextHost {
 
   escaped(error: unknown): void {
     if (this.isCompensating) return
-    // The error's getters are the workflow's code.
-    const described = runUserCode({ ...this.#site, ambient: undefined }, () =>
-      isUnexpected(error) ? describeError(error) : undefined,
-    )
-    if (described === undefined) return
-    const reason = UserCodeFailure.is(described) ? "an error that cannot be read" : described
+    const reason = this.#reasonOf(error)
+    if (reason === undefined) return
     const step = this.#failedSteps?.get(Object(error))
     this.#outputs.push({ _tag: "Crashed", reason, error: withFrames(error), step })
   }
@@ -366,6 +365,14 @@ export class WorkflowExecution implements ContextHost {
     if (this.#fault !== undefined) return this.#fault
     const { done, value } = result.value
     return done === true ? { value } : (value as TaskRequest).task // checked above
+  }
+
+  /** Describes an error, unless code has meant it as an answer. The error's getters are the workflow's code. */
+  #reasonOf(error: unknown): string | undefined {
+    const described = runUserCode({ ...this.#site, ambient: undefined }, () =>
+      isUnexpected(error) ? describeError(error) : undefined,
+    )
+    return UserCodeFailure.is(described) ? "an error that cannot be read" : described
   }
 
   #close({ number, spec }: RecordedStep): void {

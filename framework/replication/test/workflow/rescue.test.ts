@@ -181,7 +181,12 @@ describe('with onFailure: "suspend"', () => {
       }
     const world = deployed(waitingFor(bug))
     const id = world.start()
-    expect(world.status(id).mismatch).toBe("step 1: the condition failed with TypeError")
+    expect(world.status(id).mismatch).toBe(
+      "step 1: the condition failed with TypeError: total is not a function",
+    )
+    expect(world.near.events.filter(({ event }) => event === "actor-threw")).toMatchObject([
+      { error: { message: "total is not a function" } },
+    ])
     world.deploy({ main: waitingFor(() => "true now") }, SUSPEND)
     world.advance(1000)
     expect(world.result(id)).toBe("true now")

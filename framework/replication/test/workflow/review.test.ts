@@ -82,6 +82,38 @@ describe("after a deployment", () => {
   })
 })
 
+describe("a waiting condition", () => {
+  const waitingFor = (expected: string): Body =>
+    function* (context, self) {
+      return yield* context.until(() => self.value === expected, "5 seconds")
+    }
+
+  it.each(["deployment", "resume"])("is evaluated with the corrected code after a %s", (cause) => {
+    const world =
+      cause === "resume" ? new FlowWorld({ main: waitingFor("payed") }) : deployed(waitingFor("payed"))
+    const [paid, unpaid] = [world.start(), world.start("main", "b")]
+    world.call("set", "a", "paid")
+    if (cause === "resume") world.restart({ main: waitingFor("paid") })
+    else world.deploy({ main: waitingFor("paid") })
+    world.advance(1000)
+    const before = world.row(unpaid)
+    world.act("resume", unpaid, ...(cause === "resume" ? [paid] : []))
+    expect(world.result(paid)).toBe(true)
+    expect(world.row(unpaid)).toBe(before)
+  })
+
+  it("that is true when its run resumes beats a timeout that has passed meanwhile", () => {
+    const world = deployed(waitingFor("paid"))
+    const [paid, unpaid] = [world.start(), world.start("main", "b")]
+    world.deploy({ main: greeter })
+    world.advance(6000, 1000)
+    world.call("set", "a", "paid")
+    world.deploy({ main: waitingFor("paid") })
+    world.advance(1000)
+    expect([world.result(paid), world.status(unpaid).error?.code]).toEqual([true, "TimedOut"])
+  })
+})
+
 it("a restored log reviews its open runs again, although its build is the same", () => {
   const world = deployed(sleeper)
   const run = world.row(world.start())

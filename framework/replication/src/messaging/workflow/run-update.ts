@@ -102,6 +102,11 @@ export class RunUpdate {
     return this.#suspension !== undefined
   }
 
+  /** Whether the generator has received an input. */
+  get hasAdvanced(): boolean {
+    return this.#events.length > 0 || this.isSuspended
+  }
+
   start(): void {
     const [{ execution }, { startedMs }] = [this.#live, this.#run]
     const outputs = execution.start(startedMs)
@@ -152,7 +157,7 @@ export class RunUpdate {
     const outcome = isOver ? NO_ROOM : result
     const input = { _tag: "End", step, atMs, outcome } as const
     const outputs = execution.end(step, outcome, atMs)
-    const crash = this.#crashIn(outputs)
+    const crash = this.#crashIn(outputs, step)
     if (crash !== undefined) return this.#suspendAt({ ...input, atMs: endedMs }, kind, crash)
     this.#effects.delete(step)
     if (endedMs < atMs && execution.rules.rescuesRuns) this.#note({ _tag: "Ended", step }, endedMs)
@@ -254,7 +259,7 @@ export class RunUpdate {
   }
 
   /** Returns the unexpected error for which the run must be suspended, and reports it. */
-  #crashIn(outputs: ReadonlyArray<ExecutionOutput>): Crash | undefined {
+  #crashIn(outputs: ReadonlyArray<ExecutionOutput>, endedStep = START_STEP): Crash | undefined {
     if (this.#live.member.workflow?.onFailure !== "suspend" || !this.#around.rules.rescuesRuns)
       return undefined
     const crash = outputs.find((output) => output._tag === "Crashed")
@@ -266,7 +271,8 @@ export class RunUpdate {
     // The failure of a step has been reported where it happened.
     if (threw !== undefined || crash.step === undefined)
       this.#around.report(this.#run, threw ?? { _tag: "Threw", error: crash.error })
-    return crash
+    const isOfCondition = threw?.reason !== undefined && crash.step === endedStep
+    return isOfCondition ? { ...crash, reason: threw.reason } : crash
   }
 
   #suspend(reason: string): void {

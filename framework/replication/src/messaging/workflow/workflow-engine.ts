@@ -99,7 +99,7 @@ export class WorkflowEngine implements WorkflowHooks {
 
   /** Starts an entry, wakes the runs that are due, and goes on with the review of a new deployment. */
   begin(entry: WorkflowEntry): void {
-    const { runs, settings, isStopped } = this.#outbox
+    const { runs, review, settings, isStopped } = this.#outbox
     invariant(entry.seq >= this.#entry.seq, "runs advance in the order of the log")
     if (entry.semantics !== this.#entry.semantics) this.#live.clear() // a replay depends on the entry's rules
     this.#entry = entry
@@ -107,8 +107,12 @@ export class WorkflowEngine implements WorkflowHooks {
     runs.forget(entry.nowMs, settings.limits.perEntry)
     if (isStopped) return
     for (const token of runs.takeDue(entry.nowMs, settings.limits.perEntry))
-      this.#update(token, (update) => update.wake())
-    if (this.#outbox.review.isDue) this.#review()
+      this.#update(token, (update) => {
+        // A corrected condition must not time out before the review has reached its run.
+        if (review.isDue) update.checkConditions()
+        update.wake()
+      })
+    if (review.isDue) this.#review()
   }
 
   afterCommand(origin: ActionOrigin, actions: ReadonlyArray<Action>): void {
@@ -234,11 +238,19 @@ export class WorkflowEngine implements WorkflowHooks {
     }
   }
 
-  /** Lets a suspended run try again, and suspends any other that the code does not match. Rewrites no other row. */
+  /**
+   * Lets a suspended run try again. Suspends any other that the code does not match, or else evaluates its conditions.
+   * Rewrites only a row that changes.
+   */
   #check(run: Run, cause: { readonly isOrdered: boolean }): void {
     if (run.state === "suspended") return this.#advance(run, cause)
     const live = this.#liveRunOf(run, workflowRulesOf(this.#entry.semantics))
-    if (typeof live === "string") this.#suspend(run, live, undefined)
+    if (typeof live === "string") return this.#suspend(run, live, undefined)
+    if (!run.isWatching) return
+    const update = new RunUpdate(run, live, this.#surroundings(), { isCancelling: false })
+    update.checkConditions()
+    if (update.hasAdvanced) this.#store(update.finish(), live)
+    else if (!live.execution.isReusable) this.#live.delete(run.token)
   }
 
   #restart(run: Run): void {
