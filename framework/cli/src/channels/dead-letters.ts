@@ -66,7 +66,7 @@ export async function settleDeadLetters(target: Target, options: SettleOptions):
     : findLetters(target, options))
     if (action === "Retry" && !hasMessage(letter)) unsendable.push(formatLetterId(id))
     else selected.push(id)
-  const problem = `only a compensation that is a single call can be retried, and these are not: ${unsendable.join(", ")}.`
+  const problem = `these compensations cannot be retried, because their letters hold no call to send: ${unsendable.join(", ")}.`
   if (unsendable.length > 0 && (ids.length > 0 || selected.length === 0))
     throw new Failure(
       "refused",

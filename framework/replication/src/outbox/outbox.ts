@@ -314,7 +314,7 @@ export class TransactionalOutbox {
 
   /** Makes a dead letter of a compensation that has failed, or of a message without room. A retry sends the message to `group`. */
   buryUnsent(
-    group: GroupName,
+    group: string,
     message: Message,
     of: { readonly token: string; readonly failure: Failure },
   ): void {
@@ -685,10 +685,16 @@ export class TransactionalOutbox {
     // A timer that fired after its link was removed has never left its sender.
     const isUnsent =
       delivery.senderGroup === this.address.group && !this.#options.definitions.has(message.type)
-    const undone = this.#routes.linkTo(/^undo\/([^/]+)/.exec(delivery.id)?.[1] ?? "")?.group
+    const named = /^undo\/([^/]+)/.exec(delivery.id)?.[1]
+    const undone = this.#routes.linkTo(named ?? "")?.group
     const group = undone ?? (isUnsent ? this.#routes.groupOf({ type: message.type }) : undefined)
-    if (group === undefined) this.#enqueue({ ...delivery, number: ++this.#counter, message })
-    else this.#route(group, message, 0)
+    if (group !== undefined) return void this.#route(group, message, 0)
+    const next = { ...delivery, number: ++this.#counter, message }
+    if (named === undefined || !isUnsent || !this.rescuesRuns) return void this.#enqueue(next)
+    this.#bury(next, {
+      code: "Unlinked",
+      detail: `${message.type} is neither in this group nor in a linked one`,
+    })
   }
 
   /** A waiting message counts against its sender, so that the callers who cause the backlog are refused. */

@@ -308,6 +308,28 @@ describe("a failure", () => {
     world.run()
     expect(world.far.texts("x")).toEqual(["seat", "tried", "undo seat", "tried"])
   })
+
+  it("of a compensation whose group is not linked can be retried once it is", () => {
+    const world = new FlowWorld({
+      *main(context) {
+        yield* book(context, "seat")
+        yield* context.sleep("1 hour")
+      },
+    })
+    const id = world.start()
+    const { links } = world.near.outbox.settings
+    const retry = (): ReadonlyArray<string> => {
+      const letters = [...world.near.outbox.deadLetters()].map(({ delivery }) => delivery.number)
+      world.near.change({ _tag: "Retry", letters })
+      world.run()
+      return [...world.near.outbox.deadLetters()].map(({ code }) => code)
+    }
+    world.near.change({ _tag: "Link", links: [] })
+    world.cancel(id)
+    expect(retry()).toEqual(["Unlinked"])
+    world.near.change({ _tag: "Link", links })
+    expect([retry(), world.far.texts("x")]).toEqual([[], ["seat", "undo seat"]])
+  })
 })
 
 describe("an operator's termination", () => {

@@ -392,7 +392,7 @@ export class RunUpdate {
   /** Returns false if the step's actor cannot be reached. */
   #send(step: RecordedStep, kind: "request" | "cancel"): boolean {
     const sent = this.#messageOf(step)
-    if (sent === undefined) return false
+    if (sent?.group === undefined) return false
     const { group, message } = sent
     const own = { token: this.#run.token, step: step.number }
     this.#around.outbox.post(group, {
@@ -404,13 +404,14 @@ export class RunUpdate {
     return true
   }
 
-  #messageOf({ spec }: RecordedStep): { readonly group: GroupName; readonly message: Message } | undefined {
+  /** `group` is undefined if the actor cannot be reached. */
+  #messageOf({
+    spec,
+  }: RecordedStep): { readonly group: GroupName | undefined; readonly message: Message } | undefined {
     if (!("member" in spec)) return undefined
     const { definition, member, key, args } = spec
     const group = this.#around.outbox.routes.groupOf(definition)
-    return (
-      group && { group, message: { ...this.#message, type: definition.type, key, member: member.name, args } }
-    )
+    return { group, message: { ...this.#message, type: definition.type, key, member: member.name, args } }
   }
 
   /** A message from the run to itself. */
@@ -425,13 +426,22 @@ export class RunUpdate {
   #buryCompensation({ compensation, outcome }: ExecutionOutput & { readonly _tag: "UndoFailed" }): void {
     const { outbox } = this.#around
     const { token, member } = this.#run
-    const call = compensation instanceof RecordedStep ? this.#messageOf(compensation) : undefined
+    const call = compensation instanceof RecordedStep ? this.#retryOf(compensation) : undefined
     const message = call?.message ?? {
       ...this.#message,
       member: `${member}: undo of ${compensation.description}`,
     }
     const failure = failureOf(outcome) ?? { code: "", detail: "" }
     outbox.buryUnsent(call?.group ?? outbox.address.group, message, { token, failure })
+  }
+
+  /** Under earlier rules, a call to a group without a link is not kept for a retry. */
+  #retryOf(step: RecordedStep): { readonly group: string; readonly message: Message } | undefined {
+    const [call, { spec }] = [this.#messageOf(step), step]
+    if (call === undefined || !("member" in spec)) return undefined
+    const group =
+      call.group ?? (this.#around.rules.rescuesRuns ? (spec.definition.group ?? ANY_GROUP) : undefined)
+    return group === undefined ? undefined : { group, message: call.message }
   }
 
   /** Notes never take the room of results. */
@@ -445,6 +455,8 @@ export class RunUpdate {
 }
 
 const NO_ARGUMENTS = new Uint8Array()
+/** No group has this name, so a retry looks for the class in all linked groups. */
+const ANY_GROUP = "*"
 
 type Crash = ExecutionOutput & { readonly _tag: "Crashed" }
 
