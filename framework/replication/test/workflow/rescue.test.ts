@@ -323,6 +323,13 @@ describe("a restart", () => {
     ])
   })
 
+  it("is known to be impossible once the code has lost the workflow", () => {
+    const world = new FlowWorld({ main: bug })
+    const id = world.start()
+    world.restart({}, { hasNoWorkflow: true })
+    expect(restartObstacleOf(world.row(id), world.near.outbox)).toBe("no-workflow")
+  })
+
   it("leaves out runs that are open, completed or children", () => {
     const world = new FlowWorld({
       *main(context) {
@@ -336,7 +343,7 @@ describe("a restart", () => {
     world.start("mailing", "c")
     const all = [...runs.unordered()].toSorted((a, b) => a.key.localeCompare(b.key))
     world.near.change({ _tag: "Runs", action: "restart", tokens: all.map(({ token }) => token) })
-    expect([runs.size, ...all.map((run) => restartObstacleOf(run, runs))]).toEqual([
+    expect([runs.size, ...all.map((run) => restartObstacleOf(run, world.near.outbox))]).toEqual([
       3,
       "completed",
       "child",

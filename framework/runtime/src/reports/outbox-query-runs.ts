@@ -169,9 +169,10 @@ function isSelected(run: Run, { states, type, key, workflow }: RunFilter): boole
   )
 }
 
-function summaryOf(run: Run, { address: { group }, runs }: MessagingView["outbox"]): RunSummary {
+function summaryOf(run: Run, outbox: MessagingView["outbox"]): RunSummary {
+  const { group } = outbox.address
   const restartObstacle =
-    isRunOpen(run) || run.state === "completed" ? undefined : restartObstacleOf(run, runs)
+    isRunOpen(run) || run.state === "completed" ? undefined : restartObstacleOf(run, outbox)
   const { token, type, key, member: workflow, version, state, startedMs } = run
   return {
     id: formatRunId({ group, type, key, token }),

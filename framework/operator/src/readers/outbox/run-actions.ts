@@ -26,6 +26,7 @@ const RESTART_OBSTACLES: Readonly<Record<RestartObstacle, string>> = {
   child: "it is the child of another run. Restart that run instead",
   "no-input": "an earlier version of Lockstep has ended it, and has not kept its input",
   restarted: "it has been restarted before",
+  "no-workflow": "the code no longer has its workflow",
 }
 
 /** Returns the runs that a filter selects for an action. Rejects with MessagingUnconfirmed. */
@@ -100,7 +101,7 @@ export async function actOnRuns(
   })
 }
 
-const NOT_STARTED = "the code no longer has its workflow, or its partition has no room for more runs"
+const NOT_STARTED = "its partition has no room for more runs, or the code has just lost its workflow"
 
 /** A page lacks the runs that change at that moment, so those are asked for again. */
 async function readAgain(

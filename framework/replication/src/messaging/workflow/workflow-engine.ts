@@ -257,8 +257,8 @@ export class WorkflowEngine implements WorkflowHooks {
     const { type, member, callerName } = run
     const definition = this.#options.definitions.get(type)
     const workflow = definition?.members.get(member)
-    if (definition === undefined || workflow?.workflow === undefined) return
-    if (restartObstacleOf(run, this.#outbox.runs) ?? this.#outbox.runLimitOf(definition, workflow)) return
+    if (definition === undefined || workflow === undefined) return
+    if (restartObstacleOf(run, this.#outbox) ?? this.#outbox.runLimitOf(definition, workflow)) return
     const [token, args] = [successorOf(run.token), Buffer.from(run.args, "latin1")]
     this.#start({ ...run, hops: 0 }, { _tag: "Start", token, member, args, callerName })
   }
