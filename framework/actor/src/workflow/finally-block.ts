@@ -116,14 +116,15 @@ function parsePlace(frame: NodeJS.CallSite, script: Script): Place {
 /** A jump out of a `finally` block drops the error that is on its way. */
 function mayDropError(finalizer: AnyNode): boolean {
   const nodes = nodesIn(finalizer)
-  const staysIn = (jump: AnyNode, outer: AnyNode): boolean =>
-    contains(outer, jump) &&
-    (isFunction(outer) ||
-      ("label" in jump && jump.label === null && /^(?:For|While|DoWhile)/.test(outer.type)))
   return nodes.some(
     (node) =>
       /^(?:Return|Break|Continue)Statement$/.test(node.type) && !nodes.some((outer) => staysIn(node, outer)),
   )
+}
+
+function staysIn(jump: AnyNode, outer: AnyNode): boolean {
+  const endsAtLoop = "label" in jump && jump.label === null && /^(?:For|While|DoWhile)/.test(outer.type)
+  return contains(outer, jump) && (isFunction(outer) || endsAtLoop)
 }
 
 /** Returns the offset of the frame's function in its script. */
