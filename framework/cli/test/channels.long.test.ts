@@ -224,7 +224,7 @@ describe("the runs of a signed group", () => {
     )
     expect(await run("dead-letters retry --all --group shop")).toMatchObject({
       stdout: expect.stringContaining("retried 1 dead letter"),
-      stderr: expect.stringContaining("only a compensation that is a single call"),
+      stderr: expect.stringContaining("their letters hold no call to send"),
     })
     await expect
       .poll(async () => JSON.parse(await call("Till bookings read")).result, POLL)
