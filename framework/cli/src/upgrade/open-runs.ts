@@ -15,13 +15,16 @@ interface Mismatch {
   readonly method: string
   readonly key: string
   readonly reason: string
+  /** The change of code that would let the run go on. Undefined if the group will not host the run's class. */
+  readonly remedy: string | undefined
 }
 
 const LISTED_RUNS_MAX = 5
 
 /**
  * Replays a group's open runs with the new code. Throws a `Failure` if the upgrade would suspend one, unless `accept`
- * names its workflow. The histories come from the voters: the gate's own copy of a recent run is the new code's work.
+ * names its workflow. The runs of a class that leaves are part of its data, which `checkClassChanges` has accepted.
+ * The histories come from the voters: the gate's own copy of a recent run is the new code's work.
  */
 export async function replayOpenRuns(group: GroupUpgrade, accept: ReadonlyArray<string>): Promise<void> {
   const { label, before } = group
@@ -38,8 +41,12 @@ export async function replayOpenRuns(group: GroupUpgrade, accept: ReadonlyArray<
   print(
     `${label}new build: ${formatCountOf(count, "open run")} replayed, ${formatCount(mismatches.length)} do not match`,
   )
-  const { suspended, accepted, refused } = Object.groupBy(mismatches, ({ state, method }) =>
-    state === "suspended" ? "suspended" : accept.includes(method) ? "accepted" : "refused",
+  const { suspended, accepted, refused } = Object.groupBy(mismatches, ({ state, method, remedy }) =>
+    state === "suspended"
+      ? "suspended"
+      : remedy === undefined || accept.includes(method)
+        ? "accepted"
+        : "refused",
   )
   if (suspended !== undefined)
     printStderr(
@@ -47,12 +54,16 @@ export async function replayOpenRuns(group: GroupUpgrade, accept: ReadonlyArray<
     )
   if (accepted !== undefined)
     printStderr(`${label}Warning: the new build will suspend these runs (accepted):${listOf(accepted)}`)
-  if (refused?.[0] !== undefined)
-    throw new Failure(
-      "refused",
-      `${label}the new build does not match the history of ${formatCountOf(refused.length, "open run")}. Nothing was changed.${listOf(refused)}`,
-      `raise the workflow's version, and keep the old steps for runs with a lower context.version. Or wait until these runs have ended. To suspend them instead, add --accept ${refused[0].method}`,
-    )
+  if (refused === undefined) return
+  const remedies = new Set(refused.map(({ remedy }) => remedy))
+  const flags = new Set(refused.map(({ method }) => `--accept ${method}`))
+  throw new Failure(
+    "refused",
+    `${label}the new build does not match the history of ${formatCountOf(refused.length, "open run")}. Nothing was changed.${listOf(refused)}`,
+    printable(
+      `${[...remedies].join("; ")}. Or wait until these runs have ended, or cancel them (lockstep runs cancel). To suspend them instead, add ${[...flags].join(" ")}`,
+    ),
+  )
 }
 
 async function replayAll({
@@ -66,8 +77,10 @@ async function replayAll({
   let count = 0
   for await (const run of findRuns(outboxes ? [outboxes] : [], { states: OPEN_STATES, withHistory: true })) {
     const [{ id, state, type, key, workflow }, reason] = [run, trial.run(() => mismatchOf(run, code))]
-    if (reason !== undefined) mismatches.push({ id, state, method: `${type}.${workflow}`, key, reason })
     count++
+    if (reason === undefined) continue
+    const remedy = trial.run(() => remedyOf(run, code))
+    mismatches.push({ id, state, method: `${type}.${workflow}`, key, reason, remedy })
   }
   return { count, mismatches }
 }
@@ -79,6 +92,18 @@ function mismatchOf(run: RunSummary, code: WorkflowCode): string | undefined {
     code,
   )
   return typeof replayed === "string" ? replayed : undefined
+}
+
+function remedyOf(run: RunSummary, code: WorkflowCode): string | undefined {
+  const definition = code.definitions.get(run.type)
+  if (definition === undefined) return undefined
+  const [method, workflow] = [`${run.type}.${run.workflow}`, definition.members.get(run.workflow)?.workflow]
+  if (workflow === undefined) return `keep the workflow ${method} under that name until its runs have ended`
+  if (run.version > workflow.version) return `keep version ${run.version} of ${method} and its steps`
+  // Without a history, only the arguments are left to mismatch.
+  if (mismatchOf({ ...run, history: "" }, code) !== undefined)
+    return `let ${method} accept the stored arguments, for example with a default for each new parameter`
+  return `raise the version of ${method}, and keep the old steps for runs with a lower context.version`
 }
 
 function latin1Of(base64 = ""): string {

@@ -1,3 +1,4 @@
+import { type ActorClass, defineActor } from "@lockstep/actor"
 import { UnknownGroup } from "@lockstep/nats"
 import { type GroupStatusSnapshot, describeStuckCall, stuckCallsOf } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
@@ -76,6 +77,15 @@ export function previousReleaseOf(groups: ReadonlyArray<GroupUpgrade>): string |
 export function leavingClassesOf({ before, candidate }: GroupUpgrade): ReadonlySet<string> {
   const shapes = before.replicas.map((report) => report.shapes).filter(isClassShapeArray)
   return new Set(shapes.flat().flatMap(({ type }) => (candidate.build.classes.has(type) ? [] : type)))
+}
+
+/** Returns the classes of the new build, which `project` holds, and those that only the running build has. */
+export function knownClassesOf(
+  groups: ReadonlyArray<GroupUpgrade>,
+  project: ReadonlyArray<ActorClass>,
+): ReadonlyArray<string> {
+  const leaving = groups.flatMap((group) => [...leavingClassesOf(group)])
+  return [...new Set([...project.map((actorClass) => defineActor(actorClass).type), ...leaving])]
 }
 
 /** Returns the voters of any partition, without the surge voter. */

@@ -1,7 +1,7 @@
 import { existsSync } from "node:fs"
 import { createRequire } from "node:module"
 import { dirname, join, resolve } from "node:path"
-import { type ActorClass, defineActor } from "@lockstep/actor"
+import { defineActor } from "@lockstep/actor"
 import { requestReplicaReports } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import { isBundle } from "@lockstep/replica-service/release"
@@ -62,7 +62,11 @@ async function open(
 ): Promise<UpgradeTarget> {
   const project = await loadProject({ ...manifest, actors: release?.actorsModule ?? manifest.actors })
   throwIfManifestErrors(findProjectGaps(project))
-  checkAcceptFlagValues(accept, project.actors)
+  // A value of the wrong form is refused without a connection.
+  checkAcceptedMethods(
+    accept.filter((method) => !method.includes(".")),
+    project.actors.map((actorClass) => defineActor(actorClass).type),
+  )
   return {
     project,
     release,
@@ -73,11 +77,10 @@ async function open(
 }
 
 /**
- * Throws a `Failure` if an `--accept` value names an unknown class. The method is not checked, because the
- * new build may have removed it.
+ * Throws a `Failure` if an `--accept` value names a class outside `types`. The method is not checked, because
+ * the new build may have removed it.
  */
-function checkAcceptFlagValues(accept: ReadonlyArray<string>, actors: ReadonlyArray<ActorClass>): void {
-  const types = actors.map((actorClass) => defineActor(actorClass).type)
+export function checkAcceptedMethods(accept: ReadonlyArray<string>, types: ReadonlyArray<string>): void {
   const unknown = accept.find((method) => !types.some((type) => method.startsWith(`${type}.`)))
   if (unknown !== undefined)
     throw new Failure(

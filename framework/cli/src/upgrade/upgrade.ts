@@ -5,12 +5,12 @@ import { readManifest } from "../manifest/read.ts"
 import { print, printStderr, shutdownSignal } from "../subcommand.ts"
 import { type GateOptions, runGate } from "./gate.ts"
 import { GroupWatch } from "./group-watch.ts"
-import { checkRollable, type GroupUpgrade, planUpgrade, previousReleaseOf } from "./plan.ts"
+import { checkRollable, type GroupUpgrade, knownClassesOf, planUpgrade, previousReleaseOf } from "./plan.ts"
 import { checkRestartTemplate, Restarter } from "./restart.ts"
 import { outdatedReplicas, Rollout } from "./rollout.ts"
 import { checkClassChanges } from "./shapes.ts"
 import { chooseSurgeGroups } from "./surge.ts"
-import { openTarget } from "./target.ts"
+import { checkAcceptedMethods, openTarget } from "./target.ts"
 import { describeVoterChange } from "./voters.ts"
 
 interface UpgradeOptions extends GateOptions {
@@ -34,6 +34,7 @@ export async function upgradeProject(options: UpgradeOptions): Promise<void> {
   const target = await openTarget(manifest, options)
   await using _ = target.groups
   const { groups, added } = await planUpgrade(target)
+  checkAcceptedMethods(options.accept, knownClassesOf(groups, target.project.actors))
   for (const group of groups) {
     checkRollable(group)
     await checkClassChanges(group, { old: options.old, project: target.project.actors })

@@ -1,0 +1,111 @@
+import { mkdtempSync, rmSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { openConnection } from "@lockstep/nats"
+import { collectGroupStatus } from "@lockstep/operator/readers"
+import { candidateBuildOf } from "@lockstep/runtime"
+import {
+  type ActorClass,
+  Command,
+  connect,
+  host,
+  Replicated,
+  stateMachine,
+  type Steps,
+  Workflow,
+  type WorkflowContext,
+} from "lockstep"
+import { startServer } from "lockstep/develop"
+import { afterAll, beforeAll, expect, it, onTestFinished, vi } from "vitest"
+import type { Deployment } from "../src/deployment/deployment.ts"
+import { replayOpenRuns } from "../src/upgrade/open-runs.ts"
+import { type GroupUpgrade, knownClassesOf } from "../src/upgrade/plan.ts"
+
+const mode = stateMachine({ faults: 0, faultModel: "crash" })
+const SETTINGS = { version: 1, mode, messaging: true } as const
+
+@Replicated({ ...SETTINGS, name: "Till" })
+class Till {
+  @Command()
+  open(): void {}
+}
+
+@Replicated({ ...SETTINGS, name: "Order" })
+class Order {
+  isPaid = false;
+
+  @Workflow({ version: 2 })
+  *ship(context: WorkflowContext): Steps<void> {
+    yield* context.until(() => this.isPaid)
+  }
+}
+
+const resources = new AsyncDisposableStack()
+let upgradeTo: (...actors: Array<ActorClass>) => Promise<GroupUpgrade>
+
+beforeAll(async () => {
+  const dataDir = mkdtempSync(join(tmpdir(), "lockstep-checks-"))
+  resources.defer(() => rmSync(dataDir, { recursive: true, force: true }))
+  const servers = resources.use(await startServer()).url
+  const create = { replicas: ["r0"] }
+  resources.use(await host({ servers, actors: [Till, Order], dataDir, replica: "r0", create }))
+  const client = resources.use(await connect({ servers }))
+  await client.actor(Order, "17").ship()
+  for (const key of "ab") await client.actor(Till, key).open()
+  const connection = resources.use(await openConnection({ servers, name: "operator" }))
+  const before = await collectGroupStatus(connection, { group: "main", expected: ["r0"] })
+  upgradeTo = async (...actors) => {
+    const parts = { connection, manifest: { group: "main" }, classes: { actors, mode }, timeoutMs: 30_000 }
+    const deployment = parts as unknown as Deployment // the checks read nothing else
+    return {
+      deployment,
+      candidate: await candidateBuildOf(actors),
+      build: "",
+      release: undefined,
+      before,
+      label: "",
+    }
+  }
+}, 60_000)
+afterAll(() => resources.disposeAsync())
+
+async function warningsOf(work: () => Promise<void>): Promise<string> {
+  const [stdout, stderr] = [process.stdout, process.stderr].map((one) =>
+    vi.spyOn(one, "write").mockReturnValue(true),
+  )
+  onTestFinished(() => [stdout, stderr].forEach((spy) => spy?.mockRestore()))
+  await work()
+  return stderr?.mock.calls.join("") ?? ""
+}
+
+it("the gate lets the runs of a removed class become suspended, and --accept knows the class", async () => {
+  const group = await upgradeTo(Till)
+  expect(await warningsOf(() => replayOpenRuns(group, []))).toMatch(/will suspend these runs.*Order\.ship/s)
+  expect(knownClassesOf([group], [Till])).toEqual(["Till", "Order"])
+})
+
+it("the gate's advice suits a removed workflow and an older one", async () => {
+  @Replicated({ ...SETTINGS, name: "Order" })
+  class Bare {
+    isPaid = false
+
+    @Command()
+    pay(): void {}
+  }
+  @Replicated({ ...SETTINGS, name: "Order" })
+  class Older extends Bare {
+    @Workflow()
+    *ship(context: WorkflowContext): Steps<void> {
+      yield* context.until(() => this.isPaid)
+    }
+  }
+  await warningsOf(async () => {
+    await expect(replayOpenRuns(await upgradeTo(Till, Bare), [])).rejects.toMatchObject({
+      next: expect.stringMatching(/^keep the workflow Order\.ship under that name.*--accept Order\.ship$/),
+    })
+    await expect(replayOpenRuns(await upgradeTo(Till, Older), [])).rejects.toMatchObject({
+      next: expect.stringMatching(/^keep version 2 of Order\.ship/),
+    })
+    await replayOpenRuns(await upgradeTo(Till, Bare), ["Order.ship"])
+  })
+})
