@@ -16,8 +16,9 @@ import {
   type WorkflowContext,
 } from "lockstep"
 import { startServer } from "lockstep/develop"
-import { afterAll, beforeAll, expect, it, onTestFinished, vi } from "vitest"
+import { afterAll, beforeAll, expect, it, vi } from "vitest"
 import type { Deployment } from "../src/deployment/deployment.ts"
+import { warnOfMovedClasses } from "../src/upgrade/moved-classes.ts"
 import { replayOpenRuns } from "../src/upgrade/open-runs.ts"
 import { type GroupUpgrade, knownClassesOf } from "../src/upgrade/plan.ts"
 
@@ -55,7 +56,13 @@ beforeAll(async () => {
   const connection = resources.use(await openConnection({ servers, name: "operator" }))
   const before = await collectGroupStatus(connection, { group: "main", expected: ["r0"] })
   upgradeTo = async (...actors) => {
-    const parts = { connection, manifest: { group: "main" }, classes: { actors, mode }, timeoutMs: 30_000 }
+    const parts = {
+      connection,
+      manifest: { group: "main" },
+      names: ["r0"],
+      classes: { actors, mode },
+      timeoutMs: 30_000,
+    }
     const deployment = parts as unknown as Deployment // the checks read nothing else
     return {
       deployment,
@@ -73,9 +80,12 @@ async function warningsOf(work: () => Promise<void>): Promise<string> {
   const [stdout, stderr] = [process.stdout, process.stderr].map((one) =>
     vi.spyOn(one, "write").mockReturnValue(true),
   )
-  onTestFinished(() => [stdout, stderr].forEach((spy) => spy?.mockRestore()))
-  await work()
-  return stderr?.mock.calls.join("") ?? ""
+  try {
+    await work()
+    return stderr?.mock.calls.join("") ?? ""
+  } finally {
+    for (const spy of [stdout, stderr]) spy?.mockRestore()
+  }
 }
 
 it("the gate lets the runs of a removed class become suspended, and --accept knows the class", async () => {
@@ -108,4 +118,14 @@ it("the gate's advice suits a removed workflow and an older one", async () => {
     })
     await replayOpenRuns(await upgradeTo(Till, Bare), ["Order.ship"])
   })
+})
+
+it("a move warns of the actors that stay behind, also if it leaves the group without classes", async () => {
+  const [kept, moved] = [await upgradeTo(Order), await upgradeTo(Till)]
+  const bank = { ...(moved.deployment as object), manifest: { group: "bank" } } as Deployment // a plain object
+  const warning =
+    /^Warning: .* class Till to group bank, and leaves 2 actors behind in group main.*empty actors/
+  expect(await warningsOf(() => warnOfMovedClasses([kept], [kept.deployment]))).toBe("")
+  expect(await warningsOf(() => warnOfMovedClasses([kept], [kept.deployment, bank]))).toMatch(warning)
+  expect(await warningsOf(() => warnOfMovedClasses([], [bank]))).toMatch(warning)
 })
