@@ -340,6 +340,11 @@ export class ActorTable {
 
   readonly keysOf = (type: string): BucketKeys => this.#directory.keysOf(type)
 
+  /** Returns this build's classes, and every other class of which a row was restored. */
+  types(): Iterable<string> {
+    return this.#residents.keys()
+  }
+
   /** Number of actors, including those evicted from memory. */
   get size(): number {
     return this.#size

@@ -1,8 +1,10 @@
 import { mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
+import { defineActor } from "@lockstep/actor"
 import { openConnection } from "@lockstep/nats"
 import { collectGroupStatus } from "@lockstep/operator/readers"
+import { checkReturningClass, takeClassCensus } from "@lockstep/runtime"
 import {
   Command,
   connect,
@@ -42,7 +44,12 @@ class Order {
   }
 }
 
-it("doctor reports the run that a removed class has left, which goes on when the class returns", async () => {
+@Replicated({ name: "Order", version: 1, mode, messaging: true })
+class OrderWithNotes extends Order {
+  notes: Array<string> = []
+}
+
+it("a removed class's data is reported and guarded without a history, and its run goes on when it returns", async () => {
   await using server = await startServer()
   const [servers, dataDir] = [server.url, mkdtempSync(join(tmpdir(), "lockstep-removed-"))]
   onTestFinished(() => rmSync(dataDir, { recursive: true, force: true }))
@@ -77,6 +84,19 @@ it("doctor reports the run that a removed class has left, which goes on when the
   expect(await under({ actors: [Till], accept: ["removed-class-data"] }, check)).toMatchObject([
     { found: "group main does not host the class Order, but still stores 1 actor and 1 open run of it" },
   ])
+  rmSync(join(dataDir, "main-r0.shapes")) // as after a restore
+  await under({ actors: [Till] }, async () => {
+    expect(await check()).toMatchObject([{ found: expect.stringContaining("1 actor and 1 open run") }])
+    await using connection = await openConnection({ servers, name: "upgrade" })
+    const { shapes: history, stored } = await takeClassCensus(
+      { connection, group: "main" },
+      { types: [], others: ["Order"], replicas: ["r0"], quorum: 1 },
+    )
+    expect(() => checkReturningClass(defineActor(OrderWithNotes), { history, stored })).toThrow(
+      "`notes` was added",
+    )
+  })
+  await expect(under({ actors: [Till, OrderWithNotes] }, check)).rejects.toThrow("`notes` was added")
   await under({ actors: [Till, Order] }, async () => {
     await using client = await connect({ servers })
     await client.actor(Order, "17").pay()

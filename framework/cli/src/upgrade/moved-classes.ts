@@ -60,7 +60,7 @@ async function warnOfMovesFrom(
   if (types.length === 0) return
   const census = await takeClassCensus(
     { connection, group },
-    { types, replicas: hosts.map(({ replica }) => replica), quorum: 1 },
+    { types: [], others: types, replicas: hosts.map(({ replica }) => replica), quorum: 1 },
   )
   // A leaderless replica may store only a part of the actors.
   const bound = replicas.some(({ mode }) => mode.kind === "leaderless") ? "at least " : ""

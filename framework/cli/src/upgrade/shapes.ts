@@ -77,18 +77,20 @@ async function checkClassSet(group: GroupUpgrade, project: ReadonlyArray<ActorCl
     before.replicas.some(
       ({ shapes }) => isClassShapeArray(shapes) && !shapes.some((one) => one.type === type),
     )
-  if (leaving.length === 0 && !definitions.some(isAdded)) return
+  const added = definitions.filter(isAdded)
+  if (leaving.length === 0 && added.length === 0) return
   const census = await takeClassCensus(
     { connection, group: manifest.group },
     {
       types: leaving,
+      others: added.map(({ type }) => type),
       replicas: before.replicas.map(({ replica }) => replica),
       quorum: classes.mode.traits.decides === "votes" ? classes.mode.quorum : 1,
     },
   )
-  for (const definition of definitions.filter(isAdded))
+  for (const definition of added)
     if (census.classes.some(({ type, actors }) => type === definition.type && actors > 0))
-      checkReturningClass(definition, census.shapes)
+      checkReturningClass(definition, { history: census.shapes, stored: census.stored })
   if (leaving.length === 0 || process.env["LOCKSTEP_ACCEPT"]?.includes("removed-class-data") === true) return
   if (census.replicas.length === 0)
     throw refusal(

@@ -11,6 +11,8 @@ export interface StoredActors {
   read(type: string, key: string): Uint8Array | CrdtDocument | Unsupported | undefined
   /** The result is valid until the next step. */
   keysOf(type: string): BucketKeys
+  /** Returns at least the classes that have actors, also those that this build lacks. Defined by `stored`. */
+  types?(): Iterable<string>
   /** Defined in modes that store each actor on only some replicas. */
   owns?(type: string, key: string): boolean
 }

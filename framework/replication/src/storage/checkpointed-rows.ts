@@ -1,4 +1,11 @@
-import { type BucketKeys, isDeletedRow, isTombstone, KeyIndex, TombstoneIndex } from "@lockstep/actor"
+import {
+  type BucketKeys,
+  isDeletedRow,
+  isTombstone,
+  KeyIndex,
+  parseActorRowId,
+  TombstoneIndex,
+} from "@lockstep/actor"
 import {
   type Digest,
   Malformed,
@@ -60,6 +67,7 @@ export class CheckpointedRows {
   readonly #rows = new DirtyRows()
   readonly #tombstones = new TombstoneIndex()
   readonly #keys: KeyIndex
+  readonly #types = new Set<string>()
   /**
    * Cache of recently used rows that have not changed since they were written to disk. The cache exists
    * because a disk read takes longer than executing a command.
@@ -129,8 +137,10 @@ export class CheckpointedRows {
     const sessions = new Map<SessionId, Uint8Array>()
     for (const [id, bytes] of checkpoint.rows) {
       this.#tree.set(id, bytes)
-      if (parseActorRow(id, bytes) === undefined) sessions.set(parseSessionRowId(id), bytes)
+      const row = parseActorRow(id, bytes)
+      if (row === undefined) sessions.set(parseSessionRowId(id), bytes)
       else {
+        this.#types.add(row.type)
         this.#tombstones.update(id, bytes)
         if (!isTombstone(bytes)) this.#actors++
         if (this.#options.shelf === undefined) this.#rows.pin(id, bytes)
@@ -168,6 +178,11 @@ export class CheckpointedRows {
    */
   keysOf(type: string, isListed: (id: string) => boolean = () => true): BucketKeys {
     return this.#keys.keysOf(type, (id) => this.#isActor(id, this.#rows.get(id, "committed")) && isListed(id))
+  }
+
+  /** Returns the classes that have had a committed actor since the replica started. */
+  types(): Iterable<string> {
+    return this.#types
   }
 
   /** Returns the ids of up to `countMax` committed tombstones that have expired. The caller deletes them. */
@@ -217,12 +232,18 @@ export class CheckpointedRows {
     const existed = this.#isActor(id, before)
     const exists = bytes !== undefined && this.#isActor(id, bytes)
     this.#tombstones.update(id, bytes)
-    if (exists && !existed) this.#keys.add(id)
+    if (exists && !existed) this.#addActor(id)
     else if (existed && !exists) this.#keys.remove(id)
     this.#actors += Number(exists) - Number(existed)
     if (this.#options.shelf !== undefined || unlessDeleted(bytes) !== undefined) return
     this.#tree.delete(id)
     this.#rows.forget(id)
+  }
+
+  #addActor(id: string): void {
+    this.#keys.add(id)
+    const type = parseActorRowId(id)?.type
+    if (type !== undefined) this.#types.add(type)
   }
 
   /**

@@ -1,6 +1,7 @@
-import { type ActorClass, defineActor, OUTBOX_CLASS, WrongBuild } from "@lockstep/actor"
+import { type ActorClass, defineActor, OUTBOX_CLASS, rowContentsOf, WrongBuild } from "@lockstep/actor"
 import { STATE_TREE_BUCKET_COUNT } from "@lockstep/core"
 import { type OpenWork, openWorkOf, type StoredActors, type TransactionalOutbox } from "@lockstep/replication"
+import type { ClassShape } from "./class-shape.ts"
 
 /** What one replica stores of a class, in all partitions. The outbox's class stands for the open work of all classes. */
 export interface ClassData extends OpenWork {
@@ -34,6 +35,9 @@ const REMEDIES: ReadonlyArray<readonly [Kind, string]> = [
   ["actors", "delete the actors with a command that calls `context.delete()` (`client.keys()` lists them)"],
 ]
 
+/** Rows decoded per partition to learn a class's fields. A running replica serves no calls meanwhile. */
+const SAMPLED_ROWS_MAX = 1000
+
 export function countClassData(type: string, partitions: ReadonlyArray<PartitionData>): ClassData {
   const isOutbox = type === OUTBOX_CLASS.type
   const data = { type, actors: 0, messages: 0, timers: 0, deadLetters: 0, runs: 0 }
@@ -43,6 +47,34 @@ export function countClassData(type: string, partitions: ReadonlyArray<Partition
     for (const kind of CLASS_DATA_KINDS) data[kind] += work[kind] ?? 0
   }
   return data
+}
+
+/**
+ * Returns one shape for each version among a sample of a class's rows, with every top-level field that one of those
+ * rows has. Returns none in the modes that store CRDTs.
+ */
+export function storedShapesOf(
+  type: string,
+  partitions: ReadonlyArray<PartitionData>,
+): ReadonlyArray<ClassShape> {
+  const versions = new Map<number, Set<string>>()
+  for (const { actors } of partitions) {
+    let count = 0
+    for (const key of storedKeysOf(actors, type)) {
+      if (++count > SAMPLED_ROWS_MAX) break
+      const row = actors.read(type, key)
+      const contents = row instanceof Uint8Array ? rowContentsOf(row) : undefined
+      if (contents === undefined || "frozen" in contents) continue
+      const names = versions.get(contents.version) ?? new Set<string>()
+      for (const name of Object.keys(contents.fields)) names.add(name)
+      versions.set(contents.version, names)
+    }
+  }
+  return Array.from(versions, ([version, names]) => ({
+    type,
+    version,
+    fields: [...names].toSorted().map((path) => ({ path })),
+  }))
 }
 
 /** Yields the key of each actor of a class once. */

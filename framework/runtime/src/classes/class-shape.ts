@@ -1,4 +1,10 @@
-import { type ActorDefinition, checkStoredVersionReadable, newActor, WrongBuild } from "@lockstep/actor"
+import {
+  type ActorDefinition,
+  checkStoredVersionReadable,
+  initializedFieldsOf,
+  newActor,
+  WrongBuild,
+} from "@lockstep/actor"
 import type { ReplicationMode } from "@lockstep/replication"
 
 /**
@@ -55,13 +61,37 @@ export function checkClassShapes(
 
 /**
  * Throws WrongBuild if a class that was removed would misread the actors that it has left behind. A state machine's
- * log has forgotten the class, so `history` decides in every mode.
+ * log has forgotten the class, so `history` decides in every mode. A restore or a new disk loses the history, and
+ * leaves only the shapes that were read from the `stored` rows.
  */
-export function checkReturningClass(definition: ActorDefinition, history: ReadonlyArray<ClassShape>): void {
+export function checkReturningClass(
+  definition: ActorDefinition,
+  { history, stored }: Readonly<Record<"history" | "stored", ReadonlyArray<ClassShape>>>,
+): void {
   const earlier = history.filter(({ type }) => type === definition.type)
   if (crdtStateAdapterOf(definition) !== undefined) return checkMerging(classShapeOf(definition), earlier)
   checkStoredVersionReadable(definition, earlier.at(-1)?.version ?? definition.version)
   checkVersioned(definition, earlier, { isInLog: false })
+  for (const { type, version } of stored)
+    if (type === definition.type) checkStoredVersionReadable(definition, version)
+  if (!earlier.some(({ version }) => version === definition.version)) checkStoredFields(definition, stored)
+}
+
+/**
+ * Throws WrongBuild if the class has a field that its stored actors of the same version lack. They may have more
+ * fields than a new actor, because commands and migrations can add some.
+ */
+export function checkStoredFields(definition: ActorDefinition, stored: ReadonlyArray<ClassShape>): void {
+  const shape = stored.find(({ type, version }) => type === definition.type && version === definition.version)
+  if (shape === undefined) return
+  const added = initializedFieldsOf(definition).filter(
+    (name) => !shape.fields.some(({ path }) => path === name),
+  )
+  if (added.length > 0)
+    throw changedFieldsError(
+      shape,
+      added.map((name) => `\`${name}\` was added`),
+    )
 }
 
 /** Whether parsed JSON is a valid list of class shapes. */
@@ -106,13 +136,16 @@ function checkVersioned(
       ...removed.map((path) => `\`${path}\` was removed`),
       ...redefined(stored, next),
     ]
-    if (changes.length > 0)
-      throw new WrongBuild(
-        type,
-        `saved at class version ${version}, but the code being started has different fields under the same version number: ${changes.join(", ")}`,
-        `set the class's version to ${version + 1}, and add a migration that converts version ${version} state to the new fields`,
-      )
+    if (changes.length > 0) throw changedFieldsError(next, changes)
   }
+}
+
+function changedFieldsError({ type, version }: ClassShape, changes: ReadonlyArray<string>): WrongBuild {
+  return new WrongBuild(
+    type,
+    `saved at class version ${version}, but the code being started has different fields under the same version number: ${changes.join(", ")}`,
+    `set the class's version to ${version + 1}, and add a migration that converts version ${version} state to the new fields`,
+  )
 }
 
 /**

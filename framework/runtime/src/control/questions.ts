@@ -129,7 +129,11 @@ export const OUTBOX: Question<GroupPlace, OutboxQuery, unknown> = {
 export const CLASS_CENSUS: Question<
   GroupPlace,
   ReadonlyArray<string>,
-  { readonly classes: ReadonlyArray<ClassData>; readonly shapes: ReadonlyArray<ClassShape> }
+  {
+    readonly classes: ReadonlyArray<ClassData>
+    readonly shapes: ReadonlyArray<ClassShape>
+    readonly stored: ReadonlyArray<ClassShape>
+  }
 > = {
   ...STATUS_SUBJECTS,
   encodeRequest: (types, { id }) => padded(JSON.stringify({ census: id, types })),
@@ -139,8 +143,8 @@ export const CLASS_CENSUS: Question<
   },
   encodeAnswer: (answer, id) => encodeJson({ census: id, ...answer }),
   decodeAnswer(bytes, id) {
-    const { census, classes, shapes } = JSON.parse(textOf(bytes))
-    return census === id ? { classes, shapes } : undefined
+    const { census, classes, shapes, stored } = JSON.parse(textOf(bytes))
+    return census === id ? { classes, shapes, stored } : undefined
   },
   requestBytesMax: 256 * KIB,
   requestsPerSecond: 5, // an answer reads every key of the classes

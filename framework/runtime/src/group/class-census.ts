@@ -9,6 +9,8 @@ export interface ClassCensus {
   readonly classes: ReadonlyArray<ClassData>
   /** The recorded fields of the classes that the group has removed. */
   readonly shapes: ReadonlyArray<ClassShape>
+  /** The versions and fields that the rows have, of the removed classes that were asked for. */
+  readonly stored: ReadonlyArray<ClassShape>
   /** The replicas that have answered. A replica of an earlier version of Lockstep never does. */
   readonly replicas: ReadonlyArray<string>
 }
@@ -24,22 +26,27 @@ export async function takeClassCensus(
   place: GroupPlace,
   {
     types,
+    others = [],
     replicas,
     quorum,
   }: {
+    /** The classes that should have no data. The census waits briefly for their last data to go. */
     readonly types: ReadonlyArray<string>
+    /** Further classes, whose data may stay. */
+    readonly others?: ReadonlyArray<string>
     readonly replicas: ReadonlyArray<string>
     readonly quorum: number
   },
 ): Promise<ClassCensus> {
   const isSettled = ({ classes }: Pick<ClassCensus, "classes">): boolean =>
     classes.every((data) => !types.includes(data.type) || describeClassData(data) === "")
-  const all = new Map<string, Pick<ClassCensus, "classes" | "shapes">>()
-  await ask(CLASS_CENSUS, place, types, {
+  const all = new Map<string, Omit<ClassCensus, "replicas">>()
+  await ask(CLASS_CENSUS, place, [...types, ...others], {
     replicas,
     timeoutMs: TIMEOUT_MS,
     validate(answer, replica) {
-      if (!answer.classes.every(isClassData) || !isClassShapeArray(answer.shapes)) return undefined
+      if (!answer.classes.every(isClassData) || ![answer.shapes, answer.stored].every(isClassShapeArray))
+        return undefined
       all.set(replica, answer)
       return isSettled(answer) || undefined
     },
@@ -52,11 +59,12 @@ export async function takeClassCensus(
       data[kind] = reports.map((one) => one[kind]).toSorted((a, b) => b - a)[quorum - 1] ?? 0
     return data
   })
-  const shapes = agreeOnItems(all, quorum, {
-    itemsOf: (one) => one.shapes,
-    keyOf: (one) => JSON.stringify(one),
-  })
-  return { classes, shapes: shapes.map(({ first }) => first), replicas: [...all.keys()] }
+  const agreed = (kind: "shapes" | "stored"): ReadonlyArray<ClassShape> =>
+    agreeOnItems(all, quorum, {
+      itemsOf: (one) => one[kind],
+      keyOf: (one) => JSON.stringify(one),
+    }).map(({ first }) => first)
+  return { classes, shapes: agreed("shapes"), stored: agreed("stored"), replicas: [...all.keys()] }
 }
 
 function isClassData(data: ClassData): boolean {

@@ -19,6 +19,7 @@ import {
   isClassShapeArray,
   checkClassShapes,
   checkReturningClass,
+  checkStoredFields,
   type ClassShape,
   crdtStateAdapterOf,
   classShapeOf,
@@ -29,6 +30,7 @@ import {
   removalErrorOf,
   removalRefusalOf,
   storedKeysOf,
+  storedShapesOf,
 } from "../classes/class-data.ts"
 import { replaceFileAtomically } from "../storage/synced.ts"
 
@@ -59,7 +61,7 @@ interface History {
 /** The partitions of a replica that has opened them, and has not yet read its log or heard from a peer. */
 export interface OpenedPartitions {
   readonly statuses: ReadonlyArray<ReplicaStatus>
-  /** Reads the partitions' disks. Called only if a class leaves or arrives. */
+  /** Reads the partitions' disks. Called only if a class leaves or arrives, and after a restore. */
   readonly readData: () => ReadonlyArray<PartitionData>
 }
 
@@ -82,6 +84,8 @@ export class ClassShapeHistory {
   readonly #absent: ReadonlyArray<string>
   /** The classes that this build adds, or brings back. A history may not know that a class was here before. */
   readonly #arriving: ReadonlyArray<ActorDefinition>
+  /** The state machine classes at the first start after a restore. Any of them may return with this build. */
+  readonly #restored: ReadonlyArray<ActorDefinition>
 
   private constructor(replica: StartingReplica, histories: ReadonlyArray<History>) {
     this.#replica = replica
@@ -95,6 +99,9 @@ export class ClassShapeHistory {
     this.#leaving = leaving.some((type) => type !== OUTBOX_CLASS.type) ? leaving : []
     // A backup holds the rows of removed classes, but not their names.
     const isRestored = histories.length === 0 && replica.group.logIds[0]?.startsWith(REPLACING_LOG_PREFIX)
+    this.#restored = isRestored
+      ? [...replica.definitions.values()].filter(({ mode }) => mode.traits.executes === "all")
+      : []
     this.#absent = isRestored ? [OUTBOX_CLASS.type] : histories.flatMap(({ removed }) => removed)
   }
 
@@ -132,9 +139,12 @@ export class ClassShapeHistory {
   commit({ statuses, readData }: OpenedPartitions): void {
     if (statuses.some(({ lostLog }) => lostLog !== undefined)) return // leave the dataDir untouched
     const { connection, group, replica, definitions } = this.#replica
-    const partitions = this.#arriving.length + this.#leaving.length > 0 ? readData() : []
+    const partitions =
+      this.#arriving.length + this.#leaving.length + this.#restored.length > 0 ? readData() : []
     this.#checkLeaving(partitions)
     for (const definition of this.#arriving) this.#admitArriving(definition, partitions)
+    for (const definition of this.#restored)
+      checkStoredFields(definition, storedShapesOf(definition.type, partitions))
     for (const [type, definition] of definitions)
       if (!this.#shapes.some((shape) => shape.type === type))
         crdtStateAdapterOf(definition)?.checkStored?.(definition, documentsOf(type, statuses))
@@ -170,7 +180,7 @@ export class ClassShapeHistory {
       this.#shapes = this.#shapes.filter((shape) => shape.type !== type)
       return
     }
-    checkReturningClass(definition, this.#shapes)
+    checkReturningClass(definition, { history: this.#shapes, stored: storedShapesOf(type, partitions) })
     if (definition.mode.traits.executes !== "all") return
     // A state machine loads the rows only when its build takes over, which is too late to refuse.
     for (const { actors } of partitions)

@@ -1,7 +1,7 @@
 import { actorRowId, classVersionsOf, isTombstone, KeyIndex, OUTBOX_CLASS } from "@lockstep/actor"
 import { invariant, Malformed, Partition } from "@lockstep/core"
 import { type CheckpointReader, type StoredActors, TransactionalOutbox } from "@lockstep/replication"
-import { countClassData, type PartitionData, storedKeysOf } from "../classes/class-data.ts"
+import { countClassData, type PartitionData, storedKeysOf, storedShapesOf } from "../classes/class-data.ts"
 import { CLASS_CENSUS } from "../control/questions.ts"
 import { serve } from "../control/serve.ts"
 import type { OpenedPartitions } from "../group/shape-history.ts"
@@ -38,19 +38,25 @@ function startingDataOf(
 /** Tells operators what the replica stores of some classes, until the connection closes. */
 export function serveClassCensus(setup: GroupSetup, partitions: ReadonlyArray<ReplicaHost>): void {
   const { connection, group, replica, definitions, history } = setup
+  const hosted = classVersionsOf(definitions)
   serve(CLASS_CENSUS, { connection, group: group.group, replica }, (asked) => {
     if (!partitions.every(({ live, status }) => live && status.caughtUp && status.build?.executes !== false))
       return undefined
-    const types = [
-      ...new Set([...asked.filter((type) => classVersionsOf(definitions).has(type)), ...history.removed]),
-    ]
-    if (types.length === 0) return { classes: [], shapes: [] }
     try {
       const data = partitions.flatMap(({ status: { stored, messaging } }, index) => {
         const actors = stored?.()
         return actors === undefined ? [] : dataOf(setup, Partition(index), actors, messaging?.().outbox)
       })
-      return { classes: types.map((type) => countClassData(type, data)), shapes: history.removedShapes }
+      // The rows outlive the history, which a restore or a new disk loses.
+      const withRows = data.flatMap(({ actors }) => [...(actors.types?.() ?? [])])
+      const removed = new Set([...history.removed, ...withRows.filter((type) => !hosted.has(type))])
+      const types = [...new Set(asked.filter((type) => hosted.has(type))), ...removed]
+      const returning = [...removed].filter((type) => type !== OUTBOX_CLASS.type && asked.includes(type))
+      return {
+        classes: types.map((type) => countClassData(type, data)),
+        shapes: history.removedShapes,
+        stored: returning.flatMap((type) => storedShapesOf(type, data)),
+      }
     } catch (cause) {
       if (cause instanceof Malformed) return undefined // the protocol handles a damaged row when it needs it
       throw cause

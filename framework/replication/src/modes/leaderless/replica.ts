@@ -335,6 +335,7 @@ function storedActorsOf({ store, placement, replica }: LeaderlessReplicaState): 
   return {
     read: (type, key) => store.row(actorRowId(type, key)).state,
     owns: (type, key) => placement.ring.routeOf(actorRowId(type, key)).owners.includes(replica),
+    types: () => store.types(),
     keysOf(type) {
       const prefix = actorRowIdPrefix(type)
       return (bucket) =>

@@ -109,6 +109,11 @@ export class ReplicaStore {
     return ids.map((id) => [id, this.row(id)])
   }
 
+  /** Returns at least the classes that have actors. */
+  types(): Iterable<string> {
+    return this.#rows.types()
+  }
+
   /** Iterates over the encoded documents of all actors of one type. */
   *documents(type: string): Iterable<Uint8Array> {
     this.#cache.flush()

@@ -271,7 +271,7 @@ export class ReplicaStore {
       const keysIn = this.#rows.keysOf(type)
       return (bucket) => [...(keysIn(bucket) ?? [])].filter((key) => read(type, key).hasContent)
     }
-    return { read, keysOf }
+    return { read, keysOf, types: () => this.#rows.types() }
   }
 
   /** Collects the keys for the pages that a batch requests. A deleted actor keeps an empty row. */

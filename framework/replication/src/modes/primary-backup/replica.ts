@@ -145,6 +145,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
       stored: () => ({
         read: (type, key) => this.#store.row(actorRowId(type, key), "committed"),
         keysOf: this.#store.keysOf,
+        types: this.#store.types,
       }),
       journaled: () => this.#store.journaledActors(),
       stateDigest: () => this.#store.digest(),

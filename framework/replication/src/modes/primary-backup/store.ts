@@ -33,6 +33,7 @@ export class ReplicaStore {
   readonly storedOutbox: StoredOutbox
   /** Finds the keys of a class's committed actors. */
   readonly keysOf = (type: string): BucketKeys => this.#rows.keysOf(type)
+  readonly types = (): Iterable<string> => this.#rows.types()
 
   /**
    * Returns the actors as of the last record. A replica that has just started knows only its checkpoint to be
