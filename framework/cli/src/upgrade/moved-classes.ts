@@ -17,16 +17,13 @@ export async function warnOfMovedClasses(
   targets: ReadonlyArray<Deployment>,
 ): Promise<void> {
   const running = groups.map(({ before }) => before)
-  const destinations = new Map<string, string>()
-  for (const { manifest, classes } of targets)
-    for (const { type } of classes.actors.map(defineActor))
-      if (
-        !running.some(
-          (one) =>
-            one.group === manifest.group && one.replicas.every((report) => classesOf(report).includes(type)),
-        )
-      )
-        destinations.set(type, manifest.group)
+  const destinations = new Map<string, Deployment>()
+  for (const target of targets) {
+    const reports = running.find(({ group }) => group === target.manifest.group)?.replicas
+    for (const { type } of target.classes.actors.map(defineActor))
+      if (reports?.every((report) => classesOf(report).includes(type)) !== true)
+        destinations.set(type, target)
+  }
   const [first] = targets
   if (first === undefined || destinations.size === 0) return
   for (const source of [...running, ...(await findVacatedGroups(first, targets))])
@@ -52,9 +49,9 @@ async function findVacatedGroups(
 async function warnOfMovesFrom(
   connection: Connection,
   { group, replicas }: RunningGroup,
-  destinations: ReadonlyMap<string, string>,
+  destinations: ReadonlyMap<string, Deployment>,
 ): Promise<void> {
-  const isMoved = (type: string): boolean => (destinations.get(type) ?? group) !== group
+  const isMoved = (type: string): boolean => (destinations.get(type)?.manifest.group ?? group) !== group
   const hosts = replicas.filter((report) => classesOf(report).some(isMoved))
   const types = [...new Set(hosts.flatMap(classesOf))].filter(isMoved)
   if (types.length === 0) return
@@ -62,15 +59,16 @@ async function warnOfMovesFrom(
     { connection, group },
     { types: [], others: types, replicas: hosts.map(({ replica }) => replica), quorum: 1 },
   )
-  // A leaderless replica may store only a part of the actors.
-  const bound = replicas.some(({ mode }) => mode.kind === "leaderless") ? "at least " : ""
-  for (const type of types) {
+  for (const [type, { manifest, classes }] of destinations) {
+    if (!types.includes(type)) continue
     const data = census.classes.find((one) => one.type === type)
     const counts = data && describeClassData(data)
     if (counts === "") continue
-    const destination = destinations.get(type)
+    // With more replicas than copies, each replica stores only a part of the actors.
+    const isSpread = classes.mode.traits.decides === "quorum" && replicas.length > classes.mode.replicas
+    const left = counts === undefined ? "all its actors" : `${isSpread ? "at least " : ""}${counts}`
     printStderr(
-      `Warning: this build moves the class ${type} to group ${destination}, and leaves ${counts === undefined ? "all its actors" : bound + counts} behind in group ${group}. No state moves. Callers, and the open runs, timers and messages of other classes, will reach new, empty actors, unless the class has run in group ${destination} before. To keep the actors, leave the class in group ${group}.`,
+      `Warning: this build moves the class ${type} to group ${manifest.group}, and leaves ${left} behind in group ${group}. No state moves. Callers, and the open runs, timers and messages of other classes, will reach new, empty actors, unless the class has run in group ${manifest.group} before. To keep the actors, leave the class in group ${group}.`,
     )
   }
 }
