@@ -47,7 +47,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     file: ACTORS,
     find: 'if (resident.change !== "touched" && target.touched',
     replace: 'if (position.index > 0 && resident.change !== "touched" && target.touched',
-    seed: 1,
+    seed: 2,
     seedsMax: 500,
   },
   {

@@ -45,25 +45,17 @@ const DELETES_FIELD = /\bdelete\s+this\.([\p{ID_Continue}$]+)(?![\p{ID_Continue}
  * initial value and the class's code never deletes the field. The second condition prevents a deliberately
  * deleted field from reappearing when an actor is loaded.
  */
-function requiredFields(definition: ActorDefinition): ReadonlyArray<string> {
+export function requiredFields(definition: ActorDefinition): ReadonlyArray<string> {
   const known = REQUIRED.get(definition)
   if (known !== undefined) return known
-  const required = DELETES_ANY.test(sourceOf(definition)) ? [] : initializedFieldsOf(definition)
-  REQUIRED.set(definition, required)
-  return required
-}
-
-/** Returns the fields that have an initial value, except those that the class's code deletes by name. */
-export function initializedFieldsOf(definition: ActorDefinition): ReadonlyArray<string> {
-  const deleted = new Set([...sourceOf(definition).matchAll(DELETES_FIELD)].map(([, name]) => name))
-  return Object.entries(constructActor(definition)).flatMap(([name, value]) =>
+  let source = ""
+  for (let at: unknown = definition.actorClass; typeof at === "function"; at = Object.getPrototypeOf(at))
+    source += Function.prototype.toString.call(at)
+  const deleted = new Set([...source.matchAll(DELETES_FIELD)].map(([, name]) => name))
+  const fresh = DELETES_ANY.test(source) ? {} : constructActor(definition)
+  const required = Object.entries(fresh).flatMap(([name, value]) =>
     value === undefined || deleted.has(name) ? [] : name,
   )
-}
-
-function sourceOf({ actorClass }: ActorDefinition): string {
-  let source = ""
-  for (let at: unknown = actorClass; typeof at === "function"; at = Object.getPrototypeOf(at))
-    source += Function.prototype.toString.call(at)
-  return source
+  REQUIRED.set(definition, required)
+  return required
 }

@@ -26,7 +26,7 @@ export {
   DefinitionError,
   newActor,
 } from "./definition.ts"
-export { initializedFieldsOf } from "./added-fields.ts"
+export { requiredFields } from "./added-fields.ts"
 export { DELETED_ROW, isDeletedRow, isTombstone, TombstoneIndex } from "./deletion.ts"
 export { type Dependency, dependency, type InjectionToken, provide, type Provider } from "./dependency.ts"
 export { type Duration, millisecondsOf } from "./duration.ts"

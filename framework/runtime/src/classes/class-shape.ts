@@ -1,7 +1,7 @@
 import {
   type ActorDefinition,
   checkStoredVersionReadable,
-  initializedFieldsOf,
+  requiredFields,
   newActor,
   WrongBuild,
 } from "@lockstep/actor"
@@ -84,9 +84,7 @@ export function checkReturningClass(
 export function checkStoredFields(definition: ActorDefinition, stored: ReadonlyArray<ClassShape>): void {
   const shape = stored.find(({ type, version }) => type === definition.type && version === definition.version)
   if (shape === undefined) return
-  const added = initializedFieldsOf(definition).filter(
-    (name) => !shape.fields.some(({ path }) => path === name),
-  )
+  const added = requiredFields(definition).filter((name) => !shape.fields.some(({ path }) => path === name))
   if (added.length > 0)
     throw changedFieldsError(
       shape,
