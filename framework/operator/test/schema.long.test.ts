@@ -8,14 +8,15 @@ vi.setConfig({ testTimeout: 60_000, hookTimeout: 60_000 })
 const { servers, start, stop, upgrade, add } = upgrades()
 
 describe("an upgrade", () => {
-  it("is rejected without blocking calls if it omits a class or no replica is running", async () => {
+  it("is rejected without blocking calls if it omits a class with data, or no replica is running", async () => {
     await start([Tally, Clerk])
-    await expect(upgrade([TallyOfTenths])).rejects.toThrow(/omits test\/Clerk/)
+    expect(await add(Tally)).toEqual(["1"])
+    await expect(upgrade([Clerk])).rejects.toThrow(/removes the class test\/Tally, .* still has 6 actors/)
     await stop()
     await expect(upgrade([TallyOfTenths, Clerk])).rejects.toThrow(/no replica responded/)
     expect(await upgrade([Tally, Clerk]).catch((cause: unknown) => cause)).toBeInstanceOf(UpgradeRefused)
     await start([Tally, Clerk])
-    expect(await add(Tally)).toEqual(["1"])
+    expect(await add(Tally)).toEqual(["2"])
   })
 
   it("is rejected if replicas persist nothing, because the new build would have no checkpoint", async () => {

@@ -25,7 +25,7 @@ export interface AbandonBuildOptions extends Omit<ConnectionOptions, "name"> {
  * Lets a state machine group continue without its previous build. Use it only if that build is gone for good
  * and the waiting replicas report that too few of them can confirm its results. The new build then
  * re-executes the unconfirmed entries, and its results may differ from those that callers received. If
- * possible, start one more replica with the old build instead: that loses nothing.
+ * possible, follow their advice and start the old build instead: that loses nothing.
  *
  * Has no effect if `through` is not the position that the replicas report, for example because another
  * operator acted first or the old build is running again.

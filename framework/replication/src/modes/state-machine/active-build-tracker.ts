@@ -162,13 +162,6 @@ export class ActiveBuildTracker {
       : { from, to: this.#answered }
   }
 
-  /** The voters that have not persisted the requested checkpoint, and how many of them a certificate still needs. */
-  get missingHolders(): { readonly voters: ReadonlyArray<ReplicaId>; readonly count: number } {
-    const all = this.#roster.voters
-    const voters = all.filter((voter) => this.#certificates.attested(this.#mark, voter)?.durable !== true)
-    return { voters, count: Math.max(1, this.#votes - (all.length - voters.length)) }
-  }
-
   /**
    * Detects a blocked switch to a new build. The switch must wait until a checkpoint covers all results that
    * callers have received. If no voter still runs the old build, no replica can take that checkpoint. In that

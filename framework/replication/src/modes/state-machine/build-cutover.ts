@@ -53,6 +53,7 @@ export class BuildCutover {
   readonly #acceptsEngines: boolean
   readonly #mayWaive: boolean
   readonly #firstSemantics: number
+  readonly #votes: number
   readonly #stated: ActiveBuildTracker
   /**
    * Whether this replica announces in the log which build it runs. Only replicas that persist complete
@@ -87,6 +88,7 @@ export class BuildCutover {
   ) {
     const { replica, build, acceptsEngines, mayWaive, takesOverAt, shelf, checkpointEveryBatches } = options
     this.#firstSemantics = options.semantics ?? SEMANTICS_VERSION
+    this.#votes = how.votes
     this.#replica = replica
     this.#built = build
     this.#acceptsEngines = acceptsEngines === true
@@ -363,9 +365,8 @@ export class BuildCutover {
     if (uncertified === undefined)
       return `${what}. This replica reads the log but executes no commands. The group switches to this replica's build once enough replicas run the same build`
     const { from, to } = uncertified
-    const { voters, count } = this.#stated.missingHolders
     const engine = statement.build.parts.get("Node")
-    return `${what}. The group cannot switch builds yet: callers may have received results for log entries ${from} to ${to}, but too few replicas have checkpointed those entries. Start ${count} of the replicas ${voters.join(", ")} with the old build ${statement.build.digest.slice(0, 8)}${engine === undefined ? "" : ` (Node ${engine})`}. Wait until each is ready, then restart it with the build that you are deploying`
+    return `${what}. The group cannot switch builds yet: callers may have received results for log entries ${from} to ${to}, but too few replicas have checkpointed those entries. Have ${this.#votes} of the group's voters run the old build ${statement.build.digest.slice(0, 8)}${engine === undefined ? "" : ` (Node ${engine})`}. Once that many are ready at the same time, restart them one by one with the build that you are deploying`
   }
 
   get #firstBuildWaitReason(): string | undefined {

@@ -596,6 +596,7 @@ export class StateMachineReplica implements ReplicaProtocol {
    */
   get #isBuildConfirmed(): boolean {
     if (this.#cutover.isStated) return this.#hasReadAll && !this.#cutover.isFollowing
+    if (this.#cutover.awaitsFirstBuild) return false
     return this.#state.schema.schema.number > 0 || this.#cursor.seq >= (this.#replayUntil ?? 0)
   }
 

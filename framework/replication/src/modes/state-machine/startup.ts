@@ -1,6 +1,7 @@
 import { unlessMalformed } from "@lockstep/core"
-import type { CheckpointChanges } from "../../protocol/checkpoint.ts"
+import type { CheckpointChanges, CheckpointReader } from "../../protocol/checkpoint.ts"
 import type { LogCursor } from "../../replica/log-cursor.ts"
+import { parseActorRow } from "../../storage/row.ts"
 import { decodeCheckpointHeader } from "./checkpoint.ts"
 import type { CheckpointTracker } from "./checkpoint-tracker.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
@@ -24,7 +25,7 @@ interface StartupPlan {
 
 /** Loads as much of a replica's own checkpoint as its build may use. Throws WrongBuild or Malformed. */
 export function restoreReplica(
-  { restore, shardOf, shardHeaders = [] }: StateMachineReplicaOptions,
+  { restore, shelf, shardOf, shardHeaders = [] }: StateMachineReplicaOptions,
   { state, cursor, peers, checkpoints }: ReplicaParts,
 ): StartupPlan {
   const { voter, schema, cutover } = state
@@ -45,7 +46,9 @@ export function restoreReplica(
     peers.executed(found.seq, found.chain)
     return {}
   }
-  const goesOn = cutover.isStated && (cutover.takesOver || schema.fits(found))
+  const goesOn = cutover.isStated
+    ? cutover.takesOver || schema.fits(found)
+    : cutover.awaitsFirstBuild && found.schema.number === 0 && !hasActors(shelf)
   const beginning = goesOn ? "goes-on" : schema.startFrom(found, restore === undefined ? "shard" : "whole")
   if (beginning === "fetches") {
     voter.restore(found.roster)
@@ -58,4 +61,10 @@ export function restoreReplica(
   peers.executed(header.seq, header.chain)
   if (beginning === "stops") state.stoppedAt = header
   return { toPersist: checkpoints.initialShards(restore) }
+}
+
+/** A checkpoint that precedes the first build holds only sessions, which suit any classes, unless it is a backup's. */
+function hasActors(shelf: CheckpointReader | undefined): boolean {
+  for (const [id, bytes] of shelf?.rows() ?? []) if (parseActorRow(id, bytes) !== undefined) return true
+  return false
 }

@@ -13,6 +13,9 @@ class Hundredfold extends Counter {
   }
 }
 
+@Replicated({ name: "Added", version: 1, mode: byzantine })
+class Added extends Counter {}
+
 const [r0, r1, r2] = [ReplicaId("r0"), ReplicaId("r1"), ReplicaId("r2")]
 const CODE = { old: Counter, next: Hundredfold }
 
@@ -72,6 +75,23 @@ describe("a new group", () => {
     expect(cluster.replica(r1).status.build?.stated).toBe(buildOf("old").digest)
     for (const name of [r0, r1]) start(cluster, name, "next")
     expect(value(cluster.call("add", "a", 1))).toBe(100)
+  })
+
+  it("starts with other classes from a checkpoint that it took before its first build", () => {
+    const cluster = new Cluster(byzantine, { checkpointEveryBatches: 1000, checkpointEveryBytes: 2000 })
+    for (const name of cluster.names) cluster.node(name).lose()
+    start(cluster, r0, "old")
+    start(cluster, r1, "next")
+    cluster.put(new Uint8Array(2000), "client.garbled")
+    cluster.run()
+    for (const name of [r0, r1]) {
+      const { classes, ...wider } = buildOf("wider")
+      const build = { ...wider, classes: new Map([...classes, ["Added", { version: 1, fields: ["value"] }]]) }
+      cluster.node(name).options = { build }
+      cluster.start(name, { actors: [Counter, Added] })
+    }
+    cluster.advance(2000)
+    expect(value(cluster.call("add", "a", 1))).toBe(1)
   })
 
   it("agrees on a first build if its voters accept each other's engines", () => {

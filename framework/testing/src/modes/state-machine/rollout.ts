@@ -97,8 +97,8 @@ export class SimulatedRollout {
   readonly #surge: SimulatedSurgeVoter | undefined
   /** Whether an operator steps in. Within f faults, a rollout must never need one. */
   readonly #exceedsFaults: boolean
+  readonly #correctVoters: () => ReadonlyArray<number>
   readonly #builds = new Map<number, number>()
-  #vouchCount = 0
   /** Number of completed restarts. */
   done = 0
 
@@ -109,8 +109,10 @@ export class SimulatedRollout {
     readonly surge: SimulatedSurgeVoter | undefined
     readonly isOver: () => boolean
     readonly exceedsFaults: boolean
+    readonly correctVoters: () => ReadonlyArray<number>
   }) {
     this.#exceedsFaults = options.exceedsFaults
+    this.#correctVoters = options.correctVoters
     this.#surge = options.surge
     this.#schedule = options.schedule
     this.#rolling = options.rolling
@@ -156,9 +158,9 @@ export class SimulatedRollout {
     const look = (waitedMs: number): void => {
       const { caughtUp, waits = "", build } = replica.protocol?.status ?? {}
       if (restart.isLost || caughtUp === true) return onReady()
-      const advised = /of the replicas (.+) with the old build/.exec(waits)?.[1]?.split(", ")
+      const advised = /Have (\d+) of the group's voters run the old build/.exec(waits)?.[1]
       if (this.#exceedsFaults && waitedMs >= OPERATOR_AFTER_MS && advised !== undefined)
-        return this.#vouch(advised, buildNumberOf(build?.stated), () => look(OPERATOR_AFTER_MS / 2))
+        return this.#vouch(Number(advised), buildNumberOf(build?.stated), () => look(OPERATOR_AFTER_MS / 2))
       this.#schedule.after(POLL_INTERVAL_MS, "a supervisor looks", () => look(waitedMs + POLL_INTERVAL_MS))
     }
     const start = (): void => {
@@ -180,14 +182,16 @@ export class SimulatedRollout {
     start()
   }
 
-  /** Follows a replica's advice: runs one of the named replicas with the old build until it is ready. */
-  #vouch(advised: ReadonlyArray<string>, oldBuild: number, proceed: () => void): void {
-    const name = advised[this.#vouchCount++ % advised.length]
-    const replica = this.#replicas().findIndex((one) => one.replica === name)
-    const restart = { replica, isLost: false, downMs: 0, pauseMs: 0 }
-    const build = this.buildOf(replica)
+  /** Follows a replica's advice: runs `count` correct voters with the old build at the same time. */
+  #vouch(count: number, oldBuild: number, proceed: () => void): void {
+    const replica = this.#correctVoters().find((index) => this.buildOf(index) !== oldBuild)
+    const running = this.#correctVoters().filter((index) => this.buildOf(index) === oldBuild)
+    if (replica === undefined || running.length >= count) return proceed()
+    const [restart, build] = [{ replica, isLost: false, downMs: 0, pauseMs: 0 }, this.buildOf(replica)]
     this.#restart({ ...restart, build: oldBuild, how: "killed" }, () =>
-      this.#restart({ ...restart, build, how: "drained", isHasty: true }, proceed),
+      this.#vouch(count, oldBuild, () =>
+        this.#restart({ ...restart, build, how: "drained", isHasty: true }, proceed),
+      ),
     )
   }
 

@@ -1,6 +1,7 @@
 import { type ActorDefinition, usesMessaging } from "@lockstep/actor"
 import { digest, invariant, type ReplicaId, CLIENT_CAPABILITY_MARKS } from "@lockstep/core"
 import {
+  decodeCheckpointHeader,
   transferRepliesTo,
   type ReplicaOutput,
   type ReplicaStatus,
@@ -91,6 +92,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
         surge,
         isOver: () => world.isOver,
         exceedsFaults: exceedsFaults(scenario),
+        correctVoters: () => [...world.genesis.voters.keys()].filter((index) => !this.isLiar(index)),
       })
   }
 
@@ -128,7 +130,9 @@ export class StateMachineRun implements ModeSpecificRunHooks {
         return lies ? liar.distort(outputs) : outputs
       },
       onOutput: (output) => {
-        if (output._tag === "Persist") this.#compareCheckpoint(index, output.changes)
+        // Until the log names a build, a header lists the classes of the replica's own build, and is not attested.
+        if (output._tag === "Persist" && (rollout === undefined || namesBuild(output.changes)))
+          this.#compareCheckpoint(index, output.changes)
         if (output._tag === "Install") {
           const { seq, header } = output.checkpoint
           this.#compareCheckpoint(index, { seq, state: digest(header) })
@@ -305,8 +309,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
   }
 
   #compareCheckpoint(index: number, { seq, state }: { readonly seq: number; readonly state: string }): void {
-    // The checkpoint at position 0 has no rows, and only records the classes of the replica's own build.
-    if (this.world.scenario.purpose !== "survive" || seq === 0) return
+    if (this.world.scenario.purpose !== "survive") return
     if (this.isLiar(index) || this.hasFlipped(index))
       return this.agreement.recordSuspectCheckpoint(index, seq, state)
     if (!this.#hasUpgradedEarly(index)) this.agreement.checkpoint(seq, state)
@@ -324,6 +327,10 @@ export class StateMachineRun implements ModeSpecificRunHooks {
     // the state is invalid if the replica does not run the build that is in effect
     if (status.build?.executes !== false) this.agreement.state(status)
   }
+}
+
+function namesBuild({ header }: { readonly header: Uint8Array }): boolean {
+  return decodeCheckpointHeader(header).builds !== undefined
 }
 
 /** Counts every entry but a statement that the replica is stuck. */
