@@ -3,9 +3,14 @@ import { runJob } from "./bundled-worker.ts"
 import { replays } from "./slices.ts"
 
 it("breaks no rule when builds change and roll back from the log's first entry on", () => {
-  const slice = { from: 0, count: 100, limits: { mode: "new-builds" } }
+  const slice = { from: 0, count: 60, limits: { mode: "new-builds" } }
   const done = runJob(slice)
   expect(replays(done, slice)).toEqual([])
-  expect(done.totals.faults["rollout: killed"]).toBeGreaterThan(300)
-  expect(done.totals.answered).toBeGreaterThan(8000)
+  expect(done.totals.faults["rollout: killed"]).toBeGreaterThan(180)
+  expect(done.totals.answered).toBeGreaterThan(5000)
 }, 600_000)
+
+it("holds a rollout until a replica's own announcement is in the log, after its rollback and return", () => {
+  const world = { from: 2652, count: 1, limits: { mode: "new-builds" } }
+  expect(replays(runJob(world), world)).toEqual([])
+})

@@ -390,8 +390,10 @@ export class BuildCutover {
     return this.#participates && this.#built !== undefined
   }
 
+  /** The farewell of an earlier process does not count: a server that lags may hide the announcements after it. */
   get #isAnnounced(): boolean {
-    return this.#stated.announcementOf(this.#replica)?.build.digest === this.#own?.digest
+    const logged = this.#stated.announcementOf(this.#replica)
+    return logged?.build.digest === this.#own?.digest && (this.#isLeaving || logged?.isLeaving !== true)
   }
 
   get #isOwnBuildActive(): boolean {

@@ -40,6 +40,8 @@ function generateNewBuildsScenario(seed: number, limits: ScenarioConstraints): S
     .flatMap((build) => random.shuffle(voters).map((replica) => restart(replica, build, 200)))
   const scenario: StateMachineScenario = {
     ...ordinary,
+    // A lost announcement or attestation is repeated after seconds, and calls must also run between the restarts.
+    durationMs: ordinary.durationMs + (ordinary.network.loss >= 0.1 ? 10_000 : 0),
     checkpointEveryBatches: random.pick([3, 10, 30]),
     dataShards: 0,
     spares: 0,
