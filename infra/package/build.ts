@@ -173,7 +173,11 @@ function isExternal(id: string, importer: string | undefined): boolean {
 function writeDeclarations(): void {
   for (const path of globSync("{framework/*,services/gateway}/dist/**/*.d.{ts,mts}", {
     cwd: root,
-    exclude: ["framework/{cli,console}/**", "framework/operator/dist/{readers,text}/**"],
+    exclude: [
+      "framework/{cli,console}/**",
+      "framework/operator/dist/{readers,text}/**",
+      "framework/actor/dist/workflow/function-source.*", // it names the types of a bundled parser
+    ],
   })) {
     const [, workspace = "", file = ""] = /^[^/]+\/([^/]+)\/dist\/(.+)$/.exec(path.replaceAll(sep, "/")) ?? []
     const target = join(dist, "types", workspace, file)

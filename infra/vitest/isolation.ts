@@ -3,7 +3,7 @@ const SIGNS = [
   /\bvi\.(mock|doMock|resetModules|spyOn|stubEnv|stubGlobal|useFakeTimers)\(/,
   // OpenTelemetry's providers are global, and the framework's instruments stay with the first.
   /from "(@opentelemetry\/|[^"]*telemetry\/)/,
-  /\bprocess\.(on|once|chdir|cpuUsage|memoryUsage|getActiveResourcesInfo)\(|\/proc\/self|"node:v8"/,
+  /\bprocess\.(on|once|chdir|cpuUsage|threadCpuUsage|memoryUsage|getActiveResourcesInfo)\(|\/proc\/self|"node:v8"/,
 ]
 
 /**
