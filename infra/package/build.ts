@@ -176,7 +176,7 @@ function writeDeclarations(): void {
     exclude: [
       "framework/{cli,console}/**",
       "framework/operator/dist/{readers,text}/**",
-      "framework/actor/dist/workflow/function-source.*", // it names the types of a bundled parser
+      "**/function-source.d.ts", // it names the types of a bundled parser
     ],
   })) {
     const [, workspace = "", file = ""] = /^[^/]+\/([^/]+)\/dist\/(.+)$/.exec(path.replaceAll(sep, "/")) ?? []
