@@ -18,6 +18,15 @@ function deployed(main: Body, options?: FlowOptions): FlowWorld {
   return world
 }
 
+/** Leaves the review to the entries of calls. */
+function dropTicks({ near: group }: FlowWorld): void {
+  const carryOut = group.carryOut.bind(group)
+  group.carryOut = (node, output) => {
+    const isTick = output._tag === "Append" && decodeMessagingEntry(output.bytes)?._tag === "Tick"
+    if (!isTick) carryOut(node, output)
+  }
+}
+
 describe("after a deployment", () => {
   it("every sleeping run that differs is suspended without a call, and the next build resumes it", () => {
     const world = deployed(sleeper)
@@ -36,11 +45,7 @@ describe("after a deployment", () => {
     const { near: group } = world
     group.limit({ perEntry: 1 })
     for (let i = 0; i < 40; i++) world.start("main", `key ${i}`)
-    const carryOut = group.carryOut.bind(group)
-    group.carryOut = (node, output) => {
-      const isTick = output._tag === "Append" && decodeMessagingEntry(output.bytes)?._tag === "Tick"
-      if (!isTick) carryOut(node, output)
-    }
+    dropTicks(world)
     world.deploy({ main: greeter, other: sleeper })
     for (let i = 0; i < 15; i++) world.start("other", `new ${i}`)
     expect(group.outbox.runs.suspendedCount).toBeGreaterThan(5)
@@ -48,6 +53,16 @@ describe("after a deployment", () => {
     world.expectAgreement()
     for (let i = 0; i < 60; i++) world.call("set", "filler", i)
     expect(group.outbox.runs.suspendedCount).toBe(40)
+  })
+
+  it("an entry checks fewer runs if their arguments are large", () => {
+    const world = deployed(sleeper)
+    for (let i = 0; i < 8; i++) world.start("main", `key ${i}`, "x".repeat(140_000))
+    dropTicks(world)
+    world.deploy({ main: greeter })
+    const before = world.near.outbox.runs.suspendedCount
+    world.call("set", "filler", 1)
+    expect(world.near.outbox.runs.suspendedCount - before).toBe(2)
   })
 
   it("a run that matches keeps its row, and the log comes to rest", () => {

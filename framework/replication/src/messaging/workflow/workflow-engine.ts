@@ -79,7 +79,7 @@ const LIVE_RUNS_MAX = 2000
 const CHECKED_HISTORY_BYTES_MAX = 4096
 /** A run that the code does not match tries again after this long, and whenever its status is read. */
 const RESUME_INTERVAL_MS = 60_000
-/** One entry reviews at most this many runs, and stops once their histories have this size. */
+/** One entry reviews at most this many runs, and stops once their arguments and histories have this size. */
 const REVIEWED_RUNS_MAX = 200
 const REVIEWED_BYTES_MAX = 256 * 1024
 
@@ -233,7 +233,7 @@ export class WorkflowEngine implements WorkflowHooks {
     for (let count = 0, bytes = 0; count < countMax && bytes < REVIEWED_BYTES_MAX; count++) {
       const run = review.takeNext()
       if (run === undefined) return
-      bytes += run.history.length
+      bytes += run.args.length + run.history.length
       this.#check(run, { isOrdered: false })
     }
   }
