@@ -48,6 +48,17 @@ describe("the source of a condition", () => {
   })
 
   it.each([
+    ["cache.get(this.key)", "const cache = createCache()"],
+    ["list[0].has(this.key)", ""],
+    ["ids.next > 3", "const ids = { last: 0, get next() { return ++this.last } }"],
+    ["ids.next > 3", "class Ids {}; const ids = new Ids()"],
+    ["{ const { next } = ids; return next }", "class Ids {}; const ids = new Ids()"],
+  ])("may run the code of a variable in %s", (body, statements) =>
+    expect(read(body, `const createCache = x.valueOf.bind(x); ${statements}`)).toEqual(MAY_CHANGE_VARIABLE),
+  )
+
+  it.each([
+    "x.ids.every((id) => set.has(id)) && ALLOWED.has(this.name)",
     "this.count >= x && this.count <= x.limit && this.count !== x / 2 / y",
     "this.paid.has(x.id) || this.items.some(({ id, count = 0 }) => id === x && count > 0)",
     "{ let sum = 0, other = 1; for (const item of this.items) sum += item; other++; return sum > x }",

@@ -72,9 +72,10 @@ class SourceReader {
     if (this.#seen.has(within)) return this
     this.#seen.add(within)
     for (const node of nodesIn(within)) {
-      // The variables of a module are not the run's, and a replay would not reset them.
-      if (this.#isOuter(node, within))
-        this.usesVariable ||= this.#prototype === undefined || this.#source.variableOf(node) !== undefined
+      if (this.#isRunVariable(node, within)) {
+        this.usesVariable = true
+        this.mayWrite ||= this.#mayHaveGetters(node)
+      }
       for (const target of targetsOf(node)) this.#readWrite(target, within)
       if (node.type === "MemberExpression") this.#readMethod(this.#memberOf(node)?.get)
       const isReading = node.type === "CallExpression" ? this.#readCall(node, within) : this.#isPlain(node)
@@ -105,6 +106,8 @@ class SourceReader {
       this.#readWrite(object, within)
       return name !== "sort" || first === undefined || this.#readCallee(first, within)
     }
+    // A reader's name proves nothing about a class: the `get` of a cache writes.
+    if (this.#isRunVariable(rootOf(object), within) && !this.#isData(object)) return false
     return (
       READERS.has(name) || (ITERATORS.has(name) && first !== undefined && this.#readCallee(first, within))
     )
@@ -130,16 +133,35 @@ class SourceReader {
 
   /** Returns false for a node that runs unknown code without a call, or may advance an iterator. */
   #isPlain(node: AnyNode): boolean {
-    const isData = (iterable: AnyNode): boolean =>
+    const isStable = (iterable: AnyNode): boolean =>
       this.#isCollection(iterable) ||
       rootOf(iterable).type === "ThisExpression" ||
       iterable.type === "Literal" ||
       iterable.type === "CallExpression" // which is judged as a call
-    if (node.type === "SpreadElement") return isData(node.argument)
-    if (node.type === "ForOfStatement") return isData(node.right)
+    if (node.type === "SpreadElement") return isStable(node.argument)
+    if (node.type === "ForOfStatement") return isStable(node.right)
     if (node.type === "NewExpression")
-      return this.#isGlobal(node.callee) && (!this.#isCollection(node) || node.arguments.every(isData))
+      return this.#isGlobal(node.callee) && (!this.#isCollection(node) || node.arguments.every(isStable))
     return node.type !== "TaggedTemplateExpression" && node.type !== "YieldExpression"
+  }
+
+  /** The variables of a module are not the run's, and a replay would not reset them. */
+  #isRunVariable(node: AnyNode, within: AnyNode): boolean {
+    const mayBeOwn = this.#prototype === undefined || this.#source.variableOf(node) !== undefined
+    return mayBeOwn && this.#isOuter(node, within)
+  }
+
+  /** Whether the node is a collection, or a part of an argument or of a step's result. */
+  #isData(node: AnyNode): boolean {
+    const root = rootOf(node)
+    const isArgument = this.#source.variableOf(root)?.scope === this.#source.root
+    return isArgument || this.#isCollection(node) || this.#valueOf(root).type === "YieldExpression"
+  }
+
+  #mayHaveGetters(variable: AnyNode): boolean {
+    const value = this.#valueOf(variable)
+    if (value.type === "NewExpression") return !this.#isGlobal(value.callee)
+    return nodesIn(value).some((node) => node.type === "Property" && node.kind === "get")
   }
 
   #isOuter(node: AnyNode, within: AnyNode): boolean {

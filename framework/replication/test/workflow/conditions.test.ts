@@ -78,6 +78,21 @@ describe("a condition that writes", () => {
     expect([world.status(id).state, world.notes()]).toEqual(["completed", ["0"]])
   })
 
+  it("in a method with a reader's name leaves all replicas alike", () => {
+    const world = new FlowWorld({
+      *main(context) {
+        const cache = { hits: 0, get: (): number => ++cache.hits }
+        yield* context.all(Array.from({ length: 500 }, () => context.sleep(0)))
+        yield* context.until(() => cache.get())
+        yield* context.sleep(500)
+        yield* near(context).note(String(cache.hits))
+      },
+    })
+    world.start()
+    world.advance(7000)
+    expect(world.notes()).toEqual(["0"])
+  })
+
   it("keeps its change after a long history at entries under rules 3, as it did then", () => {
     const world = new FlowWorld({ main: counting })
     world.useRules(3)
