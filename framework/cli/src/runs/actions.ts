@@ -28,6 +28,8 @@ export async function changeRuns(action: RunAction, flags: ActionFlags): Promise
     if (json) return printJson(changes)
     const summary = describeRunChanges(changes, { action, dryRun }).map(printable)
     print([...formatChanges(changes), ...summary].join("\n"))
+    if (changes.length === 0 && flags.workflow !== undefined)
+      printStderr("Check --workflow: it takes `Class` or `Class.method`, spelt as lockstep runs lists them.")
   })
 }
 

@@ -156,5 +156,8 @@ export function describeRunChanges(
       ([why, count]) => `Skipped ${formatCountOf(count, "run")}: ${why}.`,
     ),
     ...reasons.slice(0, REASONS_MAX).map(([why, count]) => `${formatCount(count)} suspended: ${why}`),
+    ...(reasons.length > REASONS_MAX
+      ? [`and ${formatCountOf(reasons.length - REASONS_MAX, "other reason")}`]
+      : []),
   ]
 }
