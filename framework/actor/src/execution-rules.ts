@@ -138,8 +138,8 @@ export interface WorkflowRules {
   readonly protectsFinally: boolean
   /** Whether a run or a part of it can be cancelled more than once. */
   readonly repeatsCancellations: boolean
-  /** Whether a part of a race that succeeds despite its cancellation beats a deadline. */
-  readonly prefersLateSuccess: boolean
+  /** Whether a cancelled part's success beats a race's deadline, its bug beats any result, and its reuse is a mistake. */
+  readonly heedsCancelledParts: boolean
   /** Whether a condition that changes the actor or a variable fails the run. If not, the change is lost. */
   readonly refusesWritingConditions: boolean
 }
@@ -159,7 +159,7 @@ const WORKFLOW_RULES_3: WorkflowRules = {
   recordsPassedArguments: false,
   protectsFinally: false,
   repeatsCancellations: false,
-  prefersLateSuccess: false,
+  heedsCancelledParts: false,
   refusesWritingConditions: false,
 }
 export const CURRENT_WORKFLOW_RULES: WorkflowRules = {
@@ -173,7 +173,7 @@ export const CURRENT_WORKFLOW_RULES: WorkflowRules = {
   recordsPassedArguments: true,
   protectsFinally: true,
   repeatsCancellations: true,
-  prefersLateSuccess: true,
+  heedsCancelledParts: true,
   refusesWritingConditions: true,
 }
 

@@ -133,6 +133,7 @@ export {
   decodeSettled,
   encodeSettled,
   failureOutcome,
+  isFailedCall,
   limitOutcome,
   outcomeForParents,
   type Settled,

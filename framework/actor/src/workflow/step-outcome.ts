@@ -132,6 +132,14 @@ export function isUnexpected(error: unknown): boolean {
   return error.isException || (step === "effect" && data === null) || UNEXPECTED_CODES[step].includes(code)
 }
 
+/** Whether a call has thrown an exception or was refused. One whose result is too large, or not data, has succeeded. */
+export function isFailedCall(outcome: Uint8Array): boolean {
+  const settled = isSuccessOutcome(outcome) ? undefined : decodeSettled(outcome, "call")
+  if (settled === undefined || "value" in settled) return false
+  const { error } = settled
+  return isUnexpected(error) && (error.isException || error.tookEffect === "no")
+}
+
 /** The failures that Lockstep records in the form of a thrown error. */
 const UNEXPECTED_CODES: Readonly<Record<StepKind, ReadonlyArray<string>>> = {
   call: ["Unlinked"],

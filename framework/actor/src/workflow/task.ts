@@ -47,8 +47,10 @@ export interface TaskHost {
   resume(generator: Steps<unknown>, input: Settled): Task | Settled
   /** Finds the point at which a generator waits. */
   probe(generator: Steps<unknown>): StackProbe
-  /** Notes that an error has ended an `all` or a `race`, before the other parts are cancelled. */
-  escaped(error: unknown): void
+  /** Notes that an error has left a part of an `all` or a `race`. Returns true if no code has meant that error. */
+  escaped(error: unknown): boolean
+  /** Notes that the code waits for a task that has ended. */
+  reused(task: Task): void
   /** True once the run has broken a rule. No `catch` of the workflow sees that failure. */
   readonly isBroken: boolean
 }
@@ -78,6 +80,10 @@ export abstract class Task implements Step<unknown> {
     return this.#listeners !== undefined
   }
 
+  get isCancelled(): boolean {
+    return this.cancelCount > 0
+  }
+
   *[Symbol.iterator](): Steps<unknown> {
     this.isUsed = true
     const request = new TaskRequest(this)
@@ -91,7 +97,10 @@ export abstract class Task implements Step<unknown> {
   /** Starts the task unless it has started, and calls the listener once it has ended. */
   follow(listener: (result: Settled) => void, follower?: Task): void {
     const { result } = this
-    if (result !== undefined) return this.host.later(() => listener(result))
+    if (result !== undefined) {
+      this.host.reused(this)
+      return this.host.later(() => listener(result))
+    }
     const isNew = this.#listeners === undefined
     ;(this.#listeners ??= []).push(listener)
     if (!isNew) return
@@ -200,7 +209,7 @@ export class Branch extends Task {
 
   /** Whether an error of the awaited task would run a `finally` block, and then end this branch uncancelled. */
   get throwsThroughFinally(): boolean {
-    return this.cancelCount === 0 && this.host.probe(this.#generator).throwsThroughFinally
+    return !this.isCancelled && this.host.probe(this.#generator).throwsThroughFinally
   }
 
   /** Whether the waiting generator is inside a `catch` or `finally` block. */
@@ -250,6 +259,8 @@ export class Parallel extends Task {
   readonly #parts: ReadonlyArray<Task>
   readonly #values: Array<unknown> = []
   #decided: Settled | undefined
+  /** Whether the result is an error that no code has meant. */
+  #hasCrashed = false
   #running = 0
 
   constructor(host: TaskHost, kind: "all" | "race", parts: ReadonlyArray<Task>) {
@@ -282,22 +293,24 @@ export class Parallel extends Task {
     if (this.#kind === "all") this.isInterrupted ||= part.isInterrupted
     if (this.#decided === undefined && (this.#kind === "race" || "error" in result)) {
       this.#decide(part, result)
-      if ("error" in result) this.host.escaped(result.error)
+      this.#hasCrashed = "error" in result && this.host.escaped(result.error)
       // A cancellation from outside has reached the other parts already, and must not reach them twice.
-      if (this.cancelCount === 0) this.stop()
-    } else if (this.#beatsDeadline(part, result)) this.#decide(part, result)
+      if (!this.isCancelled) this.stop()
+    } else if (this.host.rules.heedsCancelledParts && !this.#hasCrashed) this.#reconsider(part, result)
     if (--this.#running === 0) this.settle(this.#decided ?? { value: this.#values })
+  }
+
+  /** The workflow must learn of a bug in a cancelled part, and of work that is done although a race has given up. */
+  #reconsider(part: Task, result: Settled): void {
+    this.#hasCrashed = "error" in result && !(part instanceof RecordedStep) && this.host.escaped(result.error)
+    const isSuccess = "value" in result && !part.isDeadline && !part.isInterrupted
+    const hasGivenUp = this.#kind === "race" && (this.isDeadline || this.isInterrupted)
+    if (this.#hasCrashed || (hasGivenUp && isSuccess)) this.#decide(part, result)
   }
 
   #decide(part: Task, result: Settled): void {
     this.#decided = result
     this.isDeadline = part.isDeadline
-    this.isInterrupted ||= part.isInterrupted
-  }
-
-  /** The race has waited for this part, and its work is done. The workflow must learn of it. */
-  #beatsDeadline(part: Task, result: Settled): boolean {
-    const isSuccess = "value" in result && !part.isDeadline && !part.isInterrupted
-    return this.#kind === "race" && this.isDeadline && isSuccess && this.host.rules.prefersLateSuccess
+    this.isInterrupted = part.isInterrupted || (this.isCancelled && "error" in result)
   }
 }

@@ -24,7 +24,7 @@ import {
   withFrames,
   withoutFrames,
 } from "./step-outcome.ts"
-import { Branch, cancellation, Parallel, type RecordedStep, Task, TaskRequest } from "./task.ts"
+import { Branch, cancellation, Parallel, RecordedStep, Task, TaskRequest } from "./task.ts"
 import type { Steps } from "./workflow-context.ts"
 import { runUserCode, UserCodeFailure, type UserCodeSite } from "../user-code.ts"
 import { type AsyncScope, currentScope } from "../async-scope.ts"
@@ -341,12 +341,21 @@ export class WorkflowExecution implements ContextHost {
     return probe
   }
 
-  escaped(error: unknown): void {
-    if (this.isCompensating) return
-    const reason = this.#reasonOf(error)
-    if (reason === undefined) return
+  escaped(error: unknown): boolean {
+    const reason = this.isCompensating ? undefined : this.#reasonOf(error)
+    if (reason === undefined) return false
     const step = this.#failedSteps?.get(Object(error))
     this.#outputs.push({ _tag: "Crashed", reason, error: withFrames(error), step })
+    return true
+  }
+
+  /** A cancelled sleep would throw its cancellation into a run that nobody has cancelled. */
+  reused(task: Task): void {
+    const isCancelledSleep = task instanceof RecordedStep && task.spec.kind === "sleep" && !task.isDeadline
+    if (!isCancelledSleep || this.#isCancelRequested || !this.rules.heedsCancelledParts) return
+    const problem =
+      "a race has cancelled this context.sleep(), so it cannot be used again. To share a deadline, give each race its own sleep until the same Date"
+    this.#break({ error: stepError("InvalidWorkflow", `${this.#target}: ${problem}`) })
   }
 
   resume(generator: Steps<unknown>, input: Settled): Task | Settled {
@@ -488,7 +497,7 @@ export class WorkflowExecution implements ContextHost {
     const decoded = decodeSettled(outcome)
     if ("value" in decoded) return void (this.ending = { state: "completed", outcome })
     this.#reportIfBug(result)
-    this.escaped("error" in result ? result.error : decoded.error)
+    this.escaped("error" in result ? result.error : stepError(decoded.error.code, decoded.error.data))
     const error = "error" in result ? result.error : undefined
     const { separatesErrorCodes } = this.rules
     // Encoding has replaced a result or an error that is too large, or not data.

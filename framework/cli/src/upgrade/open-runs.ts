@@ -88,7 +88,14 @@ async function replayAll({
 function mismatchOf(run: RunSummary, code: WorkflowCode): string | undefined {
   const { workflow: member, callerName } = run
   const replayed = replayRun(
-    { ...run, member, callerName, args: latin1Of(run.args), history: latin1Of(run.history) },
+    {
+      ...run,
+      member,
+      callerName,
+      args: latin1Of(run.args),
+      history: latin1Of(run.history),
+      pending: latin1Of(run.pending),
+    },
     code,
   )
   return typeof replayed === "string" ? replayed : undefined

@@ -206,7 +206,34 @@ describe("a race whose loser ends late", () => {
     throw new ActorError("TooLate")
   }
 
+  function* buggy(context: WorkflowContext) {
+    yield* charge(context)
+    throw Object.assign(new TypeError("a bug"), { code: "Bug" })
+  }
+
+  it("delivers its success despite the run's cancellation, so that it is undone", () => {
+    const world = new FlowWorld({
+      *main(context) {
+        yield* context.race([context.run("pay", () => "paid"), context.sleep("1 day")])
+        context.undo(near(context).note("refunded"))
+        yield* context.sleep("1 day")
+      },
+    })
+    const id = world.start()
+    world.cancel(id)
+    world.attempt("pay").end()
+    expect([world.status(id).state, world.notes()]).toEqual(["cancelled", ["refunded"]])
+  })
+
   it.each<[string, Part, Part, unknown, number?]>([
+    [
+      "a success beats two nested deadlines",
+      (context) => context.race([paid(context), tooLate(context)]),
+      (context) => context.sleep(100),
+      "paid",
+    ],
+    ["a bug after a success beats a sleep", buggy, sleep, "Bug"],
+    ["that bug is lost under rules 3", buggy, tooLate, "TooLate", 3],
     ["a success beats a sleep", paid, sleep, "paid"],
     ["a success beats a timeout", paid, (context) => context.until(() => false, 500), "paid"],
     ["a success beats a generator that only waits", paid, tooLate, "paid"],

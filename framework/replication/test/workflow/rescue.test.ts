@@ -174,6 +174,82 @@ describe('with onFailure: "suspend"', () => {
     expect([world.status(id).state, world.notes()]).toEqual(["completed", ["charge", "charge", "ship"]])
   })
 
+  it("calls that have failed side by side are all repeated, with the corrected arguments", () => {
+    const askingFor = (length: number): Body =>
+      function* (context) {
+        const texts = yield* context.all(["a", "b", "c"].map((key) => near(context, key).text(length)))
+        yield* context.sleep(5000)
+        return texts
+      }
+    const world = deployed(askingFor(-1))
+    const id = world.start()
+    expect(world.status(id).mismatch).toBe("step 1: the call failed with RangeError")
+    world.deploy({ main: askingFor(1) }, SUSPEND)
+    world.advance(1000)
+    expect(world.row(id).state).toBe("running")
+    world.deploy({ main: askingFor(2) }, SUSPEND)
+    expect(world.status(id).mismatch).toContain("passes other arguments")
+    world.deploy({ main: askingFor(1) }, SUSPEND)
+    world.advance(6000)
+    expect(world.result(id)).toEqual(["x", "x", "x"])
+  })
+
+  it.each([
+    ["ResultUnsupported", () => bug],
+    ["ResultTooLarge", () => "x".repeat(100_000)],
+  ])("a result that causes %s suspends the run, and undoes nothing", (code, wrong) => {
+    const returning = (result: () => unknown): Body =>
+      function* (...args) {
+        yield* orderWith(() => undefined)(...args)
+        return result()
+      }
+    const world = deployed(returning(wrong))
+    const id = world.start()
+    expect(world.status(id).mismatch).toContain(code)
+    world.deploy({ main: returning(() => 1) }, SUSPEND)
+    world.advance(1000)
+    expect([world.result(id), world.notes()]).toEqual([1, ["charge", "ship"]])
+  })
+
+  it("an effect whose result is not data is not repeated, and the reason has a remedy that works", () => {
+    const world = deployed(mailing)
+    const id = world.start()
+    world.attempt("mail").end(() => bug)
+    expect(world.status(id).mismatch).toContain("Deploy code that catches its error")
+    world.deploy({ main: (...args) => codeOf(mailing(...args)) }, SUSPEND)
+    world.advance(1000)
+    expect([world.result(id), world.attempts.length]).toEqual(["ResultUnsupported", 1])
+  })
+
+  it("a failure in the cleanup of a race's loser suspends the run", () => {
+    const main: Body = function* (context) {
+      function* loser() {
+        try {
+          yield* context.sleep("1 day")
+        } finally {
+          yield* near(context).note("released")
+        }
+      }
+      yield* context.race([loser(), context.sleep(100)])
+    }
+    const world = deployed(main, { ...SUSPEND, hasBrokenNote: true })
+    const id = world.start()
+    world.advance(1000)
+    expect(world.status(id).mismatch).toBe("step 3: the call failed with TypeError")
+    world.deploy({ main }, SUSPEND)
+    world.advance(1000)
+    expect([world.row(id).state, world.notes()]).toEqual(["completed", ["released"]])
+  })
+
+  it("a sleep that two races share is a mistake, and no cancellation", () => {
+    const world = deployed(function* (context) {
+      const deadline = context.sleep("1 day")
+      for (const text of ["a", "b"]) yield* context.race([near(context).note(text), deadline])
+    })
+    expect(world.status(world.start()).mismatch).toMatch(/InvalidWorkflow: .* the same Date/)
+    expect(world.notes()).toEqual(["a"])
+  })
+
   it("a condition that has thrown is evaluated again", () => {
     const waitingFor = (condition: () => unknown): Body =>
       function* (context) {

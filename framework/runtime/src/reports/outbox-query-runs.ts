@@ -50,6 +50,8 @@ export interface RunSummary extends RunCursor {
   readonly callerName?: string | undefined
   readonly args?: string
   readonly history?: string
+  /** The inputs that a suspended run keeps, likewise. Absent before 0.2.0, and if there are none. */
+  readonly pending?: string
 }
 
 /** @internal Consecutive runs. Replicas with equal outboxes give equal pages. */
@@ -108,15 +110,16 @@ export function runPageOf(
   for (const run of found.toSorted(compareRuns)) {
     if (runs.length >= PAGE_RUNS_MAX || bytes >= PAGE_BYTES_MAX) return { runs, isLast: false }
     const summary = summaryOf(run, outbox)
-    const { callerName, args, history } = run
+    const { callerName, args, history, pending } = run
     if (filter.withHistory === true) {
       runs.push({
         ...summary,
         callerName,
         args: base64Of(bytesOf(args)),
         history: base64Of(bytesOf(history)),
+        ...(pending !== "" && outbox.rescuesRuns && { pending: base64Of(bytesOf(pending)) }),
       })
-      bytes += args.length + history.length
+      bytes += args.length + history.length + pending.length
     } else runs.push(summary)
     bytes += summary.id.length + run.key.length + (summary.mismatch?.length ?? 0)
   }

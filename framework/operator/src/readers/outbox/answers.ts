@@ -66,6 +66,7 @@ const run = z.object({
   callerName: z.string().optional(),
   args: z.string().optional(),
   history: z.string().optional(),
+  pending: z.string().optional(),
 })
 
 const step = z.object({

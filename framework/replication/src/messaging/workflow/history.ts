@@ -1,6 +1,7 @@
 import {
   decodeSettled,
   encodeSettled,
+  isFailedCall,
   type StepKind,
   type WorkflowRules,
   workflowRulesOf,
@@ -72,6 +73,29 @@ export function eventsOf(history: string): ReadonlyArray<HistoryEvent> {
   const events: Array<HistoryEvent> = []
   while (reader.remaining > 0) events.push(eventCodec.read(reader))
   return events
+}
+
+/**
+ * Returns the steps whose failures a suspended run keeps. The code has not seen them, so new code may correct the
+ * arguments of those that are calls.
+ */
+export function failedStepsIn(pending: string): ReadonlySet<number> {
+  return new Set(
+    eventsOf(pending).flatMap((event) =>
+      event._tag === "End" && isFailedCall(event.outcome) ? event.step : [],
+    ),
+  )
+}
+
+/** Returns a history in which some steps have other digests, given by their numbers. */
+export function withDigests(history: string, digests: ReadonlyMap<number, string>): string {
+  if (digests.size === 0) return history
+  let step = 0
+  return eventsOf(history)
+    .map((event) =>
+      encodeEvent(event._tag === "Begin" ? { ...event, digest: digests.get(++step) ?? event.digest } : event),
+    )
+    .join("")
 }
 
 /**

@@ -10,7 +10,14 @@ import {
   workflowRulesOf,
 } from "@lockstep/actor"
 import { SEMANTICS_VERSION } from "@lockstep/core"
-import { type BeginEvent, eventsOf, type HistoryEvent, rulesOfHistory, START_STEP } from "./history.ts"
+import {
+  type BeginEvent,
+  eventsOf,
+  failedStepsIn,
+  type HistoryEvent,
+  rulesOfHistory,
+  START_STEP,
+} from "./history.ts"
 import type { Run } from "../../outbox/runs.ts"
 
 // Replicas store the texts in this file in runs. Change these texts only with `SEMANTICS_VERSION`.
@@ -26,7 +33,16 @@ export interface LiveRun {
 /** The fields of a run that a replay reads. */
 type RecordedRun = Pick<
   Run,
-  "type" | "key" | "token" | "member" | "version" | "callerName" | "startedMs" | "args" | "history"
+  | "type"
+  | "key"
+  | "token"
+  | "member"
+  | "version"
+  | "callerName"
+  | "startedMs"
+  | "args"
+  | "history"
+  | "pending"
 >
 
 /** The code that runs belong to. */
@@ -53,9 +69,7 @@ export function replayRun(
     determinismGuard.silently(() => {
       const live = createLiveRun(run, code, { rules, entryRules })
       const hasHistory = typeof live !== "string" && events.length > 0
-      result =
-        (hasHistory ? follow(live, { startedMs: run.startedMs, events, entryRules, onStep }) : undefined) ??
-        live
+      result = (hasHistory ? follow(live, { run, events, entryRules, onStep }) : undefined) ?? live
     }),
   )
   return result
@@ -85,7 +99,7 @@ function createLiveRun(
 type Decision = ExecutionOutput & { readonly _tag: "Begin" | "Abort" }
 
 interface Replay {
-  readonly startedMs: number
+  readonly run: RecordedRun
   readonly events: ReadonlyArray<HistoryEvent>
   readonly entryRules: WorkflowRules
   /** Receives each step that matches the history. */
@@ -94,9 +108,10 @@ interface Replay {
 
 function follow(
   { execution, deadlines }: LiveRun,
-  { startedMs, events, entryRules, onStep }: Replay,
+  { run, events, entryRules, onStep }: Replay,
 ): string | undefined {
-  let outputs = execution.start(startedMs)
+  const failed = failedStepsIn(entryRules.rescuesRuns ? run.pending : "")
+  let outputs = execution.start(run.startedMs)
   let decisions = decisionsOf(outputs)
   let count = 0
   const mismatchOf = (event: HistoryEvent | undefined, decision: Decision | undefined): string => {
@@ -113,9 +128,10 @@ function follow(
       decisions = decisionsOf(outputs)
       continue
     }
-    if (decision === undefined || !isSameDecision(execution, event, decision))
-      return mismatchOf(event, decision)
+    if (decision === undefined || !isSameDecision(event, decision)) return mismatchOf(event, decision)
     if (event._tag !== "Begin") continue
+    const mayDiffer = event.kind === "call" && failed.has(decision.step.number)
+    if (!mayDiffer && !execution.hasDigest(decision.step, event.digest)) return mismatchOf(event, decision)
     count++
     if (event.dueMs !== undefined) deadlines.set(count, event.dueMs)
     onStep?.(decision.step)
@@ -129,11 +145,11 @@ function decisionsOf(outputs: ReadonlyArray<ExecutionOutput>): Array<Decision> {
   return outputs.filter((output) => output._tag === "Begin" || output._tag === "Abort").toReversed()
 }
 
-function isSameDecision(execution: WorkflowExecution, event: HistoryEvent, decision: Decision): boolean {
+function isSameDecision(event: HistoryEvent, decision: Decision): boolean {
   if (event._tag === "Abort") return decision._tag === "Abort" && decision.step.number === event.step
   if (event._tag !== "Begin" || decision._tag !== "Begin") return false
   const { step, isUndo } = decision
-  return isSameTarget(event, step) && event.isUndo === isUndo && execution.hasDigest(step, event.digest)
+  return isSameTarget(event, step) && event.isUndo === isUndo
 }
 
 function isSameTarget(event: BeginEvent, step: RecordedStep): boolean {

@@ -4,8 +4,8 @@ import {
   type ExecutionOutput,
   failureOutcome,
   HISTORY_BYTES_MAX,
+  isFailedCall,
   RecordedStep,
-  type StepKind,
   unexecutedOutcome,
   type WorkflowRules,
 } from "@lockstep/actor"
@@ -24,6 +24,7 @@ import {
   encodeEvent,
   type HistoryEvent,
   startEventsOf,
+  withDigests,
 } from "./history.ts"
 import {
   abortEffect,
@@ -78,6 +79,8 @@ export class RunUpdate {
   /** Work that the generator's decisions have caused. It follows once all of these decisions are recorded. */
   readonly #followUps: Array<() => void> = []
   readonly #events: Array<string> = []
+  /** The digests of failed calls, whose arguments new code may have corrected. */
+  readonly #digests = new Map<number, string>()
   readonly #isCancelling: boolean
   /** Set once `onFailure` has suspended the run. The generator has then gone past the history, and gets no more input. */
   #suspension: { readonly reason: string; pending: string } | undefined
@@ -119,20 +122,26 @@ export class RunUpdate {
   }
 
   /**
-   * Feeds the inputs that a suspended run has kept, and repeats the step whose failure has suspended it. A call that
-   * has kept its changes is repeated only if `isOrdered`.
+   * Feeds the inputs that a suspended run has kept, and repeats its failed calls. A call that has kept its changes is
+   * repeated only if it has suspended the run, and if `isOrdered`.
    */
   resume({ isOrdered }: { readonly isOrdered: boolean }): void {
-    const mayRepeat = (outcome: Uint8Array): boolean =>
-      (isOrdered || !hasKeptChanges(outcome)) && !this.#isCancelled
-    let failed: HistoryNote | undefined
-    for (const event of eventsOf(this.#run.pending)) {
+    const inputs = eventsOf(this.#run.pending)
+    const cause = inputs.map(noteOf).find((note) => note?._tag === "Failed")?.step
+    const isCancelled = this.#isCancelled
+    const mayRepeat = (call: RecordedStep, { outcome }: EndEvent): boolean =>
+      call.number === cause
+        ? isOrdered || !hasKeptChanges(call, outcome)
+        : this.#maySuspend && !call.isCancelled && !hasKeptChanges(call, outcome)
+    for (const event of inputs) {
       if (this.isSuspended) this.keep(event)
       else if (event._tag !== "End") this.cancel()
-      else if (event.step === START_STEP) failed = noteOf(event)
-      else if (failed?._tag === "Failed" && failed.step === event.step && mayRepeat(event.outcome))
-        this.#repeatCall(failed)
-      else this.end(event.step, event.outcome, event.atMs)
+      else {
+        const call = this.#failedCallOf(event)
+        if (call !== undefined) this.#digests.set(call.number, call.digest)
+        if (call !== undefined && !isCancelled && mayRepeat(call, event)) this.#repeatCall(call, event)
+        else this.end(event.step, event.outcome, event.atMs)
+      }
     }
     this.checkConditions()
   }
@@ -148,8 +157,8 @@ export class RunUpdate {
   end(step: number, result: Uint8Array, endedMs = this.#clock.nowMs): void {
     const [{ execution }, atMs] = [this.#live, this.#clock.nowMs]
     if (this.isSuspended) return this.keep({ _tag: "End", step, atMs, outcome: result })
-    const kind = execution.open.get(step)?.spec.kind
-    if (kind === undefined) return
+    const open = execution.open.get(step)
+    if (open === undefined) return
     // Parallel steps have all begun while the history was short, so their results need a limit of their own.
     // That limit leaves the compensations some of their room.
     const bytesMax = (execution.isCompensating ? 2 : 1.5) * HISTORY_BYTES_MAX
@@ -158,7 +167,7 @@ export class RunUpdate {
     const input = { _tag: "End", step, atMs, outcome } as const
     const outputs = execution.end(step, outcome, atMs)
     const crash = this.#crashIn(outputs, step)
-    if (crash !== undefined) return this.#suspendAt({ ...input, atMs: endedMs }, kind, crash)
+    if (crash !== undefined) return this.#suspendAt({ ...input, atMs: endedMs }, open, crash)
     this.#effects.delete(step)
     if (endedMs < atMs && execution.rules.rescuesRuns) this.#note({ _tag: "Ended", step }, endedMs)
     this.#record(input)
@@ -218,7 +227,10 @@ export class RunUpdate {
     if (this.#run.state === "suspended" && !this.isSuspended) this.#renewEffects()
     const { execution, deadlines } = this.#live
     const { ending, open } = execution
-    const [run, history] = [this.#run, appendEvents(this.#run.history, this.#events)]
+    const [run, history] = [
+      this.#run,
+      appendEvents(withDigests(this.#run.history, this.#digests), this.#events),
+    ]
     const effects = orNone(this.#effects.values)
     if (this.#suspension !== undefined) {
       const { pending, reason } = this.#suspension
@@ -252,7 +264,11 @@ export class RunUpdate {
     }
   }
 
-  /** Whoever cancels a run wants it undone, so no failure suspends it from then on. */
+  get #maySuspend(): boolean {
+    return this.#live.member.workflow?.onFailure === "suspend" && this.#around.rules.rescuesRuns
+  }
+
+  /** A cancelled run is to be undone, so no failure suspends it. */
   get #isCancelled(): boolean {
     const { history, pending } = this.#run
     return this.#isCancelling || eventsOf(history + pending).some(({ _tag }) => _tag === "Cancel")
@@ -260,8 +276,7 @@ export class RunUpdate {
 
   /** Returns the unexpected error for which the run must be suspended, and reports it. */
   #crashIn(outputs: ReadonlyArray<ExecutionOutput>, endedStep = START_STEP): Crash | undefined {
-    if (this.#live.member.workflow?.onFailure !== "suspend" || !this.#around.rules.rescuesRuns)
-      return undefined
+    if (!this.#maySuspend) return undefined
     const crash = outputs.find((output) => output._tag === "Crashed")
     if (crash === undefined || this.#isCancelled) return undefined
     for (const output of outputs.slice(0, outputs.indexOf(crash)))
@@ -280,7 +295,8 @@ export class RunUpdate {
   }
 
   /** The history ends before the input, so that corrected code can go on from there. */
-  #suspendAt(input: HistoryEvent & { readonly _tag: "End" }, kind: StepKind, crash: Crash): void {
+  #suspendAt(input: EndEvent, ended: RecordedStep, crash: Crash): void {
+    const { kind } = ended.spec
     const [{ step, outcome, atMs }, effect] = [input, this.#effects.get(input.step)]
     const [{ reason }, settled] = [crash, decodeSettled(outcome)]
     const error = "error" in settled && crash.step === step ? settled.error : undefined
@@ -290,14 +306,16 @@ export class RunUpdate {
       return this.#suspend(
         `step ${step}: the effect has used up its attempts, and the last failed with ${reason}`,
       )
-    // A call whose result is too large, or not data, has succeeded.
-    else if (kind === "call" && (error.isException || error.tookEffect === "no")) {
-      const kept = hasKeptChanges(outcome)
+    else if (kind === "call" && isFailedCall(outcome)) {
+      const kept = hasKeptChanges(ended, outcome)
         ? ". It may have changed its actor, so only `lockstep runs resume` repeats it"
         : ""
       this.#suspend(`step ${step}: the call failed with ${reason}${kept}`)
       this.keep(noteEventOf(failedNoteOf(step, failureOf(outcome)), atMs))
-    } else this.#suspend(`step ${step} failed with ${reason}`)
+    } else
+      this.#suspend(
+        `step ${step} failed with ${reason}. This step is not repeated. Deploy code that catches its error, or cancel the run`,
+      )
     this.keep(input)
   }
 
@@ -320,11 +338,14 @@ export class RunUpdate {
     this.keep(noteEventOf({ _tag: "CleanedUp" }, this.#clock.nowMs))
   }
 
-  #repeatCall(failed: HistoryNote & { readonly _tag: "Failed" }): void {
-    const step = this.#live.execution.open.get(failed.step)
-    if (step === undefined) return
-    this.#note(failed)
-    this.#call(step)
+  #failedCallOf({ step, outcome }: EndEvent): RecordedStep | undefined {
+    const open = this.#live.execution.open.get(step)
+    return open?.spec.kind === "call" && isFailedCall(outcome) ? open : undefined
+  }
+
+  #repeatCall(call: RecordedStep, { outcome }: EndEvent): void {
+    this.#note(failedNoteOf(call.number, failureOf(outcome)))
+    this.#call(call)
   }
 
   #renewEffects(): void {
@@ -458,9 +479,11 @@ const NO_ARGUMENTS = new Uint8Array()
 /** No group has this name, so a retry looks for the class in all linked groups. */
 const ANY_GROUP = "*"
 
+type EndEvent = HistoryEvent & { readonly _tag: "End" }
 type Crash = ExecutionOutput & { readonly _tag: "Crashed" }
 
-function hasKeptChanges(outcome: Uint8Array): boolean {
+function hasKeptChanges({ spec }: RecordedStep, outcome: Uint8Array): boolean {
+  if ("member" in spec && spec.member.kind === "query") return false
   const settled = decodeSettled(outcome)
   return !("error" in settled) || settled.error.tookEffect !== "no"
 }
