@@ -20,7 +20,7 @@ export const WORKFLOW_MUTANTS: ReadonlyArray<Mutant> = [
     name: "replay-ignores-arguments",
     bug: "a replay accepts a call whose arguments differ from the history",
     file: `${WORKFLOW}replay.ts`,
-    find: "execution.hasDigest(step, event.digest)",
+    find: "execution.hasDigest(decision.step, event.digest)",
     replace: "true",
     seed: 11,
     seedsMax: 600,
