@@ -54,7 +54,7 @@ export const LONE_MODES = {
 
 /**
  * Returns a class that makes one mistake in each kind of user code. The migration of version 2 makes it for the actors
- * that `age` has marked, and version 3 corrects that. The modes that merge state have no migrations.
+ * that `age` has marked, and version 3 corrects that and the condition. The modes that merge state have no migrations.
  */
 // oxlint-disable-next-line max-lines-per-function -- the function is one class
 export function buggyIn(mode: ReplicationMode, mistake: Mistake, version: number) {
@@ -139,7 +139,7 @@ export function buggyIn(mode: ReplicationMode, mistake: Mistake, version: number
 
     @IfVoted
     *condition(context: WorkflowContext): Steps<void> {
-      yield* context.until(() => (err(), true))
+      yield* context.until(() => (version < 3 && err(), true))
       yield* context.actor(Buggy, context.key).add()
     }
 

@@ -1,7 +1,7 @@
 import { openConnection } from "@lockstep/nats"
 import { findLetters, GroupOutboxes } from "@lockstep/operator/readers"
 import type { Client } from "lockstep"
-import { afterAll, beforeAll, describe, type ExpectStatic, it, expect as anyTest } from "vitest"
+import { afterAll, beforeAll, describe, type ExpectStatic, it, expect as anyTest, vi } from "vitest"
 import { type ReplicationMode } from "@lockstep/replication"
 import { type LogLine } from "lockstep/replica"
 import { ON_PACKAGE, ProcessGroup } from "../groups/processes.ts"
@@ -102,11 +102,19 @@ describe.concurrent.each(Object.entries(LONE_MODES))("with %s", (name, mode) => 
     })
 
     const migrated = cells.filter(([kind]) => kind === "migration")
-    it.for(migrated.slice(0, 1))("a corrected %s finds its actors unchanged", async (_, { expect }) => {
-      await rig.deploy(3)
-      for (const [kind, mistake] of migrated)
-        expect(await rig.actor(mistake, kind).read()).toBe(mistake === "rejects" ? 2 : 1)
-    })
+    it.for(migrated.slice(0, 1))(
+      "a corrected %s finds its actors unchanged, and corrected runs go on",
+      async (_, { expect }) => {
+        await rig.deploy(3)
+        for (const [kind, mistake] of migrated)
+          expect(await rig.actor(mistake, kind).read()).toBe(mistake === "rejects" ? 2 : 1)
+        if (mode.traits.executes !== "all") return
+        for (const mistake of ["loops", "allocates"] as const) {
+          expect(await rig.actor(mistake, "workflow").read()).toBe(1)
+          await expect.poll(() => rig.actor(mistake, "condition").read(), SOON).toBe(2)
+        }
+      },
+    )
   })
 })
 
@@ -142,8 +150,10 @@ class Rig {
     clearInterval(this.#supervisor)
     await this.#group.replica("r0").stop()
     const replica = await this.#group.add("r0", { env: { BUGGY_VERSION: String(version) } })
-    await replica.start()
+    // New code retries the suspended runs. One that is still stuck may end the process, before or after it is ready.
+    await vi.waitFor(() => replica.start(), SOON)
     this.#supervisor = setInterval(() => replica.running || void replica.spawn(), 10)
+    await vi.waitFor(() => this.actor("throws", "probe").read(), SOON)
   }
 
   /** Returns a function that lists the events of one kind that the replica logs from now on. */
