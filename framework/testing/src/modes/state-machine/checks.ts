@@ -57,6 +57,7 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
   findings.report("correct replicas have the same state at every log position", findDisagreements(run))
   if (reference !== undefined) {
     compareWithReference(records, reference, findings)
+    if (survives) findings.report("a new group answers nothing before its first build", findEarlyAnswers(run))
     if (survives)
       findings.report(
         "no replica halts while the log is intact",
@@ -233,6 +234,15 @@ export function finalStatesOf(run: StateMachineRun): ReadonlyArray<ReplicaFinalS
             stateDigest: protocol.status.stateDigest(),
           },
         ],
+  )
+}
+
+/** Any build may become the first, and would execute these calls again. Only rare worlds go on to show that. */
+function findEarlyAnswers(run: StateMachineRun): ReadonlyArray<string> {
+  if (run.rollout === undefined) return []
+  const firstAt = activationsOf(run)[0]?.at ?? Infinity
+  return run.world.records.flatMap(({ seq }) =>
+    seq !== undefined && seq < firstAt ? `the call at position ${seq} was answered without a build` : [],
   )
 }
 
