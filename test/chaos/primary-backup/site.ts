@@ -27,7 +27,8 @@ export interface Primary {
 
 export const NAMES = ["r0", "r1", "r2"] as const
 /** The time limit for the group to recover. */
-const RECOVERY = { timeMsMax: 30_000, everyMs: 25 }
+/** Includes the start of a process, which compiles the sources. That can take half a minute on a busy machine. */
+const RECOVERY = { timeMsMax: 60_000, everyMs: 25 }
 /** Frequent enough that replicas which were down also have to fetch checkpoints. */
 const CHECKPOINT_EVERY_BATCHES = 200
 const SINGLE_COPY = "single-copy-log"
