@@ -1,7 +1,11 @@
+import { spawn } from "node:child_process"
+import { once } from "node:events"
 import { existsSync, globSync } from "node:fs"
+import { type AddressInfo, createServer } from "node:net"
 import { join } from "node:path"
 import { describe, expect, it } from "vitest"
 import { Admission } from "../infra/vitest/admission.ts"
+import { killOnHang } from "../infra/vitest/hangs.ts"
 import { BUSY, orderTestFiles, TIMED, WAITING } from "../infra/vitest/schedule.ts"
 import { root } from "./source.ts"
 
@@ -41,4 +45,17 @@ describe("the admission of test files", () => {
     leave[3]?.()
     expect(begun).toEqual([0, 1, 2, 3])
   })
+})
+
+it("kills a worker whose event loop is blocked, and names its last test", async () => {
+  const reports: Array<string> = []
+  await using server = createServer((worker) => killOnHang(worker, (message) => reports.push(message), 100))
+  await once(server.listen(0, "127.0.0.1"), "listening")
+  const program = `
+    const lines = ["first", "second"].map((place) => JSON.stringify({ pid: process.pid, place }) + "\\n")
+    const block = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0)
+    net.connect(${(server.address() as AddressInfo).port}, "127.0.0.1").write(lines.join(""), block)`
+  using worker = spawn(process.execPath, ["--eval", program])
+  expect(await once(worker, "exit")).toEqual([null, "SIGKILL"])
+  expect(reports).toEqual([expect.stringMatching(/no progress for 0.1 s.*: second$/)])
 })

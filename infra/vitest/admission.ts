@@ -5,6 +5,7 @@ import { once } from "node:events"
 import { type AddressInfo, createServer } from "node:net"
 import { cpus } from "node:os"
 import type { TestProject } from "vitest/node"
+import { killOnHang } from "./hangs.ts"
 
 declare module "vitest" {
   interface ProvidedContext {
@@ -25,9 +26,11 @@ const INTERVAL_MS = 700
 /** Vitest's global setup. Returns the teardown. */
 export async function setup(project: TestProject): Promise<() => void> {
   const admission = new Admission()
+  const hangs: Array<string> = []
   const server = createServer((worker) => {
     const leave = admission.enter(() => worker.write("\n"))
-    worker.on("close", leave).on("error", leave).resume()
+    worker.on("close", leave).on("error", leave)
+    killOnHang(worker, (message) => hangs.push(message))
   })
   await once(server.listen(0, "127.0.0.1").unref(), "listening")
   project.provide("admissionPort", (server.address() as AddressInfo).port) // a TCP server
@@ -41,6 +44,7 @@ export async function setup(project: TestProject): Promise<() => void> {
   return () => {
     clearInterval(timer)
     server.close()
+    for (const message of hangs) process.stderr.write(`${message}\n`) // beside the summary
   }
 }
 

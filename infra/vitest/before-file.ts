@@ -3,7 +3,9 @@ import { once } from "node:events"
 import { connect, type Socket } from "node:net"
 import { getPriority, setPriority } from "node:os"
 import { join, relative } from "node:path"
-import { expect, inject } from "vitest"
+import { pid } from "node:process"
+import { beforeEach, expect, inject } from "vitest"
+import type { Progress } from "./hangs.ts"
 import { isComputing } from "./schedule.ts"
 
 const NICENESS = 5
@@ -28,3 +30,10 @@ worker.admission?.destroy()
 worker.admission = connect(inject("admissionPort"), "127.0.0.1")
 await once(worker.admission, "data")
 worker.admission.unref()
+
+reportProgress(file)
+beforeEach(({ task }) => reportProgress(`${file} > ${task.name}`))
+
+function reportProgress(place: string): void {
+  worker.admission?.write(`${JSON.stringify({ pid, place } satisfies Progress)}\n`)
+}

@@ -4,7 +4,7 @@ import { MUTANTS } from "./mutants.ts"
 
 describe.concurrent("the simulator finds the deliberate bug", () => {
   // If the recorded seed misses the bug, thousands of other worlds may be tried.
-  it.each(MUTANTS)("$name", { timeout: 1_200_000 }, async (mutant) => {
+  it.each(MUTANTS)("$name", { timeout: 900_000 }, async (mutant) => {
     const { name, seedsMax } = mutant
     const { seed, rules } = await testMutant(mutant, mutant.seed)
     expect(seed, `${name} survived ${seedsMax} worlds, starting at seed ${mutant.seed}`).toBeDefined()

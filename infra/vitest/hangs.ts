@@ -1,0 +1,34 @@
+// Ends a test file that hangs. Vitest's timeouts run inside the worker, so they miss a blocked event loop, and they do
+// not cover imports. The run would then never end, and would not say which file it waits for.
+import type { Socket } from "node:net"
+import { createInterface } from "node:readline"
+
+/** What a worker sends, as a line of JSON, when it begins a file or a test (before-file.ts). */
+export interface Progress {
+  readonly pid: number
+  readonly place: string
+}
+
+/** The longest timeout of a test. */
+const SILENCE_MS_MAX = 900_000
+
+/** Kills the worker's process if it stops making progress. The wait for its turn does not count. */
+export function killOnHang(
+  worker: Socket,
+  report: (message: string) => void,
+  silenceMs = SILENCE_MS_MAX,
+): void {
+  let timer: NodeJS.Timeout | undefined
+  const watch = ({ pid, place }: Progress): void => {
+    clearTimeout(timer)
+    timer = setTimeout(() => {
+      report(`Killed a test file that made no progress for ${silenceMs / 1000} s. It last began: ${place}`)
+      process.kill(pid, "SIGKILL")
+    }, silenceMs).unref()
+  }
+  const stop = (): void => clearTimeout(timer)
+  createInterface({ input: worker })
+    .on("line", (line) => watch(JSON.parse(line)))
+    .on("close", stop)
+    .on("error", stop)
+}
