@@ -80,7 +80,10 @@ describe.each(FOUR_MODES)("a %s group with two partitions and a rate limit", (_n
 
   it("limits all clients of a flooding caller together, and serves another caller", async () => {
     await setLimits(LIMIT)
-    const [shop, other] = await Promise.all([flood(shops.map(adderOf), 2000), flood([adderOf(office)], 1000)])
+    const [shop, other] = await Promise.all([
+      flood(shops.map(adderOf), 2000, { refusedMin: 200 }),
+      flood([adderOf(office)], 1000),
+    ])
     expect(other).toMatchObject({ refused: 0 })
     expect(other.admitted).toBeGreaterThanOrEqual(16)
     // Each replica may admit a burst, and a little more until it hears from its peers.

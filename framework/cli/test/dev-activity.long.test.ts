@@ -140,7 +140,9 @@ describe("lockstep dev", () => {
     const { calls, notes } = await activity.look()
     expect(calls).toHaveLength(200)
     expect(notes).toContainEqual(expect.stringContaining("only a sample"))
-    expect(calls.filter((call) => activity.trace(call.traceId ?? "") === undefined)).toEqual([])
+    // Spans travel apart from the list of calls, and may arrive later.
+    const untraced = () => calls.filter((call) => activity.trace(call.traceId ?? "") === undefined)
+    await expect.poll(untraced, LONG_POLL).toEqual([])
   }, 120_000)
 
   it("prints each line of context.log once, and not again after a reload", async () => {

@@ -17,13 +17,18 @@ let floods = 0
 
 /**
  * Calls as fast as possible for `durationMs`, with 16 loops per client, each on a new counter of its own.
+ * Goes on until `refusedMin` calls were refused, because on a busy machine one call can take all that time.
  * Rejects on any error but `Overloaded`, and if a refused call has changed a counter.
  */
-export async function flood(clients: ReadonlyArray<Add>, durationMs: number): Promise<FloodResult> {
+export async function flood(
+  clients: ReadonlyArray<Add>,
+  durationMs: number,
+  { refusedMin = 0 } = {},
+): Promise<FloodResult> {
   const [startMs, messages, counters] = [performance.now(), new Set<string>(), new Map<string, number>()]
   let refused = 0
   const loop = async (add: Add, key: string): Promise<void> => {
-    for (counters.set(key, 0); performance.now() < startMs + durationMs;)
+    for (counters.set(key, 0); performance.now() < startMs + durationMs || refused < refusedMin;)
       try {
         const [value, expected] = [await add(key), (counters.get(key) ?? 0) + 1]
         if (value !== expected) throw new Error(`counter ${key} is ${value} after ${expected} admitted calls`)

@@ -90,6 +90,7 @@ describe("linked, signed groups from one manifest", { timeout: 600_000 }, () => 
       rmSync(project.path(`data/bank/replica-${liar}/groups/${group}`), { recursive: true })
       supervisor.start(`replica-${liar}`)
     }
+    await expect.poll(countPaused, POLL).toBe(0) // `apply` repeats its steps for a group that does not answer yet
     expect(await deployed.succeed("apply")).toBe("")
     const doubling = accountsSource({ liesFile, sent: "2 * amount" })
     expect(
