@@ -55,15 +55,11 @@ it("a new Node version is a new build: its replicas follow until enough run it, 
   // Makes the replica report a different Node version.
   const versions = `Object.defineProperty(process, "versions", { value: { ...process.versions, node: "99.0.0" } })`
   const engine = `--import data:text/javascript,${encodeURIComponent(versions)}`
-  const again = async (replica: string) => {
-    expect(await group.replica(replica).stop()).toBe(0)
-    const running = await group.add(replica, { env: { NODE_OPTIONS: `${ON_PACKAGE} ${engine}` } })
-    await running.start()
-    return running
-  }
-  const first = await again("r0")
+  const env = { NODE_OPTIONS: `${ON_PACKAGE} ${engine}` }
+  await restart(group, ["r0"], "first", env)
+  const first = group.replica("r0")
   await expect.poll(async () => (await first.status())[0]?.waits).toMatch(/Node 2\d\.\d+\.\d+ → 99\.0\.0/)
-  for (const replica of ["r1", "r2"]) await again(replica)
+  await restart(group, ["r1", "r2"], "first", env)
   for (const raised of await savers.stop()) expect(raised).toMatch(/^1+$/)
   for (const replica of group.replicas) expect((await replica.status())[0]?.halted).toBeUndefined()
   await client.close()

@@ -1,8 +1,12 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import type { Client } from "lockstep"
 import { expect, vi } from "vitest"
-import { ProcessGroup } from "../groups/processes.ts"
+import { type Launch, ProcessGroup } from "../groups/processes.ts"
 import { Purse } from "./purse.ts"
+
+/** Without a temporary voter, a call may wait for one restart, whose time depends on the machine, and for this long. */
+const WAIT_MS_MAX = 10_000
+let longestRestartMs = 0
 
 /** Callers that each deposit one cent at a time into their own purse, and record the returned balances. */
 export class Savers {
@@ -11,6 +15,7 @@ export class Savers {
   readonly #client: Client
   readonly #callers: ReadonlyArray<Promise<void>>
   #stopped = false
+  #longestCallMs = 0
 
   constructor(client: Client, count = 4) {
     this.#client = client
@@ -20,6 +25,7 @@ export class Savers {
 
   async #save(key: string, returned: Array<number>): Promise<void> {
     while (!this.#stopped) {
+      const startMs = performance.now()
       await this.#client
         .actor(Purse, key)
         .deposit(1)
@@ -27,6 +33,7 @@ export class Savers {
           (balance) => returned.push(balance),
           (error) => this.errors.push(error),
         )
+      this.#longestCallMs = Math.max(this.#longestCallMs, performance.now() - startMs)
       await sleep(10)
     }
   }
@@ -46,6 +53,7 @@ export class Savers {
     this.#stopped = true
     await Promise.all(this.#callers)
     expect(this.errors.map(String)).toEqual([])
+    expect(this.#longestCallMs).toBeLessThan(longestRestartMs + WAIT_MS_MAX)
     const balances = await Promise.all(
       this.returned.map((_, i) => this.#client.actor(Purse, `purse-${i}`).balance()),
     )
@@ -66,7 +74,7 @@ export async function started(faults: number) {
     disks: true,
     env: { FAULTS: String(faults) },
   })
-  return { group, client: await group.connect({ limits: { deadlineMs: 10_000 } }) }
+  return { group, client: await group.connect() }
 }
 
 /** Restarts the replicas as a supervisor would: each one after the previous one is ready. */
@@ -74,9 +82,12 @@ export async function restart(
   group: ProcessGroup,
   replicas: ReadonlyArray<string>,
   code: string,
+  env: Launch["env"] = {},
 ): Promise<void> {
   for (const replica of replicas) {
+    const startMs = performance.now()
     expect(await group.replica(replica).stop()).toBe(0)
-    await (await group.add(replica, { env: { CODE: code } })).start()
+    await (await group.add(replica, { env: { CODE: code, ...env } })).start()
+    longestRestartMs = Math.max(longestRestartMs, performance.now() - startMs)
   }
 }
