@@ -16,6 +16,7 @@ import { expect, it, vi } from "vitest"
 import { withTarget } from "../src/channels/target.ts"
 import { checkWorkflowLinks } from "../src/doctor/messaging.ts"
 import { survey } from "../../operator/src/readers/status/survey.ts"
+import { equal } from "../../../test/groups/hosts.ts"
 
 /** Stands for new code that never ends. */
 let isLooping = false
@@ -58,6 +59,7 @@ it("an operator reads more runs and steps than one page holds, survives a replay
     expect(await readRun(selected, long.id.replace(/_\w{20}_/, `_${"0".repeat(20)}_`))).toBeUndefined()
     const dream = await client.actor(Nap, "long").dream(5000)
     await dream.result()
+    await equal(dev.hosts) // a replica that lags must not meet the loop in the log
     for (isLooping of [true, false])
       expect(await readRun(selected, dream.id, { count: 1 })).toMatchObject({
         input: [5000],

@@ -1,6 +1,6 @@
-import { createContext, Script } from "node:vm"
 import { abandonUserCode, determinismGuard } from "@lockstep/actor"
 import { type Run, type StepDetails, stepDetailsOf, type WorkflowCode } from "@lockstep/replication"
+import { runWithTimeout } from "./run-with-timeout.ts"
 
 /** @internal Encoded data as Base64, or only its size in bytes if it is over the limit of a report. */
 export type ReportedValue = string | number
@@ -51,7 +51,7 @@ function inTime<Result>(work: () => Result): Result | undefined {
   determinismGuard.withoutConsole(() =>
     determinismGuard.silently(() => {
       try {
-        result = new Script("work()").runInContext(createContext({ work }), { timeout: REPLAY_MS_MAX })
+        result = runWithTimeout(work, REPLAY_MS_MAX)
       } catch (cause) {
         if (Object(cause).code !== "ERR_SCRIPT_EXECUTION_TIMEOUT") throw cause
         abandonUserCode()

@@ -1,6 +1,7 @@
 import { randomUUID } from "node:crypto"
 import { Worker } from "node:worker_threads"
 import { determinismGuard, userCodeProgress } from "@lockstep/actor"
+import { watchdogPauseMs } from "../reports/run-with-timeout.ts"
 
 /** The elements of the array that the main thread shares with the watchdog's thread. */
 const Signal = {
@@ -27,7 +28,7 @@ const KILLED_EXIT_CODE = 137
  * a timer would cost three times as much for each poll. Its event loop turns only to clean up after a session.
  */
 const PROGRAM = `
-const { signals, userCode, expression } = require("node:worker_threads").workerData
+const { signals, userCode, pauseMs, expression } = require("node:worker_threads").workerData
 const session = new (require("node:inspector").Session)()
 const sleep = new Int32Array(new SharedArrayBuffer(4))
 let [mark, cpuUs] = [0, 0]
@@ -37,11 +38,14 @@ function isStalled() {
   cpuUs = user + system
   return mark === markBefore && cpuUs - cpuUsBefore > ${POLL_MS * 100}
 }
+function isPaused() {
+  return Atomics.load(pauseMs, 0) > 0 && Atomics.sub(pauseMs, 0, ${POLL_MS}) > 0
+}
 function watch() {
   do {
     Atomics.wait(sleep, 0, 0, ${POLL_MS})
     if (Atomics.load(signals, ${Signal.End}) === 1) process.kill(process.pid, "SIGKILL")
-  } while (!isStalled() || Atomics.exchange(signals, ${Signal.Requested}, 1) === 1)
+  } while (!isStalled() || isPaused() || Atomics.exchange(signals, ${Signal.Requested}, 1) === 1)
   if (Atomics.load(signals, ${Signal.Interrupt}) === 1) {
     process.kill(process.pid, "SIGINT")
     Atomics.wait(sleep, 0, 0)
@@ -76,7 +80,12 @@ export class WatchdogThread {
       },
     })
     const expression = `globalThis[Symbol.for("${name}")]()`
-    const workerData = { signals: this.#signals, userCode: userCodeProgress, expression }
+    const workerData = {
+      signals: this.#signals,
+      userCode: userCodeProgress,
+      pauseMs: watchdogPauseMs,
+      expression,
+    }
     try {
       // Without the environment, the thread ignores the modules that NODE_OPTIONS preloads.
       const worker = new Worker(PROGRAM, { eval: true, workerData, execArgv: [], env: {}, name: "watchdog" })
