@@ -44,7 +44,8 @@ export async function setup(project: TestProject): Promise<() => void> {
   return () => {
     clearInterval(timer)
     server.close()
-    for (const message of hangs) process.stderr.write(`${message}\n`) // beside the summary
+    // These messages come last, so that they are not lost in a long log.
+    for (const message of hangs) process.stderr.write(`${message}\n`)
   }
 }
 

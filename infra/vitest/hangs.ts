@@ -1,15 +1,15 @@
-// Ends a test file that hangs. Vitest's timeouts run inside the worker, so they miss a blocked event loop, and they do
-// not cover imports. The run would then never end, and would not say which file it waits for.
+// This module ends a test file that hangs. Vitest's timeouts run inside the worker, so they miss a blocked event loop,
+// and they do not cover imports. The run would then never end, and would not say which file it waits for.
 import type { Socket } from "node:net"
 import { createInterface } from "node:readline"
 
-/** What a worker sends, as a line of JSON, when it begins a file or a test (before-file.ts). */
+/** A worker sends this message as a line of JSON when it begins a file or a test (before-file.ts). */
 export interface Progress {
   readonly pid: number
   readonly place: string
 }
 
-/** The longest timeout of a test. */
+/** A worker hangs if it sends no progress for this long. No test has a longer timeout. */
 const SILENCE_MS_MAX = 900_000
 
 /** Kills the worker's process if it stops making progress. The wait for its turn does not count. */

@@ -4,7 +4,7 @@ import { expect, vi } from "vitest"
 import { type Launch, ProcessGroup } from "../groups/processes.ts"
 import { Purse } from "./purse.ts"
 
-/** Without a temporary voter, a call may wait for one restart, whose time depends on the machine, and for this long. */
+/** Without a temporary voter, calls wait for one restart. A call may take this much longer than the longest restart. */
 const WAIT_MS_MAX = 10_000
 let longestRestartMs = 0
 

@@ -17,7 +17,7 @@ let floods = 0
 
 /**
  * Calls as fast as possible for `durationMs`, with 16 loops per client, each on a new counter of its own.
- * Goes on until `refusedMin` calls were refused, because on a busy machine one call can take all that time.
+ * The loops go on until `refusedMin` calls were refused, because on a busy machine one call can take `durationMs`.
  * Rejects on any error but `Overloaded`, and if a refused call has changed a counter.
  */
 export async function flood(
