@@ -128,8 +128,9 @@ describe("a state-machine group", { timeout: 480_000 }, () => {
 
   it("upgrades replicas that load the project's own module, with plain restarts", async () => {
     await using caller = await group.caller()
-    await using load = new Load((key) => caller.add(`plain-${key}`))
     await using replicas = new AsyncDisposableStack()
+    // The load ends before the replicas do. Otherwise its last calls would wait for their deadline.
+    await using load = new Load((key) => caller.add(`plain-${key}`))
     project.write("actors.js", NEW)
     const own = readManifest(project.path("lockstep.yaml"))
     const processes = new Map<string, ReplicaProcess>()
