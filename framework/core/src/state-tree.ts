@@ -21,8 +21,8 @@ const BUCKETS_PER_GROUP = 64
  * tree stores only 64 bytes per row: a hash of the row's id and a hash of the row's bytes.
  */
 export class StateTree {
-  readonly #buckets: Array<Bucket | undefined> = Array.from({ length: STATE_TREE_BUCKET_COUNT })
-  readonly #digests: Array<Digest> = Array.from({ length: STATE_TREE_BUCKET_COUNT }, () => EMPTY)
+  readonly #buckets = Array<Bucket | undefined>(STATE_TREE_BUCKET_COUNT).fill(undefined)
+  readonly #digests = Array<Digest>(STATE_TREE_BUCKET_COUNT).fill(EMPTY)
   readonly #groups: Array<Digest> = [...EMPTY_GROUPS]
   /**
    * `#stale` holds the buckets whose rows have changed since they were last hashed. `#fresh` holds the
