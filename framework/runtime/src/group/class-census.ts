@@ -16,11 +16,15 @@ export interface ClassCensus {
 }
 
 /** Long enough for a backup to learn of the last deletion, and for a last message to be acknowledged. */
-const TIMEOUT_MS = 2000
+const SETTLE_MS = 2000
+
+/** The time for a replica's first answer, for which it reads every key of the classes. */
+const TIMEOUT_MS = 10_000
 
 /**
  * Asks a group's replicas what they store of `types` and of the removed classes. Each count is the highest that
- * `quorum` replicas report, so fewer faulty ones cannot invent data.
+ * `quorum` replicas report, so fewer faulty ones cannot invent data. If fewer replicas answer, it is their lowest
+ * count, because silence does not show that a class is empty.
  */
 export async function takeClassCensus(
   place: GroupPlace,
@@ -41,9 +45,11 @@ export async function takeClassCensus(
   const isSettled = ({ classes }: Pick<ClassCensus, "classes">): boolean =>
     classes.every((data) => !types.includes(data.type) || describeClassData(data) === "")
   const all = new Map<string, Omit<ClassCensus, "replicas">>()
+  const settledAtMs = performance.now() + SETTLE_MS
   await ask(CLASS_CENSUS, place, [...types, ...others], {
     replicas,
     timeoutMs: TIMEOUT_MS,
+    isEnough: () => performance.now() >= settledAtMs && replicas.every((replica) => all.has(replica)),
     validate(answer, replica) {
       if (!answer.classes.every(isClassData) || ![answer.shapes, answer.stored].every(isClassShapeArray))
         return undefined
@@ -51,16 +57,17 @@ export async function takeClassCensus(
       return isSettled(answer) || undefined
     },
   })
-  const reported = agreeOnItems(all, quorum, { itemsOf: (one) => one.classes, keyOf: ({ type }) => type })
+  const needed = Math.min(quorum, all.size)
+  const reported = agreeOnItems(all, needed, { itemsOf: (one) => one.classes, keyOf: ({ type }) => type })
   const classes = reported.map(({ first: { type } }): ClassData => {
     const reports = [...all.values()].flatMap((one) => one.classes.find((data) => data.type === type) ?? [])
     const data = { type, actors: 0, messages: 0, timers: 0, deadLetters: 0, runs: 0 }
     for (const kind of CLASS_DATA_KINDS)
-      data[kind] = reports.map((one) => one[kind]).toSorted((a, b) => b - a)[quorum - 1] ?? 0
+      data[kind] = reports.map((one) => one[kind]).toSorted((a, b) => b - a)[needed - 1] ?? 0
     return data
   })
   const agreed = (kind: "shapes" | "stored"): ReadonlyArray<ClassShape> =>
-    agreeOnItems(all, quorum, {
+    agreeOnItems(all, needed, {
       itemsOf: (one) => one[kind],
       keyOf: (one) => JSON.stringify(one),
     }).map(({ first }) => first)
