@@ -1,25 +1,27 @@
 import { Failure } from "@lockstep/operator/text"
 import * as Effect from "effect/Effect"
-import * as Option from "effect/Option"
 import { Argument, Command, Flag } from "effect/cli"
-import { dryRunFlag, wholeNumberFlag } from "../flags.ts"
-import { manifestFlag, toCommandHandler } from "../subcommand.ts"
+import { dryRunFlag, optionalFlag, wholeNumberFlag } from "../flags.ts"
+import { toCommandHandler } from "../subcommand.ts"
 import type { Target } from "./target.ts"
 
 const targetFlags = {
-  manifest: manifestFlag,
-  servers: textFlag("servers", "Connect to this URL without a manifest or a key, as for `lockstep dev`"),
-  group: textFlag("group", "Only this group (default: all groups of the project)"),
+  manifest: optionalFlag(
+    "manifest",
+    "Path of the deployment manifest (default: lockstep.yaml, or a running lockstep dev if the project lacks the operator's key)",
+  ).pipe(Flag.withAlias("f")),
+  servers: optionalFlag("servers", "Connect to this URL without a manifest or a key"),
+  group: optionalFlag("group", "Only this group (default: all groups of the project)"),
   timeout: wholeNumberFlag("timeout", "Maximum time to wait for each answer of the replicas, in seconds", 10),
 }
 
 const filterFlags = {
-  to: textFlag("to", "Only messages to this `Class` or `Class.method`"),
-  key: textFlag("key", "Only messages to actors with this key"),
-  from: textFlag("from", "Only messages from this `Class`, `group` or `group:Class`"),
-  code: textFlag("code", "Only messages that failed with this error code"),
-  since: textFlag("since", "Only failures since this time or age, such as `2026-03-01T12:00Z` or `2h`"),
-  before: textFlag("before", "Only failures before this time or age"),
+  to: optionalFlag("to", "Only messages to this `Class` or `Class.method`"),
+  key: optionalFlag("key", "Only messages to actors with this key"),
+  from: optionalFlag("from", "Only messages from this `Class`, `group` or `group:Class`"),
+  code: optionalFlag("code", "Only messages that failed with this error code"),
+  since: optionalFlag("since", "Only failures since this time or age, such as `2026-03-01T12:00Z` or `2h`"),
+  before: optionalFlag("before", "Only failures before this time or age"),
 }
 
 const idsArgument = Argument.String("id").pipe(
@@ -102,7 +104,7 @@ export const channelsCommand = channels.pipe(
 
 const deadLetters = Command.make("dead-letters", {
   limit: wholeNumberFlag("limit", "Maximum number of dead letters to list, or 0 for all", 50),
-  after: textFlag("after", "Continue the list after the dead letter with this id"),
+  after: optionalFlag("after", "Continue the list after the dead letter with this id"),
   json: switchFlag("json", "Print one line of JSON per dead letter"),
 }).pipe(
   Command.withSharedFlags({ ...targetFlags, ...filterFlags }),
@@ -169,17 +171,11 @@ function settleCommand(name: "retry" | "drop", description: string) {
 }
 
 function onTarget(run: (target: Target) => Promise<void>) {
-  return toCommandHandler(async (flags: Command.Command.Config.Infer<typeof targetFlags>) =>
-    (await import("./target.ts")).withTarget({ ...flags, timeoutMs: 1000 * flags.timeout }, run),
-  )
-}
-
-function textFlag(name: string, description: string): Flag.Flag<string | undefined> {
-  return Flag.String(name).pipe(
-    Flag.withDescription(description),
-    Flag.optional,
-    Flag.map(Option.getOrUndefined),
-  )
+  return toCommandHandler(async (flags: Command.Command.Config.Infer<typeof targetFlags>) => {
+    const { preferDeployment } = await import("../deployment/address.ts")
+    const { withTarget } = await import("./target.ts")
+    await withTarget({ ...preferDeployment(flags), group: flags.group, timeoutMs: 1000 * flags.timeout }, run)
+  })
 }
 
 function switchFlag(name: string, description: string): Flag.Flag<boolean> {

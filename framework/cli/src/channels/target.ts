@@ -86,7 +86,7 @@ async function connectTo({ manifest: file, servers }: TargetOptions): Promise<{
     throw new Failure(
       "usage",
       `manifest ${file} does not exist.`,
-      "pass the path of the manifest with --manifest; for lockstep dev, pass the URL that it prints with --servers",
+      "pass the path of the manifest with --manifest, or start lockstep dev and leave that flag out",
     )
   const manifest = readManifest(file)
   const groups = await selectGroups(manifest, undefined)

@@ -2,9 +2,10 @@ import { existsSync } from "node:fs"
 import { relative } from "node:path"
 import { Failure } from "@lockstep/operator/text"
 import type { ConnectOptions } from "@lockstep/runtime"
+import { printStderr } from "../subcommand.ts"
 import { findRunningDevs } from "./running-dev.ts"
 import { connectionOptionsOf } from "../keys/operator.ts"
-import type { KeyHolder, Manifest } from "../manifest/manifest.ts"
+import { keyFilePathOf, type KeyHolder, type Manifest } from "../manifest/manifest.ts"
 import { readManifest } from "../manifest/read.ts"
 
 /** The values of `addressFlags` and `callerFlag`. */
@@ -53,6 +54,25 @@ export function resolveAddress(flags: AddressFlags, role: "operator" | "caller")
   const manifest = readManifest(flags.manifest ?? DEFAULT_MANIFEST)
   const holder = caller === undefined && role === "operator" ? "operator" : callerOf(manifest, flags)
   return { options: { ...connectionOptionsOf(manifest, holder), group: manifest.group }, manifest }
+}
+
+/**
+ * Completes the flags of a command that prefers the deployment, because scripts rely on that. Without flags, it reaches
+ * a running `lockstep dev` only if the project lacks the operator's key.
+ */
+export function preferDeployment({ manifest, servers }: Pick<AddressFlags, "manifest" | "servers">): {
+  readonly manifest: string
+  readonly servers: string | undefined
+} {
+  const given = { manifest: manifest ?? DEFAULT_MANIFEST, servers }
+  const [dev] = (manifest ?? servers) === undefined ? findRunningDevs() : []
+  if (dev === undefined) return given
+  const hasKey =
+    existsSync(DEFAULT_MANIFEST) &&
+    existsSync(keyFilePathOf(readManifest(DEFAULT_MANIFEST), "operator", "key"))
+  if (!hasKey) return { ...given, servers: findDevServers() }
+  printStderr(`Using the deployment in ${DEFAULT_MANIFEST}. For lockstep dev, add --servers ${dev.servers}`)
+  return given
 }
 
 function checkFlags({ manifest, servers, group, keyFile, caFile, caller }: AddressFlags): void {
