@@ -10,7 +10,7 @@ export const WORKFLOW_MUTANTS: ReadonlyArray<Mutant> = [
     name: "replay-repeats-effect",
     bug: "a replay calls the outside effects that the history has recorded",
     file: `${WORKFLOW}replay.ts`,
-    find: "onStep?.(decision.step)",
+    find: "onStep?.(decision.step, { isMatch })",
     replace: 'if (event.kind === "effect") try { decision.step.spec.effect({}) } catch {}',
     seed: 1,
     seedsMax: 100,

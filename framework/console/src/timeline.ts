@@ -48,13 +48,18 @@ export function argumentsOf(args: unknown): Content {
   return args.length === 0 ? undefined : args.map((argument) => valueTree(argument))
 }
 
-function detailsOf({ args, condition, failures = [], result, errorData }: DetailedStep): Content {
+function detailsOf(step: DetailedStep): Content {
+  const { args, mismatchedArgs, condition, failures = [], result, errorData } = step
   const attempts = failures.map(
     (failure) =>
       markup`<div>${quiet(time(failure.atMs))} ${badge(failure.code, "warn")} ${failure.detail}</div>`,
   )
   const entries = [
     ["Arguments", argumentsOf(args)],
+    [
+      "New arguments",
+      mismatchedArgs === undefined ? undefined : (argumentsOf(mismatchedArgs) ?? quiet("No arguments")),
+    ],
     ["Source", condition === undefined ? undefined : code(condition)],
     ["Failed attempts", attempts.length === 0 ? undefined : attempts],
     ["Result", valueOf(result)],

@@ -63,6 +63,7 @@ export function formatRun(run: RunDetails): ReadonlyArray<string> {
     ["input", run.input === undefined ? undefined : formatArguments(run.input)],
     ["state", state],
     ["reason", mismatch],
+    ["cancel", run.isCancelRequested === true ? "requested" : undefined],
     ["started", formatTime(startedMs)],
     ["ended", endedMs === undefined ? undefined : formatTime(endedMs)],
     ["result", state === "completed" ? formatValue(run.result) : undefined],
@@ -98,10 +99,15 @@ function formatFields(fields: Fields): ReadonlyArray<string> {
   return fields.flatMap(([name = "", text]) => (text === undefined ? [] : printable(name.padEnd(11) + text)))
 }
 
-function detailsOf({ args, condition, failures = [], result, error, errorData }: DetailedStep): Fields {
+function detailsOf(step: DetailedStep): Fields {
+  const { args, mismatchedArgs, condition, failures = [], result, error, errorData } = step
   const hasArguments = args !== undefined && !(Array.isArray(args) && args.length === 0)
   return [
     ["arguments", hasArguments ? formatArguments(args) : undefined],
+    [
+      "mismatch",
+      mismatchedArgs === undefined ? undefined : `the code now passes ${formatArguments(mismatchedArgs)}`,
+    ],
     ["condition", condition && oneLine(condition)],
     ...failures.map(({ atMs, code, detail }) => [
       "failed",

@@ -68,6 +68,7 @@ export async function showRun(flags: RunFlags & { readonly json: boolean }): Pro
       print(
         printableJson({
           ...jsonOf(run),
+          isCancelRequested: run.isCancelRequested,
           ...jsonFieldsOf({ input: run.input }),
           ...endingOf(run),
           waitsFor,
@@ -166,8 +167,8 @@ function jsonOf({
   return { id, type, key, workflow, version, state, startedMs, endedMs, mismatch, restartedAs }
 }
 
-function jsonOfStep({ args, result, errorData, ...step }: DetailedStep): RunStep {
-  return { ...step, ...jsonFieldsOf({ args, result, errorData }) }
+function jsonOfStep({ args, mismatchedArgs, result, errorData, ...step }: DetailedStep): RunStep {
+  return { ...step, ...jsonFieldsOf({ args, mismatchedArgs, result, errorData }) }
 }
 
 /** A value that is too large gives way to its size, as in `resultBytes`. */

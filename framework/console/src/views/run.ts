@@ -104,6 +104,7 @@ function waitsOf(run: RunDetails, { isPermitted }: Permission): Markup {
     )
   const rest =
     open.length > WAITS_MAX && markup`<li>${quiet(`… ${formatCount(open.length - WAITS_MAX)} more`)}</li>`
+  const request = run.isCancelRequested === true && markup`<p class="foot">A cancellation was requested.</p>`
   // Compensations cannot be interrupted.
   const mayCancel = run.state !== "compensating" && isPermitted
   // The form has no input that a live update could disturb, and must disappear when the run ends.
@@ -112,7 +113,7 @@ function waitsOf(run: RunDetails, { isPermitted }: Permission): Markup {
     markup`<form class="foot" method="post" action="${linkTo("/cancel", { id: run.id })}"><span>A cancelled run stops, and undoes its steps${run.state === "suspended" && ", as soon as the code matches its history"}.</span><input type="hidden" name="workflow" value="${run.workflow}"><button>Cancel run</button></form>`
   const list =
     open.length === 0 ? remark("No step is open.") : markup`<ul class="waits padded">${items}${rest}</ul>`
-  return card("Waiting for", [list, form])
+  return card("Waiting for", [list, request, form])
 }
 
 function outcomeOf(run: RunDetails, { isPermitted }: Permission): Markup {

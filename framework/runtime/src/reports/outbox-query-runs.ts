@@ -1,5 +1,6 @@
 import { formatRunId, type RunState, type RunStep } from "@lockstep/actor"
 import {
+  hasCancellation,
   isRunOpen,
   type MessagingView,
   type RestartObstacle,
@@ -68,6 +69,8 @@ export interface RunReport extends RunSummary {
   readonly outcome?: string
   /** The encoded arguments. Only with `details`, and not for a run that has ended under rules 3. */
   readonly input?: ReportedValue | undefined
+  /** True if the run is open, and has been asked to stop. Only with `details`. */
+  readonly isCancelRequested?: boolean | undefined
   readonly stepCount: number
   readonly steps: ReadonlyArray<RunStep & StepDetailsReport>
 }
@@ -154,6 +157,7 @@ export function runReportOf(
     trace: run.trace,
     ...(!isRunOpen(run) && { outcome: base64Of(bytesOf(run.detail)) }),
     ...(hasInput && { input: reportedValueOf(bytesOf(run.args), INPUT_BYTES_MAX) }),
+    ...(details && isRunOpen(run) && hasCancellation(run) && { isCancelRequested: true }),
     stepCount: all.length,
     steps,
   }

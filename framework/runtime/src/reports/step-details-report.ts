@@ -8,6 +8,7 @@ export type ReportedValue = string | number
 /** @internal The facts about a step that only operators see. */
 export interface StepDetailsReport extends Pick<StepDetails, "condition" | "failures"> {
   readonly args?: ReportedValue
+  readonly mismatchedArgs?: ReportedValue
   readonly outcome?: ReportedValue
 }
 
@@ -21,9 +22,10 @@ export function stepDetailsReportsOf(run: Run, code: WorkflowCode): (step: numbe
   const isStuck = run.state === "suspended" && run.detail.startsWith("Stuck: ")
   const all = (isStuck ? undefined : inTime(() => stepDetailsOf(run, code))) ?? stepDetailsOf(run, undefined)
   return (step) => {
-    const { args, outcome, condition, failures } = all.get(step) ?? {}
+    const { args, mismatchedArgs, outcome, condition, failures } = all.get(step) ?? {}
     return {
       ...(args && { args: reportedValueOf(args, VALUE_BYTES_MAX) }),
+      ...(mismatchedArgs && { mismatchedArgs: reportedValueOf(mismatchedArgs, VALUE_BYTES_MAX) }),
       ...(outcome && { outcome: reportedValueOf(outcome, VALUE_BYTES_MAX) }),
       ...(condition && {
         condition:

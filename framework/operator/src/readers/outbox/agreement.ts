@@ -12,6 +12,7 @@ import {
   mapAnswers,
   type MessagingReport,
   type RunPage,
+  type RunReport,
 } from "@lockstep/runtime"
 
 type Count =
@@ -107,6 +108,24 @@ export function agreeOnOutbox(
       cursor: positionOf(replicas, ({ cursor }) => cursor),
     })),
   }
+}
+
+/** Code that is not deterministic passes other arguments in each replay. The agreed report then lacks them. */
+export function agreeOnRun(
+  reports: ReadonlyMap<string, RunReport | null>,
+  quorum: number,
+): RunReport | null | undefined {
+  return (
+    agree(reports, quorum) ??
+    agree(
+      mapAnswers(reports, (report) => report && withoutMismatchedArgs(report)),
+      quorum,
+    )
+  )
+}
+
+function withoutMismatchedArgs(report: RunReport): RunReport {
+  return { ...report, steps: report.steps.map(({ mismatchedArgs: _args, ...step }) => step) }
 }
 
 /** Returns the runs that `quorum` pages describe alike, because the pages of a busy partition are never equal. */

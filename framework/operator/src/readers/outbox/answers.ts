@@ -80,6 +80,7 @@ const step = z.object({
   error: z.string().optional(),
   attempt: count.optional(),
   args: value.optional(),
+  mismatchedArgs: value.optional(),
   outcome: value.optional(),
   condition: z.string().optional(),
   failures: z.array(z.object({ atMs: time, code: z.string(), detail: z.string() })).optional(),
@@ -95,6 +96,7 @@ export const ANSWER_SCHEMAS: Readonly<Record<keyof OutboxAnswers, z.ZodType>> = 
       trace: z.string(),
       outcome: z.string().optional(),
       input: value.optional(),
+      isCancelRequested: z.boolean().optional(),
       stepCount: count,
       steps: z.array(step),
     })

@@ -16,7 +16,7 @@ import {
   readOutboxes,
 } from "../../messaging/outbox.ts"
 import { OutboxSurvey } from "../../messaging/outbox-survey.ts"
-import { type AgreedOutbox, agreeOnOutbox, agreeOnRuns } from "./agreement.ts"
+import { type AgreedOutbox, agreeOnOutbox, agreeOnRun, agreeOnRuns } from "./agreement.ts"
 import { ANSWER_SCHEMAS } from "./answers.ts"
 
 type Question<Tag extends keyof OutboxAnswers> = OutboxQuery["question"] & { readonly _tag: Tag }
@@ -81,6 +81,13 @@ export class GroupOutboxes {
     question: Question<Tag>,
   ): Promise<OutboxAnswers[Tag]> {
     return this.#collect(partition, question, (answers) => agree(answers, this.#quorum))
+  }
+
+  /** Returns a run with a page of its steps, or null if it is unknown. */
+  readRun(partition: Partition, question: Omit<Question<"Run">, "_tag">): Promise<OutboxAnswers["Run"]> {
+    return this.#collect(partition, { _tag: "Run", ...question }, (reports) =>
+      agreeOnRun(reports, this.#quorum),
+    )
   }
 
   /** Returns a page of runs. In a busy partition, it may lack a run that changes at this moment. */

@@ -24,6 +24,8 @@ export interface RunDetails extends Omit<RunReport, "outcome" | "input" | "steps
 export interface DetailedStep extends RunStep, Pick<RunReport["steps"][number], "condition" | "failures"> {
   /** The array of a call's arguments. */
   readonly args?: unknown
+  /** Instead of `args`: the arguments that the code passes now, if the call had others. */
+  readonly mismatchedArgs?: unknown
   readonly result?: unknown
   /** The data of the error whose code is `error`. */
   readonly errorData?: unknown
@@ -85,12 +87,7 @@ export async function readRun(
   const partition = partitionOf(address, group.partitions.length)
   const steps: Array<DetailedStep> = []
   for (;;) {
-    const report = await group.ask(partition, {
-      _tag: "Run",
-      token: address.token,
-      afterStep: steps.length,
-      details,
-    })
+    const report = await group.readRun(partition, { token: address.token, afterStep: steps.length, details })
     if (report?.id !== id) return undefined
     steps.push(...report.steps.map(stepOf))
     if (steps.length < report.stepCount && report.steps.length > 0) continue
@@ -119,8 +116,12 @@ async function* runsOf(
   }
 }
 
-function stepOf({ args, outcome, ...step }: RunReport["steps"][number]): DetailedStep {
-  const shown = { ...step, ...(args !== undefined && { args: valueOf(args) }) }
+function stepOf({ args, mismatchedArgs, outcome, ...step }: RunReport["steps"][number]): DetailedStep {
+  const shown = {
+    ...step,
+    ...(args !== undefined && { args: valueOf(args) }),
+    ...(mismatchedArgs !== undefined && { mismatchedArgs: valueOf(mismatchedArgs) }),
+  }
   if (outcome === undefined) return shown
   const { result, error } = typeof outcome === "string" ? endingOf(outcome) : { result: valueOf(outcome) }
   return step.error === undefined

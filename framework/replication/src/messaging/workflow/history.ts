@@ -87,6 +87,14 @@ export function failedStepsIn(pending: string): ReadonlySet<number> {
   )
 }
 
+/** Whether a run has received a cancellation, or keeps one for later. */
+export function hasCancellation({
+  history,
+  pending,
+}: Readonly<Record<"history" | "pending", string>>): boolean {
+  return eventsOf(history + pending).some(({ _tag }) => _tag === "Cancel")
+}
+
 /** Returns a history in which some steps have other digests, given by their numbers. */
 export function withDigests(history: string, digests: ReadonlyMap<number, string>): string {
   if (digests.size === 0) return history

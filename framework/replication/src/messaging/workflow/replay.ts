@@ -51,6 +51,9 @@ export interface WorkflowCode {
   readonly definitions: ReadonlyMap<string, ActorDefinition>
 }
 
+/** Receives each step that matches the history, and a last one that differs only in its arguments. */
+type StepListener = (step: RecordedStep, comparison: { readonly isMatch: boolean }) => void
+
 /**
  * Rebuilds an open run's generator from its history, under the rules of the current entry. Returns the reason if this
  * build has no such generator, such as the first step at which the code decides otherwise than the history says.
@@ -60,7 +63,7 @@ export function replayRun(
   run: RecordedRun,
   code: WorkflowCode,
   entryRules = workflowRulesOf(SEMANTICS_VERSION),
-  onStep?: (step: RecordedStep) => void,
+  onStep?: StepListener,
 ): LiveRun | string {
   const events = eventsOf(run.history)
   const rules = events.length === 0 ? entryRules : rulesOfHistory(events)
@@ -102,8 +105,7 @@ interface Replay {
   readonly run: RecordedRun
   readonly events: ReadonlyArray<HistoryEvent>
   readonly entryRules: WorkflowRules
-  /** Receives each step that matches the history. */
-  readonly onStep: ((step: RecordedStep) => void) | undefined
+  readonly onStep: StepListener | undefined
 }
 
 function follow(
@@ -131,10 +133,11 @@ function follow(
     if (decision === undefined || !isSameDecision(event, decision)) return mismatchOf(event, decision)
     if (event._tag !== "Begin") continue
     const mayDiffer = event.kind === "call" && failed.has(decision.step.number)
-    if (!mayDiffer && !execution.hasDigest(decision.step, event.digest)) return mismatchOf(event, decision)
+    const isMatch = mayDiffer || execution.hasDigest(decision.step, event.digest)
+    onStep?.(decision.step, { isMatch })
+    if (!isMatch) return mismatchOf(event, decision)
     count++
     if (event.dueMs !== undefined) deadlines.set(count, event.dueMs)
-    onStep?.(decision.step)
   }
   const extra = decisions.pop()
   return extra && mismatchOf(undefined, extra)

@@ -16,6 +16,7 @@ import type { TransactionalOutbox } from "../../outbox/outbox.ts"
 import type { Failure } from "../../outbox/outbox-ports.ts"
 import {
   eventsOf,
+  hasCancellation,
   type HistoryNote,
   noteEventOf,
   noteOf,
@@ -270,8 +271,7 @@ export class RunUpdate {
 
   /** A cancelled run is to be undone, so no failure suspends it. */
   get #isCancelled(): boolean {
-    const { history, pending } = this.#run
-    return this.#isCancelling || eventsOf(history + pending).some(({ _tag }) => _tag === "Cancel")
+    return this.#isCancelling || hasCancellation(this.#run)
   }
 
   /** Returns the unexpected error for which the run must be suspended, and reports it. */

@@ -7,6 +7,8 @@ import type { Run } from "../../outbox/runs.ts"
 export interface StepDetails {
   /** The encoded array of the arguments that the workflow has passed to a call. */
   args?: Uint8Array
+  /** Instead of `args`: the arguments that the code passes now, if the call had others. */
+  mismatchedArgs?: Uint8Array
   /** The source text of a condition. */
   condition?: string
   /** The encoded result or error. */
@@ -31,10 +33,10 @@ export function stepDetailsOf(run: Run, code: WorkflowCode | undefined): Readonl
     else detailsOf(event.step).outcome ??= event.outcome
   }
   if (code !== undefined && run.args !== "")
-    replayRun(run, code, undefined, ({ number, spec }) => {
+    replayRun(run, code, undefined, ({ number, spec }, { isMatch }) => {
       if (spec.kind === "until")
         detailsOf(number).condition = Function.prototype.toString.call(spec.condition)
-      else if ("member" in spec) detailsOf(number).args = spec.passed
+      else if ("member" in spec) detailsOf(number)[isMatch ? "args" : "mismatchedArgs"] = spec.passed
     })
   return all
 }
