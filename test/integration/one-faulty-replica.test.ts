@@ -46,11 +46,12 @@ describe("one faulty replica of three is masked", () => {
   })
 
   it("and identified when it starts to return wrong results", async () => {
-    const faulty = await group.add("r0", { env: { FAULT: "value" } })
-    await faulty.start()
-    const load = new Load(client)
+    // The shared log may have a checkpoint by now, at which a faulty replica would halt before it votes.
+    await using fresh = await ProcessGroup.start(ledgers({ r0: "value" }))
+    await using caller = await fresh.connect()
+    const load = new Load(caller)
     await load.progress(450)
     await load.stopAndCheck()
-    expect([...client.counts.dissents.keys()]).toEqual(["r0"])
+    expect([...caller.counts.dissents.keys()]).toEqual(["r0"])
   })
 })
