@@ -126,6 +126,17 @@ describe("a replica with checkpoints", () => {
     await expect.poll(reason, soon).toBe("state-diverged")
     await load.progress(200)
     await load.stopAndCheck()
+    // A replica may be ready for a moment before it has compared its checkpoints.
+    await expect
+      .poll(
+        () =>
+          group
+            .replica("r1")
+            .start()
+            .then(() => "ready", String),
+        soon,
+      )
+      .toMatch(/r1 halted before it was ready: .*diverged/)
   })
 })
 

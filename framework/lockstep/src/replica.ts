@@ -194,7 +194,7 @@ export class ReplicaProcess implements AsyncDisposable {
   /**
    * Starts the process, and resolves once the replica has caught up with the log. Also resolves if the log
    * has disappeared and the replica is waiting for an operator (see `lostLog` in its status). Rejects with
-   * the logged reason if the process exits first.
+   * the logged reason if the process exits first, or if the replica halts for good because its state keeps diverging.
    */
   async start(): Promise<void> {
     await this.spawn()
@@ -277,13 +277,15 @@ export class ReplicaProcess implements AsyncDisposable {
 
   async #isSettled(): Promise<boolean> {
     if (this.#health === undefined) return false
-    try {
-      const { status, body } = await getJson(`${this.#health}/ready`)
-      const { partitions } = body as { readonly partitions: ReadonlyArray<PartitionStatus> } // our own format
-      return status === 200 || partitions.some(({ lostLog }) => lostLog !== undefined)
-    } catch {
-      return false // the process has exited
-    }
+    const answer = await getJson(`${this.#health}/ready`).catch(() => undefined)
+    if (answer === undefined) return false // the process has exited
+    const { partitions = [] } = answer.body as { readonly partitions?: ReadonlyArray<PartitionStatus> } // our own format
+    if (answer.status === 200 || partitions.some(({ lostLog }) => lostLog !== undefined)) return true
+    // A replica on probation has rebuilt its state once, and does not try again.
+    for (const { halted, onProbation } of partitions)
+      if (onProbation && halted?.reason === "state-diverged")
+        throw new Error(`Replica ${this.replica} halted before it was ready: ${halted.detail}`)
+    return false
   }
 }
 
