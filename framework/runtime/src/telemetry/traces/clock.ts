@@ -12,7 +12,9 @@ let originMs = performance.timeOrigin
  * readings.
  */
 export function toWallClockMs(monotonicMs: number): number {
-  const driftMs = Date.now() - (originMs + performance.now())
-  if (Math.abs(driftMs) > DRIFT_MS_MAX) originMs += driftMs
+  // The process may pause between any two readings, so they only give bounds for the origin.
+  const [beforeMs, wallMs, afterMs] = [performance.now(), Date.now(), performance.now()]
+  const nearestMs = Math.min(Math.max(originMs, wallMs - afterMs), wallMs - beforeMs)
+  if (Math.abs(nearestMs - originMs) > DRIFT_MS_MAX) originMs = nearestMs
   return originMs + monotonicMs
 }
