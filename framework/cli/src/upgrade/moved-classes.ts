@@ -62,11 +62,10 @@ async function warnOfMovesFrom(
   for (const [type, { manifest, classes }] of destinations) {
     if (!types.includes(type)) continue
     const data = census.classes.find((one) => one.type === type)
-    const counts = data && describeClassData(data)
-    if (counts === "") continue
     // With more replicas than copies, each replica stores only a part of the actors.
-    const isSpread = classes.mode.traits.decides === "quorum" && replicas.length > classes.mode.replicas
-    const left = counts === undefined ? "all its actors" : `${isSpread ? "at least " : ""}${counts}`
+    const isPartial = classes.mode.traits.decides === "quorum" && replicas.length > classes.mode.replicas
+    const left = data === undefined ? "all its actors" : describeClassData(data, { isPartial })
+    if (left === "") continue
     printStderr(
       `Warning: this build moves the class ${type} to group ${manifest.group}, and leaves ${left} behind in group ${group}. No state moves. Callers, and the open runs, timers and messages of other classes, will reach new, empty actors, unless the class has run in group ${manifest.group} before. To keep the actors, leave the class in group ${group}.`,
     )

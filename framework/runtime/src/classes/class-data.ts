@@ -1,11 +1,13 @@
 import { type ActorClass, defineActor, OUTBOX_CLASS, rowContentsOf, WrongBuild } from "@lockstep/actor"
 import { STATE_TREE_BUCKET_COUNT } from "@lockstep/core"
 import { type OpenWork, openWorkOf, type StoredActors, type TransactionalOutbox } from "@lockstep/replication"
+import type { Interruptible } from "../timing/time-slicer.ts"
 import type { ClassShape } from "./class-shape.ts"
 
 /** What one replica stores of a class, in all partitions. The outbox's class stands for the open work of all classes. */
 export interface ClassData extends OpenWork {
   readonly type: string
+  /** The count stops at `COUNTED_ACTORS_MAX`. */
   readonly actors: number
 }
 
@@ -13,7 +15,7 @@ export interface ClassData extends OpenWork {
 export interface PartitionData {
   readonly actors: StoredActors
   /** May load a copy of the outbox. */
-  readonly outbox: () => TransactionalOutbox
+  readonly outbox: () => Interruptible<TransactionalOutbox>
 }
 
 const NOUNS = {
@@ -35,17 +37,26 @@ const REMEDIES: ReadonlyArray<readonly [Kind, string]> = [
   ["actors", "delete the actors with a command that calls `context.delete()` (`client.keys()` lists them)"],
 ]
 
-/** Rows decoded per partition to learn a class's fields. A running replica serves no calls meanwhile. */
+/** Bounds the time of a count, for which an upgrade waits. */
+const COUNTED_ACTORS_MAX = 100_000
+
+/** Rows decoded per partition to learn a class's fields. */
 const SAMPLED_ROWS_MAX = 1000
 
-export function countClassData(type: string, partitions: ReadonlyArray<PartitionData>): ClassData {
+export function* countClassData(
+  type: string,
+  partitions: ReadonlyArray<PartitionData>,
+): Interruptible<ClassData> {
   const isOutbox = type === OUTBOX_CLASS.type
   const data = { type, actors: 0, messages: 0, timers: 0, deadLetters: 0, runs: 0 }
-  for (const { actors, outbox } of partitions) {
-    if (!isOutbox) for (const _ of storedKeysOf(actors, type)) data.actors++
-    const work: Partial<ClassData> = openWorkOf(outbox(), isOutbox ? undefined : type)
+  // Open work comes first, because it may turn into an actor during an interruption.
+  for (const { outbox } of partitions) {
+    const work: Partial<ClassData> = openWorkOf(yield* outbox(), isOutbox ? undefined : type)
     for (const kind of CLASS_DATA_KINDS) data[kind] += work[kind] ?? 0
   }
+  if (isOutbox) return data
+  for (const { actors } of partitions)
+    data.actors += (yield* readKeys(actors, type, COUNTED_ACTORS_MAX - data.actors)).length
   return data
 }
 
@@ -53,15 +64,14 @@ export function countClassData(type: string, partitions: ReadonlyArray<Partition
  * Returns one shape for each version among a sample of a class's rows, with every top-level field that one of those
  * rows has. Returns none in the modes that store CRDTs.
  */
-export function storedShapesOf(
+export function* storedShapesOf(
   type: string,
   partitions: ReadonlyArray<PartitionData>,
-): ReadonlyArray<ClassShape> {
+): Interruptible<ReadonlyArray<ClassShape>> {
   const versions = new Map<number, Set<string>>()
   for (const { actors } of partitions) {
-    let count = 0
-    for (const key of storedKeysOf(actors, type)) {
-      if (++count > SAMPLED_ROWS_MAX) break
+    for (const key of yield* readKeys(actors, type, SAMPLED_ROWS_MAX)) {
+      yield
       const row = actors.read(type, key)
       const contents = row instanceof Uint8Array ? rowContentsOf(row) : undefined
       if (contents === undefined || "frozen" in contents) continue
@@ -77,18 +87,30 @@ export function storedShapesOf(
   }))
 }
 
-/** Yields the key of each actor of a class once. */
-export function* storedKeysOf(actors: StoredActors, type: string): Generator<string> {
-  const keysIn = actors.keysOf(type)
-  for (let bucket = 0; bucket < STATE_TREE_BUCKET_COUNT; bucket++) yield* new Set(keysIn(bucket))
+/** Returns the keys of up to `countMax` actors of a class, each once. The actors may change during an interruption. */
+export function* readKeys(
+  actors: StoredActors,
+  type: string,
+  countMax = Infinity,
+): Interruptible<ReadonlyArray<string>> {
+  const keys: Array<string> = []
+  for (let bucket = 0; bucket < STATE_TREE_BUCKET_COUNT && keys.length < countMax; bucket++) {
+    for (const key of new Set(actors.keysOf(type)(bucket))) keys.push(key)
+    yield
+  }
+  return keys.slice(0, countMax)
 }
 
 /** Returns a text such as "3 actors and 1 open run", which is empty if the class has no data. */
-export function describeClassData(data: ClassData): string {
+export function describeClassData(
+  data: ClassData,
+  { isPartial = false }: { readonly isPartial?: boolean } = {},
+): string {
   const counts = CLASS_DATA_KINDS.filter((kind) => data[kind] > 0).map(
     (kind) => `${data[kind]} ${NOUNS[kind]}${data[kind] === 1 ? "" : "s"}`,
   )
-  return [counts.slice(0, -1).join(", "), ...counts.slice(-1)].filter(Boolean).join(" and ")
+  const text = [counts.slice(0, -1).join(", "), ...counts.slice(-1)].filter(Boolean).join(" and ")
+  return text !== "" && (isPartial || data.actors >= COUNTED_ACTORS_MAX) ? `at least ${text}` : text
 }
 
 /** Why a class may not leave a group, and what to do about it. */

@@ -47,8 +47,6 @@ export interface Question<Place, Request, Answer, Received = Request> {
   readonly answerBytesMax: number
   /** A replica ignores further requests. The operator and the peers each have this budget. */
   readonly requestsPerSecond: number
-  /** If true, a replica ignores requests for as long as its last answer took, so that repeated ones cannot block it. */
-  readonly isCostly?: boolean
   /** Requests are repeated, because an answer is lost until all servers know of the asker's subscription. */
   readonly resendMs: number
   /** Whether a congested replica drops a large answer. */
@@ -150,7 +148,6 @@ export const CLASS_CENSUS: Question<
   },
   requestBytesMax: 256 * KIB,
   requestsPerSecond: 5,
-  isCostly: true, // an answer reads every key of the classes
   resendMs: 500,
 }
 

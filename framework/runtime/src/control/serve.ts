@@ -25,7 +25,6 @@ export function serve<Place extends { readonly connection: Connection }, Answer,
       else connection.publish(subject, part)
   }
   const pattern = question.requestSubject(place, { replica, asker: "*" })
-  let pausedUntilMs = 0
   return connection.subscribe(pattern, (subject, part) => {
     const asker = wildcardOf(pattern, subject) ?? OPERATOR_PEER
     // A request to all replicas is never split, and a status id may look like a fragment.
@@ -33,13 +32,10 @@ export function serve<Place extends { readonly connection: Connection }, Answer,
       question,
       question.audience === "all" ? part : fragmenter.reassemble(asker, part),
     )
-    const beganMs = performance.now()
-    if (decoded === undefined || beganMs < pausedUntilMs) return
+    if (decoded === undefined) return
     if ((asker === OPERATOR_PEER ? operator : peers)?.take() === false) return
     const route = { replica, asker, id: decoded.id }
     const answer = handle(decoded.request, route)
-    const endedMs = performance.now()
-    if (question.isCostly === true) pausedUntilMs = endedMs + (endedMs - beganMs)
     if (!(answer instanceof Promise)) return reply(answer, route)
     void answer
       .then((value) => reply(value, route))

@@ -18,7 +18,7 @@ export interface ClassCensus {
 /** Long enough for a backup to learn of the last deletion, and for a last message to be acknowledged. */
 const SETTLE_MS = 2000
 
-/** The time for a replica's first answer, for which it reads every key of the classes. */
+/** The time for a replica's first answer, for which it reads the keys of the classes. */
 const TIMEOUT_MS = 10_000
 
 /**

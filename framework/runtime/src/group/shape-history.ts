@@ -27,12 +27,13 @@ import {
 import {
   countClassData,
   type PartitionData,
+  readKeys,
   removalErrorOf,
   removalRefusalOf,
-  storedKeysOf,
   storedShapesOf,
 } from "../classes/class-data.ts"
 import { replaceFileAtomically } from "../storage/synced.ts"
+import { runAtOnce } from "../timing/time-slicer.ts"
 
 /** A replica that is about to start in a group. */
 export interface StartingReplica {
@@ -144,7 +145,7 @@ export class ClassShapeHistory {
     this.#checkLeaving(partitions)
     for (const definition of this.#arriving) this.#admitArriving(definition, partitions)
     for (const definition of this.#restored)
-      checkStoredFields(definition, storedShapesOf(definition.type, partitions))
+      checkStoredFields(definition, runAtOnce(storedShapesOf(definition.type, partitions)))
     for (const [type, definition] of definitions)
       if (!this.#shapes.some((shape) => shape.type === type))
         crdtStateAdapterOf(definition)?.checkStored?.(definition, documentsOf(type, statuses))
@@ -167,7 +168,7 @@ export class ClassShapeHistory {
   #checkLeaving(partitions: ReadonlyArray<PartitionData>): void {
     const { group, options } = this.#replica
     if (options.accept?.includes("removed-class-data") === true) return
-    const data = this.#leaving.map((type) => countClassData(type, partitions))
+    const data = this.#leaving.map((type) => runAtOnce(countClassData(type, partitions)))
     const refusal = removalRefusalOf(data, { group: group.group, project: options.project })
     if (refusal !== undefined) throw removalErrorOf(refusal)
   }
@@ -176,15 +177,21 @@ export class ClassShapeHistory {
   #admitArriving(definition: ActorDefinition, partitions: ReadonlyArray<PartitionData>): void {
     const { type } = definition
     // A replica that stores shards cannot count its actors.
-    if (partitions.length > 0 && partitions.every(({ actors }) => storedKeysOf(actors, type).next().done)) {
+    if (
+      partitions.length > 0 &&
+      partitions.every(({ actors }) => runAtOnce(readKeys(actors, type, 1)).length === 0)
+    ) {
       this.#shapes = this.#shapes.filter((shape) => shape.type !== type)
       return
     }
-    checkReturningClass(definition, { history: this.#shapes, stored: storedShapesOf(type, partitions) })
+    checkReturningClass(definition, {
+      history: this.#shapes,
+      stored: runAtOnce(storedShapesOf(type, partitions)),
+    })
     if (definition.mode.traits.executes !== "all") return
     // A state machine loads the rows only when its build takes over, which is too late to refuse.
     for (const { actors } of partitions)
-      for (const key of storedKeysOf(actors, type)) {
+      for (const key of runAtOnce(readKeys(actors, type))) {
         const row = actors.read(type, key)
         if (row instanceof Uint8Array) checkRowVersion(definition, row)
       }

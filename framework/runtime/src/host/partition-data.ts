@@ -1,14 +1,26 @@
 import { actorRowId, classVersionsOf, isTombstone, KeyIndex, OUTBOX_CLASS } from "@lockstep/actor"
-import { invariant, Malformed, Partition } from "@lockstep/core"
+import { invariant, Partition } from "@lockstep/core"
 import { type CheckpointReader, type StoredActors, TransactionalOutbox } from "@lockstep/replication"
-import { countClassData, type PartitionData, storedKeysOf, storedShapesOf } from "../classes/class-data.ts"
+import {
+  type ClassData,
+  countClassData,
+  type PartitionData,
+  readKeys,
+  storedShapesOf,
+} from "../classes/class-data.ts"
+import type { ClassShape } from "../classes/class-shape.ts"
 import { CLASS_CENSUS } from "../control/questions.ts"
 import { serve } from "../control/serve.ts"
+import type { ClassCensus } from "../group/class-census.ts"
 import type { OpenedPartitions } from "../group/shape-history.ts"
+import { type Interruptible, runInSlices, type SliceLimits } from "../timing/time-slicer.ts"
 import type { ReplicaHost } from "./replica-host.ts"
 import type { ReplicaSetup } from "./replica-parts.ts"
 
 type GroupSetup = Pick<ReplicaSetup, "connection" | "group" | "replica" | "definitions" | "history">
+
+/** An operator waits for a census, so it gets most of the thread, in slices that callers hardly notice. */
+const CENSUS_SLICES: SliceLimits = { shareMax: 0.9, sliceMsMax: 20 }
 
 export function openedPartitionsOf(
   setup: GroupSetup,
@@ -35,33 +47,49 @@ function startingDataOf(
   })
 }
 
-/** Tells operators what the replica stores of some classes, until the connection closes. */
+/**
+ * Tells operators what the replica stores of some classes, until the connection closes. A damaged row leaves a request
+ * unanswered; the protocol handles that row when it needs it.
+ */
 export function serveClassCensus(setup: GroupSetup, partitions: ReadonlyArray<ReplicaHost>): void {
-  const { connection, group, replica, definitions, history } = setup
-  const hosted = classVersionsOf(definitions)
+  const { connection, group, replica } = setup
+  const isCurrent = (): boolean =>
+    partitions.every(
+      ({ live, isClosing, status }) =>
+        live && !isClosing && status.caughtUp && status.build?.executes !== false,
+    )
+  let isCounting = false
   serve(CLASS_CENSUS, { connection, group: group.group, replica }, (asked) => {
-    if (!partitions.every(({ live, status }) => live && status.caughtUp && status.build?.executes !== false))
-      return undefined
-    try {
-      const data = partitions.flatMap(({ status: { stored, messaging } }, index) => {
-        const actors = stored?.()
-        return actors === undefined ? [] : dataOf(setup, Partition(index), actors, messaging?.().outbox)
-      })
-      // The rows outlive the history, which a restore or a new disk loses.
-      const withRows = data.flatMap(({ actors }) => [...(actors.types?.() ?? [])])
-      const removed = new Set([...history.removed, ...withRows.filter((type) => !hosted.has(type))])
-      const types = [...new Set(asked.filter((type) => hosted.has(type))), ...removed]
-      const returning = [...removed].filter((type) => type !== OUTBOX_CLASS.type && asked.includes(type))
-      return {
-        classes: types.map((type) => countClassData(type, data)),
-        shapes: history.removedShapes,
-        stored: returning.flatMap((type) => storedShapesOf(type, data)),
-      }
-    } catch (cause) {
-      if (cause instanceof Malformed) return undefined // the protocol handles a damaged row when it needs it
-      throw cause
-    }
+    if (isCounting) return undefined // the asker repeats its request
+    isCounting = true
+    return runInSlices(censusOf(setup, partitions, asked), CENSUS_SLICES, isCurrent).finally(
+      () => (isCounting = false),
+    )
   })
+}
+
+function* censusOf(
+  setup: GroupSetup,
+  partitions: ReadonlyArray<ReplicaHost>,
+  asked: ReadonlyArray<string>,
+): Interruptible<Omit<ClassCensus, "replicas">> {
+  const { definitions, history } = setup
+  const hosted = classVersionsOf(definitions)
+  const data = partitions.flatMap(({ status: { stored, messaging } }, index) => {
+    const actors = stored?.()
+    return actors === undefined ? [] : dataOf(setup, Partition(index), actors, messaging?.().outbox)
+  })
+  // The rows outlive the history, which a restore or a new disk loses.
+  const withRows = data.flatMap(({ actors }) => [...(actors.types?.() ?? [])])
+  const removed = new Set([...history.removed, ...withRows.filter((type) => !hosted.has(type))])
+  const classes: Array<ClassData> = []
+  for (const type of [...new Set(asked.filter((one) => hosted.has(one))), ...removed])
+    classes.push(yield* countClassData(type, data))
+  const stored: Array<ClassShape> = []
+  for (const type of removed)
+    if (type !== OUTBOX_CLASS.type && asked.includes(type))
+      stored.push(...(yield* storedShapesOf(type, data)))
+  return { classes, shapes: history.removedShapes, stored }
 }
 
 function dataOf(
@@ -71,7 +99,12 @@ function dataOf(
   loaded?: TransactionalOutbox,
 ): PartitionData {
   let outbox = loaded
-  return { actors, outbox: () => (outbox ??= outboxIn(actors, setup, partition)) }
+  return {
+    actors,
+    *outbox() {
+      return (outbox ??= yield* outboxIn(actors, setup, partition))
+    },
+  }
 }
 
 function actorsIn(checkpoint: CheckpointReader): StoredActors {
@@ -87,11 +120,11 @@ function actorsIn(checkpoint: CheckpointReader): StoredActors {
 }
 
 /** Loads a copy of the outbox from its rows, which a build without messaging stores like those of a class. */
-function outboxIn(
+function* outboxIn(
   actors: StoredActors,
   { group, definitions }: GroupSetup,
   partition: Partition,
-): TransactionalOutbox {
+): Interruptible<TransactionalOutbox> {
   const logId = group.logIds[partition] ?? ""
   const { partitions } = group
   const outbox = new TransactionalOutbox({
@@ -102,10 +135,11 @@ function outboxIn(
     definitions,
     quorum: 1,
   })
-  for (const key of storedKeysOf(actors, OUTBOX_CLASS.type)) {
+  for (const key of yield* readKeys(actors, OUTBOX_CLASS.type)) {
     const row = actors.read(OUTBOX_CLASS.type, key)
     invariant(row instanceof Uint8Array, "the outbox is stored as plain rows")
     outbox.load(key, row)
+    yield
   }
   return outbox
 }

@@ -219,6 +219,10 @@ export class ReplicaHost {
     this.#step({ _tag: "Checkpoint", reason })
   }
 
+  get isClosing(): boolean {
+    return this.#closing !== undefined
+  }
+
   get live(): boolean {
     return !this.#failed && this.#protocol.status.halted === undefined
   }

@@ -40,3 +40,28 @@ export class TimeSlicer {
     return isDone
   }
 }
+
+/** Long-running work, which yields wherever it may be interrupted. */
+export type Interruptible<Result> = Generator<void, Result>
+
+/** Runs work in time slices. Abandons it, and returns undefined, if `mayContinue` returns false before a slice. */
+export async function runInSlices<Result>(
+  work: Interruptible<Result>,
+  limits: SliceLimits,
+  mayContinue: () => boolean,
+): Promise<Result | undefined> {
+  const slicer = new TimeSlicer(limits)
+  let step: IteratorResult<void, Result> | undefined
+  while (mayContinue()) {
+    slicer.runSlice(() => (step = work.next()).done === true)
+    if (step?.done === true) return step.value
+    await new Promise<void>(scheduleNextSlice)
+  }
+  return undefined
+}
+
+export function runAtOnce<Result>(work: Interruptible<Result>): Result {
+  let step = work.next()
+  while (step.done !== true) step = work.next()
+  return step.value
+}

@@ -137,19 +137,6 @@ describe("serve", () => {
     expect(seen).toEqual(["r1 a", "gate a"])
   })
 
-  it("ignores the requests that arrive during a costly answer, and answers later ones", async () => {
-    const seen: Array<string> = []
-    const handle: Handler = (request) => {
-      if (seen.push(request) === 1) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1000)
-      return request
-    }
-    start("r0", handle, { ...ECHO, isCostly: true })
-    using inquiry = new Inquiry(ECHO, place, { replicas: ["r0"] })
-    for (const request of ["first", "queued"]) inquiry.send(request)
-    await ask(ECHO, place, "later", { replicas: ["r0"], timeoutMs })
-    expect(seen.slice(0, 2)).toEqual(["first", "later"])
-  })
-
   it("answers with the question's failure if the handler rejects", async () => {
     start("r0", () => Promise.reject(new Error("no disk")))
     expect((await ask(ECHO, place, "", { replicas: ["r0"], timeoutMs })).get("r0")).toBe("Error: no disk")
