@@ -1,17 +1,20 @@
 import { isDeepStrictEqual } from "node:util"
 import {
   ByteWriter,
+  decodeOutcomes,
   isSuccessOutcomeAtOffset,
+  looksLikeException,
   type RefusalReason,
   Unsupported,
   writeRefusedOutcome,
 } from "@lockstep/core"
 import type { ActorKeyAndArguments, ExecutedCall } from "./call.ts"
 import type { CommandPosition } from "./context.ts"
-import type { ActorDefinition } from "./actor-class.ts"
+import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 import { determinismGuard } from "./guard.ts"
 import type { ActorMethodInvoker } from "./invoker.ts"
 import { ModuleVariableTracker } from "./module-state.ts"
+import { tryReadOnly } from "./read-only-view.ts"
 import { JournalMark, ResidentActor, undoLogOf } from "./resident-actor.ts"
 import { actorFromState, encodedStateOf } from "./row.ts"
 import type { CalledMethod } from "./admission.ts"
@@ -38,6 +41,8 @@ export class CallRunner {
   readonly #invoker: ActorMethodInvoker
   readonly #checked: boolean
   readonly #moduleState: ModuleVariableTracker | undefined
+  /** The methods whose failure has rebuilt a large actor. */
+  readonly #failing = new Set<ActorMethod>()
 
   constructor(
     invoker: ActorMethodInvoker,
@@ -136,6 +141,9 @@ export class CallRunner {
       return false
     }
     const { definition, member } = target
+    const isLarge = undo.state.length >= PREVIEWED_STATE_BYTES_MIN
+    const preview =
+      isLarge && this.#failing.has(member) ? this.#preview(target, resident, command, position) : undefined
     this.#invoker.run(writer, target, resident, args, position)
     if (
       isSuccessOutcomeAtOffset(writer, start) ||
@@ -146,9 +154,34 @@ export class CallRunner {
       undo.calls.push({ method: target, command, position: { ...position } })
       return true
     }
+    if (!this.#invoker.hasOverflowed && preview?.equals(writer.view().subarray(start)) === true) return false
+    if (isLarge) this.#failing.add(member)
     this.#replay(resident, actorFromState(definition, undo.state), undo.calls)
     undo.expire()
     return false
+  }
+
+  /**
+   * Returns a command's outcome if it refuses on a read-only view. The command is deterministic, so it then writes
+   * nothing to the actor either, and there is nothing to roll back. The outcome that counts is never the view's.
+   */
+  #preview(
+    target: CalledMethod,
+    { home, key, actor }: ResidentActor,
+    command: ActorKeyAndArguments,
+    position: CommandPosition,
+  ): Buffer | undefined {
+    discarded.reset()
+    const run = (view: object): void =>
+      determinismGuard.withoutConsole(() =>
+        this.#invoker.rerun(discarded, target, new ResidentActor(home, key, view), command, position),
+      )
+    if (tryReadOnly(target.definition, actor, run, PREVIEW_READS_MAX) === undefined) return undefined
+    const [outcome] = decodeOutcomes(discarded.view(), 1)
+    // The view may be the cause of an exception.
+    return outcome?._tag === "Threw" && !looksLikeException(outcome)
+      ? Buffer.from(discarded.view())
+      : undefined
   }
 
   /** Replaces the actor with an earlier instance, and repeats the calls that have run since. */
@@ -234,11 +267,16 @@ export class CallRunner {
   }
 }
 
+/** Rebuilding a state of this size takes about as long as a hundred previews. */
+const PREVIEWED_STATE_BYTES_MIN = 64 * 1024
+/** Bounds the time that a preview adds to a command that succeeds. */
+const PREVIEW_READS_MAX = 1000
+
 const HIDDEN_INPUT_HINT =
   "it depends on something that is not in its arguments, state or context (a module variable, a cache, the order in which actors were created, …)"
 const LATE_CHANGE_HINT =
   "something that an earlier command began went on after it (a callback, an async function in a loop), or another actor shares an object with it"
-/** Receives the outcomes of the calls that a rollback replays. Never read. */
+/** Receives the outcomes of the calls that a rollback replays, and of previews. */
 const discarded = new ByteWriter(1024)
 
 function hasState(instance: object, state: Buffer, visited?: Set<object>): boolean {

@@ -2,6 +2,7 @@ import {
   backloggedRefusalFor,
   ByteReader,
   shouldCacheOutcomeForIdempotency,
+  invariant,
   isSuccessOutcome,
   ApproximateLruCache,
   type RefusalReason,
@@ -11,7 +12,7 @@ import {
   withoutMeantMark,
 } from "@lockstep/core"
 import { decodeActorAddingMissingFields } from "./added-fields.ts"
-import { needsContextArgument } from "./argument-bytes.ts"
+import { needsContextArgument, readArguments } from "./argument-bytes.ts"
 import type {
   ExecutionResult,
   ActorToExecute,
@@ -33,6 +34,7 @@ import { type CommandTraceHandle, isObserved } from "./observer.ts"
 import { executedCommandOf, SingleReplicaActorContext } from "./executor-context.ts"
 import { OutcomeBuffer } from "./outcome-buffer.ts"
 import { isThenable } from "./promise.ts"
+import { tryReadOnly } from "./read-only-view.ts"
 import { callMethod } from "./rehydrate.ts"
 import { EncodedActor, type ActorDecodedFromRow, FrozenActor, encodeActorRow } from "./row.ts"
 import { type RestoreActor, Savepoints } from "./savepoints.ts"
@@ -80,6 +82,11 @@ const CACHE_BYTES_MAX = 64 * 1024 * 1024
  * row retains.
  */
 const CACHE_OVERHEAD_BYTES = 4096
+
+/** A query runs on a read-only view if its actor's row has at least this size. A smaller actor is encoded as fast. */
+const VIEWED_ROW_BYTES_MIN = 4096
+/** A query leaves its view after one read for this many bytes of the row. Encoding is cheaper than viewing a scan. */
+const ROW_BYTES_PER_READ = 64
 
 /**
  * Runs commands in replication modes where only one replica executes each command, such as primary-backup.
@@ -349,6 +356,7 @@ export class Executor {
       job,
       index,
     }
+    const call = this.#isViewable(running) ? () => this.#callOnView(running, admitted, command) : callMethod
     const run = (): Promise<void> | undefined => {
       const site = this.#site.of(type, member, target.key, message)
       const { onStray } = this.#options
@@ -357,8 +365,8 @@ export class Executor {
       const scope = mayWait && onStray !== undefined ? new CommandScope(site, onStray) : undefined
       const value =
         scope === undefined
-          ? runUserCode(site, callMethod, member, actor, args)
-          : scope.call(site, member, actor, args)
+          ? runUserCode(site, call, member, actor, args)
+          : runInScope(scope, () => runUserCode(site, call, member, actor, args))
       let isAsync: boolean
       try {
         if (UserCodeFailure.is(value)) throw value.error
@@ -380,6 +388,37 @@ export class Executor {
     }
     if (observation !== undefined) return observation.run(run)
     return this.#options.observer === undefined ? run() : this.#options.observer.runUntraced(run)
+  }
+
+  /** Whether a view would save encoding the actor, which otherwise shows that a query has changed nothing. */
+  #isViewable({ member, loaded }: RunningCommand): boolean {
+    return (
+      member.kind === "query" &&
+      (loaded.row?.length ?? 0) >= VIEWED_ROW_BYTES_MIN &&
+      loaded.hasRun !== true &&
+      !member.isAsynchronous &&
+      !this.#returningPromises.has(member)
+    )
+  }
+
+  /** Runs a query on a read-only view. If the view gives no result, the query starts again on the actor itself. */
+  #callOnView(
+    running: RunningCommand,
+    { definition, actor, args }: AdmittedCommand,
+    command: CommandToExecute,
+  ): unknown {
+    const { member, loaded, context } = running
+    const readsMax = (loaded.row?.length ?? 0) / ROW_BYTES_PER_READ
+    running.isOnView = true
+    const result = tryReadOnly(definition, actor, (view) => callMethod(member, view, args), readsMax)
+    if (result !== undefined) return result.value
+    running.isOnView = false
+    // The first run may have changed its arguments.
+    const sent = readArguments(member, new ByteReader(command.args))
+    invariant(typeof sent !== "string", "the arguments of an admitted call must be readable")
+    const fresh = argumentsOf(sent)
+    this.#admission.validate({ definition, member, rules: CURRENT_RULES }, fresh) // fills in the defaults
+    return callMethod(member, actor, context === undefined ? fresh : [...fresh, context])
   }
 
   #succeed(running: RunningCommand, value: unknown): void {
@@ -453,7 +492,7 @@ export class Executor {
           !isSuccessOutcome(outcomes.last)))
     if (!isUndone) {
       if (loaded.actor !== undefined) this.#options.state?.endCall?.(loaded.actor, member.kind)
-      loaded.hasRun = true
+      if (running.isOnView !== true) loaded.hasRun = true
       if (member.kind === "command" || loaded.lastMember === undefined) loaded.lastMember = member
       if (member.kind === "command") this.#keep(running, actions)
     } else {
@@ -557,10 +596,13 @@ export class Executor {
     const { state } = this.#options
     const encode = (): Uint8Array | Unsupported | undefined =>
       state === undefined ? encodeActorRow(definition.version, { actor, answers }) : state.changesOf(actor)
+    const isUntouched = row !== undefined && hasRun !== true && isWritten !== true
     // A call can leave a value whose encoding never ends, so the watchdog holds it responsible.
-    const next = lastMember
-      ? runUserCode(this.#site.of(target.type, lastMember, target.key, undefined), encode)
-      : encode()
+    const next = isUntouched
+      ? row
+      : lastMember
+        ? runUserCode(this.#site.of(target.type, lastMember, target.key, undefined), encode)
+        : encode()
     if (UserCodeFailure.is(next)) throw next.error
     const refuse = (reason: "StateUnsupported" | "QueryChangedState", detail: string): undefined =>
       undoCommandsOf(job, index, reason, detail)
@@ -618,10 +660,6 @@ class CommandScope implements AsyncScope {
   constructor(site: UserCode, listener: StrayErrorListener) {
     this.code = nameOf(site)
     this.#listener = listener
-  }
-
-  call(site: UserCodeSite, member: ActorMethod, actor: object, args: Array<unknown>): unknown {
-    return runInScope(this, () => runUserCode(site, callMethod, member, actor, args))
   }
 
   /** Returns the command's result. It does not wait after a stray error, which may have lost the wake-up. */
@@ -692,6 +730,8 @@ interface RunningCommand {
   /** Restores the actor's state from before this command. Set only if the command may have to be undone. */
   readonly restore: RestoreActor | undefined
   readonly hasOverflowed?: boolean
+  /** True if the call has run only on a read-only view of its actor. */
+  isOnView?: boolean
   readonly context: SingleReplicaActorContext | undefined
   readonly outcomes: OutcomeBuffer
   readonly observation: CommandTraceHandle | undefined
@@ -720,7 +760,7 @@ interface LoadedActor {
   /** True once `nextRow` holds the batch's result. */
   isFinished?: boolean
   nextRow?: Uint8Array | undefined
-  /** True if a command or query of this batch ran on the actor and was not rolled back. */
+  /** True if a command or query of this batch ran on the actor itself, and was not rolled back. */
   hasRun?: boolean
   /**
    * True if a command of this batch produced state that must be stored. Queries and refused calls do not set

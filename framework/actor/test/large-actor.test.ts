@@ -1,0 +1,102 @@
+import { Command, defineActors, type ExecutionRequest, Executor, Query, Replicated } from "@lockstep/actor"
+import { ActorError, decodeOutcomes, encode, type Outcome } from "@lockstep/core"
+import { describe, expect, it } from "vitest"
+import { mode, returned, Stage } from "./stage.ts"
+
+/** Counts the encoder's visits to the instance that `fill` has run on. A rebuilt instance has lost its probe. */
+let visits = 0
+const probe = new Proxy({}, { ownKeys: () => (visits++, []) })
+
+@Replicated({ name: "Room", version: 1, mode, onError: "rollback" })
+class Room {
+  items: Array<object> = []
+
+  @Command()
+  fill(): void {
+    this.items = [probe, ...Array.from({ length: 1000 }, (_, at) => ({ at, text: "x".repeat(70) }))]
+  }
+
+  @Command()
+  pop(refusal: "before" | "after" | "never"): number {
+    if (refusal === "before") throw new ActorError("No")
+    this.items.pop()
+    if (refusal === "after") throw new ActorError("No")
+    return this.items.length
+  }
+
+  @Query()
+  at(index: number): object {
+    const item = this.items.at(index)
+    if (item === undefined) throw new ActorError("Missing")
+    return item
+  }
+
+  @Query()
+  reverse(turns: Array<null>): number {
+    let count = 0
+    for (; turns.pop() === null; count++) this.items.reverse()
+    return count
+  }
+
+  @Query()
+  hasProbe(): boolean {
+    return this.items[0] === probe
+  }
+}
+
+function filledAtPrimary(): (member: string, ...args: Array<unknown>) => Outcome | undefined {
+  const host = { clock: () => 5, random: () => 0.5, uuid: () => "uuid", onUncaught: () => undefined }
+  const executor = new Executor({ definitions: defineActors([Room]), ...host })
+  let row: Uint8Array | undefined
+  const call = (member: string, ...args: Array<unknown>): Outcome | undefined => {
+    const actors = [{ type: "Room", key: "a", id: "Room a", row }]
+    const commands = [{ actor: 0, member, args: encode(args), trace: undefined }]
+    const kind: ExecutionRequest["kind"] = member === "fill" || member === "pop" ? "command" : "query"
+    let outcome: Outcome | undefined
+    executor.run(
+      { token: 1, client: "c", session: 1, number: 1, actors, commands, room: 1024, kind },
+      (executed) => {
+        row = executed.rows[0] ?? row
+        ;[outcome] = decodeOutcomes(executed.outcomes, 1)
+      },
+    )
+    return outcome
+  }
+  call("fill")
+  visits = 0
+  return call
+}
+
+describe("a large actor at a primary", () => {
+  it("is encoded for a command, but not for a query or its refusal", () => {
+    const call = filledAtPrimary()
+    expect([call("at", -1), call("at", 5000), visits]).toMatchObject([
+      { value: { at: 999 } },
+      { code: "Missing" },
+      0,
+    ])
+    call("pop", "never")
+    expect([call("at", -1), visits > 0]).toMatchObject([{ value: { at: 998 } }, true])
+  })
+
+  it("refuses a query that leaves a change, and serves one that undoes its own", () => {
+    const call = filledAtPrimary()
+    expect(call("reverse", [null])).toMatchObject({ reason: "QueryChangedState" })
+    expect(call("reverse", [null, null])).toEqual(returned(2))
+    expect(call("at", -1)).toMatchObject({ value: { at: 999 } })
+  })
+})
+
+describe("a large actor at a state machine", () => {
+  it("is not rebuilt for a repeated refusal, unless the command has written first", () => {
+    const stage = new Stage("guarded", Room)
+    const isRebuiltBy = (refusal: string): boolean => {
+      stage.call(Room, "fill")
+      for (let i = 0; i < 400; i++) stage.call(Room, "hasProbe") // until the undo log starts after `fill`
+      expect(stage.call(Room, "pop", refusal)).toMatchObject({ code: "No" })
+      expect(stage.call(Room, "pop", "never")).toEqual(returned(1000))
+      return encode(stage.call(Room, "hasProbe")).equals(encode(returned(false)))
+    }
+    expect(["before", "before", "after"].map(isRebuiltBy)).toEqual([true, false, true])
+  })
+})
