@@ -196,6 +196,8 @@ export interface ReplicaOptions extends PartitionMembership {
   readonly checkpointEveryBytes?: number
   /** Number of rows that a checkpoint collects per step, between commands. May differ between replicas. */
   readonly checkpointRows?: number
+  /** The size from which a primary records a changed row as a delta. May differ between replicas. */
+  readonly deltaRowBytesMin?: number
   /**
    * Set if this replica was found faulty before. `"open"` means that the replica is still barred from voting,
    * and `"passed"` means that it may vote again.

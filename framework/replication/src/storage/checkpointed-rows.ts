@@ -180,6 +180,11 @@ export class CheckpointedRows {
     return this.#keys.keysOf(type, (id) => this.#isActor(id, this.#rows.get(id, "committed")) && isListed(id))
   }
 
+  /** Whether a row's committed value has changed since the last checkpoint began. */
+  isChanged(id: string): boolean {
+    return this.#rows.isChanged(id)
+  }
+
   /** Returns the classes that have had a committed actor since the replica started. */
   types(): Iterable<string> {
     return this.#types

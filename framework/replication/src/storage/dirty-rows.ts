@@ -104,6 +104,10 @@ export class DirtyRows {
       .map(({ id, bytes }) => ({ id, bytes: unlessDeleted(bytes) }))
   }
 
+  isChanged(id: string): boolean {
+    return this.#rows.get(id)?.isChanged === true
+  }
+
   /** The number of rows that have changed since the last checkpoint began. */
   get changedCount(): number {
     return this.#changed.length - this.#forgotten

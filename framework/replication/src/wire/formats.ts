@@ -19,6 +19,7 @@ export const WireFormatByte = {
   /** A record that deletes rows, changes the outbox, or belongs to no session. */
   PrimaryBackupExtendedRecord: 0x54,
   PrimaryBackupCheckpointWithOutbox: 0x54,
+  PrimaryBackupRecordWithDeltas: 0x55,
 
   /** Format byte of client requests and their replies in the multi-master mode. */
   MultiMasterCall: 0x57,

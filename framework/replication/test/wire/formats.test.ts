@@ -189,6 +189,10 @@ describe("primary-backup", () => {
       pbRecord.internalRecord({ position: 1, term: 2, rows: [rowOf("lockstep/Outbox", "k")] }),
       "540102046e6f6e6500000000000001010f6c6f636b737465702f4f7574626f78016b02da7a",
     ],
+    [
+      { position: 1, term: 2, ...batch, traces: [], rows: [], deltas: [rowOf("A", "x")] },
+      "550102016303ac0204050002da7a0001010141017802da7a",
+    ],
   ])
 
   const [primary, backup] = [

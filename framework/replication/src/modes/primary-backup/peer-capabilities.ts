@@ -4,7 +4,7 @@ import type { Incarnation } from "./term-entry.ts"
 import type { TermTracker } from "./term-tracker.ts"
 
 /** A feature whose records not every replica process can use. */
-type RecordFeature = "deletion" | "errors" | "messaging" | "attempts"
+type RecordFeature = "deletion" | "errors" | "messaging" | "attempts" | "deltas"
 
 /**
  * A process announces its features with these letters, after a `+` at the end of its incarnation id. Earlier
@@ -15,11 +15,13 @@ const LETTERS: Readonly<Record<RecordFeature, string>> = {
   errors: "e",
   messaging: "m",
   attempts: "a",
+  deltas: "c",
 }
 
 /** Returns the incarnation id of a process with these classes. `id` is the process's random id. */
 export function incarnationIdOf(id: string, definitions: ReadonlyMap<string, ActorDefinition>): string {
-  return `${id}+${LETTERS.deletion}${LETTERS.errors}${usesMessaging(definitions) ? LETTERS.messaging + LETTERS.attempts : ""}`
+  const { deletion, errors, messaging, attempts, deltas } = LETTERS
+  return `${id}+${deletion}${errors}${usesMessaging(definitions) ? messaging + attempts : ""}${deltas}`
 }
 
 /** Tracks which features the other replicas have announced, so that a primary leaves none of them behind. */

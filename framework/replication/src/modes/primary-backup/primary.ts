@@ -249,6 +249,7 @@ export class Primary {
       this.#followers.announce(this.#peers)
       this.#followers.sendHeartbeats(store.committed, this.#isFresh)
     }
+    if (!this.#shipsDeltas) store.retireDeltas()
     const expired = store.expiredTombstones(this.#state.wallMs)
     if (expired.length > 0 && this.#isServing && this.#state.capabilities.lacking("deletion").length === 0)
       this.#recordInternally(expired)
@@ -293,6 +294,10 @@ export class Primary {
   /** Whether this primary may start work that no client has asked for. */
   get #isServing(): boolean {
     return this.#isFresh && !this.#lease.isEnding && this.#refusal() === undefined
+  }
+
+  get #shipsDeltas(): boolean {
+    return this.#state.capabilities.lacking("deltas").length === 0
   }
 
   #messagingHost(): MessagingHost {
@@ -513,7 +518,8 @@ export class Primary {
 
   #record(record: JournalRecord): void {
     const { store, emit } = this.#state
-    emit(store.append([{ record, bytes: encodeRecord(record) }]))
+    const bytes = encodeRecord(this.#shipsDeltas ? store.withDeltas(record) : record)
+    emit(store.append([{ record, bytes }]))
     store.exposeUncommitted(record)
     this.#followers.recorded(record)
     this.#followers.ship(store.committed, this.#isFresh)

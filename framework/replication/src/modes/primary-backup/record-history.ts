@@ -2,7 +2,10 @@ import { invariant } from "@lockstep/core"
 import type { TermPositionRange } from "./message.ts"
 import type { JournalRecord } from "./record.ts"
 
-/** A record together with its encoding, as shipped to backups and stored in the journal. */
+/**
+ * A record together with its encoding, as shipped to backups and stored in the journal. At the primary that has
+ * created it, `record` has whole rows where `bytes` has deltas.
+ */
 export interface EncodedRecord {
   readonly record: JournalRecord
   readonly bytes: Buffer

@@ -39,6 +39,8 @@ export interface JournalRecord {
   readonly outcomes: Buffer
   /** The changed actors, followed by the changed rows of the outbox. `DELETED_ROW` removes a row. */
   readonly rows: ReadonlyArray<ChangedRow>
+  /** Further changed actors. Their bytes are deltas against their rows as of the preceding record. */
+  readonly deltas?: ReadonlyArray<ChangedRow>
 }
 
 /** Creates a record that belongs to no session, such as the result of a message's handler. */
@@ -86,7 +88,13 @@ const codec = versionedStruct(WireFormatByte.PrimaryBackupRecord, "record", fiel
 /** The same fields under another format byte, for the records that an earlier version of Lockstep would misread. */
 const extendedCodec = versionedStruct(WireFormatByte.PrimaryBackupExtendedRecord, "record", fields)
 
+const deltaCodec = versionedStruct(WireFormatByte.PrimaryBackupRecordWithDeltas, "record", {
+  ...fields,
+  deltas: changedRowsCodec,
+})
+
 export function encodeRecord(record: JournalRecord): Buffer {
+  if (record.deltas !== undefined) return encode(deltaCodec, { ...record, deltas: record.deltas })
   return encode(isInternalRecord(record) || record.rows.some(isExtendedRow) ? extendedCodec : codec, record)
 }
 
@@ -96,5 +104,10 @@ function isExtendedRow({ type, bytes }: ChangedRow): boolean {
 
 /** Decodes a record. Throws `Malformed` if the bytes are invalid. */
 export function decodeRecord(bytes: Uint8Array): JournalRecord {
+  if (hasDeltas(bytes)) return decode(deltaCodec, bytes)
   return decode(bytes[0] === WireFormatByte.PrimaryBackupExtendedRecord ? extendedCodec : codec, bytes)
+}
+
+export function hasDeltas(encodedRecord: Uint8Array): boolean {
+  return encodedRecord[0] === WireFormatByte.PrimaryBackupRecordWithDeltas
 }

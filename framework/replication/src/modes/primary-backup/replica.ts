@@ -19,7 +19,7 @@ import { Compaction } from "./compaction.ts"
 import { incarnationIdOf, PeerCapabilities } from "./peer-capabilities.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { ReplicaStore } from "./store.ts"
-import { decodeMessage, encodeCheckpointOffer } from "./message.ts"
+import { decodeMessage, encodeCheckpointOffer, type PeerMessage } from "./message.ts"
 import type { PrimaryBackupRules } from "./rules.ts"
 import type { PromotionToPrimary } from "./term-report.ts"
 import { Primary } from "./primary.ts"
@@ -217,7 +217,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
       case "Message":
         return this.#handleRequest(input.bytes)
       case "Peer":
-        return this.#handlePeerMessage(input.from, input.bytes)
+        return this.#handlePeerBytes(input.from, input.bytes)
       case "Answer":
         return this.#handleFetchReply(input)
       case "Continue":
@@ -389,27 +389,35 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     sendReply(this.#state, request.client, { _tag: "Elsewhere", ...about })
   }
 
-  #handlePeerMessage(from: string, bytes: Uint8Array): void {
+  /** Only the errors of decoding are the peer's. A later `Malformed` means that this replica's store is damaged. */
+  #handlePeerBytes(from: string, bytes: Uint8Array): void {
+    let message: PeerMessage | undefined
+    let peer: ReplicaId
     try {
-      const message = decodeMessage(bytes)
+      message = decodeMessage(bytes)
       if (message === undefined) return this.#checkPeerSetting(from, bytes)
-      const peer = ReplicaId(from)
-      const role = this.#role
-      if (message._tag === "Acknowledgement")
-        return role instanceof Primary ? role.handleAcknowledgement(peer, message) : undefined
-      if (message._tag === "Plea") return this.#offerCheckpoint(peer, message.firstSeq)
-      if (role instanceof Primary || this.#fetch !== undefined) return
-      // until the log is replayed, this replica's view of the primary may be outdated
-      if (this.#lagging === undefined && !this.#isCaughtUp) return
-      const isShip = message._tag === "Ship"
-      const need =
-        this.#lagging?.handleMessage(peer, message) ??
-        (isShip && !this.#lagging ? role.handleShip(peer, message) : undefined)
-      if (need !== undefined) this.#startFetch(need)
+      peer = ReplicaId(from)
     } catch (cause) {
       if (!(cause instanceof Malformed || cause instanceof TypeError)) throw cause
       this.#malformed++
+      return
     }
+    this.#handlePeerMessage(peer, message)
+  }
+
+  #handlePeerMessage(peer: ReplicaId, message: PeerMessage): void {
+    const role = this.#role
+    if (message._tag === "Acknowledgement")
+      return role instanceof Primary ? role.handleAcknowledgement(peer, message) : undefined
+    if (message._tag === "Plea") return this.#offerCheckpoint(peer, message.firstSeq)
+    if (role instanceof Primary || this.#fetch !== undefined) return
+    // until the log is replayed, this replica's view of the primary may be outdated
+    if (this.#lagging === undefined && !this.#isCaughtUp) return
+    const isShip = message._tag === "Ship"
+    const need =
+      this.#lagging?.handleMessage(peer, message) ??
+      (isShip && !this.#lagging ? role.handleShip(peer, message) : undefined)
+    if (need !== undefined) this.#startFetch(need)
   }
 
   /**

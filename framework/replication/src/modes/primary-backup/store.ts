@@ -19,7 +19,8 @@ import type { ChangedRow } from "../../storage/changed-row.ts"
 import { unlessDeleted } from "../../storage/dirty-rows.ts"
 import { actorRowId, parseActorRow, sessionRowId } from "../../storage/row.ts"
 import { RecordHistory, type EncodedRecord } from "./record-history.ts"
-import { decodeRecord, isInternalRecord, type JournalRecord } from "./record.ts"
+import { decodeRecord, hasDeltas, isInternalRecord, type JournalRecord } from "./record.ts"
+import { applyDelta, createDelta } from "./row-delta.ts"
 import { decodeSnapshot, prepareCheckpointHeader } from "./snapshot.ts"
 import { isOutboxRow, StoredOutbox } from "./stored-outbox.ts"
 import type { TermTracker } from "./term-tracker.ts"
@@ -41,9 +42,11 @@ export class ReplicaStore {
    */
   journaledActors(): StoredActors {
     const latest = new Map<string, Uint8Array>()
-    for (let position = this.#committed + 1; position <= this.#history.last; position++)
-      for (const { id, bytes } of this.#history.at(position)?.rows ?? []) latest.set(id, bytes)
     const read = (id: string): Uint8Array | undefined => unlessDeleted(latest.get(id) ?? this.#rows.get(id))
+    for (let position = this.#committed + 1; position <= this.#history.last; position++) {
+      const record = this.#history.at(position)
+      for (const { id, bytes } of record === undefined ? [] : wholeRowsOf(record, read)) latest.set(id, bytes)
+    }
     const keys = new KeyIndex(undefined, () => latest.keys())
     return {
       read: (type, key) => read(actorRowId(type, key)),
@@ -64,6 +67,8 @@ export class ReplicaStore {
   #write = 0
   #synced = 0
   #checkpointsBegun = { count: 0, position: 0 }
+  /** No record after this position has deltas. */
+  #lastDelta = 0
 
   constructor(options: ReplicaOptions) {
     this.#options = options
@@ -151,6 +156,32 @@ export class ReplicaStore {
     return snapshot?.log
   }
 
+  /** Returns the primary's next record, with deltas in place of the large rows that have changed only in part. */
+  withDeltas(record: JournalRecord): JournalRecord {
+    const { deltaRowBytesMin = DELTA_ROW_BYTES_MIN } = this.#options
+    const isLarge = (row: ChangedRow): boolean => row.bytes.length >= deltaRowBytesMin && !isOutboxRow(row)
+    if (!record.rows.some(isLarge)) return record
+    const rows: Array<ChangedRow> = []
+    const deltas: Array<ChangedRow> = []
+    for (const row of record.rows) {
+      const base = isLarge(row) ? this.row(row.id, "all") : undefined
+      const bytes = base && createDelta(base, row.bytes)
+      if (bytes === undefined) rows.push(row)
+      else deltas.push({ ...row, bytes })
+    }
+    return deltas.length === 0 ? record : { ...record, rows, deltas }
+  }
+
+  /**
+   * Replaces the records that have deltas with a checkpoint, so that a backup that cannot read them can catch up.
+   * Call this repeatedly, because the checkpoint takes time.
+   */
+  retireDeltas(): void {
+    if (this.lastCheckpoint.position >= this.#lastDelta) this.#history.trim(this.#lastDelta)
+    else if (this.#committed >= this.#lastDelta && this.#checkpointsBegun.position < this.#lastDelta)
+      this.wantsCheckpoint = true
+  }
+
   /**
    * Appends records to the in-memory history. Returns an instruction for the I/O layer to write the records
    * to the journal.
@@ -171,6 +202,7 @@ export class ReplicaStore {
   truncate(position: number): ReplicaOutput {
     invariant(position >= this.#committed, "committed records must not be truncated")
     this.#history.truncate(position)
+    this.#lastDelta = Math.min(this.#lastDelta, position)
     return this.#journal(position + 1, [])
   }
 
@@ -182,7 +214,7 @@ export class ReplicaStore {
 
   /** Makes the rows of an uncommitted record visible to later executions. */
   exposeUncommitted(record: JournalRecord): void {
-    for (const row of record.rows)
+    for (const row of wholeRowsOf(record, (id) => this.row(id, "all")))
       if (!isOutboxRow(row)) this.#rows.setUncommitted(row.id, row.bytes, record.position)
     this.storedOutbox.follow(record)
   }
@@ -209,15 +241,16 @@ export class ReplicaStore {
         written !== undefined,
         "a journal record must still be in memory when the replica commits that record",
       )
+      const { record, bytes } = written
+      const rows = wholeRowsOf(record, (id) => this.row(id, "committed"))
       this.#committed++
-      const { record, bytes: whole } = written
-      this.#rows.committed(record.count, whole.length)
+      this.#rows.committed(record.count, bytes.length + (hasDeltas(bytes) ? this.#deltaCostOf(rows) : 0))
       const answer = answerOf(record)
       if (record.count > 0) {
         const admission = this.#sessions.admit(batchOf(record), record.position)
         if (admission._tag === "Fresh") this.#sessions.record(answer)
       } else if (!isInternalRecord(record)) this.#sessions.open(record.session, record.client)
-      for (const row of record.rows) this.#commitRow(row, record.position)
+      for (const row of rows) this.#commitRow(row, record.position)
       this.storedOutbox.follow(record)
       yield { record, answer }
     }
@@ -344,7 +377,19 @@ export class ReplicaStore {
 
   #remember(written: EncodedRecord): void {
     this.#history.append(written)
+    if (hasDeltas(written.bytes)) this.#lastDelta = written.record.position
     this.storedOutbox.appended(written.record)
+  }
+
+  /**
+   * Returns the bytes that a record with deltas adds towards the next checkpoint. A row occupies memory from its
+   * first change until that checkpoint, and a restart copies it for each later change.
+   */
+  #deltaCostOf(rows: ReadonlyArray<ChangedRow>): number {
+    return rows.reduce(
+      (sum, { id, bytes }) => sum + bytes.length * (this.#rows.isChanged(id) ? COPY_COST : 1),
+      0,
+    )
   }
 
   #commitRow(row: ChangedRow, position: number): void {
@@ -373,11 +418,29 @@ const FETCHED_BYTES_MAX = 256 * 1024 * 1024
 
 const TOMBSTONES_PER_RECORD_MAX = 1000
 
+/** A smaller row travels whole. A delta would save little, and a backup may have to read its base from disk. */
+const DELTA_ROW_BYTES_MIN = 4096
+
+/** The cost of copying a byte in memory, relative to that of replaying a byte of the journal. */
+const COPY_COST = 1 / 4
+
 /**
  * Dummy value for the hash-chain field that the session table requires in each stored result. The
  * primary-backup mode keeps no hash chain of records, because its replicas do not vote on results.
  */
 const NO_CHAIN = digest("") // a stored result only needs a digest of the right length
+
+/** Returns all rows that a record changes. Throws `Malformed` if a delta does not fit the row from `baseOf`. */
+function wholeRowsOf(
+  { rows, deltas }: JournalRecord,
+  baseOf: (id: string) => Uint8Array | undefined,
+): ReadonlyArray<ChangedRow> {
+  return (
+    deltas
+      ?.map((row): ChangedRow => ({ ...row, bytes: applyDelta(baseOf(row.id), row.bytes) }))
+      .concat(rows) ?? rows
+  )
+}
 
 function answerOf(record: JournalRecord): StoredBatchResult {
   const { position: seq, session, number, count, outcomes } = record
