@@ -73,6 +73,8 @@ const STALE_UNIT_BYTES = 16 * 1024
 
 /** The runs of a partition, indexed by due time and by actor. */
 export class Runs {
+  /** Is called when a run ends or is suspended. Not replicated. */
+  onStop: ((run: Run) => void) | undefined
   /** The tokens of the runs whose effects may have changed. Not replicated. Undefined while nobody takes them. */
   effectChanges: Set<string> | undefined
   /** The memory of the open runs. */
@@ -197,6 +199,7 @@ export class Runs {
     }
     if (run.dueMs !== undefined) (isOpen(run) ? this.#due : this.#ended).push(run)
     this.#count(run, 1)
+    if (!isOpen(run) || run.state === "suspended") this.onStop?.(run)
     if (!isOpen(run)) return
     const byKey = this.#open.get(run.type) ?? new SlotMap()
     this.#open.set(run.type, byKey)
