@@ -58,6 +58,7 @@ export {
 export { decodeSnapshot as decodeMultiMasterSnapshot } from "./modes/multi-master/snapshot.ts"
 export { primaryBackup, type PrimaryBackupMode } from "./modes/primary-backup/mode.ts"
 export { decodeRecord, encodeRecord, type JournalRecord } from "./modes/primary-backup/record.ts"
+export { applyDelta } from "./modes/primary-backup/row-delta.ts"
 export {
   type PrimaryBackupOptions,
   type PrimaryBackupRules,
