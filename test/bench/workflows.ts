@@ -61,12 +61,13 @@ export async function measureWorkflows(scale: Scale): Promise<Table> {
     columns: [
       { title: "runs/s", figure: "perSecond", format: count },
       { title: "", figure: "perSecondSpread", format: plusMinus },
+      { title: "× 1 partition", figure: "partitionsRatio", format: ratio },
       { title: "× Restate", figure: "perSecondRatio", format: ratio },
       { title: "p50", figure: "p50Ms", format: milliseconds },
       { title: "× Restate", figure: "p50Ratio", format: ratio },
       { title: "CPU per run and replica", figure: "cpuUs", format: microseconds },
     ],
-    rows: subjects.map((subject) => subject.row(restate)),
+    rows: subjects.map((subject) => subject.row({ single: subjects[0], restate })),
     notes: [
       "Medians of rounds (spread). Each × is the median of the rounds' ratios.",
       "Every result was checked. At the end, a declined run was undone, and every account had its sum.",
@@ -122,10 +123,10 @@ class Subject {
     })
   }
 
-  row(peer: Subject | undefined): Row {
+  row({ single, restate }: Readonly<Record<"single" | "restate", Subject | undefined>>): Row {
     const valuesOf = (subject: Subject, figure: keyof Round): Array<number> =>
       subject.#rounds.slice(1).map((round) => round[figure])
-    const ratioOf = (figure: keyof Round): number | undefined =>
+    const ratioOf = (figure: keyof Round, peer: Subject | undefined): number | undefined =>
       peer && median(valuesOf(this, figure).map((value, i) => value / (valuesOf(peer, figure)[i] ?? 0)))
     const cpuUs = median(valuesOf(this, "cpuUs"))
     return {
@@ -133,9 +134,10 @@ class Subject {
       figures: {
         perSecond: median(valuesOf(this, "perSecond")),
         perSecondSpread: spread(valuesOf(this, "perSecond")),
-        perSecondRatio: ratioOf("perSecond"),
+        perSecondRatio: ratioOf("perSecond", restate),
+        partitionsRatio: this === restate ? undefined : ratioOf("perSecond", single),
         p50Ms: median(valuesOf(this, "p50Ms")),
-        p50Ratio: ratioOf("p50Ms"),
+        p50Ratio: ratioOf("p50Ms", restate),
         cpuUs: Number.isNaN(cpuUs) ? undefined : cpuUs,
       },
     }

@@ -108,6 +108,7 @@ export {
 export { type OpenWork, openWorkOf } from "./outbox/open-work.ts"
 export {
   decodeMessagingEntry,
+  itemsOf,
   encodeMessagingEntry,
   type MessagingEntry,
   type OutboxChange,

@@ -107,7 +107,7 @@ export class Forger implements AsyncDisposable {
 
   async #append(
     { address, connection }: Place,
-    entry: Exclude<MessagingEntry, { _tag: "Results" }>,
+    entry: Exclude<MessagingEntry, { _tag: "Results" | "Bundle" }>,
   ): Promise<void> {
     const writer = { replica: ReplicaId(LIARS[address.group] ?? "") }
     const result = await append(connection, { ...address, writer }, encodeMessagingEntry(entry))

@@ -41,24 +41,43 @@ const changeCodec = union(WireFormatByte.MessagingChange, {
 /** A change that an operator makes to one partition's outbox. */
 export type OutboxChange = CodecValue<typeof changeCodec>
 
-const entryCodec = union(WireFormatByte.MessagingEntry, {
+const ITEMS = {
   /** A voter has received enough equal copies of these encoded batches. */
   Inbound: { from: addressCodec, batches: list(bytes) },
   /** A voter has learnt that the receiver has committed all batches up to this number. */
   Ack: { to: addressCodec, number: varint },
+  /** A voter's statements about the outside effects that it runs. */
+  Results: { reports: list(effectReportCodec) },
+}
+
+const itemCodec = union(WireFormatByte.MessagingEntry, ITEMS)
+
+/** One statement of a voter. It is an entry of its own, or part of a bundle. */
+export type MessagingItem = CodecValue<typeof itemCodec>
+
+const entryCodec = union(WireFormatByte.MessagingEntry, {
+  Inbound: ITEMS.Inbound,
+  Ack: ITEMS.Ack,
   /** Has no content. It advances the log's time, and lets due work run. */
   Tick: {},
   /** Takes effect only if `revision` is one more than that of the outbox, so it never takes effect twice. */
   Change: { revision: varint, id: text, change: changeCodec },
-  /** A voter's statements about the outside effects that it runs. */
-  Results: { reports: list(effectReportCodec) },
+  Results: ITEMS.Results,
+  /** Several items, for any channels. They take effect in order, in one step of the outbox. */
+  Bundle: { items: list(itemCodec) },
 })
 
 /** An input to a partition's outbox. The log's record of its writer says which voter or operator it is from. */
 export type MessagingEntry = CodecValue<typeof entryCodec>
 
+export function itemsOf(entry: MessagingEntry | undefined): ReadonlyArray<MessagingItem> {
+  if (entry === undefined || entry._tag === "Tick" || entry._tag === "Change") return []
+  return entry._tag === "Bundle" ? entry.items : [entry]
+}
+
 /** Whether replicas of execution rules 3 find the entry malformed. Under those rules, every replica must. */
 export function isNewInRules4(entry: MessagingEntry): boolean {
+  if (entry._tag === "Bundle") return true
   if (entry._tag === "Change") return entry.change._tag === "Runs"
   return entry._tag === "Results" && entry.reports.some(({ kind }) => kind === "threw")
 }

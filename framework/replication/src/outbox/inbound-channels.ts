@@ -33,11 +33,16 @@ interface LoggedCopy {
 
 /** The cursors of the channels that end at a partition, and the copies of the batches that come next. */
 export class InboundChannels {
+  /** Tells the relay that a cursor has moved. */
+  onChange: ((from: PartitionAddress) => void) | undefined
   readonly #channels: RowTable<string, InboundChannel>
   readonly #counts: RowTable<string, CopyCount>
 
   constructor(store: RowStore) {
-    this.#channels = store.named("c", channelCodec)
+    this.#channels = store.named("c", channelCodec, {
+      added: ({ from }) => this.onChange?.(from),
+      removed: () => undefined,
+    })
     this.#counts = store.named("n", countCodec)
   }
 

@@ -30,6 +30,8 @@ interface KeptBatch {
 
 /** The batches that a partition has sent, or will send, and that their receivers have not acknowledged. */
 export class OutboundChannels {
+  /** Tells the relay that a channel has changed. */
+  onChange: ((to: PartitionAddress) => void) | undefined
   readonly #logId: string
   readonly #backlog: Backlog
   readonly #channels: RowTable<string, OutboundChannel>
@@ -39,7 +41,10 @@ export class OutboundChannels {
 
   constructor(store: RowStore, backlog: Backlog, logId: string) {
     this.#logId = logId
-    this.#channels = store.named("o", channelCodec)
+    this.#channels = store.named("o", channelCodec, {
+      added: ({ to }) => this.onChange?.(to),
+      removed: () => undefined,
+    })
     this.#backlog = backlog
     const count = ({ charges }: KeptBatch, sign: number): void => {
       for (const [type, size] of charges) backlog.count("stuck", type, size, sign)

@@ -29,7 +29,7 @@ import {
 import { flag, varint } from "@lockstep/core/codec"
 import type { PartitionAddress } from "./address.ts"
 import { isSamePosition, type MessageBatch, messagesOf, readBatch, WINDOW_BYTES_MAX } from "./batch.ts"
-import type { MessagingEntry, OutboxChange } from "./entry.ts"
+import type { MessagingEntry, MessagingItem, OutboxChange } from "./entry.ts"
 import { type Message, sizeOfMessage, replyOf, type StepAddress, isLooping } from "./message.ts"
 import { INITIAL_SETTINGS, type Link, type OutboxSettings, settingsCodecFor } from "./settings.ts"
 import { Backlog } from "./backlog.ts"
@@ -406,8 +406,8 @@ export class TransactionalOutbox {
     } else if (failure !== undefined) this.#bury(delivery, failure)
   }
 
-  /** Applies a current voter's entry. Returns the number of messages that it has added to the inbox. */
-  applyVoterEntry(entry: MessagingEntry, voter: ReplicaId): number {
+  /** Applies one item of a current voter's entry. Returns the number of messages that it has added to the inbox. */
+  applyVoterEntry(entry: MessagingItem, voter: ReplicaId): number {
     if (entry._tag === "Ack")
       this.outbound.acknowledge(entry.to, { voter, number: entry.number }, this.#options.quorum)
     if (entry._tag !== "Inbound" || !this.acceptsBatches || !this.isReachable(entry.from)) return 0

@@ -108,7 +108,8 @@ export class InMemoryWorkflows {
       // The signal's listeners may call the client, so they must not run inside a step.
       emit: (output) =>
         output._tag === "RunEffect" ? this.#run(output) : queueMicrotask(() => this.#runner.abort(output.id)),
-      propose: (reports) => void (proposed = reports),
+      hasRoom: () => true,
+      propose: ({ reports }) => void (proposed = reports),
     })
     return proposed
   }

@@ -7,13 +7,13 @@ import {
 } from "@lockstep/core"
 import {
   type Connection,
-  describeGroup,
   type GroupDescriptor,
   logIdentityOf,
   messageSignerForLog,
   signatureVerifierForLog,
 } from "@lockstep/nats"
 import type { ChannelInput, PartitionAddress } from "@lockstep/replication"
+import { GroupLookups } from "./group-lookups.ts"
 import { channelSubject } from "./subjects.ts"
 
 /** A replica at the other end of a channel. */
@@ -39,7 +39,6 @@ export class ChannelTransport {
     string,
     { readonly group: GroupName; readonly all: ReadonlyArray<Peer["verifier"]> }
   >()
-  readonly #lookups = new Set<GroupName>()
   readonly #unsubscribe: () => void
   #isClosed = false
 
@@ -75,23 +74,16 @@ export class ChannelTransport {
 
   /** Reads a group's rosters in the background. The protocol asks again if the lookup fails. */
   lookUpRosters(group: GroupName): void {
-    if (this.#lookups.has(group)) return
-    this.#lookups.add(group)
-    void describeGroup(this.#connection, group)
-      .then(
-        (found) => this.#adopt(found),
-        () => undefined,
-      )
-      .finally(() => this.#lookups.delete(group))
+    if (!this.#isClosed) GroupLookups.of(this.#connection).lookUp(group, this.#adopt)
   }
 
   close(): void {
     this.#isClosed = true
+    GroupLookups.of(this.#connection).remove(this.#adopt)
     this.#unsubscribe()
   }
 
-  #adopt({ group, logIds, rosters }: GroupDescriptor): void {
-    if (this.#isClosed) return
+  readonly #adopt = ({ group, logIds, rosters }: GroupDescriptor): void => {
     const { authority } = this.#group
     const all = logIds.map((logId) =>
       signatureVerifierForLog({ logId, ...(authority !== undefined && { authority }) }),

@@ -9,14 +9,21 @@ import {
   WINDOW_BYTES_MAX,
 } from "../../outbox/batch.ts"
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
-import { ACK_INTERVAL_MS, type ChannelPort, repeatDelayMs } from "./channel-port.ts"
+import {
+  ACK_INTERVAL_MS,
+  type ChannelEnd,
+  type ChannelPort,
+  type ChannelWait,
+  repeatDelayMs,
+} from "./channel-port.ts"
 import { CommitGate } from "./commit-gate.ts"
 
-/** With this many `Inbound` entries on their way, further batches gather for a larger entry. */
-const SMALL_ENTRIES_MAX = 2
-
-/** A spare voter appends a batch only if the cursor stands still for this long, which saves the log its copy. */
+/**
+ * A spare voter appends a batch only if the cursor stands still for this long, plus twice the log's latency. That saves
+ * the log its copy.
+ */
 const SPARE_DELAY_MS = 20
+const SPARE_DELAY_MS_MAX = 500
 
 /** A spare voter that was needed appends without a delay for this long. */
 const SPARE_NEEDED_MS = 5000
@@ -25,19 +32,20 @@ const SPARE_NEEDED_MS = 5000
  * One voter's receiving end of a channel. It waits for enough equal copies of each batch, proposes them to its
  * own partition, and publishes the committed cursor. Its state is not replicated.
  */
-export class ChannelReceiver {
+export class ChannelReceiver implements ChannelEnd {
+  readonly peer: PartitionAddress
   readonly #outbox: TransactionalOutbox
-  readonly #from: PartitionAddress
   readonly #gate = new CommitGate<ChannelPosition>()
   /** Each sending voter's latest copy of each batch after the cursor, by number. */
   readonly #copies = new Map<number, Map<ReplicaId, MessageBatch>>()
   /** The size of each voter's copies, so that a faulty voter cannot displace those of the others. */
   readonly #bytes = new Map<ReplicaId, number>()
   #cursor = CHANNEL_START
-  /** The last batch of each proposed entry that the cursor has not passed. */
+  /** The last batch of each proposed item that the cursor has not passed. */
   #proposed: Array<ChannelPosition> = []
   #repeats = 0
-  #repeatAtMs = 0
+  /** The time since which the cursor has stood still behind a proposal. */
+  #waitingSinceMs = 0
   #published = { cursor: CHANNEL_START, atMs: Number.NEGATIVE_INFINITY }
   #bytesSincePublished = 0
   /** Whether a sender has repeated a batch or asked for the cursor. */
@@ -48,11 +56,11 @@ export class ChannelReceiver {
 
   constructor(outbox: TransactionalOutbox, from: PartitionAddress) {
     this.#outbox = outbox
-    this.#from = from
+    this.peer = from
   }
 
   handleCopies(voter: ReplicaId, batches: ReadonlyArray<MessageBatch>): void {
-    const { number: cursor } = this.#outbox.inbound.cursorOf(this.#from)
+    const { number: cursor } = this.#outbox.inbound.cursorOf(this.peer)
     this.#isAsked = true
     for (const batch of batches) {
       const { number, bytes } = batch
@@ -65,17 +73,21 @@ export class ChannelReceiver {
     }
   }
 
-  poll(port: ChannelPort): void {
-    const cursor = this.#outbox.inbound.cursorOf(this.#from)
+  poll(port: ChannelPort): ChannelWait {
+    const cursor = this.#outbox.inbound.cursorOf(this.peer)
     if (cursor !== this.#cursor) this.#advance(cursor, port)
-    if (this.#proposed.length === 0) this.#repeatAtMs = port.nowMs + repeatDelayMs(this.#repeats)
-    else if (port.nowMs >= this.#repeatAtMs) {
+    if (this.#proposed.length === 0) this.#waitingSinceMs = port.nowMs
+    else if (port.nowMs >= this.#waitingSinceMs + repeatDelayMs(this.#repeats, port.latencyMs)) {
       this.#proposed = []
-      this.#repeatAtMs = port.nowMs + repeatDelayMs(++this.#repeats)
+      this.#waitingSinceMs = port.nowMs
+      this.#repeats++
     }
-    if (this.#outbox.acceptsBatches) while (this.#copies.size > 0 && this.#propose(port)) continue
+    if (this.#outbox.acceptsBatches)
+      while (this.#copies.size > 0 && port.requestRoom() && this.#propose(port)) continue
     const committed = this.#gate.pass(cursor, port)
     if (committed !== undefined) this.#publish(committed, port)
+    if (this.#gate.isWaiting) return "commit"
+    return this.#copies.size > 0 || this.#isAsked || cursor !== this.#published.cursor ? "timeout" : "nothing"
   }
 
   #advance(cursor: ChannelPosition, { nowMs }: ChannelPort): void {
@@ -84,7 +96,7 @@ export class ChannelReceiver {
     this.#cursor = cursor
     this.#heldSinceMs = undefined
     this.#repeats = 0
-    this.#repeatAtMs = nowMs + repeatDelayMs(0)
+    this.#waitingSinceMs = nowMs
     for (const [number, copies] of this.#copies) {
       if (number > cursor.number && !isReset) continue
       this.#copies.delete(number)
@@ -105,18 +117,18 @@ export class ChannelReceiver {
       size += next.bytes.length
       last = next
     }
-    if (batches.length === 0 || (!isFull && this.#proposed.length >= SMALL_ENTRIES_MAX)) return false
-    if (this.#leavesToOthers(port)) return false
+    if (batches.length === 0 || this.#leavesToOthers(port)) return false
     this.#proposed.push(last)
     this.#bytesSincePublished += size
-    port.propose({ _tag: "Inbound", from: this.#from, batches })
+    port.propose({ _tag: "Inbound", from: this.peer, batches })
     return isFull
   }
 
   /** Whether to wait a little, because the other voters' entries will probably suffice. */
-  #leavesToOthers({ wakeSpare, nowMs }: ChannelPort): boolean {
+  #leavesToOthers({ wakeSpare, nowMs, latencyMs }: ChannelPort): boolean {
     if (wakeSpare === undefined || nowMs < this.#neededUntilMs) return false
-    const leftMs = (this.#heldSinceMs ??= nowMs) + SPARE_DELAY_MS - nowMs
+    const delayMs = Math.min(SPARE_DELAY_MS + 2 * latencyMs, SPARE_DELAY_MS_MAX)
+    const leftMs = (this.#heldSinceMs ??= nowMs) + delayMs - nowMs
     if (leftMs > 0) wakeSpare(leftMs)
     else this.#neededUntilMs = nowMs + SPARE_NEEDED_MS
     return leftMs > 0

@@ -7,6 +7,10 @@ export class CommitGate<Value> {
   /** Sorted by position. */
   readonly #waiting: Array<{ readonly position: number; readonly value: Value }> = []
 
+  get isWaiting(): boolean {
+    return this.#waiting.length > 0
+  }
+
   /** Takes the current value, and returns the latest one that is committed. Undefined if none is yet. */
   pass(value: Value, { position, committed }: CommitProgress): Value | undefined {
     const waiting = this.#waiting

@@ -10,6 +10,7 @@ const LOOKUP_INTERVAL_MS = 10_000
 interface KnownGroup {
   rosters: ReadonlyArray<Roster>
   lookedUpMs: number
+  adoptedMs: number
   isSuspect: boolean
 }
 
@@ -21,9 +22,9 @@ export class PeerRosters {
     return this.#groups.get(group)?.rosters[partition]?.voters ?? []
   }
 
-  /** Takes the result of a lookup: the roster of each partition. */
-  adopt(group: GroupName, rosters: ReadonlyArray<Roster>): void {
-    this.#of(group).rosters = rosters
+  /** Takes the roster of each partition. The lookup may be that of another partition, and then saves this one its own. */
+  adopt(group: GroupName, rosters: ReadonlyArray<Roster>, nowMs: number): void {
+    Object.assign(this.#of(group), { rosters, adoptedMs: nowMs })
   }
 
   /** Notes the epoch that a packet claims. Another epoch than the known one is a reason for a lookup. */
@@ -36,7 +37,10 @@ export class PeerRosters {
   takeLookup(group: GroupName, nowMs: number): boolean {
     const known = this.#of(group)
     const isUrgent = known.isSuspect || known.rosters.length === 0
-    if (nowMs - known.lookedUpMs < (isUrgent ? LOOKUP_INTERVAL_MS_MIN : LOOKUP_INTERVAL_MS)) return false
+    const dueMs = isUrgent
+      ? known.lookedUpMs + LOOKUP_INTERVAL_MS_MIN
+      : Math.max(known.lookedUpMs, known.adoptedMs) + LOOKUP_INTERVAL_MS
+    if (nowMs < dueMs) return false
     known.lookedUpMs = nowMs
     known.isSuspect = false
     return true
@@ -46,6 +50,7 @@ export class PeerRosters {
     const known = this.#groups.get(group) ?? {
       rosters: [],
       lookedUpMs: Number.NEGATIVE_INFINITY,
+      adoptedMs: Number.NEGATIVE_INFINITY,
       isSuspect: false,
     }
     this.#groups.set(group, known)

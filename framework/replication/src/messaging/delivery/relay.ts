@@ -1,16 +1,19 @@
-import { Malformed, type ReplicaId } from "@lockstep/core"
+import { type ReplicaId, unlessMalformed } from "@lockstep/core"
 import type { ReplicaEvent } from "../../protocol/event.ts"
 import type { ChannelInput, ChannelOutput } from "../../protocol/messaging.ts"
 import { formatAddress, type PartitionAddress } from "../../outbox/address.ts"
 import { readBatch } from "../../outbox/batch.ts"
-import type { MessagingEntry } from "../../outbox/entry.ts"
+import type { MessagingItem } from "../../outbox/entry.ts"
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
-import type { ChannelPort } from "./channel-port.ts"
+import { ACK_INTERVAL_MS, type ChannelEnd, type ChannelPort } from "./channel-port.ts"
 import { ChannelReceiver } from "./channel-receiver.ts"
-import { ChannelSender } from "./channel-sender.ts"
+import { ChannelSender, PROBE_INTERVAL_MS } from "./channel-sender.ts"
 import type { CommitProgress } from "./commit-gate.ts"
 import { type ChannelPacket, decodeChannelPacket, encodeChannelPacket } from "./packet.ts"
 import { PeerRosters } from "./peer-rosters.ts"
+
+/** Interval at which the ends that wait check their timeouts. */
+const SWEEP_INTERVAL_MS = 100
 
 /** The replica as its relay sees it during one poll. */
 interface RelayHost extends CommitProgress {
@@ -20,28 +23,49 @@ interface RelayHost extends CommitProgress {
   readonly epoch: number
   /** Set if the voters before this one in the own roster make a quorum. Asks for another poll after a delay. */
   readonly wakeSpare?: ((afterMs: number) => void) | undefined
+  /** The time that a proposal has recently needed to take effect. */
+  readonly latencyMs: number
   emit(output: ChannelOutput | { readonly _tag: "Report"; readonly event: ReplicaEvent }): void
-  /** Submits an entry to the own outbox. It must not change the outbox before the poll has ended. */
-  propose(entry: MessagingEntry): void
+  /** False while earlier proposals are on their way. */
+  hasRoom(): boolean
+  /** Submits an item to the own outbox. It must not change the outbox before the poll has ended. */
+  propose(item: MessagingItem): void
 }
 
 /**
  * Moves batches between one replica's outbox and the other ends of its channels. A relay reads the outbox, and
- * changes it only by proposing entries. It can be discarded at any time.
+ * changes it only by proposing items. It polls only the channels that have work, and can be replaced at any time.
  */
 export class Relay {
   readonly #outbox: TransactionalOutbox
   readonly #replica: ReplicaId
   readonly #rosters = new PeerRosters()
   readonly #senders = new Map<string, ChannelSender>()
-  readonly #receivers = new Map<
-    string,
-    { readonly from: PartitionAddress; readonly receiver: ChannelReceiver }
-  >()
+  readonly #receivers = new Map<string, ChannelReceiver>()
+  /** The ends to poll next. */
+  readonly #ready = new Set<ChannelEnd>()
+  /** The ends that wait, by cause, longest first. An idle end is in no set. */
+  readonly #waiting = {
+    room: new Set<ChannelEnd>(),
+    commit: new Set<ChannelEnd>(),
+    timeout: new Set<ChannelEnd>(),
+  }
+  /** The senders that have an acknowledgement to propose. */
+  readonly #acks = new Set<ChannelSender>()
+  #nowMs = Number.NEGATIVE_INFINITY
+  #committed = 0
+  #acceptsBatches = true
+  #sweepAtMs = Number.NEGATIVE_INFINITY
+  #ackAtMs = Number.NEGATIVE_INFINITY
+  #probeAtMs = Number.NEGATIVE_INFINITY
+  #probes = 0
 
   constructor(outbox: TransactionalOutbox, replica: ReplicaId) {
     this.#outbox = outbox
     this.#replica = replica
+    outbox.outbound.onChange = (to) => this.#schedule(this.#senderOf(to))
+    outbox.inbound.onChange = (from) => this.#schedule(this.#receivers.get(formatAddress(from)))
+    for (const { to } of outbox.outbound.all()) this.#schedule(this.#senderOf(to))
   }
 
   isStalled(to: PartitionAddress): boolean {
@@ -51,7 +75,7 @@ export class Relay {
   /** Takes an input. Returns false if it is malformed. `poll()` acts on it. */
   handle(input: ChannelInput): boolean {
     if (input._tag === "PeerRosters") {
-      this.#rosters.adopt(input.group, input.rosters)
+      this.#rosters.adopt(input.group, input.rosters, this.#nowMs)
       return true
     }
     const { from, replica } = input
@@ -60,26 +84,78 @@ export class Relay {
     if (!this.#outbox.isReachable(from)) return true
     this.#rosters.noteEpoch(from, packet.epoch)
     if (!this.#rosters.votersOf(from).includes(replica)) return true
-    if (packet._tag === "Cursor") this.#senders.get(formatAddress(from))?.handleCursor(replica, packet.cursor)
-    else
-      try {
-        this.#receiverOf(from).handleCopies(replica, packet.batches.map(readBatch))
-      } catch (cause) {
-        if (cause instanceof Malformed) return false
-        throw cause
-      }
+    if (packet._tag === "Cursor") {
+      const sender = this.#senders.get(formatAddress(from))
+      sender?.handleCursor(replica, packet.cursor)
+      this.#schedule(sender)
+      return true
+    }
+    const batches = unlessMalformed(() => packet.batches.map(readBatch))
+    if (batches === undefined) return false
+    const receiver = this.#receiverOf(from)
+    receiver.handleCopies(replica, batches)
+    this.#schedule(receiver)
     return true
   }
 
   /** Sends and proposes whatever is due. Call it after every input, but only while the replica may vote. */
   poll(host: RelayHost): void {
-    const { routes, outbound } = this.#outbox
+    const { routes } = this.#outbox
     for (const { group, partitions } of routes.all)
       if ((group !== routes.own || partitions > 1) && this.#rosters.takeLookup(group, host.nowMs))
         host.emit({ _tag: "LookUpRosters", group })
-    for (const channel of outbound.all())
-      this.#senderOf(channel.to).poll(channel, this.#portOf(channel.to, host))
-    for (const { from, receiver } of this.#receivers.values()) receiver.poll(this.#portOf(from, host))
+    this.#nowMs = host.nowMs
+    if (this.#senders.size + this.#receivers.size === 0) return
+    const hasRoom = host.hasRoom()
+    this.#scheduleWaiting(host)
+    // An end that fills the room joins this set again, behind the others.
+    for (const end of this.#waiting.room) {
+      if (!host.hasRoom()) break
+      this.#waiting.room.delete(end)
+      this.#pollEnd(end, host)
+    }
+    for (const end of this.#ready) this.#pollEnd(end, host)
+    // Acknowledgements are small, and free the backlog, so they also join a round that is full.
+    if (hasRoom && this.#acks.size > 0 && host.nowMs >= this.#ackAtMs) this.#proposeAcks(host)
+  }
+
+  #proposeAcks(host: RelayHost): void {
+    for (const sender of this.#acks) {
+      const ack = sender.takeAck(host.nowMs)
+      if (ack !== undefined) host.propose(ack)
+    }
+    this.#acks.clear()
+    this.#ackAtMs = host.nowMs + ACK_INTERVAL_MS
+  }
+
+  #pollEnd(end: ChannelEnd, host: RelayHost): void {
+    const { commit, timeout } = this.#waiting
+    this.#ready.delete(end)
+    const wait = end.poll(this.#portOf(end, host))
+    if (wait === "commit") commit.add(end)
+    else commit.delete(end)
+    if (wait === "nothing") timeout.delete(end)
+    else timeout.add(end)
+  }
+
+  #schedule(end: ChannelEnd | undefined): void {
+    if (end !== undefined) this.#ready.add(end)
+  }
+
+  #scheduleWaiting({ nowMs, committed }: RelayHost): void {
+    const { acceptsBatches } = this.#outbox
+    if (committed !== this.#committed) for (const end of this.#waiting.commit) this.#schedule(end)
+    if (nowMs >= this.#sweepAtMs || acceptsBatches !== this.#acceptsBatches) {
+      this.#sweepAtMs = nowMs + SWEEP_INTERVAL_MS
+      for (const end of this.#waiting.timeout) this.#schedule(end)
+    }
+    // Idle senders take turns, so their traffic does not grow with their number.
+    if (nowMs >= this.#probeAtMs) {
+      this.#probeAtMs = nowMs + PROBE_INTERVAL_MS
+      this.#schedule([...this.#senders.values()][this.#probes++ % this.#senders.size])
+    }
+    this.#committed = committed
+    this.#acceptsBatches = acceptsBatches
   }
 
   #senderOf(to: PartitionAddress): ChannelSender {
@@ -91,13 +167,14 @@ export class Relay {
 
   #receiverOf(from: PartitionAddress): ChannelReceiver {
     const key = formatAddress(from)
-    const known = this.#receivers.get(key) ?? { from, receiver: new ChannelReceiver(this.#outbox, from) }
-    this.#receivers.set(key, known)
-    return known.receiver
+    const receiver = this.#receivers.get(key) ?? new ChannelReceiver(this.#outbox, from)
+    this.#receivers.set(key, receiver)
+    return receiver
   }
 
-  #portOf(other: PartitionAddress, host: RelayHost): ChannelPort {
-    const { nowMs, position, committed, epoch } = host
+  #portOf(end: ChannelEnd, host: RelayHost): ChannelPort {
+    const { nowMs, position, committed, epoch, latencyMs, wakeSpare } = host
+    const other = end.peer
     const link = this.#outbox.routes.linkTo(other.group)
     const publish = (packet: ChannelPacket): void => {
       if (link !== undefined) host.emit({ _tag: "Publish", to: other, bytes: encodeChannelPacket(packet) })
@@ -107,11 +184,25 @@ export class Relay {
       position,
       committed,
       peers: link === undefined ? NO_PEERS : { voters: this.#rosters.votersOf(other), quorum: link.quorum },
-      wakeSpare: host.wakeSpare,
+      wakeSpare:
+        wakeSpare &&
+        ((afterMs) => {
+          this.#sweepAtMs = Math.min(this.#sweepAtMs, nowMs + afterMs)
+          wakeSpare(afterMs)
+        }),
+      latencyMs,
+      requestRoom: () => {
+        if (!host.hasRoom()) this.#waiting.room.add(end)
+        return host.hasRoom()
+      },
+      requestAck: ({ isUrgent }) => {
+        this.#acks.add(this.#senderOf(other))
+        if (isUrgent) this.#ackAtMs = nowMs
+      },
       publishCopies: (batches) =>
         publish({ _tag: "Copies", epoch, batches: batches.map(({ bytes }) => bytes) }),
       publishCursor: (cursor) => publish({ _tag: "Cursor", epoch, cursor }),
-      propose: (entry) => host.propose(entry),
+      propose: (item) => host.propose(item),
       report: (event) => host.emit({ _tag: "Report", event }),
     }
   }

@@ -2,6 +2,7 @@ import { failureOutcome, formatRunId } from "@lockstep/actor"
 import { invariant, type ReplicaId } from "@lockstep/core"
 import type { EffectInput, EffectOutput } from "../../protocol/effects.ts"
 import type { CommitProgress } from "../delivery/commit-gate.ts"
+import type { MessagingItem } from "../../outbox/entry.ts"
 import {
   CLAIM_AFTER_MS,
   type EffectReport,
@@ -46,15 +47,15 @@ interface OwnEffect {
 interface EffectPoll extends CommitProgress {
   readonly nowMs: number
   emit(output: EffectOutput): void
-  propose(reports: ReadonlyArray<EffectReport>): void
+  /** False while earlier proposals are on their way. Later reports wait for them, and share an entry. */
+  hasRoom(): boolean
+  propose(item: MessagingItem & { readonly _tag: "Results" }): void
 }
 
 /** Bounds the effects that one replica runs at once. The others pass to the next voter if they wait too long. */
 const RUNNING_MAX = 2000
 /** The next suspect starts after this long, even if the last one still runs. */
 const ALONE_MS_MAX = 10_000
-/** An entry of reports counts as lost after this long. */
-const REPEAT_MS = 1000
 const ENTRY_BYTES_MAX = 128 * 1024
 
 /**
@@ -79,8 +80,6 @@ export class EffectScheduler {
   /** The running effects that have been claimed only once, oldest first. */
   readonly #unconfirmed = new Set<OwnEffect>()
   readonly #unreported = new Set<OwnEffect>()
-  /** The time at which the entry that is on its way was proposed. Later reports wait for it, and share an entry. */
-  #proposedMs: number | undefined
   #isClosed = false
 
   constructor(runs: Runs, code: WorkflowCode, replica: ReplicaId) {
@@ -96,7 +95,6 @@ export class EffectScheduler {
 
   /** Notes that an entry with this replica's reports has been applied. */
   reportsApplied(reports: ReadonlyArray<EffectReport>): void {
-    this.#proposedMs = undefined
     for (const { token, step, attempt, kind } of reports) {
       const own = this.#own.get(token)?.effects.get(step)
       if (own?.report?.attempt === attempt && own.report.kind === kind) this.#clearReport(own)
@@ -139,8 +137,7 @@ export class EffectScheduler {
       this.#unconfirmed.delete(own)
       this.#report(own, "claim")
     }
-    if (this.#unreported.size > 0 && poll.nowMs >= (this.#proposedMs ?? -Infinity) + REPEAT_MS)
-      this.#propose(poll)
+    if (this.#unreported.size > 0 && poll.hasRoom()) this.#propose(poll)
   }
 
   /** Brings this replica's effects of one run in line with its row. */
@@ -283,8 +280,7 @@ export class EffectScheduler {
       if (bytes > ENTRY_BYTES_MAX) break
       if (report !== undefined) reports.push(report)
     }
-    this.#proposedMs = poll.nowMs
-    poll.propose(reports)
+    poll.propose({ _tag: "Results", reports })
   }
 
   #rowOf({ run }: OwnEffect): Run {

@@ -2,7 +2,7 @@ import { type Action, type ExecutionRequest, type ExecutionResult, isDeleting } 
 import { asBuffer, BATCH_OUTCOME_BYTES_MAX, splitOutcomes, refusalReasonOf } from "@lockstep/core"
 import { deadLetterEventsOf } from "../../messaging/dead-letter-event.ts"
 import { Relay } from "../../messaging/delivery/relay.ts"
-import type { MessagingEntry } from "../../outbox/entry.ts"
+import type { MessagingEntry, MessagingItem } from "../../outbox/entry.ts"
 import { failureOf } from "../../outbox/failure.ts"
 import { type DeadLetter, type Delivery, receivedMessageOf } from "../../outbox/inbox.ts"
 import type { ActionOrigin, TransactionalOutbox } from "../../outbox/outbox.ts"
@@ -73,6 +73,8 @@ export class PrimaryMessaging {
   #lastNumber = 0
   /** The last record that has fired timers. */
   #firedPosition = 0
+  /** The last record with the relay's proposals. Further ones wait for its commit, and share a record. */
+  #proposedPosition = 0
   #asyncHandlers = 0
   #uncommittedMessages = 0
   /** The last suspect that was counted or started, until that has ended. */
@@ -176,13 +178,15 @@ export class PrimaryMessaging {
   #step(): void {
     const { store, terms, options, nowMs, wallMs, emit } = this.#state
     const outbox = this.#outbox
-    const proposals: Array<MessagingEntry> = []
+    const proposals: Array<MessagingItem> = []
     this.relay.poll({
       nowMs,
       epoch: terms.roster.epoch,
       position: store.history.last,
       committed: store.committed,
+      latencyMs: 0,
       emit,
+      hasRoom: () => this.#proposedPosition <= store.committed,
       propose: (entry) => void proposals.push(entry),
     })
     const firesTimers = this.#timerDelayMs === 0
@@ -195,6 +199,7 @@ export class PrimaryMessaging {
       for (const entry of proposals) outbox.applyVoterEntry(entry, options.replica)
       const rows = this.#seal(0)
       if (rows.length > 0) this.#host.record(rows)
+      if (proposals.length > 0) this.#proposedPosition = store.history.last
       if (firesTimers) this.#firedPosition = store.history.last
     }
     this.#scheduleWake()

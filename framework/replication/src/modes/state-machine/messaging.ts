@@ -2,12 +2,19 @@ import type { ActorTable } from "@lockstep/actor"
 import { type Digest, OPERATOR_SOURCE } from "@lockstep/core"
 import { deadLetterEventsOf } from "../../messaging/dead-letter-event.ts"
 import { Relay } from "../../messaging/delivery/relay.ts"
-import { encodeMessagingEntry, isNewInRules4, type MessagingEntry } from "../../outbox/entry.ts"
+import {
+  encodeMessagingEntry,
+  isNewInRules4,
+  itemsOf,
+  type MessagingEntry,
+  type MessagingItem,
+} from "../../outbox/entry.ts"
 import { TransactionalOutbox } from "../../outbox/outbox.ts"
 import type { MessagingInput } from "../../protocol/messaging.ts"
 import type { ClockReading, ReplicaOutput } from "../../protocol/mode.ts"
 import type { MessagingView } from "../../protocol/status.ts"
 import type { LogCursor } from "../../replica/log-cursor.ts"
+import { Bundler } from "./bundler.ts"
 import { type MessageEntry, MessageExecutor } from "./message-executor.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 import { EffectScheduler } from "../../messaging/workflow/effect-scheduler.ts"
@@ -44,6 +51,7 @@ export class StateMachineMessaging {
   readonly #workflows: WorkflowEngine
   readonly #effects: EffectScheduler
   readonly #ticks = new TickScheduler()
+  readonly #bundler = new Bundler()
   #entry: MessageEntry
   #executed = 0
   #executedInEntry = 0
@@ -159,15 +167,22 @@ export class StateMachineMessaging {
     const { entry, source, isReplayed } = logged
     const voter = this.#parts.voter.roster.voters.find((name) => source === `replica.${name}`)
     if (entry === undefined || (voter === undefined && source !== OPERATOR_SOURCE)) return false
-    if (entry._tag === "Results" && !this.outbox.supportsWorkflows) return false
-    if (isNewInRules4(entry) && !this.outbox.rescuesRuns) return false
-    this.beginEntry(isReplayed, entry._tag === "Tick" && voter === this.#options.replica)
+    const items = itemsOf(entry)
+    if (items.some(({ _tag }) => _tag === "Results") && !this.outbox.supportsWorkflows) return false
+    if (isNewInRules4(entry) && !this.#hasRules4) return false
+    const isOwn = voter === this.#options.replica
+    if (isOwn) this.#bundler.observeEntry(entry, this.#nowMs)
+    this.beginEntry(isReplayed, entry._tag === "Tick" && isOwn)
+    let received = 0
     if (voter === undefined) this.outbox.applyOperatorEntry(entry)
-    else if (entry._tag === "Results") {
-      this.#workflows.applyReports(voter, entry.reports)
-      if (voter === this.#options.replica) this.#effects.reportsApplied(entry.reports)
-    }
-    this.endEntry(isReplayed, outputs, voter === undefined ? 0 : this.outbox.applyVoterEntry(entry, voter))
+    else
+      for (const item of items) {
+        received += this.outbox.applyVoterEntry(item, voter)
+        if (item._tag !== "Results") continue
+        this.#workflows.applyReports(voter, item.reports)
+        if (isOwn) this.#effects.reportsApplied(item.reports)
+      }
+    this.endEntry(isReplayed, outputs, received)
     return true
   }
 
@@ -182,24 +197,23 @@ export class StateMachineMessaging {
     this.#committed = voter.mayVote ? committed : undefined
     if (this.#committed === undefined) return
     const rank = voter.roster.voters.indexOf(this.#options.replica)
-    this.#relay.poll({
-      wakeSpare: rank < voter.quorum ? undefined : (afterMs) => this.#wake(afterMs, outputs),
-      nowMs: this.#nowMs,
+    const [bundler, nowMs] = [this.#bundler, this.#nowMs]
+    const host = {
+      wakeSpare: rank < voter.quorum ? undefined : (afterMs: number) => this.#wake(afterMs, outputs),
+      nowMs,
       epoch: voter.roster.epoch,
       position: this.#entry.seq,
       committed: this.#committed,
-      emit: (output) => void outputs.push(output),
-      propose: (entry) => void outputs.push({ _tag: "Append", bytes: encodeMessagingEntry(entry) }),
-    })
-    if (this.outbox.runs.size > 0)
-      this.#effects.poll({
-        nowMs: this.#nowMs,
-        position: this.#entry.seq,
-        committed: this.#committed,
-        emit: (output) => void outputs.push(output),
-        propose: (reports) =>
-          void outputs.push({ _tag: "Append", bytes: encodeMessagingEntry({ _tag: "Results", reports }) }),
-      })
+      latencyMs: bundler.latencyMs,
+      emit: (output: ReplicaOutput) => void outputs.push(output),
+      hasRoom: () => bundler.hasRoom(nowMs),
+      propose: (item: MessagingItem) => bundler.add(item),
+    }
+    // Effects come first, because their claims have deadlines, and channels can fill a round.
+    if (this.outbox.runs.size > 0) this.#effects.poll(host)
+    this.#relay.poll(host)
+    for (const bytes of bundler.takeRound(nowMs, { hasBundles: this.#hasRules4 }))
+      outputs.push({ _tag: "Append", bytes })
     const { dueMs } = this.outbox
     if (dueMs === undefined) return
     const afterMs = this.#ticks.takeDelayMs(dueMs, rank)
@@ -214,6 +228,11 @@ export class StateMachineMessaging {
     if (afterMs > WAKE_MS_MAX || isCovered) return
     this.#wakeAtMs = atMs
     outputs.push({ _tag: "Wake", afterMs })
+  }
+
+  /** Whether every replica that executes the log at the cursor reads the entries of `isNewInRules4`. */
+  get #hasRules4(): boolean {
+    return this.outbox.rescuesRuns
   }
 
   get #perEntry(): number {

@@ -5,7 +5,7 @@ import {
   CORE_ENTRIES,
   unlessMalformed,
 } from "@lockstep/core"
-import { decodeMessagingEntry, readBatch } from "@lockstep/replication"
+import { decodeMessagingEntry, itemsOf, readBatch } from "@lockstep/replication"
 import type { World } from "../../../simulator/world.ts"
 
 /**
@@ -29,13 +29,9 @@ export function quorumPositionsOf({ log, genesis, mode: { quorum } }: World): Re
       revision++
       if (entry.change._tag === "Pause") isPaused = entry.change.isPaused
     }
-    if (
-      entry?._tag !== "Inbound" ||
-      isPaused ||
-      roster.voters.every((voter) => source !== `replica.${voter}`)
-    )
-      continue
-    for (const hash of entry.batches.flatMap(hashesOf)) {
+    if (isPaused || roster.voters.every((voter) => source !== `replica.${voter}`)) continue
+    const batches = itemsOf(entry).flatMap((item) => (item._tag === "Inbound" ? item.batches : []))
+    for (const hash of batches.flatMap(hashesOf)) {
       const known = (writers.get(hash) ?? new Set<string>()).add(source)
       writers.set(hash, known)
       if (known.size >= quorum && !positions.has(hash)) positions.set(hash, seq)

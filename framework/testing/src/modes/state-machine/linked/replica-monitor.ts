@@ -3,6 +3,7 @@ import {
   type CheckpointChanges,
   decodeChannelPacket,
   decodeMessagingEntry,
+  itemsOf,
   type MessagingView,
   readBatch,
   type ReplicaOutput,
@@ -45,10 +46,10 @@ export class ReplicaMonitor {
     if (output._tag === "Publish") return this.#checkPacket(output, view)
     if (output._tag === "Persist") return this.#checkRows(output.changes)
     const entry = output._tag === "Append" ? decodeMessagingEntry(output.bytes) : undefined
-    if (entry?._tag !== "Ack") return
-    const batch = view.outbox.outbound.batch(entry.to, entry.number)
-    if (batch !== undefined)
-      this.#monitor.checkAcknowledged(channelNameOf(this.#own.address, entry.to), batch)
+    for (const { to, number } of itemsOf(entry).filter((item) => item._tag === "Ack")) {
+      const batch = view.outbox.outbound.batch(to, number)
+      if (batch !== undefined) this.#monitor.checkAcknowledged(channelNameOf(this.#own.address, to), batch)
+    }
   }
 
   #checkPacket({ to, bytes }: ReplicaOutput & { readonly _tag: "Publish" }, view: MessagingView): void {

@@ -3,6 +3,7 @@ import { encodeIntoSharedBuffer, type ReplicaId } from "@lockstep/core"
 import {
   awaitsRescue,
   decodeMessagingEntry,
+  itemsOf,
   isRunOpen,
   type MessagingView,
   type ReplicaOutput,
@@ -160,5 +161,8 @@ function attemptKey(token: string, step: number, attempt: number): string {
 }
 
 function isResults(output: ReplicaOutput): boolean {
-  return output._tag === "Append" && decodeMessagingEntry(output.bytes)?._tag === "Results"
+  return (
+    output._tag === "Append" &&
+    itemsOf(decodeMessagingEntry(output.bytes)).some(({ _tag }) => _tag === "Results")
+  )
 }
