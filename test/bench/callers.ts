@@ -50,24 +50,24 @@ export interface Burst {
 /** Calls for `forMs` in a closed loop with `open` callers. */
 export async function callFor(
   options: { readonly forMs: number; readonly open: number },
-  call: (index: number) => Promise<unknown>,
+  call: (index: number, caller: number) => Promise<unknown>,
 ): Promise<Burst> {
   let made = 0
   const over = AbortSignal.timeout(options.forMs)
   const took: Array<number> = []
-  const caller = async (): Promise<void> => {
-    while (!over.aborted) await call(made++)
+  const caller = async (id: number): Promise<void> => {
+    while (!over.aborted) await call(made++, id)
   }
-  const timedCaller = async (): Promise<void> => {
+  const timedCaller = async (id: number): Promise<void> => {
     while (!over.aborted) {
       const calledMs = performance.now()
-      await call(made++)
+      await call(made++, id)
       took.push(performance.now() - calledMs)
     }
   }
   const startMs = performance.now()
   await Promise.all(
-    Array.from({ length: options.open }, (_, i) => (i < TIMED_CALLERS_MAX ? timedCaller() : caller())),
+    Array.from({ length: options.open }, (_, i) => (i < TIMED_CALLERS_MAX ? timedCaller(i) : caller(i))),
   )
   const tookMs = performance.now() - startMs
   const sorted = took.toSorted((a, b) => a - b)

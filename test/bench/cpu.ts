@@ -1,3 +1,4 @@
+import { spawnSync } from "node:child_process"
 import { existsSync, readdirSync, readFileSync } from "node:fs"
 
 /** Returns the CPU time of all threads of a process in milliseconds, or undefined without /proc. */
@@ -15,6 +16,19 @@ function ranNs(file: string): number {
   } catch {
     return 0
   }
+}
+
+/** Returns a function that tells how many microseconds of processor time the processes have used since. */
+export function meter(pids: ReadonlyArray<number>): () => number {
+  const startMs = pids.map((pid) => cpuMs(pid))
+  return () =>
+    1000 * pids.reduce((sum, pid, i) => sum + (cpuMs(pid) ?? startMs[i] ?? Number.NaN) - (startMs[i] ?? 0), 0)
+}
+
+/** Returns these processes and their children. */
+export function withChildren(pids: ReadonlyArray<number>): ReadonlyArray<number> {
+  const { stdout } = spawnSync("pgrep", ["-P", pids.join(",")], { encoding: "utf8" })
+  return [...pids, ...(stdout.match(/\d+/g) ?? []).map(Number)]
 }
 
 /** Returns the bytes that a process has written to files and sockets, or undefined without /proc. */

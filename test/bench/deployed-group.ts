@@ -1,27 +1,48 @@
 import { randomUUID } from "node:crypto"
 import { globSync, readFileSync } from "node:fs"
 import { pathToFileURL } from "node:url"
-import { type ActorClass, connect } from "lockstep"
+import { type ActorClass, connect, type ConnectOptions } from "lockstep"
 import { Project } from "../../framework/cli/test/program.ts"
 import { ACTORS, Supervisor, writeManifest } from "../../framework/cli/test/supervisor.ts"
 import type { Contender } from "./contender.ts"
 import type { Counter } from "./counter.ts"
-import type { Login } from "./log-servers.ts"
+import { leadFromFirst, type Login } from "./log-servers.ts"
 
 /** The group that `lockstep keys`, `render` and `apply` make: signed, with TLS and three copies of the log. */
-export interface DeployedGroup extends Contender {
+export interface DeployedGroup extends AsyncDisposable {
+  /** The URL of the module with the classes. */
+  readonly module: string
+  /** A caller's options. It uses the last server. */
+  readonly caller: ConnectOptions
   readonly urls: ReadonlyArray<string>
   /** An extra user of the same servers, with every permission. */
   readonly login: Login
-  readonly stream: string
   readonly serverPids: ReadonlyArray<number>
   readonly replicaPids: ReadonlyArray<number>
 }
 
-/** Deploys a counter on this machine, and runs the rendered units. The caller uses the last server. */
-export async function startDeployedGroup(): Promise<DeployedGroup> {
+/** Deploys a counter, and connects to it. */
+export async function startDeployedCounter(): Promise<DeployedGroup & Contender> {
   await using stack = new AsyncDisposableStack()
-  const project = stack.use(new Project({ "actors.js": ACTORS }))
+  const group = stack.use(await startDeployedGroup(ACTORS))
+  const { Counter }: { Counter: ActorClass<Pick<Counter, "add">> } = await import(group.module)
+  const client = stack.use(await connect(group.caller))
+  const resources = stack.move()
+  return {
+    ...group,
+    name: "lockstep: deployed",
+    counter(key) {
+      const counter = client.actor(Counter, key)
+      return () => counter.add(1)
+    },
+    [Symbol.asyncDispose]: () => resources.disposeAsync(),
+  }
+}
+
+/** Deploys the classes in `source` on this machine, with this or another checkout, and runs the rendered units. */
+export async function startDeployedGroup(source: string, checkout?: string): Promise<DeployedGroup> {
+  await using stack = new AsyncDisposableStack()
+  const project = stack.use(new Project({ "actors.js": source }, checkout))
   const defaults = await writeManifest(project)
   const { group, log, replicas } = await writeManifest(project, {
     ...defaults,
@@ -35,25 +56,18 @@ export async function startDeployedGroup(): Promise<DeployedGroup> {
   supervisor.start()
   await lockstep(project, "apply")
   const urls = log.servers.map(({ host, port }) => `nats://${host}:${port}`)
-  const { Counter }: { Counter: ActorClass<Pick<Counter, "add">> } = await import(
-    pathToFileURL(project.path("actors.js")).href
-  )
-  const keyFile = project.path("keys/caller-shop.key")
-  const client = stack.use(await connect({ servers: urls.at(-1) ?? "", group, keyFile, tls }))
+  const stream = `LOG_${group}_0`
+  await leadFromFirst({ ...login, servers: urls }, stream)
   const pidsOf = (role: string, all: ReadonlyArray<{ readonly name: string }>) =>
     all.flatMap(({ name }) => supervisor.process(`${role}-${name}`).pid ?? [])
   const resources = stack.move()
   return {
-    name: "lockstep: deployed",
+    module: pathToFileURL(project.path("actors.js")).href,
+    caller: { servers: urls.at(-1) ?? "", group, keyFile: project.path("keys/caller-shop.key"), tls },
     urls,
     login,
-    stream: `LOG_${group}_0`,
     serverPids: pidsOf("server", log.servers),
     replicaPids: pidsOf("replica", replicas),
-    counter(key) {
-      const counter = client.actor(Counter, key)
-      return () => counter.add(1)
-    },
     [Symbol.asyncDispose]: () => resources.disposeAsync(),
   }
 }

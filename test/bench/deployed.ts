@@ -3,8 +3,8 @@ import { BASELINE_STREAM, startBaseline } from "./baseline.ts"
 import { type Burst, callAll, callFor } from "./callers.ts"
 import { type Chart, LOCKSTEP, PLAIN } from "./chart.ts"
 import type { Contender } from "./contender.ts"
-import { cpuMs } from "./cpu.ts"
-import { startDeployedGroup } from "./deployed-group.ts"
+import { meter } from "./cpu.ts"
+import { startDeployedCounter } from "./deployed-group.ts"
 import { leadFromFirst } from "./log-servers.ts"
 import { KEYS } from "./matrix.ts"
 import type { Scale } from "./scale.ts"
@@ -26,10 +26,9 @@ interface Cell {
 /** Compares the group that `lockstep apply` makes with plain code on the same servers, in interleaved rounds. */
 export async function measureDeployed(scale: Scale): Promise<Table> {
   const [rounds, forMs, warmUpCalls] = scale === "quick" ? [2, 100, 0] : [7, 800, 6000]
-  await using group = await startDeployedGroup()
+  await using group = await startDeployedCounter()
   await using baseline = await startBaseline(group.urls, 3, group.login)
-  for (const stream of [group.stream, BASELINE_STREAM])
-    await leadFromFirst({ ...group.login, servers: [...group.urls] }, stream)
+  await leadFromFirst({ ...group.login, servers: [...group.urls] }, BASELINE_STREAM)
   const runners = [
     { side: "plain", ...runnerOf(baseline, group.serverPids) },
     { side: "lockstep", ...runnerOf(group, group.serverPids) },
@@ -87,13 +86,6 @@ function runnerOf(
     }
   }
   return { audit, run }
-}
-
-/** Returns a function that tells how many microseconds of processor time the processes have used since. */
-function meter(pids: ReadonlyArray<number>): () => number {
-  const totalMs = (): number => pids.reduce((sum, pid) => sum + (cpuMs(pid) ?? Number.NaN), 0)
-  const startMs = totalMs()
-  return () => 1000 * (totalMs() - startMs)
 }
 
 const COLUMNS: Table["columns"] = [

@@ -8,7 +8,10 @@ export interface Post {
   readonly port: number
   /** Returns the path that one connection uses. */
   readonly pathOf: (connection: number) => string
-  readonly body: string
+  /** ASCII text, or a function that returns the next request's. */
+  readonly body: string | (() => string)
+  /** Receives the body of each response. */
+  readonly onBody?: (body: string) => void
   readonly headers?: ReadonlyArray<string>
 }
 
@@ -39,19 +42,24 @@ const READ_BUFFER = Buffer.alloc(64 * 1024)
 
 class Connection {
   readonly socket: Socket
-  readonly #request: Buffer
+  readonly #request: () => Buffer | string
+  readonly #onBody: Post["onBody"]
   #received = ""
   #onResponse: (response: string) => void = () => undefined
 
-  constructor({ port, pathOf, body, headers = [] }: Post, index: number) {
+  constructor({ port, pathOf, body, onBody, headers = [] }: Post, index: number) {
     const head = [
       `POST ${pathOf(index)} HTTP/1.1`,
       `Host: 127.0.0.1:${port}`,
       "Content-Type: application/json",
-    ]
-    this.#request = Buffer.from(
-      [...head, `Content-Length: ${body.length}`, ...headers, "", body].join("\r\n"),
-    )
+      ...headers,
+    ].join("\r\n")
+    const requestOf = (text: string): string => `${head}\r\nContent-Length: ${text.length}\r\n\r\n${text}`
+    if (typeof body === "string") {
+      const prepared = Buffer.from(requestOf(body))
+      this.#request = () => prepared
+    } else this.#request = () => requestOf(body())
+    this.#onBody = onBody
     const onread = { buffer: READ_BUFFER, callback: (size: number) => this.#read(size) }
     this.socket = connect({ host: "127.0.0.1", port, noDelay: true, onread })
   }
@@ -62,16 +70,17 @@ class Connection {
       let sentMs = performance.now()
       this.#onResponse = (response) => {
         if (!response.startsWith("HTTP/1.1 200")) return reject(new Error(`The server answered: ${response}`))
+        this.#onBody?.(response.slice(response.indexOf("\r\n\r\n") + 4))
         const nowMs = performance.now()
         took.push(nowMs - sentMs)
         sentMs = nowMs
-        if (nowMs < untilMs) this.socket.write(this.#request)
+        if (nowMs < untilMs) this.socket.write(this.#request())
         else resolve()
       }
       this.socket
         .once("error", reject)
         .once("close", () => reject(new Error("The server closed a connection.")))
-      this.socket.write(this.#request)
+      this.socket.write(this.#request())
     })
   }
 

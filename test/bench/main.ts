@@ -22,6 +22,10 @@ import { measureQuorums } from "./quorums.ts"
 import { measureRecovery } from "./recovery.ts"
 import { drawResults, type Outcome, type Results } from "./results.ts"
 import type { Scale } from "./scale.ts"
+import { measureBatchingClient, measureOverload, measureSeparateClients } from "./service/clients.ts"
+import { measureService } from "./service/service.ts"
+import { smallBank } from "./service/smallbank.ts"
+import { ycsb } from "./service/ycsb.ts"
 import { measureSizes } from "./sizes.ts"
 import { measureTimers } from "./timers.ts"
 import { measureTracing } from "./tracing.ts"
@@ -30,8 +34,15 @@ import { measureWaitingRuns } from "./waiting-runs.ts"
 import { measureWorkflows } from "./workflows.ts"
 import { bytes, render, type Table } from "./table.ts"
 
+type Subject = (scale: Scale, against: string | undefined) => Promise<Table>
+
 /** One table for each subject, in this order. `merging` also selects `merging/change`. */
-const SUBJECTS: Readonly<Record<string, (scale: Scale) => Promise<Table>>> = {
+const SUBJECTS: Readonly<Record<string, Subject>> = {
+  "service/ycsb": (scale) => measureService(ycsb(scale), scale),
+  "service/smallbank": (scale) => measureService(smallBank(scale), scale),
+  "service/clients": measureSeparateClients,
+  "service/batching": measureBatchingClient,
+  "service/overload": measureOverload,
   deployed: measureDeployed,
   comparison: measureComparison,
   peers: measurePeers,
@@ -63,15 +74,16 @@ const USAGE = `
 Benchmarks Lockstep on this machine, and prints one table per subject. A slow machine causes no failure.
 Compare ratios between machines, not absolute figures.
 
-  npm run bench -- [--quick] [--json] [--svg FILE] [SUBJECT ...]
+  npm run bench -- [--quick] [--json] [--svg FILE] [--against DIR] [SUBJECT ...]
 
-  --quick      use small sizes: a smoke test with rough figures
-  --json       print all figures as JSON
-  --svg FILE   also write charts to FILE
+  --quick        use small sizes: a smoke test with rough figures
+  --json         print all figures as JSON
+  --svg FILE     also write charts to FILE
+  --against DIR  service/clients and service/batching take turns with another checkout, built by npm ci
 
   Subjects (default: all): ${Object.keys(SUBJECTS).join(", ")}
 
-A full run takes about 50 minutes on two cores. See docs/operating/performance.md.
+A full run takes about an hour on two cores. See docs/operating/performance.md.
 `
 
 async function run(): Promise<void> {
@@ -80,12 +92,13 @@ async function run(): Promise<void> {
     options: {
       quick: { type: "boolean", default: false },
       json: { type: "boolean", default: false },
+      against: { type: "string" },
       svg: { type: "string" },
     },
   })
   const { json, svg } = values
   const scale: Scale = values.quick ? "quick" : "full"
-  const unknown = names.find((name) => !(name in SUBJECTS))
+  const unknown = names.find((asked) => !Object.keys(SUBJECTS).some((name) => selects(asked, name)))
   if (unknown !== undefined)
     misuse(`Unknown subject ${unknown}. Choose from: ${Object.keys(SUBJECTS).join(", ")}.`)
   const settings: Results["settings"] = {
@@ -96,9 +109,9 @@ async function run(): Promise<void> {
   const tables: Record<string, Outcome> = {}
   if (!json) print(Object.entries(settings).map(([name, value]) => `  ${name.padEnd(24)}${value}`))
   for (const [name, measure] of Object.entries(SUBJECTS)) {
-    if (names.length > 0 && !names.some((asked) => `${name}/`.startsWith(`${asked}/`))) continue
+    if (names.length > 0 && !names.some((asked) => selects(asked, name))) continue
     process.stderr.write(`${name} …\n`)
-    const table = await measured(measure, scale)
+    const table = await measured(() => measure(scale, values.against))
     tables[name] = table
     if (!json) print(["skipped" in table ? `  ${name} is skipped: ${table.skipped}` : render(table)])
   }
@@ -106,10 +119,14 @@ async function run(): Promise<void> {
   if (svg !== undefined) writeFileSync(svg, drawResults([{ settings, tables }]))
 }
 
+function selects(asked: string, subject: string): boolean {
+  return `${subject}/`.startsWith(`${asked}/`)
+}
+
 /** Runs a subject, or skips it with the reason if nats-server is missing. */
-async function measured(measure: (scale: Scale) => Promise<Table>, scale: Scale): Promise<Outcome> {
+async function measured(measure: () => Promise<Table>): Promise<Outcome> {
   try {
-    return await measure(scale)
+    return await measure()
   } catch (cause) {
     if (cause instanceof NatsServerMissing) return { skipped: cause.message }
     throw cause

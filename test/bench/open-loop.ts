@@ -32,7 +32,7 @@ export async function callSteadily(
     sent.push({ dueMs: dueMs(index), endedMs: performance.now(), failed })
   }
   for (let index = 0; !options.signal.aborted; await sleep(1))
-    while (dueMs(index) <= performance.now()) underWay.push(send(index++))
+    for (const nowMs = performance.now(); dueMs(index) <= nowMs;) underWay.push(send(index++))
   await Promise.all(underWay)
   return sent
 }

@@ -7,18 +7,19 @@ import { buildPackage, PACKAGE } from "../../../test/package.ts"
 
 await buildPackage()
 
-const PROGRAM = join(PACKAGE, "dist/cli.js")
-const MODULES = join(PACKAGE, "node_modules")
-
 /** A temporary user project in which `lockstep` resolves to the package that this repository builds. */
 export class Project implements Disposable {
   readonly folder = mkdtempSync(join(tmpdir(), "lockstep-project-"))
+  readonly #program: string
 
-  constructor(files: Record<string, string | Uint8Array> = {}) {
-    mkdirSync(join(MODULES, ".cache"), { recursive: true }) // shared, so that one project's bundle serves all
+  /** `checkout` selects another built copy of this repository. */
+  constructor(files: Record<string, string | Uint8Array> = {}, checkout: string = PACKAGE) {
+    this.#program = join(checkout, "dist/cli.js")
+    const modules = join(checkout, "node_modules")
+    mkdirSync(join(modules, ".cache"), { recursive: true }) // shared, so that one project's bundle serves all
     mkdirSync(this.path("node_modules"))
-    for (const { name } of readdirSync(MODULES, { withFileTypes: true }))
-      symlinkSync(name === "lockstep" ? PACKAGE : join(MODULES, name), this.path(`node_modules/${name}`))
+    for (const { name } of readdirSync(modules, { withFileTypes: true }))
+      symlinkSync(name === "lockstep" ? checkout : join(modules, name), this.path(`node_modules/${name}`))
     for (const [name, text] of Object.entries({ "package.json": '{ "type": "module" }', ...files }))
       this.write(name, text)
   }
@@ -34,7 +35,7 @@ export class Project implements Disposable {
 
   /** Spawns `lockstep …`. `output` grows while the process runs. */
   start(...args: ReadonlyArray<string>) {
-    const child = spawn(process.execPath, [PROGRAM, ...args], { cwd: this.folder })
+    const child = spawn(process.execPath, [this.#program, ...args], { cwd: this.folder })
     const output = { stdout: "", stderr: "" }
     for (const name of ["stdout", "stderr"] as const)
       child[name].setEncoding("utf8").on("data", (text) => (output[name] += text))

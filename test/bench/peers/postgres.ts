@@ -1,5 +1,5 @@
-import { spawnSync } from "node:child_process"
-import { chown, mkdir, realpath } from "node:fs/promises"
+import { execFileSync } from "node:child_process"
+import { chown, mkdir, realpath, writeFile } from "node:fs/promises"
 import { dirname, join } from "node:path"
 import { Pool } from "pg"
 import type { Peer } from "../contender.ts"
@@ -7,48 +7,19 @@ import { findFreePorts } from "@lockstep/nats"
 import { findProgram, startProgram, versionOf } from "./program.ts"
 
 const CONNECTIONS = 32
-/** The uid of `nobody`. PostgreSQL refuses to run as root. */
-const NOBODY = 65_534
+/** PostgreSQL refuses to run as root, so root runs it as `nobody`. */
+const USER = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : undefined
 
 const ADD = `insert into counters (key, value) values ($1, 1)
   on conflict (key) do update set value = counters.value + 1 returning value`
 
 /** One row per key, on one server. Each add is a transaction that is on disk before it is acknowledged. */
 export async function startPostgres(folder: string): Promise<Peer> {
-  const command = await realpath(findProgram("postgres"))
-  const uid = process.getuid?.() === 0 ? NOBODY : undefined
-  const dir = join(folder, "postgres")
-  await mkdir(dir)
-  if (uid !== undefined) await chown(dir, uid, uid)
-  initialize(join(dirname(command), "initdb"), dir, uid)
-  const [port = 0] = await findFreePorts(1)
-  const settings = {
-    port,
-    listen_addresses: "127.0.0.1",
-    unix_socket_directories: "",
-    fsync: "on",
-    synchronous_commit: "on",
-    max_connections: CONNECTIONS + 8,
-  }
-  const pool = new Pool({
-    host: "127.0.0.1",
-    port,
-    user: "bench",
-    password: "",
-    database: "postgres",
-    max: CONNECTIONS,
-    min: CONNECTIONS,
-    idleTimeoutMillis: 0,
+  const server = await startPostgresServers(folder, {
+    standbys: 0,
+    settings: { max_connections: CONNECTIONS + 8 },
   })
-  pool.on("error", () => undefined) // idle connections fail when the server stops
-  const server = await startProgram({
-    command,
-    args: ["-D", dir, ...Object.entries(settings).flatMap(([name, value]) => ["-c", `${name}=${value}`])],
-    ...(uid !== undefined && { uid }),
-    // Stops immediately, but also stops the server's child processes.
-    signal: "SIGQUIT",
-    ready: async () => (await pool.query("select 1")).rowCount === 1,
-  })
+  const pool = openPool(server.port, CONNECTIONS)
   await pool.query("create table counters (key text primary key, value bigint not null)")
   return {
     name: "PostgreSQL: insert … on conflict",
@@ -57,7 +28,7 @@ export async function startPostgres(folder: string): Promise<Peer> {
       copies: 1,
       executed: 1,
       takesTurns: true,
-      about: `${versionOf(command, /\(PostgreSQL\) (\S+)/)}, no standby, synchronous_commit on; ${CONNECTIONS} connections, a prepared statement`,
+      about: `${server.version}, no standby, synchronous_commit on; ${CONNECTIONS} connections, a prepared statement`,
     },
     counter: (key) => async () => {
       const { rows } = await pool.query<{ readonly value: string }>({ name: "add", text: ADD, values: [key] })
@@ -70,12 +41,69 @@ export async function startPostgres(folder: string): Promise<Peer> {
   }
 }
 
-function initialize(initdb: string, dir: string, uid: number | undefined): void {
-  const args = ["-D", dir, "-U", "bench", "-A", "trust", "-E", "UTF8", "--no-locale", "--no-sync"]
-  const { status, stderr, error } = spawnSync(initdb, args, {
-    encoding: "utf8",
-    cwd: dir,
-    ...(uid !== undefined && { uid, gid: uid }),
+export interface PostgresServers extends AsyncDisposable {
+  readonly version: string
+  /** The primary's port, on loopback. */
+  readonly port: number
+  /** The primary first. */
+  readonly pids: ReadonlyArray<number>
+}
+
+/** Starts a primary. If it has a standby, each commit also waits for the standby's disk. */
+export async function startPostgresServers(
+  folder: string,
+  { standbys, settings }: { readonly standbys: 0 | 1; readonly settings: Settings },
+): Promise<PostgresServers> {
+  await using stack = new AsyncDisposableStack()
+  const command = await realpath(findProgram("postgres"))
+  const cwd = join(folder, "postgres")
+  await mkdir(cwd)
+  if (USER !== undefined) await chown(cwd, USER.uid, USER.gid)
+  const args = ["-D", "primary", "-U", "bench", "-A", "trust", "-E", "UTF8", "--no-locale", "--no-sync"]
+  execFileSync(join(dirname(command), "initdb"), args, { cwd, ...USER })
+  // A copy of a stopped server is a valid base backup.
+  if (standbys > 0) execFileSync("cp", ["-a", "primary", "standby"], { cwd, ...USER })
+  const start = async (name: string, more: Settings) =>
+    stack.use(await startServer(command, join(cwd, name), { ...settings, ...more }))
+  const { port, pid } = await start("primary", { synchronous_standby_names: standbys > 0 ? "*" : "" })
+  const pids = [pid]
+  if (standbys > 0) {
+    await writeFile(join(cwd, "standby/standby.signal"), "")
+    pids.push((await start("standby", { primary_conninfo: `host=127.0.0.1 port=${port} user=bench` })).pid)
+  }
+  const resources = stack.move()
+  const version = versionOf(command, /\(PostgreSQL\) (\S+)/)
+  return { version, port, pids, [Symbol.asyncDispose]: () => resources.disposeAsync() }
+}
+
+type Settings = Readonly<Record<string, string | number>>
+
+async function startServer(command: string, dir: string, more: Settings) {
+  const [port = 0] = await findFreePorts(1)
+  const settings = {
+    port,
+    listen_addresses: "127.0.0.1",
+    unix_socket_directories: "",
+    fsync: "on",
+    synchronous_commit: "on",
+    ...more,
+  }
+  const pool = openPool(port, 1)
+  const server = await startProgram({
+    command,
+    args: ["-D", dir, ...Object.entries(settings).flatMap(([name, value]) => ["-c", `${name}=${value}`])],
+    ...USER,
+    // Stops immediately, but also stops the server's child processes.
+    signal: "SIGQUIT",
+    ready: async () => (await pool.query("select 1")).rowCount === 1,
   })
-  if (status !== 0) throw new Error(`${initdb}: ${error?.message ?? stderr}`)
+  await pool.end()
+  return { ...server, port }
+}
+
+/** Opens a pool that keeps its connections. */
+export function openPool(port: number, connections: number): Pool {
+  const login = { host: "127.0.0.1", port, user: "bench", password: "", database: "postgres" }
+  const pool = new Pool({ ...login, max: connections, min: connections, idleTimeoutMillis: 0 })
+  return pool.on("error", () => undefined) // idle connections fail when the server stops
 }

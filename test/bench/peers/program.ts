@@ -77,7 +77,9 @@ export interface ProgramOptions {
 }
 
 /** Starts a program that is killed when this process exits. Resolves when it is ready. */
-export async function startProgram(options: ProgramOptions): Promise<AsyncDisposable> {
+export async function startProgram(
+  options: ProgramOptions,
+): Promise<AsyncDisposable & { readonly pid: number }> {
   const { command, args, cwd, uid, signal = "SIGKILL", ready } = options
   const child = spawn(command, args, {
     stdio: ["ignore", "pipe", "pipe"],
@@ -99,7 +101,7 @@ export async function startProgram(options: ProgramOptions): Promise<AsyncDispos
     await end(child, "SIGKILL")
     throw new Error(`${command} did not start. Its last output:\n${output}`)
   }
-  return { [Symbol.asyncDispose]: () => end(child, signal) }
+  return { pid: child.pid ?? 0, [Symbol.asyncDispose]: () => end(child, signal) }
 }
 
 /**

@@ -12,6 +12,7 @@ interface Sdk {
   createEndpointHandler(options: {
     readonly services: ReadonlyArray<object>
   }): (request: Http2ServerRequest, response: Http2ServerResponse) => void
+  readonly handlers: { readonly object: { shared(handler: Handler): Handler } }
   readonly serde: { readonly json: object }
 }
 
@@ -20,11 +21,11 @@ interface Definition {
   readonly handlers: Readonly<Record<string, Handler>>
 }
 
-type Handler = (context: Context, input: never) => Promise<number>
+type Handler = (context: Context, input: never) => Promise<unknown>
 
 export interface Context {
-  get(name: string): Promise<number | null>
-  set(name: string, value: number): void
+  get<Value = number>(name: string): Promise<Value | null>
+  set(name: string, value: unknown): void
   objectClient(definition: object, key: string): { add(amount: number): Promise<number> }
   run(name: string, effect: () => Promise<number>): Promise<number>
   genericSend(call: {

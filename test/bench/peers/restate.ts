@@ -28,6 +28,8 @@ export interface RestateService extends AsyncDisposable {
   readonly about: string
   /** The port of the ingress, on loopback. */
   readonly port: number
+  readonly serverPid: number
+  readonly servicePid: number
   /** Calls a handler through the ingress, and resolves with its numeric result. */
   call(path: string, input: unknown): Promise<number>
 }
@@ -66,13 +68,13 @@ export async function startRestateService(
     })
     stack.use(server)
     await register(`http://127.0.0.1:${admin}`, `http://127.0.0.1:${service.line}`)
-    const sessions = Array.from({ length: SESSIONS }, () => connect(`http://127.0.0.1:${ingress}`))
-    stack.defer(() => sessions.forEach((session) => session.destroy()))
-    let next = 0
+    const client = stack.use(openIngress(ingress ?? 0))
     return {
       about: `server ${versionOf(command, /^restate-server (\S+)/)}, its defaults (one node, 24 partitions, its log synced); HTTP/2, ${SESSIONS} connections`,
       port: ingress ?? 0,
-      call: (path, input) => post(sessions[next++ % SESSIONS], path, input),
+      serverPid: server.pid,
+      servicePid: service.pid,
+      call: client.call,
       [Symbol.asyncDispose]: () => stack.disposeAsync(),
     }
   } catch (cause) {
@@ -81,8 +83,24 @@ export async function startRestateService(
   }
 }
 
+/** Connects to a server's ingress on loopback. */
+export function openIngress(
+  port: number,
+): Disposable & { readonly call: <Result>(path: string, input: unknown) => Promise<Result> } {
+  const sessions = Array.from({ length: SESSIONS }, () => connect(`http://127.0.0.1:${port}`))
+  let next = 0
+  return {
+    call: (path, input) => post(sessions[next++ % SESSIONS], path, input),
+    [Symbol.dispose]: () => sessions.forEach((session) => session.destroy()),
+  }
+}
+
 /** Uses HTTP/2 directly, because Restate's client uses HTTP/1.1 with one connection per call in flight. */
-function post(session: ClientHttp2Session | undefined, path: string, input: unknown): Promise<number> {
+function post<Result>(
+  session: ClientHttp2Session | undefined,
+  path: string,
+  input: unknown,
+): Promise<Result> {
   return new Promise((resolve, reject) => {
     if (session === undefined) throw new Error("there is no session")
     const stream = session.request({
@@ -97,7 +115,7 @@ function post(session: ClientHttp2Session | undefined, path: string, input: unkn
     stream.on("data", (chunk: string) => (text += chunk))
     stream.once("error", reject)
     stream.once("end", () =>
-      status === 200 ? resolve(Number(text)) : reject(new Error(`Restate answered ${status}: ${text}`)),
+      status === 200 ? resolve(JSON.parse(text)) : reject(new Error(`Restate answered ${status}: ${text}`)),
     )
     stream.end(JSON.stringify(input))
   })

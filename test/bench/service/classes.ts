@@ -1,0 +1,93 @@
+import { type ActorContext, Command, Query, Replicated, stateMachine } from "lockstep"
+
+// This module is deployed with its types stripped, so it calls the decorators as functions.
+
+// Callers take `connect` from here, to get the same checkout as the replicas.
+export { connect } from "lockstep"
+
+export class UserRecord {
+  fields: Array<string> = []
+
+  insert(fields: Array<string>): void {
+    this.fields = fields
+  }
+
+  update(field: number, value: string): void {
+    this.fields[field] = value
+  }
+
+  read(): ReadonlyArray<string> {
+    return this.fields
+  }
+}
+
+export class Customer {
+  savings = 0
+  checking = 0
+
+  open(cents: number): void {
+    this.savings = this.checking = cents
+  }
+
+  balance(): ReadonlyArray<number> {
+    return [this.savings, this.checking]
+  }
+
+  depositChecking(cents: number): number {
+    this.checking += cents
+    return cents
+  }
+
+  transactSavings(cents: number): number {
+    if (this.savings + cents < 0) return 0
+    this.savings += cents
+    return cents
+  }
+
+  /** An overdraft costs a dollar. */
+  writeCheck(cents: number): number {
+    const charged = this.savings + this.checking < cents ? cents + 100 : cents
+    this.checking -= charged
+    return -charged
+  }
+
+  amalgamate(to: string, context: ActorContext): number {
+    context.send(Customer, to).depositChecking(this.savings + this.checking)
+    this.savings = this.checking = 0
+    return 0
+  }
+
+  sendPayment(to: string, cents: number, context: ActorContext): number {
+    if (this.checking < cents) return 0
+    this.checking -= cents
+    context.send(Customer, to).depositChecking(cents)
+    return 0
+  }
+}
+
+export class Counter {
+  value = 0
+
+  add(amount: number): number {
+    return (this.value += amount)
+  }
+
+  /** Adds one, and computes for some steps. */
+  compute(steps: number): number {
+    let mixed = ++this.value
+    for (let i = 0; i < steps; i++) mixed = Math.imul(mixed ^ (mixed >>> 15), 0x2c1b3c6d)
+    return mixed
+  }
+}
+
+export const QUERIES: ReadonlySet<string> = new Set(["read", "balance"])
+
+/** Decorates a class, and returns it. */
+export function replicate(type: new () => object): new () => object {
+  for (const [name, method] of Object.entries(Object.getOwnPropertyDescriptors(type.prototype)))
+    if (name !== "constructor")
+      Reflect.apply(QUERIES.has(name) ? Query() : Command(), undefined, [type.prototype, name, method])
+  const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
+  Replicated({ name: type.name, version: 1, mode, ...(type === Customer && { messaging: true }) })(type)
+  return type
+}

@@ -1,0 +1,70 @@
+import { readFileSync } from "node:fs"
+import { transformSync } from "rolldown/utils"
+import { type DeployedGroup, startDeployedGroup } from "../deployed-group.ts"
+import { openPool, startPostgresServers } from "../peers/postgres.ts"
+import { startRestateService } from "../peers/restate.ts"
+import { SCHEMA } from "./sql.ts"
+import type { Backend } from "./web-server.ts"
+
+export interface Database extends AsyncDisposable {
+  readonly about: string
+  /** The ways to use it, by their names in the table. */
+  readonly backends: Readonly<Record<string, Backend>>
+  /** The processes that execute operations, and those that only store them. */
+  readonly pids: Readonly<Record<"execution" | "storage", ReadonlyArray<number>>>
+}
+
+export const DEPLOYED =
+  "a deployed group: state machine, f = 1, signed; three servers with TLS, each entry synced"
+
+/** Each function starts a database for a class of `classes.ts`. */
+export const DATABASES: Readonly<Record<string, (type: string, folder: string) => Promise<Database>>> = {
+  async Lockstep(type) {
+    const group = await deploy(type)
+    const backend = { _tag: "Lockstep", module: group.module, caller: group.caller } as const
+    return {
+      ...group,
+      about: DEPLOYED,
+      backends: {
+        Lockstep: { ...backend, options: {} },
+        "Lockstep, eventual reads": { ...backend, options: { reads: "eventual" } },
+      },
+      pids: { execution: group.replicaPids, storage: group.serverPids },
+    }
+  },
+
+  async PostgreSQL(_, folder) {
+    const settings = { shared_buffers: "256MB", max_wal_size: "4GB", checkpoint_timeout: "30min" }
+    const servers = await startPostgresServers(folder, { standbys: 1, settings })
+    const { port, pids, version } = servers
+    const pool = openPool(port, 1)
+    await pool.query(SCHEMA)
+    await pool.end()
+    return {
+      ...servers,
+      about: `${version}, a synchronous standby, no TLS, all data in shared buffers; one prepared statement per request`,
+      backends: {
+        "PostgreSQL, pool of 16": { _tag: "Postgres", port, connections: 16 },
+        "PostgreSQL, pool of 64": { _tag: "Postgres", port, connections: 64 },
+      },
+      pids: { execution: pids.slice(0, 1), storage: pids.slice(1) },
+    }
+  },
+
+  async Restate(type, folder) {
+    const restate = await startRestateService(folder, "../service/restate-objects.ts", [])
+    return {
+      ...restate,
+      backends: { Restate: { _tag: "Restate", port: restate.port, type } },
+      pids: { execution: [restate.servicePid], storage: [restate.serverPid] },
+    }
+  },
+}
+
+/** Deploys a class of `classes.ts`, with this or another checkout. */
+export function deploy(type: string, checkout?: string): Promise<DeployedGroup> {
+  const { code } = transformSync("classes.ts", readFileSync(new URL("classes.ts", import.meta.url), "utf8"), {
+    tsconfig: false,
+  })
+  return startDeployedGroup(`${code}\nexport const actors = [replicate(${type})]\n`, checkout)
+}
