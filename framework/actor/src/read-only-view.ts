@@ -5,6 +5,15 @@ import { ignoreRejection, isThenable } from "./promise.ts"
 import { actorFromFields } from "./row.ts"
 
 /**
+ * One way to read an object: a `"property"` or the `"keys"` of a plain object or an array, or an `"entry"` or the
+ * `"size"` of a Map or a Set. `"iteration"` reads any part of a Map or a Set.
+ */
+export type ReadKind = "property" | "keys" | "entry" | "size" | "iteration"
+
+/** Hears of each read below the actor's own fields, before it happens. */
+export type ReadListener = (target: object, kind: ReadKind, key?: unknown) => void
+
+/**
  * Runs synchronous code on a view of an actor, through which the actor cannot change. The cost follows the code's
  * reads, and not the actor's size. The result may contain the actor's own objects. An `ActorError` is rethrown.
  *
@@ -16,8 +25,9 @@ export function tryReadOnly<Value>(
   actor: object,
   read: (view: object) => Value,
   readsMax = Number.POSITIVE_INFINITY,
+  onRead?: ReadListener,
 ): { readonly value: Value } | undefined {
-  const membrane = new Membrane(readsMax)
+  const membrane = new Membrane(readsMax, onRead)
   const { structuredClone } = globalThis
   globalThis.structuredClone = (value, options) => structuredClone(membrane.unwrap(value), options) // it rejects proxies
   try {
@@ -42,10 +52,12 @@ class Membrane implements ProxyHandler<object> {
   readonly #originals = new Map<unknown, object>()
   /** For each view that is a copy, a function that tells whether it is unchanged. */
   readonly #checks: Array<() => boolean> = []
+  readonly #onRead: ReadListener | undefined
   #readsLeft: number
   #isAborted = false
 
-  constructor(readsMax: number) {
+  constructor(readsMax: number, onRead: ReadListener | undefined) {
+    this.#onRead = onRead
     this.#readsLeft = readsMax
   }
 
@@ -89,10 +101,22 @@ class Membrane implements ProxyHandler<object> {
 
   get(target: object, name: string | symbol, view: object): unknown {
     if (target instanceof Map || target instanceof Set) return this.#memberOf(target, name, view)
+    this.#onRead?.(target, "property", name)
     return this.#wrap(Reflect.get(target, name, view))
   }
 
+  has(target: object, name: string | symbol): boolean {
+    this.#onRead?.(target, "property", name)
+    return Reflect.has(target, name)
+  }
+
+  ownKeys(target: object): Array<string | symbol> {
+    this.#onRead?.(target, "keys")
+    return Reflect.ownKeys(target)
+  }
+
   getOwnPropertyDescriptor(target: object, name: string | symbol): PropertyDescriptor | undefined {
+    this.#onRead?.(target, "property", name)
     const property = Reflect.getOwnPropertyDescriptor(target, name)
     if (property !== undefined)
       property.value = "value" in property ? this.#wrap(property.value) : this.#abort()
@@ -152,7 +176,11 @@ class Membrane implements ProxyHandler<object> {
   #memberOf(target: Map<unknown, unknown> | Set<unknown>, name: string | symbol, view: object): unknown {
     if (!(name in target)) return undefined
     const wrap = (value: unknown): unknown => this.#wrap(value)
-    const originalOf = (key: unknown): unknown => this.#originals.get(key) ?? key
+    const originalOf = (key: unknown): unknown => {
+      this.#onRead?.(target, "entry", key)
+      return this.#originals.get(key) ?? key
+    }
+    if (name !== "has" && name !== "get") this.#onRead?.(target, name === "size" ? "size" : "iteration")
     switch (name) {
       case "size":
         return target.size
