@@ -314,10 +314,12 @@ export class ActorTable {
     residents.set(resident.key, resident.takeOver(remains))
   }
 
-  /** Returns a copy of an actor, which is new if none is stored. Returns undefined if the actor is frozen. */
-  copyOf(target: ResolvedMethod, key: string, position: Pick<CommandPosition, "seq">): object | undefined {
+  /** Returns an actor for reading, which is new if none is stored. Returns undefined if the actor is frozen. */
+  actorOf(target: ResolvedMethod, key: string, position: Pick<CommandPosition, "seq">): object | undefined {
     const found = this.#load(target, key, position)
-    return copyOfActor(target.definition, found && remainsOf(found) === undefined ? found.actor : undefined)
+    if (found === undefined || remainsOf(found) !== undefined)
+      return copyOfActor(target.definition, undefined)
+    return found.actor instanceof FrozenActor ? undefined : found.actor
   }
 
   /** Adds an error to those that `takeUncaught` returns. */

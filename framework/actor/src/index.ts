@@ -127,6 +127,8 @@ export {
   type RunStep,
   type StepKind,
 } from "./workflow/run-handle.ts"
+export { ReadIndex, ReadSet } from "./workflow/read-set.ts"
+export type { WatchedActor } from "./workflow/actor-view.ts"
 export { formatRunId, parseRunId, type RunAddress } from "./workflow/run-id.ts"
 export { RUN_CANCEL_METHOD, RUN_STATUS_METHOD } from "./workflow/run-methods.ts"
 export {

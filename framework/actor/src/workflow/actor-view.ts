@@ -3,10 +3,18 @@ import type { ActorDefinition } from "../actor-class.ts"
 
 // Replicas store the texts in this file in histories. Change these texts only with `SEMANTICS_VERSION`.
 
+/** The actor whose state conditions read, until its next command. */
+export interface WatchedActor {
+  /** The real actor, which must not change. */
+  readonly current: object
+  /** Returns a copy, which all conditions share. Undefined if the state is not data. */
+  copy(): object | undefined
+}
+
 /**
  * Returns the `this` of a workflow. Commands change the actor while a run waits, so a replay could not see the
  * fields that the first execution saw. Fields are therefore readable only in a condition, whose result is recorded.
- * `read` returns a copy of the actor while a condition runs, and is told which property that will read.
+ * `read` returns a view or a copy of the actor while a condition runs, and is told which property that will read.
  * `refuse` must throw.
  */
 export function createActorView(

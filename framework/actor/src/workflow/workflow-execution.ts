@@ -5,11 +5,13 @@ import { decodeResult } from "../arguments.ts"
 import { type ActorLogger, type ActorLogLine, createLogger } from "../logger.ts"
 import { isActorError } from "../outcome.ts"
 import { ignoreRejection, isThenable } from "../promise.ts"
+import { tryReadOnly } from "../read-only-view.ts"
 import { callMethod } from "../rehydrate.ts"
-import { createActorView, FieldSnapshot } from "./actor-view.ts"
-import { conditionSourceOf, UNKNOWN_SOURCE } from "./condition-source.ts"
+import { createActorView, FieldSnapshot, type WatchedActor } from "./actor-view.ts"
+import { type ConditionSource, conditionSourceOf, UNKNOWN_SOURCE } from "./condition-source.ts"
 import { type FilledDefaults, filledDefaultsOf } from "./filled-defaults.ts"
 import { StackProbe } from "./finally-block.ts"
+import type { ReadSet } from "./read-set.ts"
 import { earlierDigestsOf } from "./step-arguments.ts"
 import { type ContextHost, isGenerator, type RunIdentity, StepFactory } from "./step-factory.ts"
 import {
@@ -40,6 +42,8 @@ export const HISTORY_BYTES_MAX = 4 * 1024 * 1024
 /** The size with which a step counts, besides its target and its result. */
 const STEP_OVERHEAD_BYTES = 40
 const SUSPECTED_STEPS_MAX = 200
+/** A condition that reads more values gets a copy of the actor, which is faster to read than a view. */
+const VIEW_READS_MAX = 1000
 const REASON_LENGTH_MAX = 1000
 const OVERFLOW_COMPENSATIONS_MAX = 100
 
@@ -69,6 +73,14 @@ export interface EffectScope extends AsyncScope {
   log(line: ActorLogLine): void
 }
 
+/** One evaluation of the condition of the step with this number. */
+interface Evaluation {
+  readonly condition: () => unknown
+  readonly source: ConditionSource
+  readonly number: number
+  readonly nowMs: number
+}
+
 interface RunEnding {
   readonly state: "completed" | "failed" | "cancelled"
   readonly outcome: Uint8Array
@@ -79,7 +91,6 @@ interface RunEnding {
  * a replica may drop it at any time and build it again. Each input runs the code until every branch waits.
  */
 export class WorkflowExecution implements ContextHost {
-  nowMs = 0
   /** The steps that have begun and not ended, in the order of their numbers. */
   readonly open = new Map<number, RecordedStep>()
   /** The number of open steps that are an `until`. */
@@ -93,7 +104,7 @@ export class WorkflowExecution implements ContextHost {
   readonly #filledDefaults: FilledDefaults | undefined
   readonly #entryRules: WorkflowRules
   readonly #maySuspend: boolean
-  readonly #prototype: object
+  readonly #definition: ActorDefinition
   readonly #args: ReadonlyArray<unknown>
   readonly #target: string
   readonly #id: string
@@ -108,15 +119,18 @@ export class WorkflowExecution implements ContextHost {
   /** The number of the step that each error comes from. */
   #failedSteps: WeakMap<object, number> | undefined
   #outputs: Array<ExecutionOutput> = []
+  #nowMs = 0
   #stepCount = 0
   #historyBytes = 0
   #isCancelRequested = false
   #isInBody = false
   #mayHaveChangedVariable = false
-  /** The copy of the actor, while a condition runs. */
+  /** The view or the copy of the actor, while a condition runs. */
   #actor: object | undefined
   /** The fields that the running condition has read, if it may write. */
   #fields: FieldSnapshot | undefined
+  /** Collects the reads of the running condition. */
+  #reads: ReadSet | undefined
   /** The first violation of a rule. */
   #fault: Settled | undefined
   /** The run's end, while its compensations run. */
@@ -131,7 +145,7 @@ export class WorkflowExecution implements ContextHost {
     const workflow = member.workflow as WorkflowMethod // only workflows are executed
     this.#entryRules = entryRules
     this.#maySuspend = workflow.onFailure === "suspend" && entryRules.rescuesRuns
-    this.#prototype = definition.actorClass.prototype
+    this.#definition = definition
     this.#target = member.target
     this.#id = run.id
     this.rules = run.rules
@@ -148,6 +162,7 @@ export class WorkflowExecution implements ContextHost {
       definition,
       (name) => {
         if (name !== undefined) this.#fields?.note(name)
+        this.#reads?.noteField(name)
         return this.#actor
       },
       (problem) => this.#refuse(problem),
@@ -229,14 +244,54 @@ export class WorkflowExecution implements ContextHost {
   }
 
   /**
-   * Evaluates the condition of an open `until` on a copy of the actor. Returns the step's outcome, or undefined if it
-   * must wait on. A replay evaluates no conditions, so this must leave no trace in the execution.
+   * Evaluates the condition of an open `until`, and adds its reads to `reads`. Returns the step's outcome, or undefined
+   * if it must wait on. A replay evaluates no conditions, so this must leave no trace in the execution.
    */
-  check({ spec, number }: RecordedStep, actor: object, nowMs: number): Uint8Array | undefined {
+  check(
+    { spec, number }: RecordedStep,
+    actor: WatchedActor,
+    nowMs: number,
+    reads?: ReadSet,
+  ): Uint8Array | undefined {
     if (spec.kind !== "until") return undefined
     const source = this.#entryRules.refusesWritingConditions
-      ? conditionSourceOf(spec.condition, this.#prototype)
+      ? conditionSourceOf(spec.condition, this.#definition.actorClass.prototype)
       : UNKNOWN_SOURCE
+    const evaluation = { condition: () => spec.condition(), source, number, nowMs }
+    // A condition that the view cannot serve runs again, so it must not have changed a variable.
+    const mayRepeat = !source.mayChangeVariable && source.changedVariable === undefined
+    const viewed = mayRepeat ? this.#checkView(evaluation, actor.current, reads) : undefined
+    if (viewed !== undefined) return viewed.outcome
+    reads?.invalidate()
+    const copy = actor.copy()
+    return copy && this.#checkCopy(evaluation, copy)
+  }
+
+  /** Returns undefined if the condition writes, throws or reads too much. */
+  #checkView(
+    evaluation: Evaluation,
+    actor: object,
+    reads: ReadSet | undefined,
+  ): { readonly outcome: Uint8Array | undefined } | undefined {
+    const [site, before] = [this.#siteOf(evaluation), this.#nowMs]
+    ;[this.#reads, this.#nowMs] = [reads, evaluation.nowMs]
+    const evaluate = (view: object): unknown => {
+      this.#actor = view
+      return evaluation.condition()
+    }
+    const result = runUserCode(site, () =>
+      tryReadOnly(this.#definition, actor, evaluate, VIEW_READS_MAX, reads?.note),
+    )
+    const viewed =
+      result === undefined || UserCodeFailure.is(result)
+        ? undefined
+        : { outcome: result.value ? this.#encode(result, site) : undefined }
+    ;[this.#actor, this.#reads, this.#nowMs] = [undefined, undefined, before]
+    return viewed
+  }
+
+  #checkCopy(evaluation: Evaluation, actor: object): Uint8Array | undefined {
+    const { condition, source, nowMs } = evaluation
     const isStrict = this.rules.refusesWritingConditions
     if (isStrict && source.changedVariable !== undefined)
       return this.#refusalOfChange(`\`${source.changedVariable}\``)
@@ -244,12 +299,11 @@ export class WorkflowExecution implements ContextHost {
     const fields = isStrict && source.mayWrite ? new FieldSnapshot(actor) : undefined
     const input = isStrict && source.mayChangeVariable ? new FieldSnapshot({ args: this.#args }) : undefined
     input?.note("args")
-    const before = this.nowMs
-    ;[this.#actor, this.#fields, this.nowMs] = [actor, fields, nowMs]
-    const ambient = this.#ambientOf(`${this.#id}/${number}/${nowMs}`)
-    const site: UserCodeSite = { ...this.#site, kind: "condition", ambient }
+    const before = this.#nowMs
+    ;[this.#actor, this.#fields, this.#nowMs] = [actor, fields, nowMs]
+    const site = this.#siteOf(evaluation)
     const result = this.#guarded(site, () => {
-      const value = spec.condition()
+      const value = condition()
       if (!isThenable(value)) return value
       ignoreRejection(value)
       return this.#refuse("the condition of context.until() must not be async. Do I/O in context.run()")
@@ -259,9 +313,13 @@ export class WorkflowExecution implements ContextHost {
     // The outcome has only an exception's name. The end of the step, which follows at once, returns this output.
     if ("error" in result && !(result.error instanceof ActorError))
       this.#outputs.push({ _tag: "Threw", error: result.error, reason: this.#reasonOf(result.error) })
-    ;[this.#actor, this.nowMs] = [undefined, before]
+    ;[this.#actor, this.#nowMs] = [undefined, before]
     if (fields?.restoreIfChanged() === true) return this.#refusalOfChange("its actor")
     return input?.restoreIfChanged() === true ? this.#refusalOfChange("an argument of its workflow") : outcome
+  }
+
+  #siteOf({ number, nowMs }: Evaluation): UserCodeSite {
+    return { ...this.#site, kind: "condition", ambient: this.#ambientOf(`${this.#id}/${number}/${nowMs}`) }
   }
 
   #refusalOfChange(subject: string): Uint8Array {
@@ -270,6 +328,11 @@ export class WorkflowExecution implements ContextHost {
   }
 
   // The members below serve the tasks and the context.
+
+  get nowMs(): number {
+    this.#reads?.invalidate()
+    return this.#nowMs
+  }
 
   get isBroken(): boolean {
     return this.#fault !== undefined
@@ -402,7 +465,7 @@ export class WorkflowExecution implements ContextHost {
   }
 
   #run(nowMs: number, first: () => void): ReadonlyArray<ExecutionOutput> {
-    this.nowMs = nowMs
+    this.#nowMs = nowMs
     this.#queue.push(first)
     for (const work of this.#queue) {
       work()
@@ -449,7 +512,10 @@ export class WorkflowExecution implements ContextHost {
     let stream: RandomStream | undefined
     return {
       now: () => this.nowMs,
-      random: () => (stream ??= new RandomStream(`Math.random ${seed}`)).real(),
+      random: () => {
+        this.#reads?.invalidate()
+        return (stream ??= new RandomStream(`Math.random ${seed}`)).real()
+      },
     }
   }
 

@@ -16,7 +16,7 @@ import {
 import { groupCodec } from "./address.ts"
 import type { StepAddress } from "./message.ts"
 import { MinHeap } from "./min-heap.ts"
-import type { RowStore, RowTable } from "./row-store.ts"
+import type { RowObserver, RowStore, RowTable } from "./row-store.ts"
 import { SlotMap } from "./slot-map.ts"
 import { type OpenEffect, openEffectCodec } from "./open-effect.ts"
 import { ClassSizes } from "./class-sizes.ts"
@@ -59,6 +59,11 @@ export function awaitsRescue({ state, dueMs }: Run): boolean {
   return state === "suspended" && dueMs === undefined
 }
 
+/** Orders runs from the oldest to the newest. */
+export function compareStarts(a: Run, b: Run): number {
+  return a.startedMs - b.startedMs || (a.token < b.token ? -1 : Number(a.token > b.token))
+}
+
 /** A run that has ended is forgotten after this time, or earlier if such runs exceed the size. */
 const RETENTION_MS = 24 * 3_600_000
 const RETAINED_BYTES_MAX = 128 * 1024 * 1024
@@ -77,6 +82,8 @@ export class Runs {
   onStop: ((run: Run) => void) | undefined
   /** The tokens of the runs whose effects may have changed. Not replicated. Undefined while nobody takes them. */
   effectChanges: Set<string> | undefined
+  /** Follows the rows of the open runs. */
+  observer: RowObserver<Run> | undefined
   /** The memory of the open runs. */
   readonly sizes = new ClassSizes()
   readonly #rows: RowTable<string, Run>
@@ -136,6 +143,11 @@ export class Runs {
     return this.#openCount > 0 && this.#open.get(actor.type)?.get(actor.key) !== undefined
   }
 
+  openCountOf(actor: { readonly type: string; readonly key: string }): number {
+    const tokens = this.#open.get(actor.type)?.get(actor.key)
+    return typeof tokens === "string" ? 1 : (tokens?.size ?? 0)
+  }
+
   /** Returns an actor's open runs that pass the test, oldest first. */
   openOf(
     actor: { readonly type: string; readonly key: string },
@@ -144,7 +156,7 @@ export class Runs {
     const tokens = this.#open.get(actor.type)?.get(actor.key) ?? []
     return Array.from(typeof tokens === "string" ? [tokens] : tokens, (token) => this.#rows.get(token) as Run) // the index follows the rows
       .filter(test)
-      .toSorted((a, b) => a.startedMs - b.startedMs || (a.token < b.token ? -1 : 1))
+      .toSorted(compareStarts)
   }
 
   set(run: Run): void {
@@ -201,6 +213,7 @@ export class Runs {
     this.#count(run, 1)
     if (!isOpen(run) || run.state === "suspended") this.onStop?.(run)
     if (!isOpen(run)) return
+    this.observer?.added(run)
     const byKey = this.#open.get(run.type) ?? new SlotMap()
     this.#open.set(run.type, byKey)
     const tokens = byKey.get(run.key)
@@ -211,6 +224,7 @@ export class Runs {
   #unindex(run: Run): void {
     this.#count(run, -1)
     if (!isOpen(run)) return
+    this.observer?.removed(run)
     const byKey = this.#open.get(run.type)
     const tokens = byKey?.get(run.key)
     if (tokens instanceof Set) tokens.delete(run.token)

@@ -11,7 +11,7 @@ import {
   type OpenEffect,
   REPLICA_ENDED,
 } from "../../outbox/open-effect.ts"
-import { type EffectFunction, EffectFunctions } from "./effect-functions.ts"
+import { type EffectFunction, EffectFunctions, IdleReplays } from "./effect-functions.ts"
 import type { WorkflowCode } from "./replay.ts"
 import type { Run, Runs } from "../../outbox/runs.ts"
 
@@ -69,6 +69,7 @@ export class EffectScheduler {
   readonly #replica: ReplicaId
   /** By token. */
   readonly #own = new Map<string, OwnRun>()
+  readonly #idleReplays = new IdleReplays()
   readonly #waiting = new Set<OwnEffect>()
   /** The waiting attempts that may have ended a process before. They run one at a time. */
   readonly #suspects = new Set<OwnEffect>()
@@ -105,6 +106,7 @@ export class EffectScheduler {
     const own = this.#running.get(id)
     if (own === undefined) return
     this.#running.delete(id)
+    if (isFinal) own.function?.finish()
     this.#end(own)
     if (own.run.effects.get(own.effect.step) !== own) return
     if (exception === undefined) this.#report(own, isFinal ? "final" : "retry", outcome)
@@ -146,7 +148,7 @@ export class EffectScheduler {
     const run: OwnRun = this.#own.get(token) ?? {
       token,
       effects: new Map(),
-      functions: new EffectFunctions(this.#code),
+      functions: new EffectFunctions(this.#code, this.#idleReplays),
       deferred: new Set(),
     }
     const open = new Set(effects.map(({ step }) => step))
@@ -166,8 +168,9 @@ export class EffectScheduler {
       if (own.state === "waiting" && !isCurrent(effect, this.#replica)) this.#end(own)
       if (effect.isAborted) this.#abort(own, poll)
     }
-    if (run.effects.size > 0) this.#own.set(token, run)
-    else this.#own.delete(token)
+    if (run.effects.size > 0) return void this.#own.set(token, run)
+    run.functions.retire()
+    this.#own.delete(token)
   }
 
   /** An earlier attempt that still runs here, or whose result is on its way, stands for the new one. */

@@ -72,10 +72,30 @@ export function replayRun(
     determinismGuard.silently(() => {
       const live = createLiveRun(run, code, { rules, entryRules })
       const hasHistory = typeof live !== "string" && events.length > 0
-      result = (hasHistory ? follow(live, { run, events, entryRules, onStep }) : undefined) ?? live
+      result =
+        (hasHistory
+          ? follow(live, live.execution.start(run.startedMs), { run, events, entryRules, onStep })
+          : undefined) ?? live
     }),
   )
   return result
+}
+
+/** Feeds a generator the history after its first `offset` characters. Returns false if the code decides otherwise. */
+export function continueReplay(live: LiveRun, run: RecordedRun, offset: number): boolean {
+  const replay = {
+    run,
+    events: eventsOf(run.history.slice(offset)),
+    entryRules: workflowRulesOf(SEMANTICS_VERSION),
+    onStep: undefined,
+  }
+  let isMatch = false
+  determinismGuard.withoutConsole(() =>
+    determinismGuard.silently(() => {
+      isMatch = follow(live, [], replay) === undefined
+    }),
+  )
+  return isMatch
 }
 
 function createLiveRun(
@@ -110,10 +130,11 @@ interface Replay {
 
 function follow(
   { execution, deadlines }: LiveRun,
+  first: ReadonlyArray<ExecutionOutput>,
   { run, events, entryRules, onStep }: Replay,
 ): string | undefined {
   const failed = failedStepsIn(entryRules.rescuesRuns ? run.pending : "")
-  let outputs = execution.start(run.startedMs)
+  let outputs = first
   let decisions = decisionsOf(outputs)
   let count = 0
   const mismatchOf = (event: HistoryEvent | undefined, decision: Decision | undefined): string => {
@@ -137,7 +158,7 @@ function follow(
     onStep?.(decision.step, { isMatch })
     if (!isMatch) return mismatchOf(event, decision)
     count++
-    if (event.dueMs !== undefined) deadlines.set(count, event.dueMs)
+    if (event.dueMs !== undefined) deadlines.set(decision.step.number, event.dueMs)
   }
   const extra = decisions.pop()
   return extra && mismatchOf(undefined, extra)

@@ -5,7 +5,9 @@ import {
   failureOutcome,
   HISTORY_BYTES_MAX,
   isFailedCall,
+  type ReadSet,
   RecordedStep,
+  type WatchedActor,
   unexecutedOutcome,
   type WorkflowRules,
 } from "@lockstep/actor"
@@ -50,8 +52,8 @@ export interface RunSurroundings {
   readonly nowMs: number
   readonly voters: ReadonlyArray<ReplicaId>
   readonly rules: WorkflowRules
-  /** Returns a copy of the run's actor, or undefined if the actor is frozen. */
-  actorOf(run: Run): object | undefined
+  /** Returns the run's actor, or undefined if the actor is frozen. */
+  actorOf(run: Run): WatchedActor | undefined
   /** Rebuilds a run's generator, or returns the reason why the code does not match. */
   replay(run: Run): LiveRun | string
   /** Receives the outputs that change no replicated state. */
@@ -215,10 +217,11 @@ export class RunUpdate {
     }
   }
 
-  /** Evaluates the conditions that the run waits for. */
-  checkConditions(): void {
+  /** Evaluates the conditions that the run waits for. `reads` stays valid only if all are false. */
+  checkConditions(reads?: ReadSet): void {
     const waiting = Array.from(this.#live.execution.open.values())
-    for (const step of waiting) this.#check(step)
+    for (const step of waiting) this.#check(step, reads)
+    if (this.hasAdvanced) reads?.invalidate()
   }
 
   /** Returns the run's new row. */
@@ -393,11 +396,11 @@ export class RunUpdate {
     })
   }
 
-  #check(step: RecordedStep): void {
+  #check(step: RecordedStep, reads?: ReadSet): void {
     const { execution } = this.#live
     if (step.spec.kind !== "until" || this.isSuspended || !execution.open.has(step.number)) return
     const actor = this.#around.actorOf(this.#run)
-    const outcome = actor && execution.check(step, actor, this.#clock.nowMs)
+    const outcome = actor && execution.check(step, actor, this.#clock.nowMs, reads)
     if (outcome !== undefined) this.end(step.number, outcome)
   }
 

@@ -4,16 +4,19 @@ import {
   type CallerIdentityMode,
   type Action,
   type CommandObserver,
+  copyOfActor,
   decodeSettled,
   failureOutcome,
   hasWorkflows,
   limitOutcome,
   outlet,
   parseRunId,
+  ReadSet,
   RUN_CANCEL_METHOD,
   RUN_STATUS_METHOD,
   type RunStatus,
   type StartAction,
+  type WatchedActor,
   type WorkflowRules,
   workflowRulesOf,
   type CallGate,
@@ -42,17 +45,18 @@ import { type LiveRun, replayRun, type WorkflowCode } from "./replay.ts"
 import { restartObstacleOf, successorOf } from "./restart.ts"
 import { runStatusOf } from "./run-status.ts"
 import { endedRun, type RunSurroundings, RunUpdate, withFailure } from "./run-update.ts"
+import { Watchers } from "./watchers.ts"
 import { awaitsRescue, isOpen, NONE, orNone, type Run } from "../../outbox/runs.ts"
 
 // Replicas store the texts in this file, and vote on them. Change these texts only with `SEMANTICS_VERSION`.
 
 interface WorkflowEngineOptions extends WorkflowCode {
   readonly outbox: TransactionalOutbox
-  readonly actors: Pick<ActorTable, "find" | "copyOf" | "report">
+  readonly actors: Pick<ActorTable, "find" | "actorOf" | "report">
   /** Begins each change of a run, and returns the reason if its code may not run. Default: it always may. */
-  readonly gate?: CallGate
+  readonly gate?: CallGate & { readonly mayRefuse: boolean; omit(count: number): void }
   readonly callers?: CallerIdentityMode | undefined
-  /** `"checked"` replays a short history before every input, so that development finds a workflow that cannot replay. */
+  /** `"checked"` replays a short history before every input, so that development finds a workflow that cannot replay. It omits no condition. */
   readonly determinism: "guarded" | "checked"
   voters(): ReadonlyArray<ReplicaId>
 }
@@ -89,11 +93,13 @@ export class WorkflowEngine implements WorkflowHooks {
   readonly #outbox: TransactionalOutbox
   /** Least recently used first. Replicas may hold different ones, because a replay rebuilds the same generator. */
   readonly #live = new Map<string, LiveRun>()
+  readonly #watchers: Watchers
   #entry: WorkflowEntry = { seq: 0, nowMs: 0, semantics: 0, observer: undefined }
 
   constructor(options: WorkflowEngineOptions) {
     this.#options = options
     this.#outbox = options.outbox
+    this.#watchers = new Watchers(options.outbox.runs)
     options.outbox.workflows = this
   }
 
@@ -101,7 +107,11 @@ export class WorkflowEngine implements WorkflowHooks {
   begin(entry: WorkflowEntry): void {
     const { runs, review, settings, isStopped } = this.#outbox
     invariant(entry.seq >= this.#entry.seq, "runs advance in the order of the log")
-    if (entry.semantics !== this.#entry.semantics) this.#live.clear() // a replay depends on the entry's rules
+    if (entry.semantics !== this.#entry.semantics) {
+      // Replays and conditions depend on the entry's rules.
+      this.#live.clear()
+      this.#watchers.clear()
+    }
     this.#entry = entry
     if (runs.size === 0) return
     runs.forget(entry.nowMs, settings.limits.perEntry)
@@ -116,12 +126,7 @@ export class WorkflowEngine implements WorkflowHooks {
   }
 
   afterCommand(origin: ActionOrigin, actions: ReadonlyArray<Action>): void {
-    const { runs } = this.#outbox
-    if (runs.hasOpen(origin)) {
-      const around = this.#surroundings()
-      for (const { token } of runs.openOf(origin, ({ isWatching }) => isWatching))
-        this.#update(token, (update) => update.checkConditions(), undefined, around)
-    }
+    if (this.#outbox.runs.hasOpen(origin)) this.#checkWatchers(origin)
     for (const action of actions) if (action._tag === "Start") this.#start(origin, action)
   }
 
@@ -227,6 +232,28 @@ export class WorkflowEngine implements WorkflowHooks {
       : "the code no longer has this workflow, so only the caller that started the run may see it"
   }
 
+  /** Evaluates the conditions that wait for an actor. The gate counts every waiting run, whatever this replica omits. */
+  #checkWatchers(actor: ActionOrigin): void {
+    const [{ gate, determinism }, around] = [this.#options, this.#surroundings()]
+    const stateOf = (run: Run): object | undefined => around.actorOf(run)?.current
+    const mayOmit = determinism === "guarded" && gate?.mayRefuse !== true
+    const stale = mayOmit ? this.#watchers.selectStale(actor, stateOf) : undefined
+    const { selected, count } = stale ?? this.#watchers.selectAll(actor)
+    let next = 0
+    for (const [position, run] of selected) {
+      gate?.omit(position - next)
+      next = position + 1
+      let reads: ReadSet | undefined
+      const change = (update: RunUpdate): void => {
+        const state = stale && stateOf(run)
+        update.checkConditions((reads = state && new ReadSet(state)))
+      }
+      this.#advance(run, { change, around })
+      if (reads !== undefined) this.#watchers.remember(this.#outbox.runs.get(run.token) ?? run, reads)
+    }
+    gate?.omit(count - next)
+  }
+
   #review(): void {
     const { review, settings } = this.#outbox
     const countMax = Math.min(REVIEWED_RUNS_MAX, settings.limits.perEntry)
@@ -305,15 +332,10 @@ export class WorkflowEngine implements WorkflowHooks {
     this.#outbox.reply(parent, message, failureOutcome("Cancelled", "the step was cancelled"))
   }
 
-  #update(
-    token: string,
-    change: (update: RunUpdate) => void,
-    input?: HistoryEvent,
-    around?: RunSurroundings,
-  ): void {
+  #update(token: string, change: (update: RunUpdate) => void, input?: HistoryEvent): void {
     const run = this.#outbox.runs.get(token)
     if (run === undefined || !isOpen(run)) return
-    if (!awaitsRescue(run) || input?._tag === "Cancel") this.#advance(run, { change, input, around })
+    if (!awaitsRescue(run) || input?._tag === "Cancel") this.#advance(run, { change, input })
     else if (input !== undefined) this.#outbox.runs.set(withInput(run, input))
   }
 
@@ -379,7 +401,7 @@ export class WorkflowEngine implements WorkflowHooks {
   #surroundings(): RunSurroundings {
     const { actors } = this.#options
     const { seq, nowMs, observer } = this.#entry
-    let actor: object | undefined
+    let actor: WatchedActor | undefined
     return {
       outbox: this.#outbox,
       nowMs,
@@ -387,7 +409,13 @@ export class WorkflowEngine implements WorkflowHooks {
       rules: workflowRulesOf(this.#entry.semantics),
       actorOf({ type, key, member }) {
         const target = actors.find(type, member)
-        return typeof target === "string" ? undefined : (actor ??= actors.copyOf(target, key, { seq }))
+        if (typeof target === "string") return undefined
+        const current = actor?.current ?? actors.actorOf(target, key, { seq })
+        let copy: object | undefined
+        return (actor ??= current && {
+          current,
+          copy: () => (copy ??= copyOfActor(target.definition, current)),
+        })
       },
       replay: (run) => replayRun(run, this.#options, workflowRulesOf(this.#entry.semantics)),
       report({ type, key, member, token, trace }, output) {

@@ -5,7 +5,7 @@ import {
   SKIPPED_DETAIL,
   type CallGate,
 } from "@lockstep/actor"
-import { copyString } from "@lockstep/core"
+import { copyString, invariant } from "@lockstep/core"
 import { type Codec, list, optionalVarint, struct, text, varint } from "@lockstep/core/codec"
 import {
   compareExecutions,
@@ -52,6 +52,8 @@ export class ExecutionGate implements CallGate, RunningExecution {
   /** A new object for each entry, because storing a new key in an old object costs a call into V8. */
   #call = { type: "", key: "", member: "" }
   #timeNs = 0n
+  /** The executions between the one at `index` and the next. */
+  #omitted = 0
   /** Undefined for an entry that is not watched. */
   #watch: ExecutionWatch | undefined
   #quarantine = new Quarantine()
@@ -112,6 +114,7 @@ export class ExecutionGate implements CallGate, RunningExecution {
   ): void {
     this.seq = seq
     this.index = -1
+    this.#omitted = 0
     this.#call = { type: "", key: "", member: "" }
     this.#timeNs = timeNs
     this.#watch = watch
@@ -124,13 +127,25 @@ export class ExecutionGate implements CallGate, RunningExecution {
 
   admit(type: string, key: string, member: string): string | undefined {
     const call = this.#call
-    this.index++
+    this.index += 1 + this.#omitted
+    this.#omitted = 0
     call.type = type
     call.key = key
     call.member = member
     const refusal = this.#mayRefuse ? this.#refusal() : undefined
     if (refusal === undefined) this.#watch?.begin(this)
     return refusal
+  }
+
+  /** Whether `admit` could refuse an execution of this entry. */
+  get mayRefuse(): boolean {
+    return this.#mayRefuse
+  }
+
+  /** Counts executions whose results this replica knows without running them. Others may run them, and number them. */
+  omit(count: number): void {
+    invariant(count === 0 || !this.#mayRefuse, "an execution that may be refused passes the gate")
+    this.#omitted += count
   }
 
   endEntry(): void {

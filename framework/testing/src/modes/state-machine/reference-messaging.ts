@@ -68,7 +68,7 @@ export class ReferenceMessaging {
             ? { definition, member, residents: new Map(), touched: undefined, rules: CURRENT_RULES }
             : "UnknownMethod"
         },
-        copyOf: ({ definition }, key) =>
+        actorOf: ({ definition }, key) =>
           copyOfActor(definition, options.actorOf({ type: definition.type, key })),
         report: () => undefined,
       },
