@@ -102,7 +102,7 @@ export const MESSAGING_MUTANTS: ReadonlyArray<Mutant> = [
     file: RECEIVER,
     find: "hash === batch.hash",
     replace: "true",
-    seed: 2,
+    seed: 6,
     seedsMax: 600,
     mode,
   },
