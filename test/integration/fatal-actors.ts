@@ -1,5 +1,5 @@
 import { execSync } from "node:child_process"
-import { Command, Replicated } from "lockstep"
+import { Command, Query, Replicated } from "lockstep"
 import { LONE_MODES, MISTAKES } from "../conformance/buggy.ts"
 
 const { pid } = process
@@ -13,6 +13,11 @@ function make(mistake: string): void {
 @Replicated({ name: "Voted", version: 1, mode: LONE_MODES.stateMachine })
 export class Voted {
   count = 0
+
+  @Query()
+  loops(): void {
+    MISTAKES.loops()
+  }
 
   @Command()
   add(mistake: string): number {

@@ -77,3 +77,14 @@ it("holds a call responsible for a value whose encoding never ends", async ({ ex
   await expect(share()).rejects.toMatchObject({ code: "Stuck" })
   expect(rig.events("stuck")).toMatchObject([{ target: "Unvoted/share" }])
 })
+
+it("sends an eventual read that never ends to the log, which skips it", async ({ expect }) => {
+  await using rig = await startSupervised(true)
+  const actor = rig.client.actor(Voted, "a", { reads: "eventual" })
+  await actor.add("")
+  await expect
+    .poll(() => actor.loops().catch((error: unknown) => error), SOON)
+    .toMatchObject({ code: "Stuck" })
+  expect(await actor.add("")).toBe(2)
+  expect(rig.events("stuck").filter((event) => !("seq" in event))).toMatchObject([{ target: "Voted/loops" }])
+})

@@ -19,6 +19,7 @@ export interface Mutant {
     | "workflows"
     | "new-builds"
     | "slow-cutover"
+    | "service"
   /** If true, the worlds have rate limits. */
   readonly rateLimited?: true
   /** If true, the worlds have calls that exceed the limit of the watchdog. */

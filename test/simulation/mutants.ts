@@ -1,3 +1,4 @@
+import { READ_MUTANTS } from "./read-mutants.ts"
 import { BUILD_MUTANTS } from "./build-mutants.ts"
 import { CHECKPOINT_MUTANTS } from "./checkpoint-mutants.ts"
 import { LEADERLESS_MUTANTS } from "./leaderless-mutants.ts"
@@ -37,6 +38,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   ...RATE_LIMIT_MUTANTS,
   ...STUCK_MUTANTS,
   ...BUILD_MUTANTS,
+  ...READ_MUTANTS,
   ...PRIMARY_BACKUP_MUTANTS,
   ...MULTI_MASTER_MUTANTS,
   ...LEADERLESS_MUTANTS,
@@ -326,7 +328,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     name: "sends-once",
     bug: "a client never resends an unconfirmed batch",
     file: CLIENT,
-    find: "if (pending.unconfirmed && !ballot.ordered && heardMs >= pending.appendAtMs)",
+    find: "if (isOverdue && !this.#pacer.isQueued(pending.number, nowMs))",
     replace: "if (nowMs < 0)",
     seed: 5,
     seedsMax: 1500,

@@ -49,6 +49,7 @@ import {
 import { Admission, type CalledMethod, Refusal, isKeptOverBacklog } from "./admission.ts"
 import { executionRulesOf } from "./execution-rules.ts"
 import { CallRunner, type Determinism } from "./call-runner.ts"
+import { type QueryPosition, QueryRunner } from "./query-runner.ts"
 import { WorkingSet } from "./working-set.ts"
 
 // Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
@@ -88,6 +89,9 @@ export class ActorTable {
   readonly #workingSet: WorkingSet
   readonly #callers: CallerIdentityMode | undefined
   #passivation: { readonly rowSource: ActorRowSource; readonly residents: EvictionQueue } | undefined
+  #queries: QueryRunner | undefined
+  /** The position of the last checkpoint from which actors can be read back. */
+  #storedSeq = 0
   #size = 0
   /** The actions of the last command, if its changes were kept. */
   #keptActions: ReadonlyArray<Action> | undefined
@@ -161,7 +165,12 @@ export class ActorTable {
    */
   evictCheckpointed(seq: number, memory: MemoryLevel = "enough"): void {
     this.#directory.checkpointStored(seq)
-    this.#passivation?.residents.evict(seq, memory, (resident) => {
+    this.#storedSeq = seq
+    this.#evict(memory)
+  }
+
+  #evict(memory: MemoryLevel): void {
+    this.#passivation?.residents.evict(this.#storedSeq, memory, (resident) => {
       if (resident.change !== "none") return false // its current state is not in this checkpoint
       resident.home.delete(resident.key)
       return true
@@ -281,6 +290,44 @@ export class ActorTable {
     if (existing !== undefined) return
     if (rules.anyCallCreatesActor || actions !== undefined || resident.answers !== undefined)
       this.#register(target, found?.takeOver(resident) ?? resident)
+  }
+
+  /**
+   * Runs a query between two log entries, and changes no replicated state. Returns false if only the log can answer it,
+   * and its outcome must be discarded. Throws Malformed if the actor's checkpoint row is damaged.
+   */
+  query(
+    writer: ByteWriter,
+    target: ResolvedMethod,
+    call: ActorKeyAndArguments,
+    position: QueryPosition,
+  ): boolean {
+    const { definition, member, rules } = target
+    if (member.kind !== "query" || member === KEYS_METHOD) return false
+    const found = target.residents.get(call.key) ?? this.#cacheFromCheckpoint(target, call.key)
+    const resident = found && remainsOf(found) === undefined ? found : undefined
+    if (resident === undefined && rules.anyCallCreatesActor) return false
+    if (resident?.actor instanceof EncodedActor) {
+      if (resident.actor.version !== definition.version) return false // a migration changes the row
+      this.#activate(target, resident, resident.actor, position)
+    }
+    if (resident !== undefined) this.#workingSet.use(definition, resident)
+    return (this.#queries ??= new QueryRunner(this.#callers)).run(
+      writer,
+      target,
+      call,
+      position,
+      resident?.actor,
+    )
+  }
+
+  /** Reads an evicted actor back, in place of others. No checkpoint may come that would evict it again. */
+  #cacheFromCheckpoint(target: ResolvedMethod, key: string): ResidentActor | undefined {
+    this.#evict("enough")
+    const resident = this.#readFromCheckpoint(target, key)
+    if (resident?.actor instanceof EncodedActor)
+      this.#passivation?.residents.recordCheckpointed(resident, resident.actor.bytes.length, this.#storedSeq)
+    return resident
   }
 
   #listKeys(

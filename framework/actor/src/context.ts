@@ -37,13 +37,13 @@ export interface CommandPosition extends CallOrigin {
 export function commandIdentityOf(
   { definition, member }: RunningMethod,
   key: string,
-  position: CommandPosition,
+  position: Omit<CommandPosition, "nowMs" | "index">,
 ): CommandIdentity {
   const { seq, caller: client, message } = position
   return { type: definition.type, member: member.name, key, seq, id: idOf(position), client, message }
 }
 
-function idOf({ caller, session, number, message }: CommandPosition): string {
+function idOf({ caller, session, number, message }: Omit<CommandPosition, "nowMs" | "index">): string {
   return message?.id ?? `${caller}/${session}/${number}`
 }
 

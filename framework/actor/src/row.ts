@@ -50,6 +50,11 @@ export class EncodedActor {
     this.bytes = bytes
   }
 
+  /** The version of the class that has stored the row. */
+  get version(): number {
+    return new ByteReader(this.bytes).varint()
+  }
+
   activate(definition: ActorDefinition, options: { readonly runs: 1 | 2 }): ActorDecodedFromRow {
     const reader = new ByteReader(this.bytes)
     const version = reader.varint()

@@ -40,7 +40,6 @@ export async function answerCall(
   const args = await argumentsFromJson(method, argumentsOf(exchange, method, body))
   caller.beginCall()
   try {
-    await endOfTurn()
     if (isCommand) exchange.worstEffect = "unknown"
     const { result, session } = await client.call(type, key, method.name, args, options)
     if (method.workflow !== undefined) return startedResponse(String(result), exchange.basePath, session)
@@ -94,19 +93,4 @@ function argumentOf(method: ApiMethod, name: string, text: string, depthMax: num
       ? new InvalidJson({ target: method.target, path: name }, cause.problem)
       : cause
   }
-}
-
-let turn: Promise<void> | undefined
-
-/**
- * Resolves once the event loop has read all sockets that are ready. The client batches only the calls of one
- * task, and each request arrives in a task of its own. Without this wait, nearly every call is a log entry.
- */
-function endOfTurn(): Promise<void> {
-  return (turn ??= new Promise((resolve) => {
-    setImmediate(() => {
-      turn = undefined
-      resolve()
-    })
-  }))
 }

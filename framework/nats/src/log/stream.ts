@@ -31,6 +31,8 @@ export async function readStreamState(
    * partitioned server and be stale.
    */
   readonly isLed: boolean
+  /** Whether the stream has just stored an entry, and has had its leader for a while. */
+  readonly isBusy: boolean
   /** The online servers that hold the stream. Empty without a cluster. */
   readonly hosts: ReadonlyArray<string>
 }> {
@@ -39,8 +41,28 @@ export async function readStreamState(
   const { metadata } = info.config
   const { roster, since: rosterSince } = parseRosterMetadata(metadata)
   const identity = parseLogIdentity(metadata)
-  return { ...identity, firstSeq, lastSeq, roster, rosterSince, isLed: isLed(info), hosts: hostsOf(info) }
+  return {
+    ...identity,
+    firstSeq,
+    lastSeq,
+    roster,
+    rosterSince,
+    isLed: isLed(info),
+    isBusy: isBusy(info),
+    hosts: hostsOf(info),
+  }
 }
+
+/** Compares only times of the leader's own clock. An entry that was sent to an earlier leader may be lost. */
+function isBusy(info: StreamInfo & { readonly ts?: string }): boolean {
+  const ageMs = (time: string): number => Date.parse(info.ts ?? "") - Date.parse(time)
+  const since = info.cluster?.leader_since
+  const isSettled = since === undefined || ageMs(since) > NEW_LEADER_MS
+  return isLed(info) && isSettled && ageMs(info.state.last_ts) < BUSY_MS
+}
+
+const NEW_LEADER_MS = 5000
+const BUSY_MS = 450
 
 function hostsOf({ cluster }: StreamInfo): ReadonlyArray<string> {
   const { leader, replicas: followers = [] } = cluster ?? {}

@@ -3,6 +3,7 @@ import {
   exceededLimitOf,
   FifoMap,
   type LockstepError,
+  Overloaded,
   rateLimitError,
   SessionExpired,
   SessionId,
@@ -11,6 +12,7 @@ import {
 import type { ClientBatch, EncodedClientBatch } from "./client-batch.ts"
 import type { ClientCounts, ClientOptions, ClientOutput, Reads, SubmittedCall } from "../protocol/mode.ts"
 import type { BatchDraft, SendQueue, CallRouteFunction } from "./send-queue.ts"
+import { ConcurrencyLimit, type ReplyOrder } from "./concurrency-limit.ts"
 import { SendQueues } from "./send-queues.ts"
 import { ThrottleBackoff } from "./throttle-backoff.ts"
 import { UnknownOutcomeBatches } from "./undecided-batches.ts"
@@ -37,6 +39,8 @@ type BatchResult = Pick<ClientOutput<never> & { readonly _tag: "Settle" }, "outc
 type ErrorOf<Sent> = (batch: Sent, index: number) => LockstepError
 
 const NO_SESSION = SessionId(0)
+/** While a batch is in flight, the next one collects calls for at least this long. */
+const HOLD_MS = 2
 const LONG_BATCHES_MAX = 1024 // long-running batches exempt from the window, so that they do not block others
 
 /**
@@ -56,6 +60,7 @@ const LONG_BATCHES_MAX = 1024 // long-running batches exempt from the window, so
 export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatch<Call>> {
   readonly inFlight = new FifoMap<Sent>()
   readonly undecided: UnknownOutcomeBatches<Sent>
+  readonly limit: ConcurrencyLimit
   readonly #options: ClientOptions
   readonly #sentAs: (batch: EncodedClientBatch<Call>) => Sent
   readonly #queues: SendQueues<Call>
@@ -68,7 +73,7 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
    * outcome from here. If the batch were resent, a replica that has lost its record could execute all calls.
    */
   readonly #throttledResults = new WeakMap<Sent, BatchResult>()
-  /** The time of the latest submission or tick. */
+  /** The time of the latest input. */
   #nowMs = 0
   /**
    * The session id assigned by the replicas. Undefined until a session is open. Reset to undefined when the
@@ -76,6 +81,7 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
    */
   #id: SessionId | undefined
   #number = 0
+  #lastSentMs = 0
   #counts = { batches: 0, commands: 0 }
   #outputs: Array<ClientOutput<Call>> = []
 
@@ -86,8 +92,12 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
   constructor(
     options: ClientOptions,
     sentAs: (batch: EncodedClientBatch<Call>) => Sent,
-    routeOf?: CallRouteFunction<Call>,
+    {
+      routeOf,
+      order = "any",
+    }: { readonly routeOf?: CallRouteFunction<Call>; readonly order?: ReplyOrder } = {},
   ) {
+    this.limit = new ConcurrencyLimit(options.limits, order)
     this.#options = options
     this.#sentAs = sentAs
     this.#queues = new SendQueues(options.limits, routeOf)
@@ -107,6 +117,16 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
     return { ...this.#counts, ...this.#queues.counts }
   }
 
+  /** The commands that have yet to be sent. */
+  get unsent(): Pick<SendQueue<Call>, "isEmpty" | "isFirstFull" | "intervalMs"> {
+    return this.#queues.commands
+  }
+
+  /** Call this first for each input. Returns the current time. */
+  advance({ nowMs = 0 }: { readonly nowMs?: number }): number {
+    return (this.#nowMs = Math.max(this.#nowMs, nowMs))
+  }
+
   emit(output: ClientOutput<Call>): void {
     this.#outputs.push(output)
   }
@@ -122,10 +142,16 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
 
   /** Queues a call. If `reads` is given, the call is a query and needs no session. */
   submit(call: Call, nowMs: number, reads?: Reads): void {
-    this.#nowMs = nowMs
-    if (!this.#backoff.admit(call, nowMs)) return
+    if (nowMs > this.#nowMs) this.#nowMs = nowMs
+    if (!this.#backoff.admit(call, this.#nowMs)) return
     const error = this.#queues.for(reads).add(call, nowMs)
     if (error !== undefined) this.#fail(call, error)
+  }
+
+  /** Whether the next batch should collect more calls first, as in Nagle's algorithm. A lone call never waits. */
+  holdsBack(reads: Reads | undefined, nowMs: number): boolean {
+    if (this.inFlight.size === 0 || this.#queues.for(reads).isFirstFull) return false
+    return nowMs - this.#lastSentMs < Math.max(HOLD_MS, this.limit.latencyMs / 2)
   }
 
   /**
@@ -159,7 +185,8 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
     this.inFlight.values().filter(({ isPrompt, number }) => isPrompt && !this.#long.has(number)).length
 
   #seal(queue: SendQueue<Call>, session: SessionId, reads?: Reads): Sent | undefined {
-    const draft = queue.take()
+    const room = this.limit.room(this.#nowMs)
+    const draft = room > 0 ? queue.take(room) : undefined
     if (draft === undefined) return undefined
     const { bytes, deadlineMs } = draft
     const calls = [...draft.calls]
@@ -167,9 +194,11 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
     this.#number += calls.length
     const settledBelow = reads === undefined ? this.#settledBelow(session, number) : 0
     const payload = queue.seal(draft, { client: this.#options.client, session, number, settledBelow })
+    this.#lastSentMs = this.#nowMs
     this.#counts.batches++
     this.#counts.commands += calls.length
     if (draft.isLong) this.#long.add(number)
+    else this.limit.sent(number, calls.length, this.#nowMs)
     const kind = reads === undefined ? "command" : "query"
     return this.#trackInFlight({ kind, number, session, payload, reads, bytes, calls, deadlineMs })
   }
@@ -221,7 +250,7 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
    * result then reports an expired session, the client can safely resend the batch in a new session.
    */
   settle(batch: Sent, answer: BatchResult, { isOnlyCopy }: { readonly isOnlyCopy: boolean }): void {
-    this.forget(batch)
+    this.end(batch)
     if (isSessionExpired(answer.outcomes)) return this.#handleExpired(batch, isOnlyCopy)
     const outcomes = withoutPostponedOutcomes(answer.outcomes)
     const isFull = batch.kind === "command" && this.#window.handleReply(outcomes.length, this.#countPrompt)
@@ -307,7 +336,7 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
    * can retry.
    */
   giveUp(batch: Sent, errorOf: ErrorOf<Sent>): void {
-    this.forget(batch)
+    this.end(batch)
     const { calls } = batch
     for (const [index, call] of calls.entries())
       if (call !== undefined) this.emit({ _tag: "Fail", call, error: errorOf(batch, index), calls })
@@ -349,12 +378,22 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
     this.#long.add(number)
   }
 
-  /** Fails the unsent calls whose deadline has passed, and those that exceeded the caller's rate limit. */
+  /** Fails the unsent calls that cannot meet their deadline, and those that exceeded the caller's rate limit. */
   expireWaiting(nowMs: number, error: () => LockstepError): void {
     this.#nowMs = nowMs
     for (const [call, limit] of this.#backoff.takeRefused())
       this.#fail(call, rateLimitError(this.#options.client, limit))
     this.#failDrafts(this.#queues.drop(nowMs), error)
+    if (this.#queues.isEmpty) return
+    let shed: Overloaded | undefined
+    const hopeless = this.#queues.drop(nowMs + this.limit.neededMs(this.#options.limits.deadlineMs))
+    this.#failDrafts(
+      hopeless,
+      () =>
+        (shed ??= new Overloaded(
+          `The group takes ${Math.round(this.limit.latencyMs)} ms to answer, and the call has waited behind earlier calls until too little of its deadline remained`,
+        )),
+    )
   }
 
   /** Fails all unsent calls, and moves the deadline of every in-flight batch to now. */
@@ -369,7 +408,14 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
    */
   forget({ number, reads, calls, bytes }: Sent): void {
     this.#long.delete(number)
+    this.limit.forget(number)
     if (this.inFlight.delete(number)) this.#queues.for(reads).release(calls.length, bytes)
+  }
+
+  /** Removes a batch that has been answered or has timed out. */
+  end(batch: Sent): void {
+    this.limit.ended(batch.number, this.#nowMs, { hasBacklog: !this.#queues.isEmpty })
+    this.forget(batch)
   }
 
   #failDrafts(drafts: ReadonlyArray<BatchDraft<Call>>, error: () => LockstepError): void {

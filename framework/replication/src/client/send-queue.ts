@@ -1,13 +1,13 @@
 import {
   BatchWriter,
   decodeEnvelope,
-  type ClientId,
+  ClientId,
   BATCH_HEADER_BYTES_MAX,
   InvalidArgument,
   invariant,
   type LockstepError,
   Overloaded,
-  type SessionId,
+  SessionId,
   sliceOf,
   commandTraceOf,
 } from "@lockstep/core"
@@ -58,6 +58,10 @@ export class SendQueue<Call extends SubmittedCall> {
   readonly #spareWriters: Array<BatchWriter> = []
   #commands = 0
   #bytes = 0
+  /** The error for the calls beyond the limits. They share it, because a stack trace costs more than a call. */
+  #full: Overloaded | undefined
+  /** The expected time between two batches. A batch collects calls for that long, within a third of the deadline. */
+  intervalMs = 0
 
   constructor(limits: ClientLimits, routeOf?: CallRouteFunction<Call>) {
     this.#routeOf = routeOf
@@ -78,6 +82,15 @@ export class SendQueue<Call extends SubmittedCall> {
     return this.#drafts[0]?.deadlineMs ?? Number.POSITIVE_INFINITY
   }
 
+  /** Whether the first batch would gain little from waiting for more calls. */
+  get isFirstFull(): boolean {
+    const [first, second] = this.#drafts
+    const { batchCommandsMax, batchBytesMax } = this.#limits
+    if (first === undefined) return false
+    const bytes = first.writer.sizeBytes + (second?.writer.sizeBytes ?? 0) + COMMAND_OVERHEAD_BYTES
+    return first.calls.length >= batchCommandsMax || bytes > batchBytesMax
+  }
+
   get counts(): { readonly waiting: number; readonly unsent: number } {
     return { waiting: this.#commands, unsent: this.#drafts.length }
   }
@@ -95,9 +108,9 @@ export class SendQueue<Call extends SubmittedCall> {
       )
     const { bytesMax, commandsMax } = this.#limits
     if (this.#commands >= commandsMax || this.#bytes + length > bytesMax)
-      return new Overloaded(
+      return (this.#full ??= new Overloaded(
         `This client already has ${this.#commands} pending commands (${this.#bytes} bytes of arguments); the limits are ${commandsMax} commands and ${bytesMax} bytes`,
-      )
+      ))
     const draft = this.#writeCommand(call, bare, nowMs)
     draft.calls.push(call)
     draft.bytes += length
@@ -130,7 +143,8 @@ export class SendQueue<Call extends SubmittedCall> {
       draft.isLong ||
       draft.writer.count >= batchCommandsMax ||
       // A batch has one deadline, so a much later call starts a new batch.
-      nowMs + deadlineMs - draft.deadlineMs > deadlineMs / 10 ||
+      Math.abs(nowMs + deadlineMs - draft.deadlineMs) >
+        Math.max(deadlineMs / 10, Math.min(this.intervalMs, deadlineMs / 3)) ||
       draft.writer.sizeBytes + size > batchBytesMax
     ) {
       draft = this.#open(nowMs + deadlineMs, call)
@@ -156,8 +170,14 @@ export class SendQueue<Call extends SubmittedCall> {
     }
   }
 
-  /** Removes and returns the oldest unsent batch. */
-  take(): BatchDraft<Call> | undefined {
+  /** Removes and returns the oldest unsent batch, or its first `callsMax` calls. */
+  take(callsMax = Number.POSITIVE_INFINITY): BatchDraft<Call> | undefined {
+    const draft = this.#drafts.shift()
+    if (draft === undefined || draft.calls.length <= callsMax) return draft
+    const payload = this.seal(draft, NO_HEADER)
+    this.release(draft.calls.length, draft.bytes)
+    this.putBack(payload, draft, callsMax)
+    this.putBack(payload, { calls: draft.calls.slice(0, callsMax), deadlineMs: draft.deadlineMs })
     return this.#drafts.shift()
   }
 
@@ -221,6 +241,7 @@ export class SendQueue<Call extends SubmittedCall> {
   }
 
   release(commands: number, bytes: number): void {
+    this.#full = undefined
     this.#commands -= commands
     this.#bytes -= bytes
   }
@@ -232,6 +253,7 @@ export class SendQueue<Call extends SubmittedCall> {
  */
 const COMMAND_OVERHEAD_BYTES = 2048
 const TRACE_BYTES_SHORT = 64
+const NO_HEADER: Header = { client: ClientId("unsent"), session: SessionId(0), number: 0, settledBelow: 0 }
 
 /** Returns by how many bytes `text` exceeds `bytes`; 0 if it fits. */
 function lengthBeyond(bytes: number, text: string | undefined): number {

@@ -61,6 +61,6 @@ export function isSessionExpired([first]: ReadonlyArray<Outcome>): boolean {
   return first?._tag === "Refused" && first.reason === "SessionExpired"
 }
 
-function isPostponed(outcome: Outcome | undefined): boolean {
+export function isPostponed(outcome: Outcome | undefined): boolean {
   return outcome?._tag === "Refused" && outcome.reason === "Postponed"
 }

@@ -14,8 +14,8 @@ export interface HostedClassesContract {
   readonly features?: ReadonlyArray<ReplicaFeature>
 }
 
-/** `"keys"`: the replica lists the keys of a class. */
-export type ReplicaFeature = "keys"
+/** `"keys"`: the replica lists the keys of a class. `"reads"`: a state machine serves reads outside the log. */
+export type ReplicaFeature = "keys" | "reads"
 
 export interface ClassContract {
   readonly name: string
@@ -50,10 +50,19 @@ export function contractOf(
   const classes = hosted.map(([{ type, version, members }, mode]): ClassContract => ({
     name: type,
     version,
-    mode: { kind: mode.kind, quorum: mode.quorum, rules: mode.rules, reads: mode.traits.reads },
+    mode: { kind: mode.kind, quorum: mode.quorum, rules: mode.rules, reads: statedReadsOf(mode) },
     methods: [...members.values()].map(({ name, kind, isAsynchronous }) => ({ name, kind, isAsynchronous })),
   }))
-  return { format: 1, classes: classes.toSorted((a, b) => (a.name < b.name ? -1 : 1)), features: ["keys"] }
+  return {
+    format: 1,
+    classes: classes.toSorted((a, b) => (a.name < b.name ? -1 : 1)),
+    features: ["keys", "reads"],
+  }
+}
+
+/** Voters of different releases must describe a class alike, so a state machine's eventual reads are a feature instead. */
+function statedReadsOf({ traits }: Mode): ReadonlyArray<string> {
+  return traits.executes === "all" ? ["linearizable"] : traits.reads
 }
 
 export function encodeContract(contract: HostedClassesContract): Buffer {

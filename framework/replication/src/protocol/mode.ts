@@ -349,7 +349,7 @@ export interface ClientOptions extends PartitionMembership {
    * The class and mode descriptions (contracts) that the replicas have reported. The I/O layer updates them
    * between calls to `step()`. If omitted, the client relies on the mode declared in its own code.
    */
-  readonly contracts?: Pick<ReplicaContracts, "revision" | "votesFor" | "modesOf">
+  readonly contracts?: Pick<ReplicaContracts, "revision" | "votesFor" | "modesOf" | "supportOf">
 }
 
 /**
@@ -363,7 +363,7 @@ export interface ClientProtocol<Call> {
   readonly counts: ClientCounts
   /**
    * A session token that records which writes this client has seen. Another client that is given the token
-   * sees at least the same writes. Undefined in modes whose reads are always current.
+   * sees at least the same writes. Undefined in modes without sessions.
    */
   readonly session?: Uint8Array | undefined
   /**
@@ -415,7 +415,8 @@ export interface ClientCounts {
  * - `"linearizable"`: sees every command that completed before the query began.
  * - `{ maxStalenessMs }`: sees every command that completed at least that long before, and everything this
  *   client has already seen. Any replica may reply.
- * - `"eventual"`: sees whatever the replica currently has.
+ * - `"eventual"`: sees whatever the replica currently has. In a state machine, a quorum of voters answers outside
+ *   the log, and the query sees everything this client has already seen.
  */
 export type Reads = "linearizable" | { readonly maxStalenessMs: number } | "eventual"
 
@@ -466,7 +467,7 @@ export type ClientInput<Call> =
   /** The current event loop turn has ended: send the submitted calls. */
   | { readonly _tag: "Flush"; readonly nowMs: number }
   /** The log accepted the `Append` with this token, at position `seq`. */
-  | { readonly _tag: "Appended"; readonly token: number; readonly seq: number }
+  | { readonly _tag: "Appended"; readonly token: number; readonly seq: number; readonly nowMs?: number }
   | {
       readonly _tag: "AppendRefused"
       readonly token: number
@@ -503,9 +504,9 @@ export type ClientInput<Call> =
   | { readonly _tag: "Reconnected"; readonly nowMs: number }
   /**
    * Delivers the roster that a `Refresh` output requested. It may be the same as the roster that the client
-   * already has.
+   * already has. `isLogBusy` says that the log has just stored an entry, and has not changed its leader lately.
    */
-  | { readonly _tag: "Roster"; readonly roster: Roster; readonly nowMs: number }
+  | { readonly _tag: "Roster"; readonly roster: Roster; readonly isLogBusy?: boolean; readonly nowMs: number }
   /**
    * Makes the client ask every replica which writes it has. The replies update the result of
    * `ClientProtocol.behind()`.

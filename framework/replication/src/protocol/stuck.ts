@@ -1,4 +1,4 @@
-import type { ActorCall, QuarantinedMethod } from "@lockstep/actor"
+import type { ActorCall, CallGate, QuarantinedMethod } from "@lockstep/actor"
 import type { ReplicaId } from "@lockstep/core"
 
 // The interface between a state machine replica and the watchdog of its process.
@@ -41,6 +41,8 @@ export interface StuckRecord extends RunningExecution {
 
 export interface WatchdogOptions {
   readonly watch: ExecutionWatch
+  /** The gate of queries outside the log. It refuses those in which this replica has been stuck. */
+  readonly reads?: CallGate
   /** The records on disk. Undefined if the replica has no disk. */
   readonly records: ReadonlyArray<StuckRecord> | undefined
   /** The `skipped` of the last `ForgetStuck`. */

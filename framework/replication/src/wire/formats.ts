@@ -10,6 +10,8 @@ export const WireFormatByte = {
   StateMachineCheckpointWithBuilds: 0x44,
   StateMachineCheckpointWithRateLimits: 0x45,
   StateMachineCheckpointWithVerdicts: 0x46,
+  /** A request for queries outside the log. Requests for votes (0x41, 0x42) arrive on the same subject. */
+  StateMachineRead: 0x47,
 
   /** Format byte of client requests and their replies in the primary-backup mode. */
   PrimaryBackupCall: 0x51,

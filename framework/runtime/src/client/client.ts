@@ -149,14 +149,13 @@ export interface Client extends AsyncDisposable {
   /**
    * A token that represents everything this client has written and read in all groups, suitable for a header or cookie.
    * Another client created with `connect({ session })` sees state that is at least as recent, on any replica.
-   * The token changes with each reply, so read it after the last call. The token is empty in modes that never
-   * return stale results. It is also empty in `leaderless` mode, in which the read and write quorums
-   * determine what a client sees.
+   * The token changes with each reply, so read it after the last call. It is empty in `leaderless` mode, in which
+   * the read and write quorums determine what a client sees.
    */
   readonly session: string
   /**
    * Resolves when all replicas have everything this client has written and read so far. Resolves immediately
-   * in modes that never return stale results. Rejects with NotConverged after `deadlineMs` (default: 10,000),
+   * with `stateMachine` and `primaryBackup`. Rejects with NotConverged after `deadlineMs` (default: 10,000),
    * for example while a site is cut off. Rejects with TypeError if the client has used a `leaderless` class,
    * because it cannot observe that class's convergence.
    */
@@ -230,7 +229,7 @@ export function createClient(backend: ClientBackend): Client {
       const call = senderOf(backend, { definition, mode, key, reads })
       if (mode.lacks?.converged !== undefined) unobservable = actorClass
       if (r !== undefined) checkReadQuorum(r, reads, actorClass, mode)
-      const queryReads = queryReadsOf(mode, reads)
+      const queryReads = reads ?? defaultReadConsistencyOf(mode)
       const methods = createClientMethods(
         definition,
         key,
@@ -264,11 +263,6 @@ export function createClient(backend: ClientBackend): Client {
     close: end,
     [Symbol.asyncDispose]: end,
   }
-}
-
-/** Only modes that execute on a single replica route queries differently from commands. */
-function queryReadsOf(mode: ReplicationMode, reads: Reads | undefined): Reads | undefined {
-  return mode.traits.executes === "all" ? undefined : (reads ?? defaultReadConsistencyOf(mode))
 }
 
 function startedRunOf(
@@ -383,5 +377,7 @@ function checkGroupCanServe(
   if (kind !== mode.kind) throw replicationModeMismatchError(definition, { group: group.group, kind })
   if (reads === undefined) return
   checkReadConsistency(reads, actorClass, mode)
-  if (agreed !== undefined) checkGroupSupportsReadConsistency(reads, actorClass, agreed.reads)
+  // A state machine states only what its log provides, and the log serves every consistency.
+  if (agreed !== undefined && mode.traits.executes !== "all")
+    checkGroupSupportsReadConsistency(reads, actorClass, agreed.reads)
 }

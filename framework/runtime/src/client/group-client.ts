@@ -103,10 +103,13 @@ export class GroupClient implements GroupBackend {
    * called, the part is copied from the token that was passed to `connect()`.
    */
   get session(): string {
-    const token = new Map(this.#initialSession)
-    for (const { partition, session } of this.#all.values())
-      if (session !== undefined) token.set(partition, session)
-    return encodeSession(token, this.group)
+    const own = new Map<Partition, Uint8Array>()
+    for (const client of this.#all.values()) {
+      // Classes with different quorums have a client each, and the later position counts.
+      const [{ partition, session }, other] = [client, own.get(client.partition)]
+      if (session !== undefined && (other === undefined || client.adopt(other))) own.set(partition, session)
+    }
+    return encodeSession(new Map([...this.#initialSession, ...own]), this.group)
   }
 
   /** Returns the replicas that did not confirm before the deadline. */

@@ -1,3 +1,4 @@
+import timers from "node:timers"
 import {
   type ClientId,
   Forbidden,
@@ -10,10 +11,10 @@ import {
   type AppendResult,
   type Connection,
   type LogAppender,
-  LogUnavailable,
   openLogAppender,
   openRequestSender,
-  readRosterFromStreamMetadata,
+  readStreamState,
+  streamName,
   type RequestSender,
 } from "@lockstep/nats"
 import type {
@@ -47,6 +48,8 @@ import { isRetroactiveTraceReply } from "../telemetry/traces/unsampled/notice.ts
 import { type CallRequest, describeCallee, type EventLoopTurn, PendingCall } from "./pending-call.ts"
 import type { ActorCallTarget } from "@lockstep/actor"
 
+/** Read once, so that the fake timers of a user's test do not hold back calls. */
+const { setImmediate: atEndOfTurn } = timers
 /** Interval between protocol ticks while calls are pending. */
 const TICK_MS = 20
 /** Interval at which `converged()` polls the replicas for their progress. */
@@ -215,11 +218,8 @@ export class PartitionClient {
       if (place === 0) {
         const isTraced = registeredTracer() !== undefined
         this.#turn = { startMs: performance.now(), overlooked: undefined, isTraced }
-        queueMicrotask(() => {
-          this.#submit()
-          this.#contracts.refresh(this.#nowMs)
-          this.#step({ _tag: this.#otherKind === undefined ? "Flush" : "Close", nowMs: performance.now() })
-        })
+        // A microtask would be too early: a server receives each request in a task of its own.
+        atEndOfTurn(this.#flush)
       }
       const turn = this.#turn
       const made = {
@@ -240,6 +240,13 @@ export class PartitionClient {
     const kind = this.#contracts.agreedMode(this.#mode)?.kind
     this.#otherKind = kind === this.#mode.kind ? undefined : kind
     if (this.#otherKind !== undefined) this.#step({ _tag: "Close", nowMs: performance.now() })
+  }
+
+  readonly #flush = (): void => {
+    if (this.#isClosed) return
+    this.#submit()
+    this.#contracts.refresh(this.#nowMs)
+    this.#step({ _tag: this.#otherKind === undefined ? "Flush" : "Close", nowMs: performance.now() })
   }
 
   /** Submits the queued calls to the protocol. */
@@ -350,15 +357,12 @@ export class PartitionClient {
   async #refreshRoster(): Promise<void> {
     if (this.#refreshing) return
     this.#refreshing = true
-    try {
-      const roster = await readRosterFromStreamMetadata(this.#connection, this.#options)
-      this.#contracts.follow(this.partition, roster)
-      this.#step({ _tag: "Roster", roster, nowMs: performance.now() })
-    } catch (cause) {
-      if (!(cause instanceof LogUnavailable)) throw cause
-    } finally {
-      this.#refreshing = false
-    }
+    const stream = streamName(this.#options.group, this.partition)
+    const state = await readStreamState(this.#connection, stream).catch(() => undefined)
+    this.#refreshing = false
+    if (state === undefined) return
+    this.#contracts.follow(this.partition, state.roster)
+    this.#step({ _tag: "Roster", roster: state.roster, isLogBusy: state.isBusy, nowMs: performance.now() })
   }
 
   #carryOut(output: ClientOutput<PendingCall>): void {
@@ -402,7 +406,7 @@ function dissentOf({ replica, seq, expected, actual }: Dissent): Dissent {
 function appendInput(token: number, result: AppendResult, nowMs: number): ClientInput<PendingCall> {
   switch (result._tag) {
     case "Appended":
-      return { _tag: "Appended", token, seq: result.seq }
+      return { _tag: "Appended", token, seq: result.seq, nowMs }
     case "Refused":
       return { _tag: "AppendRefused", token, detail: result.detail, nowMs }
     case "Unknown":

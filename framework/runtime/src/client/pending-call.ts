@@ -19,7 +19,7 @@ import type { UnsampledCallTraceData } from "../telemetry/traces/unsampled/unsam
 
 /**
  * The parameters of one actor call: the method to call, the encoded arguments, the read consistency and the
- * read quorum. The read consistency is set only for a query that a single replica executes.
+ * read quorum. The read consistency is set only for a query.
  */
 export type CallRequest = readonly [
   callee: ActorCallTarget,

@@ -125,7 +125,7 @@ export function apiClassOf(
     name,
     group,
     version,
-    mode,
+    mode: { ...mode, reads: modeFromRules(mode)?.traits.reads ?? mode.reads },
     messaging: messaging ?? "quorum" in (modeFromRules(mode)?.messaging ?? {}),
     methods: methods.map((method) => ({
       ...method,

@@ -124,10 +124,7 @@ export class RemoteClass {
       if (!(cause instanceof TypeError)) throw cause
       throw new InvalidArgument(target, cause.message.replace(/\.$/, ""))
     }
-    // Only modes that execute on a single replica route queries differently from commands.
-    return kind === "command" || mode.traits.executes === "all"
-      ? undefined
-      : (reads ?? defaultReadConsistencyOf(mode))
+    return kind === "command" ? undefined : (reads ?? defaultReadConsistencyOf(mode))
   }
 
   /** Waits until the replica in use has the writes of a token. Other calls do not wait with this one. */

@@ -142,7 +142,7 @@ export class ReplicaHost {
     }, tickMs)
     const requestSubject = clientRequestSubject(place.group, place.partition, place.replica)
     const requests = connection.subscribe(requestSubject, (_, bytes) => {
-      // In a state machine, a request only asks for a vote to be resent. Drop it under congestion: the
+      // In a state machine, a request only asks for a vote or a read. Drop it under congestion: the
       // client retries.
       if (traits.executes !== "all" || !connection.isCongested)
         this.#step({

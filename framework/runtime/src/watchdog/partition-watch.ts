@@ -64,6 +64,8 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
   #execution: RunningExecution | undefined
   /** The call that the executor has begun last. */
   readonly #call = { type: "", key: "", member: "" }
+  /** Whether the current step has passed `admit`. In a state machine, only a query outside the log does. */
+  #isAdmitted = false
   /** The entry of a record that was made during the current step, if the process has gone on. */
   #recordedSeq: number | undefined
   /** Only the replay writes a trail. That is enough, because a call that has ended the process is replayed. */
@@ -119,7 +121,7 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
     const records =
       file &&
       Array.from(file.facts.records, (record) => ({ ...record, isOutdated: this.#isOutdated(record) }))
-    return { watch: this, records, skipped: file?.facts.skipped, provenFrom }
+    return { watch: this, reads: this, records, skipped: file?.facts.skipped, provenFrom }
   }
 
   saveProof(): void {
@@ -179,6 +181,7 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
     if (this.#recordedSeq !== undefined)
       this.#setup.file?.change({ records: this.#recordsBesides(this.#recordedSeq) })
     this.#recordedSeq = undefined
+    this.#isAdmitted = false
     this.#takeProof()
     this.#setup.trail?.clear()
   }
@@ -198,6 +201,7 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
     call.type = type
     call.key = key
     call.member = member
+    this.#isAdmitted = true
     watchdog.beginCall(this)
     return this.#quarantine.methods.length === 0 ? undefined : this.#quarantine.refusalOf(call, Date.now())
   }
@@ -227,7 +231,8 @@ export class PartitionWatch implements Watched, ExecutionWatch, CallGate {
     }
     if (origin !== undefined) return trail?.write(origin)
     // An actor's continuation may belong to any partition of its group, so each of them refuses the method.
-    const call = this.endsProcess && !isVoted ? this.#callOf(code, role) : undefined
+    const isUnlogged = !isVoted || (this.#isAdmitted && role === "culprit")
+    const call = this.endsProcess && isUnlogged ? this.#callOf(code, role) : undefined
     if (call !== undefined) this.#strike(call, stack)
   }
 

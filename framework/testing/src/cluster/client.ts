@@ -221,9 +221,10 @@ export class SimulatedClient {
     const incarnation = this.#incarnation
     network.send(name, "log", "asks who votes", "datagram", () => {
       if (log.isUnavailable) return
-      const roster = copiedRoster()
+      const [roster, isLogBusy] = [copiedRoster(), log.isBusy]
       network.send("log", name, "who votes", "datagram", () => {
-        if (incarnation === this.#incarnation) this.#step({ _tag: "Roster", roster, nowMs: this.#nowMs() })
+        if (incarnation === this.#incarnation)
+          this.#step({ _tag: "Roster", roster, isLogBusy, nowMs: this.#nowMs() })
       })
     })
   }
@@ -233,15 +234,16 @@ export class SimulatedClient {
     const incarnation = this.#incarnation
     const source = `client.${this.#id}`
     // a publish is written once to one TCP connection, so it can be lost but not duplicated
-    network.send(name, "log", "append", "connection", () => {
-      const answer = log.append(name, source, bytes)
-      if (answer === undefined) return
-      network.send("log", name, "ack", "datagram", () => {
-        if (incarnation !== this.#incarnation) return
-        if (answer._tag === "Appended") this.#step({ ...answer, token })
-        else this.#step({ ...answer, token, nowMs: this.#nowMs() })
-      })
-    })
+    network.send(name, "log", "append", "connection", () =>
+      log.enqueue(() => {
+        const answer = log.append(name, source, bytes)
+        if (answer === undefined) return
+        network.send("log", name, "ack", "datagram", () => {
+          if (incarnation !== this.#incarnation) return
+          this.#step({ ...answer, token, nowMs: this.#nowMs() })
+        })
+      }),
+    )
   }
 
   #settle(pending: PendingCall, settlement: SimulatedCommandResult): void {

@@ -26,7 +26,7 @@ interface Branch {
 const START_NS = 1_700_000_000_000_000_000n
 
 /**
- * A simulated JetStream log, with the failure modes of the real one. The log can be unavailable or full, and
+ * A simulated JetStream log, with the failure modes of the real one. The log can be slow, unavailable or full, and
  * can accept an entry without acknowledging it. Its clock can move backwards when the leader changes. It can
  * report an outdated last position.
  *
@@ -56,6 +56,9 @@ export class SimulatedLog {
   #skewNs = 0n
   #jumpedNs = 0n
   #sealed = false
+  #busyUntilMs = 0
+  /** The time that the log takes for each entry that reaches it through `enqueue`. */
+  syncMs = 0
   #outageAfterAttachMs = 0
   /**
    * Probability that the log stores an entry but the acknowledgement is lost. The sender then gets either no
@@ -91,6 +94,18 @@ export class SimulatedLog {
 
   get isForked(): boolean {
     return this.#branches.length > 1
+  }
+
+  get isBusy(): boolean {
+    return this.#busyUntilMs > this.#schedule.nowMs
+  }
+
+  /** Calls `append` once the log has synced the earlier entries. */
+  enqueue(append: () => void): void {
+    const { nowMs } = this.#schedule
+    if (this.syncMs === 0 && this.#busyUntilMs <= nowMs) return append()
+    this.#busyUntilMs = Math.max(this.#busyUntilMs, nowMs) + this.syncMs
+    this.#schedule.after(this.#busyUntilMs - nowMs, "log syncs", append)
   }
 
   append(node: string, source: string, payload: Uint8Array): SimulatedAppendResult {
@@ -206,7 +221,7 @@ export class SimulatedLog {
 
   heal(): void {
     this.#unavailableUntilMs = this.#fullUntilMs = this.#outageAfterAttachMs = 0
-    this.ackLossRate = 0
+    this.ackLossRate = this.syncMs = 0
   }
 
   /** Drops up to `count` acknowledged entries from the end of the log. Returns the number dropped. */

@@ -360,13 +360,15 @@ export class SimulatedReplica {
   #append(label: string, source: string, bytes: Uint8Array): void {
     const { network, log } = this.#options
     const protocol = this.#options.hooks.needsAcks === true ? this.#protocol : undefined
-    network.send(this.replica, "log", label, "connection", () => {
-      const result = log.append(this.replica, source, bytes)
-      if (protocol === undefined || result?._tag !== "Appended") return
-      network.send("log", this.replica, "ack", "connection", () =>
-        this.#receive("an ack", () => protocol === this.#protocol && this.#step(result)),
-      )
-    })
+    network.send(this.replica, "log", label, "connection", () =>
+      log.enqueue(() => {
+        const result = log.append(this.replica, source, bytes)
+        if (protocol === undefined || result?._tag !== "Appended") return
+        network.send("log", this.replica, "ack", "connection", () =>
+          this.#receive("an ack", () => protocol === this.#protocol && this.#step(result)),
+        )
+      }),
+    )
   }
 
   #journal(output: ReplicaOutput & { readonly _tag: "Journal" }): void {

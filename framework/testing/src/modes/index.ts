@@ -6,6 +6,7 @@ import type { Scenario, ScenarioConstraints } from "../scenario/scenario.ts"
 import { linkedGroupsMode } from "./state-machine/linked/mode.ts"
 import { stateMachineMode } from "./state-machine/mode.ts"
 import { newBuildsMode } from "./state-machine/new-builds.ts"
+import { serviceMode } from "./state-machine/service.ts"
 import { slowCutoverMode } from "./state-machine/slow-cutover.ts"
 import { workflowsMode } from "./state-machine/workflows/mode.ts"
 
@@ -19,6 +20,7 @@ export const SIMULATED_MODES = [
   workflowsMode,
   newBuildsMode,
   slowCutoverMode,
+  serviceMode,
 ] as const satisfies ReadonlyArray<SimulatedMode>
 
 export function simulatedModeOf(kind: string): SimulatedMode {

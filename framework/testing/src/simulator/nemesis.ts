@@ -73,7 +73,7 @@ export class Nemesis {
 
   #begin(fault: Fault, end: OnFaultEnd): void {
     const { replicas, disks } = this.#world
-    if (LOG_AND_CLIENT_FAULTS.some((kind) => kind === fault.kind))
+    if (fault.kind === "log-slow" || LOG_AND_CLIENT_FAULTS.some((kind) => kind === fault.kind))
       return this.#injectLogOrClientFault(fault, end)
     const [replica, disk] = [replicas[fault.target], disks[fault.target]]
     if (replica !== undefined && disk !== undefined) this.#injectReplicaFault(fault, { replica, disk }, end)
@@ -151,6 +151,9 @@ export class Nemesis {
         return log.failAfterNextAttach(fault.durationMs * 4)
       case "log-full":
         return log.fill(fault.durationMs)
+      case "log-slow":
+        log.syncMs = fault.amount
+        return end(() => (log.syncMs = 0))
       case "log-silent":
         log.ackLossRate = fault.amount
         return end(() => (log.ackLossRate = 0))

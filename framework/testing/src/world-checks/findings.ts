@@ -84,7 +84,7 @@ export function describeReplicaInvariantFailures(world: World): ReadonlyArray<st
 export function operationHistoryOfRun(world: World): ReadonlyArray<Operation> {
   return world.records
     .filter(({ call, tookEffect }) => tookEffect !== "no" && !world.workload.unmodelled.has(call.member))
-    .filter(({ reads }) => typeof reads !== "object") // bounded-staleness reads may be stale
+    .filter(({ reads }) => reads === undefined || reads === "linearizable") // other reads may be stale
     .map(({ caller, call, calledAtMs, returnedAtMs, output }) => ({
       client: caller,
       key: call.key,

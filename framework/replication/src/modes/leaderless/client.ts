@@ -93,7 +93,7 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
       const { name } = this.#ring.routeOf(actorRowId(type, key))
       return r === undefined ? name : `${name} ${r}`
     }
-    this.#session = new ClientSession(options, (batch) => new InFlightBatch(batch), routeOf)
+    this.#session = new ClientSession(options, (batch) => new InFlightBatch(batch), { routeOf })
   }
 
   get busy(): boolean {
@@ -105,6 +105,7 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
   }
 
   step(input: ClientInput<Call>): ReadonlyArray<ClientOutput<Call>> {
+    this.#session.advance(input)
     if (input._tag !== "Appended") this.#nowMs = input.nowMs
     if (this.#revision !== this.#options.contracts?.revision) this.#adoptContracts()
     switch (input._tag) {

@@ -98,6 +98,7 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
   }
 
   step(input: ClientInput<Call>): ReadonlyArray<ClientOutput<Call>> {
+    this.#session.advance(input)
     switch (input._tag) {
       case "Submit":
         for (const call of input.calls) this.#session.submit(call, input.nowMs, call.reads)

@@ -79,6 +79,7 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
   }
 
   step(input: ClientInput<Call>): ReadonlyArray<ClientOutput<Call>> {
+    this.#session.advance(input)
     switch (input._tag) {
       case "Submit":
         for (const call of input.calls) this.#session.submit(call, input.nowMs, call.reads)

@@ -28,6 +28,7 @@ import type { Voter } from "./voter.ts"
 import { type CheckpointQuorum, CheckpointAttestationTally } from "./attestation-tally.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 import { type AppliedEntry, type PartitionState } from "./partition-state.ts"
+import { AppendBackoff } from "./append-backoff.ts"
 import { STATE_MACHINE_ENTRIES } from "./entries.ts"
 
 /**
@@ -141,6 +142,7 @@ export class CheckpointTracker {
   /** The position of the last checkpoint that this replica has written to disk. */
   #persistedSeq = 0
   #ticks = 0
+  readonly #backoff = new AppendBackoff()
   readonly #changes: ChangeTracker | undefined
   #partial: PartialCheckpoint | undefined
   /**
@@ -474,15 +476,15 @@ export class CheckpointTracker {
    * Returns this replica's latest attestation if the attestation has not appeared in the log and a resend is
    * due. Call once per tick.
    */
-  tick(): Uint8Array | undefined {
+  tick(appliedSeq: number): Uint8Array | undefined {
     if (this.#requestTicks > 0) this.#requestTicks--
     const [last] = [...this.#taken.keys()].slice(-1)
     if (last === undefined || ++this.#ticks % ATTEST_RETRY_TICKS !== 0) return undefined
     const taken = this.#taken.get(last)
     const logged = this.#stability.attested(last, this.#options.replica)
-    return taken === undefined || (logged !== undefined && logged.durable === taken.durable)
-      ? undefined
-      : this.attestation(last)
+    const isMissing = taken !== undefined && logged?.durable !== taken.durable
+    if (!isMissing) this.#backoff.reset()
+    return isMissing && this.#backoff.isDue(appliedSeq) ? this.attestation(last) : undefined
   }
 
   /** This replica's shard index; −1 if it stores no shard. */

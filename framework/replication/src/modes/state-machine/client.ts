@@ -1,6 +1,7 @@
 import {
   type VoteRequest,
   encodeVoteRequest,
+  FifoMap,
   invariant,
   type LockstepError,
   Overloaded,
@@ -17,8 +18,11 @@ import type {
   SubmittedCall,
 } from "../../protocol/mode.ts"
 import { type ReceivedVote, VoteInbox } from "./vote-inbox.ts"
-import { APPEND_RETRY_MS, PendingBatch, type VoteQuorum, type ClientTickTimestamps } from "./pending-batch.ts"
+import { AppendPacer } from "./append-pacer.ts"
+import { PendingBatch, type VoteQuorum, type ClientTickTimestamps } from "./pending-batch.ts"
 import { RosterRefreshBackoff } from "../../client/roster-refresh-backoff.ts"
+import { ReadClient } from "./read-client.ts"
+import { READ_SESSION } from "./read-request.ts"
 import { DecidedVoteAuditor } from "./vote-audit.ts"
 
 /**
@@ -26,6 +30,7 @@ import { DecidedVoteAuditor } from "./vote-audit.ts"
  * roster shortly after the replicas have adopted it.
  */
 const LATER_ROSTER_WAIT_MS = 1000
+const REPLACED_OPENINGS_MAX = 8
 
 /**
  * Client protocol of the state machine mode, for one partition. The client appends commands to the log, and
@@ -58,12 +63,18 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
   #expectsRosterUntilMs = Number.NEGATIVE_INFINITY
   readonly #inbox: VoteInbox
   readonly #session: ClientSession<Call, PendingBatch<Call>>
+  readonly #reads: ReadClient<Call>
+  /** False while a voter runs a version of Lockstep that reads only through the log. */
+  #servesReads = true
+  readonly #pacer: AppendPacer
   readonly #audit = new DecidedVoteAuditor()
   /**
    * The most recent request to open a session that reached the log, but that too few replicas confirmed
    * before its deadline.
    */
   #unconfirmed: PendingBatch<Call> | undefined
+  /** The latest openings that have timed out. In a slow log, they come before their replacement. */
+  readonly #replaced = new FifoMap<PendingBatch<Call>>()
   /** When a non-final part of a multi-part vote last arrived. */
   #partMs = Number.NEGATIVE_INFINITY
   /** Number of attempts to open a session since the last successful one. Determines the retry backoff. */
@@ -76,15 +87,39 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
     this.#quorum = { needed, replicas: options.roster.voters }
     this.#epoch = options.roster.epoch
     this.#inbox = new VoteInbox(options)
-    this.#session = new ClientSession(options, (batch) => new PendingBatch(batch, this.#quorum))
+    this.#session = new ClientSession(options, (batch) => new PendingBatch(batch, this.#quorum), {
+      order: "log",
+    })
+    this.#pacer = new AppendPacer(options.limits.deadlineMs)
+    this.#reads = new ReadClient(options, {
+      quorum: () => this.#quorum,
+      submit: (call, sinceMs) => this.#session.submit(call, sinceMs),
+      refreshRoster: (nowMs) => this.#refresh(nowMs),
+    })
+  }
+
+  get session(): Uint8Array | undefined {
+    return this.#reads.token
+  }
+
+  adopt(session: Uint8Array): boolean {
+    return this.#reads.covers(session)
   }
 
   get busy(): boolean {
-    return this.#session.busy
+    return this.#session.busy || this.#reads.session.busy
   }
 
   get counts(): ClientCounts {
-    return { ...this.#counts, ...this.#session.counts, ...this.#audit.counts }
+    const [logged, read] = [this.#session.counts, this.#reads.session.counts]
+    return {
+      ...this.#counts,
+      batches: logged.batches + read.batches,
+      commands: logged.commands + read.commands,
+      waiting: logged.waiting + read.waiting,
+      unsent: logged.unsent + read.unsent,
+      ...this.#audit.counts,
+    }
   }
 
   margin(nowMs: number): number | undefined {
@@ -92,20 +127,22 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
   }
 
   step(input: ClientInput<Call>): ReadonlyArray<ClientOutput<Call>> {
-    if (this.#revision !== this.#options.contracts?.revision && input._tag !== "Appended")
-      this.#followContracts(input.nowMs)
+    const nowMs = this.#session.advance(input)
+    this.#reads.session.advance(input)
+    if (this.#revision !== this.#options.contracts?.revision) this.#followContracts(nowMs)
     switch (input._tag) {
       case "Submit":
         for (const call of input.calls) this.#submit(call, input.nowMs)
         break
       case "Flush":
+        if (this.#reads.session.busy) this.#reads.dispatch(nowMs)
         this.#dispatch(input.nowMs)
         break
       case "Reply":
         this.#handleVote(input.from, input.bytes, input.nowMs)
         break
       case "Appended":
-        this.#appended(input.token, input.seq)
+        this.#appended(input.token, input.seq, nowMs)
         break
       case "AppendRefused":
         this.#appendRefused(input.token, input.detail, input.nowMs)
@@ -118,11 +155,10 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
       case "Compare":
         break // every decision is final, so there is nothing to compare
       case "Reconnected":
-        for (const pending of this.#session.inFlight.values())
-          pending.appendAtMs = pending.requestAtMs = input.nowMs
-        this.#tick(input.nowMs)
+        this.#resendAll(nowMs)
         break
       case "Roster":
+        this.#pacer.heard(input, nowMs)
         this.#adopt(input.roster, input.nowMs)
         break
       case "Retry":
@@ -132,11 +168,20 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
         this.#tick(input.nowMs, input.heardMs)
         break
       case "Close":
+        this.#reads.close(nowMs)
         this.#session.close(input.nowMs)
         this.#tick(input.nowMs)
         break
     }
-    return this.#session.takeOutputs()
+    const [read, logged] = [this.#reads.session.takeOutputs(), this.#session.takeOutputs()]
+    return read.length === 0 ? logged : [...read, ...logged]
+  }
+
+  #resendAll(nowMs: number): void {
+    for (const pending of this.#session.inFlight.values()) pending.appendAtMs = pending.requestAtMs = nowMs
+    this.#pacer.reconnected()
+    this.#reads.restart(nowMs)
+    this.#tick(nowMs)
   }
 
   #submit(call: Call, nowMs: number): void {
@@ -144,12 +189,15 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
       this.#types.add(call.type)
       this.#followContracts(nowMs)
     }
-    this.#session.submit(call, nowMs)
+    if (call.reads === "eventual" && this.#servesReads) this.#reads.session.submit(call, nowMs, call.reads)
+    else this.#session.submit(call, nowMs)
   }
 
   #followContracts(nowMs: number): void {
     this.#revision = this.#options.contracts?.revision
     const quorum = this.#quorumOf(this.#quorum.replicas)
+    const lacking = this.#options.contracts?.supportOf("reads", quorum.replicas).lacking.length ?? 0
+    this.#servesReads = lacking === 0
     if (quorum.needed !== this.#quorum.needed) this.#recount(quorum, nowMs)
   }
 
@@ -164,22 +212,30 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
    */
   #dispatch(nowMs: number): void {
     const session = this.#session
-    for (let batch = session.next(nowMs); batch !== undefined; batch = session.next(nowMs)) {
+    const { unsent, inFlight } = session
+    while (!unsent.isEmpty && !session.holdsBack(undefined, nowMs)) {
+      if (!this.#pacer.admits({ isFull: unsent.isFirstFull }, inFlight.values(), nowMs)) return
+      const batch = session.next(nowMs)
+      if (batch === undefined) return
       // A lost opening is not resent. A new one replaces it, and the first to be decided wins.
       if (batch.kind === "opening")
-        batch.deadlineMs = Math.min(batch.deadlineMs, nowMs + APPEND_RETRY_MS * 2 ** this.#openings++)
+        batch.deadlineMs = Math.min(batch.deadlineMs, nowMs + this.#pacer.retryMs * 2 ** this.#openings++)
       this.#append(batch, nowMs)
     }
   }
 
   #append(pending: PendingBatch<Call>, nowMs: number): void {
-    if (pending.appends++ > 0) this.#counts.appendedAgain++
-    pending.sent(nowMs)
     const { number: token, payload: bytes, calls } = pending
+    if (pending.appends++ > 0) this.#counts.appendedAgain++
+    const retryMs = this.#pacer.sent(token, nowMs)
+    pending.sent(nowMs, { retryMs, latencyMs: this.#session.limit.latencyMs })
     this.#session.emit({ _tag: "Append", token, bytes, calls })
   }
 
-  #appended(token: number, seq: number): void {
+  #appended(token: number, seq: number, nowMs: number): void {
+    this.#pacer.acknowledged(token, nowMs)
+    this.#session.limit.appended(token, nowMs)
+    this.#session.unsent.intervalMs = this.#pacer.intervalMs
     const pending = this.#session.inFlight.get(token) ?? this.#session.undecided.get(token)
     if (pending === undefined) return
     pending.ackedSeq ??= seq
@@ -187,6 +243,7 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
   }
 
   #appendRefused(token: number, detail: string, nowMs: number): void {
+    this.#pacer.lost(token)
     const pending = this.#session.inFlight.get(token)
     if (pending === undefined || !pending.unconfirmed) return
     // An earlier copy may have been accepted unnoticed. Only the refusal of a first copy proves "not
@@ -198,6 +255,7 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
   }
 
   #appendUnknown(token: number, nowMs: number, detail?: string): void {
+    this.#pacer.lost(token)
     const pending = this.#session.inFlight.get(token)
     if (pending?.unconfirmed) pending.appendSoon(nowMs, detail)
   }
@@ -213,7 +271,11 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
       return
     }
     const { statement } = received
-    const pending = this.#session.inFlight.get(statement.number)
+    if (statement.session === READ_SESSION) {
+      this.#reads.handleVote(received, nowMs)
+      return this.#dispatch(nowMs)
+    }
+    const pending = this.#session.inFlight.get(statement.number) ?? this.#replaced.get(statement.number)
     if (pending === undefined) return this.#handleLateVote(received)
     if (!pending.isAnsweredBy(statement)) {
       this.#counts.strangers++
@@ -261,9 +323,15 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
    */
   #recount(quorum: VoteQuorum, nowMs: number): void {
     this.#quorum = quorum
+    this.#reads.restart(nowMs)
     for (const batches of [this.#session.inFlight.values(), this.#session.undecided.all])
       for (const pending of batches) pending.adopt(this.#quorum, nowMs)
     // Votes on an opening cannot be requested again, so a new opening replaces it.
+    this.#forgetOpenings()
+  }
+
+  #forgetOpenings(): void {
+    this.#replaced.clear()
     for (const pending of this.#session.inFlight.values())
       if (pending.kind === "opening") this.#session.forget(pending)
   }
@@ -285,12 +353,15 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
       statement !== undefined,
       "a quorum of replicas must return the same result for a batch before the client completes the batch's calls",
     )
+    this.#pacer.acknowledged(pending.number, nowMs)
     for (const dissent of this.#audit.decided(pending, decision, nowMs)) this.#session.emit(dissent)
     if (pending.kind === "opening") {
       this.#session.handleOpened(pending, statement.session)
+      this.#forgetOpenings()
       this.#unconfirmed = undefined
       this.#openings = 0
     } else {
+      this.#reads.logged(statement.seq)
       const answer = { outcomes, seq: statement.seq, decision }
       this.#session.settle(pending, answer, { isOnlyCopy: pending.appends === 1 })
     }
@@ -298,18 +369,31 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
   }
 
   #tick(nowMs: number, heardMs = nowMs): void {
+    this.#reads.tick(nowMs, heardMs)
+    if (this.#pacer.isPaused(nowMs)) this.#refresh(nowMs)
     if (nowMs < this.#expectsRosterUntilMs) this.#refresh(nowMs, this.#laterRosterRefresh)
     for (const pending of this.#session.inFlight.values()) {
+      if (nowMs >= pending.probeAtMs && !pending.isOrdered) this.#probe(pending)
       if (nowMs >= pending.deadlineMs) this.#expire(pending, nowMs)
       else if (heardMs >= pending.requestAtMs || heardMs >= pending.appendAtMs)
         this.#retryMissing(pending, { nowMs, heardMs })
     }
-    this.#session.expireWaiting(nowMs, () => this.#unsentError())
+    this.#session.expireWaiting(nowMs, () => this.#unsentError(nowMs))
     this.#dispatch(nowMs)
   }
 
+  /** Reads the roster, which comes with the state of the log. Unlike an entry, that request stores nothing. */
+  #probe(pending: PendingBatch<Call>): void {
+    pending.probeAtMs = Number.POSITIVE_INFINITY
+    this.#session.emit({ _tag: "Refresh" })
+  }
+
   /** Returns the error for a command that was still unsent at its deadline. */
-  #unsentError(): LockstepError {
+  #unsentError(nowMs: number): LockstepError {
+    if (this.#pacer.isPaused(nowMs))
+      return new Overloaded(
+        "The log stores entries more slowly than its clients send them, and the call's deadline passed before this client's turn",
+      )
     if (this.#session.isOpen)
       return new Overloaded("The call's deadline passed while the call was queued behind earlier commands")
     // An opening that was resent for a new quorum can outlive the call.
@@ -324,7 +408,11 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
   #expire(pending: PendingBatch<Call>, nowMs: number): void {
     if (pending.kind !== "opening") return this.#session.giveUp(pending, this.#tooLate)
     this.#refresh(nowMs)
+    if (this.#pacer.isQueued(pending.number, nowMs) && !this.#session.unsent.isEmpty) return
+    this.#pacer.lost(pending.number)
     if (pending.isOrdered) this.#unconfirmed = pending
+    this.#replaced.set(pending.number, pending)
+    if (this.#replaced.size > REPLACED_OPENINGS_MAX) this.#replaced.shift()
     this.#session.forget(pending)
   }
 
@@ -335,7 +423,8 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
   #retryMissing(pending: PendingBatch<Call>, times: ClientTickTimestamps): void {
     const { ballot } = pending
     const { nowMs, heardMs } = times
-    if (pending.unconfirmed && !ballot.ordered && heardMs >= pending.appendAtMs) this.#append(pending, nowMs)
+    const isOverdue = pending.unconfirmed && !ballot.ordered && heardMs >= pending.appendAtMs
+    if (isOverdue && !this.#pacer.isQueued(pending.number, nowMs)) this.#append(pending, nowMs)
     if (pending.kind === "opening" || !pending.shouldRequest(times, this.#partMs)) return
     if (pending.isLate) this.#refresh(nowMs)
     const { holders, missing } = ballot

@@ -148,6 +148,11 @@ export class ExecutionGate implements CallGate, RunningExecution {
     this.#omitted += count
   }
 
+  /** Returns the refusal of a call that is in quarantine at the last entry. */
+  quarantineOf(call: ActorCall): string | undefined {
+    return this.#quarantine.methods.length === 0 ? undefined : this.#quarantine.refusalOf(call, this.#nowMs)
+  }
+
   endEntry(): void {
     if (this.index >= 0) this.#watch?.end()
   }

@@ -80,7 +80,7 @@ export function stateMachine(options: StateMachineOptions): StateMachineMode {
   } satisfies StateMachineMode)
 }
 
-const TRAITS = { executes: "all", decides: "votes", reads: ["linearizable"] } as const
+const TRAITS = { executes: "all", decides: "votes", reads: ["linearizable", "eventual"] } as const
 
 /** The replication mode returned by `stateMachine()`. */
 export interface StateMachineMode extends ReplicationMode {

@@ -10,13 +10,12 @@ import {
   unlessMalformed,
 } from "@lockstep/core"
 import { ClientBatch, type EncodedClientBatch } from "../../client/client-batch.ts"
+import { APPEND_RETRY_MS } from "./append-pacer.ts"
 import { BatchVoteCollector } from "./batch-vote-collector.ts"
 
-/** Delay before resending an entry that the log has not acknowledged. */
-export const APPEND_RETRY_MS = 1000
 /** Delay before resending an entry whose append failed with an unknown result. */
 const APPEND_UNKNOWN_MS = 100
-/** Initial delay before requesting missing votes; doubles up to `VOTE_REQUEST_MS_MAX`. */
+/** Least delay before requesting missing votes; doubles up to `VOTE_REQUEST_MS_MAX`. */
 const VOTE_REQUEST_MS = 100
 const VOTE_REQUEST_MS_MAX = 1000
 /**
@@ -47,6 +46,8 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
    */
   unconfirmed = true
   appendAtMs = 0
+  /** When to find out whether the log is up, which decides how soon further copies follow. */
+  probeAtMs = 0
   requestAtMs = 0
   /**
    * The time at which the client stops postponing its requests for missing votes. Before this time, the
@@ -56,6 +57,7 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
   /** The log's last error for an append of this batch. */
   #appendError: string | undefined
   requests = 0
+  #requestMs = VOTE_REQUEST_MS
   #quorum: VoteQuorum
   /**
    * Whether f+1 replicas had already voted on the batch when a membership or quorum change made the client
@@ -92,9 +94,14 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
   }
 
   /** Starts the retry timers after the batch was sent to the log. */
-  sent(nowMs: number): void {
-    this.appendAtMs = nowMs + APPEND_RETRY_MS
-    this.requestAtMs = Math.max(this.requestAtMs, nowMs + VOTE_REQUEST_MS)
+  sent(
+    nowMs: number,
+    { retryMs, latencyMs }: { readonly retryMs: number; readonly latencyMs: number },
+  ): void {
+    this.appendAtMs = nowMs + retryMs
+    this.probeAtMs = nowMs + APPEND_RETRY_MS / 2
+    this.#requestMs = Math.min(Math.max(VOTE_REQUEST_MS, 3 * latencyMs), VOTE_REQUEST_MS_MAX)
+    this.requestAtMs = Math.max(this.requestAtMs, nowMs + this.#requestMs)
     this.#graceUntilMs ??= nowMs + PARTS_GRACE_MS
   }
 
@@ -141,7 +148,7 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
   }
 
   requestSent(nowMs: number): void {
-    this.requestAtMs = nowMs + Math.min(VOTE_REQUEST_MS * 2 ** this.requests++, VOTE_REQUEST_MS_MAX)
+    this.requestAtMs = nowMs + Math.min(this.#requestMs * 2 ** this.requests++, VOTE_REQUEST_MS_MAX)
   }
 
   /**

@@ -25,6 +25,8 @@ import { StateTransfer } from "./state-transfer.ts"
 import type { BuildCutover, DueCheckpoint } from "./build-cutover.ts"
 import type { StateMachineReplicaOptions } from "./options.ts"
 import { type EntryResult, PartitionState } from "./partition-state.ts"
+import { WireFormatByte } from "../../wire/formats.ts"
+import { ReadServer } from "./read-server.ts"
 import { VerdictSearch } from "./verdict-search.ts"
 import { stuckStatusOf, VerdictVoter } from "./verdict-voter.ts"
 import {
@@ -80,6 +82,7 @@ export class StateMachineReplica implements ReplicaProtocol {
   readonly #peers: PeerGossip
   readonly #checkpoints: CheckpointTracker
   readonly #verdicts: VerdictVoter
+  readonly #reads: ReadServer
   readonly #holding: CheckpointPolicy
   #phase: Phase = { _tag: "Following" }
   #reportedWaitReason: string | undefined
@@ -114,6 +117,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     this.#peers = peers
     this.#checkpoints = checkpoints
     this.#verdicts = new VerdictVoter(options, state.gate, votes)
+    this.#reads = new ReadServer(options, state, cursor)
     const start = restoreReplica(options, { state, cursor, peers, checkpoints })
     if (start.fetchFrom !== undefined) this.#enter({ _tag: "AwaitingTransfer", from: start.fetchFrom })
     this.#toPersist = start.toPersist
@@ -195,7 +199,18 @@ export class StateMachineReplica implements ReplicaProtocol {
     this.#stepVerdicts(outputs)
     const isReleasing = this.#isExecuting && !this.#mustWithdraw
     this.#state.messaging?.poll(isReleasing ? this.#cutover.releasedUpTo : undefined, outputs)
+    if (!this.#reads.isIdle) this.#serveReads(isReleasing ? this.#cutover.releasedUpTo : undefined, outputs)
     return outputs
+  }
+
+  #serveReads(releasedUpTo: number | undefined, outputs: Array<ReplicaOutput>): void {
+    if (this.#hasEnded) return
+    try {
+      this.#reads.serve(releasedUpTo, outputs)
+    } catch (cause) {
+      if (!(cause instanceof Malformed)) throw cause
+      this.#rejoin(outputs, "store-damaged", cause.message)
+    }
   }
 
   #stepVerdicts(outputs: Array<ReplicaOutput>): void {
@@ -280,7 +295,8 @@ export class StateMachineReplica implements ReplicaProtocol {
           outputs.push({ _tag: "Report", event: { event: "actor-threw", ...uncaught } })
         break
       case "Message":
-        this.#handleVoteRequest(input.bytes, outputs)
+        if (input.bytes[0] !== WireFormatByte.StateMachineRead) this.#handleVoteRequest(input.bytes, outputs)
+        else if (!this.#reads.receive(input.bytes)) this.#malformed++
         break
       case "Peer":
         this.#handlePeerReport(input.from, input.bytes, outputs)
@@ -309,13 +325,14 @@ export class StateMachineReplica implements ReplicaProtocol {
         this.#cutover.leave()
         break
       case "Tick": {
+        this.#reads.tick()
         this.#cutover.tick(this.#hasReadAll ? this.#cursor.timeNs : undefined)
         const standing = this.#cursor.tick(this.#nowMs)
         if (standing !== "wait") this.#handleDiscontinuity(standing, outputs)
         if (this.#hasEnded) return
         this.#sendToPeers(this.#peers.tick(this.status.applied, this.status.chain), outputs)
         this.#persist(this.#checkpoints.persistRetries(), outputs)
-        this.#attest(this.#checkpoints.tick(), outputs)
+        this.#attest(this.#checkpoints.tick(this.#cursor.seq), outputs)
         this.#verdicts.tick()
         if (this.#isExecuting && this.#state.votesOnStuckCalls && this.#mayAppend)
           this.#verdicts.seekProof(outputs)

@@ -358,6 +358,7 @@ describe("a state machine client", () => {
     for (let i = 0; i < 10; i++) {
       calls.push(w.client.issue("add", "a", 1))
       w.client.flush()
+      w.tick(2)
     }
     expect(w.network.toLog).toHaveLength(2)
     w.run()

@@ -80,6 +80,7 @@ describe("a retry", () => {
     const w = opened()
     const call = callWithoutBytes(w)
     for (let i = 0; i < FORGETFUL.answersMax + 20; i++) {
+      w.nowMs += 2 // a batch waits that long for the one in flight
       w.client.issue("get", "a")
       execute(w)
       deliver(w, [])

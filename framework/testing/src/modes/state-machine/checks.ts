@@ -24,6 +24,7 @@ import {
 import type { CheckReport } from "../../checkers/check-report.ts"
 import { checkDeadLetters } from "../../world-checks/dead-letters.ts"
 import { checkLogOrder } from "../../world-checks/order.ts"
+import { findReadsBackInTime, findWrongReads } from "./eventual-reads.ts"
 import { LIMITED_CALLER } from "./rate-limits.ts"
 import { ReferenceExecutor } from "./reference.ts"
 import { type StateMachineScenario, exceedsFaults, hasStuckCalls } from "./scenario.ts"
@@ -57,6 +58,7 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
   findings.report("correct replicas have the same state at every log position", findDisagreements(run))
   if (reference !== undefined) {
     compareWithReference(records, reference, findings)
+    for (const record of records) if (isUnlogged(record, reference)) world.count("read: outside the log")
     if (survives) findings.report("a new group answers nothing before its first build", findEarlyAnswers(run))
     if (survives)
       findings.report(
@@ -122,14 +124,27 @@ function compareWithReference(
   reference: ReferenceExecutor,
   findings: Findings,
 ): void {
+  const [logged, unlogged] = [
+    records.filter((one) => !isUnlogged(one, reference)),
+    records.filter((one) => isUnlogged(one, reference)),
+  ]
+  findings.report("an eventual read has the result of its log position", findWrongReads(unlogged, reference))
+  findings.report(
+    "an eventual read is never older than what its client has seen",
+    findReadsBackInTime(unlogged, records),
+  )
   findings.report(
     "each call executes at most once, and its result matches a replay of the log",
-    checkLogOrder(records, reference.executions),
+    checkLogOrder(logged, reference.executions),
   )
   for (const { invariant, seq, key } of reference.broken.slice(0, 1))
     findings.report(`user-defined invariant: ${invariant}`, [
       `actor ${JSON.stringify(key)} after position ${seq}`,
     ])
+}
+
+function isUnlogged({ id, reads, output }: CallRecord, { executions }: ReferenceExecutor): boolean {
+  return reads === "eventual" && output !== undefined && !executions.has(id)
 }
 
 /** Replays the run's log up to `lastSeq` on the sequential reference implementation. */
@@ -151,7 +166,10 @@ export function replayLogOnReferenceExecutor(
         .map(({ at }) => at),
     ),
   })
-  reference.replay(run.world.log.entries().filter(({ seq }) => seq <= lastSeq))
+  reference.replay(
+    run.world.log.entries().filter(({ seq }) => seq <= lastSeq),
+    run.world.records.filter(({ reads }) => reads === "eventual"),
+  )
   return reference
 }
 
@@ -291,7 +309,13 @@ function checkProgress(run: StateMachineRun): ReadonlyArray<string> {
 }
 
 /** Faults during which no call can complete. */
-const BLOCKING_FAULTS: ReadonlySet<string> = new Set(["log-away", "log-flaps", "log-full", "client-isolated"])
+const BLOCKING_FAULTS: ReadonlySet<string> = new Set([
+  "log-away",
+  "log-flaps",
+  "log-full",
+  "log-slow",
+  "client-isolated",
+])
 
 /** Reports client errors that the scenario's faults cannot explain. */
 function findUnexplainedErrors(
@@ -300,8 +324,8 @@ function findUnexplainedErrors(
 ): ReadonlyArray<string> {
   const happened = new Set<string>(scenario.events.map(({ kind }) => kind))
   const { network, sessionLimits, purpose } = scenario
-  const logFails = ["log-away", "log-flaps", "log-full", "log-silent", "client-isolated"].some((kind) =>
-    happened.has(kind),
+  const logFails = ["log-away", "log-flaps", "log-full", "log-slow", "log-silent", "client-isolated"].some(
+    (kind) => happened.has(kind),
   )
   // until callers can read the new roster, they get no replies from replicas that they trust
   const isLate = scenario.changes.some(({ copiedAfterMs }) => copiedAfterMs > scenario.deadlineMs / 4)

@@ -39,6 +39,7 @@ import {
 } from "@lockstep/core"
 import { type Delivery, receivedMessageOf } from "@lockstep/replication"
 import { callMethodWithRollback } from "../../checkers/atomically.ts"
+import type { CallRecord } from "../../cluster/caller.ts"
 import { decodeCommandIdFromTraceparent } from "../../cluster/command-trace.ts"
 import type { ReferenceExecution } from "../../world-checks/order.ts"
 import type { CallOutput } from "../../workloads/workload.ts"
@@ -83,6 +84,8 @@ interface Target {
 export class ReferenceExecutor {
   /** Executions by command id, in order. More than one means that the command was executed twice. */
   readonly executions = new Map<string, Array<ReferenceExecution>>()
+  /** By call id, the result that each eventual read would have after the entry that it names. */
+  readonly reads = new Map<string, CallOutput>()
   readonly broken: Array<BrokenInvariant> = []
   readonly steps: Array<ReferenceStep> = []
   readonly #messaging: ReferenceMessaging | undefined
@@ -141,7 +144,9 @@ export class ReferenceExecutor {
     return this.#messaging?.inspector
   }
 
-  replay(entries: ReadonlyArray<Entry>): void {
+  replay(entries: ReadonlyArray<Entry>, reads: ReadonlyArray<CallRecord> = []): void {
+    const readsAt = Map.groupBy(reads, ({ seq }) => seq)
+    for (const read of readsAt.get(0) ?? []) this.#read(read)
     for (const entry of entries) {
       this.#timeNs = entry.timeNs > this.#timeNs ? entry.timeNs : this.#timeNs + 1n
       this.#verdicts.beginEntry(entry, this.#timeNs)
@@ -149,7 +154,22 @@ export class ReferenceExecutor {
       if (this.#definitionsAt !== undefined) this.#definitions = this.#definitionsAt(entry.seq)
       if (this.#messaging === undefined) this.#apply(entry, envelope)
       else this.#messaging.apply(entry, envelope, this.#nowMs, () => this.#apply(entry, envelope))
+      for (const read of readsAt.get(entry.seq) ?? []) this.#read(read)
     }
+  }
+
+  /** Runs a query of the workload's first class on a copy of its actor. */
+  #read({ id, call: { key, member, args } }: CallRecord): void {
+    const [definition] = this.#definitions.values()
+    if (definition === undefined) return
+    const copy = Object.assign(
+      new definition.actorClass(),
+      structuredClone(this.actorOf({ type: definition.type, key })),
+    )
+    this.reads.set(
+      id,
+      outcomeOf(() => definition.members.get(member)?.implementation.apply(copy, [...args])),
+    )
   }
 
   /** Returns an actor, or undefined if it does not exist. */

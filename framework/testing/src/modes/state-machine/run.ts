@@ -151,6 +151,12 @@ export class StateMachineRun implements ModeSpecificRunHooks {
     return maybeMisconfigureClientFaultModel(client, this.world, [...this.builds.definitions[0].values()])
   }
 
+  callerOptions(client: number, caller: number): { readonly reads?: "eventual" } {
+    return this.world.scenario.hasEventualReads === true && (client + caller) % 3 < 2
+      ? { reads: "eventual" }
+      : {}
+  }
+
   idPrefixOf(client: string): string | undefined {
     const caller = this.#rateLimits?.callerNameOf(client)
     if (this.#stuck !== undefined) return `${caller ?? "caller"}--${CLIENT_CAPABILITY_MARKS}` // reads `Stuck`

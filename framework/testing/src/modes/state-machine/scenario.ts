@@ -11,6 +11,8 @@ export interface StateMachineScenario extends Scenario {
    * that each replica stores a full copy of the checkpoint instead.
    */
   readonly dataShards: number
+  /** Whether most callers send their queries with `reads: "eventual"`. */
+  readonly hasEventualReads?: boolean
   readonly upgrade?: UpgradePlan | undefined
   /** A rolling restart that changes the code during the run. */
   readonly rollout?: RollingRestart | undefined

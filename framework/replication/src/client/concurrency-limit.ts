@@ -1,0 +1,102 @@
+import type { ClientLimits } from "../protocol/limits.ts"
+import { StandingDelay } from "./standing-delay.ts"
+
+/** The share of its deadline that a call should spend in the replicas' queue, at most. */
+const TARGET_SHARE = 1 / 8
+/** Shorter delays are no evidence of a queue, however short the deadline is. */
+const TARGET_MS_MIN = 500
+/** Where replies come in any order, this many calls may wait for slow actors without holding up others. */
+const UNORDERED_CALLS_MIN = 16
+
+/** Whether the replicas answer batches in the order of the log, or one batch may wait while they answer others. */
+export type ReplyOrder = "log" | "any"
+
+interface QueuedBatch {
+  readonly number: number
+  readonly calls: number
+  /** The calls in flight once this batch was sent. */
+  readonly load: number
+  readonly sentMs: number
+  /** When the batch entered the replicas' queue. Undefined while it waits for the log. */
+  queuedMs: number | undefined
+}
+
+/**
+ * Keeps a client's excess calls in the client. There they can still fail with `Overloaded`, whereas replicas would
+ * execute them after their deadline, and delay every later call beyond its own.
+ *
+ * By Little's law, `load` calls that took `delay` allow `load × target / delay` calls in flight. A batch that a later
+ * one has overtaken is lost or waits for its actor, and no longer counts.
+ */
+export class ConcurrencyLimit {
+  readonly #order: ReplyOrder
+  readonly #targetMs: number
+  readonly #initial: number
+  readonly #min: number
+  readonly #latency = new StandingDelay()
+  /** In the order of sending. `#load` is the sum of their calls. */
+  readonly #batches: Array<QueuedBatch> = []
+  #load = 0
+  #limit: number
+
+  constructor({ deadlineMs, batchCommandsMax }: ClientLimits, order: ReplyOrder) {
+    this.#order = order
+    this.#targetMs = Math.max(TARGET_MS_MIN, deadlineMs * TARGET_SHARE)
+    this.#min = order === "log" ? 1 : UNORDERED_CALLS_MIN
+    this.#limit = this.#initial = Math.max(2048, 2 * batchCommandsMax)
+  }
+
+  /** The time from sending a batch to its result, without outages. */
+  get latencyMs(): number {
+    return this.#latency.ms
+  }
+
+  /** An unsent call is hopeless once less than this remains of its time. A call that has just been made never is. */
+  neededMs(deadlineMs: number): number {
+    const { ms } = this.#latency
+    if (ms < this.#targetMs / 4 || (this.#order === "any" && this.#load < this.#min)) return 0
+    return Math.max(0, Math.min(3 * ms, ms + 2 * this.#targetMs, deadlineMs - 3 * this.#targetMs))
+  }
+
+  /** Returns the number of calls that the next batch may hold; 0 if it must wait. */
+  room(nowMs: number): number {
+    const [first, last] = [this.#batches[0], this.#batches.at(-1)]
+    const half = Math.ceil(this.#limit / 2) // so that the replicas work on one batch while the next one travels
+    if (first === undefined || last === undefined || this.#load < this.#min) return half
+    const stallMs = Math.max(this.#targetMs / 4, 1.5 * this.#latency.ms)
+    if (this.#load < this.#limit && nowMs - (first.queuedMs ?? nowMs) < stallMs) return half
+    // One call, at growing intervals, finds out whether only the earlier batches are slow.
+    const mayProbe = nowMs - last.sentMs >= Math.max(stallMs, last.sentMs - first.sentMs)
+    return this.#order === "any" && mayProbe ? 1 : 0
+  }
+
+  sent(number: number, calls: number, nowMs: number): void {
+    this.#load += calls
+    const queuedMs = this.#order === "log" ? undefined : nowMs
+    this.#batches.push({ number, calls, load: this.#load, sentMs: nowMs, queuedMs })
+  }
+
+  /** The wait for the log does not count, because smaller batches would not shorten it. */
+  appended(number: number, nowMs: number): void {
+    const batch = this.#batches.find((one) => one.number === number)
+    if (batch !== undefined) batch.queuedMs ??= nowMs
+  }
+
+  /** Handles the result or the timeout of a batch. `hasBacklog` says whether calls are waiting to be sent. */
+  ended(number: number, nowMs: number, { hasBacklog }: { readonly hasBacklog: boolean }): void {
+    const index = this.#batches.findIndex((one) => one.number === number)
+    const batch = this.#batches[index]
+    if (batch === undefined) return
+    for (const { calls } of this.#batches.splice(0, index + 1)) this.#load -= calls
+    this.#latency.add(batch.sentMs, nowMs)
+    const growth = this.#targetMs / (nowMs - (batch.queuedMs ?? nowMs))
+    if (growth > 4) this.#limit = Math.max(this.#limit, 2 * batch.load, hasBacklog ? 0 : this.#initial)
+    else if (hasBacklog) this.#limit = Math.max(this.#min, batch.load * Math.min(2, growth))
+  }
+
+  /** Removes a batch whose fate says nothing about the replicas' queue. */
+  forget(number: number): void {
+    const index = this.#batches.findIndex((one) => one.number === number)
+    if (index >= 0) this.#load -= this.#batches.splice(index, 1)[0]?.calls ?? 0
+  }
+}

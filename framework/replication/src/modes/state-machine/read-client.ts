@@ -1,0 +1,155 @@
+import { ByteReader, ByteWriter, clientClosedError, Overloaded, type ReplicaId } from "@lockstep/core"
+import { encode } from "@lockstep/core/codec"
+import { backoffMs } from "../../client/backoff.ts"
+import { ClientSession } from "../../client/client-session.ts"
+import { isPostponed } from "../../client/send-window.ts"
+import type { ClientOptions, SubmittedCall } from "../../protocol/mode.ts"
+import { PendingBatch, type VoteQuorum } from "./pending-batch.ts"
+import { ReadRequest } from "./read-request.ts"
+import type { ReceivedVote } from "./vote-inbox.ts"
+
+/** Once a quorum of voters has replied without agreeing, the others get this long, plus the usual latency. */
+const LAST_REPLIES_MS = 10
+
+class PendingRead<Call> extends PendingBatch<Call> {
+  /** The position that the client had seen when it first sent the batch. */
+  atLeast = 0
+  /** When the queries go to the log instead. */
+  giveUpAtMs = 0
+  readonly replied = new Set<ReplicaId>()
+}
+
+/** The part of the client that uses the log. */
+interface LogPath<Call> {
+  readonly quorum: () => VoteQuorum
+  /** Sends a query that was made at `sinceMs` through the log. */
+  readonly submit: (call: Call, sinceMs: number) => void
+  readonly refreshRoster: (nowMs: number) => void
+}
+
+/**
+ * A client's side of eventual reads. It asks all voters, and accepts f+1 equal replies for one log position. One of
+ * them is from a correct voter, so the results are those of a released position. Everything else goes to the log.
+ */
+export class ReadClient<Call extends SubmittedCall> {
+  /** Separate from that of the commands, so that reads never wait behind a log that is slow or down. */
+  readonly session: ClientSession<Call, PendingRead<Call>>
+  readonly #options: ClientOptions
+  readonly #log: LogPath<Call>
+  /** The highest position of a result. */
+  #seen = 0
+  /** The position in the session token, until a result from the log covers it. The token may be forged. */
+  #inherited: number
+
+  constructor(options: ClientOptions, log: LogPath<Call>) {
+    this.#options = options
+    this.#log = log
+    this.#inherited = options.session === undefined ? 0 : positionIn(options.session)
+    this.session = new ClientSession(options, (batch) => new PendingRead(batch, log.quorum()))
+  }
+
+  get token(): Uint8Array | undefined {
+    if (this.#position === 0) return undefined
+    tokenWriter.reset()
+    tokenWriter.varint(this.#position)
+    return tokenWriter.take()
+  }
+
+  get #position(): number {
+    return Math.max(this.#seen, this.#inherited)
+  }
+
+  covers(token: Uint8Array): boolean {
+    return positionIn(token) <= this.#position
+  }
+
+  /** Handles a result from the log. */
+  logged(seq: number): void {
+    this.#seen = Math.max(this.#seen, seq)
+    this.#inherited = 0
+  }
+
+  dispatch(nowMs: number): void {
+    const { session } = this
+    // More batches in flight would only be smaller, and each costs every voter a signature.
+    while (!session.holdsBack("eventual", nowMs)) {
+      const read = session.next(nowMs)
+      if (read === undefined) return
+      read.atLeast = this.#position
+      read.giveUpAtMs = (nowMs + read.deadlineMs) / 2
+      this.#send(read, nowMs)
+    }
+  }
+
+  #send(read: PendingRead<Call>, nowMs: number): void {
+    const { atLeast, payload: envelope, calls } = read
+    const bytes = encode(ReadRequest, { _tag: "Read", client: this.#options.client, atLeast, envelope })
+    read.requestAtMs = nowMs + backoffMs(read.requests++) + 3 * this.session.limit.latencyMs
+    for (const replica of this.#log.quorum().replicas)
+      if (!read.replied.has(replica)) this.session.emit({ _tag: "SendToReplica", replica, bytes, calls })
+  }
+
+  handleVote(received: ReceivedVote, nowMs: number): void {
+    const { vote, statement } = received
+    const read = this.session.inFlight.get(statement.number)
+    if (read === undefined) return
+    if (vote.part + 1 >= vote.parts) read.replied.add(vote.replica)
+    if (read.isAnsweredBy(statement) && statement.seq >= read.atLeast) read.ballot.add(received, nowMs)
+    const [{ decided, statement: agreed }, { needed, replicas }] = [read.ballot, this.#log.quorum()]
+    const outcomes = decided && read.outcomesIn(decided)
+    if (outcomes !== undefined && agreed !== undefined) {
+      this.#seen = Math.max(this.#seen, agreed.seq)
+      this.#end(read, (index) => isPostponed(outcomes[index]))
+      this.session.emit({ _tag: "Settle", calls: read.calls, outcomes, seq: agreed.seq })
+    } else if (read.replied.size === replicas.length) this.#end(read)
+    else if (read.replied.size >= needed)
+      read.giveUpAtMs = Math.min(read.giveUpAtMs, nowMs + LAST_REPLIES_MS + this.session.limit.latencyMs)
+    this.dispatch(nowMs)
+  }
+
+  /** Ends a batch, and moves the queries that need the log out of it. */
+  #end(read: PendingRead<Call>, needsLog = (_index: number): boolean => true): void {
+    const sinceMs = read.deadlineMs - this.#options.limits.deadlineMs
+    this.session.end(read)
+    for (const [index, call] of read.calls.entries()) {
+      if (call === undefined || !needsLog(index)) continue
+      this.#log.submit(call, sinceMs)
+      read.calls[index] = undefined
+    }
+  }
+
+  /** Asks all voters again at the next tick, after the connection, the voters or the quorum have changed. */
+  restart(nowMs: number): void {
+    for (const read of this.session.inFlight.values()) {
+      read.replied.clear()
+      read.adopt(this.#log.quorum(), nowMs)
+    }
+  }
+
+  tick(nowMs: number, heardMs: number): void {
+    for (const read of this.session.inFlight.values()) {
+      if (nowMs >= read.giveUpAtMs) this.#end(read)
+      else if (heardMs >= read.requestAtMs) {
+        this.#log.refreshRoster(nowMs)
+        this.#send(read, nowMs)
+      }
+    }
+    this.session.expireWaiting(
+      nowMs,
+      () => new Overloaded("The call's deadline passed while the call was queued behind earlier queries"),
+    )
+    this.dispatch(nowMs)
+  }
+
+  close(nowMs: number): void {
+    this.session.close(nowMs)
+    for (const read of this.session.inFlight.values()) this.session.abandon(read, clientClosedError)
+  }
+}
+
+/** Throws Malformed. */
+function positionIn(token: Uint8Array): number {
+  return new ByteReader(token).varint()
+}
+
+const tokenWriter = new ByteWriter(16)
