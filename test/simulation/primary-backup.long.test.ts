@@ -42,6 +42,7 @@ describe("the primary-backup mode in hundreds of simulated worlds", () => {
     expect(totals.primaries["results lost in asynchronous failovers"]).toBeGreaterThan(0)
     expect(totals.primaries["checkpoints fetched"]).toBeGreaterThan(bySuite({ long: 25, soak: 50 }))
     expect(totals.primaries["records truncated"]).toBeGreaterThan(bySuite({ long: 5, soak: 10 }))
+    expect(totals.primaries["rows shipped as deltas"]).toBeGreaterThan(bySuite({ long: 500, soak: 1000 }))
     expect(totals.checked["freshness"]).toBeGreaterThan(bySuite({ long: 500, soak: 1000 }))
   })
 })

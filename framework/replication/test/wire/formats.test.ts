@@ -157,6 +157,7 @@ describe("primary-backup", () => {
     if (message._tag === "Ship") return pbMessage.encodeReplicateRecordsMessage(message)
     if (message._tag === "Plea") return pbMessage.encodeCheckpointSearchRequest(message)
     if (message._tag === "Offer") return pbMessage.encodeCheckpointOffer(message)
+    if (message._tag !== "Acknowledgement") return pbMessage.encodeLeaseMessage(message)
     return pbMessage.encodeAcknowledgement(message)
   }
   const spans = [{ term: 3, last: 4 }]
@@ -174,6 +175,8 @@ describe("primary-backup", () => {
     [{ _tag: "Acknowledgement", ...acknowledgement, leaving: true }, "4d010169010203043fe000000000000001"],
     [{ _tag: "Plea", firstSeq: 1 }, "4d0201"],
     [{ _tag: "Offer", checkpoint: 1, log: 2 }, "4d030102"],
+    [{ _tag: "LeaseRequest", term: 1, number: 2, leaseMs: 3, clock: 0.5 }, "4d040102033fe0000000000000"],
+    [{ _tag: "LeaseGrant", incarnation: "i", term: 1, echo: 0.5 }, "4d050169013fe0000000000000"],
   ])
 
   pin("record", pbRecord.encodeRecord, pbRecord.decodeRecord, [

@@ -1,7 +1,12 @@
 import type { ExecutionResult } from "@lockstep/actor"
 import { Malformed, type ReplicaId } from "@lockstep/core"
 import type { ReplicaState } from "./replica-state.ts"
-import { encodeAcknowledgement, type ReplicateRecordsMessage } from "./message.ts"
+import {
+  encodeAcknowledgement,
+  encodeLeaseMessage,
+  type LeaseRequest,
+  type ReplicateRecordsMessage,
+} from "./message.ts"
 import { decodeRecord } from "./record.ts"
 import type { ClientRequest } from "./request.ts"
 import { createBatchResultReply, sendReply } from "./reply.ts"
@@ -64,9 +69,10 @@ export class Backup {
   #silentSinceMs: number | undefined
   /**
    * The time at which this replica last read a log entry that elected a primary or renewed the primary's
-   * lease.
+   * lease, or last granted an extension of that lease.
    */
   #leaseAtMs: number
+  #firstTickAtMs = Number.POSITIVE_INFINITY
   #acknowledgedAtMs = Number.NEGATIVE_INFINITY
   #candidacyAtMs = Number.NEGATIVE_INFINITY
   /**
@@ -147,6 +153,22 @@ export class Backup {
     return undefined
   }
 
+  /** Promises not to stand for election for one lease, unless a candidacy of this replica could still count. */
+  handleLeaseRequest(from: ReplicaId, request: LeaseRequest): void {
+    const { terms, rules, identity, nowMs, emit } = this.#state
+    const { term, number, primary } = terms.current
+    const isCurrent = primary?.replica === from && request.term === term && request.number === number
+    if (!isCurrent || this.#hasPromised || request.leaseMs > rules.leaseMs) return
+    this.#leaseAtMs = nowMs
+    const bytes = encodeLeaseMessage({
+      _tag: "LeaseGrant",
+      incarnation: identity.incarnation,
+      term,
+      echo: request.clock,
+    })
+    emit({ _tag: "SendToPeer", to: from, bytes })
+  }
+
   journaled(): void {
     this.#sendAcknowledgement()
   }
@@ -158,6 +180,7 @@ export class Backup {
 
   tick(): void {
     const { nowMs } = this.#state
+    this.#firstTickAtMs = Math.min(this.#firstTickAtMs, nowMs)
     if (nowMs - this.#acknowledgedAtMs >= ACKNOWLEDGE_INTERVAL_MS) this.#sendAcknowledgement()
     if (this.#suspectsPrimary() && nowMs - this.#candidacyAtMs >= ACKNOWLEDGE_INTERVAL_MS)
       this.#standForElection()
@@ -258,9 +281,8 @@ export class Backup {
   }
 
   /**
-   * Whether this replica should stand for election because the primary's lease appears to have expired. This
-   * check uses the local clock and is only a guess. The log's timestamps decide whether the lease has really
-   * expired.
+   * Whether this replica should stand for election because the primary's lease appears to have expired. For a
+   * renewal this is only a guess, and the log's timestamps decide. A granted extension, however, rests on this check.
    */
   #suspectsPrimary(): boolean {
     const { terms, rules, nowMs, identity } = this.#state
@@ -272,8 +294,10 @@ export class Backup {
     const leaseMs = nowMs - this.#leaseAtMs
     if (leaseMs < rules.leaseMs) return false
     // if the primary is an earlier incarnation of this replica, it is certainly dead
-    const isSilent =
-      primary?.replica === identity.replica || nowMs - this.#lastShipAtMs >= rules.leaseMs * 0.75
+    if (primary?.replica === identity.replica) return true
+    // an earlier incarnation may have granted an extension
+    if (nowMs - this.#firstTickAtMs < rules.leaseMs) return false
+    const isSilent = nowMs - this.#lastShipAtMs >= rules.leaseMs * 0.75
     return isSilent || leaseMs > rules.leaseMs * UNRENEWED_LEASES_MAX
   }
 

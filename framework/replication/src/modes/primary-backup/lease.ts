@@ -2,8 +2,10 @@ import type { ReplicaId } from "@lockstep/core"
 import { acknowledgedPosition, type BackupProgressTracker, durablePositionOf } from "./followers.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { InSyncTracker } from "./in-sync-tracker.ts"
+import { LeaseExtension } from "./lease-extension.ts"
+import type { LeaseGrant } from "./message.ts"
 import type { TermState } from "./term-tracker.ts"
-import { type Incarnation, PRIMARY_BACKUP_ENTRIES } from "./term-entry.ts"
+import { type Incarnation, type LeaseRenewal, PRIMARY_BACKUP_ENTRIES } from "./term-entry.ts"
 
 /**
  * With asynchronous replication, each lease renewal declares a horizon: the highest record position that the
@@ -16,6 +18,11 @@ const HORIZON_MIN = 16
  * approach that limit.
  */
 const HORIZON_MS = 5
+/**
+ * A primary without writes renews in the log once in this many leases. Its backups thereby notice if it has lost
+ * the log.
+ */
+const EXTENDED_LEASES_MAX = 30
 
 /**
  * A lease renewal that the primary has sent to the log, but has not yet seen among the entries that it reads
@@ -31,8 +38,8 @@ interface Proposal extends Pick<TermState, "inSync" | "acknowledgements" | "hori
 }
 
 /**
- * Renews the primary's lease through the log. Decides when the primary may serve reads locally, acknowledge
- * writes, and step down.
+ * Renews the primary's lease through the log, or extends it through the backups while the log is up to date.
+ * Decides when the primary may serve reads locally, acknowledge writes, and step down.
  */
 export class Lease {
   readonly #state: ReplicaState
@@ -41,6 +48,9 @@ export class Lease {
   #proposals: Array<Proposal> = []
   #number = 0
   #renewedAtMs = Number.NEGATIVE_INFINITY
+  #lastRenewal: Omit<LeaseRenewal, "_tag"> | undefined
+  /** The latest extension since that renewal. */
+  #extension: LeaseExtension | undefined
   /** Local time until which no other replica can be the primary. */
   #leaseEndMs = Number.NEGATIVE_INFINITY
   /**
@@ -160,11 +170,14 @@ export class Lease {
    */
   renewed(): void {
     const { number } = this.#state.terms.current
-    const { leaseMs, clockErrorMs } = this.#state.rules
     const shown = this.#proposals.find((proposal) => proposal.number === number)
-    if (shown !== undefined)
-      this.#leaseEndMs = Math.max(this.#leaseEndMs, shown.sentAtMs + leaseMs - clockErrorMs)
+    if (shown !== undefined) this.#holdFrom(shown.sentAtMs)
     this.#proposals = this.#proposals.filter((proposal) => proposal.number > number)
+  }
+
+  handleGrant(from: ReplicaId, grant: LeaseGrant): void {
+    this.#extension?.handleGrant(from, grant)
+    if (this.#extension?.isGranted === true) this.#holdFrom(this.#extension.sentAtMs)
   }
 
   /**
@@ -187,9 +200,11 @@ export class Lease {
     // a primary that was removed from the roster continues until a backup can take over
     const isRemoved = !terms.roster.voters.includes(options.replica)
     if (isRemoved && !this.isEnding && this.#mostUpToDateBackup !== undefined) this.handOver()
-    const isTime = nowMs - this.#renewedAtMs >= rules.leaseMs / 4
+    const isTime = nowMs - (this.#extension?.sentAtMs ?? this.#renewedAtMs) >= rules.leaseMs / 4
     const latest = this.#proposals.at(-1) ?? this.#state.terms.current
-    if (this.isHealthy && (isTime || this.#inSync.differsFrom(latest))) this.#renew()
+    if (!this.isHealthy) return
+    if (this.#inSync.differsFrom(latest) || (isTime && !this.#mayExtend)) this.#renew()
+    else if (isTime) this.#extension = new LeaseExtension(this.#state)
   }
 
   /**
@@ -229,6 +244,29 @@ export class Lease {
         terms.isInSync(identity) && !isLeaving && nowMs - lastMessageAtMs <= rules.backupTimeoutMs / 2,
     )
     return backups.toSorted((a, b) => durablePositionOf(b) - durablePositionOf(a))[0]?.identity.replica
+  }
+
+  /** Whether a renewal would only repeat the last one, and the backups are likely to grant an extension. */
+  get #mayExtend(): boolean {
+    const { store, rules, capabilities, nowMs } = this.#state
+    const last = this.#lastRenewal
+    return (
+      last !== undefined &&
+      this.#proposals.length === 0 &&
+      this.#extension?.isGranted !== false &&
+      nowMs - this.#renewedAtMs < EXTENDED_LEASES_MAX * rules.leaseMs &&
+      // without a backup, only the log can hold back a second process of this replica
+      last.inSync.length > 1 &&
+      last.committed === store.history.last &&
+      !this.#inSync.differsFrom(last) &&
+      last.logBelow === this.#inSync.logBelow(last.inSync) &&
+      capabilities.lacking("grants").length === 0
+    )
+  }
+
+  #holdFrom(sentAtMs: number): void {
+    const { leaseMs, clockErrorMs } = this.#state.rules
+    this.#leaseEndMs = Math.max(this.#leaseEndMs, sentAtMs + leaseMs - clockErrorMs)
   }
 
   get #mayHaveEnded(): boolean {
@@ -287,6 +325,8 @@ export class Lease {
       successor,
       logBelow: this.#inSync.logBelow(inSync),
     }
+    this.#lastRenewal = renewal
+    this.#extension = undefined
     emit({ _tag: "Append", bytes: PRIMARY_BACKUP_ENTRIES.encode("Renewal", renewal) })
   }
 }

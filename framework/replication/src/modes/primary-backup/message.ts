@@ -110,6 +110,13 @@ const PeerMessage = union(WireFormatByte.PrimaryBackupPeer, {
    * checkpoint covers.
    */
   Offer: { checkpoint: varint, log: varint },
+  /**
+   * Asks a backup not to stand for election for `leaseMs`. `number` is that of the primary's last renewal, and
+   * `clock` is its monotonic clock.
+   */
+  LeaseRequest: { term: varint, number: varint, leaseMs: varint, clock: float64 },
+  /** The backup's promise. `echo` is the `clock` of the request. */
+  LeaseGrant: { incarnation: text, term: varint, echo: float64 },
 })
 
 export type PeerMessage = CodecValue<typeof PeerMessage>
@@ -117,6 +124,8 @@ export type ReplicateRecordsMessage = Extract<PeerMessage, { readonly _tag: "Shi
 export type Acknowledgement = Extract<PeerMessage, { readonly _tag: "Acknowledgement" }>
 type CheckpointSearchRequest = Extract<PeerMessage, { readonly _tag: "Plea" }>
 export type CheckpointOffer = Extract<PeerMessage, { readonly _tag: "Offer" }>
+export type LeaseRequest = Extract<PeerMessage, { readonly _tag: "LeaseRequest" }>
+export type LeaseGrant = Extract<PeerMessage, { readonly _tag: "LeaseGrant" }>
 
 /**
  * Decodes a peer message. Returns undefined for other traffic on the subject, such as status reports. Throws
@@ -142,4 +151,8 @@ export function encodeCheckpointSearchRequest({ firstSeq }: Omit<CheckpointSearc
 
 export function encodeCheckpointOffer({ checkpoint, log }: Omit<CheckpointOffer, "_tag">): Buffer {
   return encode(PeerMessage, { _tag: "Offer", checkpoint, log })
+}
+
+export function encodeLeaseMessage(message: LeaseRequest | LeaseGrant): Buffer {
+  return encode(PeerMessage, message)
 }

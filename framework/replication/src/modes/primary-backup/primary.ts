@@ -12,7 +12,7 @@ import {
 import type { InSyncRemovalReason } from "../../protocol/term.ts"
 import { BackupProgressTracker } from "./followers.ts"
 import type { ReplicaState } from "./replica-state.ts"
-import type { Acknowledgement } from "./message.ts"
+import type { Acknowledgement, LeaseGrant } from "./message.ts"
 import { type MessagingHost, PrimaryMessaging } from "./messaging.ts"
 import { PrimaryEventReporter } from "./primary-events.ts"
 import type { PromotionToPrimary } from "./term-report.ts"
@@ -211,6 +211,12 @@ export class Primary {
   handleAcknowledgement(from: ReplicaId, message: Acknowledgement): void {
     this.#state.capabilities.observe(from, message.incarnation)
     this.#followers.handleAcknowledgement(from, message)
+    this.#advance()
+  }
+
+  handleLeaseGrant(from: ReplicaId, grant: LeaseGrant): void {
+    if (grant.term !== this.term) return
+    this.#lease.handleGrant(from, grant)
     this.#advance()
   }
 

@@ -409,10 +409,14 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     const role = this.#role
     if (message._tag === "Acknowledgement")
       return role instanceof Primary ? role.handleAcknowledgement(peer, message) : undefined
+    if (message._tag === "LeaseGrant")
+      return role instanceof Primary ? role.handleLeaseGrant(peer, message) : undefined
     if (message._tag === "Plea") return this.#offerCheckpoint(peer, message.firstSeq)
     if (role instanceof Primary || this.#fetch !== undefined) return
     // until the log is replayed, this replica's view of the primary may be outdated
     if (this.#lagging === undefined && !this.#isCaughtUp) return
+    if (message._tag === "LeaseRequest")
+      return this.#isCaughtUp ? role.handleLeaseRequest(peer, message) : undefined
     const isShip = message._tag === "Ship"
     const need =
       this.#lagging?.handleMessage(peer, message) ??

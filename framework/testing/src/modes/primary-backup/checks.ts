@@ -46,6 +46,7 @@ export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
       "replicas that store the same record agree on its bytes and on all earlier records",
       recorder.disagreements,
     )
+    findings.report("a lease ends before the log elects another primary", [...run.lateLeases])
     findings.report("no command appears twice in a replica's records", findDuplicateCommands(run))
     findings.report(
       "each acknowledged write is on the required number of disks",
@@ -320,6 +321,7 @@ function primariesOf(run: PrimaryBackupRun, lost: number): Readonly<Record<strin
     handovers: succession.handovers,
     "degraded commands": degradedCommands,
     "results lost in asynchronous failovers": lost,
+    "rows shipped as deltas": run.recorder.deltas,
     "records truncated": truncated,
     "checkpoints fetched": replicas.reduce((sum, { transfers }) => sum + transfers, 0),
   }

@@ -1,8 +1,15 @@
-import { digest, type ReplicaId } from "@lockstep/core"
-import { decodeRecord, type JournalRecord, type ReplicaOutput, type TermReport } from "@lockstep/replication"
+import { digest, type ReplicaId, unlessMalformed } from "@lockstep/core"
+import {
+  applyDelta,
+  decodeRecord,
+  type JournalRecord,
+  type ReplicaOutput,
+  type TermReport,
+} from "@lockstep/replication"
 
 /** A journal record, linked to the record that precedes it in its history. */
 export interface HistoryNode {
+  /** Its `rows` include the results of its deltas. */
   readonly record: JournalRecord
   readonly bytes: Uint8Array
   readonly before: HistoryNode | undefined
@@ -23,6 +30,8 @@ export class HistoryRecorder {
   /** Descriptions of the inconsistencies found in or between the replicas' histories. */
   readonly disagreements: Array<string> = []
   readonly announcements: Array<TermAnnouncement> = []
+  /** The number of rows that primaries have recorded as deltas. */
+  deltas = 0
   readonly #nodes = new Map<string, HistoryNode>()
   /** The highest position that each term's primary acknowledged, by term. */
   readonly #acknowledged = new Map<number, number>()
@@ -132,7 +141,7 @@ export class HistoryRecorder {
         this.disagreements.push(
           `${replica}: record ${id} is stored after a record from a later term (${before.record.term}), but terms must never decrease`,
         )
-      const node = { record, bytes, before }
+      const node = { record: this.#withWholeRows(record, before), bytes, before }
       this.#nodes.set(id, node)
       return node
     }
@@ -143,7 +152,20 @@ export class HistoryRecorder {
     this.disagreements.push(
       `${replica}: the record before ${id} is ${ours}, but was ${theirs} when a replica first stored ${id}`,
     )
-    return { record, bytes, before }
+    return { ...known, before }
+  }
+
+  #withWholeRows(record: JournalRecord, before: HistoryNode | undefined): JournalRecord {
+    const changed = (record.deltas ?? []).flatMap((row) => {
+      this.deltas++
+      const bytes = unlessMalformed(() => applyDelta(rowAsOf(before, row.id), row.bytes))
+      if (bytes !== undefined) return { type: row.type, key: row.key, id: row.id, bytes }
+      this.disagreements.push(
+        `the delta of ${row.id} does not fit its row as of record ${recordLabelOf(before)}`,
+      )
+      return []
+    })
+    return { ...record, rows: [...changed, ...record.rows] }
   }
 }
 
@@ -152,6 +174,14 @@ export function historyUpTo(last: HistoryNode | undefined): ReadonlyArray<Histor
   const nodes: Array<HistoryNode> = []
   for (let node = last; node !== undefined; node = node.before) nodes.push(node)
   return nodes.toReversed()
+}
+
+function rowAsOf(last: HistoryNode | undefined, id: string): Uint8Array | undefined {
+  for (let node = last; node !== undefined; node = node.before) {
+    const row = node.record.rows.find((one) => one.id === id)
+    if (row !== undefined) return row.bytes
+  }
+  return undefined
 }
 
 function positionOf(node: HistoryNode | undefined): number {

@@ -44,6 +44,8 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
   /** The histories and term announcements of all replicas. */
   readonly recorder = new HistoryRecorder()
   readonly handlers = new HandlerChecker()
+  /** Descriptions of the leases that have outlasted their terms. */
+  readonly lateLeases = new Set<string>()
   readonly succession: TermObserver
   /**
    * Checks that each acknowledged write is on enough disks. Undefined if the scenario includes disk loss,
@@ -134,7 +136,7 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
         const journal = disks[index]?.journal.records() ?? []
         executor.startIncarnation(definitions)
         recorder.onReplicaStart(replica, { header, journal })
-        return { definitions, incarnation: executor.incarnation, journal }
+        return { definitions, incarnation: executor.incarnation, journal, deltaRowBytesMin: 0 }
       },
       step: (protocol, input, now) => {
         const outputs = protocol.step(input, clock && now ? { ...now, wallMs: clock() } : now)
@@ -142,6 +144,8 @@ export class PrimaryBackupRun implements ModeSpecificRunHooks {
         if (term === undefined) return outputs
         degraded.now = term.degradedCommands
         durability?.check(replica, term)
+        if (term.leased && succession.term > term.term)
+          this.lateLeases.add(`${replica} holds the lease of term ${term.term} in term ${succession.term}`)
         if (term.isPrimary) recorder.onAcknowledged(term.term, term.committed)
         return outputs
       },

@@ -61,6 +61,11 @@ export class TermObserver {
     this.#terms = new TermTracker(this.#rules, options.genesis)
   }
 
+  get term(): number {
+    this.#catchUp()
+    return this.#terms.current.term
+  }
+
   get primary(): Incarnation | undefined {
     this.#catchUp()
     return this.#terms.current.primary
