@@ -8,6 +8,7 @@ const PRINTED_EVENTS: ReadonlySet<string> = new Set([
   "halted",
   "rejoining",
   "mode-warning",
+  "large-actor",
   "build-warning",
   "log-full",
   "log-refuses",

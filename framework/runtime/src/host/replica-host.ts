@@ -18,6 +18,7 @@ import type { EffectRequest } from "../effects/effect-runner.ts"
 import { ReplicaEvents } from "../events/replica-events.ts"
 import type { DiskLossMarker } from "../storage/disk-marker.ts"
 import { hostEventOf, type HostEvent } from "../reports/host-event.ts"
+import { LargeActorReporter } from "./large-actors.ts"
 import { ReplicaLogClient } from "./replica-log-client.ts"
 import { validatedReplicationModeOf } from "../classes/hosting.ts"
 import { notifyListener } from "../group/listener.ts"
@@ -47,6 +48,7 @@ export class ReplicaHost {
   /** Undefined unless a class has `messaging: true`. */
   readonly #channels: ChannelTransport | undefined
   readonly #events: ReplicaEvents
+  readonly #largeActors: LargeActorReporter
   #wakeTimer: NodeJS.Timeout | undefined
   readonly #ahead: ReplicaSetup["ahead"]
   readonly #connection: Connection
@@ -91,6 +93,9 @@ export class ReplicaHost {
     const tracer = new ExecutionTracer(executed, replications)
     const callers = (): CallerIdentityMode => this.#parts.callers
     const observer = new ExecutionObserver(tracer, { ...started, place, traceKeys, callers, onEvent })
+    const showsKeys = traceKeys || started.environment === "development"
+    const hasPrimary = mode.traits.executes === "primary"
+    this.#largeActors = new LargeActorReporter({ partition, definitions, hasPrimary, showsKeys, onEvent })
     const listener = { onInput, onEvent, status: this.#currentStatus }
     this.#parts = new ReplicaComponents(started, { mode, observer, replications }, listener)
     this.compaction = new ReplicaCompaction({ ...place, dataDir: options.dataDir }, this.#parts, onInput)
@@ -358,6 +363,7 @@ export class ReplicaHost {
       case "Recovered":
         return this.#markRecovered()
       case "Persist":
+        this.#largeActors.observeCheckpoint(output.changes)
         return requirePart(this.#parts.checkpoints).persist(output.changes)
       case "Compacted":
         return this.compaction.erase(output)
@@ -428,9 +434,10 @@ export class ReplicaHost {
 
   #execute({ execution }: ReplicaOutput & { readonly _tag: "Execute" }): void {
     const protocol = this.#protocol
-    requirePart(this.#parts.executor).run(execution, (executed) =>
-      this.#step({ _tag: "Executed", executed }, protocol),
-    )
+    requirePart(this.#parts.executor).run(execution, (executed) => {
+      this.#largeActors.observeExecution(execution, executed)
+      this.#step({ _tag: "Executed", executed }, protocol)
+    })
   }
 
   #runEffect(request: EffectRequest): void {

@@ -176,6 +176,18 @@ type GroupEvent =
    * value won, and replaced this replica's value.
    */
   | ({ readonly event: "overwritten"; readonly partition: number } & OverwrittenValue)
+  /**
+   * The stored state of an actor of the class `type` has reached 1 MiB. A process reports each actor once, and at most
+   * ten for each class and partition. `key` is present in development or with `traceKeys`.
+   */
+  | {
+      readonly event: "large-actor"
+      readonly partition: number
+      readonly type: string
+      readonly key?: string
+      readonly bytes: number
+      readonly detail: string
+    }
   /** The clock of `replica` is ahead of this replica's by more than the mode allows. */
   | {
       readonly event: "clock-ahead"

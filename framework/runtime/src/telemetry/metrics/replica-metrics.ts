@@ -243,6 +243,7 @@ export const INITIAL_HOST_EVENT_COUNTS: Readonly<
   "checkpoint-damaged": 0,
   "checkpoint-failed": 0,
   overwritten: 0,
+  "large-actor": 0,
   "clock-ahead": 0,
   "dead-letter": 0,
   "channel-stalled": 0,
