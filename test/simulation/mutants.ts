@@ -9,6 +9,7 @@ import { MULTI_MASTER_MUTANTS } from "./multi-master-mutants.ts"
 import { PRIMARY_BACKUP_MUTANTS } from "./primary-backup-mutants.ts"
 import { RATE_LIMIT_MUTANTS } from "./rate-limit-mutants.ts"
 import { UPGRADE_MUTANTS } from "./upgrade-mutants.ts"
+import { WATCH_MUTANTS } from "./watch-mutants.ts"
 import { WORKFLOW_MUTANTS } from "./workflow-mutants.ts"
 import { STUCK_MUTANTS } from "./stuck-mutants.ts"
 
@@ -33,6 +34,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   ...CHECKPOINT_MUTANTS,
   ...MEMBERSHIP_MUTANTS,
   ...MESSAGING_MUTANTS,
+  ...WATCH_MUTANTS,
   ...WORKFLOW_MUTANTS,
   ...UPGRADE_MUTANTS,
   ...RATE_LIMIT_MUTANTS,

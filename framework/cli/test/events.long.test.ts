@@ -61,6 +61,13 @@ async function listenerOf({ project }: Deployed, cursors: ReadonlyArray<string |
       expect(received.map(({ key, event }) => `${key} ${event}`).toSorted()).toEqual(
         KEYS.map((key) => `${key} ${note}`),
       )
+    for (const bell of actors) {
+      await using keyed = client.events(bell, { key: "ada", after: "oldest" })
+      for await (const { key, event } of keyed) {
+        expect(key).toBe("ada")
+        if (event === note) break
+      }
+    }
     return heard.map((received) => received.at(-1)?.cursor)
   }
   async function ring(note: string): ReturnType<typeof hear> {

@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from "node:timers/promises"
 import { formatRunId, parseRunId } from "@lockstep/actor"
 import { partitionOf } from "@lockstep/core"
 import { Effect } from "effect"
@@ -107,6 +108,22 @@ describe("with replicas", () => {
       await client.actor(Order, key).pay(3)
       expect(await results).toEqual(["tea for 3", " tea for 3 ", " tea for 3 "]) // only the class has `returns`
     }
+  })
+
+  it("waiting for a result makes no calls", async () => {
+    const order = client.actor(Order, "patient")
+    const run = await order.ship("tea")
+    const executed = (): number =>
+      dev.hosts.flatMap(({ status }) => status).reduce((sum, one) => sum + one.executed, 0)
+    const results = Promise.all([run, second.run(run.id), dynamic.run(run.id)].map((one) => one.result()))
+    // A client that polls never pauses for more than two seconds.
+    await vi.waitFor(async () => {
+      const before = executed()
+      await sleep(2200)
+      expect(executed()).toBe(before)
+    }, 20_000)
+    await order.pay(3)
+    expect(await results).toHaveLength(3)
   })
 
   it("a result rejects with the run's error, or its cancellation", async () => {

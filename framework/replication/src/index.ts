@@ -11,12 +11,10 @@ export {
   encodeEventReply,
   type EventReply,
 } from "./messaging/events/poll.ts"
-export {
-  EventServer,
-  type EventServerOutput,
-  type ServedEvents,
-  servedEventsOf,
-} from "./messaging/events/server.ts"
+export { type EventServerOutput, type ServedEvents, servedEventsOf } from "./messaging/events/served.ts"
+export { EventServer } from "./messaging/events/server.ts"
+export { KeySubscriber } from "./messaging/events/key-subscriber.ts"
+export { awaitRun, Watcher } from "./messaging/events/watcher.ts"
 export {
   EventSubscriber,
   type EventSubscriberOptions,

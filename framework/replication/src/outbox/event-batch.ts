@@ -1,4 +1,4 @@
-import { digest } from "@lockstep/core"
+import { ByteReader, digest } from "@lockstep/core"
 import { bytes, decode, encode, hexDigest, list, struct, text, varint } from "@lockstep/core/codec"
 import { BATCH_BYTES_MAX, type ChannelPosition, type MessageBatch } from "./batch.ts"
 
@@ -13,12 +13,10 @@ export interface ActorEvent {
 }
 
 /** A batch of events has the header of a batch of messages, so `readBatch()` reads both. */
-const batchCodec = struct({
-  number: varint,
-  previous: hexDigest,
-  timeUs: varint,
-  events: list(struct({ key: text, event: bytes, trace: text })),
-})
+const header = { number: varint, previous: hexDigest, timeUs: varint }
+const eventCodec = struct({ key: text, event: bytes, trace: text })
+const batchCodec = struct({ ...header, events: list(eventCodec) })
+const prefixCodec = struct({ ...header, count: varint })
 
 /** Creates the batches that follow `last`, split by size. */
 export function createEventBatches(
@@ -41,6 +39,23 @@ export function createEventBatches(
 /** Decodes a batch's events. Throws Malformed. */
 export function eventsOf(batch: MessageBatch): ReadonlyArray<ActorEvent> {
   return decode(batchCodec, batch.bytes).events
+}
+
+/** Visits each event with its offset in the batch, and the number of events that follow it. */
+export function visitEvents(
+  batch: MessageBatch,
+  visit: (key: string, offset: number, unread: number) => void,
+): void {
+  const reader = new ByteReader(batch.bytes)
+  for (let unread = prefixCodec.read(reader).count - 1; unread >= 0; unread--) {
+    const offset = reader.position
+    visit(eventCodec.read(reader).key, offset, unread)
+  }
+}
+
+/** Decodes the event at an offset that `visitEvents()` has reported. */
+export function eventAt(batch: MessageBatch, offset: number): ActorEvent {
+  return eventCodec.read(new ByteReader(batch.bytes, offset))
 }
 
 function splitBySize(events: ReadonlyArray<ActorEvent>): ReadonlyArray<ReadonlyArray<ActorEvent>> {

@@ -1,4 +1,4 @@
-import { ClientId, Epoch, InvalidArgument, ReplicaId } from "@lockstep/core"
+import { ClientId, Epoch, InvalidArgument, partitionOf, ReplicaId } from "@lockstep/core"
 import {
   CursorDiverged,
   CursorExpired,
@@ -10,6 +10,7 @@ import {
 import { describe, expect, it } from "vitest"
 import { CHANNEL_START } from "../../src/outbox/batch.ts"
 import { type Emitted, EventReplica, EventRig } from "./event-rig.ts"
+import { WatchRig } from "./watch-rig.ts"
 
 const DAY_MS = 86_400_000
 
@@ -42,11 +43,12 @@ describe("a subscriber", () => {
     const rig = new EventRig(3)
     const { start } = rig.subscribe()
     rig.emit(numbers(12).map((i) => [`k${i % 6}`, i]))
-    const [first, second, ...others] = rig.read(rig.subscribe({ after: start, key: "k2" }))
+    const client = new WatchRig(rig, partitionOf({ type: "Agent", key: "k2" }, 3))
+    const [first, second, ...others] = client.subscribe("k2", start).received
     expect([first?.event, second?.event, others]).toEqual([2, 8, []])
-    expect(rig.events(rig.subscribe({ after: first?.cursor, key: "k2" }))).toEqual([8])
-    for (const key of ["k3", undefined])
-      expect(() => rig.subscribe({ after: first?.cursor, key })).toThrow(/with the same `key`/)
+    expect(client.subscribe("k2", first?.cursor).events).toEqual([8])
+    expect(() => client.subscribe("k3", first?.cursor)).toThrow(/with the same `key`/)
+    expect(() => rig.subscribe({ after: first?.cursor })).toThrow(/with the same `key`/)
   })
 
   it("receives more events than one batch or reply holds", () => {
@@ -290,7 +292,10 @@ it("the formats of event rows, polls, replies and cursors keep their bytes", () 
       encodeEventReply({ _tag: "Forbidden", ...to, detail: "no" }),
       encodeEventReply({ _tag: "UnknownClass", ...to }),
     ].map(hex),
-    cursors: [undefined, "a"].map((key) => rig.read(rig.subscribe({ after: "oldest", key }))[0]?.cursor),
+    cursors: [
+      rig.read(rig.subscribe({ after: "oldest" }))[0]?.cursor,
+      new WatchRig(rig).subscribe("a", "oldest").received[0]?.cursor,
+    ],
   }).toMatchInlineSnapshot(`
     {
       "cursors": [

@@ -276,16 +276,18 @@ function startedRunOf(
 
 function runSenderOf(backend: ClientBackend, definition: ActorDefinition): SendToRun {
   const mode = replicationModeOf(definition.actorClass)
-  return async (member, { key, token }) => {
+  const sendToRun: SendToRun = async (member, { key, token }) => {
     const send = senderOf(backend, { definition, mode, key, reads: undefined })
     return send({ definition, member, key }, sliceOf(encode([token])), undefined)
   }
+  return Object.assign(sendToRun, { sourceOf: () => runSourceOf(backend.groupOf(definition)) })
 }
 
 /** Sends to the group that a run's id names. The group's replicas decide the quorum, anew for each call. */
 function classlessRunSenderOf(backend: ClientBackend): SendToRun {
   let definition: ActorDefinition | undefined
-  return async (member, address) => {
+  let source: EventSource | undefined
+  const sendToRun: SendToRun = async (member, address) => {
     const { type, key, token } = address
     definition ??= standInFor(address)
     const group = await groupOf(backend, definition).catch((cause: unknown) => {
@@ -296,8 +298,15 @@ function classlessRunSenderOf(backend: ClientBackend): SendToRun {
     const mode = stateMachine({ faults: votes - 1, faultModel: "byzantine" })
     const kind = group.agreedMode(mode)?.kind ?? group.group.createdFor?.mode ?? mode.kind
     if (executorsOf(kind) !== "all") return null // runs need the order of a log
+    source = runSourceOf(group)
     return group.callTo(address, mode)({ definition, member, key }, sliceOf(encode([token])), undefined)
   }
+  return Object.assign(sendToRun, { sourceOf: () => source })
+}
+
+/** A group in memory has no voters to wait at, and its queries cost nothing. */
+function runSourceOf(group: GroupBackend | undefined): EventSource | undefined {
+  return group?.contracts && group.events
 }
 
 /** Returns a definition that only names a class and its group. */

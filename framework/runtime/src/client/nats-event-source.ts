@@ -12,7 +12,12 @@ import type { ReplicaContractPoller } from "./contract-watch.ts"
 import { RestoreDetector } from "./restore-detector.ts"
 import { Fragmenter } from "../transport/fragmenter.ts"
 import { allVotesSubject, eventPollSubject, voteSenderOf } from "../transport/subjects.ts"
-import type { EventLink, EventListener, EventSource } from "../events/event-source.ts"
+import {
+  type EventLink,
+  type EventListener,
+  type EventSource,
+  OTHER_SUBSCRIPTIONS,
+} from "../events/event-source.ts"
 import { REPLY_BYTES_MAX } from "../events/replica-events.ts"
 
 /** Carries the polls and replies of all subscriptions that one client has in one group. */
@@ -55,7 +60,8 @@ export class NatsEventSource implements EventSource {
       const reply = bytes && decodeEventReply(bytes)
       if (reply === undefined) return
       this.#contracts.received(from)
-      this.#listeners.get(reply.subscription)?.handle({ _tag: "Reply", from, reply })
+      const listener = this.#listeners.get(reply.subscription) ?? this.#listeners.get(OTHER_SUBSCRIPTIONS)
+      listener?.handle({ _tag: "Reply", from, reply })
     })
   }
 
@@ -69,6 +75,10 @@ export class NatsEventSource implements EventSource {
 
   votesFor(type: string, voters: ReadonlyArray<ReplicaId>): number {
     return this.#contracts.stated.votesFor(type, voters)
+  }
+
+  defer(task: () => void): void {
+    setImmediate(task)
   }
 
   open(subscription: number, listener: EventListener): EventLink {

@@ -22,9 +22,17 @@ import {
   isDefect,
   looksLikeException,
 } from "@lockstep/core"
+import { awaitRun } from "@lockstep/replication"
+import type { EventSource } from "../events/event-source.ts"
+import { Watches } from "../events/watches.ts"
 
-/** Calls a built-in method of a run's actor, with the run's token as the argument. */
-export type SendToRun = (member: ActorMethod, address: RunAddress) => Promise<unknown>
+/** The way to a run's group. */
+export interface SendToRun {
+  /** Calls a built-in method of a run's actor, with the run's token as the argument. */
+  (member: ActorMethod, address: RunAddress): Promise<unknown>
+  /** Returns the source through which the voters report the run's end. While there is none, `result()` polls. */
+  readonly sourceOf?: (address: RunAddress) => EventSource | undefined
+}
 
 /** Creates the run handles of one client, and ends their waits when the client closes. */
 export class RunHandles {
@@ -47,8 +55,9 @@ export class RunHandles {
       return status as RunStatus // the result of both built-in methods
     }
     const status = (): Promise<RunStatus> => ask(RUN_STATUS_METHOD)
+    const watch: WatchRun = (onStop) => watchRun(send.sourceOf?.(address), address, onStop)
     const result: RunHandle<Result>["result"] = async ({ signal } = {}) =>
-      resultOf(await this.#awaitEnd(id, status, signal), address, start) as Result // the caller states the type
+      resultOf(await this.#awaitEnd({ id, status, watch }, signal), address, start) as Result // the caller states the type
     return Object.freeze({ id, result, status, cancel: () => ask(RUN_CANCEL_METHOD) })
   }
 
@@ -66,19 +75,26 @@ export class RunHandles {
     for (const end of this.#waits) end()
   }
 
-  /** Polls until the run has ended. An abort or a close ends the wait at once, even during a poll. */
-  async #awaitEnd(id: string, status: () => Promise<RunStatus>, signal?: AbortSignal): Promise<RunStatus> {
+  /**
+   * Queries the status whenever the voters say that the run has stopped, until it has ended. Only the query's result
+   * is believed. An abort or a close ends the wait at once, even during a query.
+   */
+  async #awaitEnd({ id, status, watch }: AwaitedRun, signal?: AbortSignal): Promise<RunStatus> {
     signal?.throwIfAborted()
     if (this.#isClosed) throw waitClosedError(id)
     const { promise, resolve, reject } = Promise.withResolvers<RunStatus>()
     const [onAbort, onClose] = [(): void => reject(signal?.reason), (): void => reject(waitClosedError(id))]
     const sinceMs = performance.now()
     let timer: NodeJS.Timeout | undefined
+    let unwatch: (() => void) | undefined
     const pollLater = (): void => {
       if (this.#waits.has(onClose))
         timer = setTimeout(() => this.#soon(poll), pollDelayMs(performance.now() - sinceMs))
     }
-    const poll = (): void =>
+    const poll = (): void => {
+      if (this.#waits.has(onClose)) unwatch = watch(query)
+    }
+    const query = (): void =>
       void status().then(
         (current) => (current.endedMs === undefined ? pollLater() : resolve(current)),
         (cause: unknown) => (isTransient(cause) ? pollLater() : reject(cause)),
@@ -90,6 +106,7 @@ export class RunHandles {
       return await promise
     } finally {
       clearTimeout(timer)
+      unwatch?.()
       this.#waits.delete(onClose)
       signal?.removeEventListener("abort", onAbort)
     }
@@ -99,6 +116,38 @@ export class RunHandles {
   #soon(poll: () => void): void {
     if (this.#due.push(poll) === 1) setImmediate(() => this.#due.splice(0).forEach((each) => each()))
   }
+}
+
+interface AwaitedRun {
+  readonly id: string
+  readonly status: () => Promise<RunStatus>
+  readonly watch: WatchRun
+}
+
+/** Calls `onStop` once, unless the returned function is called first. */
+type WatchRun = (onStop: () => void) => (() => void) | undefined
+
+function watchRun(
+  source: EventSource | undefined,
+  address: RunAddress,
+  onStop: () => void,
+): ReturnType<WatchRun> {
+  if (source === undefined) {
+    onStop()
+    return undefined
+  }
+  const unwatch = (): void => {
+    withdraw()
+    release()
+  }
+  const stop = (): void => {
+    unwatch()
+    onStop()
+  }
+  const watches = Watches.of(source)
+  const withdraw = awaitRun(watches.watcherOf(address), address, stop)
+  const release = watches.use(stop) // the query reports a failure of the source
+  return unwatch
 }
 
 /** A fifth of the time waited, so that a result arrives at most a fifth late, and a long wait costs little. */

@@ -15,7 +15,7 @@ import { executorsOf } from "@lockstep/replication"
 import { clientSettingsOf, type ConnectOptions } from "../client/connect.ts"
 import { GroupClient } from "../client/group-client.ts"
 import { retry } from "../client/retry.ts"
-import { RunHandles } from "../client/run-handles.ts"
+import { RunHandles, type SendToRun } from "../client/run-handles.ts"
 import { type EventOptions, subscribe } from "../events/subscribe.ts"
 import type { EventSubscription } from "../events/subscription.ts"
 import { withNonOpenTelemetryParentSpan } from "../telemetry/traces/foreign-span.ts"
@@ -222,11 +222,17 @@ class ProjectClient implements DynamicClient {
   }
 
   run(id: string): RunHandle {
-    return this.#runs.handleOf(id, async (member, { group, type, key, token }) => {
+    let found: string | undefined
+    const send: SendToRun = async (member, { group, type, key, token }) => {
       const known = this.#classes.get(type) ?? (await this.#find(type))
       if (known.api.group !== group || executorsOf(known.api.mode.kind) !== "all") return null
+      found = group
       return (await this.#remoteOf(known).call(key, member, [token], {})).result
-    })
+    }
+    return this.#runs.handleOf(
+      id,
+      Object.assign(send, { sourceOf: () => this.#groups.get(found ?? "")?.events }),
+    )
   }
 
   async retry(error: NoQuorum | OutcomeUnknown | Diverged): Promise<CallResult> {

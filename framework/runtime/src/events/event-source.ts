@@ -13,6 +13,17 @@ export interface EventSource {
   votesFor(type: string, voters: ReadonlyArray<ReplicaId>): number
   /** The source calls the listener only after `open()` or `carryOut()` has returned. */
   open(subscription: number, listener: EventListener): EventLink
+  /** Runs a task after a pause in which further questions can join the same poll. */
+  defer(task: () => void): void
+}
+
+/** The listener with this number receives the replies that name no other listener. */
+export const OTHER_SUBSCRIPTIONS = 0
+
+let subscriptionCount = 0
+
+export function nextSubscriptionId(): number {
+  return ++subscriptionCount
 }
 
 export interface EventListener {

@@ -1,4 +1,4 @@
-import { type ActorDefinition, keyListingDenialReason } from "@lockstep/actor"
+import type { ActorDefinition } from "@lockstep/actor"
 import { ClientId, initialRoster, Partition, ReplicaId } from "@lockstep/core"
 import {
   decodeEventReply,
@@ -7,7 +7,7 @@ import {
   type EventServerOutput,
   type ServedEvents,
 } from "@lockstep/replication"
-import type { EventLink, EventListener, EventSource } from "./event-source.ts"
+import { type EventLink, type EventListener, type EventSource, OTHER_SUBSCRIPTIONS } from "./event-source.ts"
 
 /** Serves the events of an outbox in this process, as if every voter of one partition had that outbox. */
 export class InMemoryEventSource implements EventSource {
@@ -28,7 +28,7 @@ export class InMemoryEventSource implements EventSource {
     const { log, definitions } = options
     const sizes = Array.from(definitions.values(), ({ mode }) => mode.replicas)
     const voters = Array.from({ length: Math.max(1, ...sizes) }, (_, index) => ReplicaId(`r${index}`))
-    const served = { partition: Partition(0), logId: LOG_ID, definitions, denialOf }
+    const served = { partition: Partition(0), logId: LOG_ID, definitions, callers: "named" } as const
     this.client = ClientId(options.client)
     this.rosters = [initialRoster(voters)]
     this.#served = { log, position: 0, committed: 0, epoch: 1 }
@@ -45,6 +45,10 @@ export class InMemoryEventSource implements EventSource {
     return 1
   }
 
+  defer(task: () => void): void {
+    queueMicrotask(task)
+  }
+
   open(subscription: number, listener: EventListener): EventLink {
     this.#listeners.set(subscription, listener)
     return {
@@ -59,12 +63,11 @@ export class InMemoryEventSource implements EventSource {
 
   #deliver(from: ReplicaId, outputs: ReadonlyArray<EventServerOutput>): void {
     for (const reply of outputs.flatMap(({ bytes }) => decodeEventReply(bytes) ?? []))
-      queueMicrotask(() => this.#listeners.get(reply.subscription)?.handle({ _tag: "Reply", from, reply }))
+      queueMicrotask(() => {
+        const listener = this.#listeners.get(reply.subscription) ?? this.#listeners.get(OTHER_SUBSCRIPTIONS)
+        listener?.handle({ _tag: "Reply", from, reply })
+      })
   }
-}
-
-function denialOf(definition: ActorDefinition, client: ClientId): string | undefined {
-  return keyListingDenialReason(definition, client, "named")
 }
 
 const LOG_ID = "memory"

@@ -1,4 +1,4 @@
-import { type ActorDefinition, type CallerIdentityMode, keyListingDenialReason } from "@lockstep/actor"
+import type { ActorDefinition, CallerIdentityMode } from "@lockstep/actor"
 import { type Partition, type ReplicaId } from "@lockstep/core"
 import { type Connection, type GroupDescriptor, logIdentityOf, signatureVerifierForLog } from "@lockstep/nats"
 import {
@@ -43,7 +43,7 @@ export class ReplicaEvents {
       partition,
       logId: identity.logId,
       definitions,
-      denialOf: (definition, client) => keyListingDenialReason(definition, client, callers),
+      callers,
     })
     this.close = connection.subscribe(eventPollSubject(group.group, partition, replica), (_, signed) => {
       // The subscriber repeats a poll that is dropped.

@@ -1,6 +1,13 @@
 import { decode, Overloaded, type ReplicaId } from "@lockstep/core"
-import { EventSubscriber, type SubscriberInput, type VotedEvent } from "@lockstep/replication"
-import type { EventLink, EventSource } from "./event-source.ts"
+import {
+  EventSubscriber,
+  type EventSubscriberOptions,
+  KeySubscriber,
+  type SubscriberInput,
+  type VotedEvent,
+} from "@lockstep/replication"
+import { type EventSource, nextSubscriptionId } from "./event-source.ts"
+import { Watches } from "./watches.ts"
 
 /** An event that a subscription delivers. */
 export interface ReceivedEvent<Event = unknown> {
@@ -42,13 +49,23 @@ export interface SubscriptionRequest {
   readonly withSource: (use: (source: EventSource) => void) => Promise<unknown>
 }
 
-/** Performs the I/O for one `EventSubscriber`. Polls only until it has started, and while its consumer waits. */
+/** A subscriber that is connected to its source. */
+interface Feed {
+  readonly subscriber: EventSubscriber | KeySubscriber
+  /** Asks the voters for more. */
+  poll(): void
+  close(): void
+}
+
+type FeedOptions = Pick<EventSubscriberOptions, "type" | "after" | "logIds" | "quorumOf">
+
+/** Performs the I/O for one subscriber. Polls only until it has started, and while its consumer waits. */
 export class Subscription<Event> implements EventSubscription<Event> {
   readonly #request: SubscriptionRequest
   readonly #started = Promise.withResolvers<string>()
   readonly #events = this.#read()
   readonly #onAbort = (): void => this.#end()
-  #running: { readonly subscriber: EventSubscriber; readonly link: EventLink } | undefined
+  #running: Feed | undefined
   #waiting: PromiseWithResolvers<VotedEvent | undefined> | undefined
   #pollTimer: NodeJS.Timeout | undefined
   #startTimer: NodeJS.Timeout | undefined
@@ -101,35 +118,49 @@ export class Subscription<Event> implements EventSubscription<Event> {
   #open(source: EventSource): void {
     if (this.#ended !== undefined) return
     const { type, key, after, quorum, isVoted } = this.#request
-    const { client, logIds, rosters, deadlineMs } = source
+    const { logIds, deadlineMs } = source
     const quorumOf = (voters: ReadonlyArray<ReplicaId>): number =>
       isVoted ? Math.max(quorum, source.votesFor(type, voters)) : quorum
-    const subscription = ++subscriptionCount
-    const subscriber = new EventSubscriber({
-      type,
-      key,
-      after,
-      client,
-      subscription,
-      logIds,
-      rosters,
-      quorumOf,
-    })
-    const handle = (input: SubscriberInput): void => {
-      subscriber.handle(input)
-      this.#advance()
-    }
-    const link = source.open(subscription, { handle, end: (error) => this.#end(error) })
-    this.#running = { subscriber, link }
+    const options = { type, after, logIds, quorumOf }
+    this.#running =
+      key === undefined ? this.#openClass(source, options) : this.#openKey(source, { ...options, key })
     const onLate = (): void =>
       this.#end(notStartedError(type, `too few replicas replied within ${deadlineMs} ms`))
     this.#startTimer = setTimeout(onLate, Math.min(deadlineMs, TIMER_MS_MAX))
     this.#advance()
   }
 
+  #openClass(source: EventSource, options: FeedOptions): Feed {
+    const [{ client, rosters }, subscription] = [source, nextSubscriptionId()]
+    const subscriber = new EventSubscriber({ ...options, client, subscription, rosters })
+    const handle = (input: SubscriberInput): void => {
+      subscriber.handle(input)
+      this.#advance()
+    }
+    const link = source.open(subscription, { handle, end: (error) => this.#end(error) })
+    const poll = (): void => {
+      const nowMs = performance.now()
+      for (const output of subscriber.poll(nowMs)) link.carryOut(output)
+      this.#pollTimer = setTimeout(() => this.#advance(), Math.max(1, Math.ceil(subscriber.dueMs - nowMs)))
+    }
+    return { subscriber, poll, close: () => link.close() }
+  }
+
+  #openKey(source: EventSource, options: FeedOptions & { readonly key: string }): Feed {
+    const watches = Watches.of(source)
+    const watcher = watches.watcherOf(options)
+    const subscriber = new KeySubscriber({ ...options, watcher, onChange: () => this.#advance() })
+    const release = watches.use((error) => this.#end(error))
+    const close = (): void => {
+      subscriber.withdraw()
+      release()
+    }
+    return { subscriber, poll: () => subscriber.ask(), close }
+  }
+
   #advance(): void {
     if (this.#running === undefined || this.#ended !== undefined) return
-    const { subscriber, link } = this.#running
+    const { subscriber } = this.#running
     const { start } = subscriber
     clearTimeout(this.#pollTimer)
     if (start !== undefined) {
@@ -140,9 +171,7 @@ export class Subscription<Event> implements EventSubscription<Event> {
       if (next !== undefined) return this.#wake(next)
     }
     if (subscriber.error !== undefined) return this.#end(subscriber.error)
-    const nowMs = performance.now()
-    for (const output of subscriber.poll(nowMs)) link.carryOut(output)
-    this.#pollTimer = setTimeout(() => this.#advance(), Math.max(1, Math.ceil(subscriber.dueMs - nowMs)))
+    this.#running.poll()
   }
 
   #wake(next?: VotedEvent): void {
@@ -156,13 +185,11 @@ export class Subscription<Event> implements EventSubscription<Event> {
     clearTimeout(this.#pollTimer)
     clearTimeout(this.#startTimer)
     this.#request.signal?.removeEventListener("abort", this.#onAbort)
-    this.#running?.link.close()
+    this.#running?.close()
     this.#started.reject(error ?? notStartedError(this.#request.type, "it was ended first"))
     this.#wake()
   }
 }
-
-let subscriptionCount = 0
 
 /** The longest delay that a timer accepts. */
 const TIMER_MS_MAX = 2 ** 31 - 1

@@ -49,6 +49,22 @@ export function markOf({ number, timeUs, hash }: ChannelPosition, unread = 0): E
   return { number, unread, timeUs, hash: hash.slice(0, TAG_LENGTH) }
 }
 
+/** Whether the event that ends at `mark` comes after the place `other`. */
+export function isAfter(mark: Pick<EventMark, "number" | "unread">, other: EventMark): boolean {
+  return mark.number > other.number || (mark.number === other.number && mark.unread < other.unread)
+}
+
+/** Returns the number of the last batch that a reader at this mark no longer needs. */
+export function lastReadOf({ number, unread }: EventMark): number {
+  return unread > 0 ? number - 1 : number
+}
+
+/** Whether a position and a mark cannot be in one history. Timestamps grow with the numbers of the batches. */
+export function contradicts(position: ChannelPosition, mark: EventMark): boolean {
+  if (position.number === mark.number) return !position.hash.startsWith(mark.hash)
+  return position.number < mark.number && position.timeUs >= mark.timeUs
+}
+
 export function logsTagOf(logIds: ReadonlyArray<string>): string {
   return digest(logIds.join("\0")).slice(0, TAG_LENGTH)
 }

@@ -1,20 +1,20 @@
-import {
-  Forbidden,
-  InvalidArgument,
-  type Partition,
-  type ReplicaId,
-  type Roster,
-  unlessMalformed,
-} from "@lockstep/core"
+import { type Partition, type ReplicaId, type Roster, unlessMalformed } from "@lockstep/core"
 import { RosterRefreshBackoff } from "../../client/roster-refresh-backoff.ts"
 import { type ChannelPosition, type MessageBatch, readBatch } from "../../outbox/batch.ts"
-import { type EventMark, markOf } from "./cursor.ts"
+import { contradicts, type EventMark, lastReadOf, markOf } from "./cursor.ts"
 import { CursorDiverged, CursorExpired } from "./errors.ts"
 import { type ActorEvent, eventsOf } from "../../outbox/event-batch.ts"
 import { type EventPoll, type EventReply, POLL_HOLD_MS } from "./poll.ts"
-
-/** The place at which a reader begins. A mark `isForeign` if it was made in another log, as before a restore. */
-export type ReaderStart = "now" | "oldest" | (EventMark & { readonly isForeign: boolean })
+import {
+  agreedOf,
+  agreedPositionOf,
+  LATEST,
+  numberToLocate,
+  type ReaderStart,
+  refusalErrorOf,
+  startMarkOf,
+  type SubscriptionError,
+} from "./verdicts.ts"
 
 export interface PartitionReaderOptions {
   readonly type: string
@@ -31,8 +31,6 @@ interface ReaderPort {
   refreshRoster(): void
 }
 
-export type SubscriptionError = CursorExpired | CursorDiverged | Forbidden | InvalidArgument
-
 /** The exchange with one voter. */
 interface VoterState {
   /** The last poll, and whether its reply has arrived. */
@@ -44,7 +42,6 @@ interface VoterState {
   firstHead: number | undefined
 }
 
-const LATEST = Number.MAX_SAFE_INTEGER
 /** The shortest interval between two polls that ask a voter for the same. */
 const REPEAT_MS = 100
 const LOCATE_TIMEOUT_MS = 500
@@ -155,12 +152,9 @@ export class PartitionReader {
   /** The number that the next poll asks about. */
   get #wanted(): number {
     const [accepted, { start }] = [this.#accepted, this.#options]
-    if (accepted !== undefined) return accepted.unread > 0 ? accepted.number - 1 : accepted.number
-    if (start !== "now") return start === "oldest" ? 0 : start.number
-    // Voters under load seldom have the same last batch. The (f+1)th lowest is not older than that of every
-    // correct voter, and a liar's number drops out once all correct voters have answered.
+    if (accepted !== undefined) return lastReadOf(accepted)
     const heads = this.#roster.voters.flatMap((voter) => this.#stateOf(voter).firstHead ?? [])
-    return heads.toSorted((a, b) => a - b)[this.#quorum - 1] ?? LATEST
+    return numberToLocate(start, heads, this.#quorum)
   }
 
   #dueMsOf({ sent, batches }: VoterState): number {
@@ -176,12 +170,11 @@ export class PartitionReader {
     const [{ type }, quorum] = [this.#options, this.#quorum]
     const states = this.#roster.voters.map((voter) => this.#stateOf(voter))
     const replies = states.flatMap(({ reply }) => reply ?? [])
-    const refusals = replies.filter((reply) => reply._tag !== "Batches")
-    const refusal = agreedOf(refusals, quorum, (reply) => ("detail" in reply ? reply.detail : undefined))
-    if (refusal !== undefined) return void (this.#error ??= refusalErrorOf(type, refusal))
+    const refusal = refusalErrorOf(type, replies, quorum)
+    if (refusal !== undefined) return void (this.#error ??= refusal)
     const positions = replies.flatMap((reply) => (reply._tag === "Batches" ? reply.position : []))
     if (this.#accepted === undefined) {
-      const agreed = agreedOf(positions, quorum, ({ number, timeUs, hash }) => `${number} ${timeUs} ${hash}`)
+      const agreed = agreedPositionOf(positions, quorum)
       return agreed && this.#begin(agreed)
     }
     while (this.#error === undefined) {
@@ -196,15 +189,9 @@ export class PartitionReader {
 
   /** Starts to read, given the quorum's position for the start. */
   #begin(position: ChannelPosition): void {
-    const { start } = this.#options
-    if (typeof start !== "string") {
-      // A restored log starts with all the history that has survived, so a voter cannot merely lag.
-      const isLost = start.isForeign && position.number < start.number
-      if (isLost || contradicts(position, start))
-        return void (this.#error = new CursorDiverged(this.#options))
-      if (position.number > start.number) return void (this.#error = new CursorExpired(this.#options))
-    }
-    this.#mark = this.#accepted = typeof start === "string" ? markOf(position) : start
+    const mark = startMarkOf(this.#options, position)
+    if (mark instanceof Error) return void (this.#error = mark)
+    this.#mark = this.#accepted = mark
     for (const state of this.#voters.values()) {
       state.sent = state.reply = undefined
       state.batches = []
@@ -233,7 +220,7 @@ export class PartitionReader {
     if (this.#options.start !== "oldest" || this.#hasRead)
       return void (this.#error ??= new CursorExpired(this.#options))
     // The oldest batch was trimmed before it could be read.
-    const oldest = agreedOf(trimmed, quorum, ({ number, timeUs, hash }) => `${number} ${timeUs} ${hash}`)
+    const oldest = agreedPositionOf(trimmed, quorum)
     if (oldest !== undefined) this.#begin(oldest)
   }
 
@@ -246,28 +233,4 @@ export class PartitionReader {
       )
     return state
   }
-}
-
-/** Returns a value that `quorum` voters have stated, given at most one value from each. */
-function agreedOf<Value>(
-  values: ReadonlyArray<Value>,
-  quorum: number,
-  identify: (value: Value) => string | undefined,
-): Value | undefined {
-  const ids = values.map(identify)
-  return values.find((_, index) => ids.filter((id) => id === ids[index]).length >= quorum)
-}
-
-/** Whether a position and a mark cannot be in one history. Timestamps grow with the numbers of the batches. */
-function contradicts(position: ChannelPosition, mark: EventMark): boolean {
-  if (position.number === mark.number) return !position.hash.startsWith(mark.hash)
-  return position.number < mark.number && position.timeUs >= mark.timeUs
-}
-
-function refusalErrorOf(type: string, refusal: EventReply): SubscriptionError {
-  if (refusal._tag === "Forbidden") return new Forbidden(`the events of ${type}`, refusal.detail)
-  return new InvalidArgument(
-    type,
-    "the group's replicas host no class of this name with `messaging: true`, so there are no events to read",
-  )
 }

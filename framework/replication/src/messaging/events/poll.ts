@@ -5,7 +5,10 @@ import {
   type CodecValue,
   decode,
   encode,
+  flag,
   list,
+  pair,
+  struct,
   text,
   union,
   varint,
@@ -14,17 +17,53 @@ import { WireFormatByte } from "../../wire/formats.ts"
 import { positionCodec } from "../../outbox/batch.ts"
 
 /** `client` must stay the first field: a signed group requires the signature of the caller that it names. */
-const request = { client, subscription: varint, logId: text, type: text, number: varint }
+const sender = { client, subscription: varint, logId: text, type: text }
+const request = { ...sender, number: varint }
+const mark = struct({ number: varint, unread: varint, timeUs: varint, hash: text })
+
+const questionCodec = union(WireFormatByte.EventPoll, {
+  /** Asks for a `Position` at once, like the poll of this name. */
+  Locate: { number: varint },
+  /** Waits for one actor's `Events` after a mark. The client knows that there are none up to batch `quiet`. */
+  Read: { key: text, after: mark, quiet: varint },
+  /** Waits until a run has `Stopped`. */
+  AwaitRun: { key: text, token: text },
+})
+
+/** One of the long polls that share a watch. A replica answers it once. */
+export type WatchQuestion = CodecValue<typeof questionCodec>
+
+const keyEvent = struct({ mark, event: bytes, trace: text })
+
+/** An event of a watched actor, with the place after it. */
+export type KeyEvent = CodecValue<typeof keyEvent>
+
+const answerCodec = union(WireFormatByte.EventReply, {
+  Position: { position: positionCodec },
+  /** The next events, without a gap. There is at least one. */
+  Events: { events: list(keyEvent) },
+  Expired: {},
+  Diverged: {},
+  Forbidden: { detail: text },
+  UnknownClass: {},
+  /** The run has ended or is suspended, or the replica cannot wait for it. */
+  Stopped: {},
+})
+
+export type WatchAnswer = CodecValue<typeof answerCodec>
 
 const pollCodec = union(WireFormatByte.EventPoll, {
   /** Asks for the position of batch `number`, or the nearest one that the channel has. */
   Locate: request,
   /** Also asks for the batches after it. The replica waits a while for one. */
   Read: request,
+  /** Changes the open questions of a watch, and allows one reply. `sequence` counts from 0, which opens the watch. */
+  Watch: { ...sender, sequence: varint, asked: list(pair(varint, questionCodec)), withdrawn: list(varint) },
 })
 
 /** A subscriber's request to one replica. It replaces the subscription's earlier request. */
-export type EventPoll = CodecValue<typeof pollCodec>
+export type EventPoll = Exclude<CodecValue<typeof pollCodec>, WatchPoll>
+export type WatchPoll = Extract<CodecValue<typeof pollCodec>, { readonly _tag: "Watch" }>
 
 /** `epoch` tells the subscriber to look for a new roster. */
 const addressed = { subscription: varint, partition: varint, epoch: varint }
@@ -38,6 +77,19 @@ const replyCodec = union(WireFormatByte.EventReply, {
   Forbidden: { ...addressed, detail: text },
   /** The replica hosts no class of this name with `messaging: true`. */
   UnknownClass: addressed,
+  /**
+   * The reply number `sequence` of a watch, after `polls` polls. The `Read` questions of those polls that are still
+   * open have no event up to batch `quiet`.
+   */
+  Answers: {
+    ...addressed,
+    sequence: varint,
+    polls: varint,
+    quiet: varint,
+    answers: list(pair(varint, answerCodec)),
+  },
+  /** The replica has forgotten the watch, or has no room for it. */
+  Closed: { ...addressed, isFull: flag },
 })
 
 /** A replica's answer to a poll. It states facts, from which the subscriber draws the conclusions. */
@@ -46,12 +98,15 @@ export type EventReply = CodecValue<typeof replyCodec>
 /** The longest time that a replica waits for a batch before it answers without one. */
 export const POLL_HOLD_MS = 2000
 
-export function encodeEventPoll(poll: EventPoll): Buffer {
+/** A replica forgets a poll or a watch after this time without a new poll. A live client has sent one by then. */
+export const FORGET_MS = 3 * POLL_HOLD_MS
+
+export function encodeEventPoll(poll: EventPoll | WatchPoll): Buffer {
   return encode(pollCodec, poll)
 }
 
 /** Returns undefined if the bytes are malformed. */
-export function decodeEventPoll(encoded: Uint8Array): EventPoll | undefined {
+export function decodeEventPoll(encoded: Uint8Array): EventPoll | WatchPoll | undefined {
   return unlessMalformed(() => decode(pollCodec, encoded))
 }
 

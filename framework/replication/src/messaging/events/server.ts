@@ -1,34 +1,23 @@
-import type { ActorDefinition } from "@lockstep/actor"
-import { callerNameOfClientId, type ClientId, type Partition } from "@lockstep/core"
-import type { ReplicaStatus } from "../../protocol/status.ts"
 import { PACKET_BYTES_MAX } from "../../outbox/batch.ts"
-import type { EventLog } from "../../outbox/event-log.ts"
-import { decodeEventPoll, encodeEventReply, type EventPoll, type EventReply, POLL_HOLD_MS } from "./poll.ts"
-
-interface EventServerOptions {
-  readonly partition: Partition
-  readonly logId: string
-  readonly definitions: ReadonlyMap<string, ActorDefinition>
-  /** Returns the reason why a client may not read a class's events. Default: every client may. */
-  readonly denialOf?: (definition: ActorDefinition, client: ClientId) => string | undefined
-}
-
-/** The state from which a replica serves events, between two steps. */
-export interface ServedEvents {
-  /** Undefined if no class uses messaging. */
-  readonly log: EventLog | undefined
-  /** The log position or record position that `log` reflects. */
-  readonly position: number
-  /** The position up to which results may leave the replica. Undefined while it may release none. */
-  readonly committed: number | undefined
-  readonly epoch: number
-}
-
-/** A reply, for the client's vote subject. */
-export interface EventServerOutput {
-  readonly to: ClientId
-  readonly bytes: Uint8Array
-}
+import {
+  decodeEventPoll,
+  encodeEventReply,
+  type EventPoll,
+  type EventReply,
+  FORGET_MS,
+  POLL_HOLD_MS,
+} from "./poll.ts"
+import {
+  callerOf,
+  type EventServerOptions,
+  type EventServerOutput,
+  idOf,
+  isInterrupted,
+  nearestPositionOf,
+  refusalOf,
+  type ServedEvents,
+} from "./served.ts"
+import { WatchServer } from "./watch-server.ts"
 
 interface HeldPoll {
   readonly poll: EventPoll
@@ -41,8 +30,6 @@ interface HeldPoll {
 const HELD_MAX = 4096
 const HELD_PER_CALLER_MAX = 1024
 
-/** A poll that cannot be answered is forgotten after this time. Its subscriber has repeated it by then. */
-const FORGET_MS = 3 * POLL_HOLD_MS
 const SCAN_MS = 100
 
 /**
@@ -51,6 +38,7 @@ const SCAN_MS = 100
  */
 export class EventServer {
   readonly #options: EventServerOptions
+  readonly #watches: WatchServer
   readonly #held = new Map<string, HeldPoll>()
   readonly #heldByCaller = new Map<string, number>()
   /** The state at the last scan of the held polls. */
@@ -59,17 +47,19 @@ export class EventServer {
 
   constructor(options: EventServerOptions) {
     this.#options = options
+    this.#watches = new WatchServer(options)
   }
 
-  /** The number of polls that wait. */
+  /** The number of polls and watches that wait. */
   get held(): number {
-    return this.#held.size
+    return this.#held.size + this.#watches.size
   }
 
   /** Takes a subscriber's request. A malformed one, or one for another log, gets no reply. */
   handle(bytes: Uint8Array, served: ServedEvents, nowMs: number): ReadonlyArray<EventServerOutput> {
     const poll = decodeEventPoll(bytes)
     if (poll?.logId !== this.#options.logId || poll.type.length > TYPE_LENGTH_MAX) return []
+    if (poll._tag === "Watch") return this.#watches.handle(poll, served, nowMs)
     this.#release(poll)
     const outputs = [...this.poll(served, nowMs)]
     const caller = callerOf(poll)
@@ -84,19 +74,20 @@ export class EventServer {
 
   /** Answers the held polls that can be answered. Call it after each of the replica's steps while `held` > 0. */
   poll(served: ServedEvents, nowMs: number): ReadonlyArray<EventServerOutput> {
+    return [...this.#watches.poll(served, nowMs), ...this.#scan(served, nowMs)]
+  }
+
+  #scan(served: ServedEvents, nowMs: number): ReadonlyArray<EventServerOutput> {
     const [before, revision] = [this.#scanned, served.log?.revision ?? 0]
-    // Another build or primary may replace the positions that were not committed.
-    const isInterrupted =
-      before?.served.log !== served.log ||
-      (before?.served.committed === undefined) !== (served.committed === undefined)
+    const isStale = isInterrupted(before?.served, served)
     const hasCommitted = this.#awaitsCommit && before?.served.committed !== served.committed
-    if (!isInterrupted && !hasCommitted && before?.revision === revision && nowMs < before.atMs + SCAN_MS)
+    if (!isStale && !hasCommitted && before?.revision === revision && nowMs < before.atMs + SCAN_MS)
       return NONE
     this.#scanned = { served, revision, atMs: nowMs }
     this.#awaitsCommit = false
     const turn: Turn = { served, nowMs, outputs: [] }
     for (const held of this.#held.values()) {
-      if (isInterrupted) held.answer = undefined
+      if (isStale) held.answer = undefined
       if (this.#serve(held, turn) || nowMs >= held.sinceMs + FORGET_MS) this.#release(held.poll)
     }
     return turn.outputs
@@ -124,15 +115,11 @@ export class EventServer {
     { _tag, client, subscription, type, number }: EventPoll,
     { log, epoch }: ServedEvents,
   ): EventReply {
-    const { partition, definitions, denialOf } = this.#options
-    const addressed = { subscription, partition, epoch }
-    const definition = definitions.get(type)
-    if (log === undefined || definition?.messaging !== true) return { _tag: "UnknownClass", ...addressed }
-    const detail = denialOf?.(definition, client)
-    if (detail !== undefined) return { _tag: "Forbidden", ...addressed, detail }
-    const { trimmed, last } = log.channelOf(type)
-    const position =
-      number <= trimmed.number ? trimmed : number >= last.number ? last : log.batch(type, number)
+    const addressed = { subscription, partition: this.#options.partition, epoch }
+    if (log === undefined) return { _tag: "UnknownClass", ...addressed }
+    const refusal = refusalOf({ client, type }, this.#options)
+    if (refusal !== undefined) return { ...refusal, ...addressed }
+    const [{ last }, position] = [log.channelOf(type), nearestPositionOf(log, type, number)]
     const batches: Array<Uint8Array> = []
     if (_tag === "Read" && position.number === number)
       for (let [next, room] = [number + 1, PACKET_BYTES_MAX]; next <= last.number; next++) {
@@ -153,30 +140,11 @@ export class EventServer {
   }
 }
 
-/** Returns the state from which a replica with this status serves events. */
-export function servedEventsOf(status: ReplicaStatus): ServedEvents {
-  const { epoch } = status.roster
-  const view = status.messaging?.()
-  if (view !== undefined)
-    return { log: view.outbox.events, position: view.position, committed: view.committed, epoch }
-  // A replica without messaging refuses subscribers, but only if its classes are the ones that count.
-  const isCurrent = status.caughtUp && status.build?.executes !== false && status.term?.isPrimary !== false
-  return { log: undefined, position: 0, committed: isCurrent ? 0 : undefined, epoch }
-}
-
 /** One pass over polls. */
 interface Turn {
   readonly served: ServedEvents
   readonly nowMs: number
   readonly outputs: Array<EventServerOutput>
-}
-
-function idOf({ client, subscription }: EventPoll): string {
-  return `${client}/${subscription}`
-}
-
-function callerOf({ client }: EventPoll): string {
-  return callerNameOfClientId(client) ?? client
 }
 
 const TYPE_LENGTH_MAX = 128

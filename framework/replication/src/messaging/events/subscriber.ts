@@ -1,11 +1,4 @@
-import {
-  type ClientId,
-  InvalidArgument,
-  Partition,
-  partitionOf,
-  type ReplicaId,
-  type Roster,
-} from "@lockstep/core"
+import { type ClientId, InvalidArgument, Partition, type ReplicaId, type Roster } from "@lockstep/core"
 import {
   cursorPrefixOf,
   type EventMark,
@@ -15,15 +8,11 @@ import {
   parseEventCursor,
 } from "./cursor.ts"
 import type { ActorEvent } from "../../outbox/event-batch.ts"
-import {
-  PartitionReader,
-  type PartitionReaderOptions,
-  type ReaderStart,
-  type SubscriptionError,
-} from "./partition-reader.ts"
+import { PartitionReader, type PartitionReaderOptions } from "./partition-reader.ts"
 import { encodeEventPoll, type EventReply } from "./poll.ts"
+import type { ReaderStart, SubscriptionError } from "./verdicts.ts"
 
-export interface EventSubscriberOptions extends EventSelection, Pick<PartitionReaderOptions, "quorumOf"> {
+export interface EventSubscriberOptions extends Pick<PartitionReaderOptions, "type" | "quorumOf"> {
   /** A cursor, `"oldest"`, or undefined for the end of the events. */
   readonly after?: string | undefined
   readonly client: ClientId
@@ -57,7 +46,7 @@ export interface VotedEvent extends ActorEvent {
 }
 
 /**
- * The protocol of one subscription, over all partitions of a group. It needs only the name of the class.
+ * The protocol of one subscription without a key, over all partitions of a group. It needs only the name of the class.
  *
  * Call `take()` until it returns nothing, and then `poll()`: after each input, and at `dueMs`. A subscriber that
  * is not polled asks for nothing, so a slow consumer holds at most one reply from each voter.
@@ -74,14 +63,12 @@ export class EventSubscriber {
 
   /** Throws InvalidArgument if `after` is not a cursor for these events. */
   constructor(options: EventSubscriberOptions) {
-    const { type, key, logIds, rosters, quorumOf } = options
-    const only = key === undefined ? undefined : partitionOf({ type, key }, rosters.length)
+    const { type, logIds, rosters, quorumOf } = options
     const startOf = startsOf(options)
     this.#options = options
     this.#prefix = cursorPrefixOf(options, logIds)
-    this.#readers = rosters.flatMap((roster, index) => {
+    this.#readers = rosters.map((roster, index) => {
       const partition = Partition(index)
-      if (only !== undefined && partition !== only) return []
       return {
         partition,
         reader: new PartitionReader({ type, partition, roster, quorumOf, start: startOf(index) }),
@@ -115,13 +102,11 @@ export class EventSubscriber {
 
   /** Returns the next event, or undefined if none has reached a quorum. */
   take(): VotedEvent | undefined {
-    const [readers, { key }] = [this.#readers, this.#options]
+    const readers = this.#readers
     if (this.#start === undefined) return undefined
     for (let left = readers.length; left > 0; left--) {
       this.#turn = (this.#turn + 1) % readers.length
-      const reader = readers[this.#turn]?.reader
-      let next = reader?.take()
-      if (key !== undefined) while (next !== undefined && next.key !== key) next = reader?.take()
+      const next = readers[this.#turn]?.reader.take()
       if (next !== undefined) return { ...next, cursor: this.#cursor }
     }
     return undefined
@@ -166,7 +151,9 @@ export class EventSubscriber {
 }
 
 /** Returns the function that gives each partition's start. Throws InvalidArgument. */
-function startsOf(options: EventSubscriberOptions): (partition: number) => ReaderStart {
+export function startsOf(
+  options: EventSelection & Pick<EventSubscriberOptions, "after" | "logIds">,
+): (partition: number) => ReaderStart {
   const { type, after, logIds } = options
   if (after === undefined || after === "oldest") return () => after ?? "now"
   const { logsTag, keyTag, marks } = parseEventCursor(after, options)

@@ -17,6 +17,7 @@ export const SUBSCRIBER = "subscriber"
 /** The event servers of one partition's replicas, and their connection to one subscriber. */
 export class EventService {
   onReply: ((from: ReplicaId, reply: EventReply) => void) | undefined
+  onStep: ((index: number, protocol: ReplicaProtocol) => void) | undefined
   readonly #own: ChannelEnd
   readonly #liars: ChannelLiars
   /** A server is lost together with its protocol instance. */
@@ -42,6 +43,7 @@ export class EventService {
   }
 
   afterStep(replica: ReplicaId, index: number, protocol: ReplicaProtocol): void {
+    this.onStep?.(index, protocol)
     const server = this.#servers.get(protocol)
     if (server !== undefined && server.held > 0)
       this.#reply(

@@ -12,6 +12,7 @@ import { ChannelNetwork } from "./channel-network.ts"
 import { ChannelOperator } from "./operator.ts"
 import { LinkedPartition } from "./partition.ts"
 import { hasRestore, type LinkedScenario, partitionScenariosOf, type PartitionScenario } from "./scenario.ts"
+import { KeySubscriptions } from "./key-subscriptions.ts"
 import { Settlement } from "./settlement.ts"
 import { SimulatedSubscription } from "./subscription.ts"
 import { ACCOUNTS, addressOf, isHostedAt, SHOP, transfersAt } from "./workload.ts"
@@ -39,7 +40,7 @@ export class LinkedRun extends LinkedPartition {
   readonly partitions: ReadonlyArray<LinkedPartition>
   readonly channelOperator: ChannelOperator
   /** Empty if a side is restored, which ends its subscriptions. */
-  readonly subscriptions: ReadonlyArray<SimulatedSubscription>
+  readonly subscriptions: Array<SimulatedSubscription | KeySubscriptions>
   /** Undefined if the groups have not come to rest. */
   audit: Audit | undefined
   readonly #settlement: Settlement
@@ -75,6 +76,7 @@ export class LinkedRun extends LinkedPartition {
   override schedule(): void {
     super.schedule()
     this.channelOperator.start()
+    if (!hasRestore(this.scenario)) this.subscriptions.push(new KeySubscriptions("Bank", this))
     for (const subscription of this.subscriptions) subscription.start()
   }
 

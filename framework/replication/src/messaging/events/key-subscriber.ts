@@ -1,0 +1,148 @@
+import { asBuffer, type Partition } from "@lockstep/core"
+import { cursorPrefixOf, type EventMark, formatMark } from "./cursor.ts"
+import { CursorDiverged, CursorExpired } from "./errors.ts"
+import type { KeyEvent, WatchAnswer, WatchQuestion } from "./poll.ts"
+import { type EventSubscriberOptions, startsOf, type VotedEvent } from "./subscriber.ts"
+import {
+  agreedOf,
+  agreedPositionOf,
+  numberToLocate,
+  type ReaderStart,
+  refusalErrorOf,
+  startMarkOf,
+  type SubscriptionError,
+} from "./verdicts.ts"
+import type { Asker, Watcher } from "./watcher.ts"
+
+interface KeySubscriberOptions extends Pick<
+  EventSubscriberOptions,
+  "type" | "after" | "logIds" | "quorumOf"
+> {
+  readonly key: string
+  /** The watcher of the actor's class and partition. */
+  readonly watcher: Watcher
+  /** Is called when `start`, `error` or `take()` may have news. */
+  readonly onChange?: () => void
+}
+
+/**
+ * The protocol of a subscription to one actor. It accepts an event if a quorum names it as the next after its mark,
+ * so a liar can neither add nor omit one. Call `take()` until it returns nothing, and then `ask()`. A slow consumer
+ * thus holds one answer, and delays no other.
+ */
+export class KeySubscriber {
+  readonly #options: KeySubscriberOptions
+  readonly #place: { readonly type: string; readonly partition: Partition; readonly start: ReaderStart }
+  readonly #prefix: string
+  readonly #queue: Array<VotedEvent> = []
+  /** The place after the last accepted event. Undefined until the start is located. */
+  #mark: EventMark | undefined
+  #start: string | undefined
+  #hasRead = false
+  #error: SubscriptionError | undefined
+  #withdraw: (() => void) | undefined
+
+  /** Throws InvalidArgument if `after` is not a cursor for these events. */
+  constructor(options: KeySubscriberOptions) {
+    const { partition } = options.watcher
+    this.#options = options
+    this.#place = { type: options.type, partition, start: startsOf(options)(partition) }
+    this.#prefix = cursorPrefixOf(options, options.logIds)
+  }
+
+  /** The cursor at which the subscription begins. Undefined until a quorum has confirmed it. */
+  get start(): string | undefined {
+    return this.#start
+  }
+
+  /** The reason why the subscription ends, once `take()` returns nothing. */
+  get error(): SubscriptionError | undefined {
+    return this.#error
+  }
+
+  take(): VotedEvent | undefined {
+    return this.#queue.shift()
+  }
+
+  /** Asks for the start or for the next events, unless a question is open. */
+  ask(): void {
+    if (this.#withdraw !== undefined || this.#error !== undefined) return
+    if (this.#mark === undefined) return this.#locate(numberToLocate(this.#place.start, [], 1), new Map())
+    this.#ask({ _tag: "Read", key: this.#options.key, after: this.#mark, quiet: 0 }, (answers, quorum) =>
+      this.#read([...answers.values()], quorum),
+    )
+  }
+
+  /** Withdraws the open question. */
+  withdraw(): void {
+    this.#withdraw?.()
+    this.#withdraw = undefined
+  }
+
+  #ask(question: WatchQuestion, decide: Asker["onAnswers"]): void {
+    const { type, watcher, quorumOf, onChange } = this.#options
+    this.withdraw()
+    this.#withdraw = watcher.ask(question, {
+      quorumOf,
+      onAnswers: (answers, quorum) => {
+        const before = this.#mark
+        this.#error = refusalErrorOf(type, [...answers.values()], quorum)
+        if (this.#error === undefined) decide(answers, quorum)
+        if (this.#error === undefined && this.#mark === before) return
+        this.withdraw()
+        onChange?.()
+      },
+    })
+  }
+
+  /** `heads` has the first position that each voter has named. */
+  #locate(number: number, heads: Map<string, number>): void {
+    this.#ask({ _tag: "Locate", number }, (answers, quorum) => {
+      for (const [voter, answer] of answers)
+        if (answer._tag === "Position" && !heads.has(voter)) heads.set(voter, answer.position.number)
+      const positions = [...answers.values()].flatMap((one) => (one._tag === "Position" ? one.position : []))
+      const agreed = agreedPositionOf(positions, quorum)
+      if (agreed === undefined) {
+        const next = numberToLocate(this.#place.start, [...heads.values()], quorum)
+        return next === number ? undefined : this.#locate(next, heads)
+      }
+      const mark = startMarkOf(this.#place, agreed)
+      if (mark instanceof Error) return void (this.#error = mark)
+      this.#mark = mark
+      this.#start ??= this.#prefix + formatMark(mark)
+    })
+  }
+
+  #read(answers: ReadonlyArray<WatchAnswer>, quorum: number): void {
+    const isAgreed = (tag: WatchAnswer["_tag"]): boolean =>
+      answers.filter(({ _tag }) => _tag === tag).length >= quorum
+    if (isAgreed("Diverged")) this.#error = new CursorDiverged(this.#place)
+    else if (!isAgreed("Expired")) this.#accept(answers, quorum)
+    else if (this.#place.start !== "oldest" || this.#hasRead) this.#error = new CursorExpired(this.#place)
+    else this.#mark = undefined // the oldest batch was trimmed before it could be read
+  }
+
+  /** The lists of correct voters differ only in length. */
+  #accept(answers: ReadonlyArray<WatchAnswer>, quorum: number): void {
+    const lists = answers.map((answer) => (answer._tag === "Events" ? answer.events : []))
+    for (let index = 0; ; index++) {
+      const copies = lists.flatMap((events) => events[index] ?? [])
+      const next = agreedOf(copies, quorum, identityOf)
+      if (next === undefined) return
+      const { mark, event, trace } = next
+      // Copied, because a slow consumer would otherwise retain the whole reply.
+      this.#queue.push({
+        key: this.#options.key,
+        event: new Uint8Array(event),
+        trace,
+        cursor: this.#prefix + formatMark(mark),
+      })
+      this.#mark = mark
+      this.#hasRead = true
+    }
+  }
+}
+
+function identityOf({ mark, event, trace }: KeyEvent): string {
+  return JSON.stringify([formatMark(mark), trace]) + asBuffer(event).toString("latin1")
+}

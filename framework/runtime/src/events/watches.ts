@@ -1,0 +1,81 @@
+import { invariant, partitionOf } from "@lockstep/core"
+import { Watcher } from "@lockstep/replication"
+import { type EventLink, type EventSource, nextSubscriptionId, OTHER_SUBSCRIPTIONS } from "./event-source.ts"
+
+/** Performs the I/O for the watchers of one source. All keyed subscriptions and waits for runs share them. */
+export class Watches {
+  static readonly #all = new WeakMap<EventSource, Watches>()
+  readonly #source: EventSource
+  readonly #link: EventLink
+  /** By partition and class. */
+  readonly #watchers = new Map<string, Watcher>()
+  readonly #users = new Set<(error: unknown) => void>()
+  #timer: NodeJS.Timeout | undefined
+  #isPollDue = false
+
+  static of(source: EventSource): Watches {
+    const watches = Watches.#all.get(source) ?? new Watches(source)
+    Watches.#all.set(source, watches)
+    return watches
+  }
+
+  private constructor(source: EventSource) {
+    this.#source = source
+    this.#link = source.open(OTHER_SUBSCRIPTIONS, {
+      handle: (input) => {
+        const nowMs = performance.now()
+        for (const watcher of this.#watchers.values()) watcher.handle(input, nowMs)
+        this.#pollSoon()
+      },
+      end: (error) => this.#users.forEach((onError) => onError(error)),
+    })
+  }
+
+  watcherOf(actor: { readonly type: string; readonly key: string }): Watcher {
+    const [{ type }, { client, logIds, rosters }] = [actor, this.#source]
+    const partition = partitionOf(actor, logIds.length)
+    const [name, logId, roster] = [`${partition} ${type}`, logIds[partition], rosters[partition]]
+    invariant(logId !== undefined && roster !== undefined, "each partition has a log and a roster")
+    const watcher =
+      this.#watchers.get(name) ??
+      new Watcher({
+        client,
+        type,
+        partition,
+        logId,
+        roster,
+        nextId: nextSubscriptionId,
+        onAsk: () => this.#pollSoon(),
+      })
+    this.#watchers.set(name, watcher)
+    return watcher
+  }
+
+  /** Registers a user for the source's failures. It must call the result when it has withdrawn its last question. */
+  use(onError: (error: unknown) => void): () => void {
+    this.#users.add(onError)
+    return () => {
+      this.#users.delete(onError)
+      if (this.#users.size === 0) clearTimeout(this.#timer)
+    }
+  }
+
+  #pollSoon(): void {
+    if (!this.#isPollDue) this.#source.defer(() => this.#poll())
+    this.#isPollDue = true
+  }
+
+  #poll(): void {
+    this.#isPollDue = false
+    clearTimeout(this.#timer)
+    const nowMs = performance.now()
+    let dueMs = Number.POSITIVE_INFINITY
+    for (const watcher of this.#watchers.values()) {
+      for (const output of watcher.poll(nowMs)) this.#link.carryOut(output)
+      dueMs = Math.min(dueMs, watcher.dueMs)
+    }
+    // Deferred, so that replies that arrived during a pause of this process are read before any timeout.
+    if (dueMs < Number.POSITIVE_INFINITY)
+      this.#timer = setTimeout(() => this.#pollSoon(), Math.max(1, Math.ceil(dueMs - nowMs)))
+  }
+}
