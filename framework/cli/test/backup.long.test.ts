@@ -31,6 +31,7 @@ function account(name, group, mode) {
   const merges = mode.traits.executes === "any"
   class Account {
     cents = merges ? new lockstep.PNCounter() : 0
+    terms = merges ? new lockstep.PNCounter() : "small print ".repeat(400) // large enough for a primary to journal deltas
     deposit() { merges ? this.cents.add(1) : this.cents++ }
     balance() { return merges ? this.cents.value : this.cents }
   }
