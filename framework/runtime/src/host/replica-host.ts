@@ -310,7 +310,8 @@ export class ReplicaHost {
       const outputs = supervise(this.#parts.onStray, () => this.#protocol.step(input, now))
       this.#parts.watch.stepEnded()
       for (const output of outputs) this.#carryOut(output)
-      this.#events.afterStep(nowMs)
+      // Packets are the most frequent input, and commit nothing that a subscriber could wait for.
+      if (input._tag !== "Channel") this.#events.afterStep(nowMs)
       if (input._tag === "Entries" && this.#caughtUp) this.#times?.applied(input.entries, nowMs)
     } catch (cause) {
       this.#failed = true
