@@ -64,6 +64,11 @@ export function readBatch(bytes: Uint8Array): MessageBatch {
   return { number, previous, timeUs, bytes, hash: digest(bytes) }
 }
 
+/** Returns an encoded batch's number, without the cost of its hash. Throws Malformed. */
+export function batchNumberOf(bytes: Uint8Array): number {
+  return header.number.read(new ByteReader(bytes))
+}
+
 /** Decodes a batch's messages. Throws Malformed. */
 export function messagesOf({ bytes }: MessageBatch): ReadonlyArray<Message> {
   return decode(batchCodec, bytes).messages

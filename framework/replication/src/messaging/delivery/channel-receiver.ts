@@ -1,11 +1,13 @@
 import type { ReplicaId } from "@lockstep/core"
 import type { PartitionAddress } from "../../outbox/address.ts"
 import {
+  batchNumberOf,
   CHANNEL_START,
   type ChannelPosition,
   continuesCursor,
   type MessageBatch,
   PACKET_BYTES_MAX,
+  readBatch,
   WINDOW_BYTES_MAX,
 } from "../../outbox/batch.ts"
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
@@ -57,6 +59,13 @@ export class ChannelReceiver implements ChannelEnd {
   constructor(outbox: TransactionalOutbox, from: PartitionAddress) {
     this.#outbox = outbox
     this.peer = from
+  }
+
+  /** Decodes a copy. Most equal that of another voter, and need no hash of their own. Throws Malformed. */
+  readCopy(bytes: Uint8Array): MessageBatch {
+    for (const batch of this.#copies.get(batchNumberOf(bytes))?.values() ?? [])
+      if (Buffer.compare(batch.bytes, bytes) === 0) return batch
+    return readBatch(bytes)
   }
 
   handleCopies(voter: ReplicaId, batches: ReadonlyArray<MessageBatch>): void {

@@ -2,7 +2,6 @@ import { type ReplicaId, unlessMalformed } from "@lockstep/core"
 import type { ReplicaEvent } from "../../protocol/event.ts"
 import type { ChannelInput, ChannelOutput } from "../../protocol/messaging.ts"
 import { formatAddress, type PartitionAddress } from "../../outbox/address.ts"
-import { readBatch } from "../../outbox/batch.ts"
 import type { MessagingItem } from "../../outbox/entry.ts"
 import type { TransactionalOutbox } from "../../outbox/outbox.ts"
 import { ACK_INTERVAL_MS, type ChannelEnd, type ChannelPort } from "./channel-port.ts"
@@ -90,9 +89,9 @@ export class Relay {
       this.#schedule(sender)
       return true
     }
-    const batches = unlessMalformed(() => packet.batches.map(readBatch))
-    if (batches === undefined) return false
     const receiver = this.#receiverOf(from)
+    const batches = unlessMalformed(() => packet.batches.map((bytes) => receiver.readCopy(bytes)))
+    if (batches === undefined) return false
     receiver.handleCopies(replica, batches)
     this.#schedule(receiver)
     return true
