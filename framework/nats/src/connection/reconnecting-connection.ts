@@ -355,7 +355,7 @@ export class ReconnectingConnection extends ProtocolHandler {
     )
     try {
       await Promise.race([wire.open(), answer])
-      void this.#read(wire)
+      this.#read(wire)
       await answer
     } catch (cause) {
       wire.discard()
@@ -398,13 +398,20 @@ export class ReconnectingConnection extends ProtocolHandler {
     void this.disconnected(wire.closeError ?? this.lastError)
   }
 
-  async #read(wire: SocketTransport): Promise<void> {
+  #read(wire: SocketTransport): void {
     const { parser } = this
-    try {
-      for await (const bytes of wire) parser.parse(bytes)
-    } catch {
-      wire.disconnect() // protocol error
-    }
+    wire.read((bytes) => {
+      try {
+        parser.parse(bytes)
+      } catch {
+        wire.disconnect() // protocol error
+      }
+    })
+  }
+
+  /** Takes the command's bytes from Node's pool. The library would allocate memory outside the heap for each. */
+  override sendCommand(command: string | Uint8Array, ...payloads: Array<Uint8Array>): void {
+    super.sendCommand(typeof command === "string" ? Buffer.from(command) : command, ...payloads)
   }
 
   #checkLiveness(wire: SocketTransport): void {

@@ -10,8 +10,9 @@ import {
 import { NodeTransport } from "@nats-io/transport-node/lib/node_transport.js"
 
 /**
- * The client library's transport, with three changes. It pauses after the server's INFO line, so that the
- * caller can choose among servers. It can be discarded while it dials. And it disconnects immediately, whereas
+ * The client library's transport, with four changes. It pauses after the server's INFO line, so that the
+ * caller can choose among servers. It can be discarded while it dials. It reads and writes without
+ * promises, which is faster. And it disconnects immediately, whereas
  * the library waits for pending writes, forever if the peer has stopped reading.
  */
 export class SocketTransport extends NodeTransport {
@@ -69,6 +70,17 @@ export class SocketTransport extends NodeTransport {
   override setupHandlers(): void {
     super.setupHandlers()
     this.socket.resume()
+  }
+
+  /** Passes on all bytes since the connection began, in place of the library's iterator. */
+  read(onBytes: (bytes: Uint8Array) => void): void {
+    this.socket.removeAllListeners("data").on("data", onBytes)
+    for (const bytes of this.yields.splice(0)) onBytes(bytes)
+  }
+
+  /** A failed write closes the socket. */
+  override send(frame: Uint8Array): void {
+    if (!this.isClosed) this.socket?.write(frame)
   }
 
   override disconnect(): void {

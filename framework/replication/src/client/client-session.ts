@@ -383,8 +383,8 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
     this.#nowMs = nowMs
     for (const [call, limit] of this.#backoff.takeRefused())
       this.#fail(call, rateLimitError(this.#options.client, limit))
-    this.#failDrafts(this.#queues.drop(nowMs), error)
     if (this.#queues.isEmpty) return
+    this.#failDrafts(this.#queues.drop(nowMs), error)
     let shed: Overloaded | undefined
     const hopeless = this.#queues.drop(nowMs + this.limit.neededMs(this.#options.limits.deadlineMs))
     this.#failDrafts(

@@ -10,6 +10,7 @@ import {
   SessionId,
   sliceOf,
   commandTraceOf,
+  VOTE_TRACE_SPAN_IDS_MAX,
 } from "@lockstep/core"
 import type { ClientLimits } from "../protocol/limits.ts"
 import type { SubmittedCall } from "../protocol/mode.ts"
@@ -88,7 +89,7 @@ export class SendQueue<Call extends SubmittedCall> {
     const { batchCommandsMax, batchBytesMax } = this.#limits
     if (first === undefined) return false
     const bytes = first.writer.sizeBytes + (second?.writer.sizeBytes ?? 0) + COMMAND_OVERHEAD_BYTES
-    return first.calls.length >= batchCommandsMax || bytes > batchBytesMax
+    return first.calls.length >= Math.min(batchCommandsMax, VOTE_TRACE_SPAN_IDS_MAX) || bytes > batchBytesMax
   }
 
   get counts(): { readonly waiting: number; readonly unsent: number } {
@@ -142,6 +143,7 @@ export class SendQueue<Call extends SubmittedCall> {
       isLong ||
       draft.isLong ||
       draft.writer.count >= batchCommandsMax ||
+      (call.trace !== undefined && draft.writer.count >= VOTE_TRACE_SPAN_IDS_MAX) ||
       // A batch has one deadline, so a much later call starts a new batch.
       Math.abs(nowMs + deadlineMs - draft.deadlineMs) >
         Math.max(deadlineMs / 10, Math.min(this.intervalMs, deadlineMs / 3)) ||

@@ -16,7 +16,7 @@ export interface ClientLimits {
    * 64.
    */
   readonly windowMax: number
-  /** Maximum number of commands per batch. Default: 1,024. */
+  /** Maximum number of commands per batch. Default: 2,048. */
   readonly batchCommandsMax: number
   /**
    * Maximum size of a batch in bytes, which also limits the size of a single command. The client lowers this
@@ -35,7 +35,7 @@ export const DEFAULT_CLIENT_LIMITS: ClientLimits = {
   commandsMax: 65_536,
   bytesMax: 64 * 1024 * 1024,
   windowMax: 64,
-  batchCommandsMax: 1024,
+  batchCommandsMax: 2048,
   batchBytesMax: 512 * 1024,
   undecidedMax: 64,
 }

@@ -369,7 +369,7 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
   }
 
   #tick(nowMs: number, heardMs = nowMs): void {
-    this.#reads.tick(nowMs, heardMs)
+    if (this.#reads.session.busy) this.#reads.tick(nowMs, heardMs)
     if (this.#pacer.isPaused(nowMs)) this.#refresh(nowMs)
     if (nowMs < this.#expectsRosterUntilMs) this.#refresh(nowMs, this.#laterRosterRefresh)
     for (const pending of this.#session.inFlight.values()) {
