@@ -9,6 +9,7 @@ import {
 } from "@lockstep/nats"
 import { decodeEventReply, type SubscriberInput, type SubscriberOutput } from "@lockstep/replication"
 import type { ReplicaContractPoller } from "./contract-watch.ts"
+import { atEndOfTurn } from "../timing/time-slicer.ts"
 import { RestoreDetector } from "./restore-detector.ts"
 import { Fragmenter } from "../transport/fragmenter.ts"
 import { allVotesSubject, eventPollSubject, voteSenderOf } from "../transport/subjects.ts"
@@ -78,7 +79,7 @@ export class NatsEventSource implements EventSource {
   }
 
   defer(task: () => void): void {
-    setImmediate(task)
+    atEndOfTurn(task)
   }
 
   open(subscription: number, listener: EventListener): EventLink {

@@ -1,4 +1,3 @@
-import timers from "node:timers"
 import {
   type ClientId,
   Forbidden,
@@ -31,6 +30,7 @@ import { replicationModeMismatchError } from "../classes/hosting.ts"
 import { until } from "../control/until.ts"
 import { notifyListener } from "../group/listener.ts"
 import { DissentNotifier } from "../inspection/dissent-notice.ts"
+import { atEndOfTurn } from "../timing/time-slicer.ts"
 import { RestoreDetector } from "./restore-detector.ts"
 import { rememberFailedCall } from "./retry.ts"
 import {
@@ -48,8 +48,6 @@ import { isRetroactiveTraceReply } from "../telemetry/traces/unsampled/notice.ts
 import { type CallRequest, describeCallee, type EventLoopTurn, PendingCall } from "./pending-call.ts"
 import type { ActorCallTarget } from "@lockstep/actor"
 
-/** Read once, so that the fake timers of a user's test do not hold back calls. */
-const { setImmediate: atEndOfTurn } = timers
 /** Interval between protocol ticks while calls are pending. */
 const TICK_MS = 20
 /** Interval at which `converged()` polls the replicas for their progress. */

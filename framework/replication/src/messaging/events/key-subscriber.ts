@@ -11,7 +11,7 @@ import {
   refusalErrorOf,
   startMarkOf,
   type SubscriptionError,
-} from "./verdicts.ts"
+} from "./agreement.ts"
 import type { Asker, Watcher } from "./watcher.ts"
 
 interface KeySubscriberOptions extends Pick<

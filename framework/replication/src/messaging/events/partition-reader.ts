@@ -14,7 +14,7 @@ import {
   refusalErrorOf,
   startMarkOf,
   type SubscriptionError,
-} from "./verdicts.ts"
+} from "./agreement.ts"
 
 export interface PartitionReaderOptions {
   readonly type: string

@@ -10,7 +10,7 @@ import {
 import type { ActorEvent } from "../../outbox/event-batch.ts"
 import { PartitionReader, type PartitionReaderOptions } from "./partition-reader.ts"
 import { encodeEventPoll, type EventReply } from "./poll.ts"
-import type { ReaderStart, SubscriptionError } from "./verdicts.ts"
+import type { ReaderStart, SubscriptionError } from "./agreement.ts"
 
 export interface EventSubscriberOptions extends Pick<PartitionReaderOptions, "type" | "quorumOf"> {
   /** A cursor, `"oldest"`, or undefined for the end of the events. */
