@@ -16,6 +16,8 @@ interface QueuedBatch {
   readonly calls: number
   /** The calls in flight once this batch was sent. */
   readonly load: number
+  /** How long the replicas had worked on that load by then. They may answer several batches at once. */
+  readonly workedMs: number
   readonly sentMs: number
   /** When the batch entered the replicas' queue. Undefined while it waits for the log. */
   queuedMs: number | undefined
@@ -38,6 +40,10 @@ export class ConcurrencyLimit {
   readonly #batches: Array<QueuedBatch> = []
   #load = 0
   #limit: number
+  /** Whether calls have waited for this limit since the client last had none to send. */
+  #hasHeld = false
+  /** Whether a batch has also ended since then. Until that happens, the replicas may be down instead of busy. */
+  #isCongested = false
 
   constructor({ deadlineMs, batchCommandsMax }: ClientLimits, order: ReplyOrder) {
     this.#order = order
@@ -51,10 +57,15 @@ export class ConcurrencyLimit {
     return this.#latency.ms
   }
 
+  /** The time that a reply spends behind this client's own backlog. A copy that is sent sooner only adds to it. */
+  get queueMs(): number {
+    return this.#isCongested ? 2 * this.#targetMs : 0
+  }
+
   /** An unsent call is hopeless once less than this remains of its time. A call that has just been made never is. */
   neededMs(deadlineMs: number): number {
     const { ms } = this.#latency
-    if (ms < this.#targetMs / 4 || (this.#order === "any" && this.#load < this.#min)) return 0
+    if (this.#order === "any" ? !this.#isCongested : ms < this.#targetMs / 4) return 0
     return Math.max(0, Math.min(3 * ms, ms + 2 * this.#targetMs, deadlineMs - 3 * this.#targetMs))
   }
 
@@ -65,6 +76,7 @@ export class ConcurrencyLimit {
     if (first === undefined || last === undefined || this.#load < this.#min) return half
     const stallMs = Math.max(this.#targetMs / 4, 1.5 * this.#latency.ms)
     if (this.#load < this.#limit && nowMs - (first.queuedMs ?? nowMs) < stallMs) return half
+    this.#hasHeld = true
     // One call, at growing intervals, finds out whether only the earlier batches are slow.
     const mayProbe = nowMs - last.sentMs >= Math.max(stallMs, last.sentMs - first.sentMs)
     return this.#order === "any" && mayProbe ? 1 : 0
@@ -73,11 +85,12 @@ export class ConcurrencyLimit {
   sent(number: number, calls: number, nowMs: number): void {
     this.#load += calls
     const queuedMs = this.#order === "log" ? undefined : nowMs
-    this.#batches.push({ number, calls, load: this.#load, sentMs: nowMs, queuedMs })
+    const workedMs = nowMs - (this.#batches[0]?.queuedMs ?? nowMs)
+    this.#batches.push({ number, calls, load: this.#load, workedMs, sentMs: nowMs, queuedMs })
   }
 
-  /** The wait for the log does not count, because smaller batches would not shorten it. */
-  appended(number: number, nowMs: number): void {
+  /** The batch has reached the replicas. A wait for the log does not count, because smaller batches would not shorten it. */
+  queued(number: number, nowMs: number): void {
     const batch = this.#batches.find((one) => one.number === number)
     if (batch !== undefined) batch.queuedMs ??= nowMs
   }
@@ -89,9 +102,13 @@ export class ConcurrencyLimit {
     if (batch === undefined) return
     for (const { calls } of this.#batches.splice(0, index + 1)) this.#load -= calls
     this.#latency.add(batch.sentMs, nowMs)
-    const growth = this.#targetMs / (nowMs - (batch.queuedMs ?? nowMs))
-    if (growth > 4) this.#limit = Math.max(this.#limit, 2 * batch.load, hasBacklog ? 0 : this.#initial)
-    else if (hasBacklog) this.#limit = Math.max(this.#min, batch.load * Math.min(2, growth))
+    // A batch has not waited for those that it overtook.
+    const { load, workedMs } = index === 0 ? batch : { load: batch.calls, workedMs: 0 }
+    const growth = this.#targetMs / (workedMs + nowMs - (batch.queuedMs ?? nowMs))
+    const grown = growth > 4 ? Math.max(this.#limit, 2 * load) : 2 * load
+    if (hasBacklog) this.#limit = Math.max(this.#min, Math.min(grown, load * growth))
+    else if (growth > 4) this.#limit = Math.max(grown, this.#initial)
+    this.#isCongested = this.#hasHeld &&= hasBacklog
   }
 
   /** Removes a batch whose fate says nothing about the replicas' queue. */

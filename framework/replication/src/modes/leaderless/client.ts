@@ -212,7 +212,7 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
     const copy = ++this.#lastNumber
     const writesBack = batch.reads === "linearizable"
     const request = { client, session, attempt: number, copy, r, writesBack, witnesses, envelope }
-    batch.retryAtMs = this.#nowMs + backoffMs(attempt.sends, RETRY_MS_MAX)
+    batch.retryAtMs = this.#nowMs + backoffMs(attempt.sends, RETRY_MS_MAX) + this.#session.limit.queueMs
     if (attempt.sends++ > 0) this.#counts.appendedAgain++
     attempt.copies.add(copy)
     const bytes = encode(LeaderlessRequest, { _tag: "Execute", ...request })

@@ -159,7 +159,7 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
    * stored.
    */
   #send(batch: InFlightBatch<Call>, nowMs: number): void {
-    batch.retryAtMs = nowMs + backoffMs(batch.sends)
+    batch.retryAtMs = nowMs + backoffMs(batch.sends) + this.#session.limit.queueMs
     const { place } = this.#selector
     if (place === undefined) return this.#locate(nowMs)
     if (batch.sends++ > 0) this.#counts.appendedAgain++

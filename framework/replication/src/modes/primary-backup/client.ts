@@ -131,7 +131,7 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
   /** Sends a batch to the primary. The first attempt of a bounded-staleness query goes to a backup. */
   #send(pending: InFlightBatch<Call>, nowMs: number): void {
     const { primary, term } = this.#locator
-    pending.retryAtMs = nowMs + backoffMs(pending.sends)
+    pending.retryAtMs = nowMs + backoffMs(pending.sends) + this.#session.limit.queueMs
     if (primary === undefined) return this.#locateIfDue(nowMs)
     if (pending.sends++ > 0) this.#counts.appendedAgain++
     const { client } = this.#options

@@ -234,7 +234,7 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
 
   #appended(token: number, seq: number, nowMs: number): void {
     this.#pacer.acknowledged(token, nowMs)
-    this.#session.limit.appended(token, nowMs)
+    this.#session.limit.queued(token, nowMs)
     this.#session.unsent.intervalMs = this.#pacer.intervalMs
     const pending = this.#session.inFlight.get(token) ?? this.#session.undecided.get(token)
     if (pending === undefined) return

@@ -14,8 +14,9 @@ const LAST_REPLIES_MS = 10
 class PendingRead<Call> extends PendingBatch<Call> {
   /** The position that the client had seen when it first sent the batch. */
   atLeast = 0
-  /** When the queries go to the log instead. */
-  giveUpAtMs = 0
+  sentMs = 0
+  /** When the queries go to the log, because the replies so far differ. */
+  giveUpAtMs = Number.POSITIVE_INFINITY
   readonly replied = new Set<ReplicaId>()
 }
 
@@ -38,6 +39,7 @@ export class ReadClient<Call extends SubmittedCall> {
   readonly #log: LogPath<Call>
   /** The highest position of a result. */
   #seen = 0
+  #decidedMs = Number.NEGATIVE_INFINITY
   /** The position in the session token, until a result from the log covers it. The token may be forged. */
   #inherited: number
 
@@ -45,7 +47,9 @@ export class ReadClient<Call extends SubmittedCall> {
     this.#options = options
     this.#log = log
     this.#inherited = options.session === undefined ? 0 : positionIn(options.session)
-    this.session = new ClientSession(options, (batch) => new PendingRead(batch, log.quorum()))
+    this.session = new ClientSession(options, (batch) => new PendingRead(batch, log.quorum()), {
+      order: "log",
+    })
   }
 
   get token(): Uint8Array | undefined {
@@ -76,7 +80,8 @@ export class ReadClient<Call extends SubmittedCall> {
       const read = session.next(nowMs)
       if (read === undefined) return
       read.atLeast = this.#position
-      read.giveUpAtMs = (nowMs + read.deadlineMs) / 2
+      read.sentMs = nowMs
+      session.limit.queued(read.number, nowMs)
       this.#send(read, nowMs)
     }
   }
@@ -99,6 +104,7 @@ export class ReadClient<Call extends SubmittedCall> {
     const outcomes = decided && read.outcomesIn(decided)
     if (outcomes !== undefined && agreed !== undefined) {
       this.#seen = Math.max(this.#seen, agreed.seq)
+      this.#decidedMs = nowMs
       this.#end(read, (index) => isPostponed(outcomes[index]))
       this.session.emit({ _tag: "Settle", calls: read.calls, outcomes, seq: agreed.seq })
     } else if (read.replied.size === replicas.length) this.#end(read)
@@ -128,16 +134,18 @@ export class ReadClient<Call extends SubmittedCall> {
 
   tick(nowMs: number, heardMs: number): void {
     for (const read of this.session.inFlight.values()) {
-      if (nowMs >= read.giveUpAtMs) this.#end(read)
+      // Voters that answer other reads are only busy, and would run these queries again for the log.
+      const isUnserved = this.#decidedMs <= read.sentMs && nowMs >= (read.sentMs + read.deadlineMs) / 2
+      if (nowMs >= read.deadlineMs) {
+        this.session.end(read)
+        this.session.abandon(read, overloadedError)
+      } else if (isUnserved || nowMs >= read.giveUpAtMs) this.#end(read)
       else if (heardMs >= read.requestAtMs) {
         this.#log.refreshRoster(nowMs)
         this.#send(read, nowMs)
       }
     }
-    this.session.expireWaiting(
-      nowMs,
-      () => new Overloaded("The call's deadline passed while the call was queued behind earlier queries"),
-    )
+    this.session.expireWaiting(nowMs, overloadedError)
     this.dispatch(nowMs)
   }
 
@@ -145,6 +153,13 @@ export class ReadClient<Call extends SubmittedCall> {
     this.session.close(nowMs)
     for (const read of this.session.inFlight.values()) this.session.abandon(read, clientClosedError)
   }
+}
+
+function overloadedError(): Overloaded {
+  return new Overloaded(
+    "The query's deadline passed while it was queued behind earlier queries",
+    "It has changed nothing; retry later, or reduce the number of concurrent calls",
+  )
 }
 
 /** Throws Malformed. */

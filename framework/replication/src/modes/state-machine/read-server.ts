@@ -1,6 +1,8 @@
 import { type CommandObserver, commandIdentityOf, isObserved, type ResolvedMethod } from "@lockstep/actor"
 import {
+  ApproximateLruCache,
   type Batch,
+  type StoredBatchResult,
   type BatchCommand,
   ByteWriter,
   commandTraceOf,
@@ -20,6 +22,8 @@ const WAITING_MAX = 1024
 const WAITING_BYTES_MAX = 16 * 1024 * 1024
 /** The queries after this many bytes of results go to the log, which limits a client's large results. */
 const RESULT_BYTES_MAX = 2 * 1024 * 1024
+const ANSWERED_BYTES_MAX = 2 * RESULT_BYTES_MAX
+const ANSWER_OVERHEAD_BYTES = 4096
 
 interface Read {
   readonly batch: Batch
@@ -37,6 +41,11 @@ export class ReadServer {
   /** Passes on a query's log lines, but not its exceptions. */
   readonly #logger: CommandObserver | undefined
   readonly #outcomes = new ByteWriter(1024)
+  /** The latest answers. A client repeats its request when the voter is slow, and must not make it slower still. */
+  readonly #answered = new ApproximateLruCache<string, StoredBatchResult>(
+    ANSWERED_BYTES_MAX,
+    ({ outcomes }) => outcomes.length + ANSWER_OVERHEAD_BYTES,
+  )
   #reads: Array<Read> = []
 
   constructor(options: StateMachineReplicaOptions, state: PartitionState, cursor: LogCursor) {
@@ -90,8 +99,16 @@ export class ReadServer {
   }
 
   #reply(batch: Batch, queries: Batch["commands"], outputs: Array<ReplicaOutput>): void {
-    const [{ actors, cutover, voter }, writer] = [this.#state, this.#outcomes]
+    const [{ voter }, id] = [this.#state, `${batch.client} ${batch.number}`]
     if (!voter.mayVote) return
+    const answer = this.#answered.get(id) ?? this.#answer(batch, queries)
+    this.#answered.set(id, answer)
+    for (const bytes of voter.vote(batch.client, answer, "bytes", undefined))
+      outputs.push({ _tag: "Send", to: batch.client, bytes })
+  }
+
+  #answer(batch: Batch, queries: Batch["commands"]): StoredBatchResult {
+    const [{ actors, cutover }, writer] = [this.#state, this.#outcomes]
     const targets = batch.methods.map(({ type, member }) => actors.find(type, member, cutover.semantics))
     writer.reset()
     for (const [index, query] of queries.entries()) {
@@ -100,17 +117,8 @@ export class ReadServer {
         this.#run(batch, target, query, batch.number + index)
       else writeRefusedOutcome(writer, "Postponed", "")
     }
-    const [{ seq, chain }, { client, number }] = [this.#cursor, batch]
-    const answer = {
-      seq,
-      chain,
-      session: READ_SESSION,
-      number,
-      count: queries.length,
-      outcomes: writer.view(),
-    }
-    for (const bytes of voter.vote(client, answer, "bytes", undefined))
-      outputs.push({ _tag: "Send", to: client, bytes })
+    const [{ seq, chain }, { number }] = [this.#cursor, batch]
+    return { seq, chain, session: READ_SESSION, number, count: queries.length, outcomes: writer.take() }
   }
 
   /** A query that has been stuck, in the log or outside it, goes to the log. There the voters refuse or skip it. */

@@ -105,6 +105,28 @@ describe("an eventual read of a state machine", () => {
     expect([value(call), value(w.call("get", "a")), w.log.entries.length]).toEqual([5, 5, 4])
   })
 
+  it("runs once at a voter, however often its request arrives", () => {
+    const w = reading(new Cluster(byzantine))
+    w.client.issue("get", "a")
+    w.client.flush()
+    const request = { _tag: "Message", bytes: w.network.toReplica[0]?.bytes ?? Buffer.of() } as const
+    const first = w.step(r0, request)
+    w.call("add", "a", 1)
+    expect(w.step(r0, request)).toEqual(first)
+    expect(first).toHaveLength(1)
+  })
+
+  it("stays out of the log while the voters are busy with earlier reads", () => {
+    const w = reading(new Cluster(byzantine))
+    const [first, second] = [5, 5].map((ms) => [w.client.issue("get", "a"), w.tick(ms)][0])
+    w.tick(1)
+    for (const _ of w.names) w.ask()
+    for (const _ of w.names) w.vote()
+    w.tick(6000)
+    w.tick(4000)
+    expect([first?.settled, second?.error?.name, w.network.toLog]).toEqual([1, "Overloaded", []])
+  })
+
   it("is rejected if its batch names another client than its request", () => {
     const w = reading(new Cluster(byzantine))
     w.client.issue("get", "a")
