@@ -121,6 +121,8 @@ export interface ExecutorOptions {
    * exceeds it. The executor then refuses the call.
    */
   readonly throttle?: ((client: string) => RateLimitShare | undefined) | undefined
+  /** Called before each command. If it returns a promise, the execution waits for that. */
+  readonly pause?: () => Promise<void> | undefined
   /** Refuses the methods whose calls have been stuck. */
   readonly gate?: CallGate | undefined
   /** The source of `context.inject()`. Undefined in a simulation. */

@@ -121,7 +121,7 @@ export class Executor {
   }
 
   /**
-   * Runs the commands and calls `done` once, synchronously if no command returns a promise. Executions on the
+   * Runs the commands and calls `done` once, synchronously unless a command or `pause` returns a promise. Executions on the
    * same actor must not overlap.
    */
   run(execution: ExecutionRequest, done: (executed: ExecutionResult) => void): void {
@@ -160,6 +160,8 @@ export class Executor {
 
   #runRemaining(job: Job): ExecutionResult | Promise<Job> {
     for (;;) {
+      const pause = job.next < job.end && !job.isInterrupted ? this.#options.pause?.() : undefined
+      if (pause !== undefined) return pause.then(() => job)
       const repeated = job.isInterrupted ? undefined : job.repeats?.shift()
       if (repeated === undefined && !this.#mayContinue(job)) return this.#finish(job)
       const waiting = repeated === undefined ? this.#runCommand(job, job.next++) : this.#repeat(job, repeated)

@@ -9,7 +9,7 @@ import {
 } from "@lockstep/nats"
 import { decodeEventReply, type SubscriberInput, type SubscriberOutput } from "@lockstep/replication"
 import type { ReplicaContractPoller } from "./contract-watch.ts"
-import { atEndOfTurn } from "../timing/time-slicer.ts"
+import { atEndOfTurn } from "../timing/event-loop-turn.ts"
 import { RestoreDetector } from "./restore-detector.ts"
 import { Fragmenter } from "../transport/fragmenter.ts"
 import { allVotesSubject, eventPollSubject, voteSenderOf } from "../transport/subjects.ts"

@@ -30,7 +30,7 @@ import { replicationModeMismatchError } from "../classes/hosting.ts"
 import { until } from "../control/until.ts"
 import { notifyListener } from "../group/listener.ts"
 import { DissentNotifier } from "../inspection/dissent-notice.ts"
-import { atEndOfTurn } from "../timing/time-slicer.ts"
+import { atEndOfTurn } from "../timing/event-loop-turn.ts"
 import { RestoreDetector } from "./restore-detector.ts"
 import { rememberFailedCall } from "./retry.ts"
 import {

@@ -35,6 +35,7 @@ import type { DiskLossMarker } from "../storage/disk-marker.ts"
 import { hostEventOf, type HostEvent } from "../reports/host-event.ts"
 import type { GroupHostOptions } from "./group-plan.ts"
 import type { HostOptions } from "./host-options.ts"
+import { pauseIfTurnIsLong } from "../timing/event-loop-turn.ts"
 import { ExecutorRateLimiter } from "./executor-rate-limiter.ts"
 import { quorumSizesOf } from "../classes/hosting.ts"
 import type { ReplicaJournal } from "../storage/journal.ts"
@@ -297,6 +298,7 @@ export class ReplicaComponents {
       definitions,
       callers: this.callers,
       gate: this.watch,
+      pause: pauseIfTurnIsLong,
       throttle: this.limiter?.throttle,
       clock: this.#setup.ahead?.now ?? Date.now,
       random: Math.random,

@@ -1,5 +1,3 @@
-import timers from "node:timers"
-
 /** Minimum pause between two slices of background work. */
 const SLICE_GAP_MS = 1
 
@@ -67,6 +65,3 @@ export function runAtOnce<Result>(work: Interruptible<Result>): Result {
   while (step.done !== true) step = work.next()
   return step.value
 }
-
-/** Runs a task once the event loop has read all ready sockets. Read once, so that a test's fake timers do not stop it. */
-export const atEndOfTurn: (task: () => void) => void = timers.setImmediate

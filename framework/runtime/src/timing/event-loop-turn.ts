@@ -1,0 +1,19 @@
+import timers from "node:timers"
+
+/** Runs a task once the event loop has read all ready sockets. Read once, so that a test's fake timers do not stop it. */
+export const atEndOfTurn: (task: () => void) => void = timers.setImmediate
+
+/** The time that the executors of a process may use in one turn. Leases and heartbeats need the turns between. */
+const TURN_MS_MAX = 25
+
+let turn: { readonly untilMs: number; readonly ended: Promise<void> } | undefined
+
+/** Returns a promise of the next turn, if this one has lasted too long. Waiters resume in the order of their calls. */
+export function pauseIfTurnIsLong(): Promise<void> | undefined {
+  const nowMs = performance.now()
+  turn ??= {
+    untilMs: nowMs + TURN_MS_MAX,
+    ended: new Promise((resolve) => atEndOfTurn(() => resolve((turn = undefined)))),
+  }
+  return nowMs < turn.untilMs ? undefined : turn.ended
+}
