@@ -21,6 +21,7 @@ interface QueuedBatch {
   readonly sentMs: number
   /** When the batch entered the replicas' queue. Undefined while it waits for the log. */
   queuedMs: number | undefined
+  isOvertaken: boolean
 }
 
 /**
@@ -28,7 +29,7 @@ interface QueuedBatch {
  * execute them after their deadline, and delay every later call beyond its own.
  *
  * By Little's law, `load` calls that took `delay` allow `load × target / delay` calls in flight. A batch that a later
- * one has overtaken is lost or waits for its actor, and no longer counts.
+ * one has overtaken is lost, or waits for its actor or for another replica. It never stops the next batch alone.
  */
 export class ConcurrencyLimit {
   readonly #order: ReplyOrder
@@ -49,7 +50,7 @@ export class ConcurrencyLimit {
     this.#order = order
     this.#targetMs = Math.max(TARGET_MS_MIN, deadlineMs * TARGET_SHARE)
     this.#min = order === "log" ? 1 : UNORDERED_CALLS_MIN
-    this.#limit = this.#initial = Math.max(2048, 2 * batchCommandsMax)
+    this.#limit = this.#initial = Math.max(2048, batchCommandsMax)
   }
 
   /** The time from sending a batch to its result, without outages. */
@@ -71,7 +72,7 @@ export class ConcurrencyLimit {
 
   /** Returns the number of calls that the next batch may hold; 0 if it must wait. */
   room(nowMs: number): number {
-    const [first, last] = [this.#batches[0], this.#batches.at(-1)]
+    const [first, last] = [this.#first, this.#batches.at(-1)]
     const half = Math.ceil(this.#limit / 2) // so that the replicas work on one batch while the next one travels
     if (first === undefined || last === undefined || this.#load < this.#min) return half
     const stallMs = Math.max(this.#targetMs / 4, 1.5 * this.#latency.ms)
@@ -82,11 +83,23 @@ export class ConcurrencyLimit {
     return this.#order === "any" && mayProbe ? 1 : 0
   }
 
+  get #first(): QueuedBatch | undefined {
+    return this.#batches.find(({ isOvertaken }) => !isOvertaken)
+  }
+
   sent(number: number, calls: number, nowMs: number): void {
     this.#load += calls
     const queuedMs = this.#order === "log" ? undefined : nowMs
-    const workedMs = nowMs - (this.#batches[0]?.queuedMs ?? nowMs)
-    this.#batches.push({ number, calls, load: this.#load, workedMs, sentMs: nowMs, queuedMs })
+    const workedMs = nowMs - (this.#first?.queuedMs ?? nowMs)
+    this.#batches.push({
+      number,
+      calls,
+      load: this.#load,
+      workedMs,
+      sentMs: nowMs,
+      queuedMs,
+      isOvertaken: false,
+    })
   }
 
   /** The batch has reached the replicas. A wait for the log does not count, because smaller batches would not shorten it. */
@@ -100,7 +113,8 @@ export class ConcurrencyLimit {
     const index = this.#batches.findIndex((one) => one.number === number)
     const batch = this.#batches[index]
     if (batch === undefined) return
-    for (const { calls } of this.#batches.splice(0, index + 1)) this.#load -= calls
+    this.forget(number)
+    for (const earlier of this.#batches.slice(0, index)) earlier.isOvertaken = true
     this.#latency.add(batch.sentMs, nowMs)
     // A batch has not waited for those that it overtook.
     const { load, workedMs } = index === 0 ? batch : { load: batch.calls, workedMs: 0 }
