@@ -20,7 +20,7 @@ export const BUILD_MUTANTS: ReadonlyArray<Mutant> = [
     file: STATED,
     find: "this.#stated === undefined || this.#isImmediate) return Number",
     replace: "true) return Number",
-    seed: 213,
+    seed: 358,
     seedsMax: 1500,
   },
   {
@@ -38,7 +38,7 @@ export const BUILD_MUTANTS: ReadonlyArray<Mutant> = [
     file: STATED,
     find: "if (this.counts(attestation) && ",
     replace: "if (",
-    seed: 173,
+    seed: 282,
     seedsMax: 1000,
     mode: "slow-cutover",
   },

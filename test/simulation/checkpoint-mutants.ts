@@ -74,7 +74,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     file: ACTORS,
     find: 'resident.change !== "none"',
     replace: 'resident.change === "touched"',
-    seed: 109,
+    seed: 159,
     seedsMax: 500,
   },
   {
@@ -110,7 +110,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     file: TRANSFER,
     find: "find((known) => known.state === state)",
     replace: "find((known) => known.state !== undefined)",
-    seed: 894,
+    seed: 1052,
     seedsMax: 4000,
   },
   {
@@ -119,7 +119,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     file: SHARDS,
     find: "if (rows !== undefined && bucketDigest(rows) === wanted) return rows",
     replace: "if (rows !== undefined) return rows",
-    seed: 1231,
+    seed: 1502,
     seedsMax: 2000,
   },
   {
@@ -173,7 +173,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     file: REPLICA,
     find: "if (this.#peers.handleReportAfterHalt(from, bytes, this.#cursor.seq))\n      this.#rejoin",
     replace: "if (this.#peers.handleReportAfterHalt(from, bytes, 1e9)) this.#rejoin",
-    seed: 117,
+    seed: 226,
     seedsMax: 1500,
   },
   {
@@ -191,7 +191,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     file: REPLICA,
     find: 'return this.#isIn("Following")\n',
     replace: "return true\n",
-    seed: 175,
+    seed: 291,
     seedsMax: 1500,
   },
   {

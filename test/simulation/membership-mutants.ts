@@ -15,7 +15,7 @@ export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
     file: "replication/src/modes/state-machine/client.ts",
     find: "Math.max(this.#neededMin, ...stated)",
     replace: "this.#neededMin",
-    seed: 44,
+    seed: 58,
     seedsMax: 500,
   },
   {
@@ -96,7 +96,7 @@ export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
     file: CERTIFICATES,
     find: "if (roster.epoch <= this.#roster.epoch) return",
     replace: "return",
-    seed: 8,
+    seed: 96,
     seedsMax: 1500,
   },
 ]

@@ -133,7 +133,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     file: EXECUTION,
     find: "return admission.answer",
     replace: "return { ...admission.answer, seq: this.#cursor.seq, chain: this.#cursor.chain }",
-    seed: 28,
+    seed: 32,
     seedsMax: 100,
   },
   {
@@ -277,7 +277,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     file: CLIENT,
     find: "if (pending.appends > 1) return this.#appendUnknown(token, nowMs, detail)",
     replace: "",
-    seed: 175,
+    seed: 244,
     seedsMax: 5000,
   },
   {
@@ -332,7 +332,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     file: CLIENT,
     find: "if (isOverdue && !this.#pacer.isQueued(pending.number, nowMs))",
     replace: "if (nowMs < 0)",
-    seed: 5,
+    seed: 29,
     seedsMax: 1500,
   },
 ]

@@ -12,7 +12,7 @@ export const STUCK_MUTANTS: ReadonlyArray<Mutant> = [
     file: TALLY,
     find: "needed.every((voter) => proven.has(voter))",
     replace: "2 * proven.size > new Set(needed).size",
-    seed: 36,
+    seed: 67,
     seedsMax: 300,
     stuckCalls: true,
   },
@@ -22,7 +22,7 @@ export const STUCK_MUTANTS: ReadonlyArray<Mutant> = [
     file: `${FOLDER}/replica.ts`,
     find: "    this.#cursor.attached(log, this.#nowMs)\n",
     replace: "    this.#cursor.attached(log, this.#nowMs)\n    this.#verdicts.appended(log.lastSeq)\n",
-    seed: 1884,
+    seed: 1953,
     seedsMax: 3000,
     stuckCalls: true,
   },
@@ -62,8 +62,8 @@ export const STUCK_MUTANTS: ReadonlyArray<Mutant> = [
     file: VOTER,
     find: "watchdog === undefined || votes > 1 ||",
     replace: "true ||",
-    seed: 2314,
-    seedsMax: 6000,
+    seed: 10_803,
+    seedsMax: 12_000,
     stuckCalls: true,
   },
   {
@@ -76,7 +76,7 @@ export const STUCK_MUTANTS: ReadonlyArray<Mutant> = [
         writer.truncate(end)
         writeRefusedOutcome(writer, ...stuckRefusalFor(caller, stuck))
 `,
-    seed: 3,
+    seed: 9,
     seedsMax: 100,
     stuckCalls: true,
   },

@@ -160,7 +160,10 @@ describe("under lockstep dev", () => {
       deposit("-5"),
       deposit("500", "--json"),
     ])
-    expect(JSON.parse(again.stdout)).toEqual({ result: { balance: { $bigint: "5" } }, session: "" })
+    expect(JSON.parse(again.stdout)).toEqual({
+      result: { balance: { $bigint: "5" } },
+      session: expect.stringMatching(/^[\w-]+$/),
+    })
     expect(wrong).toMatchObject({
       code: 2,
       stderr: expect.stringMatching(/must be > 0.*\nNext: .* deposit\(amount: bigint, note\?: string\)/),
