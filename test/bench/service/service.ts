@@ -12,12 +12,13 @@ import { columnsOf, mediansOf, ratioOf, type Series, type Side, takeTurns, value
 import type * as WebServer from "./web-server.ts"
 
 const CONNECTIONS = 128
+const FIRST_WARM_UP_MS = 20_000
 const PEERS = ["PostgreSQL", "Restate"]
 
 /** Runs a published benchmark through the same web server, in front of each database. */
 export async function measureService(suite: Suite, scale: Scale): Promise<Table> {
   const schedule =
-    scale === "quick" ? { rounds: 1, forMs: 200, warmUpMs: 100 } : { rounds: 5, forMs: 1200, warmUpMs: 3000 }
+    scale === "quick" ? { rounds: 1, forMs: 200, warmUpMs: 100 } : { rounds: 5, forMs: 1200, warmUpMs: 2000 }
   await using stack = new AsyncDisposableStack()
   const folder = stack.use(await startFolder())
   const settings = { ...suite.settings }
@@ -33,6 +34,10 @@ export async function measureService(suite: Suite, scale: Scale): Promise<Table>
     }
   const rows: Array<Row> = []
   const groups: Array<BarGroup> = []
+  // Code that runs once per batch needs thousands of batches before V8 has optimised it.
+  const [first] = scale === "quick" ? [] : Object.values(suite.workloads)
+  for (const service of services)
+    for (const side of first ? service.sidesOf(first) : []) await side.run(FIRST_WARM_UP_MS)
   for (const [name, next] of Object.entries(suite.workloads)) {
     const all = await takeTurns(
       services.flatMap((service) => service.sidesOf(next)),

@@ -1,3 +1,4 @@
+import { AsyncResource } from "node:async_hooks"
 import {
   type ActorMethod,
   checkActorKey,
@@ -94,11 +95,14 @@ export class RunHandles {
     const poll = (): void => {
       if (this.#waits.has(onClose)) unwatch = watch(query)
     }
-    const query = (): void =>
-      void status().then(
-        (current) => (current.endedMs === undefined ? pollLater() : resolve(current)),
-        (cause: unknown) => (isTransient(cause) ? pollLater() : reject(cause)),
-      )
+    // The voters' report arrives outside the trace context of the caller.
+    const query = AsyncResource.bind(
+      (): void =>
+        void status().then(
+          (current) => (current.endedMs === undefined ? pollLater() : resolve(current)),
+          (cause: unknown) => (isTransient(cause) ? pollLater() : reject(cause)),
+        ),
+    )
     this.#waits.add(onClose)
     signal?.addEventListener("abort", onAbort)
     poll()

@@ -92,13 +92,8 @@ describe("a call with too few replies", () => {
     const counter = client.actor(Counter, "c")
     await counter.add(1)
     await stop(1, 2)
-    const [first, , third] = await Promise.all(
-      [0, 1, 2].map(async (turn) => {
-        for (let i = 0; i < turn; i++) await Promise.resolve() // each turn forms its own batch
-        return undecided(NoQuorum, counter.add(2))
-      }),
-    )
-    if (first === undefined || third === undefined) throw new TypeError("three calls were made")
+    const add = () => undecided(NoQuorum, counter.add(2))
+    const [first, , third] = [await add(), await add(), await add()]
     hosts.push(await start("r1"))
     const expired = await undecided(SessionExpired, client.retry(first))
     expect(expired.tookEffect).toBe("unknown")
