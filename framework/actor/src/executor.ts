@@ -122,19 +122,30 @@ export class Executor {
 
   /**
    * Runs the commands and calls `done` once, synchronously unless a command or `pause` returns a promise. Executions on the
-   * same actor must not overlap.
+   * same actor must not overlap. If `isWanted` returns false after a wait, the remaining commands are postponed.
    */
-  run(execution: ExecutionRequest, done: (executed: ExecutionResult) => void): void {
-    this.#proceed(() => this.#begin(execution), done)
+  run(
+    execution: ExecutionRequest,
+    done: (executed: ExecutionResult) => void,
+    isWanted?: () => boolean,
+  ): void {
+    this.#proceed(() => this.#begin(execution), done, isWanted)
   }
 
   /** Runs a job until it ends or waits. `done` and the continuation are outside the scopes of user code. */
-  #proceed(jobOf: () => Job, done: (executed: ExecutionResult) => void): void {
+  #proceed(
+    jobOf: () => Job,
+    done: (executed: ExecutionResult) => void,
+    isWanted: (() => boolean) | undefined,
+  ): void {
     const { onStray } = this.#options
     const work = (): ExecutionResult | Promise<Job> => this.#runRemaining(jobOf())
     const next = onStray === undefined ? work() : supervise(onStray, work)
-    if (next instanceof Promise) void next.then((job) => this.#proceed(() => job, done))
-    else done(next)
+    if (!(next instanceof Promise)) return done(next)
+    void next.then((job) => {
+      if (isWanted?.() === false) job.end = job.next
+      return this.#proceed(() => job, done, isWanted)
+    })
   }
 
   #begin(execution: ExecutionRequest): Job {
@@ -705,8 +716,8 @@ interface Job {
   readonly savepoints: Savepoints
   readonly actions: Array<ReadonlyArray<Action> | undefined> | undefined
   next: number
-  /** The commands from this index on are postponed, because their actors have not been loaded. */
-  readonly end: number
+  /** The commands from this index on are postponed, because their actors have not been loaded or nobody wants them. */
+  end: number
   /** The commands that must run again before the next one, in order. */
   repeats: Array<number> | undefined
   /** The size of the rows of the actors that are finished. */

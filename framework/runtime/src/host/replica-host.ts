@@ -1,4 +1,4 @@
-import { type CallerIdentityMode, usesMessaging, supervise } from "@lockstep/actor"
+import { type CallerIdentityMode, type ExecutionResult, usesMessaging, supervise } from "@lockstep/actor"
 import { invariant, type ReplicaId, type Roster, splitVote, type MessageVerifier } from "@lockstep/core"
 import { type Connection, logIdentityOf, messageSignerForLog, signatureVerifierForLog } from "@lockstep/nats"
 import {
@@ -66,6 +66,8 @@ export class ReplicaHost {
   /** The error that is currently blocking journal writes, if any. */
   #journalError: string | undefined
   #drainRequests: (() => Promise<void>) | undefined
+  /** The number of changes of the primary that this replica has reported. A replaced primary begins no command. */
+  #termChanges = 0
   #isStepping = false
   #caughtUp = false
   #failed = false
@@ -84,6 +86,7 @@ export class ReplicaHost {
     const mode = validatedReplicationModeOf(actorClass, group)
     const replications = new ReplicationTracer(place, mode.traits)
     const onEvent = (this.#onEvent = (event) => {
+      if (event.event === "reign") this.#termChanges++
       replications.event(event)
       notifyListener(options.onEvent, event)
     })
@@ -434,11 +437,12 @@ export class ReplicaHost {
   }
 
   #execute({ execution }: ReplicaOutput & { readonly _tag: "Execute" }): void {
-    const protocol = this.#protocol
-    requirePart(this.#parts.executor).run(execution, (executed) => {
+    const [protocol, termChanges] = [this.#protocol, this.#termChanges]
+    const done = (executed: ExecutionResult): void => {
       this.#largeActors.observeExecution(execution, executed)
       this.#step({ _tag: "Executed", executed }, protocol)
-    })
+    }
+    requirePart(this.#parts.executor).run(execution, done, () => this.#termChanges === termChanges)
   }
 
   #runEffect(request: EffectRequest): void {
