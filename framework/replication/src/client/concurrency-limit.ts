@@ -3,9 +3,9 @@ import { StandingDelay } from "./standing-delay.ts"
 
 /** The share of its deadline that a call should spend in the replicas' queue, at most. */
 const TARGET_SHARE = 1 / 8
-/** Shorter delays are no evidence of a queue, however short the deadline is. */
+/** The lowest target for the queueing delay. A shorter delay is no evidence of a queue. */
 const TARGET_MS_MIN = 500
-/** Where replies come in any order, this many calls may wait for slow actors without holding up others. */
+/** The lowest concurrency limit in modes that reply out of order. It keeps a few slow actors from blocking all calls. */
 const UNORDERED_CALLS_MIN = 16
 
 /** Whether the replicas answer batches in the order of the log, or one batch may wait while they answer others. */
@@ -37,7 +37,7 @@ export class ConcurrencyLimit {
   readonly #initial: number
   readonly #min: number
   readonly #latency = new StandingDelay()
-  /** In the order of sending. `#load` is the sum of their calls. */
+  /** The batches in flight, oldest first. `#load` is the sum of their calls. */
   readonly #batches: Array<QueuedBatch> = []
   #load = 0
   #limit: number

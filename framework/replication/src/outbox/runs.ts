@@ -78,7 +78,7 @@ const STALE_UNIT_BYTES = 16 * 1024
 
 /** The runs of a partition, indexed by due time and by actor. */
 export class Runs {
-  /** Is called when a run ends or is suspended. Not replicated. */
+  /** This callback runs when a run ends or is suspended. It is not part of the replicated state. */
   onStop: ((run: Run) => void) | undefined
   /** The tokens of the runs whose effects may have changed. Not replicated. Undefined while nobody takes them. */
   effectChanges: Set<string> | undefined

@@ -19,7 +19,7 @@ type Group = Pick<EventRig, "nowMs" | "logId" | "roster"> & {
 /** One client's watcher, and the event servers of one partition's voters. */
 export class WatchRig {
   readonly watcher: Watcher
-  /** By the voter's index. Deleting a server restarts it. */
+  /** The event servers, by their voter's index. Deleting a server restarts it. */
   readonly servers = new Map<number, EventServer>()
   /** The voters that drop the polls of watches, as earlier versions do. */
   old: ReadonlyArray<number> = []

@@ -7,7 +7,7 @@ export class Watches {
   static readonly #all = new WeakMap<EventSource, Watches>()
   readonly #source: EventSource
   readonly #link: EventLink
-  /** By partition and class. */
+  /** The watchers, one for each partition and class. */
   readonly #watchers = new Map<string, Watcher>()
   readonly #users = new Set<(error: unknown) => void>()
   #timer: NodeJS.Timeout | undefined

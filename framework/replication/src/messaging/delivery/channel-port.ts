@@ -11,7 +11,7 @@ export interface ChannelEnd {
   poll(port: ChannelPort): ChannelWait
 }
 
-/** What else an end waits for. One that waits for a commit may also have timeouts. */
+/** The reason to poll a channel end again, besides a packet or a changed row. `"commit"` also covers timeouts. */
 export type ChannelWait = "commit" | "timeout" | "nothing"
 
 /** The facts and the actions that one end of a channel has during one poll. */

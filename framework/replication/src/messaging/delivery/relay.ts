@@ -25,7 +25,7 @@ interface RelayHost extends CommitProgress {
   /** The time that a proposal has recently needed to take effect. */
   readonly latencyMs: number
   emit(output: ChannelOutput | { readonly _tag: "Report"; readonly event: ReplicaEvent }): void
-  /** False while earlier proposals are on their way. */
+  /** Returns false while earlier proposals are on their way through the log. */
   hasRoom(): boolean
   /** Submits an item to the own outbox. It must not change the outbox before the poll has ended. */
   propose(item: MessagingItem): void

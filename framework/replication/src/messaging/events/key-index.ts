@@ -7,7 +7,7 @@ import { nearestPositionOf } from "./served.ts"
 
 /** Keys share buckets, so that the index stores no key. */
 const BUCKETS = 2 ** 16
-/** More than the events of one batch. */
+/** An upper bound on the number of events in one batch. */
 const UNREAD_LIMIT = 2 ** 20
 /** Limits the pause that the first subscriber of a long channel causes in each step. */
 const STEP_BYTES_MAX = 1024 * 1024
@@ -16,7 +16,7 @@ const STEP_BYTES_MAX = 1024 * 1024
 export class KeyIndex {
   readonly #log: EventLog
   readonly #type: string
-  /** In order, each event's batch number, and then its `offset * UNREAD_LIMIT + unread`. */
+  /** Each bucket lists its events in order, as pairs of the batch number and `offset * UNREAD_LIMIT + unread`. */
   readonly #buckets = new Map<number, Array<number>>()
   #last: ChannelPosition = CHANNEL_START
   /** The last batch at the previous sweep. The next is due when it is trimmed, so at most half the index is stale. */
@@ -86,7 +86,7 @@ export class KeyIndex {
   }
 }
 
-/** FNV-1a. */
+/** Returns the bucket of a key, from its FNV-1a hash. */
 function bucketOf(key: string): number {
   let hash = 0x811c9dc5
   for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x01000193)

@@ -21,7 +21,7 @@ interface KeySubscriberOptions extends Pick<
   readonly key: string
   /** The watcher of the actor's class and partition. */
   readonly watcher: Watcher
-  /** Is called when `start`, `error` or `take()` may have news. */
+  /** This callback runs when `start`, `error` or the result of `take()` may have changed. */
   readonly onChange?: () => void
 }
 

@@ -220,7 +220,7 @@ export class VoterWatch {
 }
 
 interface WatchState {
-  /** Zero between two watches. */
+  /** The id of the watch. It is zero between two watches. */
   readonly id: number
   readonly openedMs: number
   isHeard: boolean

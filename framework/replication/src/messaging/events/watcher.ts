@@ -56,7 +56,7 @@ export class Watcher {
     return this.#options.partition
   }
 
-  /** Infinite while there is no question. */
+  /** The time at which the next work is due. It is infinite while there is no question. */
   get dueMs(): number {
     if (this.#questions.size === 0) return Number.POSITIVE_INFINITY
     return Math.min(this.#repeatMs, ...Array.from(this.#voters.values(), ({ dueMs }) => dueMs))

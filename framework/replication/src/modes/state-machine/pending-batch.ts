@@ -46,7 +46,7 @@ export class PendingBatch<Call> extends ClientBatch<Call> {
    */
   unconfirmed = true
   appendAtMs = 0
-  /** When to find out whether the log is up, which decides how soon further copies follow. */
+  /** The time at which the client checks whether the log is up. The answer decides how soon it resends. */
   probeAtMs = 0
   requestAtMs = 0
   /**

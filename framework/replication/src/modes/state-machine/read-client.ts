@@ -15,7 +15,7 @@ class PendingRead<Call> extends PendingBatch<Call> {
   /** The position that the client had seen when it first sent the batch. */
   atLeast = 0
   sentMs = 0
-  /** When the queries go to the log, because the replies so far differ. */
+  /** The time at which the client sends the queries to the log, because the replies so far differ. */
   giveUpAtMs = Number.POSITIVE_INFINITY
   readonly replied = new Set<ReplicaId>()
 }
@@ -33,7 +33,7 @@ interface LogPath<Call> {
  * them is from a correct voter, so the results are those of a released position. Everything else goes to the log.
  */
 export class ReadClient<Call extends SubmittedCall> {
-  /** Separate from that of the commands, so that reads never wait behind a log that is slow or down. */
+  /** Reads have their own session, so that they never wait behind commands when the log is slow or down. */
   readonly session: ClientSession<Call, PendingRead<Call>>
   readonly #options: ClientOptions
   readonly #log: LogPath<Call>

@@ -84,7 +84,7 @@ interface Target {
 export class ReferenceExecutor {
   /** Executions by command id, in order. More than one means that the command was executed twice. */
   readonly executions = new Map<string, Array<ReferenceExecution>>()
-  /** By call id, the result that each eventual read would have after the entry that it names. */
+  /** The result that each eventual read would have after the entry that it names, by call id. */
   readonly reads = new Map<string, CallOutput>()
   readonly broken: Array<BrokenInvariant> = []
   readonly steps: Array<ReferenceStep> = []
