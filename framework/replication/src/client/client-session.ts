@@ -414,7 +414,10 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
 
   /** Removes a batch that has been answered or has timed out. */
   end(batch: Sent): void {
-    this.limit.ended(batch.number, this.#nowMs, { hasBacklog: !this.#queues.isEmpty })
+    this.limit.ended(batch.number, this.#nowMs, {
+      hasBacklog: !this.#queues.isEmpty,
+      isTimeout: this.#nowMs >= batch.deadlineMs,
+    })
     this.forget(batch)
   }
 

@@ -11,6 +11,12 @@ const UNORDERED_CALLS_MIN = 16
 /** Whether the replicas answer batches in the order of the log, or one batch may wait while they answer others. */
 export type ReplyOrder = "log" | "any"
 
+interface BatchEnd {
+  /** Whether calls are waiting to be sent. */
+  readonly hasBacklog: boolean
+  readonly isTimeout?: boolean
+}
+
 interface QueuedBatch {
   readonly number: number
   readonly calls: number
@@ -45,6 +51,8 @@ export class ConcurrencyLimit {
   #hasHeld = false
   /** Whether a batch has also ended since then. Until that happens, the replicas may be down instead of busy. */
   #isCongested = false
+  /** The longest latency of the current congestion. One small, quick batch says little about the next ones. */
+  #expectedMs = 0
 
   constructor({ deadlineMs, batchCommandsMax }: ClientLimits, order: ReplyOrder) {
     this.#order = order
@@ -65,7 +73,7 @@ export class ConcurrencyLimit {
 
   /** An unsent call is hopeless once less than this remains of its time. A call that has just been made never is. */
   neededMs(deadlineMs: number): number {
-    const { ms } = this.#latency
+    const ms = this.#expectedMs
     if (this.#order === "any" ? !this.#isCongested : ms < this.#targetMs / 4) return 0
     return Math.max(0, Math.min(3 * ms, ms + 2 * this.#targetMs, deadlineMs - 3 * this.#targetMs))
   }
@@ -108,12 +116,14 @@ export class ConcurrencyLimit {
     if (batch !== undefined) batch.queuedMs ??= nowMs
   }
 
-  /** Handles the result or the timeout of a batch. `hasBacklog` says whether calls are waiting to be sent. */
-  ended(number: number, nowMs: number, { hasBacklog }: { readonly hasBacklog: boolean }): void {
+  /** Handles the result or the timeout of a batch. */
+  ended(number: number, nowMs: number, { hasBacklog, isTimeout }: BatchEnd): void {
     const index = this.#batches.findIndex((one) => one.number === number)
     const batch = this.#batches[index]
     if (batch === undefined) return
     this.forget(number)
+    // A batch that was sent shortly before its deadline must not pass for a quick one.
+    if (isTimeout === true && nowMs - batch.sentMs < this.#targetMs) return
     for (const earlier of this.#batches.slice(0, index)) earlier.isOvertaken = true
     this.#latency.add(batch.sentMs, nowMs)
     // A batch has not waited for those that it overtook.
@@ -123,6 +133,7 @@ export class ConcurrencyLimit {
     if (hasBacklog) this.#limit = Math.max(this.#min, Math.min(grown, load * growth))
     else if (growth > 4) this.#limit = Math.max(grown, this.#initial)
     this.#isCongested = this.#hasHeld &&= hasBacklog
+    this.#expectedMs = Math.max(this.#latency.ms, this.#isCongested ? this.#expectedMs : 0)
   }
 
   /** Removes a batch whose fate says nothing about the replicas' queue. */

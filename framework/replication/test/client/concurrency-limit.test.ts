@@ -29,6 +29,27 @@ describe("the limit on calls in flight", () => {
     expect(limit.room(2525)).toBe(50)
   })
 
+  it("does not grow when a batch times out soon after it was sent", () => {
+    const limit = probed()
+    for (const number of [0, 200]) limit.ended(number, 2525, BACKLOG)
+    limit.sent(201, 100, 2525)
+    limit.ended(201, 2600, { ...BACKLOG, isTimeout: true })
+    expect(limit.room(2600)).toBe(50)
+  })
+
+  it("keeps shedding after one quick batch, until the backlog has gone", () => {
+    const limit = probed()
+    for (const number of [0, 200]) limit.ended(number, 3000, BACKLOG)
+    const neededAfter = (sentMs: number, endedMs: number, hasBacklog: boolean) => {
+      limit.sent(sentMs, 10, sentMs)
+      limit.ended(sentMs, endedMs, { hasBacklog })
+      return limit.neededMs(10_000)
+    }
+    expect(neededAfter(3000, 4000, true)).toBe(3000)
+    expect(neededAfter(4000, 4010, true)).toBe(3000)
+    expect(neededAfter(4010, 4020, false)).toBe(0)
+  })
+
   it("delays copies only once a result shows that the replicas are busy rather than down", () => {
     const limit = probed()
     expect(limit.queueMs).toBe(0)
