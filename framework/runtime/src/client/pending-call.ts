@@ -181,11 +181,16 @@ function refusalErrorOf(
     case "AsyncCommand": {
       const isKept = isUndone !== true && reason !== "StateUnsupported" && reason !== "QueryChangedState"
       const effect = isKept ? CHANGES_KEPT : "The actor's state is unchanged."
+      // Replicas of all versions vote on the detail, so only the client can adapt its wording.
+      const text =
+        callee.member.kind === "query"
+          ? detail.replace(/^the command /, "the query ")
+          : `${detail}. ${effect}`
       return new ActorError({
         code: reason,
         data: detail,
         isDefect: isDefect(reason),
-        message: `${describeCallee(callee)}: ${reason}: ${detail}${callee.member.kind === "query" ? "" : `. ${effect}`}`,
+        message: `${describeCallee(callee)}: ${reason}: ${text}`,
         tookEffect: isKept ? "yes" : "no",
       })
     }

@@ -118,7 +118,9 @@ describe("large values", () => {
     await expect(caller.actor(Book, "b").print(2_000_000)).rejects.toMatchObject({
       _tag: "ActorError",
       code: "ResultTooLarge",
-      message: expect.stringMatching(/2\d{6} bytes is over the limit of 1048576 bytes/),
+      message: expect.stringMatching(
+        /the query was executed, but its result of 2\d{6} bytes is over the limit of 1048576 bytes/,
+      ),
     })
   })
 })
