@@ -57,6 +57,7 @@ import {
   reportingScopeOf,
   runInScope,
   supervise,
+  watchAsyncWork,
   type AsyncScope,
   type StrayErrorListener,
 } from "./async-scope.ts"
@@ -102,6 +103,11 @@ export class Executor {
   readonly #returningPromises = new Set<ActorMethod>()
   /** The methods that have overflowed the stack. Each of their calls gets a savepoint. */
   readonly #overflowing = new Set<ActorMethod>()
+  /**
+   * The large instances that no call has left work behind for. Any other instance may differ from its row at any time,
+   * and a query on a view of it could return a write that no backup has.
+   */
+  readonly #quiescent = new WeakSet<object>()
   /** Decoded actors as their last execution left them, by actor id. */
   readonly #cache: ApproximateLruCache<string, CachedActor>
   /**
@@ -224,11 +230,19 @@ export class Executor {
       let one = loaded[index]
       if (one === undefined || one.stuck !== undefined) {
         const stuck = this.#options.gate?.admit(actor.type, actor.key, member)
+        this.#evictIfUnviewable(actor, member)
         loaded[index] = one = stuck === undefined ? this.#load(actor, writer) : { ...NOT_LOADED, stuck }
       }
       one.end = end
     }
     return { loadedActors: Array.from(loaded, (one) => one ?? { ...NOT_LOADED }), end }
+  }
+
+  /** Makes a query decode its large actor again if necessary, so that this and later queries can run on a view. */
+  #evictIfUnviewable({ id, type, row }: ActorToExecute, member: string): void {
+    if (!isLarge(row) || this.#options.definitions.get(type)?.members.get(member)?.kind !== "query") return
+    const cached = this.#cache.get(id)
+    if (cached !== undefined && !this.#quiescent.has(cached.instance)) cached.row = undefined
   }
 
   /**
@@ -257,7 +271,9 @@ export class Executor {
       return { definition, actor: construct(definition), answers, row: undefined, cached, isDeleted: true }
     }
     try {
-      return { definition, ...decodeActorAddingMissingFields(definition, row), cached }
+      const decoded = decodeActorAddingMissingFields(definition, row)
+      if (isLarge(decoded.row)) this.#quiescent.add(decoded.actor)
+      return { definition, ...decoded, cached }
     } catch (error) {
       return { definition, actor: frozenBy(error), answers: undefined, row, cached }
     }
@@ -369,7 +385,12 @@ export class Executor {
       job,
       index,
     }
-    const call = this.#isViewable(running) ? () => this.#callOnView(running, admitted, command) : callMethod
+    const isQuiescent = isLarge(loaded.row) && this.#quiescent.has(actor)
+    const call = !isQuiescent
+      ? callMethod
+      : this.#isViewable(running)
+        ? () => this.#callOnView(running, admitted, command)
+        : this.#callWatched
     const run = (): Promise<void> | undefined => {
       const site = this.#site.of(type, member, target.key, message)
       const { onStray } = this.#options
@@ -407,7 +428,6 @@ export class Executor {
   #isViewable({ member, loaded }: RunningCommand): boolean {
     return (
       member.kind === "query" &&
-      (loaded.row?.length ?? 0) >= VIEWED_ROW_BYTES_MIN &&
       loaded.hasRun !== true &&
       !member.isAsynchronous &&
       !this.#returningPromises.has(member)
@@ -431,7 +451,17 @@ export class Executor {
     invariant(typeof sent !== "string", "the arguments of an admitted call must be readable")
     const fresh = argumentsOf(sent)
     this.#admission.validate({ definition, member, rules: CURRENT_RULES }, fresh) // fills in the defaults
-    return callMethod(member, actor, context === undefined ? fresh : [...fresh, context])
+    return this.#callWatched(member, actor, context === undefined ? fresh : [...fresh, context])
+  }
+
+  /** Calls a method on a quiescent instance, which stays so only if the method starts no asynchronous work. */
+  readonly #callWatched: typeof callMethod = (member, actor, args) => {
+    const hasStartedWork = watchAsyncWork()
+    try {
+      return callMethod(member, actor, args)
+    } finally {
+      if (hasStartedWork()) this.#quiescent.delete(actor)
+    }
   }
 
   #succeed(running: RunningCommand, value: unknown): void {
@@ -633,6 +663,7 @@ export class Executor {
         "QueryChangedState",
         "a query changed the actor's state, and the change was rolled back. Use @Command() for a method that changes state",
       )
+    if (isLarge(row) && !isLarge(next)) this.#quiescent.delete(actor) // its next calls are not watched
     if (state === undefined && firstAsync === undefined) {
       const left = cached ?? { row: undefined, instance: actor, answers }
       left.row = isChanged ? next : row
@@ -865,6 +896,10 @@ function activateCrdtActor(
 /** Decodes a row into an actor, migrating it if necessary. Throws {@link WrongBuild}. */
 export function decodeActorFromRow(definition: ActorDefinition, row: Uint8Array): ActorDecodedFromRow {
   return new EncodedActor(row).activate(definition, { runs: 1 })
+}
+
+function isLarge(row: Uint8Array | undefined): boolean {
+  return row !== undefined && row.length >= VIEWED_ROW_BYTES_MIN
 }
 
 function isSame(a: Uint8Array, b: Uint8Array): boolean {

@@ -7,6 +7,12 @@ import { mode, returned, Stage } from "./stage.ts"
 let visits = 0
 const probe = new Proxy({}, { ownKeys: () => (visits++, []) })
 
+const resolved = Promise.resolve()
+const LATER = {
+  promise: (work: () => void) => resolved.then(work),
+  timer: (work: () => void) => setImmediate(work),
+}
+
 @Replicated({ name: "Room", version: 1, mode, onError: "rollback" })
 class Room {
   items: Array<object> = []
@@ -22,6 +28,16 @@ class Room {
     this.items.pop()
     if (refusal === "after") throw new ActorError("No")
     return this.items.length
+  }
+
+  @Command()
+  popLater(way: keyof typeof LATER): void {
+    void LATER[way](() => this.items.pop())
+  }
+
+  @Command()
+  clear(): void {
+    this.items = []
   }
 
   @Query()
@@ -51,7 +67,7 @@ function filledAtPrimary(): (member: string, ...args: Array<unknown>) => Outcome
   const call = (member: string, ...args: Array<unknown>): Outcome | undefined => {
     const actors = [{ type: "Room", key: "a", id: "Room a", row }]
     const commands = [{ actor: 0, member, args: encode(args), trace: undefined }]
-    const kind: ExecutionRequest["kind"] = member === "fill" || member === "pop" ? "command" : "query"
+    const kind: ExecutionRequest["kind"] = /fill|pop|clear/.test(member) ? "command" : "query"
     let outcome: Outcome | undefined
     executor.run(
       { token: 1, client: "c", session: 1, number: 1, actors, commands, room: 1024, kind },
@@ -62,6 +78,8 @@ function filledAtPrimary(): (member: string, ...args: Array<unknown>) => Outcome
     )
     return outcome
   }
+  call("fill")
+  call("at", 0) // loads the actor again, because its calls were not watched while it was small
   call("fill")
   visits = 0
   return call
@@ -77,6 +95,16 @@ describe("a large actor at a primary", () => {
     ])
     call("pop", "never")
     expect([call("at", -1), visits > 0]).toMatchObject([{ value: { at: 998 } }, true])
+  })
+
+  it.each(["promise", "timer"])("hides the write of a %s that a command has left behind", async (way) => {
+    const [large, regrown] = [filledAtPrimary(), filledAtPrimary()]
+    large("popLater", way)
+    regrown("clear")
+    regrown("popLater", way)
+    regrown("fill")
+    await new Promise(setImmediate)
+    for (const call of [large, regrown]) expect(call("at", -1)).toMatchObject({ value: { at: 999 } })
   })
 
   it("refuses a query that leaves a change, and serves one that undoes its own", () => {
