@@ -22,7 +22,7 @@ import { measureQuorums } from "./quorums.ts"
 import { measureRecovery } from "./recovery.ts"
 import { drawResults, type Outcome, type Results } from "./results.ts"
 import type { Scale } from "./scale.ts"
-import { measureBatchingClient, measureOverload, measureSeparateClients } from "./service/clients.ts"
+import { LOADS, measureClients, measureOverload } from "./service/clients.ts"
 import { measureService } from "./service/service.ts"
 import { smallBank } from "./service/smallbank.ts"
 import { ycsb } from "./service/ycsb.ts"
@@ -40,8 +40,9 @@ type Subject = (scale: Scale, against: string | undefined) => Promise<Table>
 const SUBJECTS: Readonly<Record<string, Subject>> = {
   "service/ycsb": (scale) => measureService(ycsb(scale), scale),
   "service/smallbank": (scale) => measureService(smallBank(scale), scale),
-  "service/clients": measureSeparateClients,
-  "service/batching": measureBatchingClient,
+  "service/clients": (scale, against) => measureClients(LOADS.separate, scale, against),
+  "service/batching": (scale, against) => measureClients(LOADS.batching, scale, against),
+  "service/lone": (scale, against) => measureClients(LOADS.lone, scale, against),
   "service/overload": measureOverload,
   deployed: measureDeployed,
   comparison: measureComparison,
@@ -79,7 +80,7 @@ Compare ratios between machines, not absolute figures.
   --quick        use small sizes: a smoke test with rough figures
   --json         print all figures as JSON
   --svg FILE     also write charts to FILE
-  --against DIR  service/clients and service/batching take turns with another checkout, built by npm ci
+  --against DIR  service/clients, /batching and /lone take turns with another checkout, built by npm ci
 
   Subjects (default: all): ${Object.keys(SUBJECTS).join(", ")}
 

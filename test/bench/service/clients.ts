@@ -15,24 +15,14 @@ interface Load {
   readonly steps: number
 }
 
-export function measureSeparateClients(scale: Scale, against: string | undefined): Promise<Table> {
-  return measureClients(
-    { name: "128 clients, one call each", clients: 128, open: 1, steps: 0 },
-    scale,
-    against,
-  )
-}
-
-export function measureBatchingClient(scale: Scale, against: string | undefined): Promise<Table> {
-  return measureClients(
-    { name: "One client, 4,096 calls at once", clients: 1, open: 4096, steps: 0 },
-    scale,
-    against,
-  )
-}
+export const LOADS = {
+  separate: { name: "128 clients, one call each", clients: 128, open: 1, steps: 0 },
+  batching: { name: "One client, 4,096 calls at once", clients: 1, open: 4096, steps: 0 },
+  lone: { name: "One client, one call at a time", clients: 1, open: 1, steps: 0 },
+} satisfies Record<string, Load>
 
 /** Measures calls without a web server, in turns with another checkout if one is given. */
-async function measureClients(load: Load, scale: Scale, against: string | undefined): Promise<Table> {
+export async function measureClients(load: Load, scale: Scale, against: string | undefined): Promise<Table> {
   const rounds = against === undefined ? 5 : 15
   const schedule =
     scale === "quick" ? { rounds: 1, forMs: 300, warmUpMs: 100 } : { rounds, forMs: 1500, warmUpMs: 8000 }

@@ -59,6 +59,15 @@ export const DATABASES: Readonly<Record<string, (type: string, folder: string) =
       pids: { execution: [restate.servicePid], storage: [restate.serverPid] },
     }
   },
+
+  async "No database"(type) {
+    return {
+      about: "plain objects in the web server, which shows the highest rate that any database could reach",
+      backends: { "No database": { _tag: "Memory", type } },
+      pids: { execution: [], storage: [] },
+      async [Symbol.asyncDispose]() {},
+    }
+  },
 }
 
 /** Deploys a class of `classes.ts`, with this or another checkout. */

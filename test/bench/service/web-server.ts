@@ -14,6 +14,7 @@ export type Backend =
     }
   | { readonly _tag: "Postgres"; readonly port: number; readonly connections: number }
   | { readonly _tag: "Restate"; readonly port: number; readonly type: string }
+  | { readonly _tag: "Memory"; readonly type: string }
 
 /** Serves the handler that all contenders share. Resolves with its port. */
 export async function listen(backend: Backend): Promise<number> {
@@ -50,6 +51,13 @@ async function storeOf(backend: Backend): Promise<Store> {
       const { openIngress } = await import("../peers/restate.ts")
       const { call } = openIngress(backend.port)
       return ([name, key, ...args]) => call(`/${backend.type}/${key}/${name}`, args)
+    }
+    case "Memory": {
+      const type = Reflect.get(await import("./classes.ts"), backend.type)
+      const objects = new Map()
+      const objectOf = (key: string) => objects.get(key) ?? objects.set(key, new type()).get(key)
+      const context = { send: (_: unknown, key: string) => objectOf(key) }
+      return async ([name, key, ...args]) => objectOf(key)[name](...args, context)
     }
   }
 }
