@@ -45,7 +45,7 @@ import { type LiveRun, replayRun, type WorkflowCode } from "./replay.ts"
 import { restartObstacleOf, successorOf } from "./restart.ts"
 import { runStatusOf } from "./run-status.ts"
 import { endedRun, type RunSurroundings, RunUpdate, withFailure } from "./run-update.ts"
-import { Watchers } from "./watchers.ts"
+import { WaitingRuns } from "./waiting-runs.ts"
 import { awaitsRescue, isOpen, NONE, orNone, type Run } from "../../outbox/runs.ts"
 
 // Replicas store the texts in this file, and vote on them. Change these texts only with `SEMANTICS_VERSION`.
@@ -93,13 +93,13 @@ export class WorkflowEngine implements WorkflowHooks {
   readonly #outbox: TransactionalOutbox
   /** Least recently used first. Replicas may hold different ones, because a replay rebuilds the same generator. */
   readonly #live = new Map<string, LiveRun>()
-  readonly #watchers: Watchers
+  readonly #waiting: WaitingRuns
   #entry: WorkflowEntry = { seq: 0, nowMs: 0, semantics: 0, observer: undefined }
 
   constructor(options: WorkflowEngineOptions) {
     this.#options = options
     this.#outbox = options.outbox
-    this.#watchers = new Watchers(options.outbox.runs)
+    this.#waiting = new WaitingRuns(options.outbox.runs)
     options.outbox.workflows = this
   }
 
@@ -110,7 +110,7 @@ export class WorkflowEngine implements WorkflowHooks {
     if (entry.semantics !== this.#entry.semantics) {
       // Replays and conditions depend on the entry's rules.
       this.#live.clear()
-      this.#watchers.clear()
+      this.#waiting.clear()
     }
     this.#entry = entry
     if (runs.size === 0) return
@@ -126,7 +126,7 @@ export class WorkflowEngine implements WorkflowHooks {
   }
 
   afterCommand(origin: ActionOrigin, actions: ReadonlyArray<Action>): void {
-    if (this.#outbox.runs.hasOpen(origin)) this.#checkWatchers(origin)
+    if (this.#outbox.runs.hasOpen(origin)) this.#checkConditions(origin)
     for (const action of actions) if (action._tag === "Start") this.#start(origin, action)
   }
 
@@ -233,12 +233,12 @@ export class WorkflowEngine implements WorkflowHooks {
   }
 
   /** Evaluates the conditions that wait for an actor. The gate counts every waiting run, whatever this replica omits. */
-  #checkWatchers(actor: ActionOrigin): void {
+  #checkConditions(actor: ActionOrigin): void {
     const [{ gate, determinism }, around] = [this.#options, this.#surroundings()]
     const stateOf = (run: Run): object | undefined => around.actorOf(run)?.current
     const mayOmit = determinism === "guarded" && gate?.mayRefuse !== true
-    const stale = mayOmit ? this.#watchers.selectStale(actor, stateOf) : undefined
-    const { selected, count } = stale ?? this.#watchers.selectAll(actor)
+    const stale = mayOmit ? this.#waiting.selectStale(actor, stateOf) : undefined
+    const { selected, count } = stale ?? this.#waiting.selectAll(actor)
     let next = 0
     for (const [position, run] of selected) {
       gate?.omit(position - next)
@@ -249,7 +249,7 @@ export class WorkflowEngine implements WorkflowHooks {
         update.checkConditions((reads = state && new ReadSet(state)))
       }
       this.#advance(run, { change, around })
-      if (reads !== undefined) this.#watchers.remember(this.#outbox.runs.get(run.token) ?? run, reads)
+      if (reads !== undefined) this.#waiting.remember(this.#outbox.runs.get(run.token) ?? run, reads)
     }
     gate?.omit(count - next)
   }

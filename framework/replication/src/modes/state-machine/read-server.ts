@@ -21,8 +21,8 @@ import { READ_SESSION, ReadRequest } from "./read-request.ts"
 const WAITING_MAX = 1024
 const WAITING_BYTES_MAX = 16 * 1024 * 1024
 /** The queries after this many bytes of results go to the log, which limits a client's large results. */
-const RESULT_BYTES_MAX = 2 * 1024 * 1024
-const ANSWERED_BYTES_MAX = 2 * RESULT_BYTES_MAX
+const REPLY_BYTES_MAX = 2 * 1024 * 1024
+const ANSWERED_BYTES_MAX = 2 * REPLY_BYTES_MAX
 const ANSWER_OVERHEAD_BYTES = 4096
 
 interface Read {
@@ -113,7 +113,7 @@ export class ReadServer {
     writer.reset()
     for (const [index, query] of queries.entries()) {
       const target = targets[query.method]
-      if (typeof target === "object" && writer.length < RESULT_BYTES_MAX && this.#admits(target, query))
+      if (typeof target === "object" && writer.length < REPLY_BYTES_MAX && this.#admits(target, query))
         this.#run(batch, target, query, batch.number + index)
       else writeRefusedOutcome(writer, "Postponed", "")
     }

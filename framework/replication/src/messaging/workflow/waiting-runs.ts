@@ -19,7 +19,7 @@ interface ActorIndex {
 }
 
 /** Some of an actor's waiting runs, oldest first, with their positions among all `count` of them. */
-interface WatcherSelection {
+interface RunSelection {
   readonly selected: ReadonlyArray<readonly [position: number, run: Run]>
   readonly count: number
 }
@@ -28,7 +28,7 @@ interface WatcherSelection {
  * Finds the runs whose conditions a command may have made true. It is a cache, and differs between replicas: it omits
  * only runs whose conditions were false, and have read nothing that has changed since.
  */
-export class Watchers {
+export class WaitingRuns {
   readonly #runs: Runs
   readonly #actors = new Map<string, ActorIndex>()
   #readCount = 0
@@ -43,13 +43,13 @@ export class Watchers {
     this.#readCount = 0
   }
 
-  selectAll(actor: ActorName): WatcherSelection {
+  selectAll(actor: ActorName): RunSelection {
     const all = this.#indexOf(actor)?.all ?? this.#runs.openOf(actor, isWatching)
     return { selected: [...all.entries()], count: all.length }
   }
 
   /** Returns undefined for an actor with few runs. `stateOf` returns a run's actor, unless that is frozen. */
-  selectStale(actor: ActorName, stateOf: (run: Run) => object | undefined): WatcherSelection | undefined {
+  selectStale(actor: ActorName, stateOf: (run: Run) => object | undefined): RunSelection | undefined {
     const index = this.#indexOf(actor)
     if (index?.all[0] === undefined) return undefined
     const { all, stale, reads } = index
