@@ -182,15 +182,12 @@ function refusalErrorOf(
       const isKept = isUndone !== true && reason !== "StateUnsupported" && reason !== "QueryChangedState"
       const effect = isKept ? CHANGES_KEPT : "The actor's state is unchanged."
       // Replicas of all versions vote on the detail, so only the client can adapt its wording.
-      const text =
-        callee.member.kind === "query"
-          ? detail.replace(/^the command /, "the query ")
-          : `${detail}. ${effect}`
+      const queryDetail = detail.replace(/^the command /, "the query ")
       return new ActorError({
         code: reason,
         data: detail,
         isDefect: isDefect(reason),
-        message: `${describeCallee(callee)}: ${reason}: ${text}`,
+        message: `${describeCallee(callee)}: ${reason}: ${callee.member.kind === "query" ? queryDetail : `${detail}. ${effect}`}`,
         tookEffect: isKept ? "yes" : "no",
       })
     }
