@@ -271,7 +271,8 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
         return this.#session.settle(batch, { outcomes }, { isOnlyCopy: false })
       }
       case "Unrecorded":
-        if (message.replica !== batch.sentTo?.replica) return
+        // A reply to a discarded copy says nothing about the process that has the batch now.
+        if (message.replica !== batch.sentTo?.replica || !batch.copies.has(reply.copy)) return
         batch.isUnrecorded = reply.run !== batch.sentTo.run
         if (!batch.discardCopy(reply.copy) && reply.isFinal) this.#handleUnrecorded(batch)
         return

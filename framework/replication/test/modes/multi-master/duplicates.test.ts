@@ -21,6 +21,24 @@ describe("a command that was sent more than once", () => {
     expect(ask(cluster, "get", "a")).toBe(1)
   })
 
+  it("succeeds at a restarted replica, although a reply to the earlier copy arrives again", () => {
+    const cluster = baskets()
+    turnTo(cluster, R0)
+    heal(cluster)
+    value(cluster.call("get", "a"))
+    cluster.restart(R0)
+    cluster.advance(2000)
+    cluster.node(R0).disk.isStuck = true
+    const before = cluster.seen.sent.length
+    const call = cluster.call("add", "a", 10)
+    cluster.advance(100)
+    cluster.network.toClient.push(...cluster.seen.sent.slice(before))
+    cluster.run()
+    cluster.node(R0).disk.isStuck = false
+    cluster.advance(500)
+    expect(value(call)).toBe(10)
+  })
+
   it("stays undecided while a restarted replica misses a peer, says so, and holds up no other call", () => {
     const cluster = baskets({ limits: { deadlineMs: 3000, windowMax: 1 } })
     turnTo(cluster, R0)
