@@ -9,3 +9,7 @@ it("breaks no rule when callers read outside a log that is often slow", () => {
   expect(done.totals.faults["log-slow"]).toBeGreaterThan(15)
   expect(done.totals.faults["read: outside the log"]).toBeGreaterThan(800)
 }, 600_000)
+
+it("accepts a read by the old build, after the checkpoint that a new build takes over from", () => {
+  expect(runJob({ from: 100_406, count: 1, limits: { mode: "service" } }).failed).toEqual([])
+})

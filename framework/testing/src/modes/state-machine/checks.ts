@@ -26,7 +26,7 @@ import { checkDeadLetters } from "../../world-checks/dead-letters.ts"
 import { checkLogOrder } from "../../world-checks/order.ts"
 import { findReadsBackInTime, findWrongReads } from "./eventual-reads.ts"
 import { LIMITED_CALLER } from "./rate-limits.ts"
-import { ReferenceExecutor } from "./reference.ts"
+import { type DefinitionsAtPosition, ReferenceExecutor } from "./reference.ts"
 import { type StateMachineScenario, exceedsFaults, hasStuckCalls } from "./scenario.ts"
 import {
   BUILD_NUMBERS,
@@ -188,15 +188,17 @@ function activationsOf({ world, rollout }: StateMachineRun): ReadonlyArray<Build
  * Returns a function that maps a log position to the class definitions in effect at that position. Returns
  * undefined if the run has no rolling restart with new code.
  */
-function definitionsAt(
-  run: StateMachineRun,
-): ((seq: number) => ReadonlyMap<string, ActorDefinition>) | undefined {
+function definitionsAt(run: StateMachineRun): ((seq: number) => DefinitionsAtPosition) | undefined {
   if (run.rollout === undefined) return undefined
   const [definitions] = run.builds.definitions
   const builds = BUILD_NUMBERS.map((number) => withBuildNumberInResults(definitions, number))
   const activations = activationsOf(run)
-  return (seq) =>
-    builds[buildNumberOf(activations.findLast(({ since }) => since < seq)?.build.digest)] ?? definitions
+  const definitionsOf = (activation: BuildActivation | undefined): ReadonlyMap<string, ActorDefinition> =>
+    builds[buildNumberOf(activation?.build.digest)] ?? definitions
+  return (seq) => ({
+    executing: definitionsOf(activations.findLast(({ since }) => since < seq)),
+    active: definitionsOf(activations.findLast(({ at }) => at <= seq)),
+  })
 }
 
 /**

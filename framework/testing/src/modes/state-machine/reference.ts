@@ -69,6 +69,14 @@ interface ReferenceStep {
   readonly output: CallOutput
 }
 
+/** The class definitions at one position of a log whose build changes. */
+export interface DefinitionsAtPosition {
+  /** The build whose execution of the entry counts. A new build executes the entries after a checkpoint again. */
+  readonly executing: ReadonlyMap<string, ActorDefinition>
+  /** The build that was active at the entry. It answers the eventual reads of that position. */
+  readonly active: ReadonlyMap<string, ActorDefinition>
+}
+
 /** A method of one actor. */
 interface Target {
   readonly definition: ActorDefinition
@@ -96,7 +104,7 @@ export class ReferenceExecutor {
   #schema: Schema = { number: 0, versions: new Map() }
   readonly #invariants: ReadonlyMap<string, (actor: object) => boolean>
   readonly #limits: SessionLimits
-  readonly #definitionsAt: ((seq: number) => ReadonlyMap<string, ActorDefinition>) | undefined
+  readonly #definitionsAt: ((seq: number) => DefinitionsAtPosition) | undefined
   readonly #actors = new Map<string, object>()
   readonly #sessions = new Map<SessionId, SessionState>()
   /**
@@ -120,7 +128,7 @@ export class ReferenceExecutor {
     readonly quorum: number
     readonly verdicts: ReferenceVerdicts
     /** Returns the class definitions in action at a position. Set only if the code changes during the run. */
-    readonly definitionsAt?: ((seq: number) => ReadonlyMap<string, ActorDefinition>) | undefined
+    readonly definitionsAt?: ((seq: number) => DefinitionsAtPosition) | undefined
   }) {
     this.#verdicts = options.verdicts
     this.#builds = options.builds
@@ -151,7 +159,7 @@ export class ReferenceExecutor {
       this.#timeNs = entry.timeNs > this.#timeNs ? entry.timeNs : this.#timeNs + 1n
       this.#verdicts.beginEntry(entry, this.#timeNs)
       const envelope = tryDecode(entry.payload)
-      if (this.#definitionsAt !== undefined) this.#definitions = this.#definitionsAt(entry.seq)
+      if (this.#definitionsAt !== undefined) this.#definitions = this.#definitionsAt(entry.seq).executing
       if (this.#messaging === undefined) this.#apply(entry, envelope)
       else this.#messaging.apply(entry, envelope, this.#nowMs, () => this.#apply(entry, envelope))
       for (const read of readsAt.get(entry.seq) ?? []) this.#read(read)
@@ -159,8 +167,8 @@ export class ReferenceExecutor {
   }
 
   /** Runs a query of the workload's first class on a copy of its actor. */
-  #read({ id, call: { key, member, args } }: CallRecord): void {
-    const [definition] = this.#definitions.values()
+  #read({ id, seq = 0, call: { key, member, args } }: CallRecord): void {
+    const [definition] = (this.#definitionsAt?.(seq).active ?? this.#definitions).values()
     if (definition === undefined) return
     const copy = Object.assign(
       new definition.actorClass(),
