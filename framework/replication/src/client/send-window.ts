@@ -10,12 +10,8 @@ import type { Outcome } from "@lockstep/core"
 export class SendWindow {
   readonly #max: number
   #size: number
-  /**
-   * True if the replicas postponed every command of the previous batch, and the client was expecting no other
-   * reply soon. If this happens twice in a row, the client concludes that the replicas can store no more
-   * results for its session.
-   */
-  #wasAlone = false
+  /** The number of other replies that were expected soon after the previous one, if that ran no command. */
+  #othersBefore: number | undefined
 
   constructor(max: number) {
     this.#max = this.#size = max
@@ -36,14 +32,15 @@ export class SendWindow {
    * replicas ran. `prompt` returns the number of other replies that the client expects soon.
    *
    * Returns true if the client needs a new session. That is the case after two consecutive replies in which
-   * no command ran while no other reply was expected. The replicas then cannot free the results stored for
+   * no command ran although the window had drained. The replicas then cannot free the results stored for
    * the session, because an older batch is stuck or may still be retried.
    */
   handleReply(executed: number, prompt: () => number): boolean {
     const others = executed > 0 ? undefined : prompt()
-    const isFull = this.#wasAlone && others === 0
+    // On a slow link, a batch stops being prompt before its reply arrives, so one other is always in flight.
+    const isFull = others !== undefined && others <= 1 && others >= (this.#othersBefore ?? Infinity)
     this.#size = others === undefined ? Math.min(this.#max, this.#size + 1) : Math.max(1, others >> 1)
-    this.#wasAlone = others === 0 && !isFull
+    this.#othersBefore = isFull ? undefined : others
     return isFull
   }
 }

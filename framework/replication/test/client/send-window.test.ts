@@ -54,3 +54,13 @@ it("separates executed outcomes from postponed ones", () => {
   expect(withoutPostponedOutcomes([done, postponed, postponed])).toEqual([done])
   expect(withoutPostponedOutcomes([postponed])).toEqual([])
 })
+
+it("asks for a new session if each postponed batch takes so long that the next one is already sent", () => {
+  const window = new SendWindow(4)
+  expect([3, 2, 1, 1].map((others) => window.handleReply(0, () => others))).toEqual([
+    false,
+    false,
+    false,
+    true,
+  ])
+})
