@@ -192,7 +192,11 @@ export type {
 } from "./protocol/term.ts"
 export { awaitedReplicas } from "./protocol/term.ts"
 export { CallerRateLimiter } from "./replica/caller-rate-limiter.ts"
-export { SHUTDOWN_HANDOVER_WAIT_MS_MAX, ShutdownHandoverTimer } from "./replica/graceful-leave.ts"
+export {
+  type HandoverStatus,
+  SHUTDOWN_HANDOVER_WAIT_MS_MAX,
+  ShutdownHandoverTimer,
+} from "./replica/graceful-leave.ts"
 export { LogCursor } from "./replica/log-cursor.ts"
 export { OrphanedReplica } from "./replica/orphaned-replica.ts"
 export { bucketOfRow, decodeBucket, encodeBucket } from "./storage/bucket.ts"

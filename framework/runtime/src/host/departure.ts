@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import { ShutdownHandoverTimer, type ReplicaStatus } from "@lockstep/replication"
+import { type HandoverStatus, ShutdownHandoverTimer } from "@lockstep/replication"
 
 /** Interval at which a replica that is shutting down gracefully checks whether it can stop. */
 const POLL_MS = 5
@@ -18,7 +18,7 @@ export async function announceShutdownToPeers(replicaHost: {
    * Returns the replica's status. Returns an empty object if the replica should shut down without waiting for
    * its peers to take over.
    */
-  readonly status: () => Pick<ReplicaStatus, "term" | "mayLeave">
+  readonly status: () => HandoverStatus
   readonly leave: () => void
   /** Time allowed for running commands to finish. */
   readonly drainMs: number

@@ -17,11 +17,16 @@ export const DRAIN_TIMEOUT_MS = 1000
  */
 export function stopGracefully(
   replica: SimulatedReplica,
-  options: { readonly schedule: EventSchedule; readonly killAfterMs: number; readonly onStopped: () => void },
+  options: {
+    readonly schedule: EventSchedule
+    readonly drainMs?: number
+    readonly killAfterMs: number
+    readonly onStopped: () => void
+  },
 ): void {
-  const { schedule, killAfterMs, onStopped } = options
+  const { schedule, drainMs = DRAIN_TIMEOUT_MS, killAfterMs, onStopped } = options
   const sinceMs = schedule.nowMs
-  const leave = new ShutdownHandoverTimer(sinceMs, DRAIN_TIMEOUT_MS)
+  const leave = new ShutdownHandoverTimer(sinceMs, drainMs)
   const poll = (): void => {
     // another fault has already killed the replica
     if (replica.protocol === undefined) return onStopped()

@@ -27,10 +27,8 @@ export const BUILD_NUMBERS: ReadonlyArray<number> = [0, 1, 2]
 
 /** Interval at which the supervisor checks whether a restarted replica is ready. */
 const POLL_INTERVAL_MS = 50
-/**
- * How long the simulated supervisor waits for a replica to shut down gracefully before killing the replica.
- */
-const DRAIN_TIMEOUT_MS = 5000
+/** The time limits of a graceful shutdown, as a manifest sets them by default. */
+const SHUTDOWN = { drainMs: 10_000, killAfterMs: 30_000 }
 /** An operator reads the status of a replica that is still not ready after this time. */
 const OPERATOR_AFTER_MS = 15_000
 
@@ -175,7 +173,7 @@ export class SimulatedRollout {
     if (restart.how === "drained")
       return stopGracefully(replica, {
         schedule: this.#schedule,
-        killAfterMs: DRAIN_TIMEOUT_MS,
+        ...SHUTDOWN,
         onStopped: start,
       })
     replica.crash()
