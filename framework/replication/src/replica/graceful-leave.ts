@@ -1,8 +1,6 @@
 import type { ReplicaStatus } from "../protocol/status.ts"
 
-/**
- * Maximum time that a replica delays its shutdown while it waits for other replicas to take over its duties.
- */
+/** Maximum time that a stopping replica waits for its peers to take over, once it has no work left to drain. */
 export const SHUTDOWN_HANDOVER_WAIT_MS_MAX = 2000
 const BACKUP_LEAVE_WAIT_MS_MAX = 300
 
@@ -10,7 +8,7 @@ export type HandoverStatus = Partial<Pick<ReplicaStatus, "term" | "mayLeave" | "
 
 /** Decides how long a replica that is shutting down keeps running, so that the others can take over first. */
 export class ShutdownHandoverTimer {
-  /** Deadline for finishing the commands in progress. */
+  /** Deadline for finishing the commands in progress, and for reading the log's backlog. */
   readonly #untilMs: number
   /**
    * The time at which the replica started waiting for its peers to take over. While the replica is still
