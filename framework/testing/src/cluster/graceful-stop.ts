@@ -1,4 +1,4 @@
-import { ShutdownHandoverTimer } from "@lockstep/replication"
+import { type HandoverStatus, ShutdownHandoverTimer } from "@lockstep/replication"
 import type { SimulatedReplica } from "./replica.ts"
 import type { EventSchedule } from "../scheduler/schedule.ts"
 
@@ -21,7 +21,7 @@ export function stopGracefully(
     readonly schedule: EventSchedule
     readonly drainMs?: number
     readonly killAfterMs: number
-    readonly onStopped: () => void
+    readonly onStopped: (last: HandoverStatus) => void
   },
 ): void {
   const { schedule, drainMs = DRAIN_TIMEOUT_MS, killAfterMs, onStopped } = options
@@ -29,12 +29,13 @@ export function stopGracefully(
   const leave = new ShutdownHandoverTimer(sinceMs, drainMs)
   const poll = (): void => {
     // another fault has already killed the replica
-    if (replica.protocol === undefined) return onStopped()
+    if (replica.protocol === undefined) return onStopped({})
+    const { status } = replica.protocol
     const { nowMs } = schedule
     const isOver = nowMs - sinceMs >= killAfterMs
-    if (replica.isUp && (isOver || !leave.isNeeded(replica.protocol.status, nowMs))) {
+    if (replica.isUp && (isOver || !leave.isNeeded(status, nowMs))) {
       replica.crash()
-      return onStopped()
+      return onStopped(status)
     }
     if (replica.isUp) replica.request({ _tag: "Leave" })
     schedule.after(LEAVE_RESEND_MS, `${replica.replica} leaves`, poll)

@@ -139,6 +139,11 @@ export class SimulatedLog {
     return this.#schedule.nowMs < this.#unavailableUntilMs
   }
 
+  /** The end of the latest period in which the log was unavailable or full. */
+  get writableFromMs(): number {
+    return Math.max(this.#unavailableUntilMs, this.#fullUntilMs)
+  }
+
   /** Makes the entries below this position unavailable to readers. */
   truncate(below: number): void {
     this.#firstSeq = Math.max(this.#firstSeq, below)

@@ -300,7 +300,8 @@ function checkProgress(run: StateMachineRun): ReadonlyArray<string> {
     .reduce((sum, fault) => sum + Math.min(4 * fault.durationMs, durationMs - fault.atMs), 0)
   // if every correct replica is needed for a quorum, one delayed message can block a call for seconds
   const { liars, faults, network } = run.world.scenario
-  const mayStraggle = network.straggling > 0 && liars.length >= faults
+  const splitsVoters = rollout !== undefined && rollout.surge === undefined // between two builds
+  const mayStraggle = network.straggling > 0 && (liars.length >= faults || splitsVoters)
   // a client doubles its wait after each lost opening, and only another client could make up for that
   const mayWait =
     mayStraggle || exceedsFaults(run.world.scenario) || (network.loss > 0 && run.world.clients.length === 1)

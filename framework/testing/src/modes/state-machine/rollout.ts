@@ -11,6 +11,7 @@ import {
 import { ActiveBuildTracker, STATE_MACHINE_ENTRIES, type BuildActivation } from "@lockstep/replication"
 import type { Operation } from "../../checkers/history.ts"
 import { stopGracefully } from "../../cluster/graceful-stop.ts"
+import type { SimulatedLog } from "../../cluster/log.ts"
 import { isReplicaFault } from "../../scenario/membership.ts"
 import { Random } from "../../scheduler/random.ts"
 import type { SimulatedReplica } from "../../cluster/replica.ts"
@@ -93,15 +94,17 @@ export class SimulatedRollout {
   /** Whether the run is over, so that no more replicas are restarted. */
   readonly #isOver: () => boolean
   readonly #surge: SimulatedSurgeVoter | undefined
-  /** Whether an operator steps in. Within f faults, a rollout must never need one. */
-  readonly #exceedsFaults: boolean
+  readonly #log: SimulatedLog
   readonly #correctVoters: () => ReadonlyArray<number>
   readonly #builds = new Map<number, number>()
   /** Number of completed restarts. */
   done = 0
+  /** Whether an operator steps in. Within f faults, a rollout must never need one. */
+  exceedsFaults: boolean
 
   constructor(options: {
     readonly schedule: EventSchedule
+    readonly log: SimulatedLog
     readonly rolling: RollingRestart
     readonly replicas: () => ReadonlyArray<SimulatedReplica>
     readonly surge: SimulatedSurgeVoter | undefined
@@ -109,7 +112,8 @@ export class SimulatedRollout {
     readonly exceedsFaults: boolean
     readonly correctVoters: () => ReadonlyArray<number>
   }) {
-    this.#exceedsFaults = options.exceedsFaults
+    this.#log = options.log
+    this.exceedsFaults = options.exceedsFaults
     this.#correctVoters = options.correctVoters
     this.#surge = options.surge
     this.#schedule = options.schedule
@@ -157,7 +161,7 @@ export class SimulatedRollout {
       const { caughtUp, waits = "", build } = replica.protocol?.status ?? {}
       if (restart.isLost || caughtUp === true) return onReady()
       const advised = /Have (\d+) of the group's voters run the old build/.exec(waits)?.[1]
-      if (this.#exceedsFaults && waitedMs >= OPERATOR_AFTER_MS && advised !== undefined)
+      if (this.exceedsFaults && waitedMs >= OPERATOR_AFTER_MS && advised !== undefined)
         return this.#vouch(Number(advised), buildNumberOf(build?.stated), () => look(OPERATOR_AFTER_MS / 2))
       this.#schedule.after(POLL_INTERVAL_MS, "a supervisor looks", () => look(waitedMs + POLL_INTERVAL_MS))
     }
@@ -170,14 +174,23 @@ export class SimulatedRollout {
       })
       if (restart.isHasty === true) onReady()
     }
-    if (restart.how === "drained")
-      return stopGracefully(replica, {
-        schedule: this.#schedule,
-        ...SHUTDOWN,
-        onStopped: start,
-      })
+    if (restart.how === "drained") return this.#drain(replica, start)
     replica.crash()
     start()
+  }
+
+  /** A drain that an outage of the log cuts off is a kill. Beside a lost replica, that is one fault too many. */
+  #drain(replica: SimulatedReplica, onStopped: () => void): void {
+    const sinceMs = this.#schedule.nowMs
+    const hasLost = this.#rolling.restarts.slice(0, this.done).some(({ isLost }) => isLost)
+    stopGracefully(replica, {
+      schedule: this.#schedule,
+      ...SHUTDOWN,
+      onStopped: ({ mayLeave }) => {
+        this.exceedsFaults ||= hasLost && mayLeave === false && this.#log.writableFromMs > sinceMs
+        onStopped()
+      },
+    })
   }
 
   /** Follows a replica's advice: runs `count` correct voters with the old build at the same time. */

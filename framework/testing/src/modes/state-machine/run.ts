@@ -87,6 +87,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
       rolling &&
       new SimulatedRollout({
         schedule,
+        log,
         rolling,
         replicas,
         surge,
@@ -98,7 +99,7 @@ export class StateMachineRun implements ModeSpecificRunHooks {
 
   /** A slow replica may end its process several times before it has caught up, and an operator takes time. */
   get quietMs(): number | undefined {
-    return exceedsFaults(this.world.scenario) ? 90_000 : undefined
+    return (this.rollout?.exceedsFaults ?? exceedsFaults(this.world.scenario)) ? 90_000 : undefined
   }
 
   generateClockRate(random: Random): number {
