@@ -38,7 +38,7 @@ describe.concurrent.each(MERGING_MODES)("%s", (mode) => {
       await group.startAll([replica])
     }
     await using reader = await group.connect()
-    expect(await reader.actor(Roll, "a").read()).toEqual({ names: ["Ada"], count: 1 })
+    expect(await reader.actor(Roll, "a").read()).toMatchObject({ names: ["Ada"], count: 1 })
   })
 
   it("stops waiting for an absent peer once the operator accepts the data loss", async ({
@@ -58,7 +58,7 @@ describe.concurrent.each(MERGING_MODES)("%s", (mode) => {
     })
     await using client = await group.connect()
     await client.actor(Roll, "a").add("Ada")
-    expect(await client.actor(Roll, "a").read()).toEqual({ names: ["Ada"], count: 1 })
+    expect(await client.actor(Roll, "a").read()).toMatchObject({ names: ["Ada"], count: 1 })
   })
 
   it.skipIf(
@@ -105,5 +105,5 @@ it.concurrent("retires a lost multi-master site, which ends a recovery that wait
   await client.actor(Roll, "a").add("Ben")
   await client.converged()
   await group.stop("r0")
-  expect(await client.actor(Roll, "a").read()).toEqual({ names: ["Ada", "Ben"], count: 2 })
+  expect(await client.actor(Roll, "a").read()).toMatchObject({ names: ["Ada", "Ben"], count: 2 })
 })

@@ -13,11 +13,19 @@ import {
 export const MERGING_MODES = ["multi-master", "leaderless"] as const
 export type MergingMode = (typeof MERGING_MODES)[number]
 
-export interface Roll {
-  add(name: string): void
-  /** `count` exceeds the number of names if a command was applied twice. */
-  read(): { readonly names: ReadonlyArray<string>; readonly count: number }
+export interface Contents {
+  readonly names: ReadonlyArray<string>
+  /** Exceeds the number of names if a command was applied twice. */
+  readonly count: number
 }
+
+/** Each result names the replica that executed the call. */
+export interface Roll {
+  add(name: string): { readonly replica: string }
+  read(): Contents & { readonly replica: string }
+}
+
+const replica = process.env["LOCKSTEP_REPLICA"] ?? ""
 
 export function rollIn(kind: MergingMode): ActorClass<Roll> {
   const conflicts = crdt()
@@ -32,14 +40,15 @@ export function rollIn(kind: MergingMode): ActorClass<Roll> {
     readonly count = new PNCounter()
 
     @Command()
-    add(name: string): void {
+    add(name: string): ReturnType<Roll["add"]> {
       this.names.add(name)
       this.count.add()
+      return { replica }
     }
 
     @Query()
     read(): ReturnType<Roll["read"]> {
-      return { names: this.names.values, count: this.count.value }
+      return { names: this.names.values, count: this.count.value, replica }
     }
   }
   return InEitherMode

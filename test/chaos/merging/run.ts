@@ -132,7 +132,7 @@ async function strike(
   const replica = group.replica(`r${site}`)
   // A multi-master session waits for its writes that only an unreachable replica has, so callers may wait
   // then.
-  const last = (maskedBy: MergingMode | "both") =>
+  const last = (maskedBy: "leaderless" | "both") =>
     Promise.all([sleep(ms), [mode, "both"].includes(maskedBy) ? workload.served() : undefined])
   switch (fault) {
     case "killed":
@@ -159,8 +159,9 @@ async function strike(
       await sites.servers[site]?.restart()
       return joined(sites)
     case "sites cut":
+      if (mode === "multi-master") await workload.servedLocally()
       sites.cut()
-      await last("multi-master")
+      await Promise.all([sleep(ms), mode === "multi-master" ? workload.servedWhileCut() : undefined])
       sites.join()
       return joined(sites)
   }

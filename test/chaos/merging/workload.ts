@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { type ActorClass, type Client, LockstepError } from "lockstep"
 import { within } from "../waiting.ts"
-import { type MergingMode, type Roll, rollIn } from "./actors.ts"
+import { type Contents, type MergingMode, type Roll, rollIn } from "./actors.ts"
 
 interface Write {
   readonly name: string
@@ -26,6 +26,8 @@ export class Workload implements AsyncDisposable {
   readonly #clients: ReadonlyArray<Client>
   /** By site: the number of its last acknowledged write. */
   readonly #acknowledged = new Map<number, number>()
+  /** By site: the replica that last answered its caller. */
+  readonly #answeredBy = new Map<number, string>()
   readonly #callers: Promise<unknown>
   #next = 0
   #isStopped = false
@@ -38,10 +40,30 @@ export class Workload implements AsyncDisposable {
   }
 
   /** Resolves once each caller has had a write acknowledged that began after now. */
-  async served(): Promise<void> {
+  served(): Promise<void> {
     const from = this.#next
-    const areServed = () => this.#clients.every((_, site) => (this.#acknowledged.get(site) ?? -1) >= from)
-    await within("every caller is served", async () => areServed() || undefined, RECOVERY)
+    return this.#untilEachCaller("is served", (site) => this.#isServed(site, from))
+  }
+
+  /** Like {@link served}, and each caller must be back at its own site's replica. */
+  servedLocally(): Promise<void> {
+    const from = this.#next
+    return this.#untilEachCaller(
+      "is served locally",
+      (site) => this.#isServed(site, from) && this.#isLocal(site),
+    )
+  }
+
+  /**
+   * Like {@link served}, except for a caller whose last answer came from another site. Its own replica may
+   * lack writes that it has seen, and must then refuse it until the sites are joined.
+   */
+  servedWhileCut(): Promise<void> {
+    const from = this.#next
+    return this.#untilEachCaller(
+      "is served while cut off",
+      (site) => this.#isServed(site, from) || !this.#isLocal(site),
+    )
   }
 
   /**
@@ -68,6 +90,22 @@ export class Workload implements AsyncDisposable {
     await this.#callers
   }
 
+  async #untilEachCaller(what: string, holds: (site: number) => boolean): Promise<void> {
+    await within(
+      `every caller ${what}`,
+      async () => [...this.#clients.keys()].every(holds) || undefined,
+      RECOVERY,
+    )
+  }
+
+  #isServed(site: number, fromWrite: number): boolean {
+    return (this.#acknowledged.get(site) ?? -1) >= fromWrite
+  }
+
+  #isLocal(site: number): boolean {
+    return this.#answeredBy.get(site) === `r${site}`
+  }
+
   async #call(client: Client, site: number): Promise<void> {
     for (; !this.#isStopped; await sleep(PAUSE_MS)) {
       const number = this.#next++
@@ -77,14 +115,17 @@ export class Workload implements AsyncDisposable {
       this.writes.set(key, writes)
       writes.push(write)
       try {
-        await client.actor(this.#actor, key).add(write.name)
+        const added = await client.actor(this.#actor, key).add(write.name)
+        this.#answeredBy.set(site, added.replica)
         write.outcome = "acknowledged"
         this.#acknowledged.set(site, number)
         // Overlapping quorums show everybody's writes; a multi-master session shows its own.
         const due = writes.filter(
           (one) => isAcknowledged(one) && (this.#mode === "leaderless" || one.site === site),
         )
-        this.violations.push(...violationsIn(await client.actor(this.#actor, key).read(), writes, due))
+        const read = await client.actor(this.#actor, key).read()
+        this.#answeredBy.set(site, read.replica)
+        this.violations.push(...violationsIn(read, writes, due))
         this.reads++
       } catch (cause) {
         if (!(cause instanceof LockstepError && UNAVAILABLE.has(cause.name)))
@@ -102,7 +143,7 @@ const UNAVAILABLE: ReadonlySet<string> = new Set(["NoQuorum", "OutcomeUnknown", 
  * violations.
  */
 export function violationsIn(
-  { names, count }: ReturnType<Roll["read"]>,
+  { names, count }: Contents,
   writes: ReadonlyArray<Write>,
   due: ReadonlyArray<Write>,
 ): ReadonlyArray<string> {
