@@ -1,4 +1,4 @@
-import { AsyncLocalStorage, AsyncResource } from "node:async_hooks"
+import { AsyncLocalStorage } from "node:async_hooks"
 import { promiseHooks } from "node:v8"
 import { mainGlobal } from "./realm.ts"
 
@@ -83,18 +83,6 @@ export function supervise<Result>(listener: StrayErrorListener, work: () => Resu
  */
 export function superviseProcess(): void {
   isProcessSupervised = true
-}
-
-/** Returns a function that tells whether a promise, a timer or any I/O has been started since this call. */
-export function watchAsyncWork(): () => boolean {
-  if (promises === undefined) promiseHooks.onInit(() => void (promises = (promises ?? 0) + 1))
-  const [promisesBefore, id] = [(promises ??= 0), takeAsyncId()]
-  return () => promises !== promisesBefore || takeAsyncId() !== id + 1
-}
-
-/** Node numbers all asynchronous resources in one sequence, except promises. */
-function takeAsyncId(): number {
-  return new AsyncResource("lockstep").asyncId()
 }
 
 /** The way back from a scope. */
@@ -207,8 +195,6 @@ interface Supervision {
 
 let supervision: Supervision | undefined
 let isProcessSupervised = false
-/** The number of promises since the first call of {@link watchAsyncWork}. */
-let promises: number | undefined
 /** The number of calls in one supervision that get scopes of their own. */
 let namedMax = 8
 /** Whether the last supervision has had more calls than that. */

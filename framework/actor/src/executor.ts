@@ -1,6 +1,7 @@
 import {
   backloggedRefusalFor,
   ByteReader,
+  encodeState,
   shouldCacheOutcomeForIdempotency,
   invariant,
   isSuccessOutcome,
@@ -36,7 +37,15 @@ import { OutcomeBuffer } from "./outcome-buffer.ts"
 import { isThenable } from "./promise.ts"
 import { tryReadOnly } from "./read-only-view.ts"
 import { callMethod } from "./rehydrate.ts"
-import { EncodedActor, type ActorDecodedFromRow, FrozenActor, encodeActorRow } from "./row.ts"
+import {
+  copyOfFields,
+  currentFieldsOf,
+  EncodedActor,
+  type ActorDecodedFromRow,
+  FrozenActor,
+  encodeActorRow,
+  encodedStateOf,
+} from "./row.ts"
 import { type RestoreActor, Savepoints } from "./savepoints.ts"
 import type { FinishTiming } from "./stopwatch.ts"
 import { Admission, Refusal, isKeptOverBacklog } from "./admission.ts"
@@ -57,7 +66,6 @@ import {
   reportingScopeOf,
   runInScope,
   supervise,
-  watchAsyncWork,
   type AsyncScope,
   type StrayErrorListener,
 } from "./async-scope.ts"
@@ -103,11 +111,6 @@ export class Executor {
   readonly #returningPromises = new Set<ActorMethod>()
   /** The methods that have overflowed the stack. Each of their calls gets a savepoint. */
   readonly #overflowing = new Set<ActorMethod>()
-  /**
-   * The large instances that no call has left work behind for. Any other instance may differ from its row at any time,
-   * and a query on a view of it could return a write that no backup has.
-   */
-  readonly #quiescent = new WeakSet<object>()
   /** Decoded actors as their last execution left them, by actor id. */
   readonly #cache: ApproximateLruCache<string, CachedActor>
   /**
@@ -121,7 +124,7 @@ export class Executor {
     this.#options = options
     this.#cache = new ApproximateLruCache<string, CachedActor>(
       Math.min(CACHE_BYTES_MAX, options.cacheBytesMax ?? Infinity),
-      ({ row }) => CACHE_OVERHEAD_BYTES + (row?.length ?? 0),
+      ({ row, fields }) => CACHE_OVERHEAD_BYTES + (row?.length ?? 0) * (fields === undefined ? 1 : 2),
     )
     this.#admission = new Admission({ callers, guardsSchemas: false, supportsKeys: state === undefined })
   }
@@ -230,19 +233,11 @@ export class Executor {
       let one = loaded[index]
       if (one === undefined || one.stuck !== undefined) {
         const stuck = this.#options.gate?.admit(actor.type, actor.key, member)
-        this.#evictIfUnviewable(actor, member)
         loaded[index] = one = stuck === undefined ? this.#load(actor, writer) : { ...NOT_LOADED, stuck }
       }
       one.end = end
     }
     return { loadedActors: Array.from(loaded, (one) => one ?? { ...NOT_LOADED }), end }
-  }
-
-  /** Makes a query decode its large actor again if necessary, so that this and later queries can run on a view. */
-  #evictIfUnviewable({ id, type, row }: ActorToExecute, member: string): void {
-    if (!isLarge(row) || this.#options.definitions.get(type)?.members.get(member)?.kind !== "query") return
-    const cached = this.#cache.get(id)
-    if (cached !== undefined && !this.#quiescent.has(cached.instance)) cached.row = undefined
   }
 
   /**
@@ -263,7 +258,14 @@ export class Executor {
     // Invalidate the cache entry until this execution ends.
     if (cached !== undefined) cached.row = undefined
     if (cached !== undefined && row !== undefined && left !== undefined && isSame(left, row))
-      return { definition, actor: cached.instance, answers: cached.answers, row, cached }
+      return {
+        definition,
+        actor: cached.instance,
+        answers: cached.answers,
+        row,
+        cached,
+        fields: cached.fields,
+      }
     if (row === undefined)
       return { definition, actor: construct(definition), answers: undefined, row, cached }
     if (isTombstone(row)) {
@@ -271,9 +273,7 @@ export class Executor {
       return { definition, actor: construct(definition), answers, row: undefined, cached, isDeleted: true }
     }
     try {
-      const decoded = decodeActorAddingMissingFields(definition, row)
-      if (isLarge(decoded.row)) this.#quiescent.add(decoded.actor)
-      return { definition, ...decoded, cached }
+      return { definition, ...decodeActorAddingMissingFields(definition, row), cached }
     } catch (error) {
       return { definition, actor: frozenBy(error), answers: undefined, row, cached }
     }
@@ -385,12 +385,9 @@ export class Executor {
       job,
       index,
     }
-    const isQuiescent = isLarge(loaded.row) && this.#quiescent.has(actor)
-    const call = !isQuiescent
-      ? callMethod
-      : this.#isViewable(running)
-        ? () => this.#callOnView(running, admitted, command)
-        : this.#callWatched
+    const fields = this.#fieldsToView(definition, running)
+    const call =
+      fields === undefined ? callMethod : () => this.#callOnView(fields, running, admitted, command)
     const run = (): Promise<void> | undefined => {
       const site = this.#site.of(type, member, target.key, message)
       const { onStray } = this.#options
@@ -424,18 +421,20 @@ export class Executor {
     return this.#options.observer === undefined ? run() : this.#options.observer.runUntraced(run)
   }
 
-  /** Whether a view would save encoding the actor, which otherwise shows that a query has changed nothing. */
-  #isViewable({ member, loaded }: RunningCommand): boolean {
-    return (
-      member.kind === "query" &&
-      loaded.hasRun !== true &&
-      !member.isAsynchronous &&
-      !this.#returningPromises.has(member)
-    )
+  /**
+   * Returns the state for a read-only view, if a view would save encoding the actor, which otherwise shows that a query
+   * has changed nothing. The instance cannot serve: a timer or a listener may have made a write that no backup has.
+   */
+  #fieldsToView(definition: ActorDefinition, { member, loaded }: RunningCommand): object | undefined {
+    const { row, hasRun } = loaded
+    if (member.kind !== "query" || row === undefined || row.length < VIEWED_ROW_BYTES_MIN) return undefined
+    if (hasRun === true || member.isAsynchronous || this.#returningPromises.has(member)) return undefined
+    return (loaded.fields ??= currentFieldsOf(definition, row))
   }
 
   /** Runs a query on a read-only view. If the view gives no result, the query starts again on the actor itself. */
   #callOnView(
+    fields: object,
     running: RunningCommand,
     { definition, actor, args }: AdmittedCommand,
     command: CommandToExecute,
@@ -443,7 +442,7 @@ export class Executor {
     const { member, loaded, context } = running
     const readsMax = (loaded.row?.length ?? 0) / ROW_BYTES_PER_READ
     running.isOnView = true
-    const result = tryReadOnly(definition, actor, (view) => callMethod(member, view, args), readsMax)
+    const result = tryReadOnly(definition, fields, (view) => callMethod(member, view, args), readsMax)
     if (result !== undefined) return result.value
     running.isOnView = false
     // The first run may have changed its arguments.
@@ -451,17 +450,7 @@ export class Executor {
     invariant(typeof sent !== "string", "the arguments of an admitted call must be readable")
     const fresh = argumentsOf(sent)
     this.#admission.validate({ definition, member, rules: CURRENT_RULES }, fresh) // fills in the defaults
-    return this.#callWatched(member, actor, context === undefined ? fresh : [...fresh, context])
-  }
-
-  /** Calls a method on a quiescent instance, which stays so only if the method starts no asynchronous work. */
-  readonly #callWatched: typeof callMethod = (member, actor, args) => {
-    const hasStartedWork = watchAsyncWork()
-    try {
-      return callMethod(member, actor, args)
-    } finally {
-      if (hasStartedWork()) this.#quiescent.delete(actor)
-    }
+    return callMethod(member, actor, context === undefined ? fresh : [...fresh, context])
   }
 
   #succeed(running: RunningCommand, value: unknown): void {
@@ -658,20 +647,30 @@ export class Executor {
     const isChanged = state !== undefined || row === undefined || !isSame(row, next)
     const existed = state !== undefined || (row !== undefined && isOfVersion(row, next))
     const isCommand = execution.kind === "command" && isWritten === true
-    if (!isCommand && hasRun === true && isChanged && existed)
+    if (!isCommand && hasRun === true && isChanged && (existed || differsFromCopy(loaded)))
       return refuse(
         "QueryChangedState",
         "a query changed the actor's state, and the change was rolled back. Use @Command() for a method that changes state",
       )
-    if (isLarge(row) && !isLarge(next)) this.#quiescent.delete(actor) // its next calls are not watched
     if (state === undefined && firstAsync === undefined) {
-      const left = cached ?? { row: undefined, instance: actor, answers }
+      const left = cached ?? { row: undefined, instance: actor, answers, fields: undefined }
       left.row = isChanged ? next : row
       left.instance = actor
       left.answers = answers
+      left.fields = isChanged ? this.#renewedFields(target, loaded) : loaded.fields
       this.#cache.set(target.id, left)
     }
     return isChanged && isCommand ? next : undefined
+  }
+
+  /** Copies a changed actor that queries have viewed, so that the next query need not decode it. */
+  #renewedFields(
+    { type, key }: ActorToExecute,
+    { actor, fields, lastMember }: LoadedActor,
+  ): object | undefined {
+    if (fields === undefined || actor === undefined || lastMember === undefined) return undefined
+    const copy = runUserCode(this.#site.of(type, lastMember, key, undefined), copyOfFields, actor) // may meet a proxy
+    return UserCodeFailure.is(copy) ? undefined : copy
   }
 }
 
@@ -736,6 +735,8 @@ interface CachedActor {
    */
   row: Uint8Array | undefined
   instance: object
+  /** A copy of the state in `row`, which user code reaches only through read-only views. */
+  fields: object | undefined
   answers: IdempotencyCache | undefined
 }
 
@@ -817,6 +818,8 @@ interface LoadedActor {
   /** The idempotency keys whose outcomes were added to this actor's cache during the current batch. */
   answered?: Set<string>
   readonly row: Uint8Array | undefined
+  /** See {@link CachedActor.fields}. */
+  fields?: object | undefined
   /**
    * The index of the first asynchronous command that ran on the actor. Such a command may have started background work that
    * can still mutate the actor instance, so the executor does not cache the instance.
@@ -898,8 +901,11 @@ export function decodeActorFromRow(definition: ActorDefinition, row: Uint8Array)
   return new EncodedActor(row).activate(definition, { runs: 1 })
 }
 
-function isLarge(row: Uint8Array | undefined): boolean {
-  return row !== undefined && row.length >= VIEWED_ROW_BYTES_MIN
+/** Whether an instance differs from the copy that queries view. A row of an older version cannot show that. */
+function differsFromCopy({ actor, fields }: LoadedActor): boolean {
+  if (actor === undefined || fields === undefined) return false
+  const state = encodedStateOf(actor)
+  return state instanceof Unsupported || !isSame(state, encodeState(fields))
 }
 
 function isSame(a: Uint8Array, b: Uint8Array): boolean {

@@ -121,6 +121,37 @@ export function rowContentsOf(bytes: Uint8Array): RowContents {
   return { version, fields }
 }
 
+/** Returns a row's fields at the class's version, without an instance. Undefined if the actor would be frozen. */
+export function currentFieldsOf(definition: ActorDefinition, bytes: Uint8Array): object | undefined {
+  const contents = rowContentsOf(bytes)
+  if ("frozen" in contents) return undefined
+  const { version, fields } = contents
+  if (version === definition.version) return fields
+  try {
+    const migrated = migrate(definition, { version, state: encodeState(fields) }, { runs: 1 })
+    return migrated instanceof MigrationFailed ? undefined : decodeState(migrated)
+  } catch {
+    return undefined // the constructor has thrown
+  }
+}
+
+/** Returns a deep copy of fields that the encoder has just accepted. That is much faster than decoding their row. */
+export function copyOfFields(fields: object): object {
+  const copy: Record<string, unknown> = { ...fields }
+  for (const name of Object.keys(copy)) copy[name] = copyOfValue(copy[name])
+  return copy
+}
+
+function copyOfValue(value: unknown): unknown {
+  if (typeof value !== "object" || value === null) return value
+  if (Array.isArray(value)) return value.map(copyOfValue)
+  if (value instanceof Map)
+    return new Map(Array.from(value, ([key, item]) => [copyOfValue(key), copyOfValue(item)]))
+  if (value instanceof Set) return new Set(Array.from(value, copyOfValue))
+  if (value instanceof Date) return new Date(value.getTime())
+  return value instanceof Uint8Array ? value.slice() : copyOfFields(value)
+}
+
 /** Returns the canonical encoding of an actor's state, or `Unsupported` if it cannot be encoded. */
 export function encodedStateOf(instance: object, visited?: Set<object>): Buffer | Unsupported {
   try {

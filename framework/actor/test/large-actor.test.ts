@@ -1,6 +1,8 @@
+import { EventEmitter } from "node:events"
 import { Command, defineActors, type ExecutionRequest, Executor, Query, Replicated } from "@lockstep/actor"
-import { ActorError, decodeOutcomes, encode, type Outcome } from "@lockstep/core"
+import { ActorError, decodeOutcomes, encode, encodeState, type Outcome } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
+import { copyOfFields } from "../src/row.ts"
 import { mode, returned, Stage } from "./stage.ts"
 
 /** Counts the encoder's visits to the instance that `fill` has run on. A rebuilt instance has lost its probe. */
@@ -8,7 +10,9 @@ let visits = 0
 const probe = new Proxy({}, { ownKeys: () => (visits++, []) })
 
 const resolved = Promise.resolve()
+const emitter = new EventEmitter().setMaxListeners(0)
 const LATER = {
+  listener: (work: () => void) => emitter.once("later", work),
   promise: (work: () => void) => resolved.then(work),
   timer: (work: () => void) => setImmediate(work),
 }
@@ -16,6 +20,10 @@ const LATER = {
 @Replicated({ name: "Room", version: 1, mode, onError: "rollback" })
 class Room {
   items: Array<object> = []
+
+  constructor() {
+    emitter.once("empty", () => (this.items = []))
+  }
 
   @Command()
   fill(): void {
@@ -60,9 +68,11 @@ class Room {
   }
 }
 
-function filledAtPrimary(): (member: string, ...args: Array<unknown>) => Outcome | undefined {
+function filledAtPrimary(
+  nextVersion?: new () => object,
+): (member: string, ...args: Array<unknown>) => Outcome | undefined {
   const host = { clock: () => 5, random: () => 0.5, uuid: () => "uuid", onUncaught: () => undefined }
-  const executor = new Executor({ definitions: defineActors([Room]), ...host })
+  let executor = new Executor({ definitions: defineActors([Room]), ...host })
   let row: Uint8Array | undefined
   const call = (member: string, ...args: Array<unknown>): Outcome | undefined => {
     const actors = [{ type: "Room", key: "a", id: "Room a", row }]
@@ -79,8 +89,7 @@ function filledAtPrimary(): (member: string, ...args: Array<unknown>) => Outcome
     return outcome
   }
   call("fill")
-  call("at", 0) // loads the actor again, because its calls were not watched while it was small
-  call("fill")
+  if (nextVersion) executor = new Executor({ definitions: defineActors([nextVersion]), ...host })
   visits = 0
   return call
 }
@@ -97,14 +106,58 @@ describe("a large actor at a primary", () => {
     expect([call("at", -1), visits > 0]).toMatchObject([{ value: { at: 998 } }, true])
   })
 
-  it.each(["promise", "timer"])("hides the write of a %s that a command has left behind", async (way) => {
+  it.each(Object.keys(LATER))("hides the write of a %s that a command has left behind", async (way) => {
     const [large, regrown] = [filledAtPrimary(), filledAtPrimary()]
+    large("at", 0)
     large("popLater", way)
     regrown("clear")
     regrown("popLater", way)
     regrown("fill")
+    emitter.emit("later")
     await new Promise(setImmediate)
     for (const call of [large, regrown]) expect(call("at", -1)).toMatchObject({ value: { at: 999 } })
+  })
+
+  it("hides the write of a listener that the constructor has left behind", () => {
+    const call = filledAtPrimary()
+    call("at", 0)
+    emitter.emit("empty")
+    expect(call("at", -1)).toMatchObject({ value: { at: 999 } })
+  })
+
+  it("shows a query the migrated state of an older row, and does not migrate it for each query", () => {
+    let migrations = 0
+    @Replicated({
+      name: "Room",
+      version: 2,
+      mode,
+      migrations: { 1: ({ items }: Room) => (migrations++, { lines: items }) },
+    })
+    class Renamed {
+      lines: Array<object> = []
+
+      constructor() {
+        emitter.once("later", () => (this.lines = []))
+      }
+
+      @Query()
+      scan(): number {
+        return JSON.stringify(this.lines).length
+      }
+
+      @Query()
+      at(index: number): object | undefined {
+        return this.lines.at(index)
+      }
+    }
+    const call = filledAtPrimary(Renamed)
+    call("at", 0)
+    migrations = 0
+    expect([call("at", -1), migrations]).toMatchObject([{ value: { at: 999 } }, 0])
+    expect(call("scan")).toMatchObject({ _tag: "Returned" })
+    call("at", 0)
+    emitter.emit("later")
+    expect(call("scan")).toMatchObject({ reason: "QueryChangedState" })
   })
 
   it("refuses a query that leaves a change, and serves one that undoes its own", () => {
@@ -113,6 +166,17 @@ describe("a large actor at a primary", () => {
     expect(call("reverse", [null, null])).toEqual(returned(2))
     expect(call("at", -1)).toMatchObject({ value: { at: 999 } })
   })
+})
+
+it("copies every kind of state exactly, and shares no object with it", () => {
+  const state = {
+    z: [-0, Number.NaN, 1n, undefined, null, [{}]],
+    map: new Map([[{ key: 1 }, new Set([[new Date(5)]])]]),
+    bytes: Uint8Array.of(1, 2),
+    ["__proto__"]: { own: true },
+  }
+  const visited = new Set<object>() // the encoder refuses an object that it meets twice
+  expect(encodeState(copyOfFields(state), "copy", visited)).toEqual(encodeState(state, "state", visited))
 })
 
 describe("a large actor at a state machine", () => {
