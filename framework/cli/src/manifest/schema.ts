@@ -151,6 +151,14 @@ export const ManifestSchema = z.strictObject({
     .describe(
       "The CPU time after which a call counts as stuck, in milliseconds. 0 is no limit. Default: 5000.",
     ),
+  backups: z
+    .strictObject({
+      every: duration.describe("Time between two backups, such as 6h or 1 day."),
+      keep: wholeNumber(1, 10_000).default(7).describe("Number of archives to keep."),
+      to: line.describe("Folder for the archives. On Kubernetes: the name of a PersistentVolumeClaim."),
+    })
+    .optional()
+    .describe("Set this to take backups on a schedule."),
   kubernetes: z
     .strictObject({ image: line, storage: size.prefault("10Gi"), namespace: namespace.optional() })
     .optional(),

@@ -100,7 +100,10 @@ export function operatorFiles(manifest: Manifest, actors: string): ReadonlyArray
  * whose classes do not know every group.
  */
 export function truncationFiles(manifest: Manifest, actors: string): ReadonlyArray<RenderedFile> {
-  return commandFiles({ ...manifest, groups: {}, links: [], messaging: undefined }, actors)
+  return commandFiles(
+    { ...manifest, groups: {}, links: [], messaging: undefined, backups: undefined },
+    actors,
+  )
 }
 
 function commandFiles(manifest: Manifest, actors: string): ReadonlyArray<RenderedFile> {
