@@ -60,7 +60,7 @@ describe("a development server with dead letters", () => {
   async function outputOf(run: (target: Target) => Promise<void>): Promise<string> {
     const write = vi.spyOn(process.stdout, "write").mockReturnValue(true)
     onTestFinished(() => write.mockRestore())
-    await withTarget({ servers: dev.servers, manifest: "", group: undefined, timeoutMs: 30_000 }, run)
+    await withTarget({ servers: dev.servers, manifest: undefined, group: undefined, timeoutMs: 30_000 }, run)
     const text = write.mock.calls.map(([chunk]) => String(chunk)).join("")
     write.mockRestore()
     return text

@@ -68,17 +68,23 @@ describe("beside lockstep dev", () => {
     expect([isCancelRequested, steps[0].args, steps[0].mismatchedArgs]).toEqual([undefined, [5], undefined])
   })
 
-  it("dead-letters and channels need no flag, until the project has the key of a deployment", async () => {
+  it("all commands prefer it, and say so if they change data or could have reached a deployment", async () => {
     await dev.counter.fail()
     await expect.poll(() => outputOf("dead-letters"), LONG_POLL).toContain("Closed")
     project.write("lockstep.yaml", manifestOf({ group: "main", actors: "actors.ts" }))
     expect(await outputOf("channels limits")).toContain("classBacklogBytes")
     expect((await project.run("dead-letters", "-f", "lockstep.yaml")).stderr).toContain("operator.key")
 
-    // Without the CA's certificate, the command stops before it connects.
+    const using = `Using lockstep dev at ${dev.servers}.`
+    const stderrOf = async (line: string) => (await project.run(...line.split(" "))).stderr
+    expect(await stderrOf("runs resume --key none")).toBe(`${using}\n`)
+    expect(await stderrOf("call Counter c add 1")).toBe(`${using}\n`)
+    expect(await stderrOf("compact")).toContain("and not the running lockstep dev")
+
     project.write("keys/operator.key", "")
-    const { stdout, stderr } = await project.run("dead-letters")
-    expect(stdout).toBe("")
-    expect(stderr).toContain(`For lockstep dev, add --servers ${dev.servers}`)
+    expect(await project.run("dead-letters")).toMatchObject({
+      stdout: expect.stringContaining("Closed"),
+      stderr: expect.stringContaining(`${using} For the deployment, add --manifest lockstep.yaml`),
+    })
   })
 })

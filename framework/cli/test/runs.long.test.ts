@@ -49,23 +49,26 @@ it("an operator reads more runs and steps than one page holds, survives a replay
   await using client = await connect({ servers })
   const long = await client.actor(Nap, "long").take(600)
   const short = await Promise.all(Array.from({ length: 1100 }, () => client.actor(Nap, "short").take(1)))
-  await withTarget({ manifest: "", servers, group: undefined, timeoutMs: 20_000 }, async ({ selected }) => {
-    const runs: Array<RunSummary> = []
-    for await (const run of findRuns(selected, {})) runs.push(run)
-    expect(runs.map(({ id }) => id).toSorted()).toEqual([long, ...short].map(({ id }) => id).toSorted())
-    expect(runs).toEqual(runs.toSorted((a, b) => b.startedMs - a.startedMs))
-    expect(await findRuns(selected, { states: ["failed"] }).next()).toMatchObject({ done: true })
-    expect((await readRun(selected, long.id))?.steps.at(-1)).toMatchObject({ number: 600, kind: "sleep" })
-    expect(await readRun(selected, long.id.replace(/_\w{20}_/, `_${"0".repeat(20)}_`))).toBeUndefined()
-    const dream = await client.actor(Nap, "long").dream(5000)
-    await dream.result()
-    await equal(dev.hosts) // a replica that lags must not meet the loop in the log
-    for (isLooping of [true, false])
-      expect(await readRun(selected, dream.id, { count: 1 })).toMatchObject({
-        input: [5000],
-        steps: [{ result: expect.any(OmittedValue) }],
-      })
-  })
+  await withTarget(
+    { manifest: undefined, servers, group: undefined, timeoutMs: 20_000 },
+    async ({ selected }) => {
+      const runs: Array<RunSummary> = []
+      for await (const run of findRuns(selected, {})) runs.push(run)
+      expect(runs.map(({ id }) => id).toSorted()).toEqual([long, ...short].map(({ id }) => id).toSorted())
+      expect(runs).toEqual(runs.toSorted((a, b) => b.startedMs - a.startedMs))
+      expect(await findRuns(selected, { states: ["failed"] }).next()).toMatchObject({ done: true })
+      expect((await readRun(selected, long.id))?.steps.at(-1)).toMatchObject({ number: 600, kind: "sleep" })
+      expect(await readRun(selected, long.id.replace(/_\w{20}_/, `_${"0".repeat(20)}_`))).toBeUndefined()
+      const dream = await client.actor(Nap, "long").dream(5000)
+      await dream.result()
+      await equal(dev.hosts) // a replica that lags must not meet the loop in the log
+      for (isLooping of [true, false])
+        expect(await readRun(selected, dream.id, { count: 1 })).toMatchObject({
+          input: [5000],
+          steps: [{ result: expect.any(OmittedValue) }],
+        })
+    },
+  )
   const rules = vi.spyOn(TransactionalOutbox.prototype, "rescuesRuns", "get").mockReturnValue(false)
   await expect(changeRuns({ servers, action: "cancel", id: long.id })).rejects.toThrow(
     /an earlier version of Lockstep still executes/,

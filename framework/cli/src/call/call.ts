@@ -18,7 +18,7 @@ import {
 } from "@lockstep/runtime/dynamic"
 import { signatureOf } from "../contract/typescript-writer.ts"
 import { print, printStderr } from "../subcommand.ts"
-import { type AddressFlags, resolveAddress } from "../deployment/address.ts"
+import { type AddressFlags, announceTarget, resolveAddress } from "../deployment/address.ts"
 import { findClass, withProject } from "../deployment/running-project.ts"
 import { printable, printableJson, printableLines } from "../terminal.ts"
 
@@ -45,7 +45,8 @@ export async function runCall(flags: CallFlags): Promise<void> {
     )
   const { key, idempotencyKey, session } = flags
   const options = { idempotencyKey, session, reads: readsOf(flags.reads) }
-  await withProject(resolveAddress(flags, "caller"), async (client) => {
+  const address = resolveAddress(flags, "caller")
+  await withProject(address, async (client) => {
     let method: ApiMethod | undefined
     try {
       const { name } = await findClass(client, flags.type)
@@ -57,6 +58,7 @@ export async function runCall(flags: CallFlags): Promise<void> {
           "leave out --wait",
         )
       const args = await argumentsFromJson(method, bodyOf(method, flags))
+      if (method.kind !== "query") announceTarget(address)
       const called = await client.call(name, key, method.name, args, options)
       if (method.workflow === undefined) printResult(called, flags)
       else await followRun(client, called, flags)

@@ -1,18 +1,18 @@
-import { existsSync } from "node:fs"
 import { type Connection, listGroups, openConnection, UnknownGroup } from "@lockstep/nats"
 import { MessagingRefused, MessagingUnconfirmed } from "@lockstep/operator"
 import { GroupOutboxes } from "@lockstep/operator/readers"
 import { Failure, flagsOf } from "@lockstep/operator/text"
-import { operatorConnectionOptionsOf } from "../keys/operator.ts"
-import { readManifest } from "../manifest/read.ts"
+import { type Address, announceTarget, DEFAULT_MANIFEST, resolveAddress } from "../deployment/address.ts"
 import { selectGroups } from "../deployment/group-selection.ts"
 
-/** The flags that say which deployment a command is about. */
+/** The flags that say which project a command is about. */
 export interface TargetOptions {
-  readonly manifest: string
+  readonly manifest: string | undefined
   readonly servers: string | undefined
   readonly group: string | undefined
   readonly timeoutMs: number
+  /** Whether the command changes data, and therefore says which project it has chosen. */
+  readonly isChange?: boolean
 }
 
 /** The groups of a deployment that use messaging. */
@@ -35,7 +35,9 @@ export async function withTarget(
   options: TargetOptions,
   run: (target: Target) => Promise<void>,
 ): Promise<void> {
-  const { connection: opened, names, managed } = await connectTo(options)
+  const address = resolveAddress({ manifest: options.manifest, servers: options.servers }, "operator")
+  if (options.isChange === true) announceTarget(address)
+  const { connection: opened, names, managed } = await connectTo(address)
   await using connection = opened
   const isSelected = (name: string): boolean => (options.group ?? name) === name
   if (!names.some(isSelected) && options.group !== undefined)
@@ -44,7 +46,7 @@ export async function withTarget(
       `there is no group ${JSON.stringify(options.group)}.`,
       `use one of these groups: ${names.join(", ")}`,
     )
-  const flags = flagsOf(options)
+  const flags = suggestedFlagsOf(options, address)
   const silent: Array<string> = []
   const groups = await Promise.all(
     names.map((name) =>
@@ -72,31 +74,30 @@ export async function withTarget(
 
 const SILENCE_ADVICE = "start the replicas (lockstep status), then run the same command again"
 
-async function connectTo({ manifest: file, servers }: TargetOptions): Promise<{
+async function connectTo({ options, manifest }: Address): Promise<{
   readonly connection: Connection
   readonly names: ReadonlyArray<string>
   readonly managed: ReadonlyArray<string>
 }> {
   const name = "lockstep-channels"
-  if (servers !== undefined) {
-    const connection = await openConnection({ servers, name })
+  if (manifest === undefined) {
+    const connection = await openConnection({ ...options, name })
     return { connection, names: await listGroups(connection), managed: [] }
   }
-  if (!existsSync(file))
-    throw new Failure(
-      "usage",
-      `manifest ${file} does not exist.`,
-      "pass the path of the manifest with --manifest, or start lockstep dev and leave that flag out",
-    )
-  const manifest = readManifest(file)
   const groups = await selectGroups(manifest, undefined)
   const names = groups.map(({ group }) => group)
   const managed = groups.filter(({ messaging }) => messaging !== undefined).map(({ group }) => group)
   return {
-    connection: await openConnection({ ...operatorConnectionOptionsOf(manifest), name }),
+    connection: await openConnection({ ...options, name }),
     names,
     managed,
   }
+}
+
+/** Repeats even a `--manifest` that names the default, because a running `lockstep dev` would win without it. */
+function suggestedFlagsOf({ manifest, servers }: TargetOptions, { dev }: Address): string {
+  if (manifest === DEFAULT_MANIFEST) return ` --manifest ${manifest}`
+  return flagsOf({ manifest: manifest ?? DEFAULT_MANIFEST, servers: servers ?? dev?.servers })
 }
 
 /** Throws a `Failure` unless a selected group uses messaging. */

@@ -3,7 +3,7 @@ import { relative } from "node:path"
 import { Failure } from "@lockstep/operator/text"
 import type { ConnectOptions } from "@lockstep/runtime"
 import { printStderr } from "../subcommand.ts"
-import { findRunningDevs } from "./running-dev.ts"
+import { findRunningDevs, type RunningDev } from "./running-dev.ts"
 import { connectionOptionsOf } from "../keys/operator.ts"
 import { keyFilePathOf, type KeyHolder, type Manifest } from "../manifest/manifest.ts"
 import { readManifest } from "../manifest/read.ts"
@@ -12,9 +12,9 @@ import { readManifest } from "../manifest/read.ts"
 export interface AddressFlags {
   readonly manifest: string | undefined
   readonly servers: string | undefined
-  readonly group: string | undefined
-  readonly keyFile: string | undefined
-  readonly caFile: string | undefined
+  readonly group?: string | undefined
+  readonly keyFile?: string | undefined
+  readonly caFile?: string | undefined
   readonly caller?: string | undefined
 }
 
@@ -23,9 +23,13 @@ export interface Address {
   readonly options: ConnectOptions & { readonly group: string }
   /** Present if the address comes from a manifest. */
   readonly manifest?: Manifest
+  /** Present if the address is that of a `lockstep dev` in the current project. */
+  readonly dev?: RunningDev
+  /** Describes the project, unless a flag has named it or the user has been told. */
+  readonly choice?: string
 }
 
-const DEFAULT_MANIFEST = "lockstep.yaml"
+export const DEFAULT_MANIFEST = "lockstep.yaml"
 
 /**
  * Returns the project that the flags select: `--servers`, `--manifest`, a `lockstep dev` that runs in the current
@@ -33,18 +37,29 @@ const DEFAULT_MANIFEST = "lockstep.yaml"
  * Throws a `Failure`.
  */
 export function resolveAddress(flags: AddressFlags, role: "operator" | "caller"): Address {
-  const { servers, group = "main", keyFile, caFile, caller } = flags
+  const { servers, keyFile, caFile, caller } = flags
   checkFlags(flags)
   const named = caller === undefined ? {} : { callerName: caller }
   if (servers !== undefined) {
-    const login = {
+    const dev = findRunningDevs().find((one) => one.servers === servers)
+    const options = {
+      servers: servers.split(",").map((url) => url.trim()),
+      group: flags.group ?? dev?.group ?? "main",
       ...(keyFile !== undefined && { keyFile }),
       ...(caFile !== undefined && { tls: { caFile } }),
+      ...named,
     }
-    return { options: { servers: servers.split(",").map((url) => url.trim()), group, ...login, ...named } }
+    return { options, ...(dev && { dev }) }
   }
-  const dev = flags.manifest === undefined ? findDevServers() : undefined
-  if (dev !== undefined) return { options: { servers: dev, group, ...named } }
+  const dev = flags.manifest === undefined ? findOnlyDev() : undefined
+  if (dev !== undefined) {
+    const address = { options: { servers: dev.servers, group: dev.group ?? "main", ...named }, dev }
+    const choice = `lockstep dev at ${dev.servers}`
+    if (!hasDeployment()) return { ...address, choice }
+    // Even a command that only reads would mislead somebody who means the deployment.
+    printStderr(`Using ${choice}. For the deployment, add --manifest ${DEFAULT_MANIFEST}`)
+    return address
+  }
   if (flags.manifest === undefined && !existsSync(DEFAULT_MANIFEST))
     throw new Failure(
       "usage",
@@ -53,26 +68,29 @@ export function resolveAddress(flags: AddressFlags, role: "operator" | "caller")
     )
   const manifest = readManifest(flags.manifest ?? DEFAULT_MANIFEST)
   const holder = caller === undefined && role === "operator" ? "operator" : callerOf(manifest, flags)
-  return { options: { ...connectionOptionsOf(manifest, holder), group: manifest.group }, manifest }
+  return {
+    options: { ...connectionOptionsOf(manifest, holder), group: manifest.group },
+    manifest,
+    ...(flags.manifest === undefined && {
+      choice: `the deployment ${manifest.group} in ${DEFAULT_MANIFEST}`,
+    }),
+  }
 }
 
-/**
- * Completes the flags of a command that prefers the deployment, because scripts rely on that. Without flags, it reaches
- * a running `lockstep dev` only if the project lacks the operator's key.
- */
-export function preferDeployment({ manifest, servers }: Pick<AddressFlags, "manifest" | "servers">): {
-  readonly manifest: string
-  readonly servers: string | undefined
-} {
-  const given = { manifest: manifest ?? DEFAULT_MANIFEST, servers }
-  const [dev] = (manifest ?? servers) === undefined ? findRunningDevs() : []
-  if (dev === undefined) return given
-  const hasKey =
-    existsSync(DEFAULT_MANIFEST) &&
-    existsSync(keyFilePathOf(readManifest(DEFAULT_MANIFEST), "operator", "key"))
-  if (!hasKey) return { ...given, servers: findDevServers() }
-  printStderr(`Using the deployment in ${DEFAULT_MANIFEST}. For lockstep dev, add --servers ${dev.servers}`)
-  return given
+/** Says on stderr which project `resolveAddress` has chosen. Every command calls this before it changes data. */
+export function announceTarget({ choice }: Address): void {
+  if (choice !== undefined) printStderr(`Using ${choice}.`)
+}
+
+/** For a command that works only on a deployment: says so if a `lockstep dev` runs in the project. */
+export function announceDeployment(manifestFile: string): void {
+  if (manifestFile === DEFAULT_MANIFEST && findRunningDevs().length > 0)
+    printStderr(`Using the deployment in ${manifestFile}, and not the running lockstep dev.`)
+}
+
+/** @internal */
+export function preferDeployment(flags: AddressFlags): AddressFlags {
+  return { manifest: flags.manifest, servers: flags.servers }
 }
 
 function checkFlags({ manifest, servers, group, keyFile, caFile, caller }: AddressFlags): void {
@@ -93,14 +111,22 @@ function fail(problem: string, next: string): never {
   throw new Failure("usage", problem, next)
 }
 
-function findDevServers(): string | undefined {
+function findOnlyDev(): RunningDev | undefined {
   const devs = findRunningDevs()
-  if (devs.length <= 1) return devs[0]?.servers
+  if (devs.length <= 1) return devs[0]
   throw new Failure(
     "usage",
     "lockstep dev runs more than once in this project.",
     `choose one: ${devs.map(({ servers, file }) => `--servers ${servers} for ${relative(".", file)}`).join(", or ")}`,
   )
+}
+
+function hasDeployment(): boolean {
+  try {
+    return existsSync(keyFilePathOf(readManifest(DEFAULT_MANIFEST), "operator", "key"))
+  } catch {
+    return false // lockstep dev needs no valid manifest
+  }
 }
 
 /** A command that was meant for a stopped `lockstep dev` must not reach a deployment, so it has to name it. */

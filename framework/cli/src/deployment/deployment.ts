@@ -7,6 +7,7 @@ import type { Manifest } from "../manifest/manifest.ts"
 import { findProjectGaps, findProjectGroups, loadProject, type Project } from "../project/project.ts"
 import { readManifest, throwIfManifestErrors } from "../manifest/read.ts"
 import { printStderr } from "../subcommand.ts"
+import { announceDeployment } from "./address.ts"
 
 const POLL_INTERVAL_MS = 200
 /** Time after which `waitFor` prints what it is still waiting for. */
@@ -31,6 +32,7 @@ export class Deployment {
 
   /** Reads a manifest and checks it against its classes, without connecting. */
   static async readProject(file: string): Promise<Project> {
+    announceDeployment(file)
     const project = await loadProject(readManifest(file))
     throwIfManifestErrors(findProjectGaps(project))
     return project

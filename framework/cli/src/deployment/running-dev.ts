@@ -8,6 +8,8 @@ export interface RunningDev {
   readonly file: string
   /** The URL of the nats-server. */
   readonly servers: string
+  /** The default group. Earlier versions, whose default group is `main`, do not record it. */
+  readonly group?: string
   readonly groups: ReadonlyArray<string>
   /** The URL of the page. */
   readonly page: string

@@ -21,9 +21,9 @@ export async function changeRuns(action: RunAction, flags: ActionFlags): Promise
       "give either the id of a run, or at least one of --state, --workflow and --key. Nothing was changed.",
       `lockstep runs ${action} --workflow Order.checkout --dry-run`,
     )
-  if (id !== undefined) return changeRun(action, { ...flags, id })
+  if (id !== undefined) return changeRun(action, { ...flags, id, isChange: true })
   const filter = filterOf(flags)
-  await withProjectOf(flags, flags.group, async ({ selected }) => {
+  await withProjectOf({ ...flags, isChange: true }, flags.group, async ({ selected }) => {
     const changes = await actOnRuns(selected, await selectRuns(selected, action, filter), { action, dryRun })
     if (json) return printJson(changes)
     const summary = describeRunChanges(changes, { action, dryRun }).map(printable)

@@ -1,6 +1,6 @@
 import { ActorError } from "@lockstep/core"
 import { Failure } from "@lockstep/operator/text"
-import { type AddressFlags, resolveAddress } from "../deployment/address.ts"
+import { type AddressFlags, announceTarget, resolveAddress } from "../deployment/address.ts"
 import { withProject } from "../deployment/running-project.ts"
 import { print } from "../subcommand.ts"
 import { printableJson } from "../terminal.ts"
@@ -19,7 +19,9 @@ export async function cancelRuns(flags: AddressFlags & ActionFlags): Promise<voi
     )
   }
   addressOfRun(id)
-  await withProject(resolveAddress(flags, "caller"), async (client) => {
+  const address = resolveAddress(flags, "caller")
+  announceTarget(address)
+  await withProject(address, async (client) => {
     const { state, mismatch } = await client
       .run(id)
       .cancel()

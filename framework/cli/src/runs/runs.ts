@@ -12,15 +12,12 @@ import {
 import { Failure } from "@lockstep/operator/text"
 import type { RunFilter, RunQuestion, RunSummary } from "@lockstep/runtime"
 import { toJson } from "@lockstep/runtime/dynamic"
-import { resolveAddress } from "../deployment/address.ts"
 import { printableJson } from "../terminal.ts"
-import { type Target, withTarget } from "../channels/target.ts"
+import { type Target, type TargetOptions, withTarget } from "../channels/target.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { addressOfRun, formatError, formatRun, formatRuns, formatValue, unknownRun } from "./run-text.ts"
 
-interface OperatorFlags {
-  readonly manifest: string | undefined
-  readonly servers: string | undefined
+interface OperatorFlags extends Pick<TargetOptions, "manifest" | "servers" | "isChange"> {
   readonly timeout: number
 }
 
@@ -118,19 +115,12 @@ export async function requireRun(
   return run
 }
 
-/** Finds the project as `lockstep call` does, so that all commands on runs reach the same one. */
 export function withProjectOf(
-  { manifest, servers, timeout }: OperatorFlags,
+  flags: OperatorFlags,
   group: string | undefined,
   use: (target: Target) => Promise<void>,
 ): Promise<void> {
-  const unused = { group: undefined, keyFile: undefined, caFile: undefined }
-  const address = resolveAddress({ manifest, servers, ...unused }, "operator")
-  const found = address.manifest === undefined ? [address.options.servers].flat().join(",") : undefined
-  return withTarget(
-    { manifest: manifest ?? "lockstep.yaml", servers: found, group, timeoutMs: 1000 * timeout },
-    use,
-  )
+  return withTarget({ ...flags, group, timeoutMs: 1000 * flags.timeout }, use)
 }
 
 export function filterOf({ state, workflow, key }: FilterFlags): RunFilter {

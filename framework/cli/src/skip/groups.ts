@@ -2,7 +2,7 @@ import { type Connection, openConnection, UnknownGroup } from "@lockstep/nats"
 import { collectGroupStatus, type GroupStatusSnapshot } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import { modeFromRules, type ReplicationMode } from "@lockstep/replication"
-import { type Address, resolveAddress } from "../deployment/address.ts"
+import { type Address, announceTarget, resolveAddress } from "../deployment/address.ts"
 import { Deployment } from "../deployment/deployment.ts"
 import { describeMissingGroup } from "../deployment/missing-group.ts"
 import { checkDescribed, withProject } from "../deployment/running-project.ts"
@@ -24,8 +24,8 @@ export async function reachGroups(flags: {
   readonly servers: string | undefined
   readonly timeoutMs: number
 }): Promise<ReachedGroups> {
-  const unused = { group: undefined, keyFile: undefined, caFile: undefined }
-  const address = resolveAddress({ ...flags, ...unused }, "operator")
+  const address = resolveAddress({ manifest: flags.manifest, servers: flags.servers }, "operator")
+  announceTarget(address)
   if (address.manifest === undefined) return reachUnlisted(address)
   const project = await Deployment.readProject(flags.manifest ?? "lockstep.yaml")
   const all = await Deployment.openAll(project, flags.timeoutMs)
