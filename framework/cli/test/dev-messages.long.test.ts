@@ -2,6 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { pathToFileURL } from "node:url"
 import { connect } from "lockstep"
 import { expect, it } from "vitest"
+import { manifestOf } from "../src/init/templates.ts"
 import { LONG_POLL, startDev, VOTING } from "./dev-project.ts"
 import { Project } from "./program.ts"
 
@@ -17,7 +18,7 @@ export class Counter {
 @Replicated({ name: "Bell", version: 1, mode: primaryBackup({ replication: "synchronous" }), messaging: ${messaging} })
 export class Bell {
   rings: Array<number> = []
-  @Command() ring(): void { this.rings.push(${step}) }
+  @Command(${messaging ? '{ allow: ["shop:Counter"] }' : ""}) ring(): void { this.rings.push(${step}) }
   @Query() read(): Array<number> { return this.rings }
 }
 export const actors = [Counter, Bell]`
@@ -28,8 +29,11 @@ interface Classes {
   readonly Bell: new () => { read(): Array<number> }
 }
 
-it("lockstep dev links its groups after a reload, and keeps a timer through a reload and while it is off", async () => {
-  using project = new Project({ "actors.ts": source({ messaging: false }) })
+it("lockstep dev names its groups as the manifest does, links them after a reload, and keeps a timer through a reload and while it is off", async () => {
+  using project = new Project({
+    "actors.ts": source({ messaging: false }),
+    "lockstep.yaml": manifestOf({ group: "shop", actors: "actors.ts" }),
+  })
   await using first = await startDev(project)
   expect(await first.counter.add()).toBe(1)
   project.write("actors.ts", source({}))
@@ -55,7 +59,9 @@ it("lockstep dev links its groups after a reload, and keeps a timer through a re
   expect(await bell.read()).toEqual([2])
   await first[Symbol.asyncDispose]()
   await due
+  project.write("lockstep.yaml", manifestOf({ group: "store", actors: "actors.ts" }))
   await using second = await startDev(project)
+  expect(second.output.stderr).toContain("names the group store, but the saved state belongs to shop")
   await expect.poll(() => bell.read(), LONG_POLL).toEqual([2, 2])
   expect(await second.counter.add()).toBe(2)
   expect(first.output.stderr + second.output.stderr).not.toContain("Could not")

@@ -1,4 +1,6 @@
 import { expect, it } from "vitest"
+import { DevStateFolder } from "../src/dev/folder.ts"
+import { chooseDefaultGroup } from "../src/dev/saved-state.ts"
 import { SourceBundler } from "../src/dev/sources.ts"
 import { Project } from "./program.ts"
 
@@ -21,6 +23,14 @@ it.each([
     stdout: "",
     stderr: expect.stringContaining(said),
   })
+})
+
+it("keeps the group main for the state of an earlier version, until that is deleted", () => {
+  using project = new Project({ ".lockstep/actors/shape": "state-machine on 3 replicas" })
+  using folder = new DevStateFolder(project.path("actors.ts"))
+  expect(chooseDefaultGroup(folder, "shop")).toBe("main")
+  folder.clear([])
+  expect(chooseDefaultGroup(folder, "shop")).toBe("shop")
 })
 
 it("compiles path aliases, and types that are imported without `type`", async () => {

@@ -81,7 +81,7 @@ export type {
   OutboxQuery,
 } from "./reports/outbox-query.ts"
 export type { PartitionReport, ReplicaReport } from "./reports/replica-report.ts"
-export { DEV_SERVER_NAME } from "./telemetry/traces/dev-server.ts"
+export { DEV_SERVER_NAME, resolveDefaultGroup } from "./telemetry/traces/dev-server.ts"
 export { type NonOpenTelemetrySpan, withNonOpenTelemetryParentSpan } from "./telemetry/traces/foreign-span.ts"
 export { allowTelemetryInCommands } from "./telemetry/traces/in-commands.ts"
 export { isPeerSubjectOf } from "./transport/peer-channel.ts"

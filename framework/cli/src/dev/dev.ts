@@ -15,6 +15,8 @@ import { DevStateFolder } from "./folder.ts"
 import { PORT_FLAGS, type PortFlag, ReservedPorts } from "./ports.ts"
 import { CANDIDATE_BUNDLE_FILE, Reloader } from "./reloader.ts"
 import { DevReplicas } from "./replicas.ts"
+import { chooseDefaultGroup } from "./saved-state.ts"
+import { readProjectManifest } from "./project-manifest.ts"
 import { RUNNING_FILE, type RunningDev } from "../deployment/running-dev.ts"
 
 interface DevOptions {
@@ -37,8 +39,6 @@ interface DevOptions {
 const WATCH_INTERVAL_MS = 100
 const RESTART_INTERVAL_MS = 3000
 const RETRY_ADVICE = "fix the error, then run the same command again"
-/** By default, the server disconnects a client that is paused in a debugger for a few minutes. */
-const SERVER_CONFIG = `server_name: ${DEV_SERVER_NAME}\nping_max: 100000`
 
 /** Runs `lockstep dev` until SIGINT or SIGTERM. */
 export async function runDev(options: DevOptions): Promise<void> {
@@ -60,10 +60,12 @@ async function serve(file: string, options: DevOptions, signal: AbortSignal): Pr
   using ports = new ReservedPorts()
   await ports.reserve(folder, wantedPortsOf(options))
   if (options.fresh) folder.clear([...PORT_FLAGS, CANDIDATE_BUNDLE_FILE])
+  const manifest = await readProjectManifest(folder.project)
+  const group = chooseDefaultGroup(folder, manifest?.group)
   await using server = await startServer({
     storeDir: folder.path("log"),
     port: await ports.take("port"),
-    config: SERVER_CONFIG,
+    config: serverConfigOf(group),
   })
   const servers = server.url
   await using observer = new DevGroupsObserver(servers)
@@ -72,7 +74,7 @@ async function serve(file: string, options: DevOptions, signal: AbortSignal): Pr
     port: await ports.take("page-port"),
     observer: { look: async () => (await observer.look()).map((one) => withProblem(one, reloader)) },
     operator: { servers },
-    caller: { servers },
+    caller: { servers, group },
     activity,
   })
   const debugPort = await ports.take("inspect-port")
@@ -81,7 +83,7 @@ async function serve(file: string, options: DevOptions, signal: AbortSignal): Pr
     servers,
     folder,
     count: needs.replicas,
-    env: activity.replicaEnv,
+    env: { ...activity.replicaEnv, LOCKSTEP_GROUP: group },
     debug,
     signal,
   })
@@ -89,12 +91,12 @@ async function serve(file: string, options: DevOptions, signal: AbortSignal): Pr
     const next = `fix the error, or delete the saved state: lockstep dev ${file} --fresh`
     throw new Failure("failed", errorMessageOf(cause), next)
   })
-  await using gateway = await startGateway(servers, await ports.take("gateway-port"))
+  await using gateway = await startGateway({ servers, group }, await ports.take("gateway-port"))
   const addresses = { servers, page: page.url, gateway: gateway.url }
   const followGroups = async (): Promise<void> => {
     const groups = namesOf(replicas)
     await Promise.all([observer.follow(groups), activity.follow(groups)])
-    const running: RunningDev = { pid: process.pid, file: resolve(file), groups, ...addresses }
+    const running: RunningDev = { pid: process.pid, file: resolve(file), group, groups, ...addresses }
     folder.write(RUNNING_FILE, JSON.stringify(running))
   }
   await followGroups()
@@ -114,11 +116,17 @@ function wantedPortsOf(options: DevOptions): ReadonlyMap<PortFlag, number> {
   return isDebugged ? wanted.set("inspect-port", options.inspectPort) : wanted
 }
 
+function serverConfigOf(group: string): string {
+  const name = group === "main" ? DEV_SERVER_NAME : `${DEV_SERVER_NAME}:${group}`
+  // By default, the server disconnects a client that is paused in a debugger for a few minutes.
+  return `server_name: "${name}"\nping_max: 100000`
+}
+
 async function startGateway(
-  servers: string,
+  connect: { readonly servers: string; readonly group: string },
   port: number,
 ): Promise<AsyncDisposable & { readonly url: string }> {
-  const gateway = await serveGateway({ connect: { servers }, callers: "open", port })
+  const gateway = await serveGateway({ connect, callers: "open", port })
   // Ctrl-C has stopped the nats-server too, so calls in progress would wait for their deadlines.
   return { url: gateway.url, [Symbol.asyncDispose]: () => Promise.race([gateway.close(), sleep(500)]) }
 }

@@ -1,3 +1,4 @@
+import { printStderr } from "../subcommand.ts"
 import type { DevStateFolder } from "./folder.ts"
 import type { GroupRequirements } from "./probe.ts"
 
@@ -5,6 +6,23 @@ import type { GroupRequirements } from "./probe.ts"
 const SHAPE_FILE = "shape"
 /** File that records every class that has run. Earlier versions of Lockstep, which ran one mode, did not write it. */
 const CLASSES_FILE = "classes.json"
+/** File that records the default group. Earlier versions of Lockstep always used `main`, and did not write it. */
+const GROUP_FILE = "group"
+
+/** Returns and records the default group. Saved state keeps its group, whose name is part of its messages and ids. */
+export function chooseDefaultGroup(folder: DevStateFolder, wanted: string | undefined): string {
+  const group = folder.read(SHAPE_FILE) === undefined ? (wanted ?? "main") : savedGroupOf(folder)
+  if (wanted !== undefined && wanted !== group)
+    printStderr(
+      `The manifest names the group ${wanted}, but the saved state belongs to ${group}, so that name stays, also in \`allow\` lists. To switch, restart with --fresh, which deletes the state. lockstep export and lockstep import carry the actors over.`,
+    )
+  folder.write(GROUP_FILE, group)
+  return group
+}
+
+function savedGroupOf(folder: DevStateFolder): string {
+  return folder.read(GROUP_FILE) ?? "main"
+}
 
 /** Throws if the classes cannot use the saved state. A class of another mode may be added or removed. */
 export function checkSavedState(folder: DevStateFolder, needs: GroupRequirements): void {
@@ -23,9 +41,10 @@ export function checkSavedState(folder: DevStateFolder, needs: GroupRequirements
         `the saved state of ${type} was created with ${earlier.mode}, but the class now uses ${mode}. ${REMEDY}`,
       )
   }
+  const own = savedGroupOf(folder)
   for (const earlier of before.filter(({ messaging }) => messaging)) {
     const now = needs.classes.filter(
-      ({ group = "main", mode }) => group === (earlier.group ?? "main") && mode === earlier.mode,
+      ({ group = own, mode }) => group === (earlier.group ?? own) && mode === earlier.mode,
     )
     // Only the replicas know whether a class that has left had data.
     if (now.some(({ type }) => type === earlier.type) && !now.some(({ messaging }) => messaging))

@@ -94,7 +94,7 @@ export function packageJsonOf(name: string): string {
 
 export function manifestOf({ group, actors }: { readonly group: string; readonly actors: string }): string {
   return `# yaml-language-server: $schema=node_modules/lockstep/dist/manifest.schema.json
-# The production deployment. lockstep dev takes only \`actors\` from this file.
+# The production deployment. lockstep dev takes only \`group\` and \`actors\` from this file.
 # Replace the hosts, then follow node_modules/lockstep/docs/operating/deploy.md.
 group: ${group}
 actors: ${actors}

@@ -1,6 +1,8 @@
 import { parseRunId, RUN_STATES, type RunState } from "@lockstep/actor"
+import { GroupName } from "@lockstep/core"
 import { type ConnectionOptions, openConnection } from "@lockstep/nats"
 import { RUN_ACTIONS } from "@lockstep/replication"
+import { resolveDefaultGroup } from "@lockstep/runtime"
 import type { RunChange } from "../run-change.ts"
 
 /** Options for {@link changeRuns}. Give `id`, or at least one of `states`, `workflow` and `key`. */
@@ -46,7 +48,7 @@ export async function changeRuns(options: ChangeRunsOptions): Promise<ReadonlyAr
   await using connection = await openConnection({ ...options, name: "lockstep-change-runs" })
   const group = await GroupOutboxes.open(
     connection,
-    parseRunId(id)?.group ?? options.group ?? "main",
+    parseRunId(id)?.group ?? resolveDefaultGroup(connection, GroupName(options.group ?? "main")),
     deadlineMs,
   )
   const groups = group === undefined ? [] : [group]

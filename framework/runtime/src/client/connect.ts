@@ -6,12 +6,13 @@ import { GroupClient, type GroupClientOptions } from "./group-client.ts"
 import { GroupRouter } from "./group-router.ts"
 import { InheritedSession } from "./session.ts"
 import { checkBaggageNames } from "../telemetry/traces/baggage.ts"
+import { resolveDefaultGroup } from "../telemetry/traces/dev-server.ts"
 
 /** Options for {@link connect}. */
 export interface ConnectOptions extends Omit<ConnectionOptions, "name"> {
   /**
    * The default group, for classes that name none. The client also finds the groups that are named after it,
-   * such as `main-multi-master`. Default: `"main"`.
+   * such as `main-multi-master`. Default: `"main"`, which under `lockstep dev` stands for the manifest's `group`.
    */
   readonly group?: string
   /** Connection name shown in NATS server monitoring. */
@@ -72,7 +73,7 @@ export async function connect(options: ConnectOptions): Promise<Client> {
   const connection = await openConnection({ ...options, name }, undefined, "messages")
   const router = new GroupRouter(connection, {
     ...settings,
-    defaultGroup,
+    defaultGroup: resolveDefaultGroup(connection, defaultGroup),
     clientOf: (group) => new GroupClient(connection, group, settings),
   })
   try {

@@ -1,13 +1,22 @@
 import { randomBytes } from "node:crypto"
-import { digest } from "@lockstep/core"
+import { digest, GroupName } from "@lockstep/core"
 import type { Connection } from "@lockstep/nats"
 import { RateLimiter } from "../../timing/rate-limiter.ts"
 
-/** @internal The name of the nats-server of `lockstep dev`. Its clients and replicas trace every call. */
+/**
+ * @internal The name of the nats-server of `lockstep dev`. Its clients and replicas trace every call. A default group
+ * other than `main` follows after a colon.
+ */
 export const DEV_SERVER_NAME = "lockstep-dev-server"
 
 export function isDevServer({ server }: Pick<Connection, "server">): boolean {
-  return server === DEV_SERVER_NAME
+  return server?.split(":")[0] === DEV_SERVER_NAME
+}
+
+/** @internal Under `lockstep dev`, `main` stands for the project's default group, so that a client need not name that. */
+export function resolveDefaultGroup(connection: Pick<Connection, "server">, group: GroupName): GroupName {
+  const own = group === "main" && isDevServer(connection) ? connection.server?.split(":")[1] : undefined
+  return own === undefined ? group : GroupName(own)
 }
 
 const TRACES_PER_SECOND = 100
