@@ -182,6 +182,15 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     seedsMax: 500,
   },
   {
+    name: "ready-ahead-of-log",
+    bug: "a replica stays ready although the log ends before its position",
+    file: PAST,
+    find: "if (!isAwaited || this.#lastSeq >= executed) return undefined",
+    replace: "return undefined",
+    seed: 4,
+    seedsMax: 100,
+  },
+  {
     name: "outage-judged",
     bug: "a temporary log outage is mistaken for a lost log tail",
     file: OVERLAP,

@@ -1,5 +1,7 @@
 import { nuid } from "@nats-io/transport-node"
 import type { Connection } from "../connection/connection.ts"
+import { parseDelivery } from "./delivery.ts"
+import type { EntryStamp } from "./leader-gate.ts"
 
 /**
  * An unreplicated, in-memory JetStream push consumer of a log. Delivery starts when a client subscribes to
@@ -38,6 +40,11 @@ const SPARE_RETRY_MS = 5000
  * server.
  */
 const PLACEMENT_ATTEMPTS_MAX = 12
+/**
+ * The stream's leader creates a direct consumer itself, as it does for a mirror. This needs neither the
+ * cluster's metadata leader nor a further permission. The server removes it once it is inactive.
+ */
+const ON_LEADER = { direct: true }
 
 /**
  * Manages the JetStream consumers of one log reader: an active consumer, and a spare consumer on another NATS
@@ -101,6 +108,30 @@ export class LogConsumerPool {
     ])
   }
 
+  /** Creates a consumer of the leader's copy. Rejects if the log has no leader. */
+  async takeOnLeader(fromSeq: number, leader: string): Promise<LogConsumer> {
+    return { ...(await this.#create(fromSeq, INACTIVE_MS_MAX, ON_LEADER)), host: leader }
+  }
+
+  /**
+   * Whether the leader's copy ends before this entry, or has another in its place. A leader that has truncated
+   * the entry does not contradict it. Rejects if the leader does not answer.
+   */
+  async isContradictedByLeader({ seq, timeNs }: EntryStamp): Promise<boolean> {
+    const { inbox, pending } = await this.#create(seq, INACTIVE_MS_MAX, { ...ON_LEADER, headers_only: true })
+    if (pending === 0) return true
+    const subscription = this.#connection.nats.subscribe(inbox, { max: 1, timeout: CREATE_MS_MAX })
+    try {
+      for await (const message of subscription) {
+        const entry = parseDelivery(message)?.entry
+        if (entry !== undefined) return entry.seq === seq && entry.timeNs !== timeNs
+      }
+    } finally {
+      subscription.unsubscribe()
+    }
+    throw new Error(`the log's leader did not deliver entry ${seq}`)
+  }
+
   /** Ensures that a spare consumer starting near `fromSeq` exists on a server other than `avoidHost`. */
   async ensureSpare(avoidHost: string | undefined, fromSeq: number): Promise<void> {
     const [former, nowMs] = [this.#spare, performance.now()]
@@ -157,7 +188,11 @@ export class LogConsumerPool {
     }
   }
 
-  async #create(fromSeq: number, inactiveMs: number): Promise<LogConsumer> {
+  async #create(
+    fromSeq: number,
+    inactiveMs: number,
+    settings: object = {},
+  ): Promise<LogConsumer & { readonly pending: number }> {
     const [name, inbox] = [nuid.next(), this.#connection.inbox()]
     const request = {
       stream_name: this.#stream,
@@ -173,6 +208,7 @@ export class LogConsumerPool {
         mem_storage: true,
         num_replicas: 1,
         inactive_threshold: inactiveMs * 1e6,
+        ...settings,
       },
     }
     const subject = `${this.#connection.jetStreamApi}.CONSUMER.CREATE.${this.#stream}.${name}`
@@ -182,13 +218,18 @@ export class LogConsumerPool {
         const detail = cause instanceof Error ? cause.message : String(cause)
         throw new Error(`could not create a JetStream consumer for the log: ${detail}`, { cause })
       })
-    const { error, cluster } = reply.json<{
+    const {
+      error,
+      cluster,
+      num_pending: pending = 0,
+    } = reply.json<{
+      readonly num_pending?: number
       readonly error?: { readonly description?: string; readonly err_code?: number }
       readonly cluster?: { readonly leader?: string }
     }>()
     if (error?.err_code === CONSUMERS_LIMIT) throw new ConsumerLimitReached(error.description)
     if (error !== undefined) throw new Error(error.description ?? "the server refused to create a consumer")
-    return { name, inbox, host: cluster?.leader, fromSeq, isNew: true }
+    return { name, inbox, host: cluster?.leader, fromSeq, isNew: true, pending }
   }
 }
 

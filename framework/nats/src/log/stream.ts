@@ -35,6 +35,9 @@ export async function readStreamState(
   readonly isBusy: boolean
   /** The online servers that hold the stream. Empty without a cluster. */
   readonly hosts: ReadonlyArray<string>
+  readonly isClustered: boolean
+  /** Undefined unless the stream `isLed`. */
+  readonly leader: LogLeader | undefined
 }> {
   const info = await (await jetStreamManagerOf(connection)).streams.info(stream)
   const { first_seq: firstSeq, last_seq: lastSeq } = info.state
@@ -50,7 +53,36 @@ export async function readStreamState(
     isLed: isLed(info),
     isBusy: isBusy(info),
     hosts: hostsOf(info),
+    isClustered: info.cluster?.name !== undefined,
+    leader: leaderOf(info),
   }
+}
+
+/** What the leader of a log says about itself. The times are from its own clock. */
+export interface LogLeader {
+  readonly server: string
+  /** When it was elected. Identifies its term. */
+  readonly sinceNs: bigint
+  /** When it last heard from a majority. */
+  readonly ledAtNs: bigint
+  readonly lastSeq: number
+}
+
+function leaderOf(info: StreamInfo & { readonly ts?: string }): LogLeader | undefined {
+  const { leader: server, leader_since: since, replicas: followers = [] } = info.cluster ?? {}
+  if (server === undefined || !isLed(info)) return undefined
+  const silences = followers.map(({ active }) => active).toSorted((a, b) => a - b)
+  const majoritySilenceNs = BigInt(silences[Math.ceil(followers.length / 2) - 1] ?? 0)
+  return {
+    server,
+    sinceNs: nsOf(since),
+    ledAtNs: nsOf(info.ts) - majoritySilenceNs,
+    lastSeq: info.state.last_seq,
+  }
+}
+
+function nsOf(time = ""): bigint {
+  return BigInt(Date.parse(time) || 0) * 1_000_000n
 }
 
 /** Compares only times of the leader's own clock. An entry that was sent to an earlier leader may be lost. */

@@ -5,7 +5,8 @@ import { type LogConsumer, LogConsumerPool, CONSUMER_HEARTBEAT_MS } from "./cons
 import { parseDelivery } from "./delivery.ts"
 import { type FailoverTimer, failoverTimerFor } from "./failover-timer.ts"
 import { signatureVerifierForLog } from "../auth/signed-log.ts"
-import { readStreamState } from "./stream.ts"
+import { LeaderGate } from "./leader-gate.ts"
+import { type LogLeader, readStreamState } from "./stream.ts"
 import { streamName } from "./subjects.ts"
 
 /** A log's identity, bounds and roster at the time a reader attaches to it. */
@@ -90,6 +91,11 @@ export function openLogTail(
     readonly group: GroupName
     readonly partition: Partition
     readonly from: () => number
+    /**
+     * Returns the highest position that the reader has ever executed. If this is set, and the leader lacks an
+     * entry that the reader has, the tail delivers the leader's copy, so that the reader sees the conflict.
+     */
+    readonly executedSeq?: (() => number) | undefined
     /** Servers whose copy of the log should be avoided if possible. */
     readonly suspects?: ReadonlyArray<string>
   },
@@ -102,6 +108,7 @@ class PushTail implements LogTail {
   readonly #connection: Connection
   readonly #stream: string
   readonly #from: () => number
+  readonly #executedSeq: (() => number) | undefined
   readonly #handlers: LogTailHandlers
   readonly #failoverTimer: FailoverTimer
   readonly #stops: ReadonlyArray<() => void>
@@ -155,6 +162,14 @@ class PushTail implements LogTail {
   #silentHost: string | undefined
   /** The log's last position at the time when this reader attached its current consumer. */
   #lastSeq = 0
+  /** Undefined without a cluster, or if the reader has no `executedSeq`. */
+  #gate: LeaderGate | undefined
+  /** The gate for which the leader is being asked. */
+  #confirming: LeaderGate | undefined
+  /** The subject of a flow control request that is answered once the gate is empty. */
+  #flowReply: string | undefined
+  /** The leader that contradicted another copy. While it leads, only its own copy is read. */
+  #contradicting: LogLeader | undefined
   #closed = false
   #isUnavailable = false
 
@@ -162,6 +177,7 @@ class PushTail implements LogTail {
     this.#connection = connection
     this.#stream = streamName(log.group, log.partition)
     this.#from = log.from
+    this.#executedSeq = log.executedSeq
     this.#handlers = handlers
     this.#consumers = new LogConsumerPool(connection, this.#stream, log.suspects ?? [])
     this.#failoverTimer = failoverTimerFor(connection, this.#stream)
@@ -178,7 +194,7 @@ class PushTail implements LogTail {
    * has already received.
    */
   get pending(): number {
-    return this.#pending + this.#batch.length
+    return this.#pending + this.#batch.length + (this.#gate?.heldCount ?? 0)
   }
 
   get isReading(): boolean {
@@ -226,6 +242,7 @@ class PushTail implements LogTail {
       return void this.#handleSilence(this.#attempt)
     if (nowMs - this.#lastMessageAtMs > HEARTBEAT_OVERDUE_MS && !this.#connection.isLagging)
       void this.#checkHost() // servers with `no_advertise` do not announce that one of them has left
+    if (this.#gate?.isDue === true) void this.#confirm(this.#gate)
     if (nowMs - this.#currentAtMs > IDLE_MS_MAX && !this.#isCheckingEnd) void this.#checkLogEnd(this.#attempt)
   }
 
@@ -260,7 +277,7 @@ class PushTail implements LogTail {
     this.#isCheckingEnd = true
     this.#failoverTimer.requestSent(performance.now())
     try {
-      const { lastSeq, isLed, hosts } = await readStreamState(this.#connection, this.#stream)
+      const { lastSeq, isLed, hosts, leader } = await readStreamState(this.#connection, this.#stream)
       if (!isLed) return
       this.#failoverTimer.replyReceived()
       if (attempt !== this.#attempt) return
@@ -269,11 +286,38 @@ class PushTail implements LogTail {
       // Entries that existed at the previous check should have arrived by now.
       if (this.#endSeq > this.#arrivedSeq) this.reattach()
       else this.#endSeq = lastSeq
+      if (this.#gate !== undefined) await this.#confirm(this.#gate, leader)
     } catch {
       // Retried at the next check. The failover timer switches servers if this keeps failing.
     } finally {
       this.#isCheckingEnd = false
     }
+  }
+
+  /** Compares the consumer's copy with the leader's. Then releases the held entries, or turns to the leader's copy. */
+  async #confirm(gate: LeaderGate, known?: LogLeader): Promise<void> {
+    if (this.#confirming === gate) return
+    this.#confirming = gate
+    const answer = await this.#askLeader(gate, known).catch(() => undefined) // `#watch` asks again
+    if (gate !== this.#gate) return
+    this.#confirming = undefined
+    if (answer === undefined) return
+    const { leader, compared, isContradicted } = answer
+    if (isContradicted) {
+      this.#contradicting = leader
+      return this.reattach()
+    }
+    for (const entry of gate.confirm(leader, compared))
+      if (gate === this.#gate && gate.admit(entry)) this.#accept(entry)
+    this.#answerFlowControl()
+  }
+
+  async #askLeader(gate: LeaderGate, known: LogLeader | undefined) {
+    const leader = known ?? (await readStreamState(this.#connection, this.#stream)).leader
+    if (leader === undefined) return undefined
+    const compared = gate.entryToCompare(leader)
+    const isContradicted = compared !== undefined && (await this.#consumers.isContradictedByLeader(compared))
+    return { leader, compared, isContradicted }
   }
 
   /**
@@ -294,7 +338,7 @@ class PushTail implements LogTail {
   async #attach(attempt: number): Promise<void> {
     this.#failoverTimer.requestSent(performance.now())
     try {
-      const { hosts, ...found } = await readStreamState(this.#connection, this.#stream)
+      const { hosts, isClustered, leader, ...found } = await readStreamState(this.#connection, this.#stream)
       if (attempt !== this.#attempt) return
       this.#consumers.setHosts(hosts)
       this.#logInfo = found
@@ -303,8 +347,16 @@ class PushTail implements LogTail {
       this.#handlers.onLogInfo(found)
       if (attempt !== this.#attempt) return
       const fromSeq = Math.max(1, this.#from())
-      const consumer = await this.#consumers.take(fromSeq, this.#silentHost)
+      const executedSeq = this.#executedSeq?.()
+      const consumer =
+        isClustered &&
+        leader !== undefined &&
+        (leader.lastSeq < (executedSeq ?? 0) || leader.sinceNs === this.#contradicting?.sinceNs)
+          ? await this.#consumers.takeOnLeader(fromSeq, leader.server)
+          : await this.#consumers.take(fromSeq, this.#silentHost)
       if (attempt !== this.#attempt) return this.#consumers.delete(consumer)
+      if (isClustered && executedSeq !== undefined)
+        this.#gate = new LeaderGate(consumer.host, leader, executedSeq)
       this.#listen(attempt, consumer, { ...found, fromSeq })
     } catch (cause) {
       // JetStream is unavailable (no leader, connection or stream). Retry until it recovers or `close()` is
@@ -362,7 +414,7 @@ class PushTail implements LogTail {
 
   #detach(): void {
     const consumer = this.#consumer
-    this.#consumer = undefined
+    this.#consumer = this.#gate = this.#confirming = this.#flowReply = undefined
     this.#readingSinceMs = undefined
     this.#batch = []
     if (consumer === undefined || this.#connection.nats.isClosed()) return
@@ -388,6 +440,11 @@ class PushTail implements LogTail {
     if (entry.seq < this.#fromSeq) return
     this.#arrivedSeq = entry.seq
     this.#markReading()
+    if (this.#gate?.admit(entry) !== false) this.#accept(entry)
+    if (this.#gate?.isDue === true) void this.#confirm(this.#gate)
+  }
+
+  #accept(entry: Entry): void {
     if (this.#batch.length === 0) queueMicrotask(() => this.#deliver())
     const payload = this.#verifier?.verifyEntry(entry.source, entry.payload)
     this.#batch.push(payload === undefined ? entry : { ...entry, payload })
@@ -413,6 +470,15 @@ class PushTail implements LogTail {
     const stalled = message.headers?.get("Nats-Consumer-Stalled")
     const replyTo = message.reply !== undefined && message.reply !== "" ? message.reply : stalled
     if (replyTo === undefined || replyTo === "") return
+    this.#flowReply = replyTo
+    this.#answerFlowControl()
+  }
+
+  /** The server stops sending until it has the answer, which limits the entries that the gate holds. */
+  #answerFlowControl(): void {
+    const replyTo = this.#flowReply
+    if (replyTo === undefined || (this.#gate?.heldCount ?? 0) > 0) return
+    this.#flowReply = undefined
     this.#deliver()
     this.#connection.publish(replyTo, NOTHING)
   }

@@ -83,6 +83,14 @@ export class LogCursor {
     return this.#timeNs
   }
 
+  /** Set while the log ends before an entry that this replica has executed. The replica is then not ready. */
+  get waitReason(): string | undefined {
+    const executed = Math.max(this.#seq, this.#before?.seq ?? 0)
+    const isAwaited = this.#tail.isAwaited || (this.#tailBefore.isAwaited && this.#seq < executed)
+    if (!isAwaited || this.#lastSeq >= executed) return undefined
+    return `the log ends at entry ${this.#lastSeq}, but this replica has executed entry ${executed}. The replica halts unless the entries return (docs/operating/membership.md, "A log that is behind its replicas")`
+  }
+
   /** The cursor's state, for a checkpoint header. */
   get position(): LogCursorPosition {
     return {

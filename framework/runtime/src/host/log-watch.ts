@@ -25,6 +25,7 @@ export class LogStatusPoller {
   readonly #connection: Connection
   readonly #group: GroupDescriptor
   readonly #onEvent: (event: HostEvent & { readonly partition: number }) => void
+  readonly #pollMs: number
   #timer: NodeJS.Timeout | undefined
   #logs: ReadonlyArray<LogStatus> = []
   /** Conditions that have been reported, so each emits only one event. */
@@ -35,11 +36,13 @@ export class LogStatusPoller {
     connection: Connection,
     group: GroupDescriptor,
     onEvent: (event: HostEvent & { readonly partition: number }) => void,
+    pollMs = POLL_MS,
   ) {
+    this.#pollMs = pollMs
     this.#connection = connection
     this.#group = group
     this.#onEvent = onEvent
-    this.#schedulePoll(FIRST_POLL_MS)
+    this.#schedulePoll(Math.min(FIRST_POLL_MS, pollMs))
   }
 
   /** The status of each partition's log. Empty before the first poll. */
@@ -66,7 +69,7 @@ export class LogStatusPoller {
     } catch {
       // The log is unavailable. `ReplicaLogClient` reports that.
     }
-    if (!this.#isClosed) this.#schedulePoll(POLL_MS)
+    if (!this.#isClosed) this.#schedulePoll(this.#pollMs)
   }
 
   #report(partition: number, { bytes, bytesMax, isFull, damaged }: LogStatus): void {

@@ -119,6 +119,7 @@ export class ReplicaHost {
         },
         {
           from: () => this.#protocol.status.from,
+          executedSeq: () => Math.max(this.#protocol.status.applied, this.#parts.executedLogs?.seq ?? 0),
           onInput,
           onAttached: () => this.#reportCaughtUp(),
           onEvent,
@@ -146,7 +147,7 @@ export class ReplicaHost {
     const [connection, place] = [this.#connection, this.#place]
     const timer = setInterval(() => {
       this.#step({ _tag: "Tick" })
-      this.#parts.executedLogs?.recordFirstUse(this)
+      this.#parts.executedLogs?.recordProgress(this, performance.now())
     }, tickMs)
     const requestSubject = clientRequestSubject(place.group, place.partition, place.replica)
     const requests = connection.subscribe(requestSubject, (_, bytes) => {

@@ -18,6 +18,8 @@ import { LogTruncator } from "./log-truncator.ts"
 interface LogListener {
   /** Returns the position from which the protocol wants to continue reading. */
   readonly from: () => number
+  /** Returns the highest position that the replica has executed, also before a restart. */
+  readonly executedSeq: () => number
   readonly onInput: (input: ReplicaInput) => void
   /** Called once the consumer is attached and entries can arrive. */
   readonly onAttached: () => void
@@ -179,10 +181,10 @@ export class ReplicaLogClient {
 
   #openTail(suspects: ReadonlyArray<string> = []): LogTail {
     const { group, partition } = this.#place
-    const { from, onInput, onAttached, onEvent } = this.#listener
+    const { from, executedSeq, onInput, onAttached, onEvent } = this.#listener
     return openLogTail(
       this.#connection,
-      { group, partition, from, suspects },
+      { group, partition, from, executedSeq, suspects },
       {
         onLogInfo: (log) => onInput({ _tag: "Attached", ...log }),
         onAttached: ({ firstSeq, lastSeq }) => {

@@ -259,6 +259,7 @@ export class ReplicaComponents {
     this.watch.close()
     this.limiter?.close()
     await this.journal?.close()
+    await this.executedLogs?.flush()
     await this.inspection.flush()
     this.checkpoints?.close()
   }

@@ -1,10 +1,11 @@
-import { existsSync, readdirSync, readFileSync } from "node:fs"
+import { existsSync, readdirSync, readFileSync, renameSync, rmSync } from "node:fs"
+import { writeFile } from "node:fs/promises"
 import { join } from "node:path"
 import type { Digest, GroupName, Partition } from "@lockstep/core"
 import type { ReplicaOptions, ReplicaStatus } from "@lockstep/replication"
 import { decodeSegmentHeader } from "./segment.ts"
 import { openSqlite } from "./sqlite.ts"
-import { replaceFileAtomically } from "./synced.ts"
+import { fsyncDirectory, replaceFileAtomically } from "./synced.ts"
 import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { fileStemOf } from "./file-names.ts"
 
@@ -27,6 +28,9 @@ export interface LostLog extends ExecutedPosition {
   readonly checkpoint: number | undefined
 }
 
+/** After a crash, a replica knows how far it had executed about this long before. */
+const RECORD_INTERVAL_MS = 2000
+
 /**
  * A file in `dataDir` that records which logs a replica has executed, and up to which position. A restarted
  * replica uses the file to detect that the NATS servers have lost the log or some of its entries. Checkpoints
@@ -37,6 +41,8 @@ export class LogExecutionHistory {
   readonly #name: string
   readonly #logId: string
   #logs: Record<string, ExecutedPosition> | undefined
+  #recordedAtMs = 0
+  #recording: Promise<void> | undefined
 
   constructor(directory: string, of: ReplicaLocation & { readonly logId: string }) {
     this.#directory = directory
@@ -52,6 +58,11 @@ export class LogExecutionHistory {
   protocolOptions(): Pick<ReplicaOptions, "before"> {
     const { seq, chain } = this.#current ?? {}
     return seq === undefined || chain === undefined ? {} : { before: { seq, chain } }
+  }
+
+  /** The recorded position in the current log, or 0. */
+  get seq(): number {
+    return this.#current?.seq ?? 0
   }
 
   get #current(): ExecutedPosition | undefined {
@@ -76,10 +87,22 @@ export class LogExecutionHistory {
 
   /**
    * Records the current log's id on disk once the replica has executed something from that log. After a
-   * restart, the replica can then detect that the log was lost.
+   * restart, the replica can then detect that the log was lost. From then on, records the position in the
+   * background, so that the replica can detect lost entries after a power failure too.
    */
-  recordFirstUse(replicaHost: { readonly status: ReplicaStatus }): void {
-    if (this.#current === undefined) this.recordPosition(replicaHost.status)
+  recordProgress(replicaHost: { readonly status: ReplicaStatus }, nowMs: number): void {
+    if (this.#current === undefined) return this.recordPosition(replicaHost.status)
+    if (this.#recording !== undefined || nowMs - this.#recordedAtMs < RECORD_INTERVAL_MS) return
+    this.#recordedAtMs = nowMs
+    const { applied: seq, chain } = replicaHost.status
+    if (seq <= this.seq) return
+    this.#recording = this.#writeInBackground({ seq, chain })
+      .catch(() => undefined) // the earlier position stays valid, and checkpoints report a failing disk
+      .finally(() => (this.#recording = undefined))
+  }
+
+  async flush(): Promise<void> {
+    await this.#recording
   }
 
   /** Records that the current log replaces the earlier ones, because an operator has restored the group. */
@@ -94,7 +117,7 @@ export class LogExecutionHistory {
    */
   recordPosition({ applied: seq, chain, actors, sessions, executed }: ReplicaStatus): void {
     // Never lower the position: a replica that is still replaying knows less than its previous incarnation.
-    if (actors + sessions + executed > 0 && seq > (this.#current?.seq ?? 0)) this.#write({ seq, chain })
+    if (actors + sessions + executed > 0 && seq > this.seq) this.#write({ seq, chain })
   }
 
   /**
@@ -119,9 +142,22 @@ export class LogExecutionHistory {
    * Stores how far this replica has executed the current log. The write is durable when this method returns.
    */
   #write(executed: ExecutedPosition): void {
-    const { [this.#logId]: _, ...others } = this.#read()
-    this.#logs = { ...others, [this.#logId]: executed } // the most recent log comes last
+    this.#logs = this.#logsWith(executed)
     replaceFileAtomically(this.#file, `${JSON.stringify(this.#logs, undefined, 2)}\n`)
+  }
+
+  async #writeInBackground(executed: ExecutedPosition): Promise<void> {
+    const [before, logs, unfinished] = [this.#logs, this.#logsWith(executed), `${this.#file}.next`]
+    await writeFile(unfinished, `${JSON.stringify(logs, undefined, 2)}\n`, { flush: true })
+    if (this.#logs !== before) return rmSync(unfinished) // `#write` has overtaken this write
+    renameSync(unfinished, this.#file)
+    this.#logs = logs
+    await fsyncDirectory(this.#directory)
+  }
+
+  #logsWith(executed: ExecutedPosition): Record<string, ExecutedPosition> {
+    const { [this.#logId]: _, ...others } = this.#read()
+    return { ...others, [this.#logId]: executed } // the most recent log comes last
   }
 
   /**

@@ -20,14 +20,27 @@ const at = (applied: number, executed = applied): ReplicaStatus =>
 
 describe("LogExecutionHistory", () => {
   it("reports a replaced log as lost until the operator forgets it", () => {
-    logs("a").recordFirstUse({ status: at(7) })
+    logs("a").recordProgress({ status: at(7) }, 0)
     expect(logs("a").findLostLog([])).toBeUndefined()
     expect(logs("b").findLostLog([])).toMatchObject({ logId: "a", seq: 7, checkpoint: undefined })
     expect(logs("b").findLostLog(["a"])).toBeUndefined()
-    logs("b").recordFirstUse({ status: at(3) })
+    logs("b").recordProgress({ status: at(3) }, 0)
     // Forgetting the first log does not cover a second loss.
     expect(logs("c").findLostLog(["a"])).toMatchObject({ logId: "b", seq: 3 })
     expect(logs("a").findLostLog([])).toBeUndefined()
+  })
+
+  it("records its progress every two seconds, but never over a later decision", async () => {
+    const history = logs("a")
+    for (const nowMs of [1, 2000, 3000]) {
+      history.recordProgress({ status: at(nowMs) }, nowMs)
+      await history.flush()
+    }
+    expect(logs("a").protocolOptions()).toEqual({ before: { seq: 2000, chain: digest("2000") } })
+    history.recordProgress({ status: at(4000) }, 4000)
+    history.discardPosition()
+    await history.flush()
+    expect(logs("a").protocolOptions()).toEqual({})
   })
 
   it("reports no loss if no command was executed", () => {

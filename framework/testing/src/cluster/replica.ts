@@ -215,6 +215,11 @@ export class SimulatedReplica {
       const end = outputs.findIndex(({ _tag }) => ENDING_OUTPUTS.has(_tag))
       const isLast = end < 0 || outputs.slice(end + 1).every(({ _tag }) => _tag === "Report")
       invariant(isLast, "only reports follow an output that ends a protocol instance")
+      if (input._tag === "Attached") {
+        const { applied, caughtUp, halted } = this.#protocol.status
+        const isReady = caughtUp && halted === undefined
+        invariant(!isReady || applied <= input.lastSeq, "a replica that is ahead of the log is not ready")
+      }
       for (const output of outputs) {
         hooks.onOutput?.(output)
         this.emit(output)

@@ -134,6 +134,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       caughtUp:
         (phase._tag === "Following" || phase._tag === "Halted") &&
         schema.waitReason === undefined &&
+        this.#cursor.waitReason === undefined &&
         // A replica on probation announces no build, and no peer waits for it.
         (this.#cutover.isReadyAs(this.#voter.role) || this.#voter.probation === "open") &&
         this.#hasReadAll &&
@@ -382,7 +383,12 @@ export class StateMachineReplica implements ReplicaProtocol {
     const turn = this.#hasReadAll ? this.#cutover.waitReason : undefined
     const fetching = this.#phase._tag === "Transferring" ? this.#phase.transfer.waitReason : undefined
     const record = this.#phase._tag === "ReadingAhead" ? this.#phase.record : undefined
-    const waits = this.#state.schema.waitReason ?? turn ?? fetching ?? (record && waitReasonOf(record))
+    const waits =
+      this.#state.schema.waitReason ??
+      turn ??
+      fetching ??
+      (record && waitReasonOf(record)) ??
+      this.#cursor.waitReason
     if (waits !== undefined && waits !== this.#reportedWaitReason && !this.#hasEnded)
       outputs.push({ _tag: "Report", event: { event: "waits", detail: waits } })
     this.#reportedWaitReason = waits
