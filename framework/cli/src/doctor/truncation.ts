@@ -78,7 +78,7 @@ class TruncationActivity implements Disposable {
 
   constructor(connection: Connection, due: ReadonlySet<DueLog>) {
     this.#polling = pollServers(connection, "consumers", (reply) => {
-      this.isVisible = true
+      this.isVisible ||= reply.data.account_details.length > 0
       for (const { logId, log } of due)
         for (const { name, delivered } of findLogCopy(reply, logId)?.consumer_detail ?? [])
           if (delivered.stream_seq < log.lastSeq) this.#note(`${logId} ${name}`, delivered.stream_seq)

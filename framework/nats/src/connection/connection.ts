@@ -44,6 +44,8 @@ export interface Connection extends AsyncDisposable {
   readonly jetStreamDomain: string | undefined
   /** The prefix of JetStream API subjects, without a final dot: `$JS.API`, or `$JS.<domain>.API`. */
   readonly jetStreamApi: string
+  /** The NATS account, as the connected server names it. Known after the first round trip. */
+  readonly account: string | undefined
   /** The name of the current server, or of the last one while disconnected. */
   readonly server: string | undefined
   /** Returns a new, unique subject on which this connection may receive replies. */
@@ -297,6 +299,9 @@ function connectionOf(
     key: choice.login.key,
     jetStreamDomain,
     jetStreamApi: jetStreamApiOf(jetStreamDomain),
+    get account() {
+      return line.account
+    },
     get server() {
       return nats.info?.server_name
     },

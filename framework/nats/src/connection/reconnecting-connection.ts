@@ -103,6 +103,8 @@ export class ReconnectingConnection extends ProtocolHandler {
   #isRejected = false
   #isLeaving = false
   /** Called at a reconnect if the credentials' files cannot be used, or the servers reject them. */
+  /** The NATS account of this login. The server names it only once, after its first pong. */
+  account: string | undefined
   onLoginProblem: (detail: string) => void = () => undefined
 
   /** If `other` is given, this connection avoids the server that `other` is connected to. */
@@ -200,6 +202,12 @@ export class ReconnectingConnection extends ProtocolHandler {
     }
     this.#pendingPings.push({ bytes: this.outBytes, sentMs: performance.now() })
     return super.flush(answer)
+  }
+
+  override processInfo(bytes: Uint8Array): void {
+    super.processInfo(bytes)
+    if (this.info !== undefined && "remote_account" in this.info)
+      this.account = String(this.info.remote_account)
   }
 
   override processPong(): void {

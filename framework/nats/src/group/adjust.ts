@@ -1,7 +1,7 @@
 import type { StreamInfo } from "@nats-io/jetstream"
 import { type Connection, LogUnavailable } from "../connection/connection.ts"
 import type { LogSettings } from "./settings.ts"
-import { callJetStreamWithRetries } from "../log/stream.ts"
+import { updateStream } from "../log/stream-update.ts"
 
 /** How to handle an existing group whose log settings differ from the requested ones. */
 export interface LogSettingsReconcileOptions {
@@ -36,8 +36,11 @@ export async function reconcileLogSettings(
     else if (how === "leave")
       onDifference(`${difference}: to raise the limit, call createGroup() with the new value`)
     else
-      await grow(connection, config.name, { [key]: requested }, (why) =>
-        onDifference(`${difference}: ${why}`),
+      await grow(
+        connection,
+        config.name,
+        (now) => (limitOf(now[key]) < limitOf(requested) ? { [key]: requested } : {}),
+        (why) => onDifference(`${difference}: ${why}`),
       )
   }
   const batches = wanted.checkpointEveryBatches
@@ -50,13 +53,11 @@ export async function reconcileLogSettings(
 async function grow(
   connection: Connection,
   stream: string,
-  change: object,
+  changeOf: Parameters<typeof updateStream>[2],
   onRefused: (why: string) => void,
 ): Promise<void> {
   try {
-    await callJetStreamWithRetries(connection, "updating the stream failed", (streams) =>
-      streams.update(stream, change),
-    )
+    await updateStream(connection, stream, changeOf)
   } catch (cause) {
     // Not fatal: the group still works with its old settings.
     if (!(cause instanceof LogUnavailable)) throw cause

@@ -10,7 +10,8 @@ import { append, type AppendResult } from "../log/append.ts"
 import { type Connection, LogUnavailable } from "../connection/connection.ts"
 import { readEnvelopes } from "../log/envelopes.ts"
 import { rosterMetadataOf, rosterFromMetadata, type RosterWithLogPosition } from "../log/roster-metadata.ts"
-import { jetStreamManagerOf, callJetStreamWithRetries } from "../log/stream.ts"
+import { jetStreamManagerOf } from "../log/stream.ts"
+import { updateStream } from "../log/stream-update.ts"
 import { entrySubject, streamName } from "../log/subjects.ts"
 
 /** Identifies the log of one partition of a group. */
@@ -74,23 +75,17 @@ export function appendRosterChange(
 }
 
 /**
- * Writes a copy of the roster to the stream metadata. Rejects with LogUnavailable, including when permission
- * is denied.
+ * Writes a copy of the roster to the stream metadata, unless that has a later one. Rejects with
+ * LogUnavailable, including when permission is denied.
  */
 export function writeRosterToStreamMetadata(
   connection: Connection,
   log: LogRef,
   stated: RosterWithLogPosition,
 ): Promise<void> {
-  const stream = streamName(log.group, log.partition)
-  return callJetStreamWithRetries(
-    connection,
-    `could not update the metadata of stream ${stream}`,
-    async (streams) => {
-      const { config } = await streams.info(stream)
-      await streams.update(stream, {
-        metadata: { ...config.metadata, ...rosterMetadataOf(stated) },
-      })
-    },
+  return updateStream(connection, streamName(log.group, log.partition), ({ metadata }) =>
+    rosterFromMetadata(metadata).epoch > stated.roster.epoch
+      ? {}
+      : { metadata: { ...metadata, ...rosterMetadataOf(stated) } },
   )
 }

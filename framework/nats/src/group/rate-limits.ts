@@ -1,6 +1,7 @@
 import { checkedRateLimits, type GroupRateLimits, Malformed } from "@lockstep/core"
 import { type Connection, LogUnavailable } from "../connection/connection.ts"
-import { callJetStreamWithRetries, jetStreamManagerOf } from "../log/stream.ts"
+import { jetStreamManagerOf } from "../log/stream.ts"
+import { updateStream } from "../log/stream-update.ts"
 import { streamName } from "../log/subjects.ts"
 import type { LogRef } from "./membership.ts"
 
@@ -36,11 +37,9 @@ export function writeRateLimitsToStreamMetadata(
   log: LogRef,
   rateLimits: GroupRateLimits,
 ): Promise<void> {
-  const stream = streamName(log.group, log.partition)
-  const failure = `could not update the metadata of stream ${stream}`
-  return callJetStreamWithRetries(connection, failure, async (streams) => {
-    const { [RATE_LIMITS_KEY]: _, ...others } = (await streams.info(stream)).config.metadata ?? {}
+  return updateStream(connection, streamName(log.group, log.partition), ({ metadata = {} }) => {
+    const { [RATE_LIMITS_KEY]: _, ...others } = metadata
     const own = rateLimits.limits.length > 0 && { [RATE_LIMITS_KEY]: JSON.stringify(rateLimits) }
-    await streams.update(stream, { metadata: { ...others, ...own } })
+    return { metadata: { ...others, ...own } }
   })
 }

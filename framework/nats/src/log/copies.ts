@@ -41,7 +41,7 @@ export async function readServerLogCopyStates(
     if (info === undefined) return []
     const leader = info.cluster?.leader ?? replies[0]?.server ?? "the only server"
     const others = replies.flatMap(({ server, streams }) => {
-      // Another account may have a stream of the same name.
+      // Another cluster may have a stream of the same name.
       const stream = streams.find((each) => each.name === name && logIdOf(each) === logIdOf(info))
       return stream === undefined || server === leader ? [] : [copyOf(server, stream, "follows")]
     })
@@ -73,15 +73,19 @@ interface JszReply {
   }
 }
 
+/**
+ * Returns the request for the servers' reports on the streams of this connection's account. A report on all
+ * accounts can exceed `max_payload`, which closes a leaf node's link. A server that does not know the account
+ * lists no streams, as long as the request does not set `accounts`.
+ */
+export function streamReportRequestOf({ account, jetStreamDomain: domain }: Connection): object {
+  return account === undefined ? { domain } : { domain, account, streams: true, config: true }
+}
+
 async function requestStreamDetails(
   connection: Connection,
 ): Promise<ReadonlyArray<{ readonly server: string; readonly streams: ReadonlyArray<StreamDetail> }>> {
-  const request = JSON.stringify({
-    accounts: true,
-    streams: true,
-    config: true,
-    domain: connection.jetStreamDomain,
-  })
+  const request = JSON.stringify(streamReportRequestOf(connection))
   const found = []
   try {
     const options = { strategy: "stall", maxWait: 1000, stall: 200 } as const

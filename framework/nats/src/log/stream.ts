@@ -227,9 +227,9 @@ const NO_CLUSTER = 10074
 const NAME_IN_USE = 10058
 /**
  * JetStream error codes that a starting cluster returns: no suitable peers, no leader, insufficient
- * resources, temporarily unavailable.
+ * resources, temporarily unavailable, stream offline.
  */
-const TRANSIENT_CODES = new Set([10004, 10005, 10008, 10009, 10023, 10047, NO_CLUSTER])
+const TRANSIENT_CODES = new Set([10004, 10005, 10008, 10009, 10023, 10047, 10118, NO_CLUSTER])
 
 export function jetStreamManagerOf(connection: Connection): Promise<JetStreamManager> {
   return jetstreamManager(connection.nats, {

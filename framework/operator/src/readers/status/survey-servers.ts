@@ -1,4 +1,4 @@
-import { type Connection, parseLogIdentity } from "@lockstep/nats"
+import { type Connection, parseLogIdentity, streamReportRequestOf } from "@lockstep/nats"
 import * as z from "zod"
 
 const StreamSchema = z.object({
@@ -30,9 +30,12 @@ export type ServerReply = z.output<typeof ServerReplySchema>
 /** The servers' JetStream report, which the rendered configuration makes available to the operator. */
 const SUBJECT = "lockstep.settings"
 const DETAILS = {
-  settings: {},
-  streams: { accounts: true, streams: true, config: true },
-  consumers: { accounts: true, streams: true, config: true, consumer: true },
+  settings: () => ({}),
+  streams: streamReportRequestOf,
+  consumers: (connection: Connection) => ({
+    ...streamReportRequestOf(connection),
+    consumer: connection.account !== undefined,
+  }),
 }
 const RESEND_INTERVAL_MS = 400
 
@@ -51,8 +54,8 @@ export function pollServers(
     const reply = parseReply(bytes)
     if (reply !== undefined) onReply(reply)
   })
-  const request = Buffer.from(JSON.stringify(DETAILS[details]))
-  const send = (): void => connection.publish(SUBJECT, request, { reply: inbox })
+  const request = (): Buffer => Buffer.from(JSON.stringify(DETAILS[details](connection)))
+  const send = (): void => connection.publish(SUBJECT, request(), { reply: inbox })
   const timer = setInterval(send, RESEND_INTERVAL_MS)
   send()
   return {
@@ -63,7 +66,7 @@ export function pollServers(
   }
 }
 
-/** Returns a server's copy of a log. Looks for the log's id, because other accounts may use the same name. */
+/** Returns a server's copy of a log. Looks for the log's id, because other clusters may use the same name. */
 export function findLogCopy({ data }: ServerReply, logId: string): z.output<typeof StreamSchema> | undefined {
   return data.account_details
     .flatMap((account) => account.stream_detail)
