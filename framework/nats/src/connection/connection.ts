@@ -319,12 +319,8 @@ function connectionOf(
       return line.unackedBytes >= CONGESTION_BYTES
     },
     subscribe: (subject, onMessage) => subscribe(nats, subject, onMessage),
-    switchServer() {
-      if (!nats.isClosed() && !nats.isDraining()) line.switchServer()
-    },
-    preferGivenServer() {
-      if (choice.servers.length === 1) line.preferFirstServer()
-    },
+    switchServer: () => (nats.isClosed() || nats.isDraining() ? undefined : line.switchServer()),
+    preferGivenServer: () => (choice.servers.length === 1 ? line.preferFirstServer() : undefined),
     openToOtherServer: async () =>
       connectionOf(await openReconnectingConnection(choice, line), destination, () => undefined),
     get isLagging() {

@@ -112,11 +112,7 @@ export class ReplicaHost {
       this.#log = new ReplicaLogClient(
         connection,
         place,
-        {
-          truncateMarginEntries,
-          ahead: started.ahead,
-          signer: messageSignerForLog(connection.key, identity),
-        },
+        { truncateMarginEntries, ahead: this.#ahead, signer: messageSignerForLog(connection.key, identity) },
         {
           from: () => this.#protocol.status.from,
           executedSeq: () => Math.max(this.#protocol.status.applied, this.#parts.executedLogs?.seq ?? 0),
