@@ -1,12 +1,12 @@
 import * as Option from "effect/Option"
 import { Command, Flag } from "effect/cli"
-import { portFlag } from "../flags.ts"
-import { toCommandHandler, manifestFlag } from "../subcommand.ts"
+import { addressFlags, portFlag } from "../flags.ts"
+import { toCommandHandler } from "../subcommand.ts"
 
 export const statusCommand = Command.make(
   "status",
   {
-    manifest: manifestFlag,
+    manifest: addressFlags.manifest,
     group: Flag.String("group").pipe(
       Flag.withDescription("Show only this group (default: all groups of the project)"),
       Flag.optional,

@@ -9,16 +9,15 @@ import {
 } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
 import { describeMissingGroup } from "../deployment/missing-group.ts"
-import { connectionOptionsOf, operatorConnectionOptionsOf } from "../keys/operator.ts"
-import type { Manifest } from "../manifest/manifest.ts"
-import { readManifest } from "../manifest/read.ts"
+import { connectionOptionsOf } from "../keys/operator.ts"
+import { type Address, DEFAULT_MANIFEST, resolveAddress } from "../deployment/address.ts"
 import { shutdownSignal, print, printStderr } from "../subcommand.ts"
 import { selectGroups } from "../deployment/group-selection.ts"
 import { printableJson } from "../terminal.ts"
 import { formatOverview } from "./terminal.ts"
 
 interface StatusOptions {
-  readonly manifest: string
+  readonly manifest: string | undefined
   readonly group: string | undefined
   readonly watch: boolean
   readonly json: boolean
@@ -40,14 +39,14 @@ export async function showStatus(options: StatusOptions): Promise<void> {
       "--page-port and --page-caller require --page, and --page cannot be combined with --watch or --json.",
       "lockstep status --page",
     )
-  const manifest = readManifest(options.manifest)
-  const caller = pageCaller === undefined ? undefined : callerOf(manifest, pageCaller)
-  const groups = await selectGroups(manifest, options.group)
-  const queries = groups.map((one) => ({
-    ...operatorConnectionOptionsOf(one),
-    group: one.group,
-    expected: one.replicas.map(({ name }) => name),
-  }))
+  const address = resolveAddress({ manifest: options.manifest, servers: undefined }, "operator")
+  const { manifest, options: operator } = address
+  const caller = pageCaller === undefined ? undefined : callerOf(address, pageCaller)
+  const groups = manifest === undefined ? [] : await selectGroups(manifest, options.group)
+  const queries = [
+    ...groups.map(({ group, replicas }) => ({ group, expected: replicas.map(({ name }) => name) })),
+    ...devGroupsOf(address, options.group).map((group) => ({ group })),
+  ].map((query) => Object.assign({}, operator, query))
   await using observer = await observeGroups(queries)
   let overviews = await observer.look().catch((cause: unknown) => {
     const missing = groups.find(({ group }) => cause instanceof UnknownGroup && group === cause.group)
@@ -58,9 +57,9 @@ export async function showStatus(options: StatusOptions): Promise<void> {
   if (page)
     return await showPage(queries, {
       port: pagePort,
-      manifest: options.manifest,
+      ...(manifest && { manifest: options.manifest ?? DEFAULT_MANIFEST }),
       observer,
-      operator: operatorConnectionOptionsOf(manifest),
+      operator,
       caller,
     })
   const signal = watch ? shutdownSignal() : undefined
@@ -76,7 +75,13 @@ export async function showStatus(options: StatusOptions): Promise<void> {
   throwIfUnhealthy(overviews)
 }
 
-function callerOf(manifest: Manifest, name: string): ConsoleOptions["caller"] {
+function devGroupsOf({ dev }: Address, name: string | undefined): ReadonlyArray<string> {
+  if (dev === undefined) return []
+  return name === undefined ? dev.groups : [name]
+}
+
+function callerOf({ manifest, options }: Address, name: string): ConsoleOptions["caller"] {
+  if (manifest === undefined) return { ...options, callerName: name }
   if (manifest.callers.includes(name))
     return { ...connectionOptionsOf(manifest, `caller-${name}`), group: manifest.group, callerName: name }
   throw new Failure(

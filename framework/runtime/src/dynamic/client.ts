@@ -23,6 +23,7 @@ import { parseTraceparent } from "../telemetry/traces/traceparent.ts"
 import type { Api, ApiClass, ApiMethod } from "../description/api.ts"
 import { isOperator } from "./group-watch.ts"
 import { type KeyPage, type KeyPageOptions, readKeyPage } from "./key-page.ts"
+import { resolveDefaultGroup } from "../telemetry/traces/dev-server.ts"
 import { ProjectWatch } from "./project-watch.ts"
 import { type CallOptions, type CallResult, RemoteClass, SESSIONS_AFTER } from "./remote-class.ts"
 
@@ -121,7 +122,8 @@ export class UnknownTarget extends InvalidArgument {}
 export async function connectDynamic(options: DynamicConnectOptions): Promise<DynamicClient> {
   const settings = clientSettingsOf(options)
   const connection = await openConnection({ name: "lockstep-client", ...options }, undefined, "messages")
-  const client = new ProjectClient(connection, settings, options.groups)
+  const defaultGroup = resolveDefaultGroup(connection, settings.defaultGroup)
+  const client = new ProjectClient(connection, { ...settings, defaultGroup }, options.groups)
   try {
     await client.start()
     return client
