@@ -28,6 +28,7 @@ export {
 } from "./dev-server/server.ts"
 export { type SiteCluster, startSiteCluster } from "./dev-server/sites.ts"
 export { TcpRelay } from "./dev-server/tcp-relay.ts"
+export { readBackupTime, writeBackupTime } from "./group/backup-record.ts"
 export { recordFirstReplicaStart } from "./group/first-start.ts"
 export {
   createGroup,
@@ -53,6 +54,7 @@ export { appendSchemaUpgrade, readAttestations, readSchemaUpgradesFromLog } from
 export {
   appendToSeed,
   createSeedStream,
+  deleteStream,
   type LogOrigin,
   originFromMetadata,
   purgeSeeds,

@@ -1,7 +1,7 @@
 import { randomUUID } from "node:crypto"
 import { type GroupName, Malformed } from "@lockstep/core"
-import type { StreamConfig } from "@nats-io/jetstream"
-import { headers } from "@nats-io/transport-node"
+import { JetStreamApiCodes, JetStreamApiError, type StreamConfig } from "@nats-io/jetstream"
+import { headers, PermissionViolationError } from "@nats-io/transport-node"
 import { type Connection, LogUnavailable } from "../connection/connection.ts"
 import { LogConsumerPool } from "../log/consumer.ts"
 import { parseDelivery } from "../log/delivery.ts"
@@ -34,6 +34,9 @@ const ORIGIN_KEY = "lockstep.origin"
 const SEED_TIMEOUT_MS = 10_000
 const MESSAGE_BYTES_MAX = 512 * 1024
 const HEADERS_BYTES_MAX = 256
+/** A seed stream with a size limit keeps this much room. The limit reserves storage, so it grows in steps. */
+const ROOM_BYTES = 1024 * 1024
+const GROWTH = 1.1
 
 export function seedStreamName(group: GroupName): string {
   return `SEED_${group}`
@@ -59,9 +62,32 @@ export function originFromMetadata(metadata: Readonly<Record<string, string>> = 
 }
 
 /** Creates the group's seed stream unless it exists. Rejects with LogUnavailable. */
-export function createSeedStream(connection: Connection, group: GroupName, copies: number): Promise<void> {
-  const config = { subjects: [seedSubject(group)], storage: "file", num_replicas: copies, deny_delete: true }
-  return addStream(connection, { ...(config as Partial<StreamConfig>), name: seedStreamName(group) }) // the string matches the library's enum
+export async function createSeedStream(
+  connection: Connection,
+  group: GroupName,
+  copies: number,
+): Promise<void> {
+  const settings = { storage: "file", discard: "new", num_replicas: copies, deny_delete: true }
+  const config = {
+    ...(settings as Partial<StreamConfig>),
+    name: seedStreamName(group),
+    subjects: [seedSubject(group)],
+  } // the strings match the library's enums
+  await addStream(connection, config).catch((cause: unknown) => {
+    if (!(cause instanceof LogUnavailable && cause.isRefused)) throw cause
+    // An account with `max_bytes_required` refuses a stream without a limit.
+    return addStream(connection, { ...config, max_bytes: ROOM_BYTES })
+  })
+}
+
+/** Deletes a stream unless it is gone. Rejects with LogUnavailable, including when permission is denied. */
+export function deleteStream(connection: Connection, stream: string): Promise<void> {
+  return callJetStreamWithRetries(connection, `could not delete stream ${stream}`, async (streams) => {
+    await streams.delete(stream).catch((cause: unknown) => {
+      if (cause instanceof JetStreamApiError && cause.code === JetStreamApiCodes.StreamNotFound) return
+      throw cause instanceof Error && cause.cause instanceof PermissionViolationError ? cause.cause : cause
+    })
+  })
 }
 
 /** Returns the position of the first stored seed message, or undefined if none is stored. */
@@ -71,10 +97,22 @@ export async function readSeedStart(connection: Connection, group: GroupName): P
 }
 
 /** Removes the group's seeds. The empty stream remains. Rejects with LogUnavailable. */
-export function purgeSeeds(connection: Connection, group: GroupName): Promise<void> {
+export async function purgeSeeds(connection: Connection, group: GroupName): Promise<void> {
   const stream = seedStreamName(group)
-  return callJetStreamWithRetries(connection, `could not empty stream ${stream}`, async (streams) => {
+  await callJetStreamWithRetries(connection, `could not empty stream ${stream}`, async (streams) => {
     await streams.purge(stream)
+  })
+  await fitLimit(connection, group, 0)
+}
+
+/** Makes room for `addedBytes` in a seed stream that has a size limit, or gives back the room that it no longer needs. */
+function fitLimit(connection: Connection, group: GroupName, addedBytes: number): Promise<void> {
+  const stream = seedStreamName(group)
+  return callJetStreamWithRetries(connection, `could not resize stream ${stream}`, async (streams) => {
+    const { config, state } = await streams.info(stream)
+    const needed = state.bytes + addedBytes + ROOM_BYTES
+    if (config.max_bytes <= 0 || (addedBytes > 0 && config.max_bytes >= needed)) return
+    await streams.update(stream, { max_bytes: Math.ceil(GROWTH * needed) })
   })
 }
 
@@ -85,6 +123,7 @@ export async function appendToSeed(
   bytes: Uint8Array,
 ): Promise<ReadonlyArray<number>> {
   const size = Math.min(MESSAGE_BYTES_MAX, connection.payloadBytesMax - HEADERS_BYTES_MAX)
+  if (bytes.length > 0) await fitLimit(connection, group, bytes.length)
   const positions: Array<number> = []
   for (let at = 0; at < bytes.length; at += size) {
     const options = { headers: headers(), timeout: SEED_TIMEOUT_MS / 2 }
