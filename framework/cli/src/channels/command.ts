@@ -1,15 +1,12 @@
 import { Failure } from "@lockstep/operator/text"
 import * as Effect from "effect/Effect"
 import { Argument, Command, Flag } from "effect/cli"
-import { dryRunFlag, optionalFlag, wholeNumberFlag } from "../flags.ts"
+import { addressFlags, dryRunFlag, optionalFlag, wholeNumberFlag } from "../flags.ts"
 import { toCommandHandler } from "../subcommand.ts"
 import type { Target } from "./target.ts"
 
 const targetFlags = {
-  manifest: optionalFlag(
-    "manifest",
-    "Path of the deployment manifest (default: lockstep.yaml, or a running lockstep dev if the project lacks the operator's key)",
-  ).pipe(Flag.withAlias("f")),
+  manifest: addressFlags.manifest,
   servers: optionalFlag("servers", "Connect to this URL without a manifest or a key"),
   group: optionalFlag("group", "Only this group (default: all groups of the project)"),
   timeout: wholeNumberFlag("timeout", "Maximum time to wait for each answer of the replicas, in seconds", 10),
@@ -41,7 +38,7 @@ const channels = Command.make("channels", {
 const pause = Command.make("pause", {}, () =>
   Effect.flatMap(
     channels,
-    onTarget(async (target) => (await import("./channels.ts")).setPaused(target, { isPaused: true })),
+    changeTarget(async (target) => (await import("./channels.ts")).setPaused(target, { isPaused: true })),
   ),
 ).pipe(
   Command.withDescription(
@@ -52,7 +49,7 @@ const pause = Command.make("pause", {}, () =>
 const resume = Command.make("resume", {}, () =>
   Effect.flatMap(
     channels,
-    onTarget(async (target) => (await import("./channels.ts")).setPaused(target, { isPaused: false })),
+    changeTarget(async (target) => (await import("./channels.ts")).setPaused(target, { isPaused: false })),
   ),
 ).pipe(Command.withDescription("Accept messages from other partitions again."))
 
@@ -68,7 +65,7 @@ const reset = Command.make(
   (options) =>
     Effect.flatMap(
       channels,
-      onTarget(async (target) => (await import("./reset.ts")).resetChannels(target, options)),
+      changeTarget(async (target) => (await import("./reset.ts")).resetChannels(target, options)),
     ),
 ).pipe(
   Command.withDescription(
@@ -88,10 +85,13 @@ const limits = Command.make(
   ({ assignments, json }) =>
     Effect.flatMap(
       channels,
-      onTarget(async (target) => {
-        const { parseLimits, setLimits } = await import("./limits.ts")
-        await setLimits(target, parseLimits(assignments), { json })
-      }),
+      onTarget(
+        async (target) => {
+          const { parseLimits, setLimits } = await import("./limits.ts")
+          await setLimits(target, parseLimits(assignments), { json })
+        },
+        { isChange: assignments.length > 0 },
+      ),
     ),
 ).pipe(Command.withDescription("Show or change the limits of messages, timers and events."))
 
@@ -163,18 +163,21 @@ function settleCommand(name: "retry" | "drop", description: string) {
               `lockstep dead-letters ${name} --all --dry-run`,
             ),
           )
-        : onTarget(async (target) =>
+        : changeTarget(async (target) =>
             (await import("./dead-letters.ts")).settleDeadLetters(target, { ...shared, ...own, action }),
           )(shared),
     ),
   ).pipe(Command.withDescription(description))
 }
 
-function onTarget(run: (target: Target) => Promise<void>) {
+function changeTarget(run: (target: Target) => Promise<void>) {
+  return onTarget(run, { isChange: true })
+}
+
+function onTarget(run: (target: Target) => Promise<void>, { isChange = false } = {}) {
   return toCommandHandler(async (flags: Command.Command.Config.Infer<typeof targetFlags>) => {
-    const { preferDeployment } = await import("../deployment/address.ts")
     const { withTarget } = await import("./target.ts")
-    await withTarget({ ...preferDeployment(flags), group: flags.group, timeoutMs: 1000 * flags.timeout }, run)
+    await withTarget({ ...flags, isChange, timeoutMs: 1000 * flags.timeout }, run)
   })
 }
 
