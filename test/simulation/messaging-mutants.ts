@@ -311,7 +311,7 @@ export const MESSAGING_MUTANTS: ReadonlyArray<Mutant> = [
     name: "pause-ignored",
     bug: "a paused partition accepts batches",
     file: OUTBOX,
-    find: "!this.#settings.isPaused && ",
+    find: "!this.isPaused && ",
     replace: "",
     seed: 2,
     seedsMax: 600,

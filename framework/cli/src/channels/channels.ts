@@ -1,7 +1,7 @@
 import { type ChannelState, compareChannels, type ComparedChannel } from "@lockstep/operator/readers"
 import { Failure, formatCount, formatCountOf } from "@lockstep/operator/text"
 import { formatAddress } from "@lockstep/replication"
-import { formatTable } from "../terminal.ts"
+import { formatTable, printable } from "../terminal.ts"
 import { print } from "../subcommand.ts"
 import { requireMessaging, type Target } from "./target.ts"
 
@@ -68,12 +68,19 @@ function jsonOf({ from, to, state, sender, cursor }: ComparedChannel) {
   }
 }
 
-function noteOn({ from, to, state, sender, cursor }: ComparedChannel, flags: string): string | undefined {
+function noteOn(
+  { from, to, state, sender, cursor, leases }: ComparedChannel,
+  flags: string,
+): string | undefined {
   const [source, target] = [formatAddress(from), formatAddress(to)]
   if (sender === undefined || cursor === undefined)
     return `Group ${(sender === undefined ? from : to).group} could not be read. Its replicas are down, or it is not in this project.`
   switch (state) {
     case "paused":
+      if (leases !== undefined)
+        return printable(
+          `Group ${to.group} is paused by ${leases.map(({ owner }) => owner).join(" and ")}. The pause expires unless that process renews it.`,
+        )
       return `Group ${to.group} is paused. If no backup is running: lockstep channels resume${flags}`
     case "full":
       return `The backlog of ${target} is at its limit. Look for its dead letters, and at the channels that it sends on.`
@@ -97,7 +104,9 @@ export async function setPaused(target: Target, { isPaused }: { readonly isPause
   requireMessaging(target)
   for (const group of target.selected) {
     const changed = await group.change(({ settings }) =>
-      settings.isPaused === isPaused ? undefined : { _tag: "Pause", isPaused },
+      settings.isPaused === isPaused && (isPaused || settings.leases === undefined)
+        ? undefined
+        : { _tag: "Pause", isPaused },
     )
     const [now, already] = isPaused ? ["paused", "already paused"] : ["resumed", "not paused"]
     print(`${group.name}: ${changed.length > 0 ? now : already}`)

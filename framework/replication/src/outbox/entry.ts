@@ -21,6 +21,7 @@ const changeCodec = union(WireFormatByte.MessagingChange, {
   /** Replaces the list of linked groups. */
   Link: { links: list(linkCodec) },
   Limits: { limits: limitsCodec },
+  /** Resuming also ends all leases. */
   Pause: { isPaused: flag },
   /** Moves a channel's cursor to the number and hash of `to`, if it is at `expected`. It keeps its timestamp. */
   Reset: { from: addressCodec, expected: positionCodec, to: positionCodec },
@@ -36,6 +37,8 @@ const changeCodec = union(WireFormatByte.MessagingChange, {
   Terminate: { token: text },
   /** Applies the action to those of the runs whose state permits it. */
   Runs: { action: enumCodec(RUN_ACTIONS), tokens: list(text) },
+  /** Pauses the channels for this long, whatever other owners do. A duration of 0 ends the owner's pause. */
+  Lease: { owner: text, durationMs: varint },
 })
 
 /** A change that an operator makes to one partition's outbox. */
@@ -78,7 +81,7 @@ export function itemsOf(entry: MessagingEntry | undefined): ReadonlyArray<Messag
 /** Whether replicas of execution rules 3 find the entry malformed. Under those rules, every replica must. */
 export function isNewInRules4(entry: MessagingEntry): boolean {
   if (entry._tag === "Bundle") return true
-  if (entry._tag === "Change") return entry.change._tag === "Runs"
+  if (entry._tag === "Change") return entry.change._tag === "Runs" || entry.change._tag === "Lease"
   return entry._tag === "Results" && entry.reports.some(({ kind }) => kind === "threw")
 }
 

@@ -45,6 +45,7 @@ import {
   withOwnArguments,
 } from "./inbox.ts"
 import { OutboundChannels } from "./outbound-channels.ts"
+import { type PauseLease, PauseLeases } from "./pause-leases.ts"
 import { Routes } from "./routes.ts"
 import { type OutboxRowChange, RowStore, type RowTable } from "./row-store.ts"
 import {
@@ -124,6 +125,7 @@ export class TransactionalOutbox {
   readonly #settingsRow: RowTable<string, OutboxSettings>
   readonly #counterRow: RowTable<string, number>
   readonly #features: RowTable<string, boolean>
+  readonly #leases: PauseLeases
   #settings = INITIAL_SETTINGS
   #routes: Routes
   /** The last number that a timer or a delivery has received. */
@@ -146,7 +148,9 @@ export class TransactionalOutbox {
     this.events = new EventLog(store, logId)
     this.runs = new Runs(store, options.retainedFromMs)
     this.attempts = store.numbered("a", attemptsCodec)
-    this.#features = store.named("f", flag)
+    const invalidate = (): void => this.#leases.invalidate()
+    this.#features = store.named("f", flag, { added: invalidate, removed: invalidate })
+    this.#leases = new PauseLeases(this.#features, logId)
     this.review = new RunReview(this.runs, this.#features, () => this.#deployment)
     this.#waiting = new WaitingMessages(store, {
       added: (delivery) => this.#charge(delivery, 1),
@@ -176,6 +180,21 @@ export class TransactionalOutbox {
 
   get settings(): OutboxSettings {
     return this.#settings
+  }
+
+  /** The pauses of backups. Earlier execution rules have none. */
+  get leases(): ReadonlyArray<PauseLease> {
+    return this.#leaseDueMs === Infinity ? NONE : this.#leases.all
+  }
+
+  /** Whether an operator or a backup has paused the channels that end here. */
+  get isPaused(): boolean {
+    return this.#settings.isPaused || this.leases.length > 0
+  }
+
+  /** The time from which a step would trim events or end a lease. Infinity if none would. */
+  get expiryDueMs(): number {
+    return Math.min(this.events.trimDueMs(this.#settings.limits) ?? Infinity, this.#leaseDueMs)
   }
 
   get definitions(): ReadonlyMap<string, ActorDefinition> {
@@ -228,7 +247,7 @@ export class TransactionalOutbox {
     const isFull = this.#drains
       ? this.backlog.waitingBytes >= this.#settings.limits.partitionBacklogBytes
       : this.isStopped
-    return !this.#settings.isPaused && !isFull && this.#receivedBytes < WINDOW_BYTES_MAX
+    return !this.isPaused && !isFull && this.#receivedBytes < WINDOW_BYTES_MAX
   }
 
   /** The time from which a step would have work to do. 0 if messages wait, and undefined if nothing does. */
@@ -237,8 +256,7 @@ export class TransactionalOutbox {
     if (this.review.isDue) return 0
     if (this.#waiting.first(({ message }) => !this.isHeld(message.type)) !== undefined) return 0
     const timer = this.timers.nextOf((type) => this.#roomForTimersOf(type) > 0)
-    const [timerMs, trimMs] = [timer?.dueMs, this.events.trimDueMs(this.#settings.limits)]
-    const dueMs = Math.min(timerMs ?? Infinity, trimMs ?? Infinity, this.runs.dueMs ?? Infinity)
+    const dueMs = Math.min(timer?.dueMs ?? Infinity, this.expiryDueMs, this.runs.dueMs ?? Infinity)
     return dueMs === Infinity ? undefined : dueMs
   }
 
@@ -276,6 +294,7 @@ export class TransactionalOutbox {
   /** Ends a step. Returns the dead letters that it has made. */
   seal(): ReadonlyArray<DeadLetter> {
     this.#isInStep = false
+    if (this.#leaseDueMs <= this.#nowMs) this.#leases.expire(this.#nowMs)
     this.outbound.seal(this.#nowMs)
     this.events.seal(this.#nowMs, this.#settings.limits)
     if (this.#counter !== (this.#counterRow.get("") ?? 0)) this.#counterRow.set("", this.#counter)
@@ -290,7 +309,8 @@ export class TransactionalOutbox {
       else if (action._tag === "Cancel") this.#cancel(this.timers.named(ownerOf(origin), action.name))
       else if (action._tag === "Emit")
         this.events.push({ type, key, event: action.event, trace: traceparentOf(origin) })
-      else if (action._tag === "Start" && this.#features.size === 0) this.#features.set("workflows", true)
+      else if (action._tag === "Start" && this.#features.get("workflows") !== true)
+        this.#features.set("workflows", true)
     }
     if (isDeleting(actions)) for (const timer of this.timers.ownedBy(ownerOf(origin))) this.#cancel(timer)
     else this.renewExpiry(origin)
@@ -466,6 +486,11 @@ export class TransactionalOutbox {
 
   get #semantics(): number {
     return this.#options.semantics?.() ?? SEMANTICS_VERSION
+  }
+
+  get #leaseDueMs(): number {
+    const { dueMs } = this.#leases
+    return dueMs === Infinity || this.rescuesRuns ? dueMs : Infinity
   }
 
   get #drains(): boolean {
@@ -650,7 +675,11 @@ export class TransactionalOutbox {
       case "Limits":
         return { limits: change.limits }
       case "Pause":
+        if (!change.isPaused && this.leases.length > 0) this.#leases.expire(Infinity)
         return { isPaused: change.isPaused }
+      case "Lease":
+        this.#leases.grant(change, this.#nowMs)
+        return {}
       case "Reset": {
         const cursor = this.inbound.cursorOf(change.from)
         if (!isSamePosition(cursor, change.expected)) return {}

@@ -169,6 +169,24 @@ describe("a channel", () => {
     expect(world.far.texts("a")).toEqual(["1", "2", "3", "4"])
   })
 
+  it("waits until every lease has ended or expired, also across a restart", () => {
+    const world = new World()
+    const lease = (owner: string, durationMs: number): void =>
+      world.far.change({ _tag: "Lease", owner, durationMs })
+    lease("the first", 2000)
+    lease("the second", 60_000)
+    world.near.do("a", far({ note: "1" }))
+    world.advance(1500)
+    lease("the first", 3000)
+    lease("the second", 0)
+    for (let hops = 10; hops < 18; hops++) world.far.limit({ hops }) // leads to a checkpoint
+    world.far.restartAll()
+    world.advance(2500)
+    expect([world.far.outbox.leases, world.far.texts("a")]).toMatchObject([[{ owner: "the first" }], []])
+    world.advance(8000)
+    expect([world.far.outbox.leases, world.far.texts("a"), world.far.digests.size]).toEqual([[], ["1"], 1])
+  })
+
   it("waits for a paused receiver, reports the stall after 30 s, and then goes on", () => {
     const world = new World()
     world.far.change({ _tag: "Pause", isPaused: true })

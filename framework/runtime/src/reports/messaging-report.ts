@@ -3,7 +3,10 @@ import type { ChannelPosition, MessagingView, PartitionAddress } from "@lockstep
 /** The messages, timers and dead letters of one partition, as one replica has them. */
 export interface MessagingReport {
   /** The part of the outbox that only operators change. */
-  readonly settings: MessagingView["outbox"]["settings"]
+  readonly settings: MessagingView["outbox"]["settings"] & {
+    /** The pauses of backups. Absent if there are none, so that the settings equal those of earlier versions. */
+    readonly leases?: MessagingView["outbox"]["leases"] | undefined
+  }
   /** The log position, or the number of the primary's record, that this report reflects. */
   readonly position: number
   /** The position up to which results may leave the replica. Absent while it may release none. */
@@ -65,9 +68,10 @@ export function messagingReportOf(view: MessagingView, channelsMax: number): Mes
   const outbound = Array.from(outbox.outbound.all(), ({ to, trimmed, last }): OutboundReport => {
     return { to, trimmed, last, isStalled: relay.isStalled(to) }
   }).toSorted((a, b) => Number(b.isStalled) - Number(a.isStalled))
+  const { settings, leases } = outbox
   const inbound = [...outbox.inbound.all()]
   return {
-    settings: outbox.settings,
+    settings: leases.length === 0 ? settings : { ...settings, leases },
     position,
     committed,
     backlogBytes: outbox.backlog.bytes,

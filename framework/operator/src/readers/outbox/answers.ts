@@ -14,6 +14,7 @@ export const MessagingReportSchema = z.looseObject({
   settings: z.looseObject({
     revision: count,
     isPaused: z.boolean(),
+    leases: z.array(z.object({ owner: z.string(), untilMs: count.max(8.64e15) })).optional(),
     links: z.array(
       z.looseObject({ group: name, partitions: count, quorum: count, classes: z.array(z.string()) }),
     ),

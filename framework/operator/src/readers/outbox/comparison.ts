@@ -11,6 +11,8 @@ export interface ComparedChannel {
   readonly state: ChannelState
   readonly sender: Omit<AgreedOutbox["outbound"][number], "to"> | undefined
   readonly cursor: AgreedPosition | undefined
+  /** Defined if only backups pause the receiver. */
+  readonly leases?: AgreedOutbox["settings"]["leases"]
   /** Defined if the histories differ. */
   readonly resumption?: ChannelResumption
 }
@@ -101,7 +103,15 @@ function channelsOf(outboxes: Outboxes): ReadonlyArray<ComparedChannel> {
         sender: source && (sending.get(name) ?? UNUSED),
         cursor: target && (receiving.get(name)?.cursor ?? AGREED_START),
       }
-      return { from, to, sender: ends.sender, cursor: ends.cursor, state: stateOf(ends, source, target) }
+      const leases = target?.settings.isPaused === false ? target.settings.leases : undefined
+      return {
+        from,
+        to,
+        sender: ends.sender,
+        cursor: ends.cursor,
+        leases,
+        state: stateOf(ends, source, target),
+      }
     })
 }
 
@@ -115,7 +125,7 @@ function stateOf(
 ): ChannelState {
   if (source === undefined || target === undefined || sender === undefined || cursor === undefined)
     return sender?.isStalled === true ? "stalled" : "unknown"
-  if (target.settings.isPaused) return "paused"
+  if (target.settings.isPaused || target.settings.leases !== undefined) return "paused"
   if (cursor.number >= sender.last.number && !sender.isStalled) return "in step"
   const isLinked =
     from.group === to.group ||

@@ -6,7 +6,16 @@ import {
   readStreamState,
   streamName,
 } from "@lockstep/nats"
-import { agree, Inquiry, OUTBOX, type OutboxAnswers, type OutboxQuery, type RunPage } from "@lockstep/runtime"
+import { formatAddress } from "@lockstep/replication"
+import {
+  agree,
+  Inquiry,
+  mapAnswers,
+  OUTBOX,
+  type OutboxAnswers,
+  type OutboxQuery,
+  type RunPage,
+} from "@lockstep/runtime"
 import {
   changeOutbox,
   MessagingRefused,
@@ -50,7 +59,7 @@ export class GroupOutboxes {
       : undefined
   }
 
-  private constructor(
+  constructor(
     connection: Connection,
     group: GroupDescriptor,
     rules: { readonly quorum: number; readonly timeoutMs: number; readonly mayHaveRuns: boolean },
@@ -73,6 +82,24 @@ export class GroupOutboxes {
   /** Returns a partition's figures and channels. Rejects with MessagingUnconfirmed, like the other methods. */
   read(partition: Partition): Promise<AgreedOutbox> {
     return this.#collect(partition, { _tag: "Channels" }, (reports) => agreeOnOutbox(reports, this.#quorum))
+  }
+
+  /** Returns a text that changes whenever a channel from one of these groups delivers. For channels that stand still. */
+  async readCursors(senders: ReadonlyArray<string>): Promise<string> {
+    const cursorsOf = ({ inbound }: OutboxAnswers["Channels"]): string =>
+      inbound
+        .flatMap(({ from, cursor }) =>
+          senders.includes(from.group) ? `${formatAddress(from)} ${cursor.hash}` : [],
+        )
+        .join()
+    const lines: Array<string> = []
+    for (const partition of this.partitions)
+      lines.push(
+        await this.#collect(partition, { _tag: "Channels" }, (reports) =>
+          agree(mapAnswers(reports, cursorsOf), this.#quorum),
+        ),
+      )
+    return lines.join("\n")
   }
 
   /** Returns the answer that a quorum gives in the same words. */

@@ -190,9 +190,7 @@ export class PrimaryMessaging {
       propose: (entry) => void proposals.push(entry),
     })
     const firesTimers = this.#timerDelayMs === 0
-    const trimsEvents =
-      wallMs >= (outbox.events.trimDueMs(outbox.settings.limits) ?? Number.POSITIVE_INFINITY)
-    if (firesTimers || trimsEvents || proposals.length + this.#changes.length > 0) {
+    if (firesTimers || wallMs >= outbox.expiryDueMs || proposals.length + this.#changes.length > 0) {
       outbox.begin(wallMs)
       for (const entry of this.#changes.splice(0)) outbox.applyOperatorEntry(entry)
       if (firesTimers) outbox.fireTimers(this.#roomForTimersOf)
@@ -208,12 +206,12 @@ export class PrimaryMessaging {
   /** The time until the next timer fires. Timers fire in portions, each after the commit of the one before it. */
   get #timerDelayMs(): number {
     const { store, wallMs } = this.#state
-    const { timers, events, settings } = this.#outbox
+    const { timers, expiryDueMs } = this.#outbox
     const never = Number.POSITIVE_INFINITY
     if (this.#firedPosition > store.committed) return never
     const next = timers.nextOf((type) => this.#roomForTimersOf(type) > 0)
-    // Old events are trimmed by the same step, also in an idle group.
-    const dueMs = Math.min(next?.dueMs ?? never, events.trimDueMs(settings.limits) ?? never)
+    // Old events and leases are removed by the same step, also in an idle group.
+    const dueMs = Math.min(next?.dueMs ?? never, expiryDueMs)
     return Math.max(0, dueMs - Math.floor(wallMs))
   }
 

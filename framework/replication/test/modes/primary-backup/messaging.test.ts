@@ -318,3 +318,13 @@ describe("a build without messaging", () => {
     expect([near.isWhole, near.digests.size]).toEqual([true, 1])
   })
 })
+
+it("a lease pauses a primary's channels until it expires", () => {
+  const world = new LinkedGroups()
+  world.far.change({ _tag: "Lease", owner: "backup", durationMs: 1000 })
+  world.near.do("a", { send: note("1"), far: true })
+  world.advance(900)
+  expect(world.far.texts("a")).toEqual([])
+  world.advance(3000)
+  expect([world.far.outboxOf().leases, world.far.texts("a"), world.far.digests.size]).toEqual([[], ["1"], 1])
+})
