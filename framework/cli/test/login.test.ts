@@ -105,7 +105,8 @@ describe("a server configured from a manifest", { timeout: 60_000 }, () => {
       "publish",
       "answer.main.r0.shop.c cmd.main.0.operator peer.main.0.r0 $JS.API.CONSUMER.CREATE.a.b",
     ],
-    ["operator", "publish", "answer.main.r0.shop.c cmd.main.0.client.c $JS.API.STREAM.DELETE.LOG_main_0"],
+    ["replica-r0", "publish", "$JS.API.STREAM.DELETE.LOG_main_0"],
+    ["operator", "publish", "answer.main.r0.shop.c cmd.main.0.replica.r0 $JS.API.STREAM.DELETE.LOG_other_0"],
     [
       "caller-shop",
       "subscribe",

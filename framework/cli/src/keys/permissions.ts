@@ -164,8 +164,8 @@ function readSubjectsOf(manifest: Manifest): ReadonlyArray<string> {
 }
 
 /**
- * Returns the NATS permissions of the operator, who may administer the group but can neither call actors nor
- * vote.
+ * Returns the NATS permissions of the operator, who may administer the group but cannot vote. It sends
+ * imports and edits as a caller does. The replicas refuse its calls of the classes' methods.
  */
 function operatorPermissions(manifest: Manifest): Permissions {
   const { group } = manifest
@@ -175,8 +175,9 @@ function operatorPermissions(manifest: Manifest): Permissions {
       `operator.${group}.*`,
       `status.${group}`,
       `transfer.${group}.*.*.${GATE_NAME}`,
+      ...callerPermissions(manifest, "").publish,
       ...streamsOf(manifest).flatMap((stream) =>
-        ["CREATE", "UPDATE", "PURGE", "MSG.GET"].map((verb) => `${API}STREAM.${verb}.${stream}`),
+        ["CREATE", "UPDATE", "PURGE", "DELETE", "MSG.GET"].map((verb) => `${API}STREAM.${verb}.${stream}`),
       ),
       ...readSubjectsOf(manifest),
     ],
