@@ -10,7 +10,7 @@ export { releaseSeeds, SeedWriter } from "./backup/seed-writer.ts"
 export { createGroup, type CreateGroupOptions } from "./create.ts"
 export { compactGroup, compactGroupOver, type CompactionReport, type CompactOptions } from "./logs/compact.ts"
 export { readCertificates } from "./logs/log-certificates.ts"
-export { appendAsOperator } from "./logs/log-padding.ts"
+export { appendAsOperator, findLaggingServers } from "./logs/log-padding.ts"
 export {
   type TruncatedLog,
   truncateLogs,

@@ -1,6 +1,14 @@
 import { randomBytes } from "node:crypto"
 import { digest, GroupName, initialRoster, Partition, ReplicaId, StateTree } from "@lockstep/core"
-import { type Connection, createSeedStream, openConnection, readSeed } from "@lockstep/nats"
+import {
+  appendToSeed,
+  type Connection,
+  createSeedStream,
+  openConnection,
+  purgeSeeds,
+  readSeed,
+  readStreamInfo,
+} from "@lockstep/nats"
 import { downloadSnapshot, SeedWriter } from "@lockstep/operator"
 import {
   bucketOfRow,
@@ -107,4 +115,17 @@ it("a seed of many messages arrives as it was written, and its log begins after 
   const frames = await collect(decodeFrames(readSeed(connection, log.group, seed)))
   expect(frames.map(({ bytes }) => digest(bytes))).toEqual(records.map((one) => digest(encodeFrame(one))))
   expect(firstSeq).toBe(10)
+})
+
+it("a seed fits into an account that requires size limits, and gives its room back", async () => {
+  const account = "jetstream: { max_bytes_required: true, max_file: 8MB }, users: [{ user: a, password: a }]"
+  await using strict = await startServer({
+    config: `accounts: { SYS: {}, A: { ${account} } }\nno_auth_user: a`,
+  })
+  await using limited = await openConnection({ servers: strict.url, name: "test" })
+  await createSeedStream(limited, log.group, 1)
+  for (const size of [1, 3]) await appendToSeed(limited, log.group, new Uint8Array(size * 1024 ** 2))
+  expect((await readStreamInfo(limited, "SEED_main"))?.state).toMatchObject({ first_seq: 1, messages: 8 })
+  await purgeSeeds(limited, log.group)
+  expect((await readStreamInfo(limited, "SEED_main"))?.config.max_bytes).toBeLessThan(2 * 1024 ** 2)
 })

@@ -69,10 +69,10 @@ export async function createSeedStream(
 ): Promise<void> {
   const settings = { storage: "file", discard: "new", num_replicas: copies, deny_delete: true }
   const config = {
-    ...(settings as Partial<StreamConfig>),
+    ...(settings as Partial<StreamConfig>), // the strings match the library's enums
     name: seedStreamName(group),
     subjects: [seedSubject(group)],
-  } // the strings match the library's enums
+  }
   await addStream(connection, config).catch((cause: unknown) => {
     if (!(cause instanceof LogUnavailable && cause.isRefused)) throw cause
     // An account with `max_bytes_required` refuses a stream without a limit.

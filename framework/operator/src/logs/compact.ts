@@ -7,13 +7,15 @@ import {
   type GroupDescriptor,
   type LogRef,
   openConnection,
-  readSeedStart,
+  readStreamInfo,
+  seedStreamName,
+  streamName,
   truncateLog,
 } from "@lockstep/nats"
 import { encodeCompactionRequest, encodeLogPadding, type ReplicationMode } from "@lockstep/replication"
 import { ask, OFFER, STATUS } from "@lockstep/runtime"
 import { releaseSeeds } from "../backup/seed-writer.ts"
-import { appendAsOperator, findLaggingServers, PADDING_BYTES, padLog } from "./log-padding.ts"
+import { appendAsOperator, findLaggingServers, PADDING_BYTES, padLog, padSeeds } from "./log-padding.ts"
 import { readCertificates } from "./log-certificates.ts"
 
 /** Options for {@link compactGroup}. */
@@ -115,12 +117,22 @@ class GroupCompaction {
       await sleep(RESULT_GRACE_MS)
       for (const log of logs) await this.#compactLog(log, starts[log.partition] ?? 0)
     }
-    await releaseSeeds(this.#connection, group)
-    if ((await readSeedStart(this.#connection, group)) !== undefined)
-      this.#remains.add(
-        "the servers keep the state from which the group was restored, until all voters have it",
-      )
+    await this.#eraseSeeds()
     return [...this.#remains]
+  }
+
+  async #eraseSeeds(): Promise<void> {
+    const [connection, { group }] = [this.#connection, this.#group]
+    const seeds = "the state from which the group was restored"
+    await releaseSeeds(connection, group)
+    const info = await readStreamInfo(connection, seedStreamName(group))
+    if (info === undefined) return
+    if (info.state.messages > 0)
+      return void this.#remains.add(`the servers keep ${seeds}, until all voters have it`)
+    if (info.config.num_replicas === 1) return // a single copy has no Raft log
+    await padSeeds(connection, group)
+    for (const server of await findLaggingServers(connection, seedStreamName(group)))
+      this.#remains.add(`server ${server} is down or behind, and may keep ${seeds}`)
   }
 
   /** Finds the replicas that run. Returns false if the group cannot be compacted now. */
@@ -178,7 +190,7 @@ class GroupCompaction {
         return void this.#remains.add(`${name} is not truncated: too few replicas have stored a checkpoint`)
       await truncateLog(connection, log, seq)
     }
-    for (const server of await findLaggingServers(connection, log))
+    for (const server of await findLaggingServers(connection, streamName(log.group, log.partition)))
       this.#remains.add(`server ${server} is down or behind, and keeps its copy of the log`)
   }
 

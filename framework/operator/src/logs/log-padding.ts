@@ -1,7 +1,9 @@
 import { randomBytes } from "node:crypto"
-import { OPERATOR_SOURCE } from "@lockstep/core"
+import { type GroupName, OPERATOR_SOURCE } from "@lockstep/core"
 import {
   append,
+  appendToSeed,
+  purgeSeeds,
   type Connection,
   type LogRef,
   LogUnavailable,
@@ -22,6 +24,7 @@ export const PADDING_BYTES = 14 * 1024 * 1024
 const ENTRY_BYTES_MAX = 256 * 1024
 /** Upper bound on the bytes of an entry's subject, envelope and signature. */
 const ENTRY_OVERHEAD_BYTES = 512
+const SEED_PADDING_BYTES = 1024 * 1024
 const CATCH_UP_TIMEOUT_MS = 5000
 
 /**
@@ -42,6 +45,14 @@ export async function padLog(
   return total
 }
 
+/** Pushes a group's purged seeds out of the servers' Raft logs. Needs little storage. Rejects with LogUnavailable. */
+export async function padSeeds(connection: Connection, group: GroupName): Promise<void> {
+  for (let left = PADDING_BYTES; left > 0; left -= SEED_PADDING_BYTES) {
+    await appendToSeed(connection, group, randomBytes(SEED_PADDING_BYTES))
+    await purgeSeeds(connection, group)
+  }
+}
+
 /** Appends an entry, and returns its position. Rejects with LogUnavailable. */
 export async function appendAsOperator(
   connection: Connection,
@@ -57,13 +68,13 @@ export async function appendAsOperator(
   )
 }
 
-/** Waits until every server has caught up with the log's leader. Returns the names of those that have not. */
+/** Waits until every server has caught up with the stream's leader. Returns the names of those that have not. */
 export async function findLaggingServers(
   connection: Connection,
-  log: LogRef,
+  stream: string,
 ): Promise<ReadonlyArray<string>> {
   const findLagging = async (): Promise<ReadonlyArray<string>> => {
-    const info = await readStreamInfo(connection, streamName(log.group, log.partition))
+    const info = await readStreamInfo(connection, stream)
     const copies = info?.cluster?.replicas ?? []
     return copies.filter(({ current, offline, lag }) => !current || offline || lag).map(({ name }) => name)
   }
