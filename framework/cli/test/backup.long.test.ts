@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync, rmSync, statSync } from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
 import { pathToFileURL } from "node:url"
-import { openConnection, readStreamInfo } from "@lockstep/nats"
+import { deleteStream, openConnection, readStreamInfo } from "@lockstep/nats"
 import { type ActorClass, connect, stateMachine, truncateLogs } from "lockstep"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { operatorConnectionOptionsOf } from "../src/keys/operator.ts"
@@ -211,14 +211,15 @@ describe("a signed project with a group of each mode", { timeout: 600_000 }, () 
     await expectToContinue(balances)
   })
 
-  it("goes back to a backup on replicas with newer disks, and starts one group empty on request", async () => {
-    await loseDisks(SERVERS)
-    bank.supervisor.start(...SERVERS)
-    const groups = GROUPS.flatMap(({ group }) => (group === "primary" ? [] : ["--group", group]))
-    await bank.succeed("restore", "part.backup", ...groups)
+  it("goes back to a backup while it runs, and starts one group empty on request", async () => {
+    await bank.succeed("restore", "part.backup", "--replace")
+    await bank.succeed("apply")
+    await expectToContinue(partial)
+    await using connection = await openConnection({ ...operator(), name: "test" })
+    await deleteStream(connection, "LOG_primary_0")
     expect((await bank.project.run("apply")).code).toBe(3)
     await bank.succeed("apply", "--start-empty", "primary")
-    await expectToContinue({ ...partial, ...Object.fromEntries(KEYS.map((key) => [`Primary/${key}`, 0])) })
+    await expectToContinue({ ...balances, ...Object.fromEntries(KEYS.map((key) => [`Primary/${key}`, 0])) })
     expect(readdirSync(dataOf("replica-r0"))).toContainEqual(expect.stringMatching(/\.sqlite\.of-/))
   })
 })

@@ -18,7 +18,7 @@ import {
 import { startServer } from "lockstep/develop"
 import { afterAll, beforeAll, expect, it, vi } from "vitest"
 import type { Deployment } from "../src/deployment/deployment.ts"
-import { warnOfMovedClasses } from "../src/upgrade/moved-classes.ts"
+import { checkLeavingClasses } from "../src/upgrade/moved-classes.ts"
 import { replayOpenRuns } from "../src/upgrade/open-runs.ts"
 import { type GroupUpgrade, knownClassesOf } from "../src/upgrade/plan.ts"
 
@@ -124,8 +124,14 @@ it("a move warns of the actors that stay behind, also if it leaves the group wit
   const [kept, moved] = [await upgradeTo(Order), await upgradeTo(Till)]
   const bank = { ...(moved.deployment as object), manifest: { group: "bank" } } as Deployment // a plain object
   const warning =
-    /^Warning: .* class Till to group bank, and leaves 2 actors behind in group main.*empty actors/
-  expect(await warningsOf(() => warnOfMovedClasses([kept], [kept.deployment]))).toBe("")
-  expect(await warningsOf(() => warnOfMovedClasses([kept], [kept.deployment, bank]))).toMatch(warning)
-  expect(await warningsOf(() => warnOfMovedClasses([], [bank]))).toMatch(warning)
+    /^Warning: .* class Till to group bank, and leaves 2 actors behind in group main.*empty actors/m
+  const manifest = { group: "main", groups: {}, replicas: kept.deployment.names.map((name) => ({ name })) }
+  const project = { manifest, actors: [Till] } as never // has the fields that the check reads
+  const check = (running: ReadonlyArray<typeof kept>, ...groups: ReadonlyArray<Deployment>) =>
+    warningsOf(() => checkLeavingClasses(running, { groups, project }))
+  expect(await check([kept], kept.deployment)).toBe("")
+  expect(await check([kept], kept.deployment, bank)).toMatch(warning)
+  await expect(check([], bank)).rejects.toThrow(/removes the class Order, but group main still has .*run/)
+  vi.stubEnv("LOCKSTEP_ACCEPT", "removed-class-data")
+  expect(await check([], bank).finally(() => vi.unstubAllEnvs())).toMatch(warning)
 })

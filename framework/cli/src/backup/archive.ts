@@ -1,9 +1,10 @@
 import { createHash, randomBytes } from "node:crypto"
 import { closeSync, fsyncSync, openSync, renameSync, rmSync } from "node:fs"
 import { type FileHandle, open } from "node:fs/promises"
-import { dirname } from "node:path"
+import { tmpdir } from "node:os"
+import { dirname, join } from "node:path"
 import { Malformed } from "@lockstep/core"
-import { errorMessageOf, Failure } from "@lockstep/operator/text"
+import { errorMessageOf, Failure, formatBytes } from "@lockstep/operator/text"
 import { decodeFrames, encodeFrame, type Offer, type SnapshotRecord } from "@lockstep/runtime"
 
 // An archive is one line with its format, and then frames: for each group a `Group` record and the snapshots of
@@ -34,6 +35,7 @@ export interface ArchiveSummary {
 const MAGIC = "lockstep backup "
 const FORMAT = 1
 const FIRST_LINE = Buffer.from(`${MAGIC}${FORMAT}\n`)
+const READ_BYTES = 64 * 1024
 const WRITE_BYTES = 256 * 1024
 
 /** The signals that interrupt a backup. */
@@ -53,7 +55,7 @@ export async function writeArchive(file: string, records: AsyncIterable<ArchiveR
   })
   for (const signal of SIGNALS) process.once(signal, interrupt)
   try {
-    for await (const bytes of encodeArchive(records)) await handle.writeFile(bytes)
+    await sendArchive(records, (bytes) => handle.writeFile(bytes))
     await handle.sync()
     renameSync(unfinished, file)
     syncFolder(dirname(file))
@@ -64,20 +66,32 @@ export async function writeArchive(file: string, records: AsyncIterable<ArchiveR
   }
 }
 
-async function* encodeArchive(records: AsyncIterable<ArchiveRecord>): AsyncGenerator<Buffer> {
+/** Passes an archive to `send`, piece by piece. It lacks its end if `records` throws, so no reader accepts it. */
+export async function sendArchive(
+  records: AsyncIterable<ArchiveRecord>,
+  send: (bytes: Uint8Array) => Promise<void>,
+): Promise<ArchiveSummary> {
   const hash = createHash("sha256").update(FIRST_LINE)
-  let [frames, size]: [Array<Buffer>, number] = [[FIRST_LINE], 0]
+  const [frames, groups]: [Array<Buffer>, Array<ArchivedGroup>] = [[FIRST_LINE], []]
+  let [bytes, sentBytes] = [FIRST_LINE.length, 0]
   for await (const record of records) {
+    if (record._tag === "Group") groups.push(record)
     const frame = encodeFrame(record)
     hash.update(frame)
     frames.push(frame)
-    size += frame.length
-    if (size < WRITE_BYTES) continue
-    yield Buffer.concat(frames)
-    frames = []
-    size = 0
+    bytes += frame.length
+    if (bytes - sentBytes < WRITE_BYTES) continue
+    await send(Buffer.concat(frames.splice(0)))
+    sentBytes = bytes
   }
-  yield Buffer.concat([...frames, encodeFrame({ _tag: "End", digest: hash.digest("hex") })])
+  const digest = hash.digest("hex")
+  const end = encodeFrame({ _tag: "End", digest })
+  await send(Buffer.concat([...frames, end]))
+  return { digest, bytes: bytes + end.length, groups }
+}
+
+export function describeArchive({ groups, bytes, digest }: ArchiveSummary): string {
+  return `${groups.map(({ group }) => group).join(", ")}; ${formatBytes(bytes)}; digest ${digest}`
 }
 
 function syncFolder(folder: string): void {
@@ -90,13 +104,46 @@ function syncFolder(folder: string): void {
   }
 }
 
+/** An archive that can be read several times: a file's path, or the copy of a stream. */
+export type ArchiveSource = string | { readonly name: string; readonly copy: FileHandle }
+
+/**
+ * Returns the archive that an argument names. For `-`, it copies standard input to a temporary file, because only an
+ * archive's end shows that it is intact. That file has no name, so it ends with the process. Throws a `Failure`.
+ */
+export async function openArchiveSource(file: string): Promise<ArchiveSource> {
+  if (file !== "-") return file
+  if (process.stdin.isTTY)
+    throw new Failure(
+      "usage",
+      "an archive cannot be read from a terminal.",
+      "pipe the archive to this command, or name a file",
+    )
+  const path = join(tmpdir(), `lockstep-${randomBytes(8).toString("hex")}.backup`)
+  try {
+    const copy = await open(path, "wx+", 0o600)
+    rmSync(path)
+    for await (const bytes of process.stdin) await copy.writeFile(bytes)
+    return { name: "standard input", copy }
+  } catch (cause) {
+    throw refusal(
+      `standard input cannot be copied to ${tmpdir()}: ${errorMessageOf(cause)}.`,
+      "set TMPDIR to a folder with room for the archive",
+    )
+  }
+}
+
+export function archiveNameOf(source: ArchiveSource): string {
+  return typeof source === "string" ? source : source.name
+}
+
 /** Reads a whole archive and checks its digest. Throws a `Failure` unless it is complete and intact. */
 export async function verifyArchive(
-  file: string,
+  source: ArchiveSource,
   onProgress?: (bytes: number) => void,
 ): Promise<ArchiveSummary> {
   const groups: Array<ArchivedGroup> = []
-  const records = readArchive(file)
+  const records = readArchive(source)
   for (let next = await records.next(); ; next = await records.next()) {
     if (next.done === true) return { ...next.value, groups }
     if (next.value?._tag === "Group") groups.push(next.value)
@@ -109,14 +156,16 @@ export async function verifyArchive(
  * which may show only after the last record.
  */
 export async function* readArchive(
-  file: string,
+  source: ArchiveSource,
 ): AsyncGenerator<ArchiveRecord, Omit<ArchiveSummary, "groups">> {
-  await using handle = await openArchive(file)
+  const file = archiveNameOf(source)
+  const handle = typeof source === "string" ? await open(file, "r").catch(unreadable(file)) : source.copy
+  await using _ = typeof source === "string" ? handle : undefined
+  await checkFormat(file, handle)
   const hash = createHash("sha256").update(FIRST_LINE)
   let [digest, size]: [unknown, number] = [undefined, FIRST_LINE.length]
   try {
-    const input = handle.createReadStream({ start: size, autoClose: false })
-    for await (const { value, bytes } of decodeFrames(input)) {
+    for await (const { value, bytes } of decodeFrames(chunksOf(handle, size))) {
       if (digest !== undefined) throw new Malformed("it continues after its end")
       const record = value as unknown as ArchiveRecord | { readonly _tag: "End"; readonly digest: string } // the digest vouches for it
       size += bytes.length
@@ -137,22 +186,28 @@ export async function* readArchive(
   }
 }
 
-async function openArchive(file: string): Promise<FileHandle> {
-  let handle: FileHandle | undefined
-  let start: string
-  try {
-    handle = await open(file, "r")
-    const { buffer, bytesRead } = await handle.read(Buffer.alloc(64), 0, 64, 0)
-    start = buffer.toString("latin1", 0, bytesRead)
-  } catch (cause) {
-    await handle?.close()
+async function* chunksOf(handle: FileHandle, start: number): AsyncGenerator<Buffer> {
+  for (let position = start; ;) {
+    const { buffer, bytesRead } = await handle.read({ buffer: Buffer.allocUnsafe(READ_BYTES), position })
+    if (bytesRead === 0) return
+    position += bytesRead
+    yield buffer.subarray(0, bytesRead)
+  }
+}
+
+function unreadable(file: string): (cause: unknown) => never {
+  return (cause) => {
     throw refusal(
       `${file} cannot be read: ${errorMessageOf(cause)}.`,
       "name a file that lockstep backup has written",
     )
   }
-  if (start.startsWith(FIRST_LINE.toString())) return handle
-  await handle.close()
+}
+
+async function checkFormat(file: string, handle: FileHandle): Promise<void> {
+  const { buffer, bytesRead } = await handle.read(Buffer.alloc(64), 0, 64, 0).catch(unreadable(file))
+  const start = buffer.toString("latin1", 0, bytesRead)
+  if (start.startsWith(FIRST_LINE.toString())) return
   const format = new RegExp(`^${MAGIC}(\\d+)\n`).exec(start)?.[1]
   throw format === undefined
     ? refusal(

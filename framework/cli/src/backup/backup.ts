@@ -1,47 +1,47 @@
-import { statSync } from "node:fs"
-import { UnknownGroup } from "@lockstep/nats"
-import { Failure, formatBytes } from "@lockstep/operator/text"
+import { GroupName } from "@lockstep/core"
+import { type Connection, openConnection, writeBackupTime } from "@lockstep/nats"
+import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { SnapshotFailed } from "@lockstep/runtime"
-import { Deployment } from "../deployment/deployment.ts"
-import { describeMissingGroup } from "../deployment/missing-group.ts"
-import { print } from "../subcommand.ts"
-import { type ArchiveRecord, looksLikeArchive, verifyArchive, writeArchive } from "./archive.ts"
+import { retryWhileUnavailable } from "../deployment/deployment.ts"
+import { checkNames } from "../deployment/replica-selection.ts"
+import { operatorConnectionOptionsOf } from "../keys/operator.ts"
+import { readManifest } from "../manifest/read.ts"
+import { loadProject } from "../project/project.ts"
+import { printStderr } from "../subcommand.ts"
+import type { ArchivedGroup, ArchiveRecord } from "./archive.ts"
 import { ChannelPause } from "./channel-pause.ts"
-import { readLiveGroup } from "./live-group.ts"
+import { type DestinationOptions, openDestination } from "./destination.ts"
+import { copyFailure, findGroupsToCopy } from "./groups.ts"
+import { type GroupAccess, readLiveGroup } from "./live-group.ts"
 import { withProgress } from "./progress.ts"
-import { checkNames, selectNames } from "../deployment/replica-selection.ts"
+
+/** Time allowed for servers that were just started to begin accepting connections. */
+const CONNECT_TIMEOUT_MS = 10_000
 
 /** Runs `lockstep backup`. */
-export async function backUp(options: {
-  readonly manifest: string
-  readonly file: string
-  readonly groups: ReadonlyArray<string>
-  readonly without: ReadonlyArray<string>
-  readonly timeoutMs: number
-}): Promise<void> {
-  const { file, without } = options
-  await checkReplaceable(file)
-  const project = await Deployment.readProject(options.manifest)
+export async function backUp(
+  options: DestinationOptions & { readonly manifest: string; readonly without: ReadonlyArray<string> },
+): Promise<void> {
+  const { without, timeoutMs } = options
+  const manifest = readManifest(options.manifest)
   checkNames(
     "--without",
     without,
-    project.manifest.replicas.map(({ name }) => name),
+    manifest.replicas.map(({ name }) => name),
   )
-  await using all = await Deployment.openAll(project, options.timeoutMs)
-  const names = selectNames(
-    "--group",
-    options.groups,
-    all.map(({ manifest }) => manifest.group),
+  const destination = await openDestination(manifest.group, options)
+  const project = await loadProject(manifest)
+  await using connection = await retryWhileUnavailable(Math.min(timeoutMs, CONNECT_TIMEOUT_MS), () =>
+    openConnection({ ...operatorConnectionOptionsOf(manifest), name: "lockstep-operator" }),
   )
-  const selected = all.filter(({ manifest }) => names.includes(manifest.group))
-  const pause = new ChannelPause(selected)
+  const groups = await findGroupsToCopy(connection, project, options)
+  const pause = new ChannelPause(groups)
   try {
-    await writeArchive(file, withProgress("Copied", recordsOf(selected, pause, without)))
+    await destination.write(withProgress("Copied", recordsOf(groups, pause, without)))
   } finally {
     await pause.end()
   }
-  const { bytes, digest } = await verifyArchive(file)
-  print(`${file}: ${names.join(", ")}; ${formatBytes(bytes)}; digest ${digest}`)
+  await recordBackup(connection, (await destination.finish()).groups)
   if (pause.mayRemain)
     throw new Failure(
       "unfinished",
@@ -50,37 +50,36 @@ export async function backUp(options: {
     )
 }
 
-/** Only an earlier backup or an empty file is replaced, so that a slip of the hand destroys nothing else. */
-async function checkReplaceable(file: string): Promise<void> {
-  const found = statSync(file, { throwIfNoEntry: false })
-  if (found === undefined || (found.isFile() && (found.size === 0 || (await looksLikeArchive(file))))) return
-  throw new Failure(
-    "refused",
-    `${file} exists and is not a Lockstep backup. Nothing was written.`,
-    "name a new file",
-  )
-}
-
 async function* recordsOf(
-  groups: ReadonlyArray<Deployment>,
+  groups: ReadonlyArray<GroupAccess>,
   pause: ChannelPause,
   without: ReadonlyArray<string>,
 ): AsyncGenerator<ArchiveRecord> {
   await pause.begin()
-  for (const deployment of groups)
+  for (const access of groups)
     try {
-      for await (const record of readLiveGroup(deployment, without))
+      for await (const record of readLiveGroup(access, without))
         yield record._tag === "Group" && pause.messagingGroups.has(record.group)
           ? { ...record, messaging: true }
           : record
     } catch (cause) {
-      if (cause instanceof UnknownGroup) {
-        const { message, next } = describeMissingGroup(deployment.manifest)
-        throw new Failure("refused", `${message} Nothing was written.`, next)
-      }
-      if (!(cause instanceof SnapshotFailed)) throw cause
-      const message = `group ${deployment.manifest.group} cannot be backed up: ${cause.message}. Nothing was written.`
-      throw new Failure("failed", message, "check lockstep status, then run the same command again")
+      throw cause instanceof SnapshotFailed ? copyFailure(access.group, cause.message) : cause
     }
   await pause.verify()
+}
+
+/** Notes on the servers that these groups have a good backup. The archive is good without that, so it only warns. */
+export async function recordBackup(
+  connection: Connection,
+  groups: ReadonlyArray<ArchivedGroup>,
+): Promise<void> {
+  await Promise.all(
+    groups.map(({ group, time }) =>
+      writeBackupTime(connection, GroupName(group), Date.parse(time)).catch((cause: unknown) =>
+        printStderr(
+          `Warning: lockstep doctor and the alerts do not know of this backup of group ${group}: ${errorMessageOf(cause)}`,
+        ),
+      ),
+    ),
+  )
 }

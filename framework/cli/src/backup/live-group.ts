@@ -1,5 +1,10 @@
 import { GroupName, Partition, type Roster } from "@lockstep/core"
-import { describeGroup, type GroupDescriptor, readRosterFromStreamMetadata } from "@lockstep/nats"
+import {
+  type Connection,
+  describeGroup,
+  type GroupDescriptor,
+  readRosterFromStreamMetadata,
+} from "@lockstep/nats"
 import {
   certifyCheckpoint,
   downloadSnapshot,
@@ -8,11 +13,21 @@ import {
 } from "@lockstep/operator"
 import { requestReplicaReports } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
+import type { ReplicationMode } from "@lockstep/replication"
 import { ask, type Offer, OFFER, SnapshotFailed, until } from "@lockstep/runtime"
-import type { Deployment } from "../deployment/deployment.ts"
 import { printStderr } from "../subcommand.ts"
 import type { ArchiveRecord } from "./archive.ts"
 import { commonDescriptionOf, withoutFlagsOf } from "../deployment/replica-selection.ts"
+
+/** A running group, as an operator reads it. */
+export interface GroupAccess {
+  readonly connection: Connection
+  readonly group: string
+  /** The mode of the class that needs the largest quorum. */
+  readonly mode: ReplicationMode
+  /** Timeout for each step. */
+  readonly timeoutMs: number
+}
 
 /** The time that a healthy but busy replica may take to answer. */
 const ANSWER_TIMEOUT_MS = 4000
@@ -24,37 +39,37 @@ const SETTLE_TIMEOUT_MS = 15_000
  * replicas in `without` hold it.
  */
 export async function* readLiveGroup(
-  deployment: Deployment,
+  source: GroupAccess,
   without: ReadonlyArray<string>,
 ): AsyncGenerator<ArchiveRecord> {
-  const { connection, classes, manifest } = deployment
+  const { connection, mode } = source
   const time = new Date().toISOString()
-  const descriptor = await describeGroup(connection, GroupName(manifest.group))
+  const descriptor = await describeGroup(connection, GroupName(source.group))
   const { group, partitions, authority, checkpointEveryBatches } = descriptor
-  const live = new LiveGroup(deployment, descriptor, without)
+  const live = new LiveGroup(source, descriptor, without)
   const described = await live.inspect()
   yield { _tag: "Group", group, time, ...described, partitions, authority, checkpointEveryBatches }
   for (const [index, roster] of descriptor.rosters.entries()) {
-    const access = { connection, log: { group, partition: Partition(index) }, mode: classes.mode }
+    const access = { connection, log: { group, partition: Partition(index) }, mode }
     yield* downloadSnapshot(access, await live.checkpoint(access, roster))
   }
 }
 
 class LiveGroup {
-  readonly #deployment: Deployment
+  readonly #source: GroupAccess
   readonly #group: string
   readonly #members: ReadonlyArray<string>
   readonly #without: ReadonlyArray<string>
   /** The replicas that answered the last inspection. */
   #offers: ReadonlyMap<string, Offer> = new Map()
 
-  constructor(deployment: Deployment, { group, rosters }: GroupDescriptor, without: ReadonlyArray<string>) {
+  constructor(source: GroupAccess, { group, rosters }: GroupDescriptor, without: ReadonlyArray<string>) {
     const members = rosters.flatMap(({ voters, standbys, previous = [] }) => [
       ...voters,
       ...standbys,
       ...previous,
     ])
-    this.#deployment = deployment
+    this.#source = source
     this.#group = group
     this.#members = [...new Set(members)].filter((name) => !without.includes(name))
     this.#without = without
@@ -62,7 +77,7 @@ class LiveGroup {
 
   /** Finds the running replicas, and returns what they host. Throws a `Failure` if they cannot be backed up. */
   async inspect(): Promise<Pick<Offer, "mode" | "shapes">> {
-    const { connection, classes } = this.#deployment
+    const { connection, mode } = this.#source
     await this.#findRunning()
     const silent = this.#members.filter((name) => !this.#offers.has(name))
     const reports =
@@ -78,9 +93,9 @@ class LiveGroup {
       )
     const described = commonDescriptionOf(this.#offers.values())
     if (described === undefined) throw new SnapshotFailed("no replica responds")
-    if (described.mode !== classes.mode.kind)
+    if (described.mode !== mode.kind)
       throw new SnapshotFailed(
-        `its replicas run the mode ${described.mode}, but the classes here use ${classes.mode.kind}`,
+        `its replicas run the mode ${described.mode}, but the classes here use ${mode.kind}`,
       )
     return described
   }
@@ -89,7 +104,7 @@ class LiveGroup {
   async checkpoint(access: PartitionAccess, roster: Roster): Promise<ReadonlyArray<HeldCheckpoint>> {
     const { decides } = access.mode.traits
     if (decides === "votes") {
-      const held = await certifyCheckpoint(access, this.#deployment.timeoutMs)
+      const held = await certifyCheckpoint(access, this.#source.timeoutMs)
       return held.filter(({ replica }) => this.#offers.has(replica))
     }
     let attempts = 0
@@ -98,7 +113,7 @@ class LiveGroup {
       return await (decides === "primary" ? this.#fromPrimary(access) : this.#fromAll(access, roster))
     }
     const found = await until(attempt, {
-      timeoutMs: Math.min(SETTLE_TIMEOUT_MS, this.#deployment.timeoutMs),
+      timeoutMs: Math.min(SETTLE_TIMEOUT_MS, this.#source.timeoutMs),
       intervalMs: 200,
       isDone: (result) => !(result instanceof Error),
     })
@@ -107,7 +122,7 @@ class LiveGroup {
   }
 
   async #findRunning(): Promise<void> {
-    const place = { connection: this.#deployment.connection, group: this.#group }
+    const place = { connection: this.#source.connection, group: this.#group }
     const offers = await ask(
       OFFER,
       place,
@@ -127,7 +142,7 @@ class LiveGroup {
       { _tag: "Checkpoint", partition: log.partition },
       {
         replicas: [...this.#offers.keys()],
-        timeoutMs: this.#deployment.timeoutMs,
+        timeoutMs: this.#source.timeoutMs,
         isEnough: (offers) => completeOf(offers).size >= enough,
       },
     )

@@ -1,10 +1,13 @@
-import { LogUnavailable, UnknownGroup } from "@lockstep/nats"
+import { type Connection, LogUnavailable, UnknownGroup } from "@lockstep/nats"
 import { compactGroupOver } from "@lockstep/operator"
 import { Failure } from "@lockstep/operator/text"
+import type { ReplicationMode } from "@lockstep/replication"
 import { Deployment } from "../deployment/deployment.ts"
+import { findUnlistedGroups, readLiveModes } from "../deployment/live-groups.ts"
 import { describeMissingGroup } from "../deployment/missing-group.ts"
 import { selectNames } from "../deployment/replica-selection.ts"
-import { print } from "../subcommand.ts"
+import { type Manifest, manifestOfGroup } from "../manifest/manifest.ts"
+import { print, printStderr } from "../subcommand.ts"
 
 /** Runs `lockstep compact`. A group that cannot be compacted does not hold up the others. */
 export async function compact(options: {
@@ -12,19 +15,29 @@ export async function compact(options: {
   readonly groups: ReadonlyArray<string>
   readonly timeoutMs: number
 }): Promise<void> {
-  await using all = await Deployment.openAll(
-    await Deployment.readProject(options.manifest),
-    options.timeoutMs,
-  )
-  const names = selectNames(
-    "--group",
-    options.groups,
-    all.map(({ manifest }) => manifest.group),
-  )
+  const { timeoutMs } = options
+  const project = await Deployment.readProject(options.manifest)
+  await using all = await Deployment.openAll(project, timeoutMs)
+  const { connection } = all[0] as Deployment // a project has a class
+  const listed = new Map(all.map(({ manifest, classes }) => [manifest.group, classes.mode]))
+  const unlisted = await findUnlistedGroups(connection, project.manifest, [...listed.keys()])
+  const hosted = unlisted.flatMap(({ group, replicas }) => (replicas.length > 0 ? group : []))
+  const modes = new Map([...listed, ...(await readLiveModes(project.manifest, hosted))])
   const incomplete: Array<string> = []
-  for (const deployment of all.filter(({ manifest }) => names.includes(manifest.group))) {
-    const { group } = deployment.manifest
-    const remains = await remainsAfterCompacting(deployment)
+  for (const group of selectNames("--group", options.groups, [
+    ...listed.keys(),
+    ...unlisted.map((one) => one.group),
+  ])) {
+    const [manifest, mode] = [manifestOfGroup(project.manifest, group), modes.get(group)]
+    if (mode === undefined && !hosted.includes(group) && options.groups.length === 0) {
+      printStderr(
+        `Warning: group ${group} keeps its data. No replica that responds hosts it, and no class here belongs to it.`,
+      )
+      continue
+    }
+    const remains = mode
+      ? await remainsAfterCompacting(connection, manifest, { mode, timeoutMs })
+      : ["too few of its replicas respond"]
     print(`${group}: ${remains.length === 0 ? "compacted" : "incomplete"}`)
     // Parts of these sentences come from replicas.
     for (const sentence of remains) print(`  ${sentence.replaceAll(/\p{Cc}/gu, " ")}`)
@@ -38,11 +51,13 @@ export async function compact(options: {
     )
 }
 
-async function remainsAfterCompacting(deployment: Deployment): Promise<ReadonlyArray<string>> {
-  const { connection, manifest, classes, timeoutMs } = deployment
+async function remainsAfterCompacting(
+  connection: Connection,
+  manifest: Manifest,
+  options: { readonly mode: ReplicationMode; readonly timeoutMs: number },
+): Promise<ReadonlyArray<string>> {
   try {
-    return (await compactGroupOver(connection, { group: manifest.group, mode: classes.mode, timeoutMs }))
-      .remains
+    return (await compactGroupOver(connection, { group: manifest.group, ...options })).remains
   } catch (cause) {
     if (cause instanceof UnknownGroup) return [describeMissingGroup(manifest).message]
     if (cause instanceof LogUnavailable) return [cause.detail]

@@ -5,6 +5,7 @@ import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import { groupNamesOf, type Manifest, manifestOfGroup } from "../manifest/manifest.ts"
 import { findProjectGroups, loadProject, type Project } from "../project/project.ts"
 import { printStderr } from "../subcommand.ts"
+import { findUnlistedLiveGroups } from "./live-groups.ts"
 
 /**
  * Returns the groups that `lockstep status` shows: the group `name`, or else all groups of the project. An
@@ -19,19 +20,26 @@ export async function selectGroups(
     throw new Failure("usage", `${JSON.stringify(name)} is not a group name.`, "lockstep status")
   }
   const project = await loadProject(manifest).catch((cause: unknown) => {
-    printStderr(`Showing only the groups that the manifest names, because ${errorMessageOf(cause)}`)
+    printStderr(
+      `Showing only the groups that the manifest names or the replicas host, because ${errorMessageOf(cause)}`,
+    )
     return undefined
   })
-  const names = project === undefined ? groupNamesOf(manifest) : await findGroupNames(project)
+  const names = await findGroupNames(project?.manifest ?? manifest, project)
   return names.map((group) => manifestOfGroup(manifest, group))
 }
 
-async function findGroupNames(project: Project): Promise<ReadonlyArray<string>> {
-  const { manifest } = project
+async function findGroupNames(
+  manifest: Manifest,
+  project: Project | undefined,
+): Promise<ReadonlyArray<string>> {
   const options = { ...operatorConnectionOptionsOf(manifest), name: "lockstep-status" }
   await using connection = await openConnection(options, undefined, "messages")
   try {
-    return (await findProjectGroups(project, connection)).map((group) => group.manifest.group)
+    const listed = project
+      ? (await findProjectGroups(project, connection)).map((group) => group.manifest.group)
+      : groupNamesOf(manifest)
+    return [...listed, ...(await findUnlistedLiveGroups(connection, manifest, listed))]
   } catch {
     // the log is unreadable, so ask the replicas which of the possible groups they host
     const possible = groupNamesOf(manifest)

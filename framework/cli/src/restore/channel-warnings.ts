@@ -27,8 +27,11 @@ export async function describeChannelRisks(
         ? `Warning: if group ${name} loses calls, its channels may stall. ${ADVICE}`
         : []
     const others = linked.filter((other) => !targets.some((target) => target.name === other))
+    const resets = others
+      .flatMap((other) => [`${name} ${other}`, `${other} ${name}`])
+      .map((ends) => `\n  lockstep channels reset ${ends}`)
     return others.length > 0
-      ? `Warning: group ${name} is restored without ${others.join(", ")}. Unless both sides come from one backup, their channels stall if they have carried messages since. ${ADVICE}`
+      ? `Warning: group ${name} is restored without ${others.join(", ")}. Unless both sides come from one backup, their channels stall if they have carried messages since. ${ADVICE} To give up those messages:${resets.join("")}`
       : []
   })
 }

@@ -11,13 +11,19 @@ export const restoreCommand = Command.make(
   "restore",
   {
     file: Argument.String("file").pipe(
-      Argument.withDescription("Path of an archive that lockstep backup has written"),
+      Argument.withDescription(
+        "Path of an archive that lockstep backup has written, or - for standard input",
+      ),
       Argument.optional,
     ),
     manifest: manifestFlag,
     groups: Flag.String("group").pipe(
       Flag.withDescription("Restore only this group (repeatable; default: all groups)"),
       Flag.atLeast(0),
+    ),
+    replace: switchFlag(
+      "replace",
+      "Replace groups that exist, and lose everything that they have acknowledged since the backup",
     ),
     otherKeys: switchFlag("other-keys", "Restore an archive of a deployment that had another authority key"),
     fromReplicas: switchFlag(
@@ -43,6 +49,6 @@ export const restoreCommand = Command.make(
   }),
 ).pipe(
   Command.withDescription(
-    "Recreate groups that the servers have lost, from an archive or from the replicas' disks.",
+    "Recreate lost groups from an archive or from the replicas' disks, or take groups back to an archive.",
   ),
 )

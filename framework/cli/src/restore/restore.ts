@@ -1,15 +1,27 @@
 import { type Connection, listGroups, openConnection } from "@lockstep/nats"
-import { errorMessageOf, Failure, formatBytes } from "@lockstep/operator/text"
+import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { SnapshotFailed } from "@lockstep/runtime"
 import { Deployment, retryWhileUnavailable } from "../deployment/deployment.ts"
-import { type ArchiveRecord, type ArchiveSummary, readArchive, verifyArchive } from "../backup/archive.ts"
+import {
+  archiveNameOf,
+  type ArchiveRecord,
+  type ArchiveSource,
+  type ArchiveSummary,
+  describeArchive,
+  openArchiveSource,
+  readArchive,
+  verifyArchive,
+} from "../backup/archive.ts"
+import { recordBackup } from "../backup/backup.ts"
 import { Progress, withProgress } from "../backup/progress.ts"
 import { checkNames, selectNames } from "../deployment/replica-selection.ts"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import type { Project } from "../project/project.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { describeChannelRisks } from "./channel-warnings.ts"
+import { describeRunRisks } from "./open-runs.ts"
 import { planRebuild } from "./rebuild.ts"
+import { deleteLogs, DeletionRefused } from "./replacement.ts"
 import { inspectSurvivors, retireSurvivors } from "../deployment/survivors.ts"
 import { RestoreTarget } from "./target.ts"
 
@@ -17,6 +29,7 @@ export interface RestoreOptions {
   readonly manifest: string
   readonly file: string | undefined
   readonly groups: ReadonlyArray<string>
+  readonly replace: boolean
   readonly otherKeys: boolean
   readonly fromReplicas: boolean
   readonly acceptLoss: boolean
@@ -44,7 +57,7 @@ export async function restore(options: RestoreOptions): Promise<void> {
     options.without,
     project.manifest.replicas.map(({ name }) => name),
   )
-  const archive = file === undefined ? undefined : { file, ...(await verify(file)) }
+  const archive = file === undefined ? undefined : await verify(await openArchiveSource(file))
   const operator = { ...operatorConnectionOptionsOf(project.manifest), name: "lockstep-restore" }
   // The servers may have been started just now.
   await using connection = await retryWhileUnavailable(Math.min(timeoutMs, CONNECT_TIMEOUT_MS), () =>
@@ -56,43 +69,51 @@ export async function restore(options: RestoreOptions): Promise<void> {
     : planFromArchive(connection, project, { ...options, archive }))
   const archived = archive?.groups.map(({ group }) => group)
   for (const warning of await describeChannelRisks(connection, plan.targets, archived)) printStderr(warning)
+  for (const warning of await describeRunRisks(plan.targets, plan.records)) printStderr(warning)
   if (options.dryRun) {
-    for (const { name, saved } of plan.targets) print(`restore group ${name} as of ${saved.time}`)
+    for (const { description } of plan.targets) print(description)
     return printStderr("Dry run: nothing was changed.")
   }
   try {
     await carryOut(connection, plan, timeoutMs)
   } catch (cause) {
+    if (cause instanceof DeletionRefused) throw cause
     const advice =
       cause instanceof SnapshotFailed ? "check the replicas" : "check the servers and their free space"
     const message = `the restore is not finished: ${errorMessageOf(cause).replace(" Nothing was changed.", "")}`
     throw new Failure("unfinished", message, `${advice}, then run the same command again`)
   }
+  if (archive !== undefined)
+    await recordBackup(
+      connection,
+      plan.targets.map(({ saved }) => saved),
+    )
   printStderr("Start the replicas if they are stopped, then run lockstep apply. Callers must connect again.")
 }
 
-function checkFlags({ file, fromReplicas, acceptLoss, without }: RestoreOptions): void {
+function checkFlags({ file, fromReplicas, acceptLoss, without, replace }: RestoreOptions): void {
   const next = "run lockstep restore FILE, or lockstep restore --from-replicas"
   if (fromReplicas === (file !== undefined))
     throw new Failure("usage", "a restore needs either an archive or --from-replicas.", next)
+  if (fromReplicas && replace) throw new Failure("usage", "--replace applies only to an archive.", next)
   if (!fromReplicas && (acceptLoss || without.length > 0))
     throw new Failure("usage", "--accept-loss and --without apply only to --from-replicas.", next)
 }
 
-async function verify(file: string): Promise<ArchiveSummary> {
-  const progress = new Progress(`Verified ${file}`)
-  const summary = await verifyArchive(file, (bytes) => progress.add(bytes))
-  const groups = summary.groups.map(({ group }) => group).join(", ")
-  printStderr(`${file} is intact: ${groups}; ${formatBytes(summary.bytes)}; digest ${summary.digest}`)
-  return summary
+async function verify(input: ArchiveSource): Promise<ArchiveSummary & { readonly input: ArchiveSource }> {
+  const progress = new Progress(`Verified ${archiveNameOf(input)}`)
+  const summary = await verifyArchive(input, (bytes) => progress.add(bytes))
+  printStderr(`${archiveNameOf(input)} is intact: ${describeArchive(summary)}`)
+  return { ...summary, input }
 }
 
 async function planFromArchive(
   connection: Connection,
   project: Project,
-  options: RestoreOptions & { readonly archive: ArchiveSummary & { readonly file: string } },
+  options: RestoreOptions & { readonly archive: ArchiveSummary & { readonly input: ArchiveSource } },
 ): Promise<RestorePlan> {
-  const { file, digest: source, groups } = options.archive
+  const { input, digest: source, groups } = options.archive
+  const file = archiveNameOf(input)
   const names = selectNames(
     "--group",
     options.groups,
@@ -107,17 +128,19 @@ async function planFromArchive(
         `${file} comes from a deployment with other keys. Nothing was changed.`,
         "check that this is the right archive. If you have replaced the keys, or want a copy here, add --other-keys",
       )
-    targets.push(await RestoreTarget.check(connection, project, { saved, source }))
+    targets.push(
+      await RestoreTarget.check(connection, project, { saved, source, mayReplace: options.replace }),
+    )
   }
   const open = targets.filter(({ isInUse }) => !isInUse)
   if (open.length === 0)
     throw new Failure(
       "refused",
       `${names.join(", ")} already exists on the servers, restored from this archive earlier. Nothing was changed.`,
-      'to go back once more, first delete the group (docs/operating/backup.md, "Delete a group")',
+      "to go back once more, add --replace",
     )
   async function* records(): AsyncGenerator<ArchiveRecord> {
-    if ((yield* readArchive(file)).digest !== source)
+    if ((yield* readArchive(input)).digest !== source)
       throw new Error(`${file} was replaced during the restore`)
   }
   return { targets: open, records }
@@ -129,7 +152,15 @@ async function carryOut(
   { targets, records }: RestorePlan,
   timeoutMs: number,
 ): Promise<void> {
-  for (const target of targets) await target.prepare()
+  for (const target of targets) await target.createSeedStream()
+  // The logs go first, because the truncation service removes the seeds of a group that is running.
+  const replaced = targets.filter(({ isReplacing }) => isReplacing)
+  await deleteLogs(
+    connection,
+    replaced.map(({ group }) => group.manifest),
+  )
+  await retire(connection, replaced, timeoutMs)
+  for (const target of targets) await target.purgeUnusedSeeds()
   let [target, writer]: [RestoreTarget | undefined, ReturnType<RestoreTarget["seedWriterOf"]>] = [
     undefined,
     undefined,
@@ -144,21 +175,27 @@ async function carryOut(
     }
   }
   await writer?.end()
-  await Promise.all(
-    targets.map(async ({ group: { manifest }, isNew }) => {
-      if (isNew)
-        await retireSurvivors(
-          connection,
-          manifest,
-          await inspectSurvivors(connection, manifest, 1000),
-          timeoutMs,
-        )
-    }),
+  await retire(
+    connection,
+    targets.filter(({ isNew }) => isNew),
+    timeoutMs,
   )
   for (const one of targets) {
     await one.create()
-    print(`restore group ${one.name} as of ${one.saved.time}`)
+    print(one.description)
   }
+}
+
+async function retire(
+  connection: Connection,
+  targets: ReadonlyArray<RestoreTarget>,
+  timeoutMs: number,
+): Promise<void> {
+  await Promise.all(
+    targets.map(async ({ group: { manifest } }) =>
+      retireSurvivors(connection, manifest, await inspectSurvivors(connection, manifest, 1000), timeoutMs),
+    ),
+  )
 }
 
 async function* onlyOf(

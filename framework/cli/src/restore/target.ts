@@ -12,7 +12,6 @@ import {
   streamName,
 } from "@lockstep/nats"
 import { SeedWriter } from "@lockstep/operator"
-import { Failure } from "@lockstep/operator/text"
 import { encodeCheckpointRequest } from "@lockstep/replication"
 import { checkClassShapes, possibleGroupsOf } from "@lockstep/runtime"
 import { createLogs } from "../apply/logs.ts"
@@ -22,6 +21,7 @@ import { hasMessaging } from "../manifest/links.ts"
 import { manifestOfGroup } from "../manifest/manifest.ts"
 import type { Project, ProjectGroup } from "../project/project.ts"
 import { throwIfManifestErrors } from "../manifest/read.ts"
+import { checkReplaceable, refusal } from "./replacement.ts"
 
 /** One group that a restore creates. An interrupted restore may have left some of its logs. */
 export class RestoreTarget {
@@ -35,15 +35,17 @@ export class RestoreTarget {
   readonly isInUse: boolean
   /** True if a log of the group has yet to be created. */
   readonly isNew: boolean
+  /** True if the servers have logs of the group, which the restore deletes. */
+  readonly isReplacing: boolean
 
   /**
-   * Checks that the project can host the saved group, and that the servers hold no other data of that group.
-   * Changes nothing. Throws a `Failure`.
+   * Checks that the project can host the saved group, and that the servers hold no other data of that group
+   * unless `mayReplace`. Changes nothing. Throws a `Failure`.
    */
   static async check(
     connection: Connection,
     project: Project,
-    from: { readonly saved: ArchivedGroup; readonly source: string },
+    from: { readonly saved: ArchivedGroup; readonly source: string; readonly mayReplace?: boolean },
   ): Promise<RestoreTarget> {
     const { saved, source } = from
     const [group, name] = [matchProject(project, saved), GroupName(saved.group)]
@@ -52,6 +54,18 @@ export class RestoreTarget {
         readStreamInfo(connection, streamName(name, Partition(index))),
       ),
     )
+    if (from.mayReplace === true && logs.some((log) => log !== undefined)) {
+      await checkReplaceable(connection, group.manifest)
+      const origins = logs.map(() => undefined)
+      return new RestoreTarget(connection, {
+        saved,
+        source,
+        group,
+        origins,
+        isInUse: false,
+        isReplacing: true,
+      })
+    }
     const origins = logs.map((log) => originFromMetadata(log?.config.metadata))
     const isReleased =
       origins.some((origin) => origin?.seed) && (await readSeedStart(connection, name)) === undefined
@@ -61,14 +75,21 @@ export class RestoreTarget {
         logs.includes(undefined)
           ? `the servers still hold some of the logs of group ${name}.`
           : `group ${name} already exists on the servers.`,
-        'restore onto servers without this group (docs/operating/backup.md, "Delete a group"), or select other groups with --group',
+        `to lose what it has acknowledged since a backup, run lockstep restore FILE --group ${name} --replace. Or select other groups with --group`,
       )
-    return new RestoreTarget(connection, { saved, source, group, origins, isInUse: isReleased })
+    return new RestoreTarget(connection, {
+      saved,
+      source,
+      group,
+      origins,
+      isInUse: isReleased,
+      isReplacing: false,
+    })
   }
 
   private constructor(
     connection: Connection,
-    parts: Pick<RestoreTarget, "saved" | "group" | "isInUse"> & {
+    parts: Pick<RestoreTarget, "saved" | "group" | "isInUse" | "isReplacing"> & {
       readonly source: string
       readonly origins: Array<LogOrigin | undefined>
     },
@@ -77,6 +98,7 @@ export class RestoreTarget {
     this.saved = parts.saved
     this.group = parts.group
     this.isInUse = parts.isInUse
+    this.isReplacing = parts.isReplacing
     this.isNew = parts.origins.includes(undefined)
     this.#source = parts.source
     this.#origins = parts.origins
@@ -86,9 +108,16 @@ export class RestoreTarget {
     return GroupName(this.saved.group)
   }
 
-  /** Creates the seed stream, and removes the seeds of an earlier attempt unless a log refers to them. */
-  async prepare(): Promise<void> {
-    await createSeedStream(this.#connection, this.name, this.group.manifest.log.copies)
+  get description(): string {
+    return `restore group ${this.name} as of ${this.saved.time}${this.isReplacing ? ", in place of its present state" : ""}`
+  }
+
+  createSeedStream(): Promise<void> {
+    return createSeedStream(this.#connection, this.name, this.group.manifest.log.copies)
+  }
+
+  /** Removes the seeds of an earlier attempt, unless a log refers to them. */
+  async purgeUnusedSeeds(): Promise<void> {
     if (this.#origins.every((origin) => origin === undefined)) await purgeSeeds(this.#connection, this.name)
   }
 
@@ -178,8 +207,4 @@ function checkReadable(group: string, actors: Project["actors"], shapes: Archive
     if (!(cause instanceof WrongBuild)) throw cause
     throw refusal(`this project's classes would misread the actors of group ${group}: ${cause.message}`, next)
   }
-}
-
-function refusal(message: string, next: string): Failure {
-  return new Failure("refused", `${message} Nothing was changed.`, next)
 }

@@ -1,20 +1,20 @@
-import { defineActor } from "@lockstep/actor"
-import { type Connection, listGroups } from "@lockstep/nats"
-import { type GroupStatusSnapshot, requestReplicaReports } from "@lockstep/operator/readers"
-import { describeClassData, isClassShapeArray, takeClassCensus } from "@lockstep/runtime"
+import { type ActorClass, defineActor } from "@lockstep/actor"
+import type { Connection } from "@lockstep/nats"
+import { describeClassData, isClassShapeArray, removalRefusalOf, takeClassCensus } from "@lockstep/runtime"
 import type { Deployment } from "../deployment/deployment.ts"
+import { findUnlistedGroups, type UnlistedGroup as RunningGroup } from "../deployment/live-groups.ts"
+import type { Project } from "../project/project.ts"
 import { printStderr } from "../subcommand.ts"
-import type { GroupUpgrade } from "./plan.ts"
-
-type RunningGroup = Pick<GroupStatusSnapshot, "group" | "replicas">
+import { type GroupUpgrade, refusal } from "./plan.ts"
 
 /**
- * Warns of each class that moves to another group and leaves data behind. `targets` holds the new build's groups.
+ * Throws a `Failure` if the build drops a whole group that has data. Warns of each class that moves to another group
+ * and leaves data behind. `targets` holds the new build's groups.
  * Call this after the gate, which fails once the servers have denied a request, as they may for a vacated group.
  */
-export async function warnOfMovedClasses(
+export async function checkLeavingClasses(
   groups: ReadonlyArray<GroupUpgrade>,
-  targets: ReadonlyArray<Deployment>,
+  { groups: targets, project }: { readonly groups: ReadonlyArray<Deployment>; readonly project: Project },
 ): Promise<void> {
   const running = groups.map(({ before }) => before)
   const destinations = new Map<string, Deployment>()
@@ -25,24 +25,45 @@ export async function warnOfMovedClasses(
         destinations.set(type, target)
   }
   const [first] = targets
-  if (first === undefined || destinations.size === 0) return
-  for (const source of [...running, ...(await findVacatedGroups(first, targets))])
-    await warnOfMovesFrom(first.connection, source, destinations)
+  if (first === undefined) return
+  const { connection } = first
+  const vacated = await findUnlistedGroups(
+    connection,
+    project.manifest,
+    targets.map((one) => one.manifest.group),
+  )
+  for (const source of vacated) await checkVacated(connection, source, project.actors)
+  for (const source of [...running, ...vacated]) await warnOfMovesFrom(connection, source, destinations)
 }
 
-/** Finds the groups that the project's replicas host now, and in which the new build has no class. */
-async function findVacatedGroups(
-  { connection, names }: Deployment,
-  targets: ReadonlyArray<Deployment>,
-): Promise<ReadonlyArray<RunningGroup>> {
-  const others = (await listGroups(connection)).filter((group) =>
-    targets.every(({ manifest }) => manifest.group !== group),
-  )
-  return Promise.all(
-    others.map(async (group) => {
-      const { replicas } = await requestReplicaReports(connection, group, names)
-      return { group, replicas: replicas.filter(({ replica }) => names.includes(replica)) }
-    }),
+/** Applies the rule for a removed class to a group in which the new build has no class. */
+async function checkVacated(
+  connection: Connection,
+  { group, replicas }: RunningGroup,
+  project: ReadonlyArray<ActorClass>,
+): Promise<void> {
+  const types = [...new Set(replicas.flatMap(classesOf))]
+  if (replicas.length > 0 && process.env["LOCKSTEP_ACCEPT"]?.includes("removed-class-data") !== true) {
+    const census = await takeClassCensus(
+      { connection, group },
+      { types, replicas: replicas.map(({ replica }) => replica), quorum: 1 },
+    )
+    const isMoved =
+      types.length > 0 && types.every((type) => project.some((one) => defineActor(one).type === type))
+    if (census.replicas.length === 0 && !isMoved)
+      throw refusal(
+        `this build has no class in group ${group}, but no replica has reported whether that group has data`,
+        "check lockstep status. If the replicas run an earlier version of Lockstep, first upgrade with the group's classes",
+      )
+    const found = removalRefusalOf(
+      census.classes.filter(({ type }) => types.includes(type)),
+      { group, project },
+    )
+    if (found !== undefined)
+      throw refusal(found.sentence, `${found.remedy} (LOCKSTEP_ACCEPT, here and for the replicas)`)
+  }
+  printStderr(
+    `Warning: this build has no class in group ${group}, so no replica will serve that group, and backups will leave it out. Its logs and files stay.`,
   )
 }
 

@@ -1,4 +1,4 @@
-import { defineActors, type RunState } from "@lockstep/actor"
+import { defineActors, formatRunId, type RunState } from "@lockstep/actor"
 import { findRuns, GroupOutboxes, OPEN_STATES } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure, formatCount, formatCountOf } from "@lockstep/operator/text"
 import { replayRun, type WorkflowCode } from "@lockstep/replication"
@@ -8,7 +8,7 @@ import { print, printStderr } from "../subcommand.ts"
 import { type GroupUpgrade, refusal, stuckRefusal } from "./plan.ts"
 
 /** A run whose history the new code does not follow. */
-interface Mismatch {
+export interface Mismatch {
   readonly id: string
   readonly state: RunState
   /** The workflow, as `Type.method`. */
@@ -19,7 +19,9 @@ interface Mismatch {
   readonly remedy: string | undefined
 }
 
-const LISTED_RUNS_MAX = 5
+type OpenRun = Parameters<typeof replayRun>[0] & { readonly state: RunState }
+
+export const LISTED_RUNS_MAX = 5
 
 /**
  * Replays a group's open runs with the new code. Throws a `Failure` if the upgrade would suspend one, unless `accept`
@@ -76,35 +78,42 @@ async function replayAll({
   using trial = new Trial(manifest.watchdogCpuMsMax)
   let count = 0
   for await (const run of findRuns(outboxes ? [outboxes] : [], { states: OPEN_STATES, withHistory: true })) {
-    const [{ id, state, type, key, workflow }, reason] = [run, trial.run(() => mismatchOf(run, code))]
     count++
-    if (reason === undefined) continue
-    const remedy = trial.run(() => remedyOf(run, code))
-    mismatches.push({ id, state, method: `${type}.${workflow}`, key, reason, remedy })
+    const mismatch = findMismatch(openRunOf(run), code, trial)
+    if (mismatch !== undefined) mismatches.push(mismatch)
   }
   return { count, mismatches }
 }
 
-function mismatchOf(run: RunSummary, code: WorkflowCode): string | undefined {
-  const { workflow: member, callerName } = run
-  const replayed = replayRun(
-    {
-      ...run,
-      member,
-      callerName,
-      args: latin1Of(run.args),
-      history: latin1Of(run.history),
-      pending: latin1Of(run.pending),
-    },
-    code,
-  )
+function openRunOf(run: RunSummary): OpenRun {
+  const { workflow: member, callerName, args, history, pending } = run
+  return {
+    ...run,
+    member,
+    callerName,
+    args: latin1Of(args),
+    history: latin1Of(history),
+    pending: latin1Of(pending),
+  }
+}
+
+/** Replays one run. Returns undefined if the code follows its history. Throws TrialOverrun. */
+export function findMismatch(run: OpenRun, code: WorkflowCode, trial: Trial): Mismatch | undefined {
+  const [{ state, type, key, member }, reason] = [run, trial.run(() => mismatchOf(run, code))]
+  if (reason === undefined) return undefined
+  const [id, remedy] = [formatRunId({ ...run, group: code.group }), trial.run(() => remedyOf(run, code))]
+  return { id, state, method: `${type}.${member}`, key, reason, remedy }
+}
+
+function mismatchOf(run: OpenRun, code: WorkflowCode): string | undefined {
+  const replayed = replayRun(run, code)
   return typeof replayed === "string" ? replayed : undefined
 }
 
-function remedyOf(run: RunSummary, code: WorkflowCode): string | undefined {
+function remedyOf(run: OpenRun, code: WorkflowCode): string | undefined {
   const definition = code.definitions.get(run.type)
   if (definition === undefined) return undefined
-  const [method, workflow] = [`${run.type}.${run.workflow}`, definition.members.get(run.workflow)?.workflow]
+  const [method, workflow] = [`${run.type}.${run.member}`, definition.members.get(run.member)?.workflow]
   if (workflow === undefined) return `keep the workflow ${method} under that name until its runs have ended`
   if (run.version > workflow.version) return `keep version ${run.version} of ${method} and its steps`
   // Without a history, only the arguments are left to mismatch.
@@ -117,11 +126,12 @@ function latin1Of(base64 = ""): string {
   return Buffer.from(base64, "base64").toString("latin1")
 }
 
-function listOf(mismatches: ReadonlyArray<Mismatch>): string {
+/** Returns an indented line for each of the first runs. `count` is the number of all. */
+export function listOf(mismatches: ReadonlyArray<Mismatch>, count = mismatches.length): string {
   const lines = mismatches
     .slice(0, LISTED_RUNS_MAX)
     .flatMap(({ id, method, key, reason }) => [`${id}  ${method} of ${JSON.stringify(key)}`, `  ${reason}`])
-  const more = mismatches.length - LISTED_RUNS_MAX
+  const more = count - LISTED_RUNS_MAX
   return [...lines, ...(more > 0 ? [`and ${formatCount(more)} more`] : [])]
     .map((line) => `\n  ${printable(line)}`)
     .join("")

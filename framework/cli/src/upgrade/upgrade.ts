@@ -5,7 +5,7 @@ import { readManifest } from "../manifest/read.ts"
 import { print, printStderr, shutdownSignal } from "../subcommand.ts"
 import { type GateOptions, runGate } from "./gate.ts"
 import { GroupWatch } from "./group-watch.ts"
-import { warnOfMovedClasses } from "./moved-classes.ts"
+import { checkLeavingClasses } from "./moved-classes.ts"
 import { checkRollable, type GroupUpgrade, knownClassesOf, planUpgrade, previousReleaseOf } from "./plan.ts"
 import { checkRestartTemplate, Restarter } from "./restart.ts"
 import { outdatedReplicas, Rollout } from "./rollout.ts"
@@ -42,7 +42,7 @@ export async function upgradeProject(options: UpgradeOptions): Promise<void> {
   }
   warnOfOtherEngine(groups)
   await runGate(groups, options)
-  await warnOfMovedClasses(groups, target.groups)
+  await checkLeavingClasses(groups, target)
   const surged = options.surge ? chooseSurgeGroups(groups, target) : []
   const release = target.release?.id
   if (options.dryRun) printPlan(groups)
