@@ -79,6 +79,8 @@ describe("beside lockstep dev", () => {
     const stderrOf = async (line: string) => (await project.run(...line.split(" "))).stderr
     expect(await stderrOf("runs resume --key none")).toBe(`${using}\n`)
     expect(await stderrOf("call Counter c add 1")).toBe(`${using}\n`)
+    expect(await stderrOf("channels resume")).toContain(using)
+    expect(await outputOf("status")).toContain("main: healthy")
     expect(await stderrOf("compact")).toContain("and not the running lockstep dev")
 
     project.write("keys/operator.key", "")

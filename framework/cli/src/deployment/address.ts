@@ -88,11 +88,6 @@ export function announceDeployment(manifestFile: string): void {
     printStderr(`Using the deployment in ${manifestFile}, and not the running lockstep dev.`)
 }
 
-/** @internal */
-export function preferDeployment(flags: AddressFlags): AddressFlags {
-  return { manifest: flags.manifest, servers: flags.servers }
-}
-
 function checkFlags({ manifest, servers, group, keyFile, caFile, caller }: AddressFlags): void {
   if (manifest !== undefined && servers !== undefined)
     fail("--manifest and --servers both say where to connect.", "pass only one of them")
