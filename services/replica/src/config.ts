@@ -55,6 +55,8 @@ export const readConfig = Effect.fnUntraced(function* (env: Environment) {
     determinism: optional("DETERMINISM", Config.Literals(["guarded", "checked"], "DETERMINISM")),
     build: optional("BUILD", Config.String("BUILD")),
     traceKeys: optional("TRACE_KEYS", Config.Boolean("TRACE_KEYS")),
+    secrets: optional("SECRETS", commaSeparated("SECRETS")),
+    secretsDir: optional("SECRETS_DIR", Config.String("SECRETS_DIR")),
     user: optional("USER", Config.String("USER")),
     password: optional("PASSWORD", Config.String("PASSWORD")),
     passwordFile: optional("PASSWORD_FILE", Config.String("PASSWORD_FILE")),
@@ -125,6 +127,9 @@ const SETTINGS = {
     "a name for the code version (build) that this replica runs; the default is a hash of the code. Give all replicas that run the same code the same name",
   TRACE_KEYS:
     "true or false: whether OpenTelemetry spans may include the key (id) of the called actor. Actor keys can be personal data",
+  SECRETS: "a comma-separated list of the environment variables to set from files named NAME.secret",
+  SECRETS_DIR:
+    "the path of the folder that holds the files of LOCKSTEP_SECRETS (default: the current folder)",
   USER: "the user name for the NATS servers",
   PASSWORD: "the password for the NATS servers",
   PASSWORD_FILE: "the path of a file that contains the password for the NATS servers",

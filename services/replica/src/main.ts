@@ -16,6 +16,7 @@ import { JsonLog } from "./json-log.ts"
 import { ReplicaState } from "./state.ts"
 import { EventThrottle } from "./event-throttle.ts"
 import { importActorsModule } from "./release.ts"
+import { loadSecrets } from "./secrets.ts"
 import { startDevTracing, startTelemetry } from "./telemetry.ts"
 
 /**
@@ -24,6 +25,9 @@ import { startDevTracing, startTelemetry } from "./telemetry.ts"
  */
 const program = Effect.gen(function* () {
   const config = yield* readConfig(process.env)
+  const { secrets, secretsDir = "." } = config
+  if (secrets !== undefined)
+    yield* Effect.try({ try: () => loadSecrets(secretsDir, secrets), catch: asError })
   yield* Effect.acquireRelease(
     Effect.tryPromise({ try: () => startTelemetry(process.env, config), catch: asError }),
     (telemetry) =>

@@ -18,6 +18,7 @@ import {
 } from "@lockstep/actor"
 import { ActorError } from "@lockstep/core"
 import type { ReplicaInput, ReplicaOutput } from "@lockstep/replication"
+import { hideSecrets } from "../reports/secrets.ts"
 
 export type EffectRequest = Extract<ReplicaOutput, { readonly _tag: "RunEffect" }>
 export type EffectEnded = Extract<ReplicaInput, { readonly _tag: "EffectEnded" }>
@@ -197,7 +198,7 @@ export function summarizeError(error: unknown): { readonly name: string; readonl
       error instanceof Error ? error : { name: "NonError", message: error }
     return {
       name: String(name).slice(0, NAME_LENGTH_MAX).toWellFormed(),
-      message: String(message).slice(0, MESSAGE_LENGTH_MAX),
+      message: hideSecrets(String(message)).slice(0, MESSAGE_LENGTH_MAX),
     }
   } catch {
     return { name: "NonError", message: "the thrown value cannot be converted to a string" }

@@ -3,6 +3,7 @@ import { type Context, isSpanContextValid, logs, SeverityNumber, trace } from "@
 import type { HostEvent } from "../../reports/host-event.ts"
 import { ATTRIBUTES, EVENTS, INSTRUMENTATION_SCOPE, SPANS } from "../names.ts"
 import { locationAttributes, type ReplicaLocation } from "../replica-location.ts"
+import { hideSecrets } from "../../reports/secrets.ts"
 
 /** Reports the lines of `context.log` as events of the host, and as OpenTelemetry log records. */
 export class ActorLogWriter {
@@ -31,9 +32,9 @@ export class ActorLogWriter {
       eventName: EVENTS.actorLog,
       severityNumber,
       severityText: SeverityNumber[severityNumber],
-      body: line.message,
+      body: hideSecrets(line.message),
       attributes: {
-        ...line.fields,
+        ...hideSecrets(line.fields),
         ...locationAttributes(place),
         [ATTRIBUTES.rpcMethod]: SPANS.call(type, member),
         [ATTRIBUTES.commandId]: id,

@@ -9,6 +9,7 @@ import { type Attributes, type Context, logs, ROOT_CONTEXT, SeverityNumber } fro
 import type { HostEvent } from "../../reports/host-event.ts"
 import { ATTRIBUTES, EVENTS, INSTRUMENTATION_SCOPE } from "../names.ts"
 import { locationAttributes, type ReplicaLocation } from "../replica-location.ts"
+import { hideSecrets } from "../../reports/secrets.ts"
 
 /**
  * Number of recent calls whose trace contexts are retained. A replica's disagreeing vote can arrive after the
@@ -92,7 +93,7 @@ export class HostEventLogger {
   }
 
   event(event: HostEvent): void {
-    for (const { eventName, severityNumber, body, attributes } of this.#recordsOf(event))
+    for (const { eventName, severityNumber, body, attributes } of hideSecrets(this.#recordsOf(event)))
       logs.getLogger(INSTRUMENTATION_SCOPE).emit({
         eventName,
         severityNumber,

@@ -29,6 +29,7 @@ import { handlerSpanOf, markFailedHandler } from "./handler-span.ts"
 import type { ReplicationTracer } from "./replication-tracer.ts"
 import { decodeTraceContext } from "./traceparent.ts"
 import { formatError } from "../../reports/host-event.ts"
+import { hideSecrets } from "../../reports/secrets.ts"
 
 /** Creates the `process` and `apply` spans for the traced commands and messages that one replica executes. */
 export class ExecutionTracer {
@@ -183,7 +184,10 @@ class RunningCommand implements CommandTrace {
     return runInCommandContext(this.context, command)
   }
 
-  fail(exception: Parameters<CommandTrace["fail"]>[0]): void {
+  fail(thrown: Parameters<CommandTrace["fail"]>[0]): void {
+    const { name, message, stack } = thrown
+    // User code can put any value into an error's message.
+    const exception = { name, ...hideSecrets({ message: typeof message === "string" ? message : "", stack }) }
     this.#apply.recordException(exception)
     for (const span of [this.#apply, this.#process]) {
       span.setAttribute(ATTRIBUTES.errorType, exception.name)
@@ -242,7 +246,7 @@ function startRunSpan(name: string, attributes: Attributes, parent: Context): Ru
       const summary = summarizeError(error)
       span.setAttribute(ATTRIBUTES.errorType, error instanceof ActorError ? error.code : summary.name)
       if (ending.kind === "failed") {
-        span.recordException({ ...summary, stack: formatError(error) })
+        span.recordException({ ...summary, stack: hideSecrets(formatError(error)) })
         span.setStatus({ code: SpanStatusCode.ERROR, message: summary.message })
       }
     }
