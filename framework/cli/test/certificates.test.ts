@@ -1,7 +1,8 @@
 import { execFileSync } from "node:child_process"
 import { X509Certificate } from "node:crypto"
-import { existsSync, readFileSync } from "node:fs"
+import { existsSync, readFileSync, rmSync } from "node:fs"
 import { describe, expect, it } from "vitest"
+import { type CaRotationStep, rotateCa } from "../src/keys/ca-rotation.ts"
 import { generateMissingKeys } from "../src/keys/keys.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { Project } from "./program.ts"
@@ -36,6 +37,10 @@ class Company extends Project {
 
   read(name: string): string {
     return readFileSync(this.path(name), "utf8")
+  }
+
+  rotateCa(step: CaRotationStep): Promise<ReadonlyArray<string>> {
+    return rotateCa(readManifest(this.path("lockstep.yaml")), step)
   }
 
   keys(): Promise<ReadonlyArray<string>> {
@@ -103,5 +108,36 @@ describe("server certificates under a company's own CA", () => {
     expect(new X509Certificate(company.read("keys/server-n0.pem")).subjectAltName).toBe(
       "DNS:localhost, DNS:bank-nats, DNS:bank-nats.pay, DNS:bank-nats.pay.svc, DNS:bank-nats.pay.svc.cluster.local",
     )
+  })
+})
+
+describe("rotating the CA", () => {
+  it("lets the files of neighbouring steps accept each other, and ends the trust in the old CA", async () => {
+    using project = new Company()
+    await project.keys()
+    rmSync(project.path("keys/ca.key"))
+    project.write("first.pem", project.read("keys/server-n0.pem"))
+    for (const step of ["trust", "issue", "retire"] as const) {
+      project.write("before/ca.pem", project.read("ca.pem"))
+      project.write("before/server.pem", project.read("keys/server-n0.pem"))
+      await project.rotateCa(step)
+      expect(await project.keys()).toEqual([])
+      for (const ca of ["ca.pem", "before/ca.pem"])
+        project.openssl(`verify -CAfile ${ca} before/server.pem keys/server-n0.pem`)
+    }
+    expect(() => project.openssl("verify -CAfile ca.pem first.pem")).toThrow("unable to get local issuer")
+    rmSync(project.path("keys/server-n0.pem"))
+    expect(await project.keys()).toHaveLength(2)
+  })
+
+  it("repeats a step without a change, and refuses one out of order or for a company's CA", async () => {
+    using project = new Company()
+    await project.keys()
+    await expect(project.rotateCa("issue")).rejects.toThrow("no rotation of the CA is under way")
+    await project.rotateCa("trust")
+    expect(await project.rotateCa("trust")).toEqual([])
+    await expect(project.rotateCa("retire")).rejects.toThrow("no certificate for n0")
+    project.createAuthority(P256)
+    await expect(project.rotateCa("trust")).rejects.toThrow("a CA that lockstep keys did not make")
   })
 })

@@ -17,7 +17,7 @@ import { pathInKeysFolder, type KeyFile, missingKeyFailure, readKeyFile } from "
 import type { KeyAndCertificate } from "./x509.ts"
 
 /** A CA whose key is at hand. */
-interface Authority {
+export interface Authority {
   readonly key: KeyObject
   readonly certificate: X509Certificate
   /** All certificates of the file that `tls.ca` names. */
@@ -58,12 +58,22 @@ export async function planCertificates(
     throw refusal(`${caKeyFile} is missing, or is not the unencrypted key of a certificate in ${caFile}`)
   const files = created ? filesOf(created, caKeyFile, caFile) : []
   for (const server of uncertified) {
-    const issued = await issue(ca, server.name, hostsOf(manifest, server)).catch((cause: unknown) => {
+    const issued = await certify(manifest, server, ca).catch((cause: unknown) => {
       throw refusal(`the CA in ${caFile} cannot be used, because ${errorMessageOf(cause)}`)
     })
-    files.push(...filesOf(issued, keyFilePathOf(manifest, `server-${server.name}`, "key"), pemOf(server)))
+    files.push(...issued)
   }
   return files
+}
+
+/** Returns the files of a new key and certificate for a server. Throws if clients would reject it. */
+export async function certify(
+  manifest: Manifest,
+  server: ManifestServer,
+  ca: Authority,
+): Promise<ReadonlyArray<KeyFile>> {
+  const pathOf = (kind: "pem" | "key"): string => keyFilePathOf(manifest, `server-${server.name}`, kind)
+  return filesOf(await issue(ca, server.name, hostsOf(manifest, server)), pathOf("key"), pathOf("pem"))
 }
 
 /** Parses all certificates of a PEM file. Throws if there is none, or if one is damaged. */
@@ -72,7 +82,8 @@ export function parseCertificates(text: string): ReadonlyArray<X509Certificate> 
   return blocks.map((block) => new X509Certificate(block))
 }
 
-function readAuthority(caFile: string, caKeyFile: string): Authority | undefined {
+/** Returns the CA in `caFile` to which the key belongs, if there is one. */
+export function readAuthority(caFile: string, caKeyFile: string): Authority | undefined {
   const trusted = readKeyFile(caFile, parseCertificates) ?? []
   try {
     const key = readKeyFile(caKeyFile, createPrivateKey)
