@@ -189,9 +189,7 @@ describe("a rendered gateway", () => {
     expect(project.list("deploy/**/lockstep.yaml").map((path) => /gateway/.test(project.read(path)))).toEqual(
       [false, false, false],
     )
-    expect(project.documents("deploy/compose/compose.yaml")[0].services.gateway.ports).toEqual([
-      "0.0.0.0:443:8443",
-    ])
+    expect(project.documents("deploy/compose/compose.yaml")[0].services.gateway.ports).toEqual(["443:8443"])
     const [deployment, service] = project
       .documents("deploy/kubernetes/group.yaml")
       .filter(({ metadata }) => metadata.name === "bank-gateway")

@@ -1,4 +1,5 @@
-import { spawnSync } from "node:child_process"
+import { spawn, spawnSync } from "node:child_process"
+import { readdirSync, readFileSync } from "node:fs"
 import { onTestFinished, describe, expect, it } from "vitest"
 import { parseAllDocuments } from "yaml"
 import { generateMissingKeys } from "../src/keys/keys.ts"
@@ -42,7 +43,17 @@ async function renderWith(changes: object = {}, project = newProject()) {
   const documents = (name: string) => parseAllDocuments(text(name) ?? "").map((one) => one.toJS())
   const object = (kind: string) => documents("group.yaml").find((one) => one.kind === kind)
   const { spec: set } = object("StatefulSet")
-  return { project, manifest, text, documents, object, set, container: set.template.spec.containers[0] }
+  const { containers, initContainers } = set.template.spec
+  return {
+    project,
+    manifest,
+    text,
+    documents,
+    object,
+    set,
+    container: containers[0],
+    sidecar: initContainers[0],
+  }
 }
 
 describe("the Kubernetes objects", () => {
@@ -87,14 +98,10 @@ describe("the Kubernetes objects", () => {
   })
 
   it("tell each pod its own groups", async () => {
-    const { text, container } = await renderWith({ groups: { cards: { replicas: ["r0", "r1"] } } })
+    const { text, container, sidecar } = await renderWith({ groups: { cards: { replicas: ["r0", "r1"] } } })
     expect([text("replica-r0.json"), text("replica-r2.json")]).toEqual(["{}", '{"groups":["bank"]}'])
     expect(container.env).toContainEqual({ name: "LOCKSTEP_CONFIG", value: "/etc/lockstep/replica.json" })
-    expect(container.volumeMounts).toContainEqual({
-      name: "keys",
-      mountPath: "/etc/lockstep/replica.json",
-      subPathExpr: "replica-r$(POD_INDEX).json",
-    })
+    expect(sidecar.args).toContain("/etc/lockstep/replica.json")
   })
 
   it("have nothing for the servers of an existing cluster, and give each pod only its own login", async () => {
@@ -103,14 +110,53 @@ describe("the Kubernetes objects", () => {
       project.write(`keys/${holder}.password`, `secret of ${holder}`)
     const log = { servers: [{ name: "company", host: "nats.example" }] }
     const changes = { existingCluster: { login: "password" }, log, tls: undefined }
-    const { text, container } = await renderWith(changes, project)
+    const { text, container, sidecar } = await renderWith(changes, project)
     expect([text("nats-values.yaml"), text("ca.pem")]).toEqual([undefined, undefined])
     expect(text("group.yaml")).not.toContain("bank-nats")
-    expect(container.volumeMounts.filter(({ name }: { name: string }) => name === "keys")).toMatchObject([
-      { mountPath: "/etc/lockstep/replica.key", subPathExpr: "replica-r$(POD_INDEX).key" },
-      { mountPath: "/etc/lockstep/replica.password", subPathExpr: "replica-r$(POD_INDEX).password" },
+    expect(container.volumeMounts.map(({ name }: { name: string }) => name)).toEqual([
+      "data",
+      "tmp",
+      "own-keys",
     ])
+    expect(sidecar.args).toEqual(
+      ["key", "password"].flatMap((kind) => [
+        `/etc/lockstep-all/replica-r$(POD_INDEX).${kind}`,
+        `/etc/lockstep/replica.${kind}`,
+      ]),
+    )
     expect(container.env).toContainEqual({ name: "LOCKSTEP_USER", value: "bank-replica-r$(POD_INDEX)" })
+  })
+
+  it("bring a replaced key into a running pod, which a subPath would not", async () => {
+    const { project, text, sidecar } = await renderWith()
+    expect(text("group.yaml")).not.toContain("subPath")
+    for (const name of ["replica-r0.key", "replica-r1.key", "ca.pem"])
+      project.write(`etc/lockstep-all/${name}`, name)
+    project.write("etc/lockstep/ca.pem", "")
+    const args = sidecar.args.map((path: string) => project.path(path.replace("$(POD_INDEX)", "1")))
+    const child = spawn(process.execPath, [...sidecar.command.slice(1), ...args])
+    onTestFinished(() => void child.kill("SIGKILL"))
+    const key = () => readFileSync(project.path("etc/lockstep/replica.key"), "utf8")
+    await expect.poll(key, { timeout: 20_000 }).toBe("replica-r1.key")
+    project.write("etc/lockstep-all/replica-r1.key", "new")
+    await expect.poll(key, { timeout: 20_000 }).toBe("new")
+    expect(readdirSync(project.path("etc/lockstep"))).toEqual(["ca.pem", "replica.key"])
+  })
+
+  it("schedule backups into a claim, and refuse a folder", async () => {
+    const { object } = await renderWith({ backups: { every: "6h", to: "archive" } })
+    const { schedule, jobTemplate } = object("CronJob").spec
+    expect(schedule).toBe("0 */6 * * *")
+    expect(jobTemplate.spec.template).toMatchObject({
+      metadata: { labels: { "lockstep/bank-caller": "true" } },
+      spec: {
+        containers: [{ args: ["backup", "--to", "/backups", "--keep", "7"] }],
+        volumes: [{}, {}, { persistentVolumeClaim: { claimName: "archive" } }],
+      },
+    })
+    await expect(renderWith({ backups: { every: "6h", to: "/srv" } })).rejects.toThrow(
+      "name of a PersistentVolumeClaim",
+    )
   })
 })
 

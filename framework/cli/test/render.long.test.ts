@@ -17,7 +17,13 @@ const ODD = `a "b" %h $HOME $(POD_INDEX) ; it's: ü`
 const hostOf = (i: number): string => `bank-nats-${i}.bank-nats-headless.no.svc`
 const three = (prefix: string) =>
   [0, 1, 2].map((i) => ({ name: `${prefix}${i}`, host: hostOf(i), zone: `z${i}` }))
+const TOKEN = "a token that only files may hold"
+/** Like a module that creates a client while it is imported. */
+const NEEDS_VARIABLES = 'if (!process.env.TOKEN || !process.env.NOTE) throw new Error("not configured")\n'
 const SETTINGS = {
+  env: { NOTE: ODD },
+  secrets: ["TOKEN"],
+  backups: { every: "6h", to: "archives" },
   actors: `${ODD}.js`,
   data: `/srv/${ODD}`,
   drainMs: 40_000,
@@ -41,7 +47,8 @@ const object = (kind: string) => documents("kubernetes/group.yaml").find((one) =
 const container = () => object("StatefulSet").template.spec.containers[0]
 
 async function prepare(own: Project, changes: object = {}): Promise<void> {
-  own.write(SETTINGS.actors, ACTORS)
+  own.write(SETTINGS.actors, ACTORS + NEEDS_VARIABLES)
+  own.write("keys/TOKEN.secret", `${TOKEN}\r\n`)
   await writeManifest(own, { ...SETTINGS, ...changes })
   await generateMissingKeys(readManifest(own.path("lockstep.yaml")))
 }
@@ -75,10 +82,48 @@ describe("lockstep render", () => {
     ])
   })
 
+  it("puts a secret only into private files of the processes that load the classes", () => {
+    const holders = found("deploy/**/*").filter(
+      (file) => statSync(project.path(file)).isFile() && read(file).includes(TOKEN),
+    )
+    const folders = [
+      "_operator",
+      "compose/operator",
+      "kubernetes",
+      ...[0, 1, 2].flatMap((i) => [hostOf(i), `compose/replica-r${i}`]),
+    ]
+    expect(holders).toEqual(folders.map((folder) => `deploy/${folder}/TOKEN.secret`).toSorted())
+    expect(new Set(holders.map((file) => statSync(project.path(file)).mode & 0o777))).toEqual(
+      new Set([0o600]),
+    )
+    const NOTE = ODD.replaceAll("$", "$$$$")
+    expect(documents("compose/compose.yaml")[0].services["replica-r0"].environment).toMatchObject({
+      NOTE,
+      LOCKSTEP_SECRETS: "TOKEN",
+      LOCKSTEP_SECRETS_DIR: "/etc/lockstep",
+    })
+    expect(container().env).toContainEqual({ name: "NOTE", value: NOTE })
+    // An earlier version's truncation service would refuse these settings.
+    expect(read("deploy/_operator/lockstep.yaml")).not.toMatch(/^(env|secrets|backups):/m)
+  })
+
+  it.each([
+    [`export const token = "${TOKEN}"`, "would put the secret TOKEN into actors.js"],
+    ["throw new Error(process.env.TOKEN)", "cannot be loaded: [secret TOKEN]"],
+  ])("refuses code that would reveal a secret (%#)", async (line, problem) => {
+    using own = new Project()
+    await prepare(own)
+    own.write(SETTINGS.actors, ACTORS + line)
+    expect(await own.run("render", "systemd")).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining(problem),
+    })
+  })
+
   it("escapes special characters in paths and names", () => {
     expect(readUnit(project.path(`deploy/${hostOf(0)}/lockstep-bank-replica-r0.service`))).toMatchObject({
       cwd: expect.stringContaining(`/opt/${ODD}/deploy/releases/`),
-      env: { LOCKSTEP_DATA_DIR: `/srv/${ODD}/bank/replica-r0` },
+      env: { LOCKSTEP_DATA_DIR: `/srv/${ODD}/bank/replica-r0`, NOTE: ODD },
     })
     expect(read("deploy/_operator/lockstep-bank-truncation.service")).toContain(
       String.raw`--manifest "/opt/a \"b\" %%h $$HOME`,
@@ -122,8 +167,8 @@ describe("lockstep render", () => {
 describe("rendered files", () => {
   it("pass systemd-analyze without output, since it exits with 0 even on errors", ({ skip }) => {
     skip(systemd.isMissing, "systemd-analyze is not installed")
-    const units = found("deploy/*/*.service")
-    expect(units).toHaveLength(9)
+    const units = found("deploy/*/*.{service,timer}")
+    expect(units).toHaveLength(11)
     expect(systemd.run(project.folder, "verify", ...units)).toEqual({ code: 0, stdout: "", stderr: "" })
   })
 
@@ -139,7 +184,7 @@ describe("rendered files", () => {
   it("pass Kubernetes' schemas", ({ skip }) => {
     skip(validate.isMissing, "kubernetes-validate is not installed")
     const { code, stdout } = validate.run(project.path("deploy/kubernetes"), "--strict", "group.yaml")
-    expect({ code, stdout }).toEqual({ code: 0, stdout: expect.stringMatching(/^(INFO .+\n){11}$/) })
+    expect({ code, stdout }).toEqual({ code: 0, stdout: expect.stringMatching(/^(INFO .+\n){12}$/) })
   })
 })
 

@@ -3,9 +3,11 @@ import { chmodSync, chownSync, existsSync, globSync, readFileSync, statSync } fr
 import { homedir } from "node:os"
 import { join } from "node:path"
 import { describe, expect, it } from "vitest"
+import { parse } from "yaml"
 import type { Release } from "../src/bundle/release.ts"
 import { generateMissingKeys } from "../src/keys/keys.ts"
 import { readManifest } from "../src/manifest/read.ts"
+import { backupScheduleOf } from "../src/render/backup-schedule.ts"
 import { render as renderCompose } from "../src/render/compose.ts"
 import { type RenderPaths, writeRenderedFiles } from "../src/render/files.ts"
 import { render as renderSystemd } from "../src/render/systemd.ts"
@@ -146,6 +148,60 @@ describe("rendering again", () => {
     expect(() => project.render("systemd")).toThrow("files of group bank")
     expect(existsSync(project.path("deploy/h0/lockstep-bank-replica-r0.service"))).toBe(true)
   })
+})
+
+it.each([
+  [{ env: { LOCKSTEP_SERVERS: "x" } }, "env.LOCKSTEP_SERVERS is a variable that Lockstep sets itself"],
+  [{ env: { "A B": "x" } }, "must be the name of a variable"],
+  [{ env: { A: "x" }, secrets: ["A"] }, "A is listed twice"],
+  [{ secrets: { A: "x" } }, "Each value belongs in keys/NAME.secret"],
+  [{ secrets: ["A"] }, "A.secret does not exist"],
+  [{ backups: { every: "5h", to: "b" } }, "hours that divide a day"],
+  [{ backups: { every: "30s", to: "b" } }, "minutes that divide an hour"],
+  [{ backups: { every: "6h", to: "s3://bank" } }, "backups.to must be a folder"],
+])("refuses to render %j", async (changes, problem) => {
+  using project = new Rendering()
+  await expect(project.prepare(changes).then(() => project.render("systemd"))).rejects.toThrow(problem)
+})
+
+describe("scheduled backups", () => {
+  it.each([
+    ["15min", "*/15 * * * *", "*:00/15 UTC"],
+    ["1h", "0 */1 * * *", "00/1:00 UTC"],
+    ["1 day", "0 0 * * *", "00:00 UTC"],
+    ["7 days", "0 0 * * 0", "Sun 00:00 UTC"],
+  ])("every %s run at %s", async (every, cron, calendar) => {
+    using project = new Project()
+    await writeManifest(project, { backups: { every, to: "b" } })
+    expect(backupScheduleOf(readManifest(project.path("lockstep.yaml")))).toMatchObject({ cron, calendar })
+  })
+
+  it("under Compose wait for their time, and go on after a failure", async () => {
+    using project = new Rendering()
+    await project.prepare({ backups: { every: "7 days", keep: 4, to: "b" } })
+    project.render("compose")
+    const { entrypoint, command } = parse(project.read("deploy/compose/compose.yaml").replaceAll("$$", "$"))
+      .services.backup
+    const [, , loop, ...args] = [...entrypoint, ...command]
+    const standIns = `date() { echo ${Date.parse("2026-02-28T23:00Z") / 1000}; } # a Saturday
+      n=0; sleep() { [ $((n += 1)) -le 2 ] && echo "sleep $1"; }
+      node() { shift; echo "$@"; false; }`
+    expect(spawnSync("sh", ["-c", `${standIns}\n${loop}`, ...args], { encoding: "utf8" }).stdout).toBe(
+      "sleep 3600\nbackup --to /backups --keep 4\n".repeat(2),
+    )
+  })
+})
+
+it.each([
+  [undefined, "8443:8443"],
+  ["::", "8443:8443"],
+  ["0.0.0.0", "0.0.0.0:8443:8443"],
+  ["fd00::1", "[fd00::1]:8443:8443"],
+])("Compose publishes a gateway that listens on %s as %s", async (listen, published) => {
+  using project = new Rendering()
+  await project.prepare({ gateway: { hosts: ["edge"], callers: ["shop"], listen } })
+  project.render("compose")
+  expect(parse(project.read("deploy/compose/compose.yaml")).services.gateway.ports).toEqual([published])
 })
 
 it("expands ~ in paths on this machine, and refuses it in the hosts' data folder", async () => {

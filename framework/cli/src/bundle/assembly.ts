@@ -4,6 +4,7 @@ import { tmpdir } from "node:os"
 import { join, resolve } from "node:path"
 import { promisify, stripVTControlCharacters } from "node:util"
 import { Failure, errorMessageOf } from "@lockstep/operator/text"
+import { readAvailableSecrets } from "../manifest/environment.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import { printStderr } from "../subcommand.ts"
 import { type Application, bundleApplication } from "./application.ts"
@@ -33,6 +34,7 @@ export async function assembleRelease(
       `npm install ${TELEMETRY_SDK}`,
     )
   const application = await compile(manifest)
+  checkFreeOfSecrets(manifest, application.files)
   for (const warning of application.warnings) printStderr(`Warning: ${warning}`)
   const entryPoints = ENTRY_POINTS.filter(
     (name) => application.entryPoints.has(name) || (name === "yjs" && application.usesYjs),
@@ -49,6 +51,22 @@ export async function assembleRelease(
     ...(isNative && { platform: `${process.platform}-${process.arch}` }),
   }
   return { id, files: files.set("release.json", jsonFile(description)) }
+}
+
+/** A shorter secret, such as `postgres`, may occur in a package by chance. */
+const SECRET_LENGTH_MIN = 16
+
+/** Every user of a host can read a release, and so can everyone who can pull its image. */
+function checkFreeOfSecrets(manifest: Manifest, files: FileSet): void {
+  for (const [name, value] of Object.entries(readAvailableSecrets(manifest))) {
+    const forms = value.length < SECRET_LENGTH_MIN ? [] : [value, JSON.stringify(value).slice(1, -1)]
+    const [path] = [...files].find(([, bytes]) => forms.some((form) => bytes.includes(form))) ?? []
+    if (path !== undefined)
+      throw invalidModule(
+        manifest,
+        `would put the secret ${name} into ${path} of the release. Read it from process.env instead.`,
+      )
+  }
 }
 
 const LOAD_MS_MAX = 60_000

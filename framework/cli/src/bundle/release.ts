@@ -2,6 +2,7 @@ import { existsSync, readFileSync, writeFileSync } from "node:fs"
 import { dirname, join, resolve } from "node:path"
 import { Failure, errorMessageOf } from "@lockstep/operator/text"
 import { importActorsModule, isBundle } from "@lockstep/replica-service/release"
+import { withClassEnvironment } from "../manifest/environment.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import type { ReleaseDescription } from "./assembly.ts"
 import { makePublicFolder, writeFolderOnce } from "./file-set.ts"
@@ -36,7 +37,7 @@ export async function buildRelease(manifest: Manifest): Promise<Release> {
   const { assembleRelease, checkSelfContained } = await import("./assembly.ts")
   const { id, files } = await assembleRelease(manifest)
   const folder = releaseFolderOf(manifest, id)
-  if (!existsSync(folder)) await checkSelfContained(manifest, files)
+  if (!existsSync(folder)) await withClassEnvironment(manifest, () => checkSelfContained(manifest, files))
   try {
     makePublicFolder(dirname(folder))
     writeFileSync(join(folder, "../../.gitignore"), "*\n")
@@ -69,7 +70,11 @@ const NEEDS_BUNDLER =
   /^(SyntaxError|ERR_(MODULE_NOT_FOUND|UNKNOWN_FILE_EXTENSION|UNSUPPORTED_DIR_IMPORT|IMPORT_ATTRIBUTE_MISSING))$/
 
 /** Imports the manifest's actors module. Compiles it as for a release if Node cannot load it as it is. */
-export async function importActors(manifest: Manifest): Promise<unknown> {
+export function importActors(manifest: Manifest): Promise<unknown> {
+  return withClassEnvironment(manifest, () => importOrCompile(manifest))
+}
+
+async function importOrCompile(manifest: Manifest): Promise<unknown> {
   const module = resolve(manifest.folder, manifest.actors)
   if (!/\.[mc]?tsx?$/.test(module) || !existsSync(module))
     try {

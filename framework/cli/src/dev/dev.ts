@@ -53,14 +53,14 @@ export async function runDev(options: DevOptions): Promise<void> {
 
 async function serve(file: string, options: DevOptions, signal: AbortSignal): Promise<never> {
   using folder = new DevStateFolder(resolve(file))
+  const manifest = await readProjectManifest(folder.project)
   const reloader = new Reloader(resolve(file), new EnvFiles(options.envFiles, folder.project), folder, signal)
-  const needs = await reloader.prepare().catch((cause: unknown) => {
+  const needs = await reloader.prepare(manifest).catch((cause: unknown) => {
     throw new Failure("usage", `${file} cannot be loaded: ${errorMessageOf(cause)}`, RETRY_ADVICE)
   })
   using ports = new ReservedPorts()
   await ports.reserve(folder, wantedPortsOf(options))
   if (options.fresh) folder.clear([...PORT_FLAGS, CANDIDATE_BUNDLE_FILE])
-  const manifest = await readProjectManifest(folder.project)
   const group = chooseDefaultGroup(folder, manifest?.group)
   await using server = await startServer({
     storeDir: folder.path("log"),

@@ -16,3 +16,14 @@ export async function readProjectManifest(project: string): Promise<Manifest | u
     return undefined
   }
 }
+
+/** The manifest's values would let a developer's code reach production, so only their names are used. */
+export function reportUnsetVariables({ env = {}, secrets = [] }: Manifest, given: NodeJS.ProcessEnv): void {
+  const unset = [...Object.keys(env), ...secrets].filter(
+    (name) => given[name] === undefined && !/^(LOCKSTEP|NODE|OTEL)_/.test(name),
+  )
+  if (unset.length > 0)
+    printStderr(
+      `Not set: ${unset.join(", ")}. The manifest's values are for production. Put those for development into .env.`,
+    )
+}

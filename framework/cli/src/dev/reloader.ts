@@ -1,9 +1,11 @@
 import { createHash } from "node:crypto"
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
+import type { Manifest } from "../manifest/manifest.ts"
 import { printStderr } from "../subcommand.ts"
 import type { EnvFiles } from "./environment.ts"
 import type { DevStateFolder } from "./folder.ts"
 import type { GroupRequirements } from "./probe.ts"
+import { reportUnsetVariables } from "./project-manifest.ts"
 import type { DevProgram, DevReplicas } from "./replicas.ts"
 import { checkSavedState, recordSavedState } from "./saved-state.ts"
 import { SourceBundler } from "./sources.ts"
@@ -45,8 +47,9 @@ export class Reloader {
   }
 
   /** Compiles the module and returns its requirements. Call this before starting any process. */
-  async prepare(): Promise<GroupRequirements> {
+  async prepare(manifest?: Manifest): Promise<GroupRequirements> {
     await this.#compile()
+    if (manifest !== undefined) reportUnsetVariables(manifest, this.#env)
     return this.#probe()
   }
 

@@ -21,10 +21,16 @@ const retireToken = Flag.String("retire-token").pipe(
   Flag.withDescription("Name of a caller whose old gateway tokens to revoke, after or with --rotate-token"),
   Flag.withDefault(undefined),
 )
+const rotateCa = Flag.Literals("rotate-ca", ["trust", "issue", "retire"]).pipe(
+  Flag.withDescription(
+    "Take one of the three steps that replace the servers' CA; install the files after each",
+  ),
+  Flag.withDefault(undefined),
+)
 
 export const keysCommand = Command.make(
   "keys",
-  { manifest: manifestFlag, rotate, retire, rotateToken, retireToken },
+  { manifest: manifestFlag, rotate, retire, rotateToken, retireToken, rotateCa },
   toCommandHandler(async (flags) => (await import("./keys.ts")).runKeysCommand(flags)),
 ).pipe(Command.withDescription("Generate any missing keys, tokens and certificates for the manifest."))
 

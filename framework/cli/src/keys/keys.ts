@@ -1,10 +1,12 @@
 import { existsSync } from "node:fs"
 import { relative } from "node:path"
 import { Failure } from "@lockstep/operator/text"
+import { secretFileOf } from "../manifest/environment.ts"
 import { managesServers } from "../manifest/existing-cluster.ts"
 import type { KeyHolder, Manifest } from "../manifest/manifest.ts"
 import { readManifest } from "../manifest/read.ts"
 import { print, printStderr } from "../subcommand.ts"
+import { AFTER_CA_STEP, type CaRotationStep, rotateCa } from "./ca-rotation.ts"
 import { planCertificates } from "./certificates.ts"
 import { writeKeyFiles } from "./files.ts"
 import { planGatewayCertificate } from "./gateway-certificate.ts"
@@ -28,9 +30,14 @@ interface KeyChanges extends TokenChanges {
 /** Runs `lockstep keys` and prints the paths of the files written. */
 export async function runKeysCommand({
   manifest: file,
+  rotateCa: step,
   ...changes
-}: KeyChanges & { readonly manifest: string }): Promise<void> {
+}: KeyChanges & {
+  readonly manifest: string
+  readonly rotateCa?: CaRotationStep | undefined
+}): Promise<void> {
   const manifest = readManifest(file)
+  if (step !== undefined) return runCaStep(manifest, step, changes)
   const written = await generateMissingKeys(manifest, changes)
   for (const path of written) print(relative(".", path))
   if (written.length === 0) printStderr("All keys already exist. Nothing was changed.")
@@ -43,6 +50,22 @@ export async function runKeysCommand({
   const missing = needed.filter((path) => !existsSync(path)).map((path) => relative(".", path))
   if (missing.length > 0)
     printStderr(`Get these files from the cluster's administrator: ${missing.join(", ")}`)
+  for (const name of manifest.secrets ?? [])
+    if (!existsSync(secretFileOf(manifest, name)))
+      printStderr(`Save the value of ${name} in ${relative(".", secretFileOf(manifest, name))}.`)
+}
+
+async function runCaStep(manifest: Manifest, step: CaRotationStep, others: KeyChanges): Promise<void> {
+  if (Object.values(others).some((value) => value !== undefined))
+    throw new Failure(
+      "usage",
+      "--rotate-ca goes with no other change. Nothing was changed.",
+      "run one command for each",
+    )
+  const written = await rotateCa(manifest, step)
+  for (const path of written) print(relative(".", path))
+  if (written.length === 0) printStderr("This step was taken already. Nothing was changed.")
+  printStderr(AFTER_CA_STEP[step])
 }
 
 function* nextStepsOf(
@@ -97,6 +120,8 @@ function resolveHolder(name: string | undefined, holders: ReadonlyArray<KeyHolde
   throw new Failure(
     "usage",
     `${found.length === 0 ? "no key is" : "more than one key is"} named ${JSON.stringify(name)}. Nothing was changed.`,
-    `use one of ${(found.length === 0 ? holders : found).join(", ")}`,
+    name === "ca" && found.length === 0
+      ? "for the servers' CA: lockstep keys --rotate-ca trust"
+      : `use one of ${(found.length === 0 ? holders : found).join(", ")}`,
   )
 }

@@ -28,7 +28,7 @@ export function isSecretFile(path: string): boolean {
 }
 
 /** Glob patterns for the files that {@link isSecretFile} accepts. */
-export const SECRET_FILE_PATTERNS = ["*.key", "*.creds", "*.password", "*.token"] as const
+export const SECRET_FILE_PATTERNS = ["*.key", "*.creds", "*.password", "*.token", "*.secret"] as const
 
 /** Returns a holder's connection options. `paths` defaults to the files on this machine. */
 export function loginOf(

@@ -1,6 +1,6 @@
 import type { Manifest } from "./manifest.ts"
 
-export type Role = "nats" | "replica" | "operator" | "gateway"
+export type Role = "nats" | "replica" | "operator" | "gateway" | "backup" | "secrets"
 
 export function resourceNameOf({ group }: Manifest, role: Role): string {
   return `${group}-${role}`

@@ -140,7 +140,7 @@ function describeTypeIssue(issue: z.core.$ZodRawIssue): string | undefined {
  * only the conflicts that can be found without loading the actor classes.
  */
 function* findInconsistencies(manifest: Manifest): Generator<string> {
-  const { log, replicas, callers, placeOf } = manifest
+  const { log, replicas, callers, env = {}, secrets = [], placeOf } = manifest
   const { servers } = log
   const addresses = [
     ...(managesServers(manifest) ? servers : []).flatMap(({ host, port, routePort }) => [
@@ -156,6 +156,8 @@ function* findInconsistencies(manifest: Manifest): Generator<string> {
   for (const name of duplicatesOf(replicas.map((one) => one.name)))
     yield `${placeOf("replicas")}: two replicas are named ${name}`
   for (const name of duplicatesOf(callers)) yield `${placeOf("callers")}: two callers are named ${name}`
+  for (const name of secrets.filter((one, i) => Object.hasOwn(env, one) || secrets.indexOf(one) < i))
+    yield `${placeOf("secrets")}: the variable ${name} is listed twice in env and secrets`
   for (const address of duplicatesOf(addresses))
     yield `${placeOf("log", "servers")}: ${address} is used twice: each port, routePort and healthPort on a host must be unique`
   yield* findClusterInconsistencies(manifest)

@@ -4,6 +4,7 @@ import { RateLimitsSchema } from "./rate-limits.ts"
 import { ExistingClusterSchema } from "./existing-cluster-schema.ts"
 import { GatewaySchema } from "./gateway-schema.ts"
 import { host, line, localPath, name, parseNumber, port, sizeFrom, wholeNumber } from "./values.ts"
+import { EnvSchema, SecretsSchema } from "./variables.ts"
 
 const namespace = z
   .string()
@@ -124,6 +125,10 @@ export const ManifestSchema = z.strictObject({
     .default("/var/lib/lockstep")
     .describe("Data directory. Each server and each replica gets a subfolder."),
   callers: z.array(name).default([]).describe("Names of the client applications. Each gets its own key."),
+  env: EnvSchema.optional().describe("Environment variables for the classes, as { MAIL_URL: value }."),
+  secrets: SecretsSchema.optional().describe(
+    "Names of secret environment variables. Each value is in keys/NAME.secret.",
+  ),
   rateLimits: RateLimitsSchema,
   gateway: GatewaySchema.optional(),
   keys: localPath.default("keys").describe("Folder that holds the keys and certificates."),

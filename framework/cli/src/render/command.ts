@@ -29,7 +29,7 @@ export const renderCommand = Command.make(
     ),
     truncationHost: Flag.String("truncation-host").pipe(
       Flag.withDescription(
-        "systemd only: the host that gets the truncation service and the operator's key (default: the first replica's host)",
+        "systemd only: the host that gets the truncation service, scheduled backups and the operator's key (default: the first replica's host)",
       ),
       Flag.optional,
     ),

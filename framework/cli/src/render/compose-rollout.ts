@@ -11,7 +11,7 @@ cd "$(dirname "$0")"
 image=${image}
 servers="${named("server-")}"
 replicas="${named("replica-")}"
-${ROLLOUT}${names.includes("gateway") ? "recreate --wait gateway\n" : ""}`
+${ROLLOUT}${names.includes("gateway") ? "recreate --wait gateway\n" : ""}${names.includes("backup") ? "docker compose up -d backup\n" : ""}`
   return { path: "rollout.sh", text }
 }
 

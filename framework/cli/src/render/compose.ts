@@ -1,17 +1,19 @@
 import { isIP, isIPv6 } from "node:net"
-import { join } from "node:path"
+import { join, resolve } from "node:path"
 import { SERVER_VERSION_MIN } from "@lockstep/nats"
 import { serverConfig } from "../keys/server-config.ts"
 import { managesServers } from "../manifest/existing-cluster.ts"
 import { type GatewayManifest, listenAddressOf, withGateway } from "../manifest/gateway.ts"
 import { isLoopback, type Manifest, type ManifestReplica, type ManifestServer } from "../manifest/manifest.ts"
 import { throwIfManifestErrors } from "../manifest/read.ts"
+import { backupArguments, type BackupSchedule, backupScheduleOf } from "./backup-schedule.ts"
 import { rolloutScript } from "./compose-rollout.ts"
 import {
   caCertificateFiles,
   serverCertificateFiles,
   loginFiles,
   operatorFiles,
+  secretFiles,
   tlsPaths,
 } from "./credentials.ts"
 import {
@@ -63,7 +65,8 @@ export function render(manifest: Manifest, { out, release }: RenderPaths): Rende
     ...servers.map((server) => serverService(manifest, server)),
     ...manifest.replicas.map((replica) => replicaService(manifest, replica, image)),
   ]
-  const served = withGateway(manifest)
+  const [served, schedule] = [withGateway(manifest), backupScheduleOf(manifest)]
+  const backups = schedule ? backupServices(manifest, schedule, image) : {}
   const all = [
     ...members,
     operatorService(manifest, image),
@@ -73,6 +76,7 @@ export function render(manifest: Manifest, { out, release }: RenderPaths): Rende
   const compose = yamlFile("compose.yaml", {
     services: {
       ...Object.fromEntries(all.map(({ name, settings }) => [name, settings])),
+      ...backups,
       volumes: chownVolumesService(names),
     },
     volumes: Object.fromEntries(names.map((name) => [name, {}])),
@@ -81,10 +85,7 @@ export function render(manifest: Manifest, { out, release }: RenderPaths): Rende
   const files = placeFilesInFolder("compose", [
     { ...compose, text: compose.text.replaceAll("$", "$$$$") }, // escape `$`, which Compose would interpolate
     { path: ".env", text: `COMPOSE_PROJECT_NAME=${project}\n` },
-    rolloutScript(
-      all.map(({ name }) => name),
-      image,
-    ),
+    rolloutScript([...all.map(({ name }) => name), ...Object.keys(backups)], image),
     ...imageFiles(release),
     ...all.flatMap(({ name, files: own }) =>
       [...own, ...caCertificateFiles(manifest)].map(({ path, text }) => ({
@@ -152,14 +153,11 @@ function replicaService(manifest: Manifest, replica: ManifestReplica, image: str
     stop_grace_period: `${gracePeriodSeconds(manifest)}s`,
     ...supervisionSettings(name, REPLICA_READINESS_COMMAND),
   }
-  return {
-    name,
-    settings,
-    files: loginFiles(manifest, `replica-${replica.name}`).map(({ path, text }) => ({
-      path: path.replace(`-${replica.name}`, ""),
-      text,
-    })),
-  }
+  const logins = loginFiles(manifest, `replica-${replica.name}`).map(({ path, text }) => ({
+    path: path.replace(`-${replica.name}`, ""),
+    text,
+  }))
+  return { name, settings, files: [...logins, ...secretFiles(manifest)] }
 }
 
 /**
@@ -180,6 +178,36 @@ function operatorService(manifest: Manifest, image: string): Service {
   return { name: "operator", settings, files: operatorFiles(manifest, CONTAINER_MODULE_PATH) }
 }
 
+/** The time from a Sunday to the start of Unix time, which was a Thursday. */
+const SUNDAY_OFFSET_SECONDS = 4 * 86_400
+
+/** Returns a service that sleeps until each backup is due, because Compose has no timers, and one for its folder. */
+function backupServices(manifest: Manifest, schedule: BackupSchedule, image: string): object {
+  const [seconds, { backups, keys }] = [schedule.every / 1000, CONTAINER_PATHS]
+  const volume = `${resolve(manifest.folder, schedule.to)}:${backups}`
+  const loop = `while sleep $((${seconds} - ($(date +%s) + ${SUNDAY_OFFSET_SECONDS}) % ${seconds})); do "$@"; done`
+  return {
+    backup: {
+      image,
+      restart: "unless-stopped",
+      init: true, // as process 1, the shell would ignore SIGTERM
+      depends_on: { "backup-folder": { condition: "service_completed_successfully" } },
+      entrypoint: ["sh", "-c", loop, "sh", ...CLI_COMMAND],
+      command: backupArguments(schedule, backups),
+      working_dir: keys,
+      volumes: [`./operator:${keys}:ro`, volume],
+      ...CONFINED,
+    },
+    // Docker creates a missing folder for root. One that holds files keeps its owner.
+    "backup-folder": {
+      image: SERVER_IMAGE,
+      entrypoint: ["sh", "-c", `[ -n "$(ls -A ${backups})" ] || chown ${CONFINED.user} ${backups}`],
+      network_mode: "none",
+      volumes: [volume],
+    },
+  }
+}
+
 /**
  * Returns the gateway's service, which is published on the machine. Docker bypasses the machine's firewall, so a
  * port without TLS is published only on loopback, unless the manifest names an address.
@@ -189,12 +217,14 @@ function gatewayService(manifest: GatewayManifest, image: string): Service {
   const { gateway } = manifest
   const address = gateway.listen ?? (gateway.tls ? listenAddressOf(gateway) : "127.0.0.1")
   const published = address === "localhost" ? "127.0.0.1" : isIPv6(address) ? `[${address}]` : address
+  // To Docker, 0.0.0.0 and [::] each mean one IP family. Only a port without an address has both.
+  const isEverywhere = address === "::" || (address === "0.0.0.0" && gateway.listen === undefined)
   const settings = {
     image,
     restart: "unless-stopped",
     entrypoint: CLI_COMMAND,
     command: GATEWAY_ARGUMENTS,
-    ports: [`${published}:${gateway.port}:${port}`],
+    ports: [`${isEverywhere ? "" : `${published}:`}${gateway.port}:${port}`],
     volumes: [`./gateway:${CONTAINER_PATHS.keys}:ro`],
     stop_grace_period: `${gracePeriodSeconds(manifest)}s`,
     healthcheck: {

@@ -3,9 +3,11 @@ import { existsSync, readFileSync } from "node:fs"
 import { isIP } from "node:net"
 import { basename } from "node:path"
 import { Failure, errorMessageOf } from "@lockstep/operator/text"
+import { readSecret } from "@lockstep/replica-service/secrets"
 import { loginFilesOf } from "../keys/login.ts"
 import { checkLoginFiles } from "../keys/operator.ts"
 import { natsPermissionsOf } from "../keys/permissions.ts"
+import { secretFileOf } from "../manifest/environment.ts"
 import { managesServers } from "../manifest/existing-cluster.ts"
 import {
   caCertificatePath,
@@ -38,6 +40,19 @@ export function renderKeyFileCopy(
 export function loginFiles(manifest: Manifest, holder: KeyHolder): ReadonlyArray<RenderedFile> {
   checkLoginFiles(manifest, holder)
   return loginFilesOf(manifest, holder).map(copyOfKeyFile)
+}
+
+/** Returns copies of the manifest's `secrets`. Every process that loads the classes gets them. */
+export function secretFiles(manifest: Manifest): ReadonlyArray<RenderedFile> {
+  return (manifest.secrets ?? []).map((name) => {
+    const file = secretFileOf(manifest, name)
+    try {
+      return { path: basename(file), text: readSecret(file) }
+    } catch (cause) {
+      const next = `save the value of ${name} in that file, then run lockstep keys, which makes it private`
+      throw new Failure("refused", `${errorMessageOf(cause)}. Nothing was changed.`, next)
+    }
+  })
 }
 
 /** Returns copies of a server's certificate and private key, or an empty list without TLS. */
@@ -92,21 +107,38 @@ export function copyOfKeyFile(file: string): RenderedFile {
  */
 export function operatorFiles(manifest: Manifest, actors: string): ReadonlyArray<RenderedFile> {
   const hasSurge = loginFilesOf(manifest, "replica-surge").every((file) => existsSync(file))
-  return [...commandFiles(manifest, actors), ...(hasSurge ? loginFiles(manifest, "replica-surge") : [])]
+  return [
+    ...commandFiles(manifest, actors),
+    ...secretFiles(manifest),
+    ...(hasSurge ? loginFiles(manifest, "replica-surge") : []),
+  ]
 }
 
 /**
  * Returns the files of the truncation service. It needs no settings of groups, and may run an older version of Lockstep
- * whose classes do not know every group.
+ * that refuses newer settings, or classes that do not know every group.
  */
 export function truncationFiles(manifest: Manifest, actors: string): ReadonlyArray<RenderedFile> {
-  return commandFiles(
-    { ...manifest, groups: {}, links: [], messaging: undefined, backups: undefined },
-    actors,
-  )
+  const newer = { messaging: undefined, backups: undefined, env: undefined, secrets: undefined }
+  return [...commandFiles({ ...manifest, groups: {}, links: [], ...newer }, actors), ...secretFiles(manifest)]
+}
+
+/** Returns the manifest of the backup service, which lies beside the files of the truncation service. */
+export function backupManifestFile(manifest: Manifest, actors: string): RenderedFile {
+  return manifestCopy("backup.yaml", manifest, actors)
 }
 
 function commandFiles(manifest: Manifest, actors: string): ReadonlyArray<RenderedFile> {
+  const certified = manifest.tls === undefined || !managesServers(manifest) ? [] : manifest.log.servers
+  return [
+    manifestCopy("lockstep.yaml", manifest, actors),
+    ...loginFiles(manifest, "operator"),
+    ...[...natsPermissionsOf(manifest).keys()].map((holder) => renderKeyFileCopy(manifest, holder, "pub")),
+    ...certified.map(({ name }) => renderKeyFileCopy(manifest, `server-${name}`, "pem")),
+  ]
+}
+
+function manifestCopy(path: string, manifest: Manifest, actors: string): RenderedFile {
   // An earlier version of Lockstep refuses `gateway`, and the gateways have settings of their own.
   const {
     folder: _folder,
@@ -118,11 +150,5 @@ function commandFiles(manifest: Manifest, actors: string): ReadonlyArray<Rendere
     ...rest
   } = manifest
   const settings = links.length === 0 ? rest : { ...rest, links } // an earlier version of Lockstep refuses the key
-  const certified = tls === undefined || !managesServers(manifest) ? [] : manifest.log.servers
-  return [
-    yamlFile("lockstep.yaml", { ...settings, actors, keys: ".", tls: tls && { ca: CA_FILE_NAME } }),
-    ...loginFiles(manifest, "operator"),
-    ...[...natsPermissionsOf(manifest).keys()].map((holder) => renderKeyFileCopy(manifest, holder, "pub")),
-    ...certified.map(({ name }) => renderKeyFileCopy(manifest, `server-${name}`, "pem")),
-  ]
+  return yamlFile(path, { ...settings, actors, keys: ".", tls: tls && { ca: CA_FILE_NAME } })
 }

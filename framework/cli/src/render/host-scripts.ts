@@ -27,6 +27,7 @@ release=${release.id}
 platform=${quoteForShell(release.platform ?? "")}
 node_version=${process.versions.node}
 server_version_min=${hasServer ? SERVER_VERSION_MIN : "''"}
+programs=${quoteForShell(programsOf(units).join(" "))}
 
 # Calls $1 with each unit's name, user, folder and data folder.
 ${iterator(
@@ -37,6 +38,20 @@ ${iterator(
 # Calls $1 with each file's path, its reader, and whether it is secret.
 ${iterator("each_file", files)}
 ${INSTALL}${units.some(({ user }) => user === GATEWAY_USER) ? MAIN_WITH_GATEWAY : MAIN}`
+}
+
+/** The programs of the two scripts, and of the check of a data disk. */
+const SCRIPT_PROGRAMS =
+  "/bin/sh basename cat chmod chown cp dirname grep head install ls mkdir mountpoint mv readlink realpath rm sed setpriv sort stat sync systemctl systemd-sysusers tail touch xargs"
+
+/** Returns the programs that the units and the scripts call, except the two whose versions are checked. */
+function programsOf(units: ReadonlyArray<Unit>): ReadonlyArray<string> {
+  const called = units
+    .flatMap(({ files: [own] }) => [...(own?.text ?? "").matchAll(/^Exec\w+=\+?(\S+) (\S+)/gm)])
+    .flatMap((match) => match.slice(1)) // `env`, and the program that it finds
+  return [...new Set([...called, ...SCRIPT_PROGRAMS.split(" ")])].filter(
+    (name) => name !== "node" && name !== "nats-server",
+  )
 }
 
 /** Returns the POSIX shell script that switches one of a host's replicas to an installed release. */
@@ -105,6 +120,8 @@ write_unit() {
 `
 
 const INSTALL = String.raw`
+timer=lockstep-$group-backup.timer
+
 main() {
   other_node=no other_host=no
   for option; do
@@ -114,8 +131,9 @@ main() {
     *) fail 2 "Unknown option $option." "sh $0 [--other-node] [--other-host]" ;;
     esac
   done
-  cd "$(dirname "$0")"
   [ -d /run/systemd/system ] || refuse "systemd is not running." "use a host with systemd"
+  check_programs
+  cd "$(dirname "$0")"
   check_node
   check_server
   check_host
@@ -129,8 +147,17 @@ main() {
   put activate "/usr/local/bin/lockstep-$group-activate" root 755
   remove_other_units
   systemctl daemon-reload
+  remove_other_secrets
   each_unit start_unit
   prune_releases
+}
+
+check_programs() {
+  missing=
+  for program in $programs; do
+    [ -x "$(command -v "$program")" ] || missing="$missing $program"
+  done
+  [ -z "$missing" ] || refuse "These programs were not found in $PATH:$missing." "install them, then run sh $0 again"
 }
 
 is_older() { [ "$(printf '%s\n' "$1" "$2" | sort -t. -k1,1n -k2,2n -k3,3n | head -n 1)" != "$2" ]; }
@@ -165,7 +192,7 @@ installed_names() {
 
 check_host() {
   for name in $(installed_names); do
-    [ "$name" = truncation ] || [ $other_host = yes ] || grep -qF "/$host/" "$units/$(unit_of "$name")" ||
+    [ "$name" = truncation ] || [ "$name" = backup ] || [ $other_host = yes ] || grep -qF "/$host/" "$units/$(unit_of "$name")" ||
       refuse "This is the archive of $host, but $(unit_of "$name") here was rendered for another host." \
         "install this host's own archive. If the manifest has renamed this host, add --other-host"
   done
@@ -187,7 +214,13 @@ check_access() {
     refuse "The user $2 cannot run $(command -v $program)." "install $program where every user can run it"
   check_folder "$2" "$out/$3" "render with --root /opt/$group"
   check_folder "$2" "$out/releases" "render with --root /opt/$group"
-  [ -z "$4" ] || check_folder "$2" "$(dirname "$4")" "change the manifest's data"
+  if [ "$1" = backup ]; then
+    check_folder "$2" "$(dirname "$4")" "change the manifest's backups.to"
+    [ ! -e "$4" ] || as_user "$2" test -d "$4" -a -w "$4" ||
+      refuse "The user $2 cannot write backups into $4." "give that folder to $2, or name a new folder in backups.to"
+  elif [ -n "$4" ]; then
+    check_folder "$2" "$(dirname "$4")" "change the manifest's data"
+  fi
 }
 
 # check_folder USER PATH REMEDY: checks the part of PATH that exists.
@@ -224,6 +257,10 @@ keep_project_unit() {
 
 install_file() {
   mkdir -p "$(dirname "$out/$1")"
+  case $1 in "$host"/*.secret)
+    [ ! -f "$out/$1" ] || [ "$(cat "$1")" = "$(cat "$out/$1")" ] ||
+      say "$(basename "$1" .secret) has a new value, which applies at each replica's next restart." ;;
+  esac
   if [ "$3" = secret ]; then put "$1" "$out/$1" "$2" 600; else put "$1" "$out/$1" root 644; fi
 }
 
@@ -239,8 +276,9 @@ install_unit() {
     write_unit "$3/$unit" "$1" "$running"
   fi
   [ "$running" = "$release" ] || say "$1 keeps $running. Release $release is staged."
-  [ -z "$before" ] || [ "$1" = truncation ] || [ "$before" = "$(cat "$units/$unit")" ] ||
+  [ -z "$before" ] || [ "$2" = ${USERS.operator} ] || [ "$before" = "$(cat "$units/$unit")" ] ||
     say "$1 has new settings, which apply at its next restart."
+  [ "$1" != backup ] || put "$3/$timer" "$units/$timer" root 644
   [ -z "$4" ] || require_disk "$units/$unit.d" "$4"
   wanted=$units/multi-user.target.wants/$unit
   [ "$(readlink "$wanted")" = "$units/$unit" ] || rm -f "$wanted"
@@ -267,6 +305,7 @@ remove_other_units() {
   for name in $(installed_names); do
     ! is_listed "$name" || continue
     unit=$(unit_of "$name")
+    [ "$name" != backup ] || remove_timer
     systemctl stop "$unit"
     systemctl --quiet disable "$unit"
     rm -f "$units/$unit" "$units/$unit.d/disk.conf" "$out/$host/$unit" "$out/$host/$name".*
@@ -275,8 +314,26 @@ remove_other_units() {
   done
 }
 
+remove_timer() {
+  [ ! -f "$units/$timer" ] || systemctl --quiet disable --now "$timer"
+  rm -f "$units/$timer" "$out/_operator/lockstep-$group-backup".* "$out/_operator/backup.yaml"
+}
+
+remove_other_secrets() {
+  for folder in "$host" _operator; do
+    for file in "$out/$folder"/*.secret; do
+      [ -f "$folder/$(basename "$file")" ] || rm -f "$file"
+    done
+  done
+}
+
 start_unit() {
   unit=$(unit_of "$1")
+  if [ "$1" = backup ]; then
+    systemctl --quiet enable --now "$timer"
+    say "backup is scheduled, into $4."
+    return 0
+  fi
   systemctl --quiet enable "$unit"
   if ! systemctl --quiet is-active "$unit"; then
     action=start

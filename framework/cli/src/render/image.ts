@@ -6,7 +6,12 @@ import { type RenderedFile, GENERATED_NOTICE } from "./files.ts"
 import { replicaEnvironment } from "./replica.ts"
 
 /** Directories inside a container. */
-export const CONTAINER_PATHS = { project: "/app", keys: "/etc/lockstep", data: "/data" } as const
+export const CONTAINER_PATHS = {
+  project: "/app",
+  keys: "/etc/lockstep",
+  data: "/data",
+  backups: "/backups",
+} as const
 export const CONTAINER_USER_ID = 1000
 export const HEALTH_PORT = 8080
 export const CLI_COMMAND = ["node", `${CONTAINER_PATHS.project}/${RELEASE_PATHS.cliProgram}`]

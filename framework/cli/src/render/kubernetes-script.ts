@@ -12,6 +12,7 @@ import {
 import { namespaceOf, resourceNameOf } from "../manifest/kubernetes.ts"
 
 export const SCRIPT_NAME = "lockstep.sh"
+export const ARCHIVE_READER_FILE = "archive-reader.yaml"
 
 /**
  * Returns the script that operates a project on Kubernetes from the operator's machine. It uses the operator's
@@ -26,6 +27,8 @@ export function kubernetesScript(manifest: KubernetesReadyManifest, image: PodIm
     replicas: resourceNameOf(manifest, "replica"),
     servers: managesServers(manifest) ? resourceNameOf(manifest, "nats") : "",
     operator: resourceNameOf(manifest, "operator"),
+    backup: resourceNameOf(manifest, "backup"),
+    backup_claim: manifest.backups?.to ?? "",
     replica_names: replicas.map(({ name }) => name).join(" "),
     server_names: servers.map(({ name }) => name).join(" "),
     first: start,
@@ -105,12 +108,14 @@ install() {
   retire_replicas
   grow_all
   apply_objects
+  refresh_files "$replicas"
+  check_schedule
   [ -z "$servers" ] || install_servers "$@"
   wait_for_operator
   grow_all # the claims of new pods have the size with which their StatefulSet was created
   if [ "$(live '{.status.currentRevision}')" = "$(live '{.status.updateRevision}')" ]
   then say "Next: sh $0 apply"
-  else say "The replicas keep their image, settings and keys until you run: sh $0 upgrade"
+  else say "The replicas keep their image, settings and secrets until you run: sh $0 upgrade"
   fi
 }
 
@@ -121,10 +126,23 @@ apply_objects() {
   printf '%s\\n' "$objects" | sed "s/ storage: $replica_size\\$/ storage: \${size:-$replica_size}/" | k apply -f - "$@"
 }
 
+# Any change to a pod makes its kubelet refresh the mounted files, which otherwise takes a minute.
+refresh_files() {
+  k annotate pods -l "lockstep/member=$1" --overwrite "lockstep/installed=$(date +%s)" >/dev/null || :
+}
+
+check_schedule() {
+  if [ -z "$backup_claim" ]; then
+    # An operator who has never scheduled backups may have no right to CronJobs.
+    for job in $(k get cronjobs -l "lockstep/member=$backup" -o name 2>/dev/null); do k delete "$job"; done
+  elif [ -z "$(k get pvc "$backup_claim" --ignore-not-found -o name)" ]; then
+    say "Warning: no backup can run until you create the PersistentVolumeClaim $backup_claim in namespace $namespace."
+  fi
+}
+
 install_servers() {
   helm upgrade --install --namespace "$namespace" "$servers" nats/nats -f "$here/nats-values.yaml" "$@"
-  # Any change to a pod makes its kubelet refresh the mounted configuration, which otherwise takes a minute.
-  k annotate pods -l "lockstep/member=$servers" --overwrite "lockstep/installed=$(date +%s)" >/dev/null || :
+  refresh_files "$servers"
   k rollout status "statefulset/$servers" --timeout "$timeout" ||
     fail 4 "Not all servers are ready." "kubectl -n $namespace describe pods -l lockstep/member=$servers"
 }
@@ -247,6 +265,24 @@ with_archive() {
   (umask 077 && : >"$file.part")
   trap 'rm -f -- "$file.part"; k exec "$pod" -- rm -rf "$folder"' EXIT
   k exec "$pod" -- $cli backup "$copy" "$@"
+  download
+}
+
+# Lists the archives of scheduled backups, or copies the one named $1 into the current folder.
+archives() {
+  [ -n "$backup_claim" ] || fail 2 "The manifest schedules no backups." "set backups in the manifest"
+  file=\${1:-} copy=./\${1:-}
+  [ ! -e "$file" ] || fail 3 "$file exists already. Nothing was written." "move that file"
+  pod=$(k create -f "$(dirname "$0")/${ARCHIVE_READER_FILE}" -o name)
+  trap '[ -z "$file" ] || rm -f -- "$file.part"; k delete "$pod" --now >/dev/null' EXIT
+  trap 'exit 1' INT TERM
+  k wait "$pod" --for condition=Ready --timeout "$timeout" >/dev/null
+  [ -n "$file" ] || { k exec "$pod" -- ls | sed -n '/[.]backup$/p'; return; }
+  (umask 077 && download)
+}
+
+# Copies $copy in $pod to $file on this machine.
+download() {
   k exec "$pod" -- cat "$copy" >"$file.part"
   [ "$(k exec "$pod" -- sh -c 'cksum <"$0"' "$copy")" = "$(cksum <"$file.part")" ] ||
     fail 1 "The archive was damaged on its way to this machine. $file was not written." "run the same command again"
@@ -261,9 +297,10 @@ Usage: sh $0 COMMAND
   upgrade [options]          Run the gate, then move the replicas to the installed image and settings.
   replace NAME               Give a replica or a server an empty volume.
   backup FILE, restore FILE  As lockstep backup and lockstep restore, with FILE on this machine.
+  archives [NAME]            List the archives of scheduled backups, or copy one to this machine.
   apply, status, doctor      Run this lockstep command in the operator's pod.
 END
-  install | upgrade | replace) "$@" ;;
+  install | upgrade | replace | archives) "$@" ;;
   backup | restore) with_archive "$@" ;;
   *) lockstep "$@" ;;
 esac`

@@ -4,6 +4,7 @@ import { loginFilesOf } from "../keys/login.ts"
 import { managesServers } from "../manifest/existing-cluster.ts"
 import { type GatewayManifest, withGateway } from "../manifest/gateway.ts"
 import { type Manifest, natsServerUrlOf } from "../manifest/manifest.ts"
+import { backupArguments, type BackupSchedule, backupScheduleOf } from "./backup-schedule.ts"
 import { natsChartValues } from "./chart-values.ts"
 import {
   CA_FILE_NAME,
@@ -11,6 +12,7 @@ import {
   serverCertificateFiles,
   loginFiles,
   operatorFiles,
+  secretFiles,
 } from "./credentials.ts"
 import {
   placeFilesInFolder,
@@ -29,7 +31,8 @@ import {
   CONTAINER_MODULE_PATH,
   REPLICA_READINESS_COMMAND,
 } from "./image.ts"
-import { kubernetesScript, SCRIPT_NAME } from "./kubernetes-script.ts"
+import { keySidecar, OWN_KEYS_MOUNT, OWN_KEYS_VOLUME } from "./key-sidecar.ts"
+import { ARCHIVE_READER_FILE, kubernetesScript, SCRIPT_NAME } from "./kubernetes-script.ts"
 import {
   type PodImage,
   podImageOf,
@@ -52,7 +55,7 @@ import { gracePeriodSeconds } from "./replica.ts"
 export function render(written: Manifest, { out, release }: RenderPaths): RenderResult {
   const manifest = validateManifestForKubernetes(written)
   const [namespace, image] = [namespaceOf(manifest), podImageOf(manifest, release.id)]
-  const [secrets, served] = [secretsOf(manifest), withGateway(manifest)]
+  const [secrets, served, schedule] = [secretsOf(manifest), withGateway(manifest), backupScheduleOf(manifest)]
   const objects = [
     ...(namespace === "default"
       ? []
@@ -61,6 +64,7 @@ export function render(written: Manifest, { out, release }: RenderPaths): Render
     operatorDeployment(manifest, image),
     ...(managesServers(manifest) ? [serverPolicy(manifest)] : []),
     ...(served ? gatewayObjects(served, image) : []),
+    ...(schedule ? [backupCronJob(manifest, schedule, image)] : []),
   ]
   const files = placeFilesInFolder("kubernetes", [
     yamlFile("kustomization.yaml", {
@@ -81,6 +85,7 @@ export function render(written: Manifest, { out, release }: RenderPaths): Render
     }),
     yamlFile("group.yaml", ...objects),
     ...(managesServers(manifest) ? [yamlFile("nats-values.yaml", natsChartValues(manifest))] : []),
+    ...(schedule ? [yamlFile(ARCHIVE_READER_FILE, archiveReaderPod(manifest, schedule, image))] : []),
     kubernetesScript(manifest, image),
     { path: "image", text: `${image.tagged}\n` },
     ...imageFiles(release),
@@ -103,6 +108,7 @@ function secretsOf(manifest: Manifest): ReadonlyArray<{ role: Role; files: Reado
   return [
     ...(managesServers(manifest) ? [{ role: "nats" as const, files: [...ca, ...servers()] }] : []),
     { role: "replica", files: replicaSecretFiles(manifest) },
+    ...(manifest.secrets?.length ? [{ role: "secrets" as const, files: secretFiles(manifest) }] : []),
     { role: "operator", files: [...ca, ...operatorFiles(manifest, CONTAINER_MODULE_PATH)] },
     ...(served ? [{ role: "gateway" as const, files: [...ca, ...containerGatewayOf(served).files] }] : []),
   ]
@@ -147,8 +153,11 @@ function replicaObjects(manifest: KubernetesReadyManifest, image: PodImage): Rea
     template: {
       metadata: {
         labels: { ...labels, [RELEASE_LABEL]: image.release },
-        // a running container never sees a changed key, so new keys must count as a new template
-        annotations: { "lockstep/keys": digestOf(replicaSecretFiles(manifest)) },
+        // new keys and lists of groups count as a new template, so that "upgrade" puts them to use
+        annotations: {
+          "kubectl.kubernetes.io/default-container": "replica",
+          "lockstep/keys": digestOf(replicaSecretFiles(manifest)),
+        },
       },
       spec: replicaPod(manifest, image),
     },
@@ -184,10 +193,14 @@ function serversOfPod(manifest: KubernetesReadyManifest): string {
   return [...own, ...urls].join(",")
 }
 
+const SECRETS_PATH = "/etc/lockstep-secrets"
+
 function replicaPod(manifest: KubernetesReadyManifest, image: PodImage): object {
   const { own } = statefulSetNumberingOf(manifest.replicas)
+  const hasSecrets = (manifest.secrets ?? []).length > 0
   const settings = Object.entries({
     ...containerEnvironment(manifest, own),
+    ...(hasSecrets && { LOCKSTEP_SECRETS_DIR: SECRETS_PATH }),
     LOCKSTEP_SERVERS: serversOfPod(manifest),
     LOCKSTEP_HEALTH_HOST: "0.0.0.0",
     ...(groupListFiles(manifest).length > 0 && { LOCKSTEP_CONFIG: `${CONTAINER_PATHS.keys}/replica.json` }),
@@ -214,7 +227,8 @@ function replicaPod(manifest: KubernetesReadyManifest, image: PodImage): object 
     volumeMounts: [
       { name: "data", mountPath: CONTAINER_PATHS.data },
       { name: "tmp", mountPath: "/tmp" },
-      ...keyMounts(manifest, own),
+      { ...OWN_KEYS_MOUNT, readOnly: true },
+      ...(hasSecrets ? [{ name: "secrets", mountPath: SECRETS_PATH }] : []),
     ],
     ...HARDENED_CONTAINER_SPEC,
   }
@@ -222,21 +236,23 @@ function replicaPod(manifest: KubernetesReadyManifest, image: PodImage): object 
     ...HARDENED_POD_SPEC,
     ...podPlacement(manifest.replicas, kubernetesLabelsOf(manifest, "replica")),
     terminationGracePeriodSeconds: gracePeriodSeconds(manifest),
+    initContainers: [keySidecar(ownFilesOf(manifest, own), { image: image.reference, own })],
     containers: [container],
-    volumes: volumes(resourceNameOf(manifest, "replica")),
+    volumes: [
+      ...volumes(resourceNameOf(manifest, "replica")),
+      OWN_KEYS_VOLUME,
+      ...(hasSecrets ? [secretVolume("secrets", resourceNameOf(manifest, "secrets"))] : []),
+    ],
   }
 }
 
-/** Mounts only the pod's own files. With the other replicas' keys, it could vote as other replicas. */
-function keyMounts(manifest: Manifest, own: string): ReadonlyArray<object> {
-  const lists = groupListFiles(manifest).length > 0 ? [`replica-${own}.json`] : []
-  const logins = [...loginFilesOf(manifest, `replica-${own}`), ...lists].map((path) => ({
-    name: "keys",
-    mountPath: `${CONTAINER_PATHS.keys}/${basename(path).replace(`-${own}`, "")}`,
-    subPathExpr: basename(path),
-  }))
-  const ca = { name: "keys", mountPath: `${CONTAINER_PATHS.keys}/${CA_FILE_NAME}`, subPath: CA_FILE_NAME }
-  return manifest.tls === undefined ? logins : [...logins, ca]
+/** Returns the names of one replica's files in the replicas' Secret. */
+function ownFilesOf(manifest: Manifest, own: string): ReadonlyArray<string> {
+  return [
+    ...loginFilesOf(manifest, `replica-${own}`).map((path) => basename(path)),
+    ...(groupListFiles(manifest).length > 0 ? [`replica-${own}.json`] : []),
+    ...(manifest.tls === undefined ? [] : [CA_FILE_NAME]),
+  ]
 }
 
 function serverPolicy(manifest: Manifest): object {
@@ -259,24 +275,89 @@ function serverPolicy(manifest: Manifest): object {
  */
 function operatorDeployment(manifest: KubernetesReadyManifest, image: PodImage): object {
   const [name, labels] = [resourceNameOf(manifest, "operator"), kubernetesLabelsOf(manifest, "operator")]
-  const container = {
-    name: "lockstep",
-    image: image.reference,
-    command: CLI_COMMAND,
-    args: ["truncate"],
-    workingDir: CONTAINER_PATHS.keys,
-    volumeMounts: [
-      { name: "tmp", mountPath: "/tmp" },
-      { name: "keys", mountPath: CONTAINER_PATHS.keys },
-    ],
-    ...HARDENED_CONTAINER_SPEC,
-  }
-  const spec = { ...HARDENED_POD_SPEC, containers: [container], volumes: volumes(name) }
+  const spec = operatorPod(manifest, image, { args: ["truncate"] })
   return {
     apiVersion: "apps/v1",
     kind: "Deployment",
     metadata: { name, labels },
     spec: { selector: { matchLabels: labels }, template: { metadata: { labels }, spec } },
+  }
+}
+
+/** Returns a pod that runs `lockstep` with the operator's files. `claim` is the volume of the backups. */
+function operatorPod(
+  manifest: Manifest,
+  image: PodImage,
+  { args, claim }: { readonly args: ReadonlyArray<string>; readonly claim?: string },
+): object {
+  const container = {
+    name: "lockstep",
+    image: image.reference,
+    command: CLI_COMMAND,
+    args,
+    workingDir: CONTAINER_PATHS.keys,
+    volumeMounts: [
+      { name: "tmp", mountPath: "/tmp" },
+      { name: "keys", mountPath: CONTAINER_PATHS.keys },
+      ...(claim === undefined ? [] : [BACKUPS_MOUNT]),
+    ],
+    ...HARDENED_CONTAINER_SPEC,
+  }
+  const all = [
+    ...volumes(resourceNameOf(manifest, "operator")),
+    ...(claim === undefined ? [] : [backupsVolume(claim)]),
+  ]
+  return { ...HARDENED_POD_SPEC, containers: [container], volumes: all }
+}
+
+const BACKUPS_MOUNT = { name: "backups", mountPath: CONTAINER_PATHS.backups }
+/** Ends a pod that cannot start or finish, because it would hold back all later backups. */
+const BACKUP_SECONDS_MAX = 6 * 3600
+
+function backupsVolume(claimName: string): object {
+  return { name: BACKUPS_MOUNT.name, persistentVolumeClaim: { claimName } }
+}
+
+function backupCronJob(manifest: Manifest, schedule: BackupSchedule, image: PodImage): object {
+  const labels = kubernetesLabelsOf(manifest, "backup")
+  const args = backupArguments(schedule, CONTAINER_PATHS.backups)
+  const template = {
+    metadata: { labels: { ...labels, [callerLabel(manifest)]: "true" } },
+    spec: { ...operatorPod(manifest, image, { args, claim: schedule.to }), restartPolicy: "Never" },
+  }
+  return {
+    apiVersion: "batch/v1",
+    kind: "CronJob",
+    metadata: { name: resourceNameOf(manifest, "backup"), labels },
+    spec: {
+      schedule: schedule.cron,
+      timeZone: "Etc/UTC",
+      concurrencyPolicy: "Forbid",
+      jobTemplate: { spec: { activeDeadlineSeconds: BACKUP_SECONDS_MAX, template } },
+    },
+  }
+}
+
+/** Returns the idle pod through which the script reads the volume of the backups. */
+function archiveReaderPod(manifest: Manifest, { to }: BackupSchedule, image: PodImage): object {
+  const container = {
+    name: "reader",
+    image: image.reference,
+    command: ["sleep", String(BACKUP_SECONDS_MAX)],
+    workingDir: CONTAINER_PATHS.backups,
+    volumeMounts: [{ ...BACKUPS_MOUNT, readOnly: true }],
+    ...HARDENED_CONTAINER_SPEC,
+  }
+  return {
+    apiVersion: "v1",
+    kind: "Pod",
+    metadata: { generateName: `${resourceNameOf(manifest, "backup")}-reader-` },
+    spec: {
+      ...HARDENED_POD_SPEC,
+      restartPolicy: "Never",
+      containers: [container],
+      volumes: [backupsVolume(to)],
+    },
   }
 }
 
@@ -339,10 +420,11 @@ function gatewayObjects(manifest: GatewayManifest, image: PodImage): ReadonlyArr
 }
 
 function volumes(secretName: string): ReadonlyArray<object> {
-  return [
-    { name: "tmp", emptyDir: {} },
-    { name: "keys", secret: { secretName, defaultMode: 0o440 } },
-  ]
+  return [{ name: "tmp", emptyDir: {} }, secretVolume("keys", secretName)]
+}
+
+function secretVolume(name: string, secretName: string): object {
+  return { name, secret: { secretName, defaultMode: 0o440 } }
 }
 
 function policy(name: string, labels: object, ingress: ReadonlyArray<object>): object {

@@ -41,7 +41,7 @@ export function validateManifestForKubernetes(manifest: Manifest): KubernetesRea
 }
 
 function* findManifestErrors(manifest: Manifest): Generator<string> {
-  const { group, kubernetes, replicas, placeOf } = manifest
+  const { group, kubernetes, replicas, backups, placeOf } = manifest
   if (kubernetes === undefined)
     yield `${placeOf()}: the kubernetes section is missing: add kubernetes: { image: your/image }`
   else if (!IMAGE.test(kubernetes.image))
@@ -50,6 +50,8 @@ function* findManifestErrors(manifest: Manifest): Generator<string> {
     yield `${placeOf("group")}: on Kubernetes the group name must start with a letter and contain only lowercase letters, digits and -`
   if (!isNumbered(replicas))
     yield `${placeOf("replicas")}: on Kubernetes, replica names must be numbered consecutively, such as r0, r1, r2`
+  if (backups !== undefined && !/^[a-z\d]([a-z\d.-]*[a-z\d])?$/.test(backups.to))
+    yield `${placeOf("backups", "to")}: on Kubernetes, backups.to must be the name of a PersistentVolumeClaim, such as ${group}-backups`
   if (managesServers(manifest)) yield* findServerErrors(manifest)
 }
 

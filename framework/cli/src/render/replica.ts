@@ -1,3 +1,4 @@
+import { dirname } from "node:path"
 import { loginEnvironmentOf, loginOf } from "../keys/login.ts"
 import { acceptedRisksOf } from "../manifest/existing-cluster.ts"
 import {
@@ -30,6 +31,7 @@ export function replicaEnvironment(
   const { group, telemetry, drainMs, watchdogCpuMsMax } = manifest
   const accepted = acceptedRisksOf(manifest)
   return {
+    ...classEnvironment(manifest, dirname(own.key)),
     NODE_ENV: "production",
     LOCKSTEP_SERVERS: nearestFirst(manifest, own.name).map(natsServerUrlOf).join(","),
     LOCKSTEP_GROUP: group,
@@ -43,6 +45,14 @@ export function replicaEnvironment(
     LOCKSTEP_STANDBY: "true", // the replica may start before it is in the roster, and votes once it is added
     ...(accepted.length > 0 && { LOCKSTEP_ACCEPT: accepted.join(",") }),
     ...(telemetry !== undefined && { OTEL_EXPORTER_OTLP_ENDPOINT: telemetry }),
+  }
+}
+
+/** Returns the manifest's `env`, and the variables that name the files of its secrets. */
+export function classEnvironment({ env, secrets = [] }: Manifest, folder: string): Record<string, string> {
+  return {
+    ...env,
+    ...(secrets.length > 0 && { LOCKSTEP_SECRETS: secrets.join(), LOCKSTEP_SECRETS_DIR: folder }),
   }
 }
 

@@ -5,6 +5,7 @@ import { managesServers } from "../manifest/existing-cluster.ts"
 import { withGateway } from "../manifest/gateway.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 import { archiveOf, compressEntries } from "./archive.ts"
+import { backupScheduleOf } from "./backup-schedule.ts"
 import {
   GENERATED_NOTICE,
   modeOf,
@@ -16,6 +17,7 @@ import {
 } from "./files.ts"
 import { activateScript, type HostPlan, installScript } from "./host-scripts.ts"
 import {
+  backupUnit,
   gatewayUnit,
   type HostPaths,
   replicaUnit,
@@ -100,11 +102,12 @@ function unitsByHost(
       `--truncation-host ${truncationHost} runs no server or replica of the manifest. Nothing was changed.`,
       `choose one of ${[...hosts].join(", ")}`,
     )
-  const served = withGateway(manifest)
+  const [served, schedule] = [withGateway(manifest), backupScheduleOf(manifest)]
   const unitsOn = (host: string): ReadonlyArray<Unit> => [
     ...servers.filter((one) => one.host === host).map((one) => serverUnit(manifest, one, paths)),
     ...manifest.replicas.filter((one) => one.host === host).map((one) => replicaUnit(manifest, one, paths)),
     ...(host === trusted ? [truncationUnit(manifest, paths)] : []),
+    ...(host === trusted && schedule ? [backupUnit(manifest, schedule, paths)] : []),
     ...(served?.gateway.hosts.includes(host) ? [gatewayUnit(served, host, paths)] : []),
   ]
   return new Map([...hosts, ...(served?.gateway.hosts ?? [])].map((host) => [host, unitsOn(host)]))

@@ -5,17 +5,20 @@ import { serverConfig } from "../keys/server-config.ts"
 import { managesServers } from "../manifest/existing-cluster.ts"
 import { type GatewayManifest, listenAddressOf } from "../manifest/gateway.ts"
 import type { Manifest, ManifestReplica, ManifestServer } from "../manifest/manifest.ts"
+import { backupArguments, type BackupSchedule } from "./backup-schedule.ts"
 import {
+  backupManifestFile,
   CA_FILE_NAME,
   caCertificateFiles,
   loginFiles,
+  secretFiles,
   serverCertificateFiles,
   tlsPaths,
   truncationFiles,
 } from "./credentials.ts"
 import { GENERATED_NOTICE, type RenderedFile } from "./files.ts"
 import { gatewayFiles, GATEWAY_SETTINGS_NAME } from "./gateway.ts"
-import { gracePeriodSeconds, replicaEnvironment } from "./replica.ts"
+import { classEnvironment, gracePeriodSeconds, replicaEnvironment } from "./replica.ts"
 
 /** One system user per role, so that a replica can access neither the log's files nor another role's key. */
 export const USERS = { server: "lockstep-server", replica: "lockstep-replica", operator: "lockstep-operator" }
@@ -31,6 +34,8 @@ export interface Unit {
   readonly folder: string
   /** The path of the unit's data folder on its host. */
   readonly data?: string | undefined
+  /** Present if a timer starts the unit, which then runs until it has succeeded once. */
+  readonly job?: { readonly retrySeconds: number }
   /** The unit file, then its configuration and keys. */
   readonly files: ReadonlyArray<RenderedFile>
 }
@@ -56,7 +61,7 @@ export function serverUnit(manifest: Manifest, server: ManifestServer, { root, o
   const files = [config, ...serverCertificateFiles(manifest, server)]
   return unit(manifest, { name, user: USERS.server, folder, data, files }, [
     `ExecStart=${command("nats-server", "-c", join(folder, config.path))}`,
-    "ExecReload=/bin/kill -HUP $MAINPID",
+    `ExecReload=${command("sh", "-c", "kill -HUP $MAINPID")}`, // a minimal system has only the shell's kill
     "TimeoutStopSec=60",
     "LimitNOFILE=65536",
   ])
@@ -75,9 +80,10 @@ export function replicaUnit(manifest: Manifest, replica: ManifestReplica, paths:
     }),
     LOCKSTEP_HEALTH_PORT: String(replica.healthPort ?? 0),
   }
-  return unit(manifest, { name, user: USERS.replica, folder, data, files: loginFiles(manifest, name) }, [
+  const files = [...loginFiles(manifest, name), ...secretFiles(manifest)]
+  return unit(manifest, { name, user: USERS.replica, folder, data, files }, [
     ...releaseLines(paths),
-    ...Object.entries(environment).map((pair) => `Environment=${quoteWord(pair.join("="))}`),
+    ...environmentLines(environment),
     `ExecStart=${command("node", RELEASE_PATHS.replicaProgram)}`,
     `TimeoutStopSec=${gracePeriodSeconds(manifest)}`,
   ])
@@ -88,8 +94,36 @@ export function truncationUnit(manifest: Manifest, paths: HostPaths): Unit {
   const files = truncationFiles(manifest, module)
   return unit(manifest, { name: "truncation", user: USERS.operator, folder, files }, [
     ...releaseLines(paths),
+    ...environmentLines(classEnvironment(manifest, folder)),
     // The copy of the manifest names the newest release, which may be only staged.
     `ExecStart=${command("node", RELEASE_PATHS.cliProgram, "truncate", "--manifest", join(folder, "lockstep.yaml"), "--actors", module)}`,
+  ])
+}
+
+/** Longest delay before a failed backup is repeated. */
+const BACKUP_RETRY_SECONDS_MAX = 900
+
+/** Returns the backup service and its timer. It shares the keys of the truncation service. */
+export function backupUnit(manifest: Manifest, schedule: BackupSchedule, paths: HostPaths): Unit {
+  const [folder, data] = [join(paths.out, OPERATOR_FOLDER), resolve(paths.root, schedule.to)]
+  const settings = backupManifestFile(manifest, releaseModuleOf(paths))
+  const timer = `${GENERATED_NOTICE}
+[Unit]
+Description=Lockstep group ${manifest.group}, backup
+
+[Timer]
+OnCalendar=${schedule.calendar}
+AccuracySec=1s
+Persistent=true
+
+[Install]
+WantedBy=timers.target
+`
+  const files = [settings, { path: `lockstep-${manifest.group}-backup.timer`, text: timer }]
+  const job = { retrySeconds: Math.min(schedule.every / 1000, BACKUP_RETRY_SECONDS_MAX) }
+  return unit(manifest, { name: "backup", user: USERS.operator, folder, data, files, job }, [
+    ...releaseLines(paths).slice(1),
+    `ExecStart=${command("node", RELEASE_PATHS.cliProgram, ...backupArguments(schedule, data), "--manifest", join(folder, settings.path))}`,
   ])
 }
 
@@ -111,6 +145,10 @@ export function gatewayUnit(manifest: GatewayManifest, host: string, paths: Host
   return unit(manifest, { name: "gateway", user: GATEWAY_USER, folder, files }, lines)
 }
 
+function environmentLines(variables: Record<string, string>): ReadonlyArray<string> {
+  return Object.entries(variables).map((pair) => `Environment=${quoteWord(pair.join("="))}`)
+}
+
 /** The lines that tie a unit to a release. The hosts' scripts read the comment, and replace the id everywhere. */
 function releaseLines({ out, releaseId }: HostPaths): ReadonlyArray<string> {
   return [
@@ -130,7 +168,7 @@ function releaseModuleOf({ out, releaseId }: HostPaths): string {
  */
 function unit(
   manifest: Manifest,
-  { name, user, folder, data, files }: Unit,
+  { name, user, folder, data, files, job }: Unit,
   lines: ReadonlyArray<string>,
 ): Unit {
   const secrets = files.filter(({ path }) => isSecretFile(path)).map(({ path }) => join(folder, path))
@@ -139,11 +177,13 @@ function unit(
     secrets.length === 0
       ? []
       : ["ExecStartPre", "ExecReload"].map((when) => `${when}=+${command("chown", "-h", user, ...secrets)}`)
+  // A job's folder may be shared, like /var/backups, so one that exists keeps its owner.
+  const ifMissing = job && data ? ["sh", "-c", 'test -d "$0" || "$@"', data] : []
   const ownData =
     data === undefined
       ? []
       : [
-          `ExecStartPre=+${command("install", "-d", "-m", "0700", "-o", user, data)}`,
+          `ExecStartPre=+${command(...ifMissing, "install", "-d", "-m", "0700", "-o", user, data)}`,
           `ReadWritePaths=${quoteWord(`-${data}`)}`,
         ]
   // systemd stops units in reverse order, so a replica still has its host's server while it hands over its role.
@@ -160,21 +200,18 @@ RequiresMountsFor=${[...(data === undefined ? [] : [data]), folder].map(quoteWor
 StartLimitIntervalSec=0
 
 [Service]
-Type=exec
+Type=${job ? "oneshot" : "exec"}
 User=${user}
 ${[...ownData, ...ownSecrets, ...lines].join("\n")}
-Restart=always
-RestartSec=2
+Restart=${job ? "on-failure" : "always"}
+RestartSec=${job?.retrySeconds ?? 2}
 UMask=0077
 NoNewPrivileges=yes
 CapabilityBoundingSet=${capabilities.join(" ")}
 PrivateDevices=yes
 ProtectSystem=strict
 ReadWritePaths=/tmp
-
-[Install]
-WantedBy=multi-user.target
-`
+${job ? "" : "\n[Install]\nWantedBy=multi-user.target\n"}`
   const own = { path: `lockstep-${manifest.group}-${name}.service`, text }
   return {
     name,

@@ -1,0 +1,27 @@
+import * as z from "zod"
+
+/** Variables that the rendered files or the replica program set, or depend on. */
+const RESERVED = /^(LOCKSTEP_(?!(ACTOR_BYTES_MAX|TRACE_KEYS)$).*|NODE_ENV|PATH|POD_INDEX|TZ)$/
+
+// These messages never quote the input, which may be a secret in the wrong place.
+const variableName = z
+  .string("must be the name of a variable. Its value belongs in keys/NAME.secret")
+  .regex(/^[A-Za-z_]\w{0,127}$/, "must be the name of a variable, such as MAIL_URL")
+  .refine((name) => !RESERVED.test(name), "is a variable that Lockstep sets itself")
+
+/** The manifest's `env`. An empty value means none, because deleting the last variable leaves one. */
+export const EnvSchema = z.preprocess(
+  (value) => (value === "" ? {} : value),
+  z.record(variableName, z.string().regex(/^[^\p{Cc}]*$/u, "must be one line of text"), {
+    error: (issue) => (issue.code === "invalid_key" ? issue.issues[0]?.message : undefined),
+  }),
+)
+
+/** The manifest's `secrets`. */
+export const SecretsSchema = z.preprocess(
+  (value) => (value === "" ? [] : value),
+  z.array(
+    variableName,
+    "must be a list of names, such as [MAIL_TOKEN]. Each value belongs in keys/NAME.secret",
+  ),
+)
