@@ -1,5 +1,6 @@
-import { copyFileSync, globSync, readFileSync, writeFileSync } from "node:fs"
+import { copyFileSync, globSync, mkdirSync, readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
+import { blocksOf } from "./guide.ts"
 import { pack, run, TSC } from "../e2e/installation.ts"
 
 /** Variations of the bank's code. */
@@ -45,6 +46,17 @@ export class Bank {
     writeFileSync(this.path(name), text)
   }
 
+  /** Writes the manifest of a guide, with the settings and the secret that `Till.mail` returns. */
+  writeManifest(page: string): void {
+    const blocks = [
+      ...blocksOf(page, "Write the manifest", "yaml"),
+      ...blocksOf("deploy", "Settings and secrets", "yaml"),
+    ]
+    this.write("lockstep.yaml", `${blocks.join("\n")}\n`)
+    mkdirSync(this.path("keys"), { recursive: true })
+    this.write("keys/MAIL_TOKEN.secret", "first-mail-token\n")
+  }
+
   writeCode({ note = "first", factor = 1 }: BankCode): void {
     const members = `{
   cents = 0
@@ -63,10 +75,18 @@ export class Bank {
   note(): string {
     return ${JSON.stringify(note)}
   }
+
+  @Query()
+  mail(): string {
+    console.log("mail token", MAIL_TOKEN)
+    return MAIL_URL + " " + MAIL_TOKEN
+  }
 }`
     this.write(
       "actors.ts",
       `import { Command, primaryBackup, Query, Replicated, stateMachine } from "lockstep"
+
+const { MAIL_URL, MAIL_TOKEN } = process.env
 
 @Replicated({ name: "Account", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })
 export class Account ${members}

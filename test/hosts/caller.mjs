@@ -23,6 +23,7 @@ const replies = {
       "note",
       accounts.filter(({ name }) => name.startsWith("Till")),
     ),
+  mail: () => client.actor(actors[1], "ada").mail(),
   period() {
     const ended = period
     period = newPeriod()

@@ -96,6 +96,23 @@ describe("the install script, step by step", () => {
     expect(a.run("ls /etc/systemd/system")).not.toContain("lockstep")
   })
 
+  it.each(["chown", "install", "mountpoint"])(
+    "refuses a host without %s, which units call",
+    async (program) => {
+      a.run(`mv /usr/bin/${program} /tmp`)
+      const result = await installOn(a)
+      a.run(`mv /tmp/${program} /usr/bin`)
+      expect(result).toEqual(refusal(`/bin: ${program}. No unit was changed.`))
+    },
+  )
+
+  it("refuses an existing folder into which the backups could not be written", async () => {
+    writeManifest({ backups: { every: "1 day", to: "/var/backups" } })
+    await desk("npx lockstep render systemd --root /opt/bank")
+    writeManifest()
+    expect(await installOn(a)).toEqual(refusal("cannot write backups into /var/backups"))
+  })
+
   it("only stages its release on hosts that run the project's folder, even across a reboot", async () => {
     await desk("npx lockstep render systemd --root /opt/bank")
     await deployProjectFolder()

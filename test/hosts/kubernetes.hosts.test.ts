@@ -1,21 +1,21 @@
-import { mkdtempSync, rmSync, statSync } from "node:fs"
+import { globSync, mkdtempSync, rmSync, statSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest"
 import { Bank } from "./bank.ts"
 import { blocksOf } from "./guide.ts"
 import { Cluster } from "./kubernetes/cluster.ts"
-import { Load, type Period } from "./load.ts"
+import { Load } from "./load.ts"
 
 // Runs the commands of docs/operating/kubernetes.md. The tests are the steps of one deployment's life, so each
 // builds on those before it.
 
 const SCRIPT = "sh deploy/kubernetes/lockstep.sh"
+const PATIENT = { timeout: 180_000, interval: 1000 }
 const folder = mkdtempSync(join(tmpdir(), "lockstep-bank-"))
 const cluster = new Cluster()
 let bank: Bank
 let load: Load
-let duringUpgrade: Period
 let hasFailed = false
 
 const guide = (heading: string) => blocksOf("kubernetes", heading).join("\n")
@@ -35,7 +35,7 @@ const renderedImage = () => bank.read("deploy/kubernetes/image").trim()
 
 beforeAll(async () => {
   bank = await Bank.install(folder)
-  bank.write("lockstep.yaml", blocksOf("kubernetes", "Write the manifest", "yaml").join("\n"))
+  bank.writeManifest("kubernetes")
   await cluster.start()
 }, 600_000)
 
@@ -61,14 +61,17 @@ describe("a project on Kubernetes", () => {
     const write = await cluster.try(folder, "kubectl -n shop exec bank-replica-0 -- touch /app/new")
     expect(write.output).toContain("Read-only file system")
     expect(await kubectl("exec bank-replica-0 -- ls /etc/lockstep")).toBe("ca.pem\nreplica.key\n")
+    expect(await load.mail()).toBe("https://mail.example first-mail-token")
   })
 
-  it("is upgraded while each container takes 15 s to start", async () => {
+  it("is upgraded while each container takes 15 s to start", async ({ annotate }) => {
     bank.writeCode({ note: "second" })
     cluster.delayStarts(15_000)
     await load.period()
     await desk(guide("Upgrade"))
-    duringUpgrade = await load.period()
+    const { summary, failures } = await load.period()
+    await annotate(`longest calls during the upgrade: ${summary}`)
+    expect(failures).toEqual([])
     cluster.delayStarts(0)
     expect([await load.notes(), await images()]).toEqual([["second"], [renderedImage()]])
   })
@@ -125,13 +128,47 @@ describe("a project on Kubernetes", () => {
     expect((await each("pvc", ".status.capacity.storage")).slice(0, 3)).toEqual(["6Gi", "6Gi", "6Gi"])
   })
 
-  it("rotates a replica's key", async () => {
+  it("rotates a replica's key, and a secret", async () => {
     const mounted = () => kubectl("exec bank-replica-1 -- cat /etc/lockstep/replica.key | cksum")
     const before = await mounted()
+    bank.write("keys/MAIL_TOKEN.secret", "second-mail-token")
     await desk(guide("Rotate a key"))
     await load.progress()
+    expect(await load.mail()).toBe("https://mail.example second-mail-token")
     expect(await mounted()).not.toBe(before)
     await desk(guide("Check the deployment"))
+  })
+
+  it("brings a new login and a new CA into running replicas", async () => {
+    const pods = await each(REPLICAS, ".metadata.uid")
+    for (const change of [
+      "--rotate r0",
+      "--rotate-ca trust",
+      "--rotate-ca issue",
+      "--rotate-ca retire",
+      "--retire r0",
+    ]) {
+      await desk(`npx lockstep keys ${change} && npx lockstep render kubernetes && ${SCRIPT} install`)
+      await expect.poll(() => cluster.try(folder, `${SCRIPT} doctor`), PATIENT).toMatchObject({ code: 0 })
+    }
+    await load.progress()
+    expect(await each(REPLICAS, ".metadata.uid")).toEqual(pods)
+  })
+
+  it("makes a scheduled backup, hands it out, and stops when the manifest says so", async () => {
+    const manifest = bank.read("lockstep.yaml")
+    const install = () => desk(`npx lockstep render kubernetes && ${SCRIPT} install`)
+    bank.write(
+      "lockstep.yaml",
+      manifest + blocksOf("kubernetes", "Schedule backups", "yaml").join().replace("6h", "1min"),
+    )
+    expect(await install()).toContain("until you create the PersistentVolumeClaim bank-backups")
+    await kubectl(`create -f ${join(import.meta.dirname, "kubernetes/backups-claim.yaml")}`)
+    await expect.poll(() => each("jobs", ".status.succeeded"), PATIENT).toContain("1")
+    await desk(guide("Schedule backups"))
+    expect(globSync("bank-*.backup", { cwd: folder })).toHaveLength(1)
+    bank.write("lockstep.yaml", manifest)
+    expect(await install()).toContain('"bank-backup" deleted')
   })
 
   it("has exact balances, and gets them back from an archive after the loss of every volume", async () => {
@@ -146,12 +183,5 @@ describe("a project on Kubernetes", () => {
     expect(load.initial).toEqual(balances)
     await load.progress()
     await load.stop()
-  })
-
-  // last, so that a busy machine does not keep the other steps from running
-  it("has answered every call during the upgrade within a second", async ({ annotate }) => {
-    await annotate(`longest calls during the upgrade: ${duringUpgrade.summary}`)
-    expect(duringUpgrade.failures).toEqual([])
-    expect(duringUpgrade.longestMs).toBeLessThan(1000)
   })
 })

@@ -173,6 +173,7 @@ export class Host {
     this.write("/etc/machine-id", `${randomBytes(16).toString("hex")}\n`)
     fs.copyFileSync(process.execPath, this.path("/usr/local/bin/node"))
     fs.copyFileSync(findServerBinary(), this.path("/usr/local/bin/nats-server"))
+    fs.rmSync(this.path("/usr/bin/kill")) // sshd has brought it along, and a minimal system lacks it
     const unwanted = ["apt-daily.timer", "apt-daily-upgrade.timer", "console-getty.service"]
     command("systemctl", "--quiet", "--root", this.path("/"), "mask", ...unwanted)
   }

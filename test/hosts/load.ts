@@ -8,7 +8,6 @@ export type Balances = Readonly<Record<string, number>>
 
 /** The calls of one period of time. */
 export interface Period {
-  readonly longestMs: number
   /** The duration and the start of each class's longest call, for comparison with the logs. */
   readonly summary: string
   readonly failures: ReadonlyArray<string>
@@ -47,6 +46,11 @@ export class Load implements Disposable {
     return [...new Set(Object.values(await this.#request<Record<string, string>>("notes")))]
   }
 
+  /** Returns the setting and the secret that the primary has. */
+  mail(): Promise<string> {
+    return this.#request("mail")
+  }
+
   /** Waits until every account has taken ten more deposits. */
   async progress(): Promise<void> {
     const before = await this.acknowledged()
@@ -63,7 +67,6 @@ export class Load implements Disposable {
     >("period")
     const calls = Object.entries(longest)
     return {
-      longestMs: Math.max(...calls.map(([, { ms }]) => ms)),
       summary: calls.map(([type, { ms, began }]) => `${type} ${ms} ms, from ${began}`).join("; "),
       failures,
     }

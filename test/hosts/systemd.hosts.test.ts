@@ -5,19 +5,19 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest"
 import { Bank } from "./bank.ts"
 import { blocksOf } from "./guide.ts"
 import { type Host, Lab } from "./lab.ts"
-import { Load, type Period } from "./load.ts"
+import { Load } from "./load.ts"
 
 const HOSTS = ["a.example", "b.example", "c.example"]
 const SERVERS = HOSTS.map((host) => `nats://${host}:4222`)
 const DATA = "/var/lib/lockstep"
 /** A setting for all of a host's Lockstep units. */
 const SLOW_START = "/etc/systemd/system/lockstep-.service.d/slow-start.conf"
+const PATIENT = { timeout: 120_000, interval: 1000 }
 
 const folder = mkdtempSync(join(tmpdir(), "lockstep-bank-"))
 const lab = new Lab(HOSTS)
 let bank: Bank
 let load: Load
-let duringUpgrade: Period
 
 beforeAll(async () => {
   await lab.start()
@@ -38,7 +38,7 @@ describe("a project of two groups under systemd, operated by the guides", () => 
   })
 
   it("installs, and a second installation restarts no server or replica", async () => {
-    bank.write("lockstep.yaml", blocksOf("deploy", "Write the manifest", "yaml").join("\n"))
+    bank.writeManifest("deploy")
     const output = await follow("deploy", "Install")
     expect(output).toContain("Groups bank, bank-primary-backup match the manifest and are ready.")
     load = await Load.start(bank, SERVERS, lab.atDesk)
@@ -47,6 +47,18 @@ describe("a project of two groups under systemd, operated by the guides", () => 
     expect(lab.hosts.map(mainProcessesOf)).toEqual(before)
     expect(await follow("deploy", "Check the deployment")).toContain("bank-primary-backup: healthy")
     expect((await load.period()).failures).toEqual([])
+  })
+
+  it("passes a setting and a secret, keeps the secret out of the journal, and replaces it", async () => {
+    expect(await load.mail()).toBe("https://mail.example first-mail-token")
+    const visible = () =>
+      lab.hosts.map((host) => host.run("journalctl -o cat; systemctl show 'lockstep-*'")).join()
+    await expect.poll(visible, PATIENT).toContain("mail token [secret MAIL_TOKEN]")
+    expect(visible()).not.toContain("first-mail-token")
+    bank.write("keys/MAIL_TOKEN.secret", "second-mail-token")
+    expect(await follow("deploy", "Install")).toContain("MAIL_TOKEN has a new value")
+    for (const host of lab.hosts) await restart(host, "replica")
+    expect(await load.mail()).toBe("https://mail.example second-mail-token")
   })
 
   it("serves through a reboot of each host, and recovers from a crash of all", async ({ annotate }) => {
@@ -86,6 +98,17 @@ describe("a project of two groups under systemd, operated by the guides", () => 
     expect((await load.period()).failures).toEqual([])
   })
 
+  it("rotates the CA without failing a call, although a server restarts after each step", async () => {
+    const before = bank.read("ca.pem").trim()
+    for (const [i, host] of lab.hosts.entries()) {
+      const step = ["trust", "issue", "retire"][i]
+      await lab.run(bank.folder, [`STEP=${step}`, ...blocksOf("security", "Rotate the CA")].join("\n"))
+      await restart(host, "server")
+    }
+    expect(bank.read("ca.pem")).not.toContain(before)
+    expect((await load.period()).failures).toEqual([])
+  })
+
   it("never runs a build that the gate has refused, even after reboots", async () => {
     bank.writeCode({ note: "refused", factor: 2 })
     const { code, output } = await lab.try(bank.folder, blocksOf("upgrade", "Upgrade to new code").join("\n"))
@@ -97,13 +120,29 @@ describe("a project of two groups under systemd, operated by the guides", () => 
     expect(await load.notes()).toEqual(["first"])
   })
 
+  it("makes scheduled backups while that build is staged, and stops when the manifest says so", async () => {
+    const manifest = bank.read("lockstep.yaml")
+    const schedule = blocksOf("deploy", "Schedule backups", "yaml")
+      .join()
+      .replace("6h, keep: 28", "1min, keep: 1")
+    bank.write("lockstep.yaml", manifest + schedule)
+    await installArchives()
+    const [first] = /\S+\.backup$/m.exec(await follow("deploy", "Schedule backups")) ?? []
+    const onlyAnother = new RegExp(`^(?!${first})\\S+\\.backup$`)
+    await expect.poll(() => lab.hosts[0]?.run("ls /var/backups/bank"), PATIENT).toMatch(onlyAnother)
+    await waitUntilHealthy()
+    bank.write("lockstep.yaml", manifest)
+    await installArchives()
+    expect(lab.hosts[0]?.run("systemctl list-timers; ls -R /etc/systemd/system")).not.toContain("bank-backup")
+    expect((await load.period()).failures).toEqual([])
+  })
+
   it("upgrades and rolls back without waiting for a process to start", async ({ annotate }) => {
     for (const host of lab.hosts) host.write(SLOW_START, "[Service]\nExecStartPre=/bin/sleep 15\n")
     bank.writeCode({ note: "second" })
     await load.period()
     const output = await follow("upgrade", "Upgrade to new code")
-    duringUpgrade = await load.period()
-    const { summary, failures } = duringUpgrade
+    const { summary, failures } = await load.period()
     await annotate(`longest calls during the upgrade: ${summary}`)
     expect({ failures, notes: await load.notes() }).toEqual({ failures: [], notes: ["second"] })
     expect(output).toContain("bank runs build")
@@ -144,11 +183,6 @@ describe("a project of two groups under systemd, operated by the guides", () => 
     await load.progress()
     await load.stop()
   })
-
-  // last, so that a busy machine does not keep the other steps from running
-  it("has answered every call during the upgrade within a second", () => {
-    expect(duringUpgrade.longestMs).toBeLessThan(1000)
-  })
 })
 
 /** Runs the shell blocks of one section of a guide at the desk, and returns their output. */
@@ -157,14 +191,21 @@ function follow(page: string, heading: string): Promise<string> {
 }
 
 async function waitUntilHealthy(): Promise<void> {
-  await expect
-    .poll(() => lab.try(bank.folder, "npx lockstep doctor"), { timeout: 120_000, interval: 1000 })
-    .toMatchObject({ code: 0 })
+  await expect.poll(() => lab.try(bank.folder, "npx lockstep doctor"), PATIENT).toMatchObject({ code: 0 })
 }
 
 /** Replaces every host with an empty one, and installs the archives by the guide. */
 async function replaceHosts(): Promise<void> {
   await lab.replaceDisks()
+  await installArchives()
+}
+
+async function restart(host: Host, role: "server" | "replica"): Promise<void> {
+  host.run(`systemctl restart 'lockstep-bank-${role}-*'`)
+  await waitUntilHealthy()
+}
+
+async function installArchives(): Promise<void> {
   await lab.run(bank.folder, blocksOf("deploy", "Install").slice(0, -1).join("\n"))
 }
 

@@ -22,6 +22,9 @@ export interface Pod {
   readonly spec: {
     readonly subdomain?: string
     readonly securityContext: { readonly runAsUser?: number; readonly fsGroup?: number }
+    readonly restartPolicy: string
+    /** Only sidecars are supported. */
+    readonly initContainers?: ReadonlyArray<ContainerSpec>
     readonly containers: ReadonlyArray<ContainerSpec>
     readonly volumes: ReadonlyArray<Volume>
   }

@@ -48,7 +48,7 @@ export class Cluster implements AsyncDisposable {
     this.#startDaemon("etcd", "etcd", `--data-dir=${this.#path("etcd")}`, "--unsafe-no-fsync")
     this.#startDaemon("kube-apiserver", "kube-apiserver", ...this.#apiServerOptions())
     await this.#waitUntil("kubectl get --raw /readyz")
-    const controllers = "statefulset,deployment,replicaset,disruption,pvc-protection"
+    const controllers = "statefulset,deployment,replicaset,cronjob,job,disruption,pvc-protection"
     const options = ["--leader-elect=false", "--secure-port=0", `--kubeconfig=${this.#env.KUBECONFIG}`]
     this.#startDaemon("controllers", "kube-controller-manager", `--controllers=${controllers}`, ...options)
     const isolated = ["unshare", "--pid", "--kill-child", "--mount-proc"]

@@ -7,9 +7,11 @@ import type { ContainerSpec, Probe } from "./api.ts"
 import { LAB } from "./layout.ts"
 import { type Place, type Sandbox, sandboxOf } from "./sandbox.ts"
 
-/** Runs a container, probes it, and restarts it when it exits. */
+/** Runs a container, probes it, and restarts it when it exits, unless its pod's policy is `Never`. */
 export class Container {
   readonly spec: ContainerSpec
+  /** Set once a container that is not restarted has ended. */
+  exitCode: number | undefined
   readonly #place: Place
   readonly #onChange: () => void
   readonly #stopping = new AbortController()
@@ -32,11 +34,17 @@ export class Container {
     return { name, image, imageID: image, state, restartCount, ready: this.#isReady }
   }
 
-  /** Resolves once the container has ended after `stop`. */
+  /** False if a sidecar of the pod has pulled the image already. */
+  get #pullsImage(): boolean {
+    const { initContainers = [] } = this.#place.pod.spec
+    return !initContainers.some((one) => one !== this.spec && one.image === this.spec.image)
+  }
+
+  /** Resolves once the container has ended for good. */
   async run(): Promise<void> {
     const { signal } = this.#stopping
-    for (; !signal.aborted; await pause(1000, signal)) {
-      await pause(Number(readFileSync(LAB.startDelay, "utf8")), signal)
+    for (; !signal.aborted && this.exitCode === undefined; await pause(1000, signal)) {
+      if (this.#pullsImage) await pause(Number(readFileSync(LAB.startDelay, "utf8")), signal)
       if (!signal.aborted) await this.#runOnce()
     }
   }
@@ -78,7 +86,9 @@ export class Container {
     exited.abort()
     this.#sandbox = undefined
     this.#killAll()
-    this.#setReady(false)
+    if (this.#place.pod.spec.restartPolicy === "Never") this.exitCode = main.exitCode ?? 137
+    this.#isReady = false
+    this.#onChange()
   }
 
   async #runProbes(exited: AbortSignal): Promise<void> {

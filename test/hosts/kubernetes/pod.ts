@@ -13,6 +13,7 @@ export const NODE_NAME = "lab"
 export class PodRunner {
   readonly pod: Pod
   readonly #containers: ReadonlyArray<Container>
+  readonly #sidecars: ReadonlyArray<Container>
   /** The folder of each volume, by name. */
   readonly #folders = new Map<string, string>()
   readonly #network: PodNetwork
@@ -24,6 +25,9 @@ export class PodRunner {
     this.#network = networkOf(pod.metadata)
     const place = { pod, folders: this.#folders, network: this.#network }
     this.#containers = pod.spec.containers.map((spec) => new Container(spec, place, () => this.#report()))
+    this.#sidecars = (pod.spec.initContainers ?? []).map(
+      (spec) => new Container(spec, place, () => undefined),
+    )
     void this.#run()
   }
 
@@ -49,7 +53,11 @@ export class PodRunner {
     await call("POST", `${path}/binding`, { metadata: { name: metadata.name }, target: { name: NODE_NAME } })
     while (!this.#isStopping && !(await this.#prepareVolumes())) await sleep(500)
     await publishNames(this.pod, this.#network.address)
+    const sidecars = this.#sidecars.map((sidecar) => sidecar.run())
+    while (!this.#isStopping && !this.#sidecars.every(({ status }) => status.ready)) await sleep(100)
     await Promise.all(this.#containers.map((container) => container.run()))
+    await Promise.all([...sidecars, ...this.#sidecars.map((sidecar) => sidecar.stop(30))])
+    while (!this.#isStopping) await sleep(500) // a pod that has finished stays until it is deleted
     await call("DELETE", path, { gracePeriodSeconds: 0, preconditions: { uid: metadata.uid } })
   }
 
@@ -93,7 +101,7 @@ export class PodRunner {
     const containerStatuses = this.#containers.map((container) => container.status)
     const isReady = containerStatuses.every(({ ready }) => ready)
     const status = {
-      phase: containerStatuses.some(({ state }) => "waiting" in state) ? "Pending" : "Running",
+      phase: phaseOf(this.#containers),
       podIP: this.#network.address,
       containerStatuses,
       conditions: [{ type: "Ready", status: isReady ? "True" : "False", lastTransitionTime: new Date() }],
@@ -104,6 +112,12 @@ export class PodRunner {
       .then(() => call("PATCH", `${pathOf("pods", metadata)}/status`, patch))
       .catch((cause: unknown) => console.error(cause)) // a successor may have taken the name
   }
+}
+
+function phaseOf(containers: ReadonlyArray<Container>): string {
+  if (containers.some(({ status }) => "waiting" in status.state)) return "Pending"
+  if (containers.some(({ exitCode }) => exitCode === undefined)) return "Running"
+  return containers.every(({ exitCode }) => exitCode === 0) ? "Succeeded" : "Failed"
 }
 
 const networks = new Map<string, PodNetwork>()
