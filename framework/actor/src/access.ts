@@ -1,4 +1,4 @@
-import { callerNameOfClientId } from "@lockstep/core"
+import { callerNameOfClientId, isOperatorClient } from "@lockstep/core"
 import type { ActorMethod } from "./actor-class.ts"
 import { type ReceivedMessage, senderNameOf } from "./messaging.ts"
 
@@ -22,6 +22,7 @@ export function accessDenialReason(
   client: string,
   callers: CallerIdentityMode | undefined,
 ): string | undefined {
+  if (isOperatorClient(client)) return "the operator's key cannot call actors"
   if (allow === undefined || callers === "unrestricted") return undefined
   if (callers !== "named")
     return "the method has an `allow` list, but the group is not signed, so callers cannot be authenticated"

@@ -20,9 +20,9 @@ import { ActorDirectory, remainsOf } from "./actor-directory.ts"
 import type { ActorKeyAndArguments } from "./call.ts"
 import { ChangeTracker, type ActorsAwaitingCheckpoint } from "./change-tracker.ts"
 import type { CommandPosition } from "./context.ts"
-import type { ActorDefinition } from "./actor-class.ts"
+import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 import { answersInTombstone, DELETED_ROW, isDeletedRow, isTombstone, rowOfDeletedActor } from "./deletion.ts"
-import { isDeleting } from "./action-context.ts"
+import { isDeleting, NO_ACTIONS } from "./action-context.ts"
 import { determinismGuard } from "./guard.ts"
 import { IdempotencyCache, argumentsOf } from "./idempotency.ts"
 import { ActorMethodInvoker, type UncaughtError } from "./invoker.ts"
@@ -30,6 +30,8 @@ import type { StoredRowIds } from "./key-index.ts"
 import { answerKeysCall, type BucketKeys, KEYS_METHOD } from "./key-listing.ts"
 import type { Action, ReceivedMessage } from "./messaging.ts"
 import { findMethod } from "./method-lookup.ts"
+import { outlet } from "./logger.ts"
+import { answerOperatorCall, STATE_METHOD } from "./operator-call.ts"
 import { OUTBOX_CLASS } from "./outbox-class.ts"
 import { writeOutcomeForReturnValue } from "./outcome.ts"
 import { ResidentActor } from "./resident-actor.ts"
@@ -47,7 +49,7 @@ import {
   actorFromState,
 } from "./row.ts"
 import { Admission, type CalledMethod, Refusal, isKeptOverBacklog } from "./admission.ts"
-import { executionRulesOf } from "./execution-rules.ts"
+import { executionRulesOf, hasOperatorCalls } from "./execution-rules.ts"
 import { CallRunner, type Determinism } from "./call-runner.ts"
 import { type QueryPosition, QueryRunner } from "./query-runner.ts"
 import { WorkingSet } from "./working-set.ts"
@@ -126,8 +128,8 @@ export class ActorTable {
     const definition = this.#definitions.get(type)
     const residents = this.#residents.get(type)
     if (definition === undefined || residents === undefined) return "UnknownActor"
-    const isListing = member === KEYS_METHOD.name && message === undefined
-    const found = isListing ? KEYS_METHOD : findMethod(definition, member, message)
+    const builtIn = message === undefined ? builtInMethodOf(definition, member, semantics) : undefined
+    const found = builtIn ?? findMethod(definition, member, message)
     if (found === undefined) return "UnknownMethod"
     const rules = executionRulesOf(semantics, definition, message)
     return { definition, member: found, rules, residents, touched: this.#changes?.of(type) }
@@ -218,6 +220,7 @@ export class ActorTable {
     this.#keptActions = undefined
     if (this.#directory.hasTombstones) this.removeExpiredTombstones(position.nowMs)
     if (target.member === KEYS_METHOD) this.#listKeys(writer, target.definition, command, position.caller)
+    else if (target.member === STATE_METHOD) this.#answerOperator(writer, target, command, position)
     else this.#execute(writer, target, command, position)
     if (!isSuccessOutcomeAtOffset(writer, start) && position.message === undefined)
       downgradeOutcomeForOldClient(
@@ -340,6 +343,32 @@ export class ActorTable {
     const page = answerKeysCall(definition, call, this.#directory.keysOf(definition.type))
     if ("reason" in page) writeRefusedOutcome(writer, page.reason, page.detail)
     else writeOutcomeForReturnValue(writer, page)
+  }
+
+  #answerOperator(
+    writer: ByteWriter,
+    target: ResolvedMethod,
+    command: ActorKeyAndArguments,
+    position: CommandPosition,
+  ): void {
+    const [{ definition, residents }, { key }] = [target, command]
+    const call = { args: readerOf(command), client: position.caller, callers: this.#callers }
+    const answer = answerOperatorCall(definition, call, () => {
+      const found = this.#load(target, key, position)
+      return found && remainsOf(found) === undefined ? found.actor : undefined
+    })
+    if (answer instanceof Refusal) return writeRefusedOutcome(writer, answer.reason, answer.detail)
+    const { result, write } = answer
+    writeOutcomeForReturnValue(writer, result)
+    if (write === undefined) return
+    const resident = residents.get(key) ?? new ResidentActor(residents, key, write.actor)
+    const remains = remainsOf(resident)
+    if (remains !== undefined && isTombstone(remains)) resident.answers = answersInTombstone(remains)
+    resident.replaceWith(write.actor)
+    if (write.isNew) this.#register(target, resident)
+    this.#workingSet.use(definition, resident)
+    this.#keptActions = NO_ACTIONS
+    outlet.report(() => position.observer?.written?.({ type: definition.type, key }, write))
   }
 
   /**
@@ -477,6 +506,16 @@ export class ActorTable {
     this.#directory.created(definition.type, resident.key)
     if (touched !== undefined && resident.change !== "touched") this.#changes?.touch(touched, resident)
   }
+}
+
+function builtInMethodOf(
+  { type }: ActorDefinition,
+  name: string,
+  semantics: number,
+): ActorMethod | undefined {
+  if (name === KEYS_METHOD.name) return KEYS_METHOD
+  const isOperators = name === STATE_METHOD.name && type !== OUTBOX_CLASS.type
+  return isOperators && hasOperatorCalls(semantics) ? STATE_METHOD : undefined
 }
 
 function digestLineOf({ type, key, bytes }: ActorRow): string {

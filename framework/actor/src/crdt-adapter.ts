@@ -32,13 +32,23 @@ export interface CrdtAdapter {
    * returns the restored state, which the caller passes to `activate`.
    */
   savepoint(actor: object): (() => object) | Unsupported
+  /** Merges imported values into the actor, so that a repetition changes nothing. Throws `Unsupported`. */
+  merge?(
+    actor: object,
+    fields: object,
+    options: { readonly overwrite: boolean },
+  ): Readonly<Record<"isNew" | "hasChanged" | "hasKept", boolean>>
   /** Throws DefinitionError if the class has a field that this mode cannot replicate. */
   checkFields(definition: ActorDefinition): void
   /**
    * Describes how a field with this initial value is stored: its CRDT type and default value. The
    * descriptions from two builds are compared to detect an incompatible change to the field.
    */
-  describeField?(initial: unknown): { readonly type: string; readonly default?: string }
+  describeField?(initial: unknown): {
+    readonly type: string
+    readonly default?: string
+    readonly initial?: string
+  }
   /** Throws WrongBuild if these stored actors show that a field of the class was renamed or retyped. */
   checkStored?(definition: ActorDefinition, rows: Iterable<Uint8Array>): void
 }

@@ -177,6 +177,11 @@ export const CURRENT_WORKFLOW_RULES: WorkflowRules = {
   refusesWritingConditions: true,
 }
 
+/** Whether the operator can import and edit actors. */
+export function hasOperatorCalls(semantics: number): boolean {
+  return semantics >= 4
+}
+
 /** Whether voters can agree to skip a stuck call. Earlier rules may have replicas that cannot read their entries. */
 export function votesOnStuckCalls(semantics: number): boolean {
   return semantics > 3

@@ -33,6 +33,7 @@ import { findMethod } from "./method-lookup.ts"
 import { WrongBuild } from "./migration.ts"
 import { type CommandTraceHandle, isObserved } from "./observer.ts"
 import { executedCommandOf, SingleReplicaActorContext } from "./executor-context.ts"
+import { answerOperatorCall, STATE_METHOD } from "./operator-call.ts"
 import { OutcomeBuffer } from "./outcome-buffer.ts"
 import { isThenable } from "./promise.ts"
 import { tryReadOnly } from "./read-only-view.ts"
@@ -310,6 +311,10 @@ export class Executor {
       outcomes.returned(page)
       return undefined
     }
+    if (command.member === STATE_METHOD.name && message === undefined && definition !== undefined) {
+      this.#answerOperator({ job, index, loaded }, definition, key)
+      return undefined
+    }
     const member = definition && findMethod(definition, command.member, message)
     if (definition === undefined || actor === undefined || member === undefined)
       return refuse(
@@ -344,6 +349,26 @@ export class Executor {
         ? job.savepoints.takeIfCheap(definition, actor)
         : undefined
     return { definition, actor, member, args: argumentsOf(sent), keyed, restore: restore ?? spare }
+  }
+
+  #answerOperator(place: CommandPlace, definition: ActorDefinition, key: string): void {
+    const {
+      job: { execution, outcomes },
+      index,
+      loaded,
+    } = place
+    const { callers, state, observer } = this.#options
+    const { args } = execution.commands[index] as CommandToExecute // the caller checked the index
+    const exists = state !== undefined || loaded.row !== undefined || loaded.isWritten === true
+    const call = { args: new ByteReader(args), client: execution.client, callers }
+    const answer = answerOperatorCall(definition, call, () => (exists ? loaded.actor : undefined))
+    if (answer instanceof Refusal) return outcomes.refused(answer.reason, answer.detail)
+    const { result, write } = answer
+    outcomes.returned(result)
+    if (write === undefined) return
+    Object.assign(loaded, { actor: write.actor, hasRun: true, lastMember: STATE_METHOD })
+    this.#keep(place, NO_ACTIONS)
+    outlet.report(() => observer?.written?.({ type: definition.type, key }, write))
   }
 
   /** Runs one command and writes its outcome. Returns a promise if the command is asynchronous. */
@@ -545,7 +570,7 @@ export class Executor {
   }
 
   /** Records that a command's changes are kept. If it has deleted its actor, a new instance takes the place. */
-  #keep({ loaded, job, index }: RunningCommand, actions: ReadonlyArray<Action>): void {
+  #keep({ loaded, job, index }: CommandPlace, actions: ReadonlyArray<Action>): void {
     loaded.isWritten = true
     if (job.actions !== undefined) job.actions[index] = actions
     const { definition, actor } = loaded
@@ -784,6 +809,8 @@ interface RunningCommand {
   readonly job: Job
   readonly index: number
 }
+
+type CommandPlace = Pick<RunningCommand, "job" | "index" | "loaded">
 
 const NOT_LOADED: LoadedActor = {
   definition: undefined,

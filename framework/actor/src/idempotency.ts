@@ -123,6 +123,11 @@ export class IdempotencyCache {
     return new IdempotencyCache(row)
   }
 
+  /** Whether a row stores the cache under this name. */
+  static isField(name: string): boolean {
+    return name === FIELD
+  }
+
   /**
    * Returns an object with the actor's fields plus one internal field that holds the encoded idempotency
    * cache. The internal field comes first, to match the field order that older versions of Lockstep produce.

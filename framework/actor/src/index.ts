@@ -75,6 +75,14 @@ export {
   usesMessaging,
   usesWorkflows,
 } from "./messaging.ts"
+export {
+  changedFieldsOf,
+  OPERATOR_STATE_BYTES_MAX,
+  type OperatorCall,
+  type ReadState,
+  STATE_METHOD,
+  type WriteResult,
+} from "./operator-call.ts"
 export { findMethod } from "./method-lookup.ts"
 export { checkStoredVersionReadable, type Migration, type Migrations, WrongBuild } from "./migration.ts"
 export {

@@ -63,13 +63,16 @@ export class WrongBuild extends Error {
  * replica ran the migration or on when the migration ran.
  */
 export class MigrationFailed {
+  readonly problem: string
+  /** The problem, and its consequence for a stored actor. */
   readonly reason: string
   /** The error that the migration threw, or one that describes the failure. For the operator's log. */
   readonly error: unknown
 
-  constructor(reason: string, error: unknown = new TypeError(reason)) {
-    this.reason = reason
-    this.error = error
+  constructor(problem: string, version: number, error: unknown) {
+    this.problem = problem
+    this.reason = `${problem}. The actor stays as it was, of version ${version}, and executes nothing: correct the migration, give the class its next version, and upgrade the group to that`
+    this.error = error === undefined ? new TypeError(this.reason) : error
   }
 }
 
@@ -109,10 +112,7 @@ export function migrate(
     if (version < from.version) continue
     const step = `its migration from version ${version} to ${version + 1}`
     const fail = (problem: string, error?: unknown): MigrationFailed =>
-      new MigrationFailed(
-        `${versions.type}: ${step} ${problem}. The actor stays as it was, of version ${from.version}, and executes nothing: correct the migration, give the class its next version, and upgrade the group to that`,
-        error,
-      )
+      new MigrationFailed(`${versions.type}: ${step} ${problem}`, from.version, error)
     const site: UserCodeSite = {
       kind: "migration",
       isDeterministic: true,

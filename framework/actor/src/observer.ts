@@ -52,6 +52,11 @@ export interface CommandObserver {
   log?(command: CommandIdentity, line: ActorLogLine, handle?: CommandTraceHandle): void
   /** Receives an exception that is not an ActorError. `handle` is as for `log`. */
   threw?(command: CommandIdentity, error: unknown, handle?: CommandTraceHandle): void
+  /** Receives an operator's import or edit of one actor. `edited` lists the fields that an edit has changed. */
+  written?(
+    actor: { readonly type: string; readonly key: string },
+    write: { readonly isNew: boolean; readonly edited?: ReadonlyArray<string> },
+  ): void
   /**
    * Called before the batch at log position `seq` executes, even if the batch is not traced. `orderedMs` is
    * the time at which the log stored the batch, in milliseconds since the Unix epoch.

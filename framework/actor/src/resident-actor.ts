@@ -56,10 +56,16 @@ export class ResidentActor {
 
   /** Undoes the last command, given an instance with the state from before it. */
   revertTo(actor: object): void {
+    this.replaceWith(actor)
+    this.lastCall = JournalMark.Broken
+  }
+
+  /** Takes an instance that no recorded call leads to. */
+  replaceWith(actor: object): void {
     this.actor = actor
     this.lastState = undefined
     this.undo = undefined
-    this.lastCall = JournalMark.Broken
+    this.lastCall = JournalMark.None
   }
 
   /** Replaces the instance with its row, which lies outside the heap. A state that cannot be encoded stays as it is. */

@@ -156,7 +156,13 @@ export {
   SessionTable,
   type StoredBatchResult,
 } from "./session.ts"
-export { callerNameOfClientId, MessageSigner, MessageVerifier } from "./signature.ts"
+export {
+  callerNameOfClientId,
+  isOperatorClient,
+  MessageSigner,
+  MessageVerifier,
+  OPERATOR_CALLER,
+} from "./signature.ts"
 export { bucketDigest, bucketOf, rootDigestOf, STATE_TREE_BUCKET_COUNT, StateTree } from "./state-tree.ts"
 export { VoteTally, type VoteTallyStatus } from "./tally.ts"
 export { backloggedRefusalFor, exceededLimitOf, rateLimitError, throttledRefusalFor } from "./throttling.ts"

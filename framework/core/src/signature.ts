@@ -116,6 +116,13 @@ export function callerNameOfClientId(client: string): string | undefined {
   return end > 0 ? client.slice(0, end) : undefined
 }
 
+/** The caller name under which the operator imports and edits. No name in a manifest starts with `_`. */
+export const OPERATOR_CALLER = "_operator"
+
+export function isOperatorClient(client: string): boolean {
+  return client[0] === "_" && callerNameOfClientId(client) === OPERATOR_CALLER
+}
+
 /**
  * Returns the name of the credential holder who must have signed a log entry from `source`. For example, the
  * source `replica.r0` requires the holder `replica-r0`. Returns undefined if no holder may write with this
@@ -127,7 +134,7 @@ function requiredSignerForEntrySource(source: string): string | undefined {
   const caller = source.startsWith("client.")
     ? callerNameOfClientId(source.slice("client.".length))
     : undefined
-  return caller && `caller-${caller}`
+  return caller === OPERATOR_CALLER ? OPERATOR_SOURCE : caller && `caller-${caller}`
 }
 
 function signedBytes(logId: string, destination: string, payload: Uint8Array): Buffer {

@@ -37,6 +37,14 @@ describe("a signed entry", () => {
     expect(taken).toEqual([own])
   })
 
+  it("of the operator's client is valid only with the operator's key", () => {
+    const source = "client._operator--1"
+    const taken = [...Object.keys(SOURCES), "caller-_operator"].filter((holder) =>
+      PAYLOAD.equals(verifier.verifyEntry(source, signer(holder).signEntry(source, PAYLOAD))),
+    )
+    expect(taken).toEqual(["operator"])
+  })
+
   it("is invalid if any byte changes or it is truncated", () => {
     const bytes = signer("operator").signEntry("operator", PAYLOAD)
     expect(verifier.verifyEntry("operator", bytes)).toEqual(PAYLOAD)

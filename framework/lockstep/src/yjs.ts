@@ -1,12 +1,13 @@
 import "./node-version.ts"
 import {
+  APPLY_UPDATES_SYMBOL,
   Crdt,
   NodeKind,
   NODE_REF_SYMBOL,
   type NodeRef,
   registerUpdatesReader,
 } from "@lockstep/replication/crdt"
-import type { Doc } from "yjs"
+import { applyUpdate, type Doc, mergeUpdates } from "yjs"
 import { CachedYDoc } from "./yjs/cached-ydoc.ts"
 import { contentsOfUpdates } from "./yjs/contents.ts"
 
@@ -47,5 +48,16 @@ export class YDoc extends Crdt {
     if (this.#live === undefined || this.#ref !== this[NODE_REF_SYMBOL])
       this.#live = CachedYDoc.borrow((this.#ref = this[NODE_REF_SYMBOL]))
     return this.#live.doc
+  }
+
+  /** @internal */
+  override [APPLY_UPDATES_SYMBOL](updates: ReadonlyArray<Uint8Array>): void {
+    if (updates.length === 0) return
+    const { doc } = this
+    const { clientID } = doc
+    // The updates may be this replica's own, and Yjs would take that for a collision of ids.
+    doc.clientID = -1
+    applyUpdate(doc, mergeUpdates([...updates]))
+    doc.clientID = clientID
   }
 }

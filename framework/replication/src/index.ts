@@ -1,7 +1,7 @@
 export { compareHlcTimestamps, type HlcTimestamp } from "./crdt/clock.ts"
 export { type ClockOptions, type Conflicts, crdt, lastWriteWins } from "./crdt/conflicts.ts"
 export { EWFlag, LWWRegister, MVRegister, ORMap, ORSet, PNCounter } from "./crdt/index.ts"
-export { readableFieldsOf } from "./crdt/readable-fields.ts"
+export { exportedFieldsOf, readableFieldsOf } from "./crdt/readable-fields.ts"
 export { type ChannelPacket, decodeChannelPacket, encodeChannelPacket } from "./messaging/delivery/packet.ts"
 export { parseEventCursor } from "./messaging/events/cursor.ts"
 export { CursorDiverged, CursorExpired } from "./messaging/events/errors.ts"
@@ -41,6 +41,7 @@ export {
   BUILT_IN_MODE_KINDS,
   executorsOf,
   modeFromRules,
+  storedDocumentOf,
   type OwnOptions,
 } from "./modes/index.ts"
 export type { StateMachineReplicaOptions } from "./modes/state-machine/options.ts"

@@ -5,12 +5,14 @@ export { describeClassData, removalRefusalOf } from "./classes/class-data.ts"
 export {
   checkClassShapes,
   checkReturningClass,
+  type ClassShape,
   classShapeOf,
   isClassShapeArray,
 } from "./classes/class-shape.ts"
 export { quorumSizesOf } from "./classes/hosting.ts"
 export type { ActorOptions, Client } from "./client/client.ts"
 export { connect, type ConnectOptions } from "./client/connect.ts"
+export { OperatorClient } from "./client/operator-client.ts"
 export { hasRetryObtainedResult } from "./client/retry.ts"
 export { NotConverged } from "./client/session.ts"
 export { agree, agreeOnItems, groupEqual, mapAnswers } from "./control/agree.ts"
@@ -89,3 +91,4 @@ export { PEER_REPORT_TIMEOUT_MS, subscribeToPeerReports } from "./transport/repo
 export { allPeersSubject, OPERATOR_PEER, senderOfPeerSubject, voteSenderOf } from "./transport/subjects.ts"
 export { CheckpointTransfers } from "./transport/transfers.ts"
 export { replicaSupports } from "./reports/replica-capabilities.ts"
+export { openSqlite } from "./storage/sqlite.ts"

@@ -11,6 +11,8 @@ export const NODE_REF_SYMBOL = Symbol.for("lockstep/site")
  * first. For a map of counters, the list is `[Counter]`.
  */
 export const NESTED_NODE_KINDS_SYMBOL = Symbol.for("lockstep/element-kinds")
+/** Symbol for the method with which a CRDT of another library takes that library's updates. */
+export const APPLY_UPDATES_SYMBOL = Symbol.for("lockstep/apply-updates")
 
 /**
  * Base class of the CRDTs: values that replicas change concurrently without coordination, and that converge
@@ -23,6 +25,9 @@ export abstract class Crdt {
   protected constructor(kind: NodeKind) {
     this.#kind = kind
   }
+
+  /** @internal */
+  [APPLY_UPDATES_SYMBOL]?(updates: ReadonlyArray<Uint8Array>): void
 
   /** @internal */
   get [NESTED_NODE_KINDS_SYMBOL](): ReadonlyArray<NodeKind> {

@@ -1,5 +1,5 @@
 export { DEFAULT_CLOCK_ERROR_MS, compareHlcTimestamps, HybridClock, type HlcTimestamp } from "./clock.ts"
-export { Crdt, NODE_REF_SYMBOL } from "./crdt.ts"
+export { APPLY_UPDATES_SYMBOL, Crdt, NODE_REF_SYMBOL } from "./crdt.ts"
 export { CrdtDocument, type OverwrittenAssignment, type ChangeCausalMetadata } from "./document.ts"
 export type { CallKind, NodeRef } from "./draft.ts"
 export { EWFlag } from "./ew-flag.ts"

@@ -10,15 +10,28 @@ import { NodeKind } from "./node-kind.ts"
  * @internal Returns the values that an actor would read from its written fields, without constructing the actor.
  * A counter becomes a number, an `ORSet` a Set, an `ORMap` a Map, and an `MVRegister` an array.
  */
-export function readableFieldsOf({ fields }: CrdtDocument): ReadonlyArray<readonly [string, unknown]> {
+export function readableFieldsOf(document: CrdtDocument): ReadonlyArray<readonly [string, unknown]> {
+  return fieldsOf(document, Reflect.get(globalThis, UPDATES_READER)).filter(
+    ([, value]) => value !== undefined,
+  )
+}
+
+/** @internal Like {@link readableFieldsOf}, but loses nothing that an import needs: a `YDoc` stays a list of updates. */
+export function exportedFieldsOf(document: CrdtDocument): ReadonlyArray<readonly [string, unknown]> {
+  return fieldsOf(document, undefined)
+}
+
+function fieldsOf(
+  { fields }: CrdtDocument,
+  read: UpdatesReader | undefined,
+): ReadonlyArray<readonly [string, unknown]> {
   const draft = new DocumentDraft(fields)
   const counters = resetsOf(fields)
     .entries()
     .filter(([name]) => nodeKindOf(name) === NodeKind.Counter)
   return [...new Set([...fields.entries(), ...counters].map(([name]) => name))]
     .filter((name) => name !== COUNTER_RESETS)
-    .map((name) => [nodeKeyOf(name) as string, valueOf(new NodeRef(draft, name))] as const) // a field name
-    .filter(([, value]) => value !== undefined)
+    .map((name) => [nodeKeyOf(name) as string, valueOf(new NodeRef(draft, name), read)] as const) // a field name
     .toSorted(([a], [b]) => (a < b ? -1 : 1))
 }
 
@@ -32,7 +45,7 @@ export function registerUpdatesReader(read: UpdatesReader): void {
   Object.defineProperty(globalThis, UPDATES_READER, { value: read, configurable: true })
 }
 
-function valueOf(ref: NodeRef): unknown {
+function valueOf(ref: NodeRef, read?: UpdatesReader): unknown {
   switch (nodeKindOf(ref.name)) {
     case NodeKind.Counter: {
       const total = totalOf(ref)
@@ -54,7 +67,6 @@ function valueOf(ref: NodeRef): unknown {
     }
     case NodeKind.Updates: {
       const updates = ref.leaf.all.map(({ value }) => fromByteString(String(value)) as Uint8Array) // stored as bytes
-      const read: UpdatesReader | undefined = Reflect.get(globalThis, UPDATES_READER)
       return read === undefined ? updates : read(updates)
     }
   }

@@ -13,6 +13,7 @@ import {
   fieldTypeName,
   fieldTypeOf,
 } from "./stored-fields.ts"
+import { FieldMerge } from "./field-merge.ts"
 import { checkCrdtFields, checkLastWriteWinsFields } from "./fields.ts"
 import { NodeKind } from "./node-kind.ts"
 import { latestAssignmentOf } from "./leaf-node.ts"
@@ -51,6 +52,12 @@ export const crdtFieldsAdapter: CrdtAdapter = {
   endCall,
   changesOf,
   savepoint,
+  merge(actor, fields, options) {
+    const merge = new FieldMerge(bindingOf(actor).draft, options)
+    for (const [name, value] of Object.entries(fields)) merge.intoField(Reflect.get(actor, name), value, name)
+    endCall(actor, "command")
+    return merge
+  },
   delete(actor, outdated) {
     bindingOf(actor).draft.refusal ??= undeletableFieldOf(actor)
     return deleteActor(actor, outdated)
@@ -64,7 +71,11 @@ export const crdtFieldsAdapter: CrdtAdapter = {
 export const lastWriteWinsFieldsAdapter: CrdtAdapter = {
   checkFields: checkLastWriteWinsFields,
   // A field that was never assigned is not stored, so existing actors read the running build's default.
-  describeField: (initial) => ({ type: "plain data", default: digest(encode(initial)) }),
+  describeField(value) {
+    const bytes = encode(value)
+    const initial = bytes.length <= INITIAL_BYTES_MAX && { initial: bytes.toString("base64") }
+    return { type: "plain data", default: digest(bytes), ...initial }
+  },
   activate(definition, row) {
     const draft = draftOfRow(row)
     const actor = new definition.actorClass()
@@ -76,8 +87,23 @@ export const lastWriteWinsFieldsAdapter: CrdtAdapter = {
   endCall,
   changesOf,
   savepoint,
+  merge(actor, fields, options) {
+    const { draft, settle } = bindingOf(actor)
+    const merge = new FieldMerge(draft, options)
+    for (const [name, value] of Object.entries(fields)) {
+      if (name === "__proto__") throw new Unsupported(name, "cannot be a field")
+      const isEqual = Object.hasOwn(actor, name) && encode(Reflect.get(actor, name)).equals(encode(value))
+      if (isEqual && !merge.isNew) continue // also a default that was never written
+      if (merge.assigns(fieldRefOf(draft, name), value, name)) Reflect.set(actor, name, value)
+    }
+    settle()
+    return merge
+  },
   delete: deleteActor,
 }
+
+/** Every status report repeats a field's initial value, so a larger one is left out. */
+const INITIAL_BYTES_MAX = 1024
 
 type Fields = Record<string, unknown>
 

@@ -373,6 +373,11 @@ export interface ClientProtocol<Call> {
    */
   behind?(session: Uint8Array): ReadonlyArray<ReplicaId>
   /**
+   * Makes later calls see every write that any replica has reported after a `Compare` input. Returns the replicas that
+   * have not reported yet, and then changes nothing. Defined where `behind` is.
+   */
+  adoptAll?(): ReadonlyArray<ReplicaId>
+  /**
    * Makes later calls see at least what another client's token has seen, if the replicas have confirmed that
    * state to this client. Returns false otherwise, and changes nothing, so a forged token cannot delay other
    * calls. Throws Malformed if the token is invalid. Defined in the modes that have a `session`.

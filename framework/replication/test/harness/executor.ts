@@ -11,7 +11,7 @@ export function execute(
   const { state } = mode
   if (state === undefined) return done(count(execution))
   const world = { clock: () => 0, random: () => 0.5, uuid: () => "uuid", onUncaught: () => undefined }
-  new Executor({ definitions, state, ...world }).run(execution, done)
+  new Executor({ definitions, state, callers: "named", ...world }).run(execution, done)
 }
 
 /** A stub executor for counters, whose rows are numbers. */

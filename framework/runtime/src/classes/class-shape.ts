@@ -30,6 +30,8 @@ interface FieldShape {
    * written. In those modes, changing the initial value would change the state of existing actors.
    */
   readonly default?: string
+  /** With `default`: the encoded value in base64, unless it is large. An export shows it for an unwritten field. */
+  readonly initial?: string
 }
 
 /** Returns a class's shape (its name, version and fields), found by inspecting a newly constructed actor. */

@@ -2,6 +2,7 @@ import { randomBytes } from "node:crypto"
 import {
   ClientId,
   initialRoster,
+  OPERATOR_CALLER,
   type Partition,
   partitionOf,
   type ReplicaId,
@@ -45,11 +46,12 @@ export class GroupClient implements GroupBackend {
   #events: NatsEventSource | undefined
 
   constructor(connection: Connection, group: GroupDescriptor, options: GroupClientOptions) {
-    checkSigningKey(connection.key, group, "caller")
+    const isOperator = options.callerName === OPERATOR_CALLER
+    checkSigningKey(connection.key, group, isOperator ? "operator" : "caller")
     this.#connection = connection
     this.group = group
     const caller =
-      group.authority === undefined
+      group.authority === undefined || isOperator
         ? options.callerName
         : connection.key?.issued?.holder.slice("caller-".length)
     const random = randomBytes(12).toString("hex")

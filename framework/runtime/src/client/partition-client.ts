@@ -180,10 +180,23 @@ export class PartitionClient {
    */
   async converged(deadlineMs: number): Promise<ReadonlyArray<ReplicaId>> {
     const { session } = this.#protocol
-    if (session === undefined) return []
+    return session === undefined
+      ? []
+      : await this.#compareUntil(() => this.#protocol.behind?.(session), deadlineMs)
+  }
+
+  /** See `ClientProtocol.adoptAll`. Returns the replicas that did not report before the deadline. */
+  adoptAll(deadlineMs: number): Promise<ReadonlyArray<ReplicaId>> {
+    return this.#compareUntil(() => this.#protocol.adoptAll?.(), deadlineMs)
+  }
+
+  async #compareUntil(
+    awaited: () => ReadonlyArray<ReplicaId> | undefined,
+    deadlineMs: number,
+  ): Promise<ReadonlyArray<ReplicaId>> {
     const isDone = (behind: ReadonlyArray<ReplicaId>): boolean => behind.length === 0 || this.#isClosed
     const compare = (): ReadonlyArray<ReplicaId> => {
-      const behind = this.#protocol.behind?.(session) ?? []
+      const behind = awaited() ?? []
       if (!isDone(behind)) this.#step({ _tag: "Compare", nowMs: performance.now() })
       return behind
     }

@@ -221,6 +221,20 @@ type GroupEvent =
    * reports a rejection or an exception in work that the method left behind; `seq` is then 0.
    */
   | { readonly event: "actor-threw"; readonly target: string; readonly seq: number; readonly error: string }
+  /** `lockstep edit` has changed these `fields` of an actor. */
+  | {
+      readonly event: "actor-edited"
+      readonly type: string
+      readonly key: string
+      readonly fields: ReadonlyArray<string>
+    }
+  /** One batch of `lockstep import` has `created` and `changed` so many actors. */
+  | {
+      readonly event: "actors-imported"
+      readonly type: string
+      readonly created: number
+      readonly changed: number
+    }
   /**
    * An attempt of the outside effect `effect` has timed out, or thrown something other than an ActorError. `target` is
    * its workflow. All attempts of the effect have the same `id`. `traceId` is present if the run is traced.

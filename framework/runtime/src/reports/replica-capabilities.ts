@@ -7,6 +7,8 @@ import type { ReplicaReport } from "./replica-report.ts"
 const REPLICA_CAPABILITIES = {
   /** Since 0.0.2. Also false until the log records an active build, and in modes that record none. */
   BuildCutover: ({ partitions }) => partitions.every(({ build }) => build !== undefined),
+  /** Since 0.2.0, like `RunActions`. Earlier replicas take the operator's imports and edits for forgeries. */
+  OperatorCalls: ({ actsOnRuns }) => actsOnRuns === true,
   /** Since 0.1.0. A partition whose log is lost reports nothing about itself. */
   RateLimits: ({ partitions }) =>
     partitions.every((one) => one.rateLimits !== undefined || one.lostLog !== undefined),

@@ -9,6 +9,7 @@ import {
   EXPIRE_METHOD,
   isSampled,
   KEYS_METHOD,
+  STATE_METHOD,
   senderIdOf,
   type TracedCommand,
 } from "@lockstep/actor"
@@ -49,6 +50,8 @@ export class ExecutionObserver implements CommandObserver {
   readonly #activity: ActivityRecorder
   readonly #log: ActorLogWriter
   readonly #isDev: boolean
+  /** The imports that have not been reported yet, by class. */
+  readonly #imports = new Map<string, { created: number; changed: number }>()
 
   constructor(tracer: ExecutionTracer, options: ExecutionObserverOptions) {
     const { place, traceKeys, environment, onEvent } = options
@@ -117,6 +120,21 @@ export class ExecutionObserver implements CommandObserver {
     const { name, message } = error instanceof Error ? error : { name: "NonError", message: stack }
     execution?.fail({ name, message, stack })
     span?.end({ kind: "failed", error })
+  }
+
+  written(...[{ type, key }, { isNew, edited }]: Parameters<NonNullable<CommandObserver["written"]>>): void {
+    if (edited !== undefined)
+      return this.#options.onEvent({ event: "actor-edited", type, key, fields: edited })
+    if (this.#imports.size === 0) queueMicrotask(() => this.#reportImports())
+    const counts = this.#imports.get(type) ?? { created: 0, changed: 0 }
+    counts[isNew ? "created" : "changed"]++
+    this.#imports.set(type, counts)
+  }
+
+  #reportImports(): void {
+    for (const [type, counts] of this.#imports)
+      this.#options.onEvent({ event: "actors-imported", type, ...counts })
+    this.#imports.clear()
   }
 
   /** Starts the span of an effect's attempt. A failed attempt goes to the log, and to the console's errors. */
@@ -257,7 +275,7 @@ function logEventOf({ level, message, fields }: ActorLogLine): Attributes {
 }
 
 function isBuiltIn(member: string): boolean {
-  return member === KEYS_METHOD.name || member === EXPIRE_METHOD
+  return member === KEYS_METHOD.name || member === EXPIRE_METHOD || member === STATE_METHOD.name
 }
 
 /** Returns undefined unless the context belongs to a sampled trace. */

@@ -2,6 +2,7 @@ import type { ExecutionResult } from "@lockstep/actor"
 import {
   BATCH_OUTCOME_BYTES_MAX,
   invariant,
+  isOperatorClient,
   ApproximateLruCache,
   type ReplicaId,
   ownBytes,
@@ -144,7 +145,11 @@ export class Coordinator {
     job.release = () => {
       if (inUse.delete(ids)) lock.end()
     }
-    const needed = job.kind === "query" ? request.r : readQuorumSizeForCommand(rules, request.r)
+    // A repeated import must also see the increments of an attempt that reached only one owner.
+    const needed =
+      job.kind === "query" || isOperatorClient(batch.client)
+        ? request.r
+        : readQuorumSizeForCommand(rules, request.r)
     const onFailed = (missing: ReadonlyArray<ReplicaId>): void => {
       job.release()
       this.#decline(

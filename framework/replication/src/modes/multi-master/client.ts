@@ -97,6 +97,13 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
     return true
   }
 
+  adoptAll(): ReadonlyArray<ReplicaId> {
+    const silent = this.#selector.voters.filter((voter) => !this.#durable.has(voter))
+    if (silent.length === 0)
+      for (const durable of this.#durable.values()) this.#seen.merge(durable.sessionAt(durable.vector))
+    return silent
+  }
+
   step(input: ClientInput<Call>): ReadonlyArray<ClientOutput<Call>> {
     this.#session.advance(input)
     switch (input._tag) {

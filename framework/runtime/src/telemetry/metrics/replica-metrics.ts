@@ -251,6 +251,8 @@ export const INITIAL_HOST_EVENT_COUNTS: Readonly<
   stuck: 0,
   skipped: 0,
   "actor-threw": 0,
+  "actor-edited": 0,
+  "actors-imported": 0,
   "effect-failed": 0,
   "actor-log": 0,
   forbidden: 0,

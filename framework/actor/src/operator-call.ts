@@ -1,0 +1,213 @@
+import {
+  type ByteReader,
+  type CanonicalValue,
+  decodeState,
+  digest,
+  encodeState,
+  isOperatorClient,
+  unlessMalformed,
+  Unsupported,
+} from "@lockstep/core"
+import type { CallerIdentityMode } from "./access.ts"
+import { type ActorDefinition, type ActorMethod, builtInMethod } from "./actor-class.ts"
+import { Refusal } from "./admission.ts"
+import { readArguments } from "./argument-bytes.ts"
+import { type CrdtAdapter, crdtAdapterOf } from "./crdt-adapter.ts"
+import { IdempotencyCache } from "./idempotency.ts"
+import { migrate, MigrationFailed } from "./migration.ts"
+import { actorFromFields, encodedStateOf, FrozenActor } from "./row.ts"
+import { constructActor, runConstructor } from "./user-code.ts"
+
+// Replicas vote on the results and the refusal details in this file. Change them only with `SEMANTICS_VERSION`.
+
+/** The built-in command with which an operator reads and writes an actor's fields. See {@link OperatorCall}. */
+export const STATE_METHOD: ActorMethod = builtInMethod("lockstep/state", "command")
+
+/** The size limit of the fields in one call or result. They fit into a batch together with the longest key. */
+export const OPERATOR_STATE_BYTES_MAX = 500 * 1024
+
+/**
+ * The arguments of {@link STATE_METHOD}. `state` holds encoded fields. With a `version`, they are a whole state of that
+ * version of the class. With 0, they are some fields of the present version, and the others keep their values.
+ */
+export type OperatorCall =
+  /** Returns a {@link ReadState} with these fields, or with all if there are none. Null if the actor does not exist. */
+  | readonly [action: "read", ...fields: ReadonlyArray<string>]
+  /** Changes nothing. Returns the migrated state, or null if `state` needs no migration. */
+  | readonly [action: "check", state: Uint8Array, version: number]
+  /** Each of these returns a {@link WriteResult}. */
+  | readonly [action: "create" | "overwrite", state: Uint8Array, version: number]
+  | readonly [action: "edit", state: Uint8Array, version: number, digest: string]
+
+export interface ReadState {
+  readonly state: Uint8Array
+  readonly version: number
+  /** Covers all fields. */
+  readonly digest: string
+}
+
+/** `"kept"`: the actor holds other values, which the call may not replace. `"merged"`: and it has gained some too. */
+export type WriteResult = "created" | "changed" | "unchanged" | "kept" | "merged"
+
+/** A change that an operator has made. */
+export interface OperatorWrite {
+  /** The instance that takes the actor's place. */
+  readonly actor: object
+  readonly isNew: boolean
+  /** The fields that an edit has changed. Undefined for an import. */
+  readonly edited?: ReadonlyArray<string>
+}
+
+interface OperatorAnswer {
+  readonly result: WriteResult | ReadState | Uint8Array | null
+  readonly write?: OperatorWrite
+}
+
+type Fields = { readonly [field: string]: CanonicalValue }
+
+/**
+ * Answers a call to {@link STATE_METHOD}, in every mode. `load` returns the actor, or undefined if it does not exist.
+ * In a mode that merges, every actor exists, and is changed in place.
+ */
+export function answerOperatorCall(
+  definition: ActorDefinition,
+  from: {
+    readonly args: ByteReader
+    readonly client: string
+    readonly callers: CallerIdentityMode | undefined
+  },
+  load: () => object | undefined,
+): OperatorAnswer | Refusal {
+  if (!isOperatorClient(from.client)) return new Refusal("Forbidden", "only the operator may access fields")
+  if (from.callers !== "named" && from.callers !== "unrestricted")
+    return new Refusal("Forbidden", "the group is not signed, so the operator cannot be authenticated")
+  const call: unknown = readArguments(STATE_METHOD, from.args)
+  if (!isOperatorCall(call)) return invalid("the arguments are malformed")
+  const adapter = crdtAdapterOf(definition.mode)
+  if (adapter !== undefined && (call[0] === "read" || call[0] === "edit"))
+    return invalid("this mode has no compare-and-set")
+  if (call[0] === "read") return read(definition, load(), call.slice(1))
+  const [action, given, version] = call
+  const fields = unlessMalformed(() => decodeState(given))
+  if (fields === undefined) return invalid("the state is malformed")
+  const actor = action === "check" ? undefined : load()
+  try {
+    if (adapter !== undefined) return merge(definition, adapter, { actor, fields, action })
+    if (version === 0 || version === definition.version) return write(definition, actor, fields, call)
+    const state = migrated(definition, { version, state: given })
+    if (state instanceof Refusal) return state
+    return action === "check" ? { result: state } : write(definition, actor, decodeState(state), call)
+  } catch (cause) {
+    return invalid(cause instanceof Unsupported ? cause.message : "the class's constructor has failed")
+  }
+}
+
+function isOperatorCall(call: unknown): call is OperatorCall {
+  if (!Array.isArray(call)) return false
+  const [action, state, version] = call
+  if (action === "read") return call.every((name) => typeof name === "string")
+  return WRITES.has(action) && state instanceof Uint8Array && Number.isSafeInteger(version)
+}
+
+const WRITES: ReadonlySet<unknown> = new Set(["check", "create", "overwrite", "edit"])
+
+function read(
+  { version }: ActorDefinition,
+  actor: object | undefined,
+  names: ReadonlyArray<string>,
+): OperatorAnswer | Refusal {
+  if (actor === undefined) return { result: null }
+  const whole = stateOf(actor)
+  if (whole instanceof Refusal) return whole
+  const some = Object.entries(actor).filter(([name]) => names.includes(name))
+  const state = names.length === 0 ? whole : encodeState(Object.fromEntries(some))
+  return sizeRefusal(state) ?? { result: { state, version, digest: digest(whole) } }
+}
+
+/** Tries the fields on a new actor first, so that a bad value cannot leave the real one half changed. */
+function merge(
+  definition: ActorDefinition,
+  adapter: CrdtAdapter,
+  { actor, fields, action }: { actor: object | undefined; fields: Fields; action: OperatorCall[0] },
+): OperatorAnswer | Refusal {
+  if (adapter.merge === undefined) return invalid("this mode cannot import")
+  const hiding = hidingFieldRefusal(definition, fields)
+  if (hiding !== undefined) return hiding
+  if (actor instanceof FrozenActor) return new Refusal("StateUnsupported", actor.reason)
+  const options = { overwrite: action === "overwrite" }
+  const scratch = runConstructor(definition.type, () => adapter.activate(definition, undefined))
+  adapter.merge(scratch, fields, options)
+  if (actor === undefined) return { result: null }
+  const { isNew, hasChanged, hasKept } = adapter.merge(actor, fields, options)
+  if (!hasChanged) return { result: hasKept ? "kept" : "unchanged" }
+  return { result: isNew ? "created" : hasKept ? "merged" : "changed", write: { actor, isNew } }
+}
+
+function migrated(
+  definition: ActorDefinition,
+  from: { readonly version: number; readonly state: Uint8Array },
+): Uint8Array | Refusal {
+  if (!definition.migrations.has(from.version))
+    return invalid(
+      `the class has version ${definition.version}, and no migration from version ${from.version}`,
+    )
+  const state = migrate(definition, from, { runs: 1 })
+  return state instanceof MigrationFailed ? invalid(state.problem) : (sizeRefusal(state) ?? state)
+}
+
+function write(
+  definition: ActorDefinition,
+  current: object | undefined,
+  fields: Fields,
+  [action, , version, expected]: Exclude<OperatorCall, readonly ["read", ...ReadonlyArray<string>]>,
+): OperatorAnswer | Refusal {
+  const hiding = hidingFieldRefusal(definition, fields)
+  if (hiding !== undefined) return hiding
+  if (action === "check") return { result: null }
+  const before = current && stateOf(current)
+  if (action === "edit" && !(before instanceof Uint8Array && digest(before) === expected))
+    return { result: "kept" }
+  if (before instanceof Refusal && version === 0) return before // only a whole state can replace it
+  const actor = actorFromFields(
+    definition,
+    version === 0 ? { ...(current ?? constructActor(definition)), ...fields } : fields,
+  )
+  if (current === undefined) return { result: "created", write: { actor, isNew: true } }
+  if (before instanceof Uint8Array && before.equals(encodeState(actor))) return { result: "unchanged" }
+  if (action === "create") return { result: "kept" }
+  const edit = action === "edit" && { edited: changedFieldsOf(current, actor) }
+  return { result: "changed", write: { actor, isNew: false, ...edit } }
+}
+
+function hidingFieldRefusal({ actorClass }: ActorDefinition, fields: Fields): Refusal | undefined {
+  for (const name in fields)
+    if (IdempotencyCache.isField(name) || (name in actorClass.prototype && !(name in Object.prototype)))
+      return invalid(`the field ${name} would hide what the class has under that name`)
+  return undefined
+}
+
+function sizeRefusal({ length }: Uint8Array): Refusal | undefined {
+  if (length <= OPERATOR_STATE_BYTES_MAX) return undefined
+  return invalid(`the fields have ${length} bytes, but the limit is ${OPERATOR_STATE_BYTES_MAX}`)
+}
+
+function stateOf(actor: object): Buffer | Refusal {
+  if (actor instanceof FrozenActor) return new Refusal("StateUnsupported", actor.reason)
+  const state = encodedStateOf(actor)
+  return state instanceof Unsupported ? new Refusal("StateUnsupported", state.message) : state
+}
+
+/** Returns the names of the fields in which two states differ. */
+export function changedFieldsOf(before: object, after: object): ReadonlyArray<string> {
+  return Object.keys({ ...before, ...after }).filter(
+    (name) => !bytesOf(before, name).equals(bytesOf(after, name)),
+  )
+}
+
+function bytesOf(fields: object, name: string): Buffer {
+  return encodeState(Object.hasOwn(fields, name) ? { value: Reflect.get(fields, name) } : {})
+}
+
+function invalid(detail: string): Refusal {
+  return new Refusal("InvalidArgument", detail)
+}
