@@ -8,6 +8,7 @@ import { measureCheckpointCost } from "./checkpoint-cost.ts"
 import { measureCodedCheckpoints } from "./coded-checkpoints.ts"
 import { measureCommands } from "./commands.ts"
 import { measureComparison } from "./comparison.ts"
+import { measureData } from "./data.ts"
 import { measureDeployed } from "./deployed.ts"
 import { measureFaults } from "./faults.ts"
 import { measureGateway } from "./gateway.ts"
@@ -61,6 +62,7 @@ const SUBJECTS: Readonly<Record<string, Subject>> = {
   workflows: measureWorkflows,
   "workflows/waiting": measureWaitingRuns,
   tracing: measureTracing,
+  data: measureData,
   sizes: measureSizes,
   recovery: measureRecovery,
   actors: measureActors,

@@ -6,6 +6,7 @@ import { callCommand } from "./call/command.ts"
 import { channelsCommand, deadLettersCommand } from "./channels/command.ts"
 import { compactCommand } from "./compact/command.ts"
 import { contractCommand } from "./contract/command.ts"
+import { editCommand, exportCommand, importCommand, sqlCommand } from "./data/command.ts"
 import { devCommand } from "./dev/command.ts"
 import { doctorCommand } from "./doctor/command.ts"
 import { gatewayCommand } from "./gateway/command.ts"
@@ -43,6 +44,10 @@ export const SUBCOMMANDS = [
   skipCommand,
   channelsCommand,
   deadLettersCommand,
+  sqlCommand,
+  exportCommand,
+  importCommand,
+  editCommand,
   backupCommand,
   restoreCommand,
   compactCommand,

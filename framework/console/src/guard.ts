@@ -18,7 +18,7 @@ const HEADERS = {
 const ALLOWED_HOST = /^(127\.0\.0\.1|localhost|\[::1\])(:\d+)?$/i
 
 /** The addresses to which the console's forms post. */
-const FORM_PATHS: ReadonlySet<string> = new Set(["/call", "/cancel", "/runs/change"])
+const FORM_PATHS: ReadonlySet<string> = new Set(["/call", "/cancel", "/runs/change", "/sql"])
 
 /** Refuses the requests that a page of another origin makes, and sets the security headers of all responses. */
 export const guard: MiddlewareHandler = async (context, next) => {

@@ -9,6 +9,7 @@ import { type Content, type Markup, markup } from "./markup.ts"
 const SECTIONS = {
   Overview: { path: "/", icon: "pulse" },
   Actors: { path: "/classes", icon: "cube" },
+  SQL: { path: "/sql", icon: "search" },
   Runs: { path: "/runs", icon: "flag" },
   Calls: { path: "/calls", icon: "arrows" },
   Errors: { path: "/errors", icon: "warning" },

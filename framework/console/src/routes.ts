@@ -22,6 +22,7 @@ import { overviewView } from "./views/overview.ts"
 import { runView } from "./views/run.ts"
 import { runActionView } from "./views/run-action.ts"
 import { runsView } from "./views/runs.ts"
+import { sqlResultView, sqlView } from "./views/sql.ts"
 import { traceView } from "./views/trace.ts"
 import { describeFailure, emptyState, link, live } from "./components.ts"
 
@@ -31,6 +32,7 @@ const VIEWS: Readonly<Record<string, (sources: Sources, query: Query) => View | 
   "/classes": classesView,
   "/actors": actorsView,
   "/actor": actorView,
+  "/sql": sqlView,
   "/runs": runsView,
   "/runs/change": runActionView,
   "/run": runView,
@@ -78,6 +80,10 @@ export function createRoutes(sources: Sources): Hono {
       const form = new URLSearchParams(await context.req.text())
       return context.redirect(await submit(sources, queryOf(context), form), 303)
     })
+  app.post("/sql", limit, async (context) => {
+    const query = new URLSearchParams(await context.req.text()).get("query") ?? ""
+    return show(context, await sqlResultView(sources, query, context.req.raw.signal))
+  })
   app.get("*", () => {
     throw new NotFound("The console has no page at this address.")
   })

@@ -11,7 +11,14 @@ import {
 } from "@lockstep/operator/readers"
 import { flagsOf } from "@lockstep/operator/text"
 import type { ConnectOptions } from "@lockstep/runtime"
-import { type Api, type ApiClass, type ApiMethod, connectDynamic, type DynamicClient } from "lockstep/dynamic"
+import {
+  type Api,
+  type ApiClass,
+  type ApiMethod,
+  connectDynamic,
+  type DynamicClient,
+  type Json,
+} from "lockstep/dynamic"
 import { CallHistory } from "./call-history.ts"
 import { Recent } from "./recent.ts"
 
@@ -21,6 +28,8 @@ export class NotFound extends Error {
 }
 
 const NO_ACTIVITY: Activity = { calls: [], errors: [], series: [], hasTraces: false, notes: [] }
+/** Each SQL query takes a process and a snapshot. */
+const QUERIES_MAX = 2
 const OUTBOX_TIMEOUT_MS = 3000
 /** The caller's name in a group without keys. */
 const DEVELOPMENT_CALLER = "console"
@@ -35,6 +44,7 @@ export class Sources implements AsyncDisposable {
   readonly #options: ConsoleOptions
   readonly #opened = new Map<string, Promise<AsyncDisposable>>()
   #isClosed = false
+  #queries = 0
 
   constructor(options: ConsoleOptions) {
     this.#options = options
@@ -71,6 +81,15 @@ export class Sources implements AsyncDisposable {
   /** Makes a call, in a trace of its own if traces are stored. */
   traced<Result>(call: () => Result): { readonly traceId?: string; readonly result: Result } {
     return this.#options.activity?.traced?.(call) ?? { result: call() }
+  }
+
+  readonly sql: SqlRunner = async (...query) => {
+    const { sql } = this.#options
+    if (sql === undefined) throw new Error("This console runs no queries. Use lockstep sql.")
+    if (this.#queries >= QUERIES_MAX)
+      throw new Error("Other queries are running. Try again when they have ended.")
+    this.#queries++
+    return await sql(...query).finally(() => this.#queries--)
   }
 
   async api(): Promise<Api> {
@@ -168,4 +187,14 @@ export interface ConsoleOptions {
   /** The path of the manifest, for suggested commands. Without it, they name the servers. */
   readonly manifest?: string
   readonly activity?: ActivitySource | undefined
+  readonly sql?: SqlRunner
 }
+
+/** Runs a query on a new snapshot. Rejects with an error whose message is for the user. */
+export type SqlRunner = (
+  query: string,
+  limits: { readonly rowsMax: number; readonly signal: AbortSignal },
+) => Promise<{
+  readonly rows: ReadonlyArray<Readonly<Record<string, Json>>>
+  readonly warnings: ReadonlyArray<string>
+}>

@@ -1,0 +1,110 @@
+import * as Option from "effect/Option"
+import { Argument, Command, Flag } from "effect/cli"
+import { addressFlags, dryRunFlag, jsonFlag, optionalFlag, wholeNumberFlag } from "../flags.ts"
+import { toCommandHandler } from "../subcommand.ts"
+
+const projectFlags = {
+  ...addressFlags,
+  timeout: wholeNumberFlag("timeout", "Maximum time to wait for each step of this command, in seconds", 60),
+}
+
+const withoutFlag = Flag.String("without").pipe(
+  Flag.withDescription("Leave out this replica, and the writes that only it holds (repeatable)"),
+  Flag.atLeast(0),
+)
+
+const uncheckedFlag = switchFlag("unchecked", "Accept fields and types that a new actor does not have")
+
+export const sqlCommand = Command.make(
+  "sql",
+  {
+    query: Argument.String("query").pipe(
+      Argument.withDescription("One SELECT statement in SQLite's dialect (default: list the tables)"),
+      Argument.optional,
+    ),
+    from: optionalFlag("from", "Read this backup or exported SQLite file, instead of the running groups"),
+    json: jsonFlag("Print a JSON array"),
+    csv: switchFlag("csv", "Print CSV"),
+    limit: wholeNumberFlag("limit", "Print at most this many rows; 0 means all, or 1000 in a table", 0),
+    without: withoutFlag,
+    ...projectFlags,
+  },
+  toCommandHandler(async ({ query, ...options }) =>
+    (await import("./sql.ts")).runSql({
+      ...options,
+      query: Option.getOrUndefined(query)?.trim() || undefined,
+    }),
+  ),
+).pipe(Command.withDescription("Query a snapshot of the actors: one table per class, one column per field."))
+
+export const exportCommand = Command.make(
+  "export",
+  {
+    type: Argument.String("class").pipe(
+      Argument.withDescription("Export only this class"),
+      Argument.optional,
+    ),
+    keys: Argument.String("key").pipe(
+      Argument.withDescription("Export only these actors"),
+      Argument.atLeast(0),
+    ),
+    keysFile: optionalFlag("keys", "Export only the actors in the key column of this CSV or JSON Lines file"),
+    from: optionalFlag("from", "Read this backup, instead of the running groups"),
+    out: optionalFlag(
+      "out",
+      "Write to this new file, which is a SQLite database if its name ends in .sqlite or .db (default: stdout)",
+    ).pipe(Flag.withAlias("o")),
+    without: withoutFlag,
+    ...projectFlags,
+  },
+  toCommandHandler(async ({ type, ...options }) =>
+    (await import("./export.ts")).exportActors({ ...options, type: Option.getOrUndefined(type) }),
+  ),
+).pipe(Command.withDescription("Write a verified snapshot of the actors as JSON Lines or as a SQLite file."))
+
+export const importCommand = Command.make(
+  "import",
+  {
+    file: Argument.String("file").pipe(Argument.withDescription("A JSON Lines or CSV file, or - for stdin")),
+    type: optionalFlag("class", "Import every row into this class (default: the class that the row names)"),
+    overwrite: switchFlag("overwrite", "Replace the values of actors that exist"),
+    ignoreVersion: switchFlag("ignore-version", "Take the fields as those of the class's present version"),
+    unchecked: uncheckedFlag,
+    keyColumn: optionalFlag("key-column", "The column that holds the keys (default: key)"),
+    encoding: optionalFlag(
+      "encoding",
+      "The file's encoding, such as windows-1252 (default: UTF-8 or UTF-16)",
+    ),
+    decimal: Flag.Literals("decimal", ["point", "comma"]).pipe(
+      Flag.withDescription("The decimal separator of a CSV file. Numbers may then have thousands separators"),
+      Flag.withDefault(undefined),
+    ),
+    dryRun: dryRunFlag,
+    ...projectFlags,
+  },
+  toCommandHandler(async (options) => (await import("./import.ts")).importActors(options)),
+).pipe(Command.withDescription("Check every row of a file, and then write its actors through the replicas."))
+
+export const editCommand = Command.make(
+  "edit",
+  {
+    type: Argument.String("class").pipe(Argument.withDescription("The actor's class")),
+    key: Argument.String("key").pipe(Argument.withDescription("The actor's key")),
+    assignments: Argument.String("field=value").pipe(
+      Argument.withDescription("A new value (default: open the actor in $VISUAL or $EDITOR)"),
+      Argument.atLeast(0),
+    ),
+    expect: Flag.String("expect").pipe(
+      Flag.withDescription("Change the actor only if it has this field=value (repeatable)"),
+      Flag.atLeast(0),
+    ),
+    unchecked: uncheckedFlag,
+    dryRun: dryRunFlag,
+    ...projectFlags,
+  },
+  toCommandHandler(async (options) => (await import("./edit.ts")).editActor(options)),
+).pipe(Command.withDescription("Change one actor's fields, unless the actor has changed since it was read."))
+
+function switchFlag(name: string, description: string): Flag.Flag<boolean> {
+  return Flag.Boolean(name).pipe(Flag.withDescription(description), Flag.withDefault(false))
+}

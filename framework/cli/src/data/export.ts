@@ -1,0 +1,131 @@
+import { randomBytes } from "node:crypto"
+import { existsSync, renameSync, rmSync } from "node:fs"
+import { type FileHandle, open } from "node:fs/promises"
+import { errorMessageOf, Failure, formatCountOf } from "@lockstep/operator/text"
+import { openSqlite } from "@lockstep/runtime"
+import { SIGNALS } from "../backup/archive.ts"
+import { printStderr } from "../subcommand.ts"
+import { printable } from "../terminal.ts"
+import { findClassName, missingClassText } from "./class-fields.ts"
+import { readRows } from "./input.ts"
+import { writeOutput } from "./output.ts"
+import { Snapshot, type SnapshotActor, type SnapshotFlags } from "./snapshot.ts"
+import { writeTables } from "./tables.ts"
+import { jsonOfFields, quoted } from "./value.ts"
+
+interface ExportOptions extends SnapshotFlags {
+  readonly type: string | undefined
+  readonly keys: ReadonlyArray<string>
+  readonly keysFile: string | undefined
+  readonly out: string | undefined
+}
+
+/** The selected keys are held in memory. */
+const KEYS_MAX = 1_000_000
+
+/** Runs `lockstep export`. */
+export async function exportActors(options: ExportOptions): Promise<void> {
+  const { type, out = "-" } = options
+  if (/\.(csv|tsv|xlsx?)$/i.test(out))
+    throw new Failure(
+      "usage",
+      "export writes JSON Lines or SQLite.",
+      'lockstep sql --csv "select * from Class"',
+    )
+  if (out !== "-" && existsSync(out))
+    throw new Failure("refused", `${out} exists. Nothing was written.`, "name a new file, or delete that one")
+  const keys = await keysOf(options)
+  await using snapshot = await Snapshot.open(options)
+  const known = type === undefined ? undefined : findClassName(snapshot.classNames, type)
+  const classes = type === undefined ? undefined : [known ?? type] // a removed class may have left actors
+  const missing = new Set(keys)
+  let count = 0
+  async function* chunks(): AsyncGenerator<ReadonlyArray<SnapshotActor>> {
+    for await (const chunk of snapshot.read({ classes, keys })) {
+      count += chunk.length
+      if (keys !== undefined) for (const { key } of chunk) missing.delete(key)
+      yield chunk
+    }
+    if (type !== undefined && known === undefined && count === 0)
+      throw new Failure(
+        "usage",
+        `${missingClassText(snapshot.classNames, type)}.`,
+        "name a class, and a file with --out",
+      )
+  }
+  const writeLines = async (write: (text: string) => Promise<void>): Promise<void> => {
+    for await (const chunk of chunks()) await write(chunk.map((actor) => lineOf(actor, snapshot)).join(""))
+  }
+  if (out === "-") await writeLines(writeOutput)
+  else
+    await writeWholeFile(out, async (handle, path) => {
+      if (!/\.(sqlite3?|db)$/i.test(out)) return await writeLines((text) => handle.writeFile(text))
+      using database = openSqlite(path)
+      database.exec("PRAGMA journal_mode = MEMORY")
+      return await writeTables(database, snapshot, chunks(), classes)
+    })
+  const [first] = missing
+  if (first !== undefined)
+    printStderr(
+      printable(`Warning: no actor for ${formatCountOf(missing.size, "key")}, such as ${quoted(first)}.`),
+    )
+  printStderr(`Exported ${formatCountOf(count, "actor")}${out === "-" ? "" : ` to ${out}`}.`)
+}
+
+async function keysOf({ keys, keysFile }: ExportOptions): Promise<ReadonlySet<string> | undefined> {
+  const all = new Set(keys)
+  if (keysFile === undefined) return all.size === 0 ? undefined : all
+  for await (const rows of readRows({ file: keysFile }))
+    for (const row of rows) {
+      if ("problem" in row)
+        throw new Failure(
+          "usage",
+          printable(`${keysFile}, line ${row.line}: ${row.problem}.`),
+          "correct that line",
+        )
+      if (all.add(row.key).size > KEYS_MAX)
+        throw new Failure(
+          "usage",
+          `${keysFile} has more than ${formatCountOf(KEYS_MAX, "key")}.`,
+          "export the whole class",
+        )
+    }
+  return all
+}
+
+/** Commands may give an actor other fields and types than a new one has. `unchecked` lets it pass an import. */
+function lineOf({ type, key, version, fields }: SnapshotActor, { classes }: Snapshot): string {
+  const declared = classes.get(type)
+  const isCurrent = version === undefined || version === declared?.version
+  const problem = isCurrent
+    ? declared?.problemOf(fields, version === undefined ? "some" : "whole")
+    : undefined
+  const unchecked = problem === undefined ? undefined : true
+  return `${JSON.stringify({ class: type, key, version, state: jsonOfFields(fields), unchecked })}\n`
+}
+
+/** The file appears only when it is complete, and only its owner can read it. */
+async function writeWholeFile(
+  file: string,
+  write: (handle: FileHandle, path: string) => Promise<void>,
+): Promise<void> {
+  const unfinished = `${file}.${randomBytes(4).toString("hex")}.partial`
+  const discard = (): void => rmSync(unfinished, { force: true })
+  await using handle = await open(unfinished, "wx", 0o600).catch((cause: unknown) => {
+    const message = `${file} cannot be written: ${errorMessageOf(cause)}`
+    throw new Failure("refused", message, "name a file in a folder that exists and that you may write to")
+  })
+  const interrupt = (signal: NodeJS.Signals): void => {
+    discard()
+    process.kill(process.pid, signal)
+  }
+  for (const signal of SIGNALS) process.once(signal, interrupt)
+  try {
+    await write(handle, unfinished)
+    await handle.sync()
+    renameSync(unfinished, file)
+  } finally {
+    for (const signal of SIGNALS) process.off(signal, interrupt)
+    discard()
+  }
+}

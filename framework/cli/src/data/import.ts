@@ -1,0 +1,106 @@
+import type { WriteResult } from "@lockstep/actor"
+import { ActorError, Forbidden, InvalidArgument, LockstepError } from "@lockstep/core"
+import { errorMessageOf, Failure, formatCount, formatCountOf } from "@lockstep/operator/text"
+import { announceTarget } from "../deployment/address.ts"
+import { print, printStderr } from "../subcommand.ts"
+import { printable } from "../terminal.ts"
+import { type LiveClass, LiveProject, type ProjectFlags } from "./live-project.ts"
+import { RowProgress } from "./progress.ts"
+import { type CheckOptions, RowCheck } from "./row-check.ts"
+import { Spool, type SpooledRow } from "./spool.ts"
+import { quoted } from "./value.ts"
+
+interface ImportOptions extends CheckOptions, ProjectFlags {
+  readonly dryRun: boolean
+}
+
+/** Enough to keep the replicas busy. More would only delay other callers. */
+const CHUNKS_IN_FLIGHT = 4
+const LINES_SHOWN_MAX = 10
+
+/** Runs `lockstep import`. */
+export async function importActors(options: ImportOptions): Promise<void> {
+  await using project = await LiveProject.open(options)
+  announceTarget(project.address)
+  using spool = new Spool()
+  const check = new RowCheck(project, options)
+  const count = await check.run(spool).catch((cause: unknown) => {
+    if (!(cause instanceof LockstepError)) throw cause
+    throw new Failure(
+      "refused",
+      `nothing was changed, because a check failed: ${cause.message}`,
+      "lockstep status",
+    )
+  })
+  if (options.dryRun)
+    return print(`Checked ${formatCountOf(count, "row")}, and found no problem. Nothing was changed.`)
+  const writer = new RowWriter(check.targets, count)
+  await writer.writeAll(spool)
+  const { created, changed, merged, unchanged, kept, refused } = writer.counts
+  const parts = Object.entries({
+    created,
+    changed,
+    "partly merged": merged,
+    unchanged,
+    "not overwritten": kept,
+    refused,
+  })
+  const summary = parts.filter(([, rows]) => rows > 0).map(([name, rows]) => `${formatCount(rows)} ${name}`)
+  print(`${formatCountOf(count, "actor")}${count === 0 ? "" : ": "}${summary.join(", ")}.`)
+  if (kept + merged + refused > 0)
+    throw new Failure(
+      created + changed + merged === 0 ? "refused" : "failed",
+      `the import is incomplete for ${formatCountOf(kept + merged + refused, "actor")}.`,
+      refused > 0 ? "lockstep inspect shows an actor" : "pass --overwrite to replace their values",
+    )
+}
+
+/** The second pass of an import. */
+class RowWriter {
+  readonly counts = { created: 0, changed: 0, merged: 0, unchanged: 0, kept: 0, refused: 0 }
+  readonly #targets: ReadonlyArray<LiveClass>
+  readonly #progress: RowProgress
+  #linesShown = 0
+
+  constructor(targets: ReadonlyArray<LiveClass>, total: number) {
+    this.#targets = targets
+    this.#progress = new RowProgress((count) => `Imported ${count} of ${formatCount(total)} rows`)
+  }
+
+  async writeAll(spool: Spool): Promise<void> {
+    const chunks = spool.chunks()
+    const work = async (): Promise<void> => {
+      for (const rows of chunks) {
+        await Promise.all(rows.map((row) => this.#write(row)))
+        this.#progress.add(rows.length)
+      }
+    }
+    try {
+      await Promise.all(Array.from({ length: CHUNKS_IN_FLIGHT }, work))
+    } catch (cause) {
+      if (cause instanceof Forbidden && this.#progress.count === 0)
+        throw new Failure("refused", cause.message, "see docs/operating/security.md")
+      throw new Failure(
+        "unfinished",
+        `the import stopped after ${formatCountOf(this.#progress.count, "row")}, and may have written more. The cause: ${printable(errorMessageOf(cause))}`,
+        "check lockstep status, then run the same command again",
+      )
+    }
+  }
+
+  async #write([line, index, key, call]: SpooledRow): Promise<void> {
+    const target = this.#targets[index] as LiveClass // the check has listed it
+    let problem = "exists with other values"
+    try {
+      const result = (await target.send(key, call)) as WriteResult // the call writes
+      this.counts[result]++
+      if (result !== "kept" && result !== "merged") return
+    } catch (cause) {
+      if (!(cause instanceof InvalidArgument || cause instanceof ActorError)) throw cause
+      this.counts.refused++
+      problem = `was refused: ${cause instanceof InvalidArgument ? cause.detail : cause.message}`
+    }
+    if (this.#linesShown++ < LINES_SHOWN_MAX)
+      printStderr(printable(`Line ${line}: ${target.fields.name} ${quoted(key)} ${problem}.`))
+  }
+}

@@ -1,0 +1,68 @@
+import { isJsonObject, type Json, parseJson } from "@lockstep/runtime/dynamic"
+import {
+  type BadLine,
+  type InputChunks,
+  type InputOptions,
+  type InputRow,
+  LINE_LENGTH_MAX,
+  unreadable,
+} from "./input-row.ts"
+import { BadValue, fieldsOfJson, readingJson } from "./value.ts"
+
+/** Reads the lines of an export, and lines that hold a key beside the fields. */
+export async function* readJsonLines(texts: AsyncIterable<string>, options: InputOptions): InputChunks {
+  let [rest, line] = ["", 0]
+  const rowsOf = (lines: ReadonlyArray<string>): ReadonlyArray<InputRow | BadLine> => {
+    const rows: Array<InputRow | BadLine> = []
+    for (const whole of lines) {
+      const text = whole.trim() // also of the byte order marks of concatenated files
+      line++
+      try {
+        if (text !== "")
+          rows.push(
+            rowOf(
+              readingJson("the line", () => parseJson(text)),
+              line,
+              options,
+            ),
+          )
+      } catch (cause) {
+        if (!(cause instanceof BadValue)) throw cause
+        rows.push({ line, problem: cause.message })
+      }
+    }
+    return rows
+  }
+  for await (const text of texts) {
+    const lines = (rest + text).split(/\r*\n|\r(?=\{)/)
+    rest = lines.pop() ?? ""
+    yield rowsOf(lines)
+    if (rest.length > LINE_LENGTH_MAX)
+      throw unreadable(options, `has more than 16 MiB in line ${line + 1}`, "write one actor on each line")
+  }
+  yield rowsOf([rest])
+}
+
+const ENVELOPE: ReadonlySet<string> = new Set(["class", "key", "version", "state", "unchecked"])
+
+function rowOf(json: Json, line: number, { keyColumn = "key" }: InputOptions): InputRow {
+  if (!isJsonObject(json)) throw new BadValue("the line is not a JSON object")
+  const { class: type, version, state, unchecked, [keyColumn]: given } = json
+  if (typeof given !== "string" && !(typeof given === "number" && Number.isSafeInteger(given)))
+    throw new BadValue(
+      `"${keyColumn}" must hold the actor's key as a string. For another name, pass --key-column`,
+    )
+  const key = String(given)
+  if (!isJsonObject(state) || !Object.keys(json).every((name) => ENVELOPE.has(name))) {
+    const fieldsFor: InputRow["fieldsFor"] = ({ names }) => {
+      const fields = fieldsOfJson(json)
+      for (const name of ["class", keyColumn]) if (!names.includes(name)) Reflect.deleteProperty(fields, name)
+      return fields
+    }
+    return { line, key, type: typeof type === "string" ? type : undefined, fieldsFor }
+  }
+  if (type !== undefined && typeof type !== "string") throw new BadValue('"class" must be a string')
+  if (version !== undefined && !(typeof version === "number" && Number.isSafeInteger(version) && version > 0))
+    throw new BadValue('"version" must be a positive integer')
+  return { line, key, type, version, unchecked: unchecked === true, fieldsFor: () => fieldsOfJson(state) }
+}

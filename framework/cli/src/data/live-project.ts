@@ -1,0 +1,145 @@
+import { setTimeout as sleep } from "node:timers/promises"
+import { GroupName, Overloaded } from "@lockstep/core"
+import { type Connection, describeGroup, openConnection } from "@lockstep/nats"
+import { requestReplicaReports } from "@lockstep/operator/readers"
+import { Failure } from "@lockstep/operator/text"
+import { OperatorClient, replicaSupports } from "@lockstep/runtime"
+import type { Api, ApiClass } from "@lockstep/runtime/dynamic"
+import { type Address, type AddressFlags, resolveAddress } from "../deployment/address.ts"
+import { mostCommonOf } from "../deployment/replica-selection.ts"
+import { withProject } from "../deployment/running-project.ts"
+import { ClassFields, findClassName } from "./class-fields.ts"
+
+export interface ProjectFlags extends AddressFlags {
+  /** In seconds. */
+  readonly timeout: number
+}
+
+/** A class whose replicas take the operator's calls. */
+export interface LiveClass {
+  readonly fields: ClassFields
+  /** Sends an encoded `OperatorCall`, and waits while the group is overloaded. */
+  send(key: string, call: Uint8Array): Promise<unknown>
+}
+
+/** The time that a healthy but busy replica may take to answer. */
+const ANSWER_TIMEOUT_MS = 4000
+
+/** The operator's access to the actors of a running project. It needs none of the classes' code. */
+export class LiveProject implements AsyncDisposable {
+  readonly address: Address
+  readonly api: Api
+  readonly connection: Connection
+  readonly timeoutMs: number
+  readonly #forbidden: ReadonlySet<string>
+  readonly #opened = new Map<string, Promise<LiveClass>>()
+  readonly #clients: Array<OperatorClient> = []
+
+  static async open(flags: ProjectFlags): Promise<LiveProject> {
+    const address = resolveAddress(flags, "operator")
+    const api = await withProject(address, (client) => client.describe())
+    const forbidden = new Set<string>()
+    const options = { ...address.options, name: "lockstep-operator" }
+    const connection = await openConnection(options, (_, subject) => void forbidden.add(subject))
+    const holder = connection.key?.issued?.holder ?? "operator"
+    if (holder === "operator")
+      return new LiveProject({ address, api, connection, timeoutMs: 1000 * flags.timeout }, forbidden)
+    await connection.close()
+    throw new Failure("refused", `this is the key of ${holder}. Nothing was sent.`, "use the operator's key")
+  }
+
+  private constructor(
+    parts: Pick<LiveProject, "address" | "api" | "connection" | "timeoutMs">,
+    forbidden: ReadonlySet<string>,
+  ) {
+    this.address = parts.address
+    this.api = parts.api
+    this.connection = parts.connection
+    this.timeoutMs = parts.timeoutMs
+    this.#forbidden = forbidden
+  }
+
+  get classNames(): ReadonlyArray<string> {
+    return this.api.classes.map(({ name }) => name)
+  }
+
+  /** Returns undefined if there is no such class. Throws a `Failure` if a silent group may host it. */
+  find(wanted: string): ApiClass | undefined {
+    const found = findClassName(this.classNames, wanted)
+    if (found === undefined) this.checkDescribed()
+    return this.api.classes.find(({ name }) => name === found)
+  }
+
+  checkDescribed(): void {
+    const silent = this.api.groups.find(({ problem }) => problem !== undefined)
+    if (silent !== undefined)
+      throw refusal(`the classes of group ${silent.name} are unknown: ${silent.problem}`, "lockstep status")
+  }
+
+  /** Rejects with a `Failure` if the class's group cannot take the operator's calls. */
+  open(api: ApiClass): Promise<LiveClass> {
+    const opened = this.#opened.get(api.name) ?? this.#open(api)
+    this.#opened.set(api.name, opened)
+    return opened
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    for (const client of this.#clients) client[Symbol.dispose]()
+    return this.connection.close()
+  }
+
+  async #open(api: ApiClass): Promise<LiveClass> {
+    const { connection, timeoutMs } = this
+    const group = await describeGroup(connection, GroupName(api.group))
+    const voters = [...new Set(group.rosters.flatMap((roster) => roster.voters))]
+    const { replicas } = await requestReplicaReports(connection, api.group, voters, ANSWER_TIMEOUT_MS)
+    const old = replicas
+      .filter((report) => !replicaSupports(report, "OperatorCalls"))
+      .map(({ replica }) => replica)
+    if (old.length > 0)
+      throw refusal(
+        `${old.join(", ")} of group ${api.group} must run this version of Lockstep`,
+        "lockstep upgrade",
+      )
+    const [shape] = mostCommonOf(
+      replicas
+        .flatMap(({ shapes = [] }) => shapes)
+        .filter((one) => one.type === api.name && one.version === api.version),
+      (one) => JSON.stringify(one),
+    )
+    if (shape === undefined) throw refusal(`no replica has described ${api.name}`, "lockstep status")
+    const fields = new ClassFields(shape, api.mode.kind)
+    const client = new OperatorClient(connection, group, api, timeoutMs)
+    this.#clients.push(client)
+    await client.start()
+    await connection.flush()
+    if (this.#forbidden.size > 0)
+      throw refusal(
+        `the servers do not let the operator use ${[...this.#forbidden][0]}, as in earlier versions of Lockstep`,
+        "run lockstep render and reload the servers; for an existing cluster, see lockstep permissions",
+      )
+    if (fields.hasCounters) {
+      const down = voters.filter((voter) => !replicas.some(({ replica }) => replica === voter))
+      const silent = down.length > 0 ? down : await client.seeAllWrites(timeoutMs)
+      if (silent.length > 0)
+        throw refusal(
+          `${api.name} has counters, and the increments at ${silent.join(", ")} cannot be read, so they could count twice`,
+          "bring those replicas back, or remove them from the group",
+        )
+    }
+    return { fields, send: (key, call) => sendPatiently(() => client.send(key, call), timeoutMs) }
+  }
+}
+
+function sendPatiently(send: () => Promise<unknown>, timeoutMs: number, untilMs?: number): Promise<unknown> {
+  return send().catch(async (cause: unknown) => {
+    const endMs = untilMs ?? performance.now() + timeoutMs
+    if (!(cause instanceof Overloaded) || performance.now() >= endMs) throw cause
+    await sleep(500)
+    return sendPatiently(send, timeoutMs, endMs)
+  })
+}
+
+function refusal(problem: string, next: string): Failure {
+  return new Failure("refused", `${problem}. Nothing was changed.`, next)
+}

@@ -1,0 +1,135 @@
+import { checkActorKey, OPERATOR_STATE_BYTES_MAX, type OperatorCall } from "@lockstep/actor"
+import { encode, encodeState, InvalidArgument, Unsupported } from "@lockstep/core"
+import { Failure, formatBytes, formatCount, formatCountOf } from "@lockstep/operator/text"
+import { printStderr } from "../subcommand.ts"
+import { printable } from "../terminal.ts"
+import { missingClassText } from "./class-fields.ts"
+import { readRows } from "./input.ts"
+import { inputNameOf, type InputOptions, type InputRow, unreadable } from "./input-row.ts"
+import type { LiveClass, LiveProject } from "./live-project.ts"
+import { RowProgress } from "./progress.ts"
+import type { Spool, SpooledRow } from "./spool.ts"
+import { BadValue } from "./value.ts"
+
+export interface CheckOptions extends InputOptions {
+  readonly type: string | undefined
+  readonly overwrite: boolean
+  readonly ignoreVersion: boolean
+  readonly unchecked: boolean
+}
+
+const PROBLEMS_SHOWN_MAX = 20
+
+/** The first pass of an import. A row that needs the class's code is checked by the replicas, and any other here. */
+export class RowCheck {
+  /** The classes of the rows. */
+  readonly targets: Array<LiveClass> = []
+  readonly #project: LiveProject
+  readonly #options: CheckOptions
+  readonly #targetsByName = new Map<string, LiveClass>()
+  /** The first line with each problem, and the number of further ones. */
+  readonly #problems = new Map<string, { readonly line: number; more: number }>()
+  #badLines = 0
+  #exportedClass: string | undefined
+
+  constructor(project: LiveProject, options: CheckOptions) {
+    this.#project = project
+    this.#options = options
+  }
+
+  /** Fills the spool, and returns the number of rows. Names the bad lines, and then throws a `Failure`. */
+  async run(spool: Spool): Promise<number> {
+    const progress = new RowProgress((count) => `Checked ${count} rows so far`)
+    for await (const rows of readRows(this.#options)) {
+      const [checked, asked] = [Array<SpooledRow>(), Array<Promise<unknown>>()]
+      for (const row of rows)
+        try {
+          if ("problem" in row) throw new BadValue(row.problem)
+          const name = this.#options.type ?? row.type
+          const target = this.#targetsByName.get(name ?? "") ?? (await this.#open(name))
+          checked.push(this.#check(row, target, asked))
+        } catch (cause) {
+          this.#reject(row.line, cause)
+        }
+      spool.add(checked)
+      await Promise.all(asked)
+      progress.add(rows.length)
+    }
+    for (const { first, last } of spool.duplicates()) this.#note(last, `line ${first} has the same key`)
+    if (this.#badLines > 0) throw this.#refusal(progress.count)
+    return progress.count
+  }
+
+  async #open(name: string | undefined): Promise<LiveClass> {
+    const { classNames } = this.#project
+    if (name === undefined)
+      throw new BadValue(`the row names no class. Pass --class with one of ${classNames.join(", ")}`)
+    const api = this.#project.find(name)
+    if (api === undefined) throw new BadValue(missingClassText(classNames, name))
+    const target = await this.#project.open(api)
+    if (!this.targets.includes(target)) this.targets.push(target)
+    this.#targetsByName.set(name, target)
+    return target
+  }
+
+  #check(row: InputRow, target: LiveClass, asked: Array<Promise<unknown>>): SpooledRow {
+    const [{ line, key }, declared, options] = [row, target.fields, this.#options]
+    checkActorKey(declared.name, key)
+    this.#checkOneSource(row, target)
+    const version = declared.merges || options.ignoreVersion ? 0 : (row.version ?? 0)
+    if (version > declared.version)
+      throw new BadValue(
+        `the row has version ${version}, but ${declared.name} has only ${declared.version}. If the fields fit, pass --ignore-version`,
+      )
+    const fields = row.fieldsFor(declared)
+    const isUnchecked =
+      options.unchecked || row.unchecked === true || (version > 0 && version < declared.version)
+    if (!isUnchecked) declared.conform(fields, version === 0 ? "some" : "whole")
+    const state = encodeState(fields)
+    if (state.length > OPERATOR_STATE_BYTES_MAX)
+      throw new BadValue(
+        `the fields take ${formatBytes(state.length)}, but the limit is ${formatBytes(OPERATOR_STATE_BYTES_MAX)}`,
+      )
+    if (isUnchecked || declared.merges) {
+      const answer = target.send(key, encode(["check", state, version] satisfies OperatorCall))
+      const verdict = answer.catch((cause: unknown) => this.#reject(line, cause))
+      verdict.catch(() => undefined) // it is awaited after the chunk
+      asked.push(verdict)
+    }
+    const call: OperatorCall = [options.overwrite ? "overwrite" : "create", state, version]
+    return [line, this.targets.indexOf(target), key, encode(call)]
+  }
+
+  /** `--class` is easily taken for a filter. */
+  #checkOneSource({ type }: InputRow, { fields }: LiveClass): void {
+    if (this.#options.type === undefined || type === undefined || type === (this.#exportedClass ??= type))
+      return
+    if (fields.names.includes("class")) return
+    const problem = `has rows of ${this.#exportedClass} and of ${type}, and --class would put both into ${fields.name}`
+    throw unreadable(this.#options, problem, "export only one class, or leave out --class")
+  }
+
+  /** Notes an error that is the line's fault, and throws any other. */
+  #reject(line: number, cause: unknown): void {
+    if (cause instanceof InvalidArgument) this.#note(line, cause.detail)
+    else if (cause instanceof BadValue || cause instanceof Unsupported) this.#note(line, cause.message)
+    else throw cause
+  }
+
+  #note(line: number, problem: string): void {
+    this.#badLines++
+    const known = this.#problems.get(problem)
+    if (known !== undefined) known.more++
+    else if (this.#problems.size < PROBLEMS_SHOWN_MAX) this.#problems.set(problem, { line, more: 0 })
+  }
+
+  #refusal(rows: number): Failure {
+    for (const [problem, { line, more }] of [...this.#problems].toSorted(([, a], [, b]) => a.line - b.line))
+      printStderr(printable(`Line ${line}${more === 0 ? "" : ` and ${formatCount(more)} more`}: ${problem}.`))
+    return new Failure(
+      "refused",
+      `${inputNameOf(this.#options)} has ${formatCountOf(this.#badLines, "problem")} in ${formatCountOf(rows, "row")}. Nothing was changed.`,
+      "correct these lines, then run the same command again",
+    )
+  }
+}

@@ -1,0 +1,139 @@
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { Readable } from "node:stream"
+import { gzipSync } from "node:zlib"
+import { openSqlite } from "@lockstep/runtime"
+import { afterAll, describe, expect, it } from "vitest"
+import { ClassFields } from "../src/data/class-fields.ts"
+import { readRows } from "../src/data/input.ts"
+import type { InputOptions } from "../src/data/input-row.ts"
+import { csvCellOf } from "../src/data/output.ts"
+import { writeTables } from "../src/data/tables.ts"
+import { BadValue } from "../src/data/value.ts"
+
+const TYPES = {
+  fullName: "string",
+  sum: "number",
+  big: "bigint",
+  vip: "boolean",
+  since: "Date",
+  tags: "Set",
+  limits: "Object",
+  "limits.daily": "number",
+}
+const fields = [...Object.entries(TYPES).map(([path, type]) => ({ path, type })), { path: "zip" }]
+const declared = new ClassFields({ type: "bank/Account", version: 2, fields }, "state-machine")
+const folder = mkdtempSync(join(tmpdir(), "lockstep-data-"))
+afterAll(() => rmSync(folder, { recursive: true }))
+
+/** Returns each row's key and fields, or its line and problem. */
+async function read(content: string | Buffer, options: Partial<InputOptions> = {}) {
+  const file = join(folder, "input")
+  writeFileSync(file, content)
+  const chunks = []
+  for await (const chunk of readRows({ file, ...options })) chunks.push(chunk)
+  return chunks.flat().map((row) => {
+    try {
+      if ("problem" in row) throw new BadValue(row.problem)
+      const values = row.fieldsFor(declared)
+      declared.conform(values, row.version === undefined ? "some" : "whole")
+      return Object.assign(values, { key: row.key })
+    } catch (cause) {
+      if (cause instanceof BadValue) return `${row.line}: ${cause.message}`
+      throw cause
+    }
+  })
+}
+
+describe("an import's input", () => {
+  const CSV = "key,fullName,sum\n007,Zoë €,1234.5\n"
+
+  it.each<[string, string | Buffer, Partial<InputOptions>?]>([
+    ["plain CSV", CSV],
+    [
+      "a spreadsheet's CSV",
+      "\uFEFFsep=;\r\nCustomers;;\r\n\r\nKey;Full Name;SUM;\r\n007;Zoë €;1234,5;\r\n;;;",
+    ],
+    ["UTF-16 with tabs", Buffer.from(`\uFEFF${CSV.replaceAll(",", "\t")}`, "utf16le")],
+    ["padded columns", 'id, full_name, sum\r007, "Zoë €", 1234.5', { keyColumn: "id" }],
+    ["thousands separators", "key;fullName;sum\n007;Zoë €;1.234,5", { decimal: "comma" }],
+    ["Windows-1252", Buffer.from(CSV.replace("€", "\u0080"), "latin1"), { encoding: "windows-1252" }],
+    ["flat JSON", '\uFEFF\r\n{"key":"007","fullName":"Zoë €","sum":1234.5}\r\n\r\n'],
+  ])("may be %s", async (_, content, options) => {
+    expect(await read(content, options)).toEqual([{ key: "007", fullName: "Zoë €", sum: 1234.5 }])
+  })
+
+  it("gives cells the types of their fields", async () => {
+    expect(
+      await read(
+        "key,big,vip,since,tags,zip:text,sum\na,9007199254740993,Yes,2030-01-31 12:00+01,[1],10115,",
+      ),
+    ).toEqual([
+      {
+        key: "a",
+        big: 9007199254740993n,
+        vip: true,
+        since: new Date("2030-01-31T11:00Z"),
+        tags: new Set([1]),
+        zip: "10115",
+      },
+    ])
+  })
+
+  it.each([
+    ["key;sum\na;1.234", "2: sum must be an unambiguous number"],
+    ["key,sum\na,9007199254740993", "2: sum must be small enough"],
+    ["key,sum\na,1,5", "2: column 3 has a value, but no name"],
+    ["key,since\na,01/02/2030", "2: since must be a date"],
+    ["key,zip\na,10115", "2: zip has no type"],
+    ["key,summ\na,1", '2: bank/Account has no field "summ"'],
+    ['key,fullName\r\na,"x\r\ny"\r\n\r\nb,"z\r\nc,d', "5: a quote is misplaced or never closed"],
+    ['{"key":"a","limits":{}}', "1: limits.daily is missing"],
+    ['{"key":"a","version":2,"state":{"sum":1}}', "1: fullName is missing"],
+    ['{"key":"a"}\n{"key":"b', "2: the line is not valid JSON"],
+  ])("names the line and the problem of %j", async (content, problem) => {
+    expect((await read(content)).at(-1)).toContain(problem)
+  })
+
+  it.each([
+    ["--encoding", Buffer.from("key\nZoë\n", "latin1")],
+    ["gunzip", gzipSync(CSV)],
+    ["jq", '[{"key":"a"}]'],
+    ["--key-column", "id,sum\n1,2"],
+  ])("is refused as a whole, with the advice %s", async (advice, content) => {
+    await expect(read(content)).rejects.toMatchObject({ next: expect.stringContaining(advice) })
+  })
+
+  it("takes back the CSV of a query, in which no text is a formula, across the borders of chunks", async () => {
+    const texts = ["=1+1", "'=1", " @x", "-1", "'", 'a"b,\r\nc', "😀".repeat(20_000), ""]
+    for (const text of texts) expect(csvCellOf(text)).not.toMatch(/^"?\s*[=+@-]/)
+    const rows = await read(`key,fullName\n${texts.map((text) => `a,${csvCellOf(text)}\n`).join("")}`)
+    expect(rows).toEqual(texts.map((fullName) => ({ key: "a", fullName })))
+  })
+})
+
+it("a class's table keeps text as text, and gains columns for other fields and versions", async () => {
+  using database = openSqlite("")
+  const own = { fullName: "007", vip: true, big: 2n ** 64n, key: 1, 'SUM"': 2, SUM: 3, tags: new Set([1]) }
+  const chunks = Readable.from([[{ type: declared.name, key: "01", version: 1, fields: own }]])
+  await writeTables(
+    database,
+    { classes: new Map([[declared.name, declared]]), classNames: [declared.name] },
+    chunks,
+  )
+  const query = `select key, fullName, vip, big, key_, "SUM""", sum_, sum, _version,
+    (select value from json_each(tags, '$."$set"')) from Account`
+  expect(Object.values(database.prepare(query).get() ?? {})).toEqual([
+    "01",
+    "007",
+    1,
+    "18446744073709551616",
+    1,
+    2,
+    3,
+    null,
+    1,
+    1,
+  ])
+})
