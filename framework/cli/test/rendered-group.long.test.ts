@@ -80,6 +80,17 @@ describe("a group of rendered units, step by step", () => {
     expect(await supervisor.stop("truncation")).toBe(0)
   })
 
+  it("truncates it also with classes that do not know the group", async () => {
+    const log = async () => (await survey(operator())).logs[0] ?? { firstSeq: 0, bytes: 0 }
+    const { firstSeq } = await log()
+    await using client = await caller()
+    for (let { bytes } = await log(); bytes < 5_000_000; bytes += 100_000)
+      await client.actor(Counter, "large").add(1, "x".repeat(100_000))
+    project.write("other.js", ACTORS.replace('name: "Counter"', 'name: "Other", group: "other"'))
+    using _ = project.start("truncate", "--actors", "other.js")
+    await expect.poll(async () => (await log()).firstSeq, LONG_POLL).toBeGreaterThan(firstSeq)
+  })
+
   it("serves calls throughout a rolling restart that waits for readiness", async () => {
     await using client = await caller()
     for (const [i, replica] of replicas.entries()) {

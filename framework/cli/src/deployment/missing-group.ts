@@ -25,7 +25,12 @@ export function describeMissingGroup(manifest: Manifest): {
 
 /** Whether a command on this machine has ever found the manifest's group on the servers. */
 export function isGroupRecorded(manifest: Manifest): boolean {
-  return readRecord(manifest).has(manifest.group)
+  return recordedGroupsOf(manifest).includes(manifest.group)
+}
+
+/** Returns the groups that commands on this machine have ever found on the servers. */
+export function recordedGroupsOf(manifest: Manifest): ReadonlyArray<string> {
+  return [...readRecord(manifest).keys()]
 }
 
 /** Whether this machine can keep the record. In a container, the keys are on a read-only volume. */

@@ -4,9 +4,11 @@ import { type Connection, openConnection, UnknownGroup } from "@lockstep/nats"
 import { releaseSeeds, truncateLogsIfHalfFull } from "@lockstep/operator"
 import { requestReplicaReports } from "@lockstep/operator/readers"
 import { errorMessageOf } from "@lockstep/operator/text"
+import type { ReplicationMode } from "@lockstep/replication"
+import { findUnlistedLiveGroups, readLiveModes } from "../deployment/live-groups.ts"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
-import type { Manifest } from "../manifest/manifest.ts"
-import { findProjectGroups, loadProject, type Project, type ProjectGroup } from "../project/project.ts"
+import { type Manifest, manifestOfGroup } from "../manifest/manifest.ts"
+import { findProjectGroups, loadProject, type Project } from "../project/project.ts"
 import { print, printStderr } from "../subcommand.ts"
 
 const INTERVAL_MS = 5000
@@ -34,25 +36,38 @@ async function truncateProject(project: Project): Promise<void> {
     ...operatorConnectionOptionsOf(project.manifest),
     name: "lockstep-truncate",
   })
-  for (const group of await findProjectGroups(project, connection))
-    await truncateGroup(connection, group).catch((cause: unknown) => {
+  const truncate = (group: string, mode: ReplicationMode): Promise<void> =>
+    truncateGroup(connection, manifestOfGroup(project.manifest, group), mode).catch((cause: unknown) => {
       const reason = cause instanceof UnknownGroup ? "the group is not on the servers" : errorMessageOf(cause)
-      printStderr(`Log truncation failed, retrying: group ${group.manifest.group}: ${reason}`)
+      printStderr(`Log truncation failed, retrying: group ${group}: ${reason}`)
     })
+  const listed = await findProjectGroups(project, connection)
+  for (const { manifest, classes } of listed) await truncate(manifest.group, classes.mode)
+  // The replicas may run newer classes than this process.
+  const unlisted = await findUnlistedLiveGroups(
+    connection,
+    project.manifest,
+    listed.map(({ manifest }) => manifest.group),
+  )
+  for (const [group, mode] of await readLiveModes(project.manifest, unlisted)) await truncate(group, mode)
 }
 
-async function truncateGroup(connection: Connection, { manifest, classes }: ProjectGroup): Promise<void> {
+async function truncateGroup(
+  connection: Connection,
+  manifest: Manifest,
+  mode: ReplicationMode,
+): Promise<void> {
   const { group } = manifest
   // This process may run a build that the group has refused. A minority of replicas cannot stop truncation.
   const names = manifest.replicas.map(({ name }) => name)
   const { replicas } = await requestReplicaReports(connection, group, names, ANSWER_TIMEOUT_MS)
-  const stricter = replicas.filter(({ mode }) => mode.quorum > classes.mode.quorum)
+  const stricter = replicas.filter((one) => one.mode.quorum > mode.quorum)
   if (2 * stricter.length > replicas.length)
     throw new Error("the replicas' classes need a larger quorum than the classes of this process")
   const logs = await truncateLogsIfHalfFull({
     ...operatorConnectionOptionsOf(manifest),
     group,
-    mode: classes.mode,
+    mode,
   })
   if (logs.length > 0)
     print(

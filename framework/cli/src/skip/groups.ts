@@ -4,6 +4,7 @@ import { Failure } from "@lockstep/operator/text"
 import { modeFromRules, type ReplicationMode } from "@lockstep/replication"
 import { type Address, announceTarget, resolveAddress } from "../deployment/address.ts"
 import { Deployment } from "../deployment/deployment.ts"
+import { findUnlistedLiveGroups, readLiveModes } from "../deployment/live-groups.ts"
 import { describeMissingGroup } from "../deployment/missing-group.ts"
 import { checkDescribed, withProject } from "../deployment/running-project.ts"
 
@@ -29,8 +30,9 @@ export async function reachGroups(flags: {
   if (address.manifest === undefined) return reachUnlisted(address)
   const project = await Deployment.readProject(flags.manifest ?? "lockstep.yaml")
   const all = await Deployment.openAll(project, flags.timeoutMs)
+  const { connection } = all[0] as Deployment // a project has a class
   const groups = all.map((deployment) => {
-    const { connection, manifest, classes } = deployment
+    const { manifest, classes } = deployment
     const survey = (): Promise<GroupStatusSnapshot> =>
       deployment.survey().catch((cause: unknown) => {
         if (!(cause instanceof UnknownGroup)) throw cause
@@ -39,6 +41,13 @@ export async function reachGroups(flags: {
       })
     return { connection, group: manifest.group, mode: classes.mode, survey }
   })
+  const unlisted = await findUnlistedLiveGroups(
+    connection,
+    project.manifest,
+    groups.map(({ group }) => group),
+  )
+  for (const [group, mode] of await readLiveModes(project.manifest, unlisted))
+    groups.push({ connection, group, mode, survey: () => collectGroupStatus(connection, { group }) })
   return Object.assign(groups, { [Symbol.asyncDispose]: () => all[Symbol.asyncDispose]() })
 }
 
