@@ -213,3 +213,10 @@ groups:
         annotations:
           summary: "The channels to {{ $labels.lockstep_group }} are paused"
           description: If no backup is running, run `lockstep channels resume`.
+      - alert: LockstepBackupOverdue
+        expr: min by (lockstep_group) (lockstep_backup_age_seconds) > 2 * max by (lockstep_group) (lockstep_backup_interval_seconds)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.lockstep_group }} has had no good backup for {{ $value | humanizeDuration }}"
+          description: Scheduled backups fail, or do not start. Read the log of the backup service, and run `lockstep doctor`.

@@ -15,8 +15,10 @@ const voted = stateMachine({ faults: 1, faultModel: "byzantine" })
 const soon = { timeout: 60_000 }
 
 const names = async (meters: Meters) => new Set((await meters.collect()).map(({ name }) => name))
-/** The metrics of groups without rate limits. */
-const all = Object.values(METRICS).filter((metric) => metric !== METRICS.throttled)
+/** The metrics of groups without rate limits and scheduled backups. */
+const all = Object.values(METRICS).filter(
+  (metric) => metric !== METRICS.throttled && !metric.name.startsWith("lockstep.backup."),
+)
 
 describe("state machine metrics", () => {
   it("measure a call's duration in seconds, from the event loop turn of the call", async () => {

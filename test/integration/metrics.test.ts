@@ -11,7 +11,7 @@ const names = async (meters: Meters) => new Set((await meters.collect()).map(({ 
 const all = Object.values(METRICS)
 const { voteDuration, appendDuration, margin, peerLag, peerMissing, peerRepaired, peerRetained } = METRICS
 const ofQuorums = all.filter(({ name }) => name.startsWith("lockstep.quorum."))
-/** Metrics that do not apply to primary-backup, which has no votes and no concurrent writers, or that need a rate limit or messaging. */
+/** Metrics that do not apply to primary-backup, which has no votes and no concurrent writers, or that need a rate limit, messaging or backups. */
 const ofOthers: ReadonlySet<string> = new Set(
   [
     voteDuration,
@@ -22,6 +22,8 @@ const ofOthers: ReadonlySet<string> = new Set(
     peerRepaired,
     peerRetained,
     METRICS.throttled,
+    METRICS.backupAge,
+    METRICS.backupInterval,
     ...ofQuorums,
     ...all.filter(({ name }) => name.startsWith("lockstep.messaging.")),
   ].map(({ name }) => name),

@@ -51,6 +51,7 @@ export const readConfig = Effect.fnUntraced(function* (env: Environment) {
       Config.schema(Natural, "TRUNCATE_MARGIN_ENTRIES"),
     ),
     drainMs: optional("DRAIN_MS", Config.schema(Natural, "DRAIN_MS")),
+    backupEveryMs: optional("BACKUP_EVERY_MS", Config.schema(Natural, "BACKUP_EVERY_MS")),
     watchdogCpuMsMax: optional("WATCHDOG_CPU_MS_MAX", Config.schema(Natural, "WATCHDOG_CPU_MS_MAX")),
     determinism: optional("DETERMINISM", Config.Literals(["guarded", "checked"], "DETERMINISM")),
     build: optional("BUILD", Config.String("BUILD")),
@@ -119,6 +120,8 @@ const SETTINGS = {
     "a non-negative integer: when this replica deletes old log entries, the number of entries to keep from just before the checkpoint",
   DRAIN_MS:
     "a non-negative integer: how long a stopping replica waits for running asynchronous commands to finish, in milliseconds",
+  BACKUP_EVERY_MS:
+    "a non-negative integer: the time between two scheduled backups, in milliseconds, for the metrics",
   WATCHDOG_CPU_MS_MAX:
     "a non-negative integer: the CPU time that one call may take before the replica ends its process, in milliseconds (default: 5000; 0 for no limit)",
   DETERMINISM:

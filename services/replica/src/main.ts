@@ -129,6 +129,7 @@ function hostOptions(config: ReplicaConfig, actors: ReadonlyArray<ActorClass>): 
       : { truncateMarginEntries: config.truncateMarginEntries }),
     ...(determinism === undefined ? {} : { determinism }),
     ...(config.drainMs === undefined ? {} : { drainMs: config.drainMs }),
+    ...(config.backupEveryMs === undefined ? {} : { backupEveryMs: config.backupEveryMs }),
     ...(config.build === undefined ? {} : { build: config.build }),
     ...(config.traceKeys === undefined ? {} : { traceKeys: config.traceKeys }),
     ...loginOptionsOf(config),

@@ -1,7 +1,7 @@
 import * as z from "zod"
 
 /** Variables that the rendered files or the replica program set, or depend on. */
-const RESERVED = /^(LOCKSTEP_(?!(ACTOR_BYTES_MAX|TRACE_KEYS)$).*|NODE_ENV|PATH|POD_INDEX|TZ)$/
+const RESERVED = /^(LOCKSTEP_(?!(ACTOR_BYTES_MAX|BACKUP_EVERY_MS|TRACE_KEYS)$).*|NODE_ENV|PATH|POD_INDEX|TZ)$/
 
 // These messages never quote the input, which may be a secret in the wrong place.
 const variableName = z

@@ -28,7 +28,7 @@ export function replicaEnvironment(
   manifest: Manifest,
   own: Readonly<Record<"name" | "module" | "data" | "key" | "ca", string>>,
 ): Record<string, string> {
-  const { group, telemetry, drainMs, watchdogCpuMsMax } = manifest
+  const { group, telemetry, drainMs, watchdogCpuMsMax, backups } = manifest
   const accepted = acceptedRisksOf(manifest)
   return {
     ...classEnvironment(manifest, dirname(own.key)),
@@ -44,6 +44,7 @@ export function replicaEnvironment(
     ...(watchdogCpuMsMax !== undefined && { LOCKSTEP_WATCHDOG_CPU_MS_MAX: String(watchdogCpuMsMax) }),
     LOCKSTEP_STANDBY: "true", // the replica may start before it is in the roster, and votes once it is added
     ...(accepted.length > 0 && { LOCKSTEP_ACCEPT: accepted.join(",") }),
+    ...(backups && { LOCKSTEP_BACKUP_EVERY_MS: String(backups.every) }),
     ...(telemetry !== undefined && { OTEL_EXPORTER_OTLP_ENDPOINT: telemetry }),
   }
 }

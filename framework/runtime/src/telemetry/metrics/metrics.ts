@@ -197,6 +197,21 @@ export const METRICS = {
       "Number of log entries that are missing from the labelled NATS server's copy of the command log. This is a lower bound: more entries may be missing.",
     attributes: [...REPLICA, ATTRIBUTES.server],
   },
+  backupAge: {
+    name: "lockstep.backup.age",
+    kind: "gauge",
+    unit: "s",
+    meaning:
+      "Time since the group's last good backup began or, without one, since its creation. Reported for partition 0, if backups are scheduled.",
+    attributes: REPLICA,
+  },
+  backupInterval: {
+    name: "lockstep.backup.interval",
+    kind: "gauge",
+    unit: "s",
+    meaning: "Time between two scheduled backups. Reported for partition 0.",
+    attributes: REPLICA,
+  },
   applyDuration: {
     name: "lockstep.replica.apply.duration",
     kind: "histogram",
