@@ -54,6 +54,8 @@ export class GroupRouter implements ClientBackend {
   readonly #queues = new Map<ActorDefinition, Array<QueuedCall>>()
   /** All groups on the servers, as last listed. Undefined if the log has never answered. */
   #listed: ReadonlyArray<string> | undefined
+  /** The groups that an earlier list had, and the last one lacks. */
+  #lost: ReadonlyArray<string> = []
   #listedMs = Number.NEGATIVE_INFINITY
   /** The groups that replicas have announced while the log was unavailable. */
   readonly #announced = new Set<string>()
@@ -187,6 +189,13 @@ export class GroupRouter implements ClientBackend {
     const failure = failures.find((cause) => !(cause instanceof UnknownGroup))
     if (failure instanceof LogUnavailable)
       throw lookupError(definition, [...family.map(describeMode), failure.detail].join("; "))
+    const { defaultGroup } = this.#options
+    const lost = this.#lost.find(
+      (name) =>
+        name === defaultGroup ||
+        derivedKindOf(name, defaultGroup, [definition.mode.kind]) === definition.mode.kind,
+    )
+    if (lost !== undefined) throw lookupError(definition, `the log of group ${lost} is missing`)
     // A group of another mode rejects the calls, and names both modes.
     if (failure === undefined && family[0] !== undefined) return family[0]
     throw failure ?? failures[0]
@@ -221,7 +230,9 @@ export class GroupRouter implements ClientBackend {
   async #list(): Promise<boolean> {
     try {
       await checkJetStream(this.#connection)
-      this.#listed = await listGroups(this.#connection)
+      const names = await listGroups(this.#connection)
+      this.#lost = [...this.#lost, ...(this.#listed ?? [])].filter((name) => !names.includes(name))
+      this.#listed = names
       this.#listedMs = performance.now()
       return true
     } catch (cause) {

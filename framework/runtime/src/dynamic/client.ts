@@ -54,7 +54,8 @@ export interface DynamicClient extends AsyncDisposable {
   describe(options?: { readonly refresh?: boolean }): Promise<Api>
   /**
    * Returns a class's description, and asks the replicas again if the name is unknown. Rejects with
-   * {@link UnknownTarget}, or with Overloaded while a group that may host the class has not described itself.
+   * {@link UnknownTarget}, or with Overloaded while a group that may host the class has not described itself,
+   * or has lost its log.
    */
   classOf(type: string): Promise<ApiClass>
   /** Returns a method's description. Rejects like `classOf`. */
@@ -306,6 +307,12 @@ class ProjectClient implements DynamicClient {
     if (known !== undefined && (method === undefined || known.methods.has(method))) return known
     if (known !== undefined)
       throw new UnknownTarget(type, missingText("method", method ?? "", [...known.methods.keys()]))
+    const lost = this.#project.lostGroupOf(type)
+    if (lost !== undefined)
+      throw new Overloaded(
+        `The log of group ${lost}, which may host the class ${quoted(type)}, is missing from the NATS servers`,
+        "The call was not sent; retry when the group has been restored",
+      )
     const silent = this.api.groups.find(({ problem }) => problem !== undefined)
     if (silent === undefined)
       throw new UnknownTarget("the project", missingText("class", type, [...this.#classes.keys()]))

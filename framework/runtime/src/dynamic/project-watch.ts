@@ -39,6 +39,8 @@ export class ProjectWatch {
   readonly #onChange: () => void
   readonly #watches = new Map<string, GroupWatch>()
   readonly #classes = new WeakMap<ClassDescription, ApiClass>()
+  /** The groups whose logs have disappeared, with their classes as far as those were known. */
+  readonly #lost = new Map<string, ReadonlyArray<string>>()
   #lookedUpMs = Number.NEGATIVE_INFINITY
   #lookup: Promise<void> | undefined
   #running: Promise<void> = Promise.resolve()
@@ -72,6 +74,16 @@ export class ProjectWatch {
 
   descriptorOf(group: string): GroupDescriptor | undefined {
     return this.#watches.get(group)?.group
+  }
+
+  /** Returns a group without a log that has hosted this class, or may have. */
+  lostGroupOf(type: string): string | undefined {
+    for (const [name, types] of this.#lost)
+      if (types.includes(type) || types.length === 0 || this.#watches.size === 0) return name
+    // A group is named after the default group only if other classes have taken that one.
+    const { defaultGroup, groups } = this.#selection
+    const hasDerived = [...this.#watches.keys()].some((name) => isFoundByName(name, defaultGroup))
+    return groups === undefined && hasDerived && !this.#watches.has(defaultGroup) ? defaultGroup : undefined
   }
 
   /** Asks the log and the replicas. Concurrent calls share the requests. */
@@ -113,9 +125,15 @@ export class ProjectWatch {
     const members = new Map<string, GroupDescriptor>(found.flatMap((one) => (one ? [[one.group, one]] : [])))
     for (const [name, watch] of this.#watches) {
       const group = members.get(name)
+      if (group === undefined)
+        this.#lost.set(
+          name,
+          watch.classes.map((one) => apiClassOf(one, name).name),
+        )
       if (group?.logIds.join() === watch.group.logIds.join()) watch.group = group
       else if (this.#watches.delete(name)) watch.close()
     }
+    for (const name of members.keys()) this.#lost.delete(name)
     for (const [name, group] of members)
       if (!this.#watches.has(name)) this.#watches.set(name, new GroupWatch(this.#connection, group))
   }
