@@ -1,11 +1,12 @@
 import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
+import { openConnection, startServer } from "@lockstep/nats"
 import { describe, expect, it } from "vitest"
 import { checkCertificates } from "../src/doctor/certificates.ts"
 import { checkLogSpace, checkReplicaVolumes, checkServerStorage } from "../src/doctor/disks.ts"
 import type { DoctorCheckResult, DoctorFinding } from "../src/doctor/finding.ts"
 import { checkClockSkew, checkLogCopies } from "../src/doctor/group.ts"
 import { checkBuilds, checkReplicaHealth } from "../src/doctor/replicas.ts"
-import { checkServerVersions } from "../src/doctor/servers.ts"
+import { checkServersReplied, checkServerVersions, requestServerReports } from "../src/doctor/servers.ts"
 import { generateMissingKeys } from "../src/keys/keys.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { Project } from "./program.ts"
@@ -18,6 +19,10 @@ const findingsOf = (...all: ReadonlyArray<Iterable<DoctorFinding>>) =>
   all.flatMap((some) => Array.from(some, ({ found }) => found))
 const containing = (...texts: ReadonlyArray<string>) => texts.map((text) => expect.stringContaining(text))
 
+const WITHOUT_JETSTREAM = `server_name: n0
+system_account: SYS
+no_auth_user: u
+accounts { SYS { users: [{ user: u, password: p }], mappings { lockstep.settings: "$SYS.REQ.SERVER.PING.JSZ" } } }`
 const SERVER = {
   name: "n0",
   version: "2.9.30",
@@ -101,6 +106,21 @@ describe("lockstep doctor", () => {
     expect(findingsOf(checkBuilds(manifest, SURVEY))).toEqual(
       containing("build b1 on r0, r1; build b1 of release f00d on r2", "surge, the temporary voter"),
     )
+  })
+
+  it("says to restart a server that has turned JetStream off", async () => {
+    using project = new Project({ "nats.conf": WITHOUT_JETSTREAM })
+    await writeManifest(project, { log: { copies: 1, servers: [{ name: "n0", host: "localhost" }] } })
+    const manifest = readManifest(project.path("lockstep.yaml"))
+    await using server = await startServer({ configFile: project.path("nats.conf") })
+    await using connection = await openConnection(
+      { servers: server.url, name: "test" },
+      undefined,
+      "messages",
+    )
+    expect([...checkServersReplied(manifest, await requestServerReports(connection, manifest))]).toEqual([
+      { found: expect.stringContaining("turned JetStream off"), remedy: expect.stringContaining("restart") },
+    ])
   })
 
   it("compares real volumes with the logs of all groups", async () => {

@@ -1,4 +1,4 @@
-export { generateKeyFileText, inboxPrefixOf, type NatsKey, parseKey } from "./auth/key.ts"
+export { deriveKeyFileText, generateKeyFileText, inboxPrefixOf, type NatsKey, parseKey } from "./auth/key.ts"
 export {
   checkSigningKey,
   logIdentityOf,

@@ -2,16 +2,11 @@ import { Failure, errorMessageOf } from "@lockstep/operator/text"
 import { checkNames } from "../deployment/replica-selection.ts"
 import { print, printStderr } from "../subcommand.ts"
 import { Deployment } from "../deployment/deployment.ts"
-import {
-  checkNoServerRemoved,
-  finishGroup,
-  planGroupCreation,
-  planLogGrowth,
-  describeStaleCopies,
-} from "./logs.ts"
+import { finishGroup, planGroupCreation, planLogGrowth, describeStaleCopies } from "./logs.ts"
 import { planMessaging } from "./messaging.ts"
 import { planRateLimits } from "./rate-limits.ts"
 import { describeUnreadyReplicas } from "../deployment/readiness.ts"
+import { planServerRemovals, waitForServers } from "./servers.ts"
 import type { ApplyStep } from "./step.ts"
 import { planVoterChanges } from "./voters.ts"
 
@@ -46,7 +41,10 @@ export async function applyManifest(options: {
       }),
     ),
   )
-  const steps = (await Promise.all(plans)).flat().toSorted((a, b) => Number(a.isLast) - Number(b.isLast))
+  const [first] = groups // all groups share the servers
+  const steps = (await Promise.all([first ? planServerRemovals(first) : [], ...plans]))
+    .flat()
+    .toSorted((a, b) => Number(a.isLast ?? false) - Number(b.isLast ?? false))
   if (options.dryRun) {
     for (const { text } of steps) print(text)
     return printStderr(steps.length === 0 ? "There is nothing to change." : "Dry run: nothing was changed.")
@@ -69,10 +67,12 @@ export async function applyManifest(options: {
 }
 
 async function waitUntilReady(deployment: Deployment): Promise<void> {
-  const obstacles = await deployment.waitFor((survey) => [
-    ...describeUnreadyReplicas(deployment.names, survey),
-    ...describeStaleCopies(survey),
-  ])
+  const obstacles =
+    (await waitForServers(deployment)) ??
+    (await deployment.waitFor((survey) => [
+      ...describeUnreadyReplicas(deployment.names, survey),
+      ...describeStaleCopies(survey),
+    ]))
   if (obstacles !== undefined)
     throw new Failure(
       "unfinished",
@@ -88,7 +88,6 @@ async function plan(
   const first = await planGroupCreation(deployment, startEmpty)
   if (first !== undefined) return [first, ...(await planRateLimits(deployment))]
   const survey = await deployment.survey()
-  checkNoServerRemoved(deployment, survey)
   return [
     ...planLogGrowth(deployment, survey),
     ...(await planRateLimits(deployment, survey)),

@@ -25,6 +25,6 @@ export const applyCommand = Command.make(
   }),
 ).pipe(
   Command.withDescription(
-    "Create the replica group, or update its log settings, voting replicas and links to match the manifest.",
+    "Create the replica group, or update its log settings, servers, voting replicas and links to match the manifest.",
   ),
 )

@@ -74,27 +74,6 @@ export async function finishGroup({ connection, manifest }: Deployment): Promise
 }
 
 /**
- * Throws a `Failure` if a NATS server that holds a copy of a log is missing from the manifest. Removing a
- * server from a NATS cluster requires the system account, for which no key is generated. To replace a server,
- * give the new one the same name, and it will copy the data from the other servers.
- */
-export function checkNoServerRemoved(
-  { manifest: { log, placeOf } }: Deployment,
-  { logs }: GroupStatusSnapshot,
-): void {
-  // for a server that it has not seen since it started, the leader reports a sentence instead of a name
-  const gone = logs
-    .flatMap(({ copies }) => copies)
-    .find(({ server }) => !log.servers.some(({ name }) => name === server) && !server.includes(" "))
-  if (gone === undefined) return
-  throw new Failure(
-    "refused",
-    `${placeOf("log", "servers")}: server ${gone.server} holds a copy of the log but is not in the manifest. Nothing was changed.`,
-    `add server ${gone.server} back to the manifest (to replace that server, keep the name and change the host). Then run lockstep keys, lockstep render and lockstep apply`,
-  )
-}
-
-/**
  * Plans the step that raises the logs' `copies` and `maxBytes` settings to the manifest's values. Returns an
  * empty list if the settings already match. Throws a `Failure` if the manifest lowers either setting or
  * changes the number of partitions.

@@ -1,7 +1,7 @@
 import type { GroupStatusSnapshot } from "@lockstep/operator/readers"
 import type { Manifest } from "../manifest/manifest.ts"
 import type { DoctorFinding } from "./finding.ts"
-import type { ServerReport } from "./servers.ts"
+import { FULL_DISK_REMEDY, type ServerReport } from "./servers.ts"
 
 const SKEW_MS_MAX = 1000
 /**
@@ -25,8 +25,7 @@ export function* checkLogCopies(
     if (current.length < copiesWanted)
       yield {
         found: `only ${current.length} of ${copiesWanted} copies of the log of partition ${partition} are up to date (${current.join(", ")})`,
-        remedy:
-          "start the servers whose copy of the log is out of date; do not restart any other server until all copies are up to date",
+        remedy: `start the servers whose copy of the log is out of date; do not restart any other server until all copies are up to date. ${FULL_DISK_REMEDY}`,
       }
     const damaged = replicas.flatMap(({ partitions }) => partitions[partition]?.log?.damaged ?? [])
     for (const server of new Set(damaged.map((copy) => copy.server)))

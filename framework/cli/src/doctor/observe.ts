@@ -1,4 +1,5 @@
 import {
+  checkJetStream,
   type Connection,
   openConnection,
   ServerTooOld,
@@ -9,6 +10,7 @@ import {
 import { type GroupStatusSnapshot, readLog } from "@lockstep/operator/readers"
 import { errorMessageOf, Failure } from "@lockstep/operator/text"
 import { needsTruncation } from "@lockstep/runtime"
+import { readMemberDifference } from "../deployment/cluster-members.ts"
 import { describeMissingGroup } from "../deployment/missing-group.ts"
 import { operatorConnectionOptionsOf } from "../keys/operator.ts"
 import { managesServers } from "../manifest/existing-cluster.ts"
@@ -18,7 +20,9 @@ import type { DoctorFinding, DoctorObservation } from "./finding.ts"
 import { checkRemovedClasses } from "./removed-classes.ts"
 import { surveyUntilCaughtUp } from "./replicas.ts"
 import {
+  checkClusterMembers,
   checkServersReplied,
+  FULL_DISK_REMEDY,
   requestServerReports,
   SERVER_UPGRADE_REMEDY,
   type ServerReport,
@@ -53,9 +57,14 @@ export async function observeDeployment(
   let [servers, groups]: [DeploymentObservations["servers"], DeploymentObservations["groups"]] = [[], []]
   try {
     const options = { ...operatorConnectionOptionsOf(manifest), name: "lockstep-doctor" }
-    await using connection = await openConnection(options)
-    servers = await requestServerReports(connection, manifest)
-    obstacles.push(...checkServersReplied(manifest, servers))
+    await using connection = await openConnection(options, undefined, "messages")
+    const [reports, members] = await Promise.all([
+      requestServerReports(connection, manifest),
+      readMemberDifference(connection, manifest),
+    ])
+    servers = reports.filter(({ isDisabled }) => isDisabled !== true)
+    obstacles.push(...checkServersReplied(manifest, reports), ...checkClusterMembers(members))
+    if (!managesServers(manifest)) await checkJetStream(connection)
     const manifests = project
       ? (await findProjectGroups(project, connection)).map((group) => group.manifest)
       : groupNamesOf(manifest).map((name) => manifestOfGroup(manifest, name))
@@ -118,7 +127,7 @@ export function findingOf(cause: unknown, manifest: Manifest): DoctorFinding {
   return {
     found,
     remedy: managesServers(manifest)
-      ? "start the servers with the configuration from `lockstep render`, and make sure this machine can reach them"
+      ? `start the servers with the configuration from \`lockstep render\`, and make sure this machine can reach them. ${FULL_DISK_REMEDY}`
       : "make sure this machine can reach the cluster, and that the operator has what `lockstep permissions` prints",
   }
 }

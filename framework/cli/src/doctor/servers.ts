@@ -1,6 +1,7 @@
 import { type Connection, isSupportedServerVersion, SERVER_VERSION_MIN } from "@lockstep/nats"
 import { pollServers } from "@lockstep/operator/readers"
 import { until } from "@lockstep/runtime"
+import { describeMember, type MemberDifference, NO_LEADER } from "../deployment/cluster-members.ts"
 import { type ListedKey, parseKeyList } from "../keys/key-list.ts"
 import { acceptedRisksOf, managesServers } from "../manifest/existing-cluster.ts"
 import type { Manifest } from "../manifest/manifest.ts"
@@ -18,6 +19,8 @@ export const RELOAD_REMEDY =
 export interface ServerReport {
   readonly name: string
   readonly version: string
+  /** True if the server runs, but has turned JetStream off. Its settings are then unknown. */
+  readonly isDisabled?: boolean
   readonly syncsAlways: boolean
   /**
    * Storage limit for all streams on the server. On Kubernetes it is the volume's capacity. Elsewhere it is 75%
@@ -39,13 +42,14 @@ export async function requestServerReports(
 ): Promise<ReadonlyArray<ServerReport>> {
   const reports = new Map<string, ServerReport>()
   const [requestedAtMs, isManaged] = [Date.now(), managesServers(manifest)]
-  using _ = pollServers(connection, "settings", ({ server, data: { config } }) => {
+  using _ = pollServers(connection, "settings", ({ server, data: { config, disabled } }) => {
     const { name, ver: version, time, cluster, metadata } = server
     // servers of other clusters also reply, but never hold these logs
     if (reports.has(name) || (!isManaged && cluster !== connection.nats.info?.cluster)) return
     reports.set(name, {
       name,
       version,
+      isDisabled: disabled,
       syncsAlways: config.sync_always,
       storeBytesMax: config.max_storage,
       clockAheadMs: Math.max(0, time - Date.now()) + Math.min(0, time - requestedAtMs),
@@ -63,13 +67,41 @@ export function* checkServersReplied(
   reports: ReadonlyArray<ServerReport>,
 ): Generator<DoctorFinding> {
   // on an existing cluster, a server that matters is missed as a copy of the log
-  for (const { name, host } of managesServers(manifest) ? manifest.log.servers : [])
-    if (!reports.some((one) => one.name === name))
+  for (const { name, host } of managesServers(manifest) ? manifest.log.servers : []) {
+    const report = reports.find((one) => one.name === name)
+    if (report === undefined)
       yield {
         found: `server ${name} does not respond`,
         remedy: `start the NATS server on ${host}, and make sure the other servers can reach that server's routePort`,
       }
+    else if (report.isDisabled === true)
+      yield {
+        found: `server ${name} runs, but has turned JetStream off, as it does when its disk is full`,
+        remedy: `free space on ${host}, then reload or restart the server; keep its data directory`,
+      }
+  }
 }
+
+export function* checkClusterMembers(difference: MemberDifference | undefined): Generator<DoctorFinding> {
+  if (difference === undefined)
+    return yield {
+      found: NO_LEADER,
+      remedy: `start the stopped servers, also any that lockstep apply has not yet removed. ${FULL_DISK_REMEDY}`,
+    }
+  for (const member of difference.unlisted)
+    yield {
+      found: `${describeMember(member)} is not in the manifest, but still counts in the cluster's quorum`,
+      remedy: "run lockstep apply, which removes it, or list it in the manifest again",
+    }
+  for (const name of difference.missing)
+    yield {
+      found: `server ${name} has not joined the cluster`,
+      remedy: `${RELOAD_REMEDY}. A server that was removed can join again after five minutes`,
+    }
+}
+
+/** A server that has failed to write stays up, and does not try again. */
+export const FULL_DISK_REMEDY = "If a server's disk has been full, free space and restart that server"
 
 export const SERVER_UPGRADE_REMEDY = `install nats-server ${SERVER_VERSION_MIN} or newer, one server at a time`
 

@@ -1,4 +1,4 @@
-import { createPrivateKey, type KeyObject } from "node:crypto"
+import { createHmac, createPrivateKey, type KeyObject } from "node:crypto"
 import { verifyCredential, issueCredential, publicKeyOf } from "@lockstep/core"
 import { nkeys } from "@nats-io/transport-node"
 
@@ -24,6 +24,28 @@ export function generateKeyFileText(issued?: { readonly by: NatsKey; readonly ho
   if (issued === undefined) return seed
   const credential = issueCredential(issued.by.secret, issued.holder, parseKey(seed).secret)
   return `${seed}authority ${publicKeyOf(issued.by.secret)}\ncredential ${credential.toString("base64url")}\n`
+}
+
+/** Returns the file contents of a second key, which only the holder of `key` can compute. */
+export function deriveKeyFileText({ secret }: NatsKey, purpose: string): string {
+  const raw = createHmac("sha256", secret.export({ format: "der", type: "pkcs8" })).update(
+    `lockstep ${purpose}`,
+  )
+  return `${encodeUserSeed(raw.digest())}\n`
+}
+
+/** A seed is a prefix, 32 bytes and their CRC-16/XMODEM, in base 32. The nkeys library encodes only random ones. */
+function encodeUserSeed(raw: Buffer): string {
+  const bytes = [0x95, 0, ...raw]
+  let crc = 0
+  for (const byte of bytes) {
+    crc ^= byte << 8
+    for (let bit = 0; bit < 8; bit++) crc = ((crc << 1) ^ (crc & 0x8000 ? 0x1021 : 0)) & 0xffff
+  }
+  const bits = [...bytes, crc & 0xff, crc >> 8].map((byte) => byte.toString(2).padStart(8, "0")).join("")
+  return `${bits}00`.replaceAll(/.{5}/g, (five) =>
+    "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567".charAt(Number.parseInt(five, 2)),
+  )
 }
 
 /** Parses the contents of a key file. Throws a TypeError if they are invalid; the error never quotes them. */

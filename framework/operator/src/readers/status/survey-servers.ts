@@ -9,6 +9,21 @@ const StreamSchema = z.object({
     .default([]),
 })
 
+const MetadataGroupSchema = z.object({
+  leader: z.string().optional(),
+  peer: z.string().default(""),
+  replicas: z
+    .array(
+      z.object({
+        name: z.string(),
+        peer: z.string(),
+        offline: z.boolean().default(false),
+        active: z.number(),
+      }),
+    )
+    .default([]),
+})
+
 const ServerReplySchema = z.object({
   server: z.object({
     name: z.string(),
@@ -18,13 +33,16 @@ const ServerReplySchema = z.object({
     metadata: z.record(z.string(), z.string()).optional(),
   }),
   data: z.object({
-    disabled: z.literal(false).optional(),
+    /** Whether JetStream is off. The other fields then mean nothing. */
+    disabled: z.boolean().default(false),
+    streams: z.number().default(0),
+    meta_cluster: MetadataGroupSchema.optional(),
     config: z.object({ max_storage: z.number(), sync_always: z.boolean().default(false) }),
     account_details: z.array(z.object({ stream_detail: z.array(StreamSchema).default([]) })).default([]),
   }),
 })
 
-/** What a NATS server with JetStream reports about itself. */
+/** What a NATS server reports about itself. */
 export type ServerReply = z.output<typeof ServerReplySchema>
 
 /** The servers' JetStream report, which the rendered configuration makes available to the operator. */
@@ -77,6 +95,6 @@ function parseReply(bytes: Uint8Array): ServerReply | undefined {
   try {
     return ServerReplySchema.parse(JSON.parse(Buffer.from(bytes).toString()))
   } catch {
-    return undefined // a "no responders" status, or a server without JetStream
+    return undefined // a "no responders" status
   }
 }

@@ -1,0 +1,111 @@
+import { type Connection, LogUnavailable, openConnection } from "@lockstep/nats"
+import { pollServers } from "@lockstep/operator/readers"
+import { Failure } from "@lockstep/operator/text"
+import {
+  type ClusterMember,
+  describeMember,
+  NO_LEADER,
+  readMemberDifference,
+} from "../deployment/cluster-members.ts"
+import { type Deployment, waitUntilClear } from "../deployment/deployment.ts"
+import { operatorConnectionOptionsOf } from "../keys/operator.ts"
+import { SERVER_API, systemKeyOf } from "../keys/system-user.ts"
+import type { Manifest } from "../manifest/manifest.ts"
+import type { ApplyStep } from "./step.ts"
+
+type Cluster = Pick<Deployment, "connection" | "manifest" | "timeoutMs">
+
+const REQUEST_TIMEOUT_MS = 3000
+
+/**
+ * Plans one step for each member of the NATS cluster that the manifest no longer lists. Throws a `Failure` unless
+ * all other servers are online, because a removal during a partition can lose entries.
+ */
+export async function planServerRemovals(cluster: Cluster): Promise<ReadonlyArray<ApplyStep>> {
+  const { connection, manifest } = cluster
+  const { unlisted = [], absent = [] } = (await readMemberDifference(connection, manifest)) ?? {}
+  const [first] = unlisted
+  if (first === undefined) return []
+  const refuse = (reason: string, next: string): never => {
+    const problem = `${describeMember(first)} is not in the manifest, and cannot be removed ${reason}`
+    throw new Failure(
+      "refused",
+      `${manifest.placeOf("log", "servers")}: ${problem}. Nothing was changed.`,
+      next,
+    )
+  }
+  if (manifest.log.servers.length === 1)
+    refuse("because a cluster needs two servers", "list it again, or restore a backup on a new single server")
+  if (absent.length > 0)
+    refuse(
+      `without ${absent.join(", ")}`,
+      "start every server of the manifest, then run the same command again",
+    )
+  await using _ = await connectAsSystemUser(manifest).catch((cause: unknown) => {
+    if (!(cause instanceof LogUnavailable && cause.isRefused)) throw cause
+    return refuse(
+      "because the servers do not allow it to this operator's key",
+      "run lockstep render where operator.key is, reload the servers, then run the same command again",
+    )
+  })
+  return unlisted.map((member) => ({
+    text: `remove ${describeMember(member)}`,
+    run: () => removeServer(cluster, member),
+  }))
+}
+
+/** Waits until the cluster's members are the manifest's servers. A new server joins by itself. */
+export function waitForServers({ connection, manifest, timeoutMs }: Cluster): Promise<string | undefined> {
+  return waitUntilClear(async () => {
+    const difference = await readMemberDifference(connection, manifest)
+    if (difference === undefined) return [NO_LEADER]
+    return [
+      ...difference.missing.map((name) => `server ${name} has not joined the cluster`),
+      ...difference.unlisted.map((member) => `${describeMember(member)} is still a member`),
+    ]
+  }, timeoutMs)
+}
+
+/** A running server first hands over its copies. Those of a stopped one are rebuilt after its removal. */
+async function removeServer(
+  { connection, manifest, timeoutMs }: Cluster,
+  { peer }: ClusterMember,
+): Promise<void> {
+  await using system = await connectAsSystemUser(manifest)
+  const streams = new Map<string | undefined, number>()
+  using _ = pollServers(connection, "settings", ({ server, data }) => streams.set(server.name, data.streams))
+  let isEvacuating = false
+  const obstacles = await waitUntilClear(async () => {
+    const difference = await readMemberDifference(connection, manifest)
+    if (difference === undefined) return [NO_LEADER]
+    if (difference.absent.length > 0) return difference.absent.map((name) => `server ${name} is offline`)
+    const member = difference.unlisted.find((one) => one.peer === peer)
+    if (member === undefined) return []
+    if (member.isOnline && streams.get(member.name) !== 0) {
+      const problem = isEvacuating ? undefined : await request(system, SERVER_API.evacuate, peer)
+      isEvacuating = problem === undefined
+      return [
+        problem ?? `${describeMember(member)} still holds copies, for which the other servers need room`,
+      ]
+    }
+    return [(await request(system, SERVER_API.remove, peer)) ?? `${describeMember(member)} is still a member`]
+  }, timeoutMs)
+  if (obstacles !== undefined) throw new Error(obstacles)
+}
+
+/** Returns the problem, if there is one. */
+function request({ nats }: Connection, subject: string, peer: string): Promise<string | undefined> {
+  return nats.request(subject, JSON.stringify({ peer_id: peer }), { timeout: REQUEST_TIMEOUT_MS }).then(
+    (reply) => reply.json<{ readonly error?: { readonly description: string } }>().error?.description,
+    () => "the cluster's metadata leader has not answered",
+  )
+}
+
+function connectAsSystemUser(manifest: Manifest): Promise<Connection> {
+  const { keyFile: _, ...options } = operatorConnectionOptionsOf(manifest)
+  return openConnection(
+    { ...options, key: systemKeyOf(manifest) ?? "", name: "lockstep-system" },
+    undefined,
+    "messages",
+  )
+}
