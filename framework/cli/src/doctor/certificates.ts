@@ -34,7 +34,7 @@ export function* checkCertificates(manifest: Manifest, nowMs: number): Generator
     yield {
       found: `${authority} ${fault}`,
       remedy: existsSync(authority)
-        ? `issue a new CA certificate and distribute it to all servers, replicas and callers. Or have Lockstep generate one: delete the CA and server certificates, run lockstep keys, ${RELOAD_REMEDY}`
+        ? "replace the CA in three steps, beginning with lockstep keys --rotate-ca trust (docs/operating/security.md)"
         : "lockstep keys",
     }
   for (const { name, host } of manifest.log.servers) {

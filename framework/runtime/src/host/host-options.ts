@@ -98,6 +98,11 @@ export interface HostOptions extends Omit<ConnectionOptions, "name"> {
    */
   readonly drainMs?: number
   /**
+   * The time between two scheduled backups, in milliseconds. With it, the replica's metrics include the age of the last
+   * good backup. The replica makes no backups itself.
+   */
+  readonly backupEveryMs?: number
+  /**
    * Limits the CPU time and the memory of each call. Set `endsProcess` if a supervisor restarts this process: the group
    * then skips a call that never ends, without an operator. Default: a limit of 5 s, which is only reported.
    */

@@ -54,6 +54,7 @@ import { allowTelemetryInCommands } from "../telemetry/traces/in-commands.ts"
 import { FailoverTracer } from "../telemetry/traces/failover-tracer.ts"
 import { ReplayTracer } from "../telemetry/traces/replay-tracer.ts"
 import { HostEventLogger } from "../telemetry/logs/records.ts"
+import { exportBackupMetrics } from "../telemetry/metrics/backup-metrics.ts"
 import { ReplicaMetrics } from "../telemetry/metrics/replica-metrics.ts"
 import { checkWatchdogSettings } from "../watchdog/partition-watch.ts"
 
@@ -361,6 +362,7 @@ function hostPartition(started: GroupSetup, log: () => LogStatus | undefined): H
   const { times } = metrics
   const replicaHost = new ReplicaHost({ ...started, options: { ...options, actorBytesMax, onEvent }, times })
   metrics.begin(replicaHost, log)
+  if (partition === 0) exportBackupMetrics(started.connection, place, options.backupEveryMs)
   return { replicaHost, metrics, onEvent }
 }
 
