@@ -8,6 +8,7 @@ import {
   observeGroups,
 } from "@lockstep/operator/readers"
 import { Failure } from "@lockstep/operator/text"
+import { sqlRunnerOf } from "../data/sql-process.ts"
 import { describeMissingGroup } from "../deployment/missing-group.ts"
 import { connectionOptionsOf } from "../keys/operator.ts"
 import { type Address, DEFAULT_MANIFEST, resolveAddress } from "../deployment/address.ts"
@@ -60,6 +61,11 @@ export async function showStatus(options: StatusOptions): Promise<void> {
       ...(manifest && { manifest: options.manifest ?? DEFAULT_MANIFEST }),
       observer,
       operator,
+      sql: sqlRunnerOf(
+        manifest
+          ? ["--manifest", options.manifest ?? DEFAULT_MANIFEST]
+          : ["--servers", String(operator.servers), "--group", operator.group],
+      ),
       caller,
     })
   const signal = watch ? shutdownSignal() : undefined
